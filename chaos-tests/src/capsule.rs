@@ -183,12 +183,12 @@ impl fmt::Display for Capsule {
 #[must_use]
 pub fn fingerprint(report: &Report) -> Option<String> {
     let finding = report.findings.failed.first()?;
-    let promise: String = finding
+    let guarantee: String = finding
         .promised
         .chars()
         .filter(|c| !c.is_ascii_digit())
         .collect();
-    Some(format!("{}, {}", finding.checker, promise.trim()))
+    Some(format!("{}, {}", finding.checker, guarantee.trim()))
 }
 
 /// Returns the simulated time from the start of a run to its first violation.
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn capsule_survives_its_text() {
+    fn capsule_round_trips_through_text() {
         for family in [Family::Single, Family::Cluster] {
             let mut capsule = Capsule::of(family, 7, Some(Planted::B44));
             capsule.lasting_ms = Some(1_234);
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn capsule_without_a_seed_is_refused_by_name() {
+    fn capsule_without_a_seed_is_rejected() {
         let error = Capsule::from_text("# planted: B44\n").err();
         assert!(error.is_some_and(|error| error.to_string().contains("seed")));
         let error = Capsule::from_text("# seed: 1\n# planted: B99\n").err();

@@ -339,12 +339,12 @@ impl Job<'_> {
     /// Runs seeds while `go_on` returns true, and writes a capsule for each failure.
     fn run(&self, go_on: impl Fn(&Report) -> bool) -> Result<Sweep, Box<dyn Error>> {
         let began = Instant::now();
-        let (mut sweep, mut told, mut trouble) = (Sweep::default(), began, None);
+        let (mut sweep, mut last_progress, mut failure) = (Sweep::default(), began, None);
         let make = |seed| drill::run(self.family, seed, self.bug);
         sweep::run(self.seeds.clone(), self.jobs, make, |report, took| {
             sweep.add(report, took);
-            if told.elapsed() > Duration::from_secs(10) {
-                told = Instant::now();
+            if last_progress.elapsed() > Duration::from_secs(10) {
+                last_progress = Instant::now();
                 let (runs, idle, failed) = (sweep.runs(), sweep.idle.len(), sweep.failed.len());
                 let seconds = began.elapsed().as_secs();
                 eprintln!("{seconds:>6}s {runs} runs, {idle} idle, {failed} failed");
@@ -353,13 +353,13 @@ impl Job<'_> {
                 outln!("{report}");
                 match self.write_capsule(report) {
                     Ok(path) => outln!("capsule: {}", path.display()),
-                    Err(error) => trouble = Some(error),
+                    Err(error) => failure = Some(error),
                 }
             }
             go_on(report)
         });
         outln!("wall time: {:.1} s", began.elapsed().as_secs_f64());
-        match trouble {
+        match failure {
             Some(error) => Err(error.into()),
             None => Ok(sweep),
         }

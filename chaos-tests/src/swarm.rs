@@ -169,7 +169,7 @@ fn damaging_logs(scenario: Scenario, stream: &mut Stream) -> Scenario {
         let damage = *stream.pick(&[Damage::FlipBit, Damage::Cut, Damage::Zero, Damage::Remove]);
         let down_ms = stream.magnitude(1..=500);
         let clean = stream.one_in(4);
-        let folder = *stream.pick(&["t*", "t0-0", "t0-0", "t1-0"]);
+        let dir = *stream.pick(&["t*", "t0-0", "t0-0", "t1-0"]);
         let mut faults = vec![(damage, "log", clean)];
         if !clean && stream.one_in(2) {
             let damage = *stream.pick(&[Damage::Remove, Damage::Zero, Damage::Cut]);
@@ -179,7 +179,7 @@ fn damaging_logs(scenario: Scenario, stream: &mut Stream) -> Scenario {
             let fault = Fault::Damage {
                 node: 0,
                 damage,
-                file: Glob::new(&format!("{folder}/*.{kind}")),
+                file: Glob::new(&format!("{dir}/*.{kind}")),
                 down_ms,
                 clean,
             };
@@ -194,7 +194,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn some_seeds_damage_logs_and_most_do_not() {
+    fn some_seeds_corrupt_logs_and_most_do_not() {
         let damages = |seed: &u64| {
             let scenario = scenario(*seed, PlantedSet::NONE);
             let mut faults = scenario.planned().faults.iter();

@@ -246,14 +246,14 @@ impl fmt::Display for Sweep {
         }
         writeln!(f, "faults: kind, moment came, took effect, refused")?;
         for (kind, tally) in &self.kinds {
-            let beside = if CONSEQUENCES.contains(kind) {
+            let suffix = if CONSEQUENCES.contains(kind) {
                 "  part of another"
             } else {
                 ""
             };
             writeln!(
                 f,
-                "  {kind:<14} {:>8} {:>8} {:>8}{beside}",
+                "  {kind:<14} {:>8} {:>8} {:>8}{suffix}",
                 tally.fired, tally.effective, tally.refused
             )?;
         }
@@ -334,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn run_is_idle_that_falls_short_in_one_respect() {
+    fn run_below_any_threshold_is_idle() {
         assert!(did(60, 500, 10).reaches(&BUSY));
         for idle in [did(59, 900, 30), did(90, 499, 30), did(90, 900, 9)] {
             assert!(!idle.reaches(&BUSY), "{idle}");
@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn median_and_least_are_taken_in_each_respect() {
+    fn median_and_minimum_are_per_field() {
         let sweep = Sweep {
             counted: vec![did(60, 900, 12), did(61, 500, 30), did(70, 600, 10)],
             ..Sweep::default()

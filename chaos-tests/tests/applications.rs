@@ -7,7 +7,7 @@ use seedlog_sim::{
     history::Acks,
     plan::{Aim, ClockFault, Fault, Glob},
     report::Report,
-    scenario::{Producers, Rule, Scenario},
+    scenario::{FlushPolicy, Producers, Scenario},
     transaction::{Processor, TransactionStep},
 };
 
@@ -26,7 +26,7 @@ fn scenario(name: &str) -> Scenario {
         .property("broker.session.timeout.ms", "2000")
         .property("broker.heartbeat.interval.ms", "300")
         .property("replica.socket.timeout.ms", "3000")
-        .topic("orders", 4, Rule::Durable)
+        .topic("orders", 4, FlushPolicy::Durable)
         .replication(3, 2)
         .config("internal.segment.bytes", "8192")
         .idempotent_producers(Producers {
@@ -225,7 +225,7 @@ fn loops(name: &str) -> Scenario {
         .property("broker.session.timeout.ms", "2000")
         .property("broker.heartbeat.interval.ms", "300")
         .property("replica.socket.timeout.ms", "3000")
-        .topic("orders", 1, Rule::Durable)
+        .topic("orders", 1, FlushPolicy::Durable)
         .replication(3, 2)
         .lasting_ms(30_000)
 }

@@ -4,12 +4,12 @@ use seedlog_chaos_tests::seeds::{check, effective};
 use seedlog_sim::{
     history::Acks,
     plan::{ClockFault, Fault},
-    scenario::{Producers, Rule, Scenario},
+    scenario::{FlushPolicy, Producers, Scenario},
 };
 
 fn scenario(name: &str) -> Scenario {
     Scenario::new("clock", name)
-        .topic("orders", 2, Rule::Durable)
+        .topic("orders", 2, FlushPolicy::Durable)
         .config("message.timestamp.after.max.ms", "9223372036854775807")
         .producers(Producers::new(2, Acks::All))
         .readers(1)
@@ -40,7 +40,7 @@ fn jumping_wall_clock_harms_nothing() {
 }
 
 #[test]
-fn drifting_and_standing_clock_only_delays() {
+fn drifting_or_frozen_clock_only_delays() {
     let scenario = scenario("drifting_and_standing_clock_only_delays")
         .fault_at(1_000, clock(ClockFault::Drift { ppm: 80_000 }))
         .fault_at(4_000, clock(ClockFault::Stall { for_ms: 2_000 }))

@@ -12,7 +12,7 @@ use seedlog_sim::{
     history::Acks,
     plan::{Fault, Trigger},
     run::Watch,
-    scenario::{Producers, Rule, Scenario},
+    scenario::{FlushPolicy, Producers, Scenario},
 };
 use tempfile::tempdir;
 
@@ -202,7 +202,7 @@ fn shrinking_reduces_faults_time_clients_and_topics() {
 #[test]
 fn fault_is_reported_after_it_has_left_the_trace() {
     let report = Scenario::new("command", "fault_is_reported")
-        .topic("orders", 1, Rule::Durable)
+        .topic("orders", 1, FlushPolicy::Durable)
         .producers(Producers::new(1, Acks::All))
         .fault_at(
             500,
@@ -232,7 +232,7 @@ fn fault_is_reported_after_it_has_left_the_trace() {
 #[test]
 fn page_escapes_names() {
     let report = Scenario::new("command", "page_escapes_names")
-        .topic("orders", 1, Rule::Durable)
+        .topic("orders", 1, FlushPolicy::Durable)
         .group(Group::new("</script>\u{1b}/*STYLE*/").members(1, Protocol::Eager))
         .lasting_ms(1_000)
         .run_watched(0, &today(), &Watch::timeline());

@@ -7,12 +7,12 @@ use seedlog_sim::{
     disk::Survival,
     history::Acks,
     plan::{Audit, Decisive, Fault, Glob, Moment, OpKind, Trigger},
-    scenario::{Producers, Rule, Scenario},
+    scenario::{FlushPolicy, Producers, Scenario},
 };
 
 fn scenario(name: &str) -> Scenario {
     Scenario::new("crash_points", name)
-        .topic("orders", 1, Rule::Durable)
+        .topic("orders", 1, FlushPolicy::Durable)
         .config("internal.segment.bytes", "2048")
         .config("index.interval.bytes", "1")
         .producers(Producers::new(1, Acks::All))
@@ -119,7 +119,7 @@ fn death_at_every_storage_operation_of_a_first_start_is_survived() {
 /// The flushed offset checkpoint never overstates what is durable. After a crash at any operation on its file, the log opens
 /// intact and is not reported as corrupt.
 #[test]
-fn death_at_every_storage_operation_of_the_synced_marks_is_survived() {
+fn crash_at_every_flushed_offset_file_operation_is_survived() {
     let kill = Fault::Crash {
         node: 0,
         down_ms: 1,
@@ -174,7 +174,7 @@ fn clean_stop_at_every_storage_operation_is_orderly() {
 /// A shutdown during recovery does not declare unclosed logs clean (B45): the next start trusts no checkpoint that is older than
 /// the recovered data.
 #[test]
-fn stop_during_a_recovery_vouches_for_no_log_that_was_not_closed() {
+fn shutdown_during_recovery_leaves_unclosed_logs_unclean() {
     let ready = Trigger::Event {
         node: 0,
         event: Decisive::Ready,
@@ -191,7 +191,7 @@ fn stop_during_a_recovery_vouches_for_no_log_that_was_not_closed() {
     };
     let name = "stop_during_a_recovery_vouches_for_no_log_that_was_not_closed";
     let scenario = Scenario::new("crash_points", name)
-        .topic("orders", 6, Rule::Durable)
+        .topic("orders", 6, FlushPolicy::Durable)
         .producers(Producers::new(3, Acks::All))
         .readers(1)
         .lasting_ms(4_000)
@@ -227,7 +227,7 @@ fn power_loss_at_every_storage_operation_of_a_recovery_is_survived() {
 
 /// Recovery truncates a write torn by a power loss, and keeps the records acknowledged before it.
 #[test]
-fn torn_tail_is_cut_and_nothing_else() {
+fn only_the_torn_tail_is_truncated() {
     let torn = |nth, permille| Trigger::Storage {
         node: 0,
         kind: OpKind::Write,
@@ -306,7 +306,7 @@ fn compacting(name: &str, brokers: usize) -> Scenario {
     };
     Scenario::new("crash_points", name)
         .brokers(brokers)
-        .topic("idle", 1, Rule::Durable)
+        .topic("idle", 1, FlushPolicy::Durable)
         .property("log.cleaner.backoff.ms", "500")
         .property("offsets.topic.num.partitions", "1")
         .property("transaction.state.log.num.partitions", "1")

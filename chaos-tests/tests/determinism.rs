@@ -17,7 +17,7 @@ const SEEDS: u64 = 8;
 const SEEDS_LOOKED_AT: u64 = 2_000;
 
 /// The factor by which fault times are divided, so that a short run includes all faults.
-const PRESSED: u64 = 7;
+const TIME_COMPRESSION: u64 = 7;
 
 /// Runs a swarm seed with its minute of faults compressed into a few seconds.
 fn run(family: Family, seed: u64, watch: &Watch) -> Report {
@@ -25,7 +25,7 @@ fn run(family: Family, seed: u64, watch: &Watch) -> Report {
     let mut plan = scenario.planned().clone();
     for fault in &mut plan.faults {
         if let Trigger::At(millis) = &mut fault.when {
-            *millis /= PRESSED;
+            *millis /= TIME_COMPRESSION;
         }
     }
     let scenario = scenario
@@ -68,9 +68,9 @@ fn digests(family: Family, seeds: &[u64], watch: &Watch) -> Vec<Digest> {
 }
 
 /// Returns the swarm and seeds that the parent process requested.
-fn asked_for() -> Option<(Family, Vec<u64>)> {
-    let asked = std::env::var(CHILD).ok()?;
-    let mut words = asked.split(' ');
+fn requested_seeds() -> Option<(Family, Vec<u64>)> {
+    let requested = std::env::var(CHILD).ok()?;
+    let mut words = requested.split(' ');
     let family = Family::named(words.next()?)?;
     Some((family, words.filter_map(seeds::parse).collect()))
 }
@@ -78,7 +78,7 @@ fn asked_for() -> Option<(Family, Vec<u64>)> {
 /// Prints digests when run as a child process of a test below; does nothing otherwise.
 #[test]
 fn child_prints_digests() {
-    if let Some((family, seeds)) = asked_for() {
+    if let Some((family, seeds)) = requested_seeds() {
         for Digest { seed, digest, .. } in digests(family, &seeds, &Watch::default()) {
             println!("digest {seed} {digest:016x}");
         }
@@ -98,16 +98,19 @@ fn digest_of_a_cluster_is_a_function_of_the_seed() {
 }
 
 fn compare(family: Family) {
-    if asked_for().is_some() {
+    if requested_seeds().is_some() {
         return;
     }
     let here = digests_of_all_kinds(family);
     let seeds: Vec<u64> = here.iter().map(|digest| digest.seed).collect();
-    let asked = seeds.iter().map(|seed| format!(" {seed}"));
+    let requested = seeds.iter().map(|seed| format!(" {seed}"));
     let own = std::env::current_exe().expect("a test knows its own path");
     let output = Command::new(own)
         .args(["--exact", "child_prints_digests", "--nocapture"])
-        .env(CHILD, family.name().to_owned() + &asked.collect::<String>())
+        .env(
+            CHILD,
+            family.name().to_owned() + &requested.collect::<String>(),
+        )
         .output()
         .expect("a test can start itself");
     let text = String::from_utf8_lossy(&output.stdout);

@@ -5,12 +5,12 @@ use seedlog_sim::{
     disk::{Damage, Survival},
     history::Acks,
     plan::{Fault, Glob, PlannedDiskFault},
-    scenario::{Producers, Rule, Scenario},
+    scenario::{FlushPolicy, Producers, Scenario},
 };
 
 fn scenario(name: &str) -> Scenario {
     Scenario::new("disk", name)
-        .topic("orders", 2, Rule::Durable)
+        .topic("orders", 2, FlushPolicy::Durable)
         .config("internal.segment.bytes", "4096")
         .config("index.interval.bytes", "256")
         .producers(Producers::new(2, Acks::All))
@@ -136,7 +136,7 @@ fn slow_disk_only_delays() {
 /// Missing, short, zeroed or wrong indexes are rebuilt, after a crash and after a clean shutdown. Lookups stay correct and no
 /// record is lost.
 #[test]
-fn damaged_index_is_made_again() {
+fn corrupt_index_is_rebuilt() {
     let kinds = [Damage::FlipBit, Damage::Cut, Damage::Zero, Damage::Remove];
     let scenario = (0..8u64).fold(scenario("damaged_index_is_made_again"), |scenario, n| {
         let file = if n % 2 == 0 { "*.index" } else { "*.timeindex" };
@@ -151,10 +151,10 @@ fn damaged_index_is_made_again() {
 /// the whole segment. The log is reported and taken offline, never silently truncated. The recovery point lags by at most 50 ms
 /// here.
 #[test]
-fn damaged_log_is_reported_and_not_cut() {
+fn corrupt_log_is_reported_and_not_truncated() {
     let scenario = Scenario::new("disk", "damaged_log_is_reported_and_not_cut")
         .property("log.flush.offset.checkpoint.interval.ms", "50")
-        .topic("orders", 1, Rule::Durable)
+        .topic("orders", 1, FlushPolicy::Durable)
         .producers(Producers::new(2, Acks::All))
         .readers(1)
         .lasting_ms(6_000)
@@ -168,7 +168,7 @@ fn damaged_log_is_reported_and_not_cut() {
 /// The flushed offset is recorded after each group commit. After a kill, corruption of even the last fsynced bytes is reported,
 /// although recovery points are checkpointed only once a minute.
 #[test]
-fn damage_to_what_was_just_acknowledged_is_reported_and_not_cut() {
+fn corruption_of_just_acknowledged_records_is_reported() {
     let kinds = [Damage::FlipBit, Damage::Cut, Damage::Zero];
     let mut offline = 0;
     for kind in kinds {
@@ -176,7 +176,7 @@ fn damage_to_what_was_just_acknowledged_is_reported_and_not_cut() {
             "disk",
             "damage_to_what_was_just_acknowledged_is_reported_and_not_cut",
         )
-        .topic("orders", 1, Rule::Durable)
+        .topic("orders", 1, FlushPolicy::Durable)
         .producers(Producers::new(2, Acks::All))
         .readers(1)
         .lasting_ms(3_000)
@@ -191,7 +191,7 @@ fn damage_to_what_was_just_acknowledged_is_reported_and_not_cut() {
 /// After a power loss, the recorded flushed offset lags by 100 ms. Corruption of older data is reported. Data fsynced since then
 /// may be truncated, but only if it is corrupt.
 #[test]
-fn damage_after_a_power_loss_is_reported_but_for_the_last_moment() {
+fn corruption_below_the_flushed_offset_is_reported_after_power_loss() {
     let bad = |kind| Fault::Damage {
         node: 0,
         damage: kind,
@@ -205,7 +205,7 @@ fn damage_after_a_power_loss_is_reported_but_for_the_last_moment() {
             "disk",
             "damage_after_a_power_loss_is_reported_but_for_the_last_moment",
         )
-        .topic("orders", 1, Rule::Durable)
+        .topic("orders", 1, FlushPolicy::Durable)
         .producers(Producers::new(2, Acks::All))
         .readers(1)
         .lasting_ms(4_000)

@@ -22,7 +22,7 @@ fn known(family: Family, bug: Planted) -> &'static Drill {
 }
 
 /// Enough seeds for a bug that one in ten detects. Any change of the core changes which seeds do.
-const FEW_SEEDS: u64 = 64;
+const MAX_SEEDS: u64 = 64;
 
 /// The layers of a swarm scenario that a bug needs. Leaving the others out keeps runs short and their seeds stable.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -63,15 +63,15 @@ fn look_for(family: Family, clients: Clients, bug: Planted, likely: u64) {
         checker.is_some_and(|checker| drill.checkers.contains(&checker))
             && is_clean(family, clients, seed)
     };
-    let is_found = (likely..FEW_SEEDS).chain(0..likely).any(finds);
-    assert!(is_found, "no seed of {FEW_SEEDS} finds {}", bug.id());
+    let is_found = (likely..MAX_SEEDS).chain(0..likely).any(finds);
+    assert!(is_found, "no seed of {MAX_SEEDS} finds {}", bug.id());
 }
 
 fn drill(bug: Planted) {
     look_for(Family::Single, Clients::Plain, bug, 0);
 }
 
-fn drill_several(bug: Planted) {
+fn drill_cluster(bug: Planted) {
     look_for(Family::Cluster, Clients::Plain, bug, 0);
 }
 
@@ -81,13 +81,13 @@ fn drill_applications(bug: Planted, likely: u64) {
 
 /// A replica counts towards an acknowledgement only after its fsync.
 #[test]
-fn b33_answer_before_the_sync_is_found() {
+fn b33_response_before_fsync_is_found() {
     drill(Planted::B33);
 }
 
 /// A checkpoint becomes durable after the data that it refers to.
 #[test]
-fn b34_mark_saved_before_its_data_is_found() {
+fn b34_checkpoint_saved_before_its_data_is_found() {
     drill(Planted::B34);
 }
 
@@ -99,7 +99,7 @@ fn b43_failed_sync_believed_is_found() {
 
 /// A new file is durable only once its directory is fsynced.
 #[test]
-fn b44_missing_folder_sync_is_found() {
+fn b44_missing_directory_fsync_is_found() {
     drill(Planted::B44);
 }
 
@@ -118,7 +118,7 @@ fn b46_recovery_without_a_sync_is_found() {
 /// Corruption in the middle of a log is not a torn tail.
 #[test]
 #[ignore = "slow: .ci/long slow-tests"]
-fn b47_damage_cut_like_a_torn_tail_is_found() {
+fn b47_corruption_truncated_like_a_torn_tail_is_found() {
     drill(Planted::B47);
 }
 
@@ -131,44 +131,44 @@ fn b76_logs_put_aside_before_the_metadata_are_read_are_found() {
 /// An ISR shrink takes effect only once the controller has committed it.
 #[test]
 fn b04_high_watermark_over_a_proposed_isr_is_found() {
-    drill_several(Planted::B04);
+    drill_cluster(Planted::B04);
 }
 
 /// The high watermark does not advance while the ISR is below `min.insync.replicas`.
 #[test]
 fn b05_commit_below_min_isr_is_found() {
-    drill_several(Planted::B05);
+    drill_cluster(Planted::B05);
 }
 
 /// Consumers see only committed records.
 #[test]
 fn b09_records_visible_too_early_are_found() {
-    drill_several(Planted::B09);
+    drill_cluster(Planted::B09);
 }
 
 /// A new leader does not report a high watermark from before its epoch.
 #[test]
 fn b10_end_offset_that_goes_back_is_found() {
-    drill_several(Planted::B10);
+    drill_cluster(Planted::B10);
 }
 
 /// A follower truncates to where it diverges from the leader, not to its own high watermark.
 #[test]
 fn b13_truncation_to_the_own_high_watermark_is_found() {
-    drill_several(Planted::B13);
+    drill_cluster(Planted::B13);
 }
 
 /// Entries of older epochs are committed only through an entry of the current epoch.
 #[test]
-fn b27_commit_by_counting_old_copies_is_found() {
-    drill_several(Planted::B27);
+fn b27_commit_by_counting_old_epoch_replicas_is_found() {
+    drill_cluster(Planted::B27);
 }
 
 /// A directory belongs to a topic by topic id, not by name.
 #[test]
 #[ignore = "slow: .ci/long slow-tests"]
-fn b77_log_taken_for_that_of_a_topic_by_its_name_is_found() {
-    drill_several(Planted::B77);
+fn b77_log_matched_by_topic_name_is_found() {
+    drill_cluster(Planted::B77);
 }
 
 #[test]

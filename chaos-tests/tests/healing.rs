@@ -9,14 +9,14 @@ use seedlog_sim::{
     network::{Cut, Ends},
     plan::{Aim, Fault, Glob, LinkFault, Order, PlannedDiskFault},
     random::Streams,
-    scenario::{Producers, Rule, Scenario},
+    scenario::{FlushPolicy, Producers, Scenario},
     workload::{Producer, ProducerProfile},
 };
 
 fn scenario(name: &str, brokers: usize) -> Scenario {
     Scenario::new("healing", name)
         .brokers(brokers)
-        .topic("orders", 3, Rule::Durable)
+        .topic("orders", 3, FlushPolicy::Durable)
         .replication(3, 2)
         .producers(Producers {
             pause_ms: (20, 60),
@@ -58,11 +58,11 @@ fn loaded(brokers: usize, seed: u64) -> Cluster {
 
 /// Whether every partition commits more than the one record that may be in flight, and its retry.
 fn commits_within(cluster: &mut Cluster, millis: u64) -> bool {
-    let ghost = cluster.jury().ghost();
-    let before: Vec<_> = ghost
+    let model = cluster.jury().ghost();
+    let before: Vec<_> = model
         .places()
         .all()
-        .map(|place| (place, ghost.committed_end(place)))
+        .map(|place| (place, model.committed_end(place)))
         .collect();
     let done = cluster.run(cluster.now().plus_millis(millis), |cluster| {
         before
@@ -282,7 +282,7 @@ fn leader_that_reads_corruption_hands_over_and_is_repaired() {
 #[test]
 fn last_replica_is_neither_discarded_nor_elected() {
     let scenario = Scenario::new("healing", "last_replica_is_neither_discarded_nor_elected")
-        .topic("orders", 1, Rule::Durable)
+        .topic("orders", 1, FlushPolicy::Durable)
         .config("unclean.leader.election.enable", "true")
         .producers(Producers::new(1, Acks::All))
         .lasting_ms(5_000)

@@ -5,12 +5,12 @@ use seedlog_sim::{
     disk::Survival,
     history::Acks,
     plan::{Decisive, Fault, Trigger},
-    scenario::{Producers, Rule, Scenario},
+    scenario::{FlushPolicy, Producers, Scenario},
 };
 
 const LOSS: &str = "unsynced record lost by power loss";
 
-fn scenario(name: &str, rule: Rule) -> Scenario {
+fn scenario(name: &str, rule: FlushPolicy) -> Scenario {
     Scenario::new("power_loss", name)
         .topic("orders", 2, rule)
         .config("internal.segment.bytes", "4096")
@@ -31,7 +31,8 @@ fn power_loss(survival: Survival) -> Fault {
 /// Without faults, every write is acknowledged and read back in order.
 #[test]
 fn healthy_minute_keeps_everything() {
-    let scenario = scenario("healthy_minute_keeps_everything", Rule::Durable).lasting_ms(60_000);
+    let scenario =
+        scenario("healthy_minute_keeps_everything", FlushPolicy::Durable).lasting_ms(60_000);
     let reports = check(2, &scenario);
     assert!(reports.iter().all(|r| r.tally.acknowledged > 1_000));
     assert!(reports.iter().all(|r| r.findings.allowed.is_empty()));
@@ -49,7 +50,7 @@ fn durable_loses_nothing() {
     .into_iter()
     .zip([1_000, 2_500, 4_000, 6_000])
     .fold(
-        scenario("durable_loses_nothing", Rule::Durable),
+        scenario("durable_loses_nothing", FlushPolicy::Durable),
         |s, (kind, at)| s.fault_at(at, power_loss(kind)),
     );
     let reports = check(6, &scenario);
@@ -61,9 +62,12 @@ fn durable_loses_nothing() {
 /// misses an allowed loss would miss a forbidden one.
 #[test]
 fn replicated_loses_only_what_was_unsynced() {
-    let scenario = scenario("replicated_loses_only_what_was_unsynced", Rule::Replicated)
-        .fault_at(3_000, power_loss(Survival::Nothing))
-        .fault_at(6_000, power_loss(Survival::Mixed));
+    let scenario = scenario(
+        "replicated_loses_only_what_was_unsynced",
+        FlushPolicy::Replicated,
+    )
+    .fault_at(3_000, power_loss(Survival::Nothing))
+    .fault_at(6_000, power_loss(Survival::Mixed));
     let reports = check(6, &scenario);
     assert!(allowed(&reports, LOSS) > 0, "no loss was seen");
 }
@@ -73,7 +77,7 @@ fn replicated_loses_only_what_was_unsynced() {
 fn flush_intervals_bound_the_loss() {
     let lost = |name: &str, value: &str| {
         let scenario = Scenario::new("power_loss", "flush_intervals_bound_the_loss")
-            .topic("orders", 1, Rule::Replicated)
+            .topic("orders", 1, FlushPolicy::Replicated)
             .config(name, value)
             .producers(Producers::new(2, Acks::All))
             .producers(Producers::new(2, Acks::Leader))
@@ -100,9 +104,12 @@ fn kill_loses_nothing_under_replicated() {
         node: 0,
         down_ms: 50,
     };
-    let scenario = scenario("kill_loses_nothing_under_replicated", Rule::Replicated)
-        .fault_at(2_000, kill.clone())
-        .fault_at(5_000, kill);
+    let scenario = scenario(
+        "kill_loses_nothing_under_replicated",
+        FlushPolicy::Replicated,
+    )
+    .fault_at(2_000, kill.clone())
+    .fault_at(5_000, kill);
     let reports = check(6, &scenario);
     assert_eq!(effective(&reports, "crash"), 2 * reports.len() as u64);
     assert_eq!(allowed(&reports, LOSS), 0);
@@ -120,7 +127,7 @@ fn kill_then_power_loss_keeps_what_recovery_served() {
     };
     let scenario = scenario(
         "kill_then_power_loss_keeps_what_recovery_served",
-        Rule::Durable,
+        FlushPolicy::Durable,
     )
     .fault_at(
         3_000,

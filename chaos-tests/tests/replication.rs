@@ -7,7 +7,7 @@ use seedlog_sim::{
     network::{Cut, Ends},
     plan::{Aim, Decisive, Fault, LinkFault, Order, Trigger},
     report::Report,
-    scenario::{CONTROL_PLANE, DATA_PLANE, Producers, Rule, Scenario},
+    scenario::{CONTROL_PLANE, DATA_PLANE, FlushPolicy, Producers, Scenario},
 };
 
 const UNSYNCED: &str = "unsynced record lost by power loss";
@@ -16,7 +16,7 @@ const UNCLEAN: &str = "record lost by an unclean election";
 const NOT_ENOUGH_REPLICAS: i16 = 19;
 
 /// Uses short timeouts, so that several failovers complete in half a minute.
-fn scenario(name: &str, rule: Rule) -> Scenario {
+fn scenario(name: &str, rule: FlushPolicy) -> Scenario {
     Scenario::new("replication", name)
         .brokers(3)
         .property("broker.session.timeout.ms", "2000")
@@ -81,7 +81,7 @@ fn leaders_changed(reports: &[Report]) -> u64 {
 /// Without faults, every write is acknowledged and reaches every replica, and no leader changes.
 #[test]
 fn healthy_cluster_keeps_everything() {
-    let scenario = scenario("healthy_cluster_keeps_everything", Rule::Durable);
+    let scenario = scenario("healthy_cluster_keeps_everything", FlushPolicy::Durable);
     let reports = check(1, &scenario);
     assert!(reports.iter().all(|r| r.tally.acknowledged > 500));
     assert!(reports.iter().all(|r| r.findings.allowed.is_empty()));
@@ -94,7 +94,7 @@ fn leader_crash_loses_nothing_that_all_acknowledged() {
     let scenario = (1..=4).fold(
         scenario(
             "leader_crash_loses_nothing_that_all_acknowledged",
-            Rule::Replicated,
+            FlushPolicy::Replicated,
         ),
         |s, time| s.fault_at(time * 6_000, leader(0, crash(3_000))),
     );
@@ -111,7 +111,7 @@ fn leader_crash_loses_nothing_that_all_acknowledged() {
 #[test]
 fn deposed_leader_loses_what_only_it_acknowledged() {
     let name = "deposed_leader_loses_what_only_it_acknowledged";
-    let scenario = scenario(name, Rule::Durable)
+    let scenario = scenario(name, FlushPolicy::Durable)
         .producers(Producers::new(2, Acks::Leader))
         .fault_at(8_000, cut(Ends::Node(0), Ends::Nodes, 8_000))
         .fault_at(8_000, cut(Ends::Nodes, Ends::Node(0), 8_000));
@@ -130,7 +130,7 @@ fn isolated_controller_is_replaced() {
         s.fault_at(at, controller(cut(Ends::Node(0), Ends::All, 6_000)))
             .fault_at(at, controller(cut(Ends::All, Ends::Node(0), 6_000)))
     };
-    let scenario = scenario("isolated_controller_is_replaced", Rule::Durable);
+    let scenario = scenario("isolated_controller_is_replaced", FlushPolicy::Durable);
     let scenario = [5_000, 16_000].into_iter().fold(scenario, isolated);
     let reports = check(1, &scenario);
     assert!(events(&reports, "became-controller") >= 3 * reports.len() as u64);
@@ -138,7 +138,7 @@ fn isolated_controller_is_replaced() {
 
 /// Only the control plane is partitioned: the broker is fenced, and its leaderships move.
 #[test]
-fn cut_control_plane_moves_leaderships_and_loses_nothing() {
+fn partitioned_control_plane_moves_leaderships_and_loses_nothing() {
     let control = |from, to| Fault::Cut {
         cut: Cut {
             from,
@@ -148,7 +148,7 @@ fn cut_control_plane_moves_leaderships_and_loses_nothing() {
         for_ms: 7_000,
     };
     let name = "cut_control_plane_moves_leaderships_and_loses_nothing";
-    let scenario = (0..3).fold(scenario(name, Rule::Replicated), |s, node| {
+    let scenario = (0..3).fold(scenario(name, FlushPolicy::Replicated), |s, node| {
         let at = 3_000 + 9_000 * node as u64;
         s.fault_at(at, control(Ends::Node(node), Ends::Nodes))
             .fault_at(at, control(Ends::Nodes, Ends::Node(node)))
@@ -161,7 +161,10 @@ fn cut_control_plane_moves_leaderships_and_loses_nothing() {
 #[test]
 fn flapping_and_one_way_links_only_delay() {
     let flapping = (0..20).fold(
-        scenario("flapping_and_one_way_links_only_delay", Rule::Durable),
+        scenario(
+            "flapping_and_one_way_links_only_delay",
+            FlushPolicy::Durable,
+        ),
         |s, time| {
             let at = 3_000 + 700 * time;
             s.fault_at(at, cut(Ends::Node(0), Ends::Node(1), 350))
@@ -179,7 +182,7 @@ fn zombie_harms_nothing() {
         node: 0,
         for_ms: 6_000,
     };
-    let scenario = scenario("zombie_harms_nothing", Rule::Replicated)
+    let scenario = scenario("zombie_harms_nothing", FlushPolicy::Replicated)
         .fault_at(4_000, leader(0, pause()))
         .fault_at(14_000, controller(pause()))
         .fault_at(24_000, leader(1, pause()));
@@ -197,9 +200,12 @@ fn lagging_follower_leaves_and_comes_back() {
             for_ms: 15_000,
         },
     };
-    let scenario = scenario("lagging_follower_leaves_and_comes_back", Rule::Durable)
-        .property("replica.lag.time.max.ms", "1000")
-        .fault_at(5_000, slow);
+    let scenario = scenario(
+        "lagging_follower_leaves_and_comes_back",
+        FlushPolicy::Durable,
+    )
+    .property("replica.lag.time.max.ms", "1000")
+    .fault_at(5_000, slow);
     let reports = check(1, &scenario);
     assert!(reports.iter().all(|r| r.tally.acknowledged > 200));
 }
@@ -207,7 +213,7 @@ fn lagging_follower_leaves_and_comes_back() {
 #[test]
 fn rolling_restart_loses_nothing() {
     let scenario = (0..3).fold(
-        scenario("rolling_restart_loses_nothing", Rule::Replicated)
+        scenario("rolling_restart_loses_nothing", FlushPolicy::Replicated)
             .producers(Producers::new(1, Acks::Leader)),
         |s, node| {
             let at = 3_000 + 8_000 * node as u64;
@@ -232,7 +238,7 @@ fn leaders_in_a_row_without_a_write_lose_nothing() {
         order: Order::ElectPreferred { place: 0 },
     };
     let scenario = (0..3).fold(
-        scenario(name, Rule::Durable).fault_at(5_000, Fault::Lull { for_ms: 15_000 }),
+        scenario(name, FlushPolicy::Durable).fault_at(5_000, Fault::Lull { for_ms: 15_000 }),
         |s, time| {
             let at = 6_000 + 4_000 * time;
             s.fault_at(at, leader(0, away()))
@@ -246,9 +252,9 @@ fn leaders_in_a_row_without_a_write_lose_nothing() {
 
 /// Below `min.insync.replicas`, acks=-1 is rejected and no acknowledged record is lost. Writes resume when the replicas return.
 #[test]
-fn writes_are_refused_below_min_isr_and_go_on_above_it() {
+fn writes_are_rejected_below_min_isr_and_resume_above_it() {
     let name = "writes_are_refused_below_min_isr_and_go_on_above_it";
-    let scenario = scenario(name, Rule::Replicated)
+    let scenario = scenario(name, FlushPolicy::Replicated)
         .property("replica.lag.time.max.ms", "1000")
         .fault_at(5_000, without_fetches(0, 8_000))
         .fault_at(5_000, without_fetches(1, 8_000));
@@ -260,9 +266,9 @@ fn writes_are_refused_below_min_isr_and_go_on_above_it() {
 /// KIP-966: one follower leaves while the ISR is still large enough, and misses records; the second joins the ELR. When the last
 /// ISR member dies, the eligible replica is elected and nothing is lost.
 #[test]
-fn eligible_replica_takes_over_from_the_last_copy_in_sync() {
+fn eligible_replica_takes_over_from_the_last_isr_member() {
     let name = "eligible_replica_takes_over_from_the_last_copy_in_sync";
-    let scenario = scenario(name, Rule::Replicated)
+    let scenario = scenario(name, FlushPolicy::Replicated)
         .property("replica.lag.time.max.ms", "1000")
         .fault_at(4_000, without_fetches(0, 8_000))
         .fault_at(8_000, without_fetches(1, 4_000))
@@ -281,7 +287,7 @@ fn unclean_election_on_request_loses_what_only_the_dead_had() {
     let anyone = Fault::Ordered {
         order: Order::ElectUncleanly { place: 0 },
     };
-    let scenario = scenario(name, Rule::Durable)
+    let scenario = scenario(name, FlushPolicy::Durable)
         .replication(3, 1)
         .property("replica.lag.time.max.ms", "1000")
         .fault_at(5_000, without_fetches(0, 7_000))
@@ -308,7 +314,7 @@ fn change_of_the_isr_survives_the_controller() {
         after_ms: 0,
     };
     let scenario = (0..3).fold(
-        scenario(name, Rule::Replicated)
+        scenario(name, FlushPolicy::Replicated)
             .property("replica.lag.time.max.ms", "1000")
             .fault_at(5_000, without_fetches(0, 6_000)),
         |s, node| s.fault(proposed(node), controller(crash(2_000))),
@@ -331,9 +337,9 @@ fn configure(name: &str, value: &str) -> Fault {
 /// Lowering `min.insync.replicas` lets a leader that is alone in the ISR accept writes again, without loss. Raising it restores
 /// the requirement.
 #[test]
-fn lowered_min_isr_lets_the_last_copy_take_writes() {
+fn lowered_min_isr_lets_the_last_replica_accept_writes() {
     let name = "lowered_min_isr_lets_the_last_copy_take_writes";
-    let scenario = scenario(name, Rule::Replicated)
+    let scenario = scenario(name, FlushPolicy::Replicated)
         .property("replica.lag.time.max.ms", "1000")
         .fault_at(5_000, without_fetches(0, 12_000))
         .fault_at(5_000, without_fetches(1, 12_000))
@@ -353,7 +359,7 @@ fn switch_to_durable_holds_from_the_next_leader_on() {
         node: 0,
         down_ms: 100,
     };
-    let scenario = scenario(name, Rule::Replicated)
+    let scenario = scenario(name, FlushPolicy::Replicated)
         .fault_at(3_000, configure("flush.messages", "1"))
         .fault_at(4_000, leader(0, restart.clone()))
         .fault_at(7_000, leader(1, restart))
@@ -368,7 +374,7 @@ fn switch_to_durable_holds_from_the_next_leader_on() {
 #[test]
 fn switch_to_replicated_loses_only_what_was_unsynced() {
     let name = "switch_to_replicated_loses_only_what_was_unsynced";
-    let scenario = scenario(name, Rule::Durable)
+    let scenario = scenario(name, FlushPolicy::Durable)
         .fault_at(8_000, configure("flush.messages", "9223372036854775807"))
         .fault_at(15_000, lose_all(Survival::Nothing));
     let reports = check(1, &scenario);
@@ -382,7 +388,7 @@ fn switch_to_replicated_loses_only_what_was_unsynced() {
 #[test]
 fn flush_messages_bounds_the_loss_on_every_replica() {
     let name = "flush_messages_bounds_the_loss_on_every_replica";
-    let scenario = scenario(name, Rule::Replicated)
+    let scenario = scenario(name, FlushPolicy::Replicated)
         .fault_at(3_000, configure("flush.messages", "20"))
         .fault_at(
             6_000,
@@ -410,7 +416,7 @@ fn topic_recreated_while_a_broker_is_away_mixes_nothing() {
     let node = 1;
     let down_ms = 7_000;
     let scenario = [6_000, 8_000, 19_000].into_iter().fold(
-        scenario(name, Rule::Durable)
+        scenario(name, FlushPolicy::Durable)
             .property("metadata.log.max.record.bytes.between.snapshots", "1000")
             .fault_at(5_000, Fault::Crash { node, down_ms })
             .fault_at(18_000, cut(Ends::Node(2), Ends::Nodes, 5_000))
@@ -450,7 +456,7 @@ fn controller_with_an_empty_disk_rejoins() {
     };
     let reports = check(
         1,
-        &scenario(name, Rule::Durable)
+        &scenario(name, FlushPolicy::Durable)
             .fault_at(6_000, controller(wipe))
             .fault(Trigger::Heal, controller(crash(3_600_000))),
     );
@@ -464,7 +470,7 @@ fn controller_with_an_empty_disk_rejoins() {
 #[test]
 fn new_broker_joins_a_running_cluster() {
     let name = "new_broker_joins_a_running_cluster";
-    let scenario = scenario(name, Rule::Replicated)
+    let scenario = scenario(name, FlushPolicy::Replicated)
         .property("seedlog.balance.auto.enable", "false")
         .late_broker()
         .fault_at(5_000, Fault::Join { node: 3 });
@@ -480,7 +486,7 @@ fn cluster_grows_from_3_to_30_brokers_and_ends_balanced() {
     let name = "cluster_grows_from_3_to_30_brokers_and_ends_balanced";
     let mut scenario = Scenario::new("replication", name)
         .brokers(3)
-        .topic("orders", 40, Rule::Durable)
+        .topic("orders", 40, FlushPolicy::Durable)
         .replication(3, 2)
         .idempotent_producers(Producers::new(1, Acks::All))
         .lasting_ms(14_000);
@@ -507,7 +513,7 @@ fn topic_created_after_a_broker_joined_loses_nothing() {
         pause_ms: 100,
     };
     let name = "topic_created_after_a_broker_joined_loses_nothing";
-    let scenario = scenario(name, Rule::Durable)
+    let scenario = scenario(name, FlushPolicy::Durable)
         .late_broker()
         .fault_at(3_000, Fault::Join { node: 3 })
         .fault_at(7_000, created)
@@ -520,9 +526,9 @@ fn topic_created_after_a_broker_joined_loses_nothing() {
 
 /// A node with a duplicate `node.id` is rejected with a specific error, and does not affect the cluster.
 #[test]
-fn second_node_of_one_id_is_refused_by_name() {
+fn duplicate_node_id_is_rejected() {
     let name = "second_node_of_one_id_is_refused_by_name";
-    let scenario = scenario(name, Rule::Replicated)
+    let scenario = scenario(name, FlushPolicy::Replicated)
         .double_of(1)
         .lasting_ms(70_000)
         .fault_at(5_000, Fault::Join { node: 3 });
@@ -537,13 +543,14 @@ fn second_node_of_one_id_is_refused_by_name() {
 #[test]
 fn cluster_gets_on_without_a_node_that_stays_dead() {
     let name = "cluster_gets_on_without_a_node_that_stays_dead";
-    let scenario = scenario(name, Rule::Durable).fault(Trigger::Heal, leader(0, crash(3_600_000)));
+    let scenario =
+        scenario(name, FlushPolicy::Durable).fault(Trigger::Heal, leader(0, crash(3_600_000)));
     let reports = check(1, &scenario);
     assert_eq!(effective(&reports, "standing-crash"), 1);
     assert_eq!(allowed(&reports, UNSYNCED) + allowed(&reports, FAILOVER), 0);
 }
 
-fn all_lose_power(name: &str, rule: Rule) -> Vec<Report> {
+fn all_lose_power(name: &str, rule: FlushPolicy) -> Vec<Report> {
     let scenario = scenario(name, rule)
         .producers(Producers::new(1, Acks::Leader))
         .fault_at(6_000, lose_all(Survival::Nothing))
@@ -554,7 +561,7 @@ fn all_lose_power(name: &str, rule: Rule) -> Vec<Report> {
 #[test]
 fn power_loss_of_all_loses_nothing_under_durable() {
     let name = "power_loss_of_all_loses_nothing_under_durable";
-    let reports = all_lose_power(name, Rule::Durable);
+    let reports = all_lose_power(name, FlushPolicy::Durable);
     assert_eq!(allowed(&reports, UNSYNCED), 0);
 }
 
@@ -562,7 +569,7 @@ fn power_loss_of_all_loses_nothing_under_durable() {
 #[test]
 fn power_loss_of_all_loses_what_was_unsynced_under_replicated() {
     let name = "power_loss_of_all_loses_what_was_unsynced_under_replicated";
-    let reports = all_lose_power(name, Rule::Replicated);
+    let reports = all_lose_power(name, FlushPolicy::Replicated);
     assert!(
         allowed(&reports, UNSYNCED) > 0,
         "an allowed loss must be seen"
@@ -578,7 +585,7 @@ fn power_loss_of_one_loses_nothing_under_replicated() {
         survival: Survival::Nothing,
     };
     let name = "power_loss_of_one_loses_nothing_under_replicated";
-    let scenario = (0..3).fold(scenario(name, Rule::Replicated), |s, node| {
+    let scenario = (0..3).fold(scenario(name, FlushPolicy::Replicated), |s, node| {
         s.fault_at(3_000 + 9_000 * node as u64, loss(node))
     });
     let reports = check(1, &scenario);
@@ -589,7 +596,7 @@ fn power_loss_of_one_loses_nothing_under_replicated() {
 #[test]
 fn lost_majority_is_regained() {
     let name = "lost_majority_is_regained";
-    let scenario = scenario(name, Rule::Durable)
+    let scenario = scenario(name, FlushPolicy::Durable)
         .fault_at(
             5_000,
             Fault::Crash {
@@ -625,7 +632,7 @@ fn lost_majority_is_regained() {
 #[test]
 fn follower_reads_survive_a_failover() {
     let scenario = (1..=3).fold(
-        scenario("follower_reads_survive_a_failover", Rule::Replicated)
+        scenario("follower_reads_survive_a_failover", FlushPolicy::Replicated)
             .racks(&["a", "b", "c"])
             .property(
                 "replica.selector.class",

@@ -53,8 +53,8 @@ fn main() {
             assert!(process.stop().success(), "the broker ends in good order");
         }
         for (partition, batches) in PARTITIONS.into_iter().zip(&batches) {
-            let folder = site.partition(TOPIC, partition);
-            check(&folder, &tools, end, produced, batches);
+            let dir = site.partition(TOPIC, partition);
+            check(&dir, &tools, end, produced, batches);
         }
         check_silence(&site, &tools);
     }
@@ -155,64 +155,64 @@ fn check_silence(site: &Site, tools: &Path) {
         logs.into_iter().next().expect("a partition has a segment")
     };
     let logs = PARTITIONS.map(first);
-    let said = dump(tools, &["--deep-iteration"], &logs, &[]);
+    let printed = dump(tools, &["--deep-iteration"], &logs, &[]);
     let mixed = CODECS
         .iter()
-        .filter(|codec| said.contains(&format!("compresscodec: {codec}")));
+        .filter(|codec| printed.contains(&format!("compresscodec: {codec}")));
     assert!(mixed.count() >= 2, "segments of mixed compression");
 }
 
-fn check(folder: &Path, tools: &Path, end: &str, produced: usize, batches: &[Batch]) {
-    let logs = files(folder, "log");
+fn check(dir: &Path, tools: &Path, end: &str, produced: usize, batches: &[Batch]) {
+    let logs = files(dir, "log");
     assert!(logs.len() >= 3, "{} segments", logs.len());
-    let said = dump(tools, &["--deep-iteration"], &logs, &first_offsets(&logs));
-    let records = said
+    let printed = dump(tools, &["--deep-iteration"], &logs, &first_offsets(&logs));
+    let records = printed
         .lines()
         .filter(|line| line.starts_with("| offset: "))
         .count();
     assert_eq!(records, produced, "records that the tool found");
-    let headers = said
+    let headers = printed
         .lines()
         .filter(|line| line.starts_with("baseOffset: "))
         .count();
     assert_eq!(headers, batches.len(), "batches that the tool found");
     for codec in CODECS {
         assert!(
-            said.contains(&format!("compresscodec: {codec}")),
+            printed.contains(&format!("compresscodec: {codec}")),
             "no batch of {codec}"
         );
     }
     for bad in ["isvalid: false", "Found ", "Mismatch"] {
-        assert!(!said.contains(bad), "the tool printed {bad:?}");
+        assert!(!printed.contains(bad), "the tool printed {bad:?}");
     }
-    let indexes = [files(folder, "index"), files(folder, "timeindex")].concat();
+    let indexes = [files(dir, "index"), files(dir, "timeindex")].concat();
     assert_eq!(
         indexes.len(),
         2 * logs.len(),
         "each segment has both indexes"
     );
-    let said = dump(tools, &["--index-sanity-check"], &indexes, &[]);
+    let printed = dump(tools, &["--index-sanity-check"], &indexes, &[]);
     // The active segment's in-memory index entries are only rebuilt at the next start.
     let lost = usize::from(end == "killed" || !has_indexed_batch(&logs[logs.len() - 1]));
-    let passed = said
+    let passed = printed
         .lines()
         .filter(|line| line.ends_with("passed sanity check."))
         .count();
     assert!(
         (indexes.len() - lost..=indexes.len()).contains(&passed),
-        "the tool printed\n{said}"
+        "the tool printed\n{printed}"
     );
-    let said = dump(tools, &["--verify-index-only"], &indexes, &[]);
-    let more = said
+    let printed = dump(tools, &["--verify-index-only"], &indexes, &[]);
+    let more = printed
         .lines()
         .filter(|line| !line.starts_with("Dumping ") && !line.ends_with(" is empty."));
-    assert_eq!(more.count(), 0, "the tool printed\n{said}");
-    let entries: u64 = files(folder, "timeindex")
+    assert_eq!(more.count(), 0, "the tool printed\n{printed}");
+    let entries: u64 = files(dir, "timeindex")
         .iter()
         .map(|file| size(file) / 12)
         .sum();
     assert!(entries >= 3, "there is something in the indexes to verify");
-    let epochs = check_epochs(folder, batches);
+    let epochs = check_epochs(dir, batches);
     println!(
         "{end:<14} {} segments, {} batches, {records} records, {entries} time index entries, epochs {epochs:?}",
         logs.len(),
@@ -264,17 +264,17 @@ fn dump(tools: &Path, options: &[&str], files: &[PathBuf], expected: &[String]) 
     let output = command.output().expect("java starts");
     let errors = String::from_utf8_lossy(&output.stderr);
     let expected: BTreeSet<&str> = expected.iter().map(String::as_str).collect();
-    let said: BTreeSet<&str> = errors.lines().filter(|line| !line.is_empty()).collect();
+    let printed: BTreeSet<&str> = errors.lines().filter(|line| !line.is_empty()).collect();
     assert!(
-        output.status.success() && said == expected,
+        output.status.success() && printed == expected,
         "{options:?}: {}\n{errors}",
         output.status
     );
     String::from_utf8(output.stdout).expect("the tool prints UTF-8")
 }
 
-fn files(folder: &Path, extension: &str) -> Vec<PathBuf> {
-    let entries = fs::read_dir(folder)
+fn files(dir: &Path, extension: &str) -> Vec<PathBuf> {
+    let entries = fs::read_dir(dir)
         .expect("the partition has a directory")
         .map(|entry| entry.expect("an entry").path());
     let mut files: Vec<PathBuf> = entries
@@ -289,9 +289,9 @@ fn size(file: &Path) -> u64 {
 }
 
 /// Parses the leader epoch checkpoint in Kafka's text format, and checks each batch's epoch against it.
-fn check_epochs(folder: &Path, batches: &[Batch]) -> Vec<(i32, i64)> {
+fn check_epochs(dir: &Path, batches: &[Batch]) -> Vec<(i32, i64)> {
     let text =
-        fs::read_to_string(folder.join("leader-epoch-checkpoint")).expect("the checkpoint is text");
+        fs::read_to_string(dir.join("leader-epoch-checkpoint")).expect("the checkpoint is text");
     let mut lines = text.lines();
     assert_eq!(lines.next(), Some("0"), "the version");
     let count: usize = lines

@@ -23,7 +23,7 @@ const MOUNTED: &str = "SEEDLOG_SMALL_DISK";
 const DISK: &str = "size=64m";
 const BATCH_BYTES: usize = 256 << 10;
 const STORAGE_ERROR: i16 = 56;
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn main() {
     if let Some(root) = std::env::var_os(MOUNTED) {
@@ -31,13 +31,13 @@ fn main() {
         fill(Path::new(&root));
         return;
     }
-    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("full-disk");
-    fs::create_dir_all(&folder).expect("a directory below target/ can be created");
+    let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join("full-disk");
+    fs::create_dir_all(&dir).expect("a directory below target/ can be created");
     let mount = |rest: &str| {
         let script = format!("mount -t tmpfs -o {DISK} seedlog \"$0\" && {rest}");
         let mut command = Command::new("unshare");
         command.args(["--user", "--map-root-user", "--mount", "sh", "-c", &script]);
-        command.arg(&folder);
+        command.arg(&dir);
         command
     };
     let may_mount = mount("true")
@@ -50,15 +50,15 @@ fn main() {
     let own = std::env::current_exe().expect("this program has a path");
     let status = mount("exec \"$1\"")
         .arg(own)
-        .env(MOUNTED, &folder)
+        .env(MOUNTED, &dir)
         .status()
         .expect("it could be started a moment ago");
     assert!(status.success(), "{status}");
 }
 
-fn fill(folder: &Path) {
+fn fill(dir: &Path) {
     let quick = "log.retention.check.interval.ms=500\n";
-    let site = Site::new(&folder.join("broker"), None, quick);
+    let site = Site::new(&dir.join("broker"), None, quick);
     let process = site.start();
     let mut client = connect(&site);
     let delay = ("file.delete.delay.ms", "100");
@@ -97,7 +97,9 @@ fn fill(folder: &Path) {
     println!("all of it is there, after a kill -9 too");
 
     let middle = written[written.len() / 2];
-    let moved = client.delete_records("bulk", 0, middle).expect("a response");
+    let moved = client
+        .delete_records("bulk", 0, middle)
+        .expect("a response");
     assert_eq!(moved, (middle, 0), "records can be deleted on a full disk");
     await_room(&mut client, &mut process, "bulk", &mut written);
     fill_up(&mut client, &mut written);
@@ -107,11 +109,11 @@ fn fill(folder: &Path) {
     let error = client.delete_topic("bulk").expect("a response");
     assert_eq!(error, 0, "a topic can be deleted on a full disk");
     await_room(&mut client, &mut process, "kept", &mut Vec::new());
-    let mut refused = 0;
+    let mut rejected = 0;
     for number in 0..400 {
         while !produce(&mut client, "kept", number).1 {
-            refused += 1;
-            assert!(refused < 10_000, "retention makes no room");
+            rejected += 1;
+            assert!(rejected < 10_000, "retention makes no room");
             thread::sleep(Duration::from_millis(10));
         }
     }
@@ -194,14 +196,14 @@ fn produce(client: &mut Connection, topic: &str, number: usize) -> (i64, bool) {
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
     let now = now.expect("the clock is past 1970").as_millis();
     let batch = Batch::of(&[value(number)], i64::try_from(now).expect("a time"));
-    let answers = client
+    let responses = client
         .produce(topic, -1, &[(0, batch.bytes)])
         .expect("a response");
     assert!(
-        [0, STORAGE_ERROR].contains(&answers[0].error),
-        "{answers:?}"
+        [0, STORAGE_ERROR].contains(&responses[0].error),
+        "{responses:?}"
     );
-    (answers[0].base_offset, answers[0].error == 0)
+    (responses[0].base_offset, responses[0].error == 0)
 }
 
 /// Produces until the disk is full, and records the acknowledged offsets.
@@ -219,10 +221,10 @@ fn fill_up(client: &mut Connection, written: &mut Vec<i64>) {
 /// Checks that the log from an offset on holds exactly the acknowledged records.
 fn check(client: &mut Connection, written: &[i64], from: i64) {
     let found = client.read_all("bulk", 0, from).expect("a response");
-    let promised = written.iter().enumerate();
-    let promised: Vec<_> = promised.filter(|(_, offset)| **offset >= from).collect();
-    assert_eq!(found.len(), promised.len());
-    for (batch, (number, offset)) in found.iter().zip(promised) {
+    let acked = written.iter().enumerate();
+    let acked: Vec<_> = acked.filter(|(_, offset)| **offset >= from).collect();
+    assert_eq!(found.len(), acked.len());
+    for (batch, (number, offset)) in found.iter().zip(acked) {
         assert_eq!(batch.base_offset(), *offset);
         assert!(
             batch.values() == [value(number)],
@@ -233,7 +235,7 @@ fn check(client: &mut Connection, written: &[i64], from: i64) {
 
 /// Waits until a topic accepts writes again.
 fn await_room(client: &mut Connection, process: &mut Process, topic: &str, written: &mut Vec<i64>) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         assert!(process.alive(), "a full disk ends no broker");
         let (offset, is_taken) = produce(client, topic, written.len());

@@ -24,7 +24,7 @@ use seedlog_test_support::{
 type Acknowledged = BTreeMap<(String, i32), BTreeMap<i64, Vec<u64>>>;
 
 /// One acknowledged batch: its topic and partition, its base offset, and the ids of its records.
-type Answer = ((String, i32), i64, Vec<u64>);
+type Ack = ((String, i32), i64, Vec<u64>);
 
 const TOPIC: &str = "load";
 const PARTITIONS: i32 = 3;
@@ -32,7 +32,7 @@ const PRODUCERS: u64 = 4;
 const IN_FLIGHT: usize = 5;
 
 /// The number of acknowledged batches, over all rounds.
-static ANSWERS: AtomicU64 = AtomicU64::new(0);
+static ACKED_BATCHES: AtomicU64 = AtomicU64::new(0);
 
 fn main() {
     let (rounds, seed) = arguments();
@@ -42,7 +42,7 @@ fn main() {
         None,
         "",
     );
-    let mut dice = Dice(seed);
+    let mut rng = Rng(seed);
     let mut acknowledged = Acknowledged::new();
     let mut fastest = Duration::MAX;
     for round in 0..rounds {
@@ -60,11 +60,11 @@ fn main() {
             assert_eq!(error, 0, "creating the topic");
         }
         let held = verify(&mut connection, &acknowledged);
-        let before = ANSWERS.load(Ordering::Relaxed);
-        let load = begin_load(&site, round, &mut dice);
+        let before = ACKED_BATCHES.load(Ordering::Relaxed);
+        let load = begin_load(&site, round, &mut rng);
         let fresh = create_and_fill(&mut connection, round).expect("the broker runs");
-        let life = Duration::from_millis(20 + dice.roll() % 380);
-        await_answer(before);
+        let life = Duration::from_millis(20 + rng.roll() % 380);
+        await_ack(before);
         thread::sleep(life);
         let gently = round % 8 == 7;
         if gently {
@@ -72,12 +72,12 @@ fn main() {
             assert!(status.success(), "SIGTERM ended the broker with {status}");
         } else {
             process.kill();
-            harm(&site, round, &mut dice);
+            inject_crash_effects(&site, round, &mut rng);
         }
-        let answers = load
+        let responses = load
             .into_iter()
             .flat_map(|producer| producer.join().expect("a producer does not fail"));
-        let gained = note(&mut acknowledged, answers.chain([fresh]));
+        let gained = note(&mut acknowledged, responses.chain([fresh]));
         println!(
             "round {round:2}: {held} records checked, ready after {} ms, {} after {} ms, {gained} acknowledged",
             start.as_millis(),
@@ -91,22 +91,22 @@ fn main() {
         Connection::open(site.address()).expect("a ready broker accepts connections");
     let held = verify(&mut connection, &acknowledged);
     drop(process);
-    let promised: usize = acknowledged
+    let acked: usize = acknowledged
         .values()
         .flat_map(BTreeMap::values)
         .map(Vec::len)
         .sum();
     println!(
-        "{promised} acknowledged records are all there, of {held}; fastest start {} ms",
+        "{acked} acknowledged records are all there, of {held}; fastest start {} ms",
         fastest.as_millis()
     );
     println!("{rounds} passed, 0 failed");
 }
 
 /// Waits for an acknowledgement, so that every round has one even on a slow machine.
-fn await_answer(before: u64) {
+fn await_ack(before: u64) {
     let deadline = Instant::now() + Duration::from_secs(60);
-    while ANSWERS.load(Ordering::Relaxed) == before {
+    while ACKED_BATCHES.load(Ordering::Relaxed) == before {
         assert!(
             Instant::now() < deadline,
             "no batch was acknowledged for a minute"
@@ -131,21 +131,21 @@ fn arguments() -> (u64, u64) {
 }
 
 /// Starts the producers, which end when the broker does.
-fn begin_load(site: &Site, round: u64, dice: &mut Dice) -> Vec<JoinHandle<Vec<Answer>>> {
+fn begin_load(site: &Site, round: u64, rng: &mut Rng) -> Vec<JoinHandle<Vec<Ack>>> {
     let begin = |producer| {
-        let (address, dice) = (site.address(), Dice(dice.roll()));
-        thread::spawn(move || produce(address, round << 8 | producer, dice))
+        let (address, rng) = (site.address(), Rng(rng.roll()));
+        thread::spawn(move || produce(address, round << 8 | producer, rng))
     };
     (0..PRODUCERS).map(begin).collect()
 }
 
 /// Adds a round's batches to `acknowledged`; returns their number of records.
-fn note(acknowledged: &mut Acknowledged, answers: impl Iterator<Item = Answer>) -> usize {
+fn note(acknowledged: &mut Acknowledged, responses: impl Iterator<Item = Ack>) -> usize {
     let mut gained = 0;
-    for (place, base_offset, ids) in answers {
+    for (key, base_offset, ids) in responses {
         gained += ids.len();
         let twice = acknowledged
-            .entry(place)
+            .entry(key)
             .or_default()
             .insert(base_offset, ids);
         assert_eq!(twice, None, "offset {base_offset} was acknowledged twice");
@@ -154,11 +154,11 @@ fn note(acknowledged: &mut Acknowledged, answers: impl Iterator<Item = Answer>) 
 }
 
 /// In some rounds, simulates the effects of a crash: a torn write or missing indexes.
-fn harm(site: &Site, round: u64, dice: &mut Dice) {
+fn inject_crash_effects(site: &Site, round: u64, rng: &mut Rng) {
     for partition in 0..PARTITIONS {
-        let folder = site.partition(TOPIC, partition);
+        let dir = site.partition(TOPIC, partition);
         let files = || {
-            fs::read_dir(&folder)
+            fs::read_dir(&dir)
                 .expect("the partition has a directory")
                 .map(|entry| entry.expect("an entry").path())
         };
@@ -170,13 +170,13 @@ fn harm(site: &Site, round: u64, dice: &mut Dice) {
         if round % 3 == 1 {
             let logs: Vec<PathBuf> = with("log");
             let last = logs.into_iter().max().expect("a log has an active segment");
-            let cut = batch(&[id(round << 8 | 0xfe, 0)]);
-            let kept = 1 + usize::try_from(dice.roll()).expect("64 bits") % (cut.len() - 1);
+            let torn = batch(&[id(round << 8 | 0xfe, 0)]);
+            let kept = 1 + usize::try_from(rng.roll()).expect("64 bits") % (torn.len() - 1);
             let mut last = File::options()
                 .append(true)
                 .open(last)
                 .expect("the segment can be opened");
-            last.write_all(&cut[..kept])
+            last.write_all(&torn[..kept])
                 .expect("the segment can be written");
         }
         if round % 4 == 2 {
@@ -190,7 +190,7 @@ fn harm(site: &Site, round: u64, dice: &mut Dice) {
 }
 
 /// Creates and fills a topic for this round: a new topic must survive the kill too.
-fn create_and_fill(connection: &mut Connection, round: u64) -> io::Result<Answer> {
+fn create_and_fill(connection: &mut Connection, round: u64) -> io::Result<Ack> {
     let topic = format!("made.{round}");
     assert_eq!(
         connection.create_topic(&topic, 1, &[])?,
@@ -198,9 +198,9 @@ fn create_and_fill(connection: &mut Connection, round: u64) -> io::Result<Answer
         "creating {topic}"
     );
     let ids = vec![id(round << 8 | 0xff, 0)];
-    let answer = connection.produce(&topic, -1, &[(0, batch(&ids))])?[0];
+    let response = connection.produce(&topic, -1, &[(0, batch(&ids))])?[0];
     assert_eq!(
-        (answer.error, answer.base_offset),
+        (response.error, response.base_offset),
         (0, 0),
         "the first record of {topic}"
     );
@@ -208,7 +208,7 @@ fn create_and_fill(connection: &mut Connection, round: u64) -> io::Result<Answer
 }
 
 /// Keeps requests in flight until the broker dies; returns the acknowledged batches.
-fn produce(address: SocketAddr, producer: u64, mut dice: Dice) -> Vec<Answer> {
+fn produce(address: SocketAddr, producer: u64, mut rng: Rng) -> Vec<Ack> {
     let mut acknowledged = Vec::new();
     let mut pending: VecDeque<(i32, BTreeMap<i32, Vec<u64>>)> = VecDeque::new();
     let mut sequence = 0;
@@ -219,9 +219,9 @@ fn produce(address: SocketAddr, producer: u64, mut dice: Dice) -> Vec<Answer> {
     loop {
         while pending.len() < IN_FLIGHT {
             let mut ids: BTreeMap<i32, Vec<u64>> = BTreeMap::new();
-            for _ in 0..=dice.roll() % 2 {
-                let partition = i32::try_from(dice.roll() % 3).expect("below three");
-                let records = 1 + dice.roll() % 8;
+            for _ in 0..=rng.roll() % 2 {
+                let partition = i32::try_from(rng.roll() % 3).expect("below three");
+                let records = 1 + rng.roll() % 8;
                 ids.insert(
                     partition,
                     (sequence..sequence + records)
@@ -239,21 +239,21 @@ fn produce(address: SocketAddr, producer: u64, mut dice: Dice) -> Vec<Answer> {
             };
             pending.push_back((sent, ids));
         }
-        let Ok((answered, body)) = connection.receive() else {
+        let Ok((received, body)) = connection.receive() else {
             return acknowledged;
         };
         let (sent, mut ids) = pending.pop_front().expect("requests are in flight");
-        assert_eq!(answered, sent, "responses are in request order");
-        for answer in raw::produced(&body) {
+        assert_eq!(received, sent, "responses are in request order");
+        for response in raw::produced(&body) {
             // A stopping broker may reject a batch, which then has no guarantee.
             let ids = ids
-                .remove(&answer.partition)
+                .remove(&response.partition)
                 .expect("a response for each partition");
-            if answer.error == 0 {
-                ANSWERS.fetch_add(1, Ordering::Relaxed);
+            if response.error == 0 {
+                ACKED_BATCHES.fetch_add(1, Ordering::Relaxed);
                 acknowledged.push((
-                    (TOPIC.to_owned(), answer.partition),
-                    answer.base_offset,
+                    (TOPIC.to_owned(), response.partition),
+                    response.base_offset,
                     ids,
                 ));
             }
@@ -268,19 +268,19 @@ fn verify(connection: &mut Connection, acknowledged: &Acknowledged) -> usize {
         .expect("a response")
         .into_iter()
         .collect();
-    let mut places: Vec<(String, i32)> = (0..PARTITIONS)
+    let mut partitions: Vec<(String, i32)> = (0..PARTITIONS)
         .map(|partition| (TOPIC.to_owned(), partition))
         .collect();
-    places.extend(
+    partitions.extend(
         acknowledged
             .keys()
             .filter(|(topic, _)| topic != TOPIC)
             .cloned(),
     );
     let mut seen = HashSet::new();
-    for (topic, partition) in places {
+    for (topic, partition) in partitions {
         assert!(topics.contains(&topic), "{topic} is gone");
-        let mut promised = acknowledged
+        let mut acked = acknowledged
             .get(&(topic.clone(), partition))
             .cloned()
             .unwrap_or_default();
@@ -303,9 +303,9 @@ fn verify(connection: &mut Connection, acknowledged: &Acknowledged) -> usize {
                 batch.next_offset(),
                 next + i64::try_from(ids.len()).expect("the record count fits")
             );
-            if let Some(promised) = promised.remove(&next) {
+            if let Some(acked) = acked.remove(&next) {
                 assert_eq!(
-                    ids, promised,
+                    ids, acked,
                     "{topic}-{partition} holds something else at {next}"
                 );
             }
@@ -318,8 +318,8 @@ fn verify(connection: &mut Connection, acknowledged: &Acknowledged) -> usize {
             next = batch.next_offset();
         }
         assert!(
-            promised.is_empty(),
-            "{topic}-{partition} ends at {next}, and lacks acknowledged {promised:x?}"
+            acked.is_empty(),
+            "{topic}-{partition} ends at {next}, and lacks acknowledged {acked:x?}"
         );
         let (error, _, end) = connection
             .offset_at(&topic, partition, -1)
@@ -344,10 +344,10 @@ fn batch(ids: &[u64]) -> Vec<u8> {
 
 /// Returns a record's value: its id and up to a kilobyte derived from it.
 fn value(id: u64) -> Vec<u8> {
-    let mut dice = Dice(id);
-    let size = dice.roll() % 1000;
+    let mut rng = Rng(id);
+    let size = rng.roll() % 1000;
     let mut value = id.to_be_bytes().to_vec();
-    value.extend((0..size).map(|_| dice.roll().to_le_bytes()[0]));
+    value.extend((0..size).map(|_| rng.roll().to_le_bytes()[0]));
     value
 }
 
@@ -359,9 +359,9 @@ fn checked_id(found: &[u8]) -> u64 {
 }
 
 /// A seeded pseudorandom generator.
-struct Dice(u64);
+struct Rng(u64);
 
-impl Dice {
+impl Rng {
     fn roll(&mut self) -> u64 {
         // SplitMix64.
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);

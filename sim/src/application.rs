@@ -33,9 +33,13 @@ pub(crate) enum Observation {
     /// An audit saw a wrong result.
     Mismatch(crate::audit::Mismatch),
     /// The values of this producer (their upper 32 bits) are written idempotently, in ascending order.
-    Idempotent { producer: u64 },
+    Idempotent {
+        producer: u64,
+    },
     /// InitProducerId returned an id.
-    ProducerId { id: i64 },
+    ProducerId {
+        id: i64,
+    },
     /// A batch was rejected as out of order although its predecessor had been acknowledged at offset `previous`, and
     /// created at `since`.
     OutOfOrder {

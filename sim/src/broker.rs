@@ -5,7 +5,7 @@ use std::fmt;
 use seedlog_core::{
     batch::Validator,
     broker::{self, Broker, CompressedProduce, Input, Output},
-    replication::{FlushRule, PartitionState},
+    replication::{FlushPolicy, PartitionState},
     time::{Instant, Now},
 };
 
@@ -99,7 +99,7 @@ impl Node for Today {
                 follower_ends: partition.follower_ends,
                 epochs: partition.epochs,
                 offline,
-                durable: partition.rule == FlushRule::Durable,
+                durable: partition.rule == FlushPolicy::Durable,
             });
         }
     }

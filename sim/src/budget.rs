@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn single_copy_allows_no_damage_to_what_cannot_be_made_again() {
+    fn single_replica_allows_corruption_only_of_rebuildable_files() {
         let budget = Budget::single(true);
         assert!(budget.allows(&damage("*.index"), 0));
         assert!(!budget.allows(&damage("*.log"), 0));
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn second_copy_pays_for_one_lost_disk() {
+    fn second_replica_allows_one_lost_disk() {
         let budget = Budget {
             replication_factor: 3,
             min_isr: 2,

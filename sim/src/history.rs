@@ -6,8 +6,8 @@ use seedlog_core::ids::Uuid;
 
 pub use crate::places::Places;
 use crate::{
+    admin_operation::Order,
     batch::{SeenRecord, ValueId},
-    order::Order,
 };
 
 /// One produce of one batch, over all its transmissions.

@@ -31,6 +31,7 @@
     allow(dead_code, reason = "the hooks of the kit")
 )]
 
+mod admin_operation;
 mod aim;
 mod application;
 mod audit;
@@ -54,7 +55,7 @@ pub mod driver;
 #[doc(hidden)]
 pub mod engine;
 #[doc(hidden)]
-pub mod ghost;
+pub mod flushed_offsets;
 mod glob;
 #[doc(hidden)]
 pub mod group;
@@ -64,14 +65,13 @@ mod kind;
 #[cfg(all(feature = "madsim", madsim))]
 pub mod kit;
 #[doc(hidden)]
-pub mod marks;
+pub mod model;
 #[doc(hidden)]
 pub mod nemesis;
 #[doc(hidden)]
 pub mod network;
 #[doc(hidden)]
 pub mod node;
-mod order;
 #[doc(hidden)]
 pub mod places;
 pub mod plan;
@@ -95,3 +95,7 @@ pub mod transaction;
 mod trigger;
 #[doc(hidden)]
 pub mod workload;
+
+// Released names.
+#[doc(hidden)]
+pub use self::{flushed_offsets as marks, model as ghost};

@@ -7,10 +7,12 @@ use std::collections::BTreeSet;
 
 use seedlog_core::ids::{TopicName, TopicPartition, Uuid};
 
-use crate::{disk::Disk, group::OFFSETS_TOPIC, history::Place, marks, share, transaction};
+use crate::{
+    disk::Disk, flushed_offsets, group::OFFSETS_TOPIC, history::Place, share, transaction,
+};
 
 /// Separates a topic name from its incarnation number. It is illegal in topic names.
-const MARK: char = '~';
+const INCARNATION_SEPARATOR: char = '~';
 
 /// The partitions of a scenario, by index.
 #[derive(Clone, Debug, Default)]
@@ -161,7 +163,7 @@ impl Places {
         let number = self.partitions.iter().filter(same).count() + 1;
         self.partitions.push(Entry {
             partition: TopicPartition {
-                topic: TopicName::new(&format!("{}{MARK}{number}", named.topic)),
+                topic: TopicName::new(&format!("{}{INCARNATION_SEPARATOR}{number}", named.topic)),
                 partition: named.partition,
             },
             topic_id: Some(topic_id),
@@ -194,8 +196,9 @@ impl Places {
             return true;
         };
         let partition = real(partition);
-        marks::topic_of(disk, &partition).is_some_and(|found| found == topic_id.to_string())
-            || marks::of_topic(disk, &topic_id.to_string(), partition.partition) > Some(0)
+        flushed_offsets::topic_of(disk, &partition)
+            .is_some_and(|found| found == topic_id.to_string())
+            || flushed_offsets::of_topic(disk, &topic_id.to_string(), partition.partition) > Some(0)
     }
 }
 
@@ -203,7 +206,9 @@ impl Places {
 #[must_use]
 pub fn real(partition: &TopicPartition) -> TopicPartition {
     let name = partition.topic.as_str();
-    let name = name.split_once(MARK).map_or(name, |(name, _)| name);
+    let name = name
+        .split_once(INCARNATION_SEPARATOR)
+        .map_or(name, |(name, _)| name);
     TopicPartition {
         topic: TopicName::new(name),
         partition: partition.partition,
@@ -217,7 +222,7 @@ pub fn folder(partition: &TopicPartition) -> String {
     let topic = partition
         .topic
         .as_str()
-        .split(MARK)
+        .split(INCARNATION_SEPARATOR)
         .next()
         .unwrap_or_default();
     [topic, "-", &partition.partition.to_string()].concat()
@@ -235,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn topic_of_another_id_gets_places_of_its_own_and_the_same_folders() {
+    fn recreated_topic_gets_new_indexes_and_the_same_directories() {
         let [old, new, newest] = [1, 2, 3].map(|byte| Uuid([byte; 16]));
         let mut places = Places::new(vec![named(0), named(1)]);
         assert_eq!(places.admit(&named(0), old), Some((Place(0), Place(0))));

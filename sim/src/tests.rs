@@ -6,13 +6,13 @@ use crate::{
     plan::{Fault, Glob, Moment, OpKind, Trigger},
     report::Report,
     run::{Watch, compare},
-    scenario::{Producers, Rule, Scenario},
+    scenario::{FlushPolicy, Producers, Scenario},
     toy::{Bug, release},
 };
 
 fn scenario() -> Scenario {
     Scenario::new("toy", "toy")
-        .topic("d", 2, Rule::Durable)
+        .topic("d", 2, FlushPolicy::Durable)
         .producers(Producers::new(1, Acks::All))
         .producers(Producers::new(1, Acks::Leader))
         .readers(2)
@@ -51,11 +51,11 @@ fn sound_broker_survives_power_losses() {
 }
 
 #[test]
-fn replicated_rule_loses_unsynced_records_and_the_loss_is_counted() {
+fn replicated_policy_loses_unsynced_records_and_the_loss_is_counted() {
     let mut lost = 0;
     for seed in 0..10 {
         let scenario = Scenario::new("toy", "toy")
-            .topic("r", 2, Rule::Replicated)
+            .topic("r", 2, FlushPolicy::Replicated)
             .producers(Producers::new(2, Acks::All))
             .readers(1)
             .lasting_ms(3_000)
@@ -75,7 +75,7 @@ fn replicated_rule_loses_unsynced_records_and_the_loss_is_counted() {
 }
 
 #[test]
-fn early_answer_is_found_by_commit_durable() {
+fn early_response_is_found_by_commit_durable() {
     let report = hunt(&losing_power(5), Bug::AckBeforeSync);
     assert_eq!(report.failed_checker(), Some("CommitDurable"), "{report}");
     assert!(report.to_string().contains("SEEDLOG_SEED=0x"), "{report}");
@@ -83,18 +83,18 @@ fn early_answer_is_found_by_commit_durable() {
 }
 
 #[test]
-fn missing_folder_sync_is_found() {
-    let report = hunt(&losing_power(5), Bug::NoFolderSync);
+fn missing_directory_sync_is_found() {
+    let report = hunt(&losing_power(5), Bug::NoDirectorySync);
     assert_eq!(report.failed_checker(), Some("CommitDurable"), "{report}");
 }
 
 #[test]
-fn cut_at_start_is_found_by_the_recovery_oracle() {
+fn truncation_at_startup_is_found_by_the_recovery_oracle() {
     let crash = Fault::Crash {
         node: 0,
         down_ms: 10,
     };
-    let report = hunt(&scenario().fault_at(2_000, crash), Bug::CutsAtStart);
+    let report = hunt(&scenario().fault_at(2_000, crash), Bug::TruncatesAtStart);
     assert_eq!(report.failed_checker(), Some("RecoveryOracle"), "{report}");
 }
 
@@ -114,7 +114,7 @@ fn offset_given_twice_is_found() {
 }
 
 #[test]
-fn broker_that_stops_answering_is_found_by_produce_answered() {
+fn unresponsive_broker_is_found() {
     let crash = Fault::Crash {
         node: 0,
         down_ms: 10,

@@ -11,9 +11,9 @@ use seedlog_core::{
     ids::{ConnectionId, Epoch, NodeId, TopicName, TopicPartition, Uuid},
     protocol::{
         DecodeLimits, ErrorCode, FetchPartitionResponse, FetchRecords, FetchResponse,
-        FetchTopicResponse, Few, FramePart, Listener, ProducePartitionResponse, ProduceResponse,
-        ProduceTopicResponse, Request, RequestBody, decode_request, encode_fetch_response,
-        encode_response,
+        FetchTopicResponse, FramePart, Listener, ProducePartitionResponse, ProduceResponse,
+        ProduceTopicResponse, Request, RequestBody, SmallArray, decode_request,
+        encode_fetch_response, encode_response,
         messages::{
             CreatableTopicResult, CreateTopicsResponseData, ListOffsetsPartitionResponse,
             ListOffsetsResponseData, ListOffsetsTopicResponse,
@@ -38,9 +38,9 @@ pub(crate) enum Bug {
     /// Acknowledges before the fsync, even under `durable`.
     AckBeforeSync,
     /// Never fsyncs directories.
-    NoFolderSync,
+    NoDirectorySync,
     /// Forgets the last batch at each start.
-    CutsAtStart,
+    TruncatesAtStart,
     /// Panics at the hundredth produce.
     Panics,
     /// Gives two batches the same offset once.
@@ -67,7 +67,7 @@ struct Log {
 type Slot = (ConnectionId, u64);
 
 #[derive(Debug)]
-enum Doing {
+enum PendingOperation {
     ListRoot,
     ListFolder(TopicPartition),
     MakeFolder(TopicPartition),
@@ -82,7 +82,7 @@ enum Doing {
 pub(crate) struct Toy {
     bug: Bug,
     queue: StorageQueue,
-    doing: BTreeMap<u64, Doing>,
+    doing: BTreeMap<u64, PendingOperation>,
     out: VecDeque<Output>,
     logs: Vec<Log>,
     starting: usize,
@@ -118,11 +118,11 @@ impl Toy {
             restarted: false,
             failed: false,
         };
-        toy.submit(Doing::ListRoot, FileOp::List { dir: root() });
+        toy.submit(PendingOperation::ListRoot, FileOp::List { dir: root() });
         toy
     }
 
-    fn submit(&mut self, doing: Doing, op: FileOp) {
+    fn submit(&mut self, doing: PendingOperation, op: FileOp) {
         let id = self.queue.submit(Owner(0), op);
         self.doing.insert(id.seq, doing);
     }
@@ -136,7 +136,7 @@ impl Toy {
             Err(fault) => return self.fail(&format!("{doing:?}: {fault}")),
         };
         match (doing, result) {
-            (Doing::ListRoot, OpResult::Listing(entries)) => {
+            (PendingOperation::ListRoot, OpResult::Listing(entries)) => {
                 self.starting = 0;
                 for entry in entries.iter().filter(|entry| entry.kind == EntryKind::Dir) {
                     if let Some((topic, number)) = entry.name.rsplit_once('-') {
@@ -146,31 +146,38 @@ impl Toy {
                         };
                         self.restarted = true;
                         self.starting += 1;
-                        let dir = folder(&partition);
-                        self.submit(Doing::ListFolder(partition), FileOp::List { dir });
+                        let dir = directory(&partition);
+                        self.submit(
+                            PendingOperation::ListFolder(partition),
+                            FileOp::List { dir },
+                        );
                     }
                 }
                 self.maybe_ready();
             }
-            (Doing::ListFolder(partition), _) | (Doing::MakeFolder(partition), _) => {
+            (PendingOperation::ListFolder(partition), _)
+            | (PendingOperation::MakeFolder(partition), _) => {
                 self.open(partition);
             }
-            (Doing::Open(log), OpResult::Opened { len }) => {
+            (PendingOperation::Open(log), OpResult::Opened { len }) => {
                 let file = self.logs[log].file;
                 let len = u32::try_from(len).unwrap_or(u32::MAX);
-                self.submit(Doing::Load(log), FileOp::Read { file, at: 0, len });
+                self.submit(
+                    PendingOperation::Load(log),
+                    FileOp::Read { file, at: 0, len },
+                );
             }
-            (Doing::Load(log), OpResult::Data(bytes)) => self.load(log, bytes),
-            (Doing::Cut(log), _) => self.sync(vec![log]),
-            (Doing::Write(log, end), _) => self.wrote(log, end),
-            (Doing::Sync(covered), _) => self.synced(covered),
+            (PendingOperation::Load(log), OpResult::Data(bytes)) => self.load(log, bytes),
+            (PendingOperation::Cut(log), _) => self.sync(vec![log]),
+            (PendingOperation::Write(log, end), _) => self.wrote(log, end),
+            (PendingOperation::Sync(covered), _) => self.synced(covered),
             (doing, result) => self.fail(&format!("{doing:?} answered by {result:?}")),
         }
     }
 
     fn open(&mut self, partition: TopicPartition) {
         let file = self.queue.new_file();
-        let path = folder(&partition).join("00000000000000000000.log");
+        let path = directory(&partition).join("00000000000000000000.log");
         let log = self.logs.len();
         self.logs.push(Log {
             durable: !partition.topic.as_str().starts_with('r'),
@@ -185,7 +192,10 @@ impl Toy {
             open: false,
         });
         let create = true;
-        self.submit(Doing::Open(log), FileOp::Open { file, path, create });
+        self.submit(
+            PendingOperation::Open(log),
+            FileOp::Open { file, path, create },
+        );
     }
 
     fn load(&mut self, log: usize, bytes: Bytes) {
@@ -199,13 +209,13 @@ impl Toy {
             known.end = header.last + 1;
             known.ends.push((known.end, at));
         }
-        if self.bug == Bug::CutsAtStart && known.ends.len() > 1 {
+        if self.bug == Bug::TruncatesAtStart && known.ends.len() > 1 {
             known.ends.pop();
             (known.end, at) = known.ends[known.ends.len() - 1];
         }
         known.bytes = bytes[..at].to_vec();
         let (file, len) = (known.file, u64::try_from(at).unwrap_or(u64::MAX));
-        self.submit(Doing::Cut(log), FileOp::Truncate { file, len });
+        self.submit(PendingOperation::Cut(log), FileOp::Truncate { file, len });
     }
 
     fn sync(&mut self, logs: Vec<usize>) {
@@ -217,10 +227,10 @@ impl Toy {
         let files = files.collect();
         let mut dirs: Vec<FilePath> = logs
             .iter()
-            .map(|log| folder(&self.logs[*log].partition))
+            .map(|log| directory(&self.logs[*log].partition))
             .collect();
         dirs.push(root());
-        if self.bug == Bug::NoFolderSync {
+        if self.bug == Bug::NoDirectorySync {
             dirs.clear();
         }
         let covered = logs.iter().map(|log| {
@@ -229,14 +239,17 @@ impl Toy {
             (*log, end)
         });
         let covered = covered.collect();
-        self.submit(Doing::Sync(covered), FileOp::Sync { files, dirs });
+        self.submit(
+            PendingOperation::Sync(covered),
+            FileOp::Sync { files, dirs },
+        );
     }
 
     fn wrote(&mut self, log: usize, end: i64) {
         let known = &mut self.logs[log];
         known.written = known.written.max(end);
         if !known.durable || self.bug == Bug::AckBeforeSync {
-            self.answer(log);
+            self.response(log);
         }
         self.maybe_sync();
     }
@@ -260,7 +273,7 @@ impl Toy {
                 }));
                 self.maybe_ready();
             }
-            self.answer(log);
+            self.response(log);
         }
         let (done, waiting): (Vec<_>, Vec<_>) = std::mem::take(&mut self.creating)
             .into_iter()
@@ -287,7 +300,7 @@ impl Toy {
         }
     }
 
-    fn answer(&mut self, log: usize) {
+    fn response(&mut self, log: usize) {
         let counted = self.high_watermark(log);
         while let Some((end, ..)) = self.logs[log].waiting.front()
             && *end <= counted
@@ -374,10 +387,10 @@ impl Toy {
         if body.acks == 0 {
             return;
         }
-        let answer = ProduceResponse {
-            topics: Few::one(ProduceTopicResponse {
+        let response = ProduceResponse {
+            topics: SmallArray::one(ProduceTopicResponse {
                 name: topic.name.clone(),
-                partitions: Few::one(ProducePartitionResponse {
+                partitions: SmallArray::one(ProducePartitionResponse {
                     index: part.index,
                     error_code: code,
                     base_offset: base,
@@ -392,7 +405,8 @@ impl Toy {
             ..Default::default()
         };
         let header = &request.header;
-        let frame = encode_response(header.version, header.correlation_id, answer.into()).unwrap();
+        let frame =
+            encode_response(header.version, header.correlation_id, response.into()).unwrap();
         match log.filter(|_| code == ErrorCode::None) {
             Some(log) => self.logs[log].waiting.push_back((end, slot, frame)),
             None => self.send(slot, frame),
@@ -418,7 +432,10 @@ impl Toy {
         known.ends.push((known.end, known.bytes.len()));
         let (file, end) = (known.file, known.end);
         let data = WriteData::from_body(bytes.into());
-        self.submit(Doing::Write(log, end), FileOp::Write { file, at, data });
+        self.submit(
+            PendingOperation::Write(log, end),
+            FileOp::Write { file, at, data },
+        );
         (base, end)
     }
 
@@ -453,10 +470,10 @@ impl Toy {
                 slice = Bytes::copy_from_slice(&known.bytes[at(first)..at(last)]);
             }
         }
-        let answer = FetchResponse {
-            topics: Few::one(FetchTopicResponse {
+        let response = FetchResponse {
+            topics: SmallArray::one(FetchTopicResponse {
                 topic: topic.topic.clone(),
-                partitions: Few::one(FetchPartitionResponse {
+                partitions: SmallArray::one(FetchPartitionResponse {
                     partition_index: part.partition,
                     error_code: code,
                     high_watermark,
@@ -473,7 +490,8 @@ impl Toy {
             ..Default::default()
         };
         let header = &request.header;
-        let parts = encode_fetch_response(header.version, header.correlation_id, &answer).unwrap();
+        let parts =
+            encode_fetch_response(header.version, header.correlation_id, &response).unwrap();
         let mut whole = BytesMut::new();
         for part in parts.parts {
             match part {
@@ -491,7 +509,7 @@ impl Toy {
         let topic = &body.topics[0];
         let part = &topic.partitions[0];
         let log = self.find(topic.name.as_str(), part.partition_index);
-        let answer = ListOffsetsResponseData {
+        let response = ListOffsetsResponseData {
             topics: vec![ListOffsetsTopicResponse {
                 name: topic.name.clone(),
                 partitions: vec![ListOffsetsPartitionResponse {
@@ -509,7 +527,8 @@ impl Toy {
             ..Default::default()
         };
         let header = &request.header;
-        let frame = encode_response(header.version, header.correlation_id, answer.into()).unwrap();
+        let frame =
+            encode_response(header.version, header.correlation_id, response.into()).unwrap();
         self.send(slot, frame);
     }
 
@@ -532,16 +551,20 @@ impl Toy {
                     topic: TopicName::new(topic.name.as_str()),
                     partition,
                 };
-                let dir = folder(&partition);
-                self.submit(Doing::MakeFolder(partition), FileOp::CreateDir { dir });
+                let dir = directory(&partition);
+                self.submit(
+                    PendingOperation::MakeFolder(partition),
+                    FileOp::CreateDir { dir },
+                );
             }
         }
-        let answer = CreateTopicsResponseData {
+        let response = CreateTopicsResponseData {
             topics,
             ..Default::default()
         };
         let header = &request.header;
-        let frame = encode_response(header.version, header.correlation_id, answer.into()).unwrap();
+        let frame =
+            encode_response(header.version, header.correlation_id, response.into()).unwrap();
         if made == 0 {
             self.send(slot, frame);
         } else {
@@ -633,6 +656,6 @@ fn root() -> FilePath {
     FilePath::root(LogDirId(0))
 }
 
-fn folder(partition: &TopicPartition) -> FilePath {
+fn directory(partition: &TopicPartition) -> FilePath {
     root().join(&partition.to_string())
 }

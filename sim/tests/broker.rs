@@ -5,12 +5,12 @@ use seedlog_sim::{
     disk::Survival,
     history::Acks,
     plan::Fault,
-    scenario::{Producers, Rule, Scenario},
+    scenario::{FlushPolicy, Producers, Scenario},
 };
 
 fn scenario() -> Scenario {
     Scenario::new("broker", "broker")
-        .topic("orders", 2, Rule::Durable)
+        .topic("orders", 2, FlushPolicy::Durable)
         .producers(Producers::new(2, Acks::All))
         .readers(1)
         .lasting_ms(5_000)

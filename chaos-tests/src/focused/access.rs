@@ -5,7 +5,7 @@ use seedlog_sim::{
     history::Acks,
     plan::{Audit, Fault},
     random::Stream,
-    scenario::{Producers, Rule, Scenario},
+    scenario::{FlushPolicy, Producers, Scenario},
 };
 
 /// ACLs and quotas change while nodes restart from metadata snapshots.
@@ -30,7 +30,7 @@ pub(super) fn single(mut scenario: Scenario, stream: &mut Stream) -> Scenario {
         )
         .property("allow.everyone.if.no.acl.found", "true")
         .property("metadata.log.max.record.bytes.between.snapshots", "1024")
-        .topic("t0", 1, Rule::Durable)
+        .topic("t0", 1, FlushPolicy::Durable)
         .idempotent_producers(Producers {
             pause_ms: (100, 300),
             ..Producers::new(1, Acks::All)

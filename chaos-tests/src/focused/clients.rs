@@ -6,7 +6,7 @@ use seedlog_sim::{
     history::Acks,
     plan::{Audit, Fault, Glob, PlannedDiskFault},
     random::Stream,
-    scenario::{Producers, Rule, Scenario},
+    scenario::{FlushPolicy, Producers, Scenario},
     transaction::{Processor, TransactionStep},
 };
 
@@ -36,7 +36,7 @@ pub(super) fn failed_writes(mut scenario: Scenario, stream: &mut Stream) -> Scen
         scenario = scenario.fault_at(stream.within(500..=6_000), Fault::Disk { node: 0, fault });
     }
     scenario
-        .topic("t0", 1, Rule::Durable)
+        .topic("t0", 1, FlushPolicy::Durable)
         .config("internal.segment.bytes", "4000")
         .idempotent_producers(Producers::new(1, Acks::All))
         .shipped_producers(1)
@@ -63,7 +63,7 @@ pub(super) fn rebalances(mut scenario: Scenario, stream: &mut Stream) -> Scenari
         );
     }
     scenario
-        .topic("t0", 4, Rule::Durable)
+        .topic("t0", 4, FlushPolicy::Durable)
         .producers(slow_producer())
         .group(Group::new("app").members(3, Protocol::Consumer))
         .fault_at(stream.within(1..=20_000), crash(stream))
@@ -82,7 +82,7 @@ pub(super) fn transactions(mut scenario: Scenario, stream: &mut Stream) -> Scena
         scenario = scenario.fault_at(stream.within(1..=25_000), fault);
     }
     scenario
-        .topic("t0", 1, Rule::Durable)
+        .topic("t0", 1, FlushPolicy::Durable)
         .processors(1 + stream.index(2), Processor::V1)
         .processors(1 + stream.index(2), Processor::V2)
         .lasting_ms(30_000)
@@ -91,7 +91,7 @@ pub(super) fn transactions(mut scenario: Scenario, stream: &mut Stream) -> Scena
 /// The cleaner runs on tombstones and aborted transactions, with one restart.
 pub(super) fn compaction(scenario: Scenario, stream: &mut Stream) -> Scenario {
     scenario
-        .topic("t0", 1, Rule::Durable)
+        .topic("t0", 1, FlushPolicy::Durable)
         .property("offsets.topic.num.partitions", "1")
         .property("transaction.state.log.num.partitions", "1")
         .property("log.cleaner.backoff.ms", "400")
@@ -128,7 +128,7 @@ pub(super) fn audits(mut scenario: Scenario, stream: &mut Stream) -> Scenario {
         );
     }
     scenario
-        .topic("t0", 1, Rule::Durable)
+        .topic("t0", 1, FlushPolicy::Durable)
         .config("internal.segment.bytes", "2000")
         .property("log.retention.check.interval.ms", "500")
         .producers(slow_producer())
@@ -168,7 +168,7 @@ pub(super) fn corrupt_files(mut scenario: Scenario, stream: &mut Stream) -> Scen
             );
     }
     scenario
-        .topic("t0", 1, Rule::Durable)
+        .topic("t0", 1, FlushPolicy::Durable)
         .config("internal.segment.bytes", "20000")
         .config(
             "index.interval.bytes",
@@ -185,7 +185,7 @@ pub(super) fn first_use(mut scenario: Scenario, stream: &mut Stream) -> Scenario
         scenario = scenario.fault_at(stream.within(100..=120), Fault::Audit { audit, place: 0 });
     }
     scenario
-        .topic("t0", 1, Rule::Durable)
+        .topic("t0", 1, FlushPolicy::Durable)
         .replication(3, 2)
         .property("offsets.topic.num.partitions", "2")
         .property("group.initial.rebalance.delay.ms", "100")
@@ -200,7 +200,7 @@ pub(super) fn coordinator_restart(scenario: Scenario, stream: &mut Stream) -> Sc
     let at = stream.within(2_000..=4_000);
     let protocol = *stream.pick(&[Protocol::Manual, Protocol::Eager, Protocol::Consumer]);
     scenario
-        .topic("t0", 1, Rule::Durable)
+        .topic("t0", 1, FlushPolicy::Durable)
         .replication(3, 2)
         .producers(slow_producer())
         .group(Group::new("app").members(1, protocol))

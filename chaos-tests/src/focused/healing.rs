@@ -5,7 +5,7 @@ use seedlog_sim::{
     history::Acks,
     plan::{Audit, Fault, Glob, LinkFault},
     random::Stream,
-    scenario::{Producers, Rule, Scenario},
+    scenario::{FlushPolicy, Producers, Scenario},
 };
 
 /// Corrupts or removes one replica of `t0-0`, if the budget allows it.
@@ -30,7 +30,7 @@ pub(crate) fn corrupt_replica(
         .fault_at(at + 1, fault(damage, "t0-0/*.log"))
 }
 
-fn with_load(scenario: Scenario, rule: Rule) -> Scenario {
+fn with_load(scenario: Scenario, rule: FlushPolicy) -> Scenario {
     let producers = Producers {
         pause_ms: (20, 100),
         ..Producers::new(1, Acks::All)
@@ -43,7 +43,11 @@ fn with_load(scenario: Scenario, rule: Rule) -> Scenario {
 
 /// The repairing node, or another one, fails in the middle of a repair.
 pub(super) fn repair(scenario: Scenario, stream: &mut Stream) -> Scenario {
-    let rule = *stream.pick(&[Rule::Durable, Rule::Durable, Rule::Replicated]);
+    let rule = *stream.pick(&[
+        FlushPolicy::Durable,
+        FlushPolicy::Durable,
+        FlushPolicy::Replicated,
+    ]);
     let scenario = with_load(scenario, rule)
         .replication(3, *stream.pick(&[2, 3]))
         .lasting_ms(10_000);
@@ -97,7 +101,7 @@ pub(super) fn stale_replica(scenario: Scenario, stream: &mut Stream) -> Scenario
         down_ms: stream.magnitude(1..=1_000),
     };
     scenario
-        .topic("t0", 1, Rule::Durable)
+        .topic("t0", 1, FlushPolicy::Durable)
         .replication(3, 2)
         .property("log.cleaner.backoff.ms", "400")
         .fault_at(1, Fault::Audit { audit, place: 0 })
@@ -110,7 +114,7 @@ pub(super) fn stale_replica(scenario: Scenario, stream: &mut Stream) -> Scenario
 pub(super) fn lost_node(scenario: Scenario, stream: &mut Stream) -> Scenario {
     let (at, node) = (stream.within(1_000..=3_000), stream.index(3));
     let mut scenario = scenario
-        .topic("t0", 2, Rule::Durable)
+        .topic("t0", 2, FlushPolicy::Durable)
         .replication(3, 2)
         .producers(Producers::new(1, Acks::All));
     for node in 0..3 {
@@ -131,7 +135,7 @@ pub(super) fn only_replica(scenario: Scenario, stream: &mut Stream) -> Scenario 
         down_ms: stream.magnitude(1..=500),
         clean: stream.one_in(2),
     };
-    with_load(scenario, Rule::Durable)
+    with_load(scenario, FlushPolicy::Durable)
         .beyond_budget()
         .lasting_ms(5_000)
         .fault_at(3_000, fault)
@@ -139,7 +143,7 @@ pub(super) fn only_replica(scenario: Scenario, stream: &mut Stream) -> Scenario 
 
 /// Live nodes reset and refuse connections.
 pub(super) fn false_alarms(scenario: Scenario, stream: &mut Stream) -> Scenario {
-    let mut scenario = with_load(scenario, Rule::Durable)
+    let mut scenario = with_load(scenario, FlushPolicy::Durable)
         .replication(3, 2)
         .lasting_ms(10_000);
     for round in 0..8 {

@@ -5,7 +5,7 @@ use seedlog_sim::{
     history::Acks,
     plan::{Aim, Audit, Fault, Glob, Moment, OpKind, Trigger},
     random::Stream,
-    scenario::{Producers, Rule, Scenario},
+    scenario::{FlushPolicy, Producers, Scenario},
 };
 
 fn loaded(scenario: Scenario, partitions: i32, stream: &mut Stream) -> Scenario {
@@ -13,7 +13,11 @@ fn loaded(scenario: Scenario, partitions: i32, stream: &mut Stream) -> Scenario 
         pause_ms: (50, 200),
         ..Producers::new(1, Acks::All)
     };
-    let rule = *stream.pick(&[Rule::Durable, Rule::Durable, Rule::Replicated]);
+    let rule = *stream.pick(&[
+        FlushPolicy::Durable,
+        FlushPolicy::Durable,
+        FlushPolicy::Replicated,
+    ]);
     scenario
         .topic("t0", partitions, rule)
         .replication(3, 2)

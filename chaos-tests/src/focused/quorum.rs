@@ -6,7 +6,7 @@ use seedlog_sim::{
     network::{Cut, Ends},
     plan::{Aim, Audit, Fault, Glob, Moment, OpKind, Order, Trigger},
     random::Stream,
-    scenario::{CONTROL_PLANE, Producers, Rule, Scenario},
+    scenario::{CONTROL_PLANE, FlushPolicy, Producers, Scenario},
 };
 
 const LASTING_MS: u64 = 20_000;
@@ -106,7 +106,7 @@ pub(super) fn metadata_snapshots(scenario: Scenario, stream: &mut Stream) -> Sce
 /// Adds a light load, and faults of which most strike at a write to the metadata log.
 fn with_faults(scenario: Scenario, (nodes, min_isr): (usize, u8), stream: &mut Stream) -> Scenario {
     let mut scenario = scenario
-        .topic("t0", 2, Rule::Durable)
+        .topic("t0", 2, FlushPolicy::Durable)
         .replication(3, min_isr)
         .producers(Producers::new(1, Acks::All))
         .readers(1)

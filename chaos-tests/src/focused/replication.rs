@@ -7,7 +7,7 @@ use seedlog_sim::{
     network::{Cut, Ends, Jam},
     plan::{Aim, ClockFault, Decisive, Fault, LinkFault, Order, Trigger},
     random::Stream,
-    scenario::{CONTROL_PLANE, DATA_PLANE, Producers, Rule, Scenario},
+    scenario::{CONTROL_PLANE, DATA_PLANE, FlushPolicy, Producers, Scenario},
 };
 
 const LEADER: Aim = Aim::Leader { place: 0 };
@@ -80,7 +80,7 @@ pub(super) fn isr_churn(mut scenario: Scenario, stream: &mut Stream) -> Scenario
         at += for_ms + stream.within(30..=300);
     }
     scenario
-        .topic("t0", 2, Rule::Durable)
+        .topic("t0", 2, FlushPolicy::Durable)
         .replication(3, 2)
         .producers(producer())
         .property(LAG, "500")
@@ -104,7 +104,7 @@ pub(super) fn late_requests(scenario: Scenario, stream: &mut Stream) -> Scenario
         for_ms: stream.within(8_000..=10_000),
     };
     scenario
-        .topic("t0", 3, Rule::Durable)
+        .topic("t0", 3, FlushPolicy::Durable)
         .replication(3, 1)
         .producers(producer())
         .property(LAG, "500")
@@ -144,7 +144,7 @@ pub(super) fn divergence(mut scenario: Scenario, stream: &mut Stream) -> Scenari
         (20, 100)
     };
     scenario
-        .topic("t0", 3, Rule::Durable)
+        .topic("t0", 3, FlushPolicy::Durable)
         .replication(2, 2)
         .config("internal.segment.bytes", "1500")
         .producers(Producers {
@@ -168,7 +168,7 @@ pub(super) fn journal(mut scenario: Scenario, stream: &mut Stream) -> Scenario {
     }
     let (node, for_ms) = (0, stream.within(3_000..=4_000));
     scenario
-        .topic("t0", 3, Rule::Durable)
+        .topic("t0", 3, FlushPolicy::Durable)
         .replication(3, 2)
         .config("internal.segment.bytes", "1000000")
         // Two batches together are fsynced in place, where a replay could overwrite them.
@@ -199,7 +199,7 @@ pub(super) fn last_replica(mut scenario: Scenario, stream: &mut Stream) -> Scena
     }
     let follower = Aim::Follower { place: 0, nth: 0 };
     scenario
-        .topic("t0", 1, Rule::Replicated)
+        .topic("t0", 1, FlushPolicy::Replicated)
         .replication(2, 2)
         .producers(producer())
         .readers(1)
@@ -219,7 +219,7 @@ pub(super) fn last_replica(mut scenario: Scenario, stream: &mut Stream) -> Scena
 /// The leadership moves away from a broker and back while it gets no metadata.
 pub(super) fn stale_metadata(scenario: Scenario, stream: &mut Stream) -> Scenario {
     scenario
-        .topic("t0", 1, Rule::Durable)
+        .topic("t0", 1, FlushPolicy::Durable)
         .replication(3, 2)
         .producers(producer())
         .property(SESSION, "9000")
@@ -263,7 +263,7 @@ pub(super) fn zombie_controller(mut scenario: Scenario, stream: &mut Stream) -> 
         scenario = scenario.fault_at(1_000, aimed(Aim::Controller, fault));
     }
     scenario
-        .topic("t0", 6, Rule::Durable)
+        .topic("t0", 6, FlushPolicy::Durable)
         .replication(3, 1)
         // Without writes, only the partitions that got a new leader shrink their ISR.
         .property(LAG, "4500")
@@ -280,7 +280,7 @@ pub(super) fn catch_up(scenario: Scenario, stream: &mut Stream) -> Scenario {
         power_loss(node, down_ms)
     };
     scenario
-        .topic("t0", 1, Rule::Durable)
+        .topic("t0", 1, FlushPolicy::Durable)
         .replication(3, 2)
         .config("internal.segment.bytes", "1000")
         .config("retention.bytes", "2000")
@@ -294,7 +294,7 @@ pub(super) fn catch_up(scenario: Scenario, stream: &mut Stream) -> Scenario {
 /// Leaders and coordinators crash with writes in flight on slow links.
 pub(super) fn failovers(mut scenario: Scenario, stream: &mut Stream) -> Scenario {
     scenario = scenario
-        .topic("t0", 1, Rule::Durable)
+        .topic("t0", 1, FlushPolicy::Durable)
         .replication(3, 2)
         .idempotent_producers(Producers::new(1, Acks::All))
         .readers(1)
@@ -324,7 +324,7 @@ pub(super) fn stale_watermark(scenario: Scenario, stream: &mut Stream) -> Scenar
         survival: Survival::Mixed,
     };
     scenario
-        .topic("t0", 1, Rule::Durable)
+        .topic("t0", 1, FlushPolicy::Durable)
         .replication(3, 2)
         .producers(producer())
         .readers(2)
@@ -360,7 +360,7 @@ pub(super) fn elections(mut scenario: Scenario, stream: &mut Stream) -> Scenario
         scenario = scenario.fault_at(at, aimed(Aim::Controller, fault));
     }
     scenario
-        .topic("t0", 1, Rule::Durable)
+        .topic("t0", 1, FlushPolicy::Durable)
         .replication(3, 2)
         .operators(2)
         .property("controller.quorum.election.timeout.ms", "500")

@@ -4,7 +4,7 @@ use seedlog_sim::{
     history::Acks,
     plan::{Audit, Fault},
     random::Stream,
-    scenario::{Producers, Rule, Scenario},
+    scenario::{FlushPolicy, Producers, Scenario},
 };
 
 use super::replication::{elections, power_loss};
@@ -15,7 +15,7 @@ const LOGIN: &str = "org.apache.kafka.common.security.scram.ScramLoginModule req
 /// Users change while a lone broker loses power.
 pub(super) fn credentials(scenario: Scenario, stream: &mut Stream) -> Scenario {
     secured(scenario, stream, 3_000)
-        .topic("t0", 1, Rule::Durable)
+        .topic("t0", 1, FlushPolicy::Durable)
         .fault_at(stream.within(1_000..=3_000), power_loss(0, 300))
         .lasting_ms(5_000)
 }

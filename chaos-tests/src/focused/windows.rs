@@ -6,7 +6,7 @@ use seedlog_sim::{
     network::Ends,
     plan::{Aim, Audit, Fault, Order},
     random::Stream,
-    scenario::{CONTROL_PLANE, DATA_PLANE, Producers, Rule, Scenario},
+    scenario::{CONTROL_PLANE, DATA_PLANE, FlushPolicy, Producers, Scenario},
     transaction::{Processor, TransactionStep},
 };
 
@@ -43,7 +43,7 @@ pub(super) fn overlaps(mut scenario: Scenario, stream: &mut Stream) -> Scenario 
         );
     }
     scenario
-        .topic("t0", 3, Rule::Durable)
+        .topic("t0", 3, FlushPolicy::Durable)
         .config("internal.segment.bytes", "2000")
         .producers(producer())
         .readers(1)
@@ -57,7 +57,7 @@ pub(super) fn reused_offsets(mut scenario: Scenario, stream: &mut Stream) -> Sce
         scenario = scenario.fault_at(stream.within(3_000..=9_000), power_loss(0, 10));
     }
     scenario
-        .topic("t0", 2, Rule::Replicated)
+        .topic("t0", 2, FlushPolicy::Replicated)
         .producers(producer())
         .group(Group::new("app").members(1, Protocol::Eager))
         .share_group(2, 25)
@@ -68,7 +68,7 @@ pub(super) fn reused_offsets(mut scenario: Scenario, stream: &mut Stream) -> Sce
 /// A coordinator can send requests but cannot commit, and then dies. It must not have acted on what its successor lacks.
 pub(super) fn uncommitted_state(scenario: Scenario, stream: &mut Stream) -> Scenario {
     let mut scenario = scenario
-        .topic("t0", 1, Rule::Durable)
+        .topic("t0", 1, FlushPolicy::Durable)
         .replication(3, 2)
         .processors(2, Processor::V1)
         .processors(2, Processor::V2);
@@ -98,7 +98,7 @@ pub(super) fn missed_epoch(scenario: Scenario, stream: &mut Stream) -> Scenario 
     let silence = |aim, for_ms| aimed(aim, cut(Ends::Node(0), Ends::Nodes, CONTROL_PLANE, for_ms));
     scenario
         .brokers(5)
-        .topic("t0", 1, Rule::Durable)
+        .topic("t0", 1, FlushPolicy::Durable)
         .replication(3, 1)
         .producers(producer())
         .fault_at(
@@ -131,7 +131,7 @@ pub(super) fn rack_readers(mut scenario: Scenario, stream: &mut Stream) -> Scena
         scenario = scenario.fault_at(at, aimed(Aim::Leader { place: 0 }, restart(1)));
     }
     scenario
-        .topic("t0", 1, Rule::Durable)
+        .topic("t0", 1, FlushPolicy::Durable)
         .replication(3, 3)
         .producers(producer())
         .racks(&["a", "b", "c"])

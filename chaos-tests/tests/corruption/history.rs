@@ -8,7 +8,7 @@ use std::{
 use seedlog_core::batch::{BatchBuilder, Compression, NewRecord, ProducerState};
 use seedlog_sim::{
     batch::{self, BatchHeader, SeenRecord, ValueId},
-    scenario::{Rule, Scenario},
+    scenario::{FlushPolicy, Scenario},
 };
 
 use crate::world::{Step, World, equal, require};
@@ -32,7 +32,7 @@ pub(crate) fn scenario(nodes: u8) -> Scenario {
         (TRANSACTIONAL, "delete", "400"),
     ] {
         scenario = scenario
-            .topic(topic, 1, Rule::Durable)
+            .topic(topic, 1, FlushPolicy::Durable)
             .replication(nodes, nodes.min(2))
             .config("cleanup.policy", policy)
             .config("min.cleanable.dirty.ratio", "0")

@@ -26,7 +26,7 @@ use seedlog_sim::{
 pub(crate) const FOR_GOOD_MS: u64 = 1 << 30;
 const RESPONSE_MS: u64 = 2_000;
 /// Covers a broker session and a repair.
-const PATIENCE_MS: u64 = 40_000;
+const RETRY_TIMEOUT_MS: u64 = 40_000;
 
 #[derive(Debug)]
 pub(crate) enum Failure {
@@ -119,7 +119,7 @@ impl World {
 
     /// Repeats an attempt while the cluster is unavailable. A single node does not recover from an alarm by itself.
     pub(crate) fn retry<T>(&mut self, mut attempt: impl FnMut(&mut Self) -> Step<T>) -> Step<T> {
-        let (mut pause_ms, limit) = (10, self.cluster.now().plus_millis(PATIENCE_MS));
+        let (mut pause_ms, limit) = (10, self.cluster.now().plus_millis(RETRY_TIMEOUT_MS));
         loop {
             let result = attempt(self);
             equal(self.mailbox.borrow().panic.as_ref(), None, "a panic")?;

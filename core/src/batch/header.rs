@@ -189,10 +189,10 @@ impl Attributes {
     /// Replaces the timestamp type and drops the upper bits, as Kafka does when it recomputes attributes.
     #[must_use]
     pub const fn with_timestamp_type(self, kind: TimestampType) -> Self {
-        let kept = self.0 & 0x77;
+        let retained = self.0 & 0x77;
         match kind {
-            TimestampType::CreateTime => Self(kept),
-            TimestampType::LogAppendTime => Self(kept | Self::LOG_APPEND_TIME),
+            TimestampType::CreateTime => Self(retained),
+            TimestampType::LogAppendTime => Self(retained | Self::LOG_APPEND_TIME),
         }
     }
 

@@ -75,15 +75,15 @@ impl Default for ProduceRules {
 /// `None` means null records. As in Kafka, a truncated batch after the first is dropped. Checks run in Kafka's order, so a batch
 /// with several faults gets the same error.
 ///
-/// `unpacked` accumulates the request's decompressed bytes. The total is limited to twice the per-batch limit; otherwise a small
+/// `decompressed` accumulates the request's decompressed bytes. The total is limited to twice the per-batch limit; otherwise a small
 /// request could keep the broker busy for minutes.
 pub fn validate_produce(
     records: Option<&Bytes>,
     rules: &ProduceRules,
     now_ms: i64,
-    unpacked: &mut usize,
+    decompressed: &mut usize,
 ) -> Result<Batch, BatchError> {
-    Validator::default().validate(records, rules, now_ms, unpacked)
+    Validator::default().validate(records, rules, now_ms, decompressed)
 }
 
 /// Validates produced batches. Once its buffers are warm, a batch that is stored as sent allocates nothing.

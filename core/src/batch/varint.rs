@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn integer_without_end_is_refused() {
+    fn integer_without_end_is_rejected() {
         assert_eq!(read_i32(&mut [0x80; 5].as_slice()), None);
         assert_eq!(read_i64(&mut [0x80; 10].as_slice()), None);
         assert_eq!(read_i32(&mut [].as_slice()), None);

@@ -24,11 +24,11 @@ const CLIENT: ConnectionId = ConnectionId(1);
 /// The connection on which a test sends Raft requests.
 pub(super) const REPLICA: ConnectionId = ConnectionId(2);
 
-pub(super) struct Seated {
+pub(super) struct TestNode {
     pub(super) broker: Option<Broker>,
     pub(super) disk: Disk,
     pub(super) events: Vec<Event>,
-    answers: VecDeque<Bytes>,
+    responses: VecDeque<Bytes>,
     /// The remote node of each connection, and that node's id for it.
     links: BTreeMap<ConnectionId, (usize, ConnectionId)>,
     next_accepted: u64,
@@ -36,7 +36,7 @@ pub(super) struct Seated {
 }
 
 /// An input in transit to a node.
-struct Parcel {
+struct Packet {
     at: Instant,
     to: usize,
     incarnation: u8,
@@ -44,8 +44,8 @@ struct Parcel {
 }
 
 pub(super) struct Net {
-    pub(super) nodes: Vec<Seated>,
-    parcels: Vec<Parcel>,
+    pub(super) nodes: Vec<TestNode>,
+    parcels: Vec<Packet>,
     pub(super) now: Now,
     correlation_id: i32,
     pub(super) properties: BTreeMap<String, String>,
@@ -61,11 +61,11 @@ fn node_id(at: usize) -> NodeId {
 
 impl Net {
     pub(super) fn new(count: usize) -> Self {
-        let seated = || Seated {
+        let seated = || TestNode {
             broker: None,
             disk: Disk::default(),
             events: Vec::new(),
-            answers: VecDeque::new(),
+            responses: VecDeque::new(),
             links: BTreeMap::new(),
             next_accepted: 10,
             incarnation: 0,
@@ -154,7 +154,7 @@ impl Net {
     }
 
     fn send(&mut self, to: usize, input: Input) {
-        self.parcels.push(Parcel {
+        self.parcels.push(Packet {
             at: self.now.instant.plus_millis(DELAY_MS),
             to,
             incarnation: self.nodes[to].incarnation,
@@ -241,7 +241,7 @@ impl Net {
     fn carry(&mut self, at: usize, connection: ConnectionId, frame: Frame) {
         let bytes = self.bytes(at, frame).slice(4..);
         if [CLIENT, REPLICA].contains(&connection) {
-            self.nodes[at].answers.push_back(bytes);
+            self.nodes[at].responses.push_back(bytes);
         } else if let Some((other, theirs)) = self.nodes[at].links.get(&connection).copied() {
             let connection = theirs;
             self.send(other, Input::Frame { connection, bytes });
@@ -287,10 +287,10 @@ impl Net {
             if done(self) {
                 return true;
             }
-            let parcel = self.parcels.iter().map(|parcel| parcel.at).min();
+            let packet = self.parcels.iter().map(|packet| packet.at).min();
             let brokers = self.nodes.iter().filter_map(|node| node.broker.as_ref());
             let due = brokers.filter_map(Broker::deadline).min();
-            let next = parcel.into_iter().chain(due).min().unwrap_or(end).min(end);
+            let next = packet.into_iter().chain(due).min().unwrap_or(end).min(end);
             if next > self.now.instant {
                 let passed = next.since(self.now.instant).as_millis();
                 self.now.instant = next;
@@ -303,11 +303,11 @@ impl Net {
             if let Some(at) = self
                 .parcels
                 .iter()
-                .position(|parcel| parcel.at <= self.now.instant)
+                .position(|packet| packet.at <= self.now.instant)
             {
-                let parcel = self.parcels.remove(at);
-                if self.nodes[parcel.to].incarnation == parcel.incarnation {
-                    self.feed(parcel.to, parcel.input);
+                let packet = self.parcels.remove(at);
+                if self.nodes[packet.to].incarnation == packet.incarnation {
+                    self.feed(packet.to, packet.input);
                 }
                 continue;
             }
@@ -335,16 +335,16 @@ impl Net {
         brokers.map(of).collect()
     }
 
-    pub(super) fn ask<R: ClientRequest>(
+    pub(super) fn round_trip<R: ClientRequest>(
         &mut self,
         at: usize,
         version: i16,
         request: &R,
     ) -> R::Response {
-        self.ask_on(CLIENT, at, version, request)
+        self.round_trip_on(CLIENT, at, version, request)
     }
 
-    pub(super) fn ask_on<R: ClientRequest>(
+    pub(super) fn round_trip_on<R: ClientRequest>(
         &mut self,
         connection: ConnectionId,
         at: usize,
@@ -353,7 +353,7 @@ impl Net {
     ) -> R::Response {
         self.correlation_id += 1;
         let frame = encode_request(version, self.correlation_id, "test", request).unwrap();
-        self.nodes[at].answers.clear();
+        self.nodes[at].responses.clear();
         self.feed(
             at,
             Input::Frame {
@@ -362,11 +362,11 @@ impl Net {
             },
         );
         assert!(
-            self.run(30_000, |net| !net.nodes[at].answers.is_empty()),
+            self.run(30_000, |net| !net.nodes[at].responses.is_empty()),
             "no response"
         );
-        let answer = self.nodes[at].answers.pop_front().unwrap();
-        decode_response::<R>(version, &answer).unwrap().1
+        let response = self.nodes[at].responses.pop_front().unwrap();
+        decode_response::<R>(version, &response).unwrap().1
     }
 
     fn is_ready(&self, at: usize) -> bool {
@@ -392,7 +392,7 @@ impl Net {
             timeout_ms: 10_000,
             ..CreateTopicsRequestData::default()
         };
-        self.ask(at, 7, &request)
+        self.round_trip(at, 7, &request)
     }
 
     pub(super) fn describe(&mut self, at: usize, topic: &str) -> MetadataResponseData {
@@ -404,23 +404,23 @@ impl Net {
             topics: Some(vec![topic]),
             ..MetadataRequestData::default()
         };
-        self.ask(at, 12, &request)
+        self.round_trip(at, 12, &request)
     }
 
     pub(super) fn leader(&mut self, at: usize, topic: &str) -> Option<usize> {
-        let answer = self.describe(at, topic);
-        let partition = answer.topics[0].partitions.first()?;
+        let response = self.describe(at, topic);
+        let partition = response.topics[0].partitions.first()?;
         usize::try_from(partition.leader_id - 1).ok()
     }
 
     /// Produces to the current leader, retrying as a client does.
-    pub(super) fn produce(&mut self, asked: usize, topic: &str, value: &str) -> i64 {
+    pub(super) fn produce(&mut self, via: usize, topic: &str, value: &str) -> i64 {
         for _ in 0..200 {
-            if let Some(leader) = self.leader(asked, topic)
+            if let Some(leader) = self.leader(via, topic)
                 && self.nodes[leader].broker.is_some()
             {
-                let answer = self.ask(leader, 9, &produce_request(topic, -1, &[value]));
-                let partition = &answer.responses[0].partition_responses[0];
+                let response = self.round_trip(leader, 9, &produce_request(topic, -1, &[value]));
+                let partition = &response.responses[0].partition_responses[0];
                 if partition.error_code == 0 {
                     return partition.base_offset;
                 }
@@ -458,9 +458,9 @@ fn cluster_goes_on_without_any_one_of_its_brokers() {
         net.run(1_000, |_| false);
         assert_eq!(net.produce(0, "orders", "one"), 0);
         net.kill(victim);
-        let asked = (victim + 1) % 3;
+        let via = (victim + 1) % 3;
         // A Produce that timed out may still be in the log.
-        let second = net.produce(asked, "orders", "two");
+        let second = net.produce(via, "orders", "two");
         assert!(second >= 1, "without {victim}");
         net.start(victim);
         net.nodes[victim].events.clear();
@@ -468,9 +468,9 @@ fn cluster_goes_on_without_any_one_of_its_brokers() {
         assert!(ready, "{:?}", net.nodes[victim].events);
         assert!(net.produce(victim, "orders", "three") > second);
         net.run(5_000, |_| false);
-        let answer = net.describe(asked, "orders");
-        let partition = &answer.topics[0].partitions[0];
-        assert_eq!(partition.isr_nodes.len(), 3, "{answer:?}");
+        let response = net.describe(via, "orders");
+        let partition = &response.topics[0].partitions[0];
+        assert_eq!(partition.isr_nodes.len(), 3, "{response:?}");
     }
 }
 

@@ -15,7 +15,7 @@ use crate::{
 
 impl Broker {
     /// Warns of topic configs that have no effect, except during startup.
-    fn tell_of_idle_configs(&mut self, resource: &ConfigResource) {
+    fn warn_of_ignored_configs(&mut self, resource: &ConfigResource) {
         let Some(cluster) = self.cluster.as_deref() else {
             return;
         };
@@ -34,15 +34,15 @@ impl Broker {
             }
         }
         // Each config of a new topic is a change of its own.
-        let (told_of, told) = &self.idle_configs;
+        let (reported_topic, reported) = &self.ignored_configs;
         for name in &idle {
-            if told_of != topic || !told.contains(name) {
+            if reported_topic != topic || !reported.contains(name) {
                 let topic = topic.clone();
                 let event = Event::ConfigWithoutEffect { topic, name };
                 self.outputs.push_back(Output::Event(event));
             }
         }
-        self.idle_configs = (topic.clone(), idle);
+        self.ignored_configs = (topic.clone(), idle);
     }
 
     /// Names the static settings that dynamic configs override, and reports metadata changes from now on.
@@ -128,7 +128,7 @@ impl Broker {
 
     pub(super) fn apply_config(&mut self, resource: &ConfigResource) {
         if resource.kind == ResourceKind::Topic {
-            self.tell_of_idle_configs(resource);
+            self.warn_of_ignored_configs(resource);
         } else {
             self.refresh_settings();
         }

@@ -160,7 +160,7 @@ impl Broker {
         busy |= coordinators.run(replicas, &mut env);
         while let Some((call, response)) = self.coordinators.poll_response() {
             busy = true;
-            self.with_frontend(|frontend, services| frontend.answer(services, call, response));
+            self.with_frontend(|frontend, services| frontend.respond(services, call, response));
         }
         busy |= self.settle_broker_calls();
         while let Some(connection) = self.frontend.poll_evicted() {

@@ -79,14 +79,14 @@ impl CoordinatorLinks {
     }
 
     pub(super) fn poll_response(&mut self) -> Option<(coordinator::CallId, Option<ResponseBody>)> {
-        let answer = self.peers.poll_answer()?;
+        let response = self.peers.poll_answer()?;
         let (id, version, decode) = self
             .calls
-            .remove(&answer.id)
+            .remove(&response.id)
             .expect("one response per call");
         Some((
             id,
-            answer.outcome.ok().and_then(|body| decode(version, body)),
+            response.outcome.ok().and_then(|body| decode(version, body)),
         ))
     }
 }

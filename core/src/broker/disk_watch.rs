@@ -120,7 +120,7 @@ impl Broker {
 
     pub(super) fn watch_disk(&mut self) {
         if let Some(event) = self.disk.on_timeout(self.now.instant) {
-            self.tell(event);
+            self.emit(event);
         }
         let is_stalled = self.disk.is_stalled() && !self.config.planted.has(Planted::B160);
         let Some(cluster) = &mut self.cluster else {

@@ -73,8 +73,14 @@ fn offsets(host: &mut Host) -> Vec<i64> {
 #[test]
 fn compressed_requests_take_turns_and_plain_ones_do_not_wait() {
     let mut host = host(&["a", "b", "plain"]);
-    assert!(host.ask_on(FIRST, 9, &heavy(&["a", "a"], -1)).is_none());
-    assert!(host.ask_on(SECOND, 9, &heavy(&["b", "b"], -1)).is_none());
+    assert!(
+        host.round_trip_on(FIRST, 9, &heavy(&["a", "a"], -1))
+            .is_none()
+    );
+    assert!(
+        host.round_trip_on(SECOND, 9, &heavy(&["b", "b"], -1))
+            .is_none()
+    );
     for ends in [[1, 0], [2, 0], [2, 1], [3, 1], [3, 2]] {
         assert_eq!(["a", "b"].map(|topic| host.end_offset(topic)), ends);
         assert_eq!(host.produce("plain", -1, &["x"]).0, 0);
@@ -88,9 +94,9 @@ fn compressed_requests_take_turns_and_plain_ones_do_not_wait() {
 fn recompression_waits_for_its_turn() {
     let mut host = host(&["a"]);
     host.create_with("gzip", &[("compression.type", "gzip")]);
-    assert!(host.ask_on(FIRST, 9, &heavy(&["a"], 0)).is_none());
+    assert!(host.round_trip_on(FIRST, 9, &heavy(&["a"], 0)).is_none());
     assert!(
-        host.ask_on(SECOND, 9, &produce_request("gzip", -1, &["x"]))
+        host.round_trip_on(SECOND, 9, &produce_request("gzip", -1, &["x"]))
             .is_none()
     );
     host.wait(0);
@@ -100,9 +106,12 @@ fn recompression_waits_for_its_turn() {
 #[test]
 fn later_request_does_not_overtake_a_suspended_one() {
     let mut host = host(&["a", "b"]);
-    assert!(host.ask_on(FIRST, 9, &heavy(&["a", "b"], -1)).is_none());
     assert!(
-        host.ask_on(FIRST, 9, &produce_request("b", -1, &["x"]))
+        host.round_trip_on(FIRST, 9, &heavy(&["a", "b"], -1))
+            .is_none()
+    );
+    assert!(
+        host.round_trip_on(FIRST, 9, &produce_request("b", -1, &["x"]))
             .is_none()
     );
     host.wait(0);
@@ -113,7 +122,7 @@ fn later_request_does_not_overtake_a_suspended_one() {
 fn suspended_requests_without_acks_survive_a_disconnect() {
     let mut host = host(&["a"]);
     for _ in 0..3 {
-        assert!(host.ask_on(FIRST, 9, &heavy(&["a"], 0)).is_none());
+        assert!(host.round_trip_on(FIRST, 9, &heavy(&["a"], 0)).is_none());
     }
     host.handle(Input::Closed { connection: FIRST });
     assert_eq!(host.end_offset("a"), 1);
@@ -134,7 +143,7 @@ fn searches_by_timestamp_are_spread_over_turns() {
     let request = ListOffsetsRequestData::default()
         .with_replica_id(-1)
         .with_topics(topics.into());
-    assert!(host.ask_on(FIRST, 5, &request).is_none());
+    assert!(host.round_trip_on(FIRST, 5, &request).is_none());
     host.handle(Input::Timeout);
     assert!(host.sent.is_empty());
     host.wait(0);
@@ -169,10 +178,10 @@ fn one_large_batch_takes_many_turns_and_is_stored_whole() {
         let mut request = produce_request(to, -1, &[""]);
         request.topic_data[0].partition_data[0].records = Some(builder.build().unwrap());
         for connection in [FIRST, SECOND] {
-            assert!(host.ask_on(connection, 9, &request).is_none());
+            assert!(host.round_trip_on(connection, 9, &request).is_none());
         }
         assert!(
-            host.ask_on(SECOND, 9, &produce_request(to, -1, &["x"]))
+            host.round_trip_on(SECOND, 9, &produce_request(to, -1, &["x"]))
                 .is_none()
         );
         for _ in 0..6 {

@@ -19,7 +19,7 @@ fn host() -> Host {
 }
 
 #[test]
-fn partition_that_is_asked_for_twice_in_one_request_is_not_looked_up() {
+fn duplicate_partition_in_a_request_is_not_looked_up() {
     let mut host = host();
     let topic = ListOffsetsTopic {
         name: KafkaString::from("orders".to_owned()),
@@ -34,8 +34,8 @@ fn partition_that_is_asked_for_twice_in_one_request_is_not_looked_up() {
         topics: vec![topic.clone(), topic],
         ..ListOffsetsRequestData::default()
     };
-    let answer = host.ask(5, &request);
-    for topic in &answer.topics {
+    let response = host.round_trip(5, &request);
+    for topic in &response.topics {
         let code = topic.partitions[0].error_code;
         assert_eq!(code, ErrorCode::InvalidRequest.code());
     }
@@ -48,14 +48,14 @@ fn one_request_alters_only_so_many_resources() {
         resources: vec![AlterConfigsResource::default(); 10_001],
         ..IncrementalAlterConfigsRequestData::default()
     };
-    let answer = host.ask(1, &request);
-    let refused = ErrorCode::PolicyViolation.code();
-    assert_eq!(answer.responses.len(), 10_001);
+    let response = host.round_trip(1, &request);
+    let rejected = ErrorCode::PolicyViolation.code();
+    assert_eq!(response.responses.len(), 10_001);
     assert!(
-        answer
+        response
             .responses
             .iter()
-            .all(|answer| answer.error_code == refused)
+            .all(|response| response.error_code == rejected)
     );
 }
 
@@ -67,29 +67,33 @@ fn one_request_brings_only_so_many_batches() {
     partitions[0].index = 9;
     partitions[0].records = None;
     *partitions = vec![partitions[0].clone(); 50_001];
-    let answer = host.ask(9, &request);
-    let answers = &answer.responses[0].partition_responses;
-    let code = |at: usize| answers[at].error_code;
+    let response = host.round_trip(9, &request);
+    let responses = &response.responses[0].partition_responses;
+    let code = |at: usize| responses[at].error_code;
     let unknown = ErrorCode::UnknownTopicOrPartition.code();
     assert_eq!((code(0), code(49_999)), (unknown, unknown));
     assert_eq!(code(50_000), ErrorCode::InvalidRequest.code());
 }
 
 #[test]
-fn one_answer_names_only_so_many_rejected_records() {
+fn record_errors_per_response_are_limited() {
     let mut host = Host::start(Disk::default(), 1, &[]);
     host.create_with("orders", &[("message.timestamp.before.max.ms", "1")]);
     host.now.wall = crate::time::Timestamp::from_millis(1_700_000_001_000);
     let mut request = produce_request("orders", -1, &["late"; 600]);
     let partitions = &mut request.topic_data[0].partition_data;
     *partitions = vec![partitions[0].clone(); 3];
-    let answer = host.ask(9, &request);
-    let answers = &answer.responses[0].partition_responses;
+    let response = host.round_trip(9, &request);
+    let responses = &response.responses[0].partition_responses;
     let invalid = ErrorCode::InvalidTimestamp.code();
-    assert!(answers.iter().all(|answer| answer.error_code == invalid));
-    let named: Vec<_> = answers
+    assert!(
+        responses
+            .iter()
+            .all(|response| response.error_code == invalid)
+    );
+    let named: Vec<_> = responses
         .iter()
-        .map(|answer| answer.record_errors.len())
+        .map(|response| response.record_errors.len())
         .collect();
     assert_eq!(named, [600, REJECTED_RECORDS_MAX - 600, 0]);
 }

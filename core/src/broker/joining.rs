@@ -70,10 +70,10 @@ impl Broker {
                 // Before the broker is registered there are no partitions to keep up to date.
                 ClusterEvent::Changed(change) if self.serves_partitions() => self.apply(&change),
                 ClusterEvent::Changed(_) => {}
-                ClusterEvent::Founding => repairing::write_first_identity(self),
+                ClusterEvent::Bootstrapping => repairing::write_first_identity(self),
                 ClusterEvent::Reloaded if self.serves_partitions() => self.reload(),
                 ClusterEvent::Reloaded => {}
-                ClusterEvent::Founded(cluster_id) => {
+                ClusterEvent::Bootstrapped(cluster_id) => {
                     self.replicas
                         .logs()
                         .write_cluster_id(&mut self.storage, cluster_id);
@@ -81,8 +81,8 @@ impl Broker {
                 ClusterEvent::Registered => self.on_registered(),
                 ClusterEvent::Unfenced => self.on_unfenced(),
                 ClusterEvent::MayStop => self.on_may_stop(),
-                ClusterEvent::CallReplica(node, (id, asked), call) => {
-                    let caller = Caller::Replica(id, asked);
+                ClusterEvent::CallReplica(node, (id, kind), call) => {
+                    let caller = Caller::Replica(id, kind);
                     let way = (node, Lane::Quorum);
                     self.call_controller(way, caller, call);
                 }
@@ -99,12 +99,12 @@ impl Broker {
                         Lane::Controller
                     };
                     let way = (node, lane);
-                    let caller = Caller::Errand(id);
+                    let caller = Caller::Controller(id);
                     self.call_controller(way, caller, call);
                 }
-                ClusterEvent::InSyncSets(number, answer) => {
+                ClusterEvent::IsrChange(number, response) => {
                     let (replicas, mut env) = self.replicas();
-                    replicas.on_alter_partition(&mut env, number, answer);
+                    replicas.on_alter_partition(&mut env, number, response);
                 }
                 ClusterEvent::Reply(to, reply) => {
                     self.with_frontend(|frontend: &mut Frontend, services| {
@@ -120,7 +120,7 @@ impl Broker {
                     self.replicas.on_reported(self.now.instant, ok)
                 }
                 ClusterEvent::Closed => self.on_metadata_closed(),
-                ClusterEvent::Told(event) => self.tell(event),
+                ClusterEvent::Emit(event) => self.emit(event),
                 ClusterEvent::Fatal(message) => {
                     repairing::on_metadata_failure(self, message);
                     return false;
@@ -169,7 +169,7 @@ impl Broker {
         {
             self.stage = Stage::Running;
             self.start_reporting();
-            self.tell(Event::Ready);
+            self.emit(Event::Ready);
             repairing::back_up_identity(self);
         }
     }

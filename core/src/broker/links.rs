@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::{Broker, Output, coordinator_links::CoordinatorLinks, link_logins::LinkLogins};
 use crate::{
     client::Address,
-    cluster::{Asked, ErrandId},
+    cluster::{ControllerRequestId, RaftApi},
     event::Event,
     ids::{ConnectionId, NodeId},
     peer::{Answer, Call, CallError, CallId, Lane, PeerConfig, PeerOutput, Peers},
@@ -22,9 +22,9 @@ use crate::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Caller {
     /// The replica of the metadata log.
-    Replica(raft::CallId, Asked),
+    Replica(raft::CallId, RaftApi),
     /// A request to the active controller.
-    Errand(ErrandId),
+    Controller(ControllerRequestId),
     /// A replica fetcher.
     Fetcher(LeaderCall),
 }
@@ -79,7 +79,7 @@ impl Links {
     }
 
     /// Returns the caller, destination and outcome of the next completed request.
-    fn poll_answer(&mut self) -> Option<(Caller, NodeId, Result<Bytes, CallError>)> {
+    fn poll_response(&mut self) -> Option<(Caller, NodeId, Result<Bytes, CallError>)> {
         loop {
             let Answer { id, node, outcome } = self.peers.poll_answer()?;
             if let Some(caller) = self.callers.remove(&id) {
@@ -122,12 +122,12 @@ impl Links {
 
     /// Returns the node and the kind of listener that a connection leads to.
     pub(super) fn target(&self, connection: ConnectionId) -> Option<(NodeId, Listener)> {
-        match self.peers.way(connection) {
+        match self.peers.key(connection) {
             Some((node, Lane::Replication)) => Some((node, Listener::Broker)),
             Some((node, Lane::Quorum | Lane::Controller | Lane::Clients)) => {
                 Some((node, Listener::Controller))
             }
-            None => Some((self.coordinators.peers.way(connection)?.0, Listener::Broker)),
+            None => Some((self.coordinators.peers.key(connection)?.0, Listener::Broker)),
         }
     }
 
@@ -208,7 +208,7 @@ impl Broker {
                  inter.broker.listener.name to a listener that every broker has",
                 self.config.inter_broker_listener()
             );
-            self.tell(Event::QuorumWarning { message });
+            self.emit(Event::QuorumWarning { message });
         }
         self.links
             .set_address(self.now.instant, node, Lane::Replication, address);
@@ -267,22 +267,22 @@ impl Broker {
     /// Dispatches received responses and emits outgoing frames.
     pub(super) fn settle_links(&mut self) -> bool {
         let mut busy = false;
-        while let Some((caller, node, outcome)) = self.links.poll_answer() {
+        while let Some((caller, node, outcome)) = self.links.poll_response() {
             busy = true;
             match caller {
-                Caller::Replica(id, asked) => {
+                Caller::Replica(id, kind) => {
                     if let Some(cluster) = &mut self.cluster {
-                        let call = (id, asked);
-                        cluster.on_peer_answer(self.now, &mut self.storage, node, call, outcome);
+                        let call = (id, kind);
+                        cluster.on_peer_response(self.now, &mut self.storage, node, call, outcome);
                     }
                 }
                 Caller::Fetcher(call) => {
                     let (replicas, mut env) = self.replicas();
                     replicas.on_leader_response(&mut env, node, call, outcome.ok());
                 }
-                Caller::Errand(id) => {
+                Caller::Controller(id) => {
                     if let Some(cluster) = &mut self.cluster {
-                        cluster.on_controller_answer(self.now, node, id, outcome);
+                        cluster.on_controller_response(self.now, node, id, outcome);
                     }
                 }
             }

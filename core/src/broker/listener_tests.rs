@@ -6,7 +6,7 @@ use crate::{
         ELIGIBLE_LEADER_REPLICAS_VERSION, METADATA_VERSION, METADATA_VERSION_MAX,
     },
     event::Event,
-    forwarding::{self, Answered, Principal},
+    forwarding::{self, ForwardOutcome, Principal},
     ids::{Epoch, NodeId, Uuid},
     protocol::{
         ApiKey, ClientRequest, ErrorCode, KafkaString, decode_response, encode_request,
@@ -18,7 +18,7 @@ use crate::{
         },
     },
     raft::{
-        FetchLogRequest, FetchNews, LogPosition, PeerReply, ReplicaKey, ReplyBody, VoteRequest,
+        FetchLogRequest, FetchOutcome, LogPosition, PeerReply, ReplicaKey, ReplyBody, VoteRequest,
         wire,
     },
 };
@@ -79,8 +79,8 @@ fn keys(host: &mut Host, connection: crate::ids::ConnectionId) -> Vec<i16> {
     let request = ApiVersionsRequestData::default()
         .with_client_software_name(text("test"))
         .with_client_software_version(text("1"));
-    let answer = host.ask_on(connection, 4, &request).unwrap();
-    answer.api_keys.iter().map(|line| line.api_key).collect()
+    let response = host.round_trip_on(connection, 4, &request).unwrap();
+    response.api_keys.iter().map(|line| line.api_key).collect()
 }
 
 #[test]
@@ -100,15 +100,15 @@ fn each_kind_of_listener_names_what_it_serves() {
 }
 
 #[test]
-fn connection_that_asks_the_wrong_listener_is_closed() {
-    fn refused<R: ClientRequest>(connection: crate::ids::ConnectionId, version: i16, request: &R) {
+fn request_on_the_wrong_listener_closes_the_connection() {
+    fn rejected<R: ClientRequest>(connection: crate::ids::ConnectionId, version: i16, request: &R) {
         let mut host = host();
-        assert!(host.ask_on(connection, version, request).is_none());
+        assert!(host.round_trip_on(connection, version, request).is_none());
         let is_refusal = |event: &Event| matches!(event, Event::ConnectionRefused { connection: found, .. } if *found == connection);
         assert!(host.events.iter().any(is_refusal));
     }
-    refused(CLIENT, 2, &wire::vote_request(&vote(None)));
-    refused(CONTROLLER, 12, &MetadataRequestData::default());
+    rejected(CLIENT, 2, &wire::vote_request(&vote(None)));
+    rejected(CONTROLLER, 12, &MetadataRequestData::default());
 }
 
 #[test]
@@ -116,11 +116,11 @@ fn quorum_of_one_describes_itself_on_both_listeners() {
     let mut host = host();
     for connection in [CLIENT, CONTROLLER] {
         for version in 0..=2 {
-            let answer = host
-                .ask_on(connection, version, &metadata_quorum())
+            let response = host
+                .round_trip_on(connection, version, &metadata_quorum())
                 .unwrap();
-            assert_eq!(answer.error_code, 0);
-            let partition = &answer.topics[0].partitions[0];
+            assert_eq!(response.error_code, 0);
+            let partition = &response.topics[0].partitions[0];
             assert_eq!((partition.error_code, partition.leader_id), (0, 1));
             let [voter] = &partition.current_voters[..] else {
                 panic!("one voter");
@@ -128,7 +128,7 @@ fn quorum_of_one_describes_itself_on_both_listeners() {
             assert_eq!(voter.replica_id, 1);
             assert_eq!(voter.log_end_offset, partition.high_watermark);
             assert!(partition.observers.is_empty());
-            assert_eq!(answer.nodes.len(), usize::from(version >= 2));
+            assert_eq!(response.nodes.len(), usize::from(version >= 2));
         }
     }
 }
@@ -138,35 +138,35 @@ fn quorum_of_another_topic_is_unknown() {
     let mut host = host();
     let mut request = metadata_quorum();
     request.topics[0].topic_name = text("orders");
-    let answer = host.ask_on(CLIENT, 2, &request).unwrap();
-    let partition = &answer.topics[0].partitions[0];
+    let response = host.round_trip_on(CLIENT, 2, &request).unwrap();
+    let partition = &response.topics[0].partitions[0];
     assert_eq!(
         partition.error_code,
         ErrorCode::UnknownTopicOrPartition.code()
     );
-    assert_eq!(answer.topics[0].topic_name.as_str(), "orders");
+    assert_eq!(response.topics[0].topic_name.as_str(), "orders");
 }
 
 #[test]
 fn cluster_is_described_by_the_kind_of_the_listener() {
     let mut host = host();
     let request = |kind| DescribeClusterRequestData::default().with_endpoint_type(kind);
-    let brokers = host.ask_on(CLIENT, 2, &request(1)).unwrap();
+    let brokers = host.round_trip_on(CLIENT, 2, &request(1)).unwrap();
     assert_eq!((brokers.error_code, brokers.controller_id), (0, 1));
     assert_eq!(brokers.brokers[0].port, 9092);
-    let controllers = host.ask_on(CONTROLLER, 2, &request(2)).unwrap();
+    let controllers = host.round_trip_on(CONTROLLER, 2, &request(2)).unwrap();
     assert_eq!((controllers.error_code, controllers.endpoint_type), (0, 2));
     let mismatched = ErrorCode::MismatchedEndpointType.code();
     for (connection, kind) in [(CLIENT, 2), (CONTROLLER, 1)] {
-        let answer = host.ask_on(connection, 1, &request(kind)).unwrap();
-        assert_eq!(answer.error_code, mismatched);
-        let answer = host.ask_on(connection, 1, &request(9)).unwrap();
+        let response = host.round_trip_on(connection, 1, &request(kind)).unwrap();
+        assert_eq!(response.error_code, mismatched);
+        let response = host.round_trip_on(connection, 1, &request(9)).unwrap();
         let unsupported = ErrorCode::UnsupportedEndpointType.code();
-        assert_eq!(answer.error_code, unsupported);
+        assert_eq!(response.error_code, unsupported);
     }
     let old = DescribeClusterRequestData::default();
-    let answer = host.ask_on(CONTROLLER, 0, &old).unwrap();
-    assert_eq!(answer.error_code, ErrorCode::InvalidRequest.code());
+    let response = host.round_trip_on(CONTROLLER, 0, &old).unwrap();
+    assert_eq!(response.error_code, ErrorCode::InvalidRequest.code());
 }
 
 #[test]
@@ -174,14 +174,14 @@ fn candidate_of_another_cluster_gets_no_vote() {
     let mut host = host();
     let request = wire::vote_request(&vote(Some("another")));
     for version in 0..=2 {
-        let answer = host.ask_on(CONTROLLER, version, &request).unwrap();
-        let reply = wire::read_vote_response(&answer).unwrap();
+        let response = host.round_trip_on(CONTROLLER, version, &request).unwrap();
+        let reply = wire::read_vote_response(&response).unwrap();
         assert_eq!(reply.error, ErrorCode::InconsistentClusterId);
     }
 }
 
 #[test]
-fn candidate_whose_log_is_of_its_own_epoch_is_refused_before_its_epoch_is_looked_at() {
+fn candidate_with_a_log_of_its_own_epoch_is_rejected_before_the_epoch_check() {
     let mut host = host();
     let mut code = |epoch, last, is_pre_vote| {
         let last = LogPosition {
@@ -194,10 +194,10 @@ fn candidate_whose_log_is_of_its_own_epoch_is_refused_before_its_epoch_is_looked
             is_pre_vote,
             ..vote(None)
         };
-        let answer = host
-            .ask_on(CONTROLLER, 2, &wire::vote_request(&request))
+        let response = host
+            .round_trip_on(CONTROLLER, 2, &wire::vote_request(&request))
             .unwrap();
-        wire::read_vote_response(&answer).unwrap().error
+        wire::read_vote_response(&response).unwrap().error
     };
     assert_eq!(code(0, 0, false), ErrorCode::InvalidRequest);
     assert_eq!(code(99, 99, false), ErrorCode::InvalidRequest);
@@ -209,12 +209,14 @@ fn candidate_whose_log_is_of_its_own_epoch_is_refused_before_its_epoch_is_looked
 #[test]
 fn observer_reads_the_metadata_log_on_the_listener_of_the_quorum() {
     let mut host = host();
-    let described = host.ask_on(CLIENT, 2, &metadata_quorum()).unwrap();
+    let described = host.round_trip_on(CLIENT, 2, &metadata_quorum()).unwrap();
     let partition = &described.topics[0].partitions[0];
     let (epoch, end) = (Epoch(partition.leader_epoch), partition.high_watermark);
     let request = wire::fetch_request(&fetch(epoch, 0));
-    let answer = host.ask_on(CONTROLLER, wire::FETCH, &request).unwrap();
-    let reply: PeerReply = wire::read_fetch_response(&answer).unwrap();
+    let response = host
+        .round_trip_on(CONTROLLER, wire::FETCH, &request)
+        .unwrap();
+    let reply: PeerReply = wire::read_fetch_response(&response).unwrap();
     assert_eq!(
         (reply.error, reply.leader),
         (ErrorCode::None, Some(NodeId(1)))
@@ -223,43 +225,45 @@ fn observer_reads_the_metadata_log_on_the_listener_of_the_quorum() {
         panic!("expected a Fetch response");
     };
     assert_eq!(fetched.high_watermark, Some(end));
-    let FetchNews::Records(records) = fetched.news else {
+    let FetchOutcome::Records(records) = fetched.news else {
         panic!("records from the beginning");
     };
     assert!(records.iter().map(crate::storage::Part::len).sum::<usize>() > 0);
     // It is an observer of the quorum from now on.
-    let described = host.ask_on(CLIENT, 2, &metadata_quorum()).unwrap();
+    let described = host.round_trip_on(CLIENT, 2, &metadata_quorum()).unwrap();
     let observers = &described.topics[0].partitions[0].observers;
     assert_eq!(observers.len(), 1);
     assert_eq!(observers[0].replica_id, 7);
 }
 
 #[test]
-fn fetch_of_a_topic_on_the_listener_of_the_quorum_is_refused() {
+fn topic_fetch_on_the_controller_listener_is_rejected() {
     let mut host = host();
     let mut request = wire::fetch_request(&fetch(Epoch(1), 0));
     request.topics[0].topic_id = Uuid([3; 16]).into();
-    let answer = host.ask_on(CONTROLLER, wire::FETCH, &request).unwrap();
-    assert_eq!(answer.error_code, ErrorCode::InvalidRequest.code());
+    let response = host
+        .round_trip_on(CONTROLLER, wire::FETCH, &request)
+        .unwrap();
+    assert_eq!(response.error_code, ErrorCode::InvalidRequest.code());
 }
 
 #[test]
-fn controller_answers_what_a_broker_sends_on_for_a_client() {
+fn controller_serves_forwarded_requests() {
     let mut host = host();
     let request = encode_request(2, 77, "client", &metadata_quorum()).unwrap();
     let client = std::net::IpAddr::from([10, 1, 2, 3]);
     let seal = |frame| forwarding::seal(frame, &Principal::anonymous(), client).unwrap();
     let envelope = seal(request.slice(4..));
-    let answer = host.ask_on(CONTROLLER, 0, &envelope).unwrap();
-    let Answered::Frame(frame) = forwarding::open_answer(77, &answer) else {
+    let response = host.round_trip_on(CONTROLLER, 0, &envelope).unwrap();
+    let ForwardOutcome::Frame(frame) = forwarding::open_answer(77, &response) else {
         panic!("a response for the client");
     };
     let (_, described) = decode_response::<DescribeQuorumRequestData>(2, &frame).unwrap();
     assert_eq!(described.topics[0].partitions[0].leader_id, 1);
-    let answer = host
-        .ask_on(CONTROLLER, 0, &seal(bytes::Bytes::from_static(b"\0\x01")))
+    let response = host
+        .round_trip_on(CONTROLLER, 0, &seal(bytes::Bytes::from_static(b"\0\x01")))
         .unwrap();
-    assert_eq!(answer.error_code, ErrorCode::InvalidRequest.code());
+    assert_eq!(response.error_code, ErrorCode::InvalidRequest.code());
 }
 
 #[test]
@@ -273,8 +277,8 @@ fn topic_is_created_for_a_client_whose_request_was_sent_on() {
     let request = encode_request(7, 77, "client", &request).unwrap();
     let client = std::net::IpAddr::from([10, 1, 2, 3]);
     let envelope = forwarding::seal(request.slice(4..), &Principal::anonymous(), client).unwrap();
-    let answer = host.ask_on(CONTROLLER, 0, &envelope).unwrap();
-    let Answered::Frame(frame) = forwarding::open_answer(77, &answer) else {
+    let response = host.round_trip_on(CONTROLLER, 0, &envelope).unwrap();
+    let ForwardOutcome::Frame(frame) = forwarding::open_answer(77, &response) else {
         panic!("a response for the client");
     };
     let (_, created) = decode_response::<CreateTopicsRequestData>(7, &frame).unwrap();
@@ -284,7 +288,7 @@ fn topic_is_created_for_a_client_whose_request_was_sent_on() {
 /// Registers broker 7, which has one listener, and gives its epoch.
 fn register(host: &mut Host, listener: &str) -> i64 {
     let request = DescribeClusterRequestData::default().with_endpoint_type(1);
-    let described = host.ask_on(CLIENT, 2, &request).unwrap();
+    let described = host.round_trip_on(CLIENT, 2, &request).unwrap();
     let listener = BrokerListener::default()
         .with_name(text(listener))
         .with_host(text("elsewhere"))
@@ -309,19 +313,19 @@ fn register(host: &mut Host, listener: &str) -> i64 {
         .with_listeners(vec![listener])
         .with_features(features.map(feature).to_vec())
         .with_log_dirs(vec![Uuid([9; 16]).into()]);
-    let registered = host.ask_on(CONTROLLER, 4, &registration).unwrap();
+    let registered = host.round_trip_on(CONTROLLER, 4, &registration).unwrap();
     assert_eq!(registered.error_code, 0, "{registered:?}");
     registered.broker_epoch
 }
 
 #[test]
-fn broker_without_the_listener_that_is_asked_leads_nothing_there() {
+fn broker_without_the_request_listener_is_not_listed_as_leader() {
     let mut host = host();
     let heartbeat = BrokerHeartbeatRequestData::default()
         .with_broker_id(7)
         .with_broker_epoch(register(&mut host, "INSIDE"))
         .with_current_metadata_offset(1_000_000);
-    let alive = host.ask_on(CONTROLLER, 1, &heartbeat).unwrap();
+    let alive = host.round_trip_on(CONTROLLER, 1, &heartbeat).unwrap();
     assert!(!alive.is_fenced);
     let assignment = |(index, brokers): (i32, [i32; 2])| {
         CreatableReplicaAssignment::default()
@@ -334,19 +338,20 @@ fn broker_without_the_listener_that_is_asked_leads_nothing_there() {
         .with_replication_factor(-1)
         .with_assignments([(0, [7, 1]), (1, [1, 7])].map(assignment).to_vec());
     let request = CreateTopicsRequestData::default().with_topics(vec![topic]);
-    let created = host.ask_on(CLIENT, 7, &request).unwrap();
+    let created = host.round_trip_on(CLIENT, 7, &request).unwrap();
     assert_eq!(created.topics[0].error_code, 0, "{created:?}");
     let mut partitions = |version: i16| {
         let topic = MetadataRequestTopic::default().with_name(Some(text("orders")));
         let request = MetadataRequestData::default().with_topics(Some(vec![topic]));
         let request = request.with_allow_auto_topic_creation(true);
-        let answer = host.ask_on(CLIENT, version, &request).unwrap();
-        let told = answer.topics[0].partitions.iter();
-        told.map(|partition| {
-            let code = ErrorCode::from_code(partition.error_code).unwrap();
-            (code, partition.leader_id, partition.replica_nodes.clone())
-        })
-        .collect::<Vec<_>>()
+        let response = host.round_trip_on(CLIENT, version, &request).unwrap();
+        let reported = response.topics[0].partitions.iter();
+        reported
+            .map(|partition| {
+                let code = ErrorCode::from_code(partition.error_code).unwrap();
+                (code, partition.leader_id, partition.replica_nodes.clone())
+            })
+            .collect::<Vec<_>>()
     };
     let led = (ErrorCode::None, 1, vec![1, 7]);
     for (version, code) in [
@@ -364,13 +369,13 @@ fn broker_without_the_listener_that_is_asked_leads_nothing_there() {
 }
 
 #[test]
-fn fenced_broker_is_described_to_those_who_ask_for_such() {
+fn fenced_broker_is_described_on_request() {
     let mut host = host();
     let mut request = DescribeClusterRequestData::default().with_endpoint_type(1);
     register(&mut host, "PLAINTEXT");
     let mut nodes = |request: &DescribeClusterRequestData| {
-        let answer = host.ask_on(CLIENT, 2, request).unwrap();
-        let nodes = answer.brokers.iter();
+        let response = host.round_trip_on(CLIENT, 2, request).unwrap();
+        let nodes = response.brokers.iter();
         nodes
             .map(|node| (node.broker_id, node.port, node.is_fenced))
             .collect::<Vec<_>>()

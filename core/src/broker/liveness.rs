@@ -14,7 +14,7 @@ use crate::{
     ids::{NodeId, Offset},
     peer::{DetectorOutput, FailureDetector, Target},
     planted::Planted,
-    raft::Suspicion,
+    raft::EarlyElection,
     time::{Instant, Now},
 };
 
@@ -24,7 +24,7 @@ const VERDICT_AGE_MS_MAX: u64 = 5_000;
 #[derive(Debug, Default)]
 pub(super) struct Liveness {
     pub(super) detector: FailureDetector,
-    suspicion: Option<Suspicion>,
+    suspicion: Option<EarlyElection>,
     /// The committed metadata offset and the quorum leader that the targets were derived from.
     basis: (Offset, Option<NodeId>),
     was_active_controller: bool,
@@ -32,7 +32,7 @@ pub(super) struct Liveness {
 
 impl Liveness {
     pub(super) fn deadline(&self) -> Option<Instant> {
-        let suspicion = self.suspicion.as_ref().map(Suspicion::deadline);
+        let suspicion = self.suspicion.as_ref().map(EarlyElection::deadline);
         suspicion.into_iter().chain(self.detector.deadline()).min()
     }
 }
@@ -119,7 +119,7 @@ impl Broker {
                 .raft()
                 .suspect(self.now.instant, node)
                 .or(self.liveness.suspicion);
-            self.tell(Event::NodeDown { node });
+            self.emit(Event::NodeDown { node });
         }
     }
 }

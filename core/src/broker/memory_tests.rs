@@ -170,5 +170,5 @@ fn oldest_unread_responses_are_evicted_and_other_clients_are_served() {
             .copied()
             .eq(100..100 + stalled.evicted.len() as u64)
     );
-    assert_eq!(host.ask(9, &request).topics.len(), 1000);
+    assert_eq!(host.round_trip(9, &request).topics.len(), 1000);
 }

@@ -91,7 +91,7 @@ pub struct Broker {
     /// The limits last sent to the driver.
     connection_limits: Option<crate::config::ConnectionLimits>,
     /// The topic whose configs changed last, and those of them that have no effect.
-    idle_configs: (String, Vec<&'static str>),
+    ignored_configs: (String, Vec<&'static str>),
 }
 
 #[derive(Debug)]
@@ -122,16 +122,16 @@ impl Broker {
         let (planted, is_alone) = (config.planted, config.is_alone());
         let startup = Startup::start(&mut storage, LOG_DIR, root.clone(), planted, is_alone);
         let settings = StaticConfig::new(config.properties.clone());
-        let (fixed, refused) = match settings {
+        let (fixed, rejected) = match settings {
             Ok(fixed) => (fixed, None),
             Err(errors) => {
                 let errors: Vec<String> = errors.iter().map(ToString::to_string).collect();
                 (StaticConfig::default(), Some(errors.join("; ")))
             }
         };
-        let (security, refused) = match SecuritySettings::read(&config, identity.seed) {
-            Ok(security) => (security, refused),
-            Err(message) => (SecuritySettings::default(), refused.or(Some(message))),
+        let (security, rejected) = match SecuritySettings::read(&config, identity.seed) {
+            Ok(security) => (security, rejected),
+            Err(message) => (SecuritySettings::default(), rejected.or(Some(message))),
         };
         let logins = LinkLogins::new(&security, identity.seed);
         let none = OverrideMap::new();
@@ -164,11 +164,11 @@ impl Broker {
             fixed,
             reads_near: settings.reads_near_replicas,
             connection_limits: None,
-            idle_configs: Default::default(),
+            ignored_configs: Default::default(),
             identity,
             config,
         };
-        if let Some(message) = refused {
+        if let Some(message) = rejected {
             broker.fail(message);
         }
         broker.hand_out_storage();
@@ -257,7 +257,7 @@ impl Broker {
         self.outputs.push_back(Output::Stopped);
     }
 
-    fn tell(&mut self, event: Event) {
+    fn emit(&mut self, event: Event) {
         self.outputs.push_back(Output::Event(event));
     }
 
@@ -298,7 +298,7 @@ impl Broker {
     const fn is_serving(&self) -> bool {
         matches!(
             self.stage,
-            Stage::Running | Stage::Stopping(Stopping::Handing { .. })
+            Stage::Running | Stage::Stopping(Stopping::MovingLeaderships { .. })
         )
     }
 }

@@ -69,7 +69,7 @@ fn produces_that_wait_for_their_logs_are_appended_in_the_order_in_which_they_wer
 }
 
 #[test]
-fn client_that_leaves_while_its_logs_open_gets_done_only_what_it_wanted_no_answer_to() {
+fn disconnect_while_logs_open_keeps_only_acks_0_produces() {
     for (acks, expected) in [(-1, vec!["old"]), (0, vec!["old", "first", "second"])] {
         let mut host = restarted();
         for value in ["first", "second"] {
@@ -78,7 +78,7 @@ fn client_that_leaves_while_its_logs_open_gets_done_only_what_it_wanted_no_answe
         host.handle(Input::Closed { connection: OTHER });
         host.release_reads();
         assert_eq!(values(&mut host, "a"), expected, "acks={acks}");
-        assert_eq!(host.unanswered(), 0);
+        assert_eq!(host.pending_requests(), 0);
     }
 }
 
@@ -123,7 +123,7 @@ fn session_that_named_a_topic_before_it_was_there_reads_it_once_it_is() {
         max_wait_ms: 0,
         ..long_poll("late", (0, 0))
     };
-    let first = host.ask(12, &request);
+    let first = host.round_trip(12, &request);
     assert_eq!(first.responses[0].partitions[0].error_code, 3);
     host.create("late");
     let mut codes = Vec::new();
@@ -133,8 +133,11 @@ fn session_that_named_a_topic_before_it_was_there_reads_it_once_it_is() {
             max_wait_ms: 0,
             ..long_poll("late", (first.session_id, epoch))
         };
-        let answer = host.ask(12, &next);
-        let partitions = answer.responses.iter().flat_map(|topic| &topic.partitions);
+        let response = host.round_trip(12, &next);
+        let partitions = response
+            .responses
+            .iter()
+            .flat_map(|topic| &topic.partitions);
         codes.extend(partitions.map(|partition| partition.error_code));
     }
     // OFFSET_OUT_OF_RANGE shows that the empty log was opened.
@@ -142,16 +145,17 @@ fn session_that_named_a_topic_before_it_was_there_reads_it_once_it_is() {
 }
 
 #[test]
-fn answers_to_produces_of_a_client_that_stays_come_in_order() {
+fn produce_responses_arrive_in_order() {
     let mut host = restarted();
     for value in ["first", "second"] {
         send(&mut host, CLIENT, 9, &produce_request("a", -1, &[value]));
     }
     host.release_reads();
     let offsets: Vec<i64> = std::iter::from_fn(|| host.sent.pop_front())
-        .map(|answer| {
-            let (_, answer) = decode_response::<ProduceRequestData>(9, &answer.slice(4..)).unwrap();
-            answer.responses[0].partition_responses[0].base_offset
+        .map(|response| {
+            let (_, response) =
+                decode_response::<ProduceRequestData>(9, &response.slice(4..)).unwrap();
+            response.responses[0].partition_responses[0].base_offset
         })
         .collect();
     assert_eq!(offsets, [1, 2]);
@@ -175,12 +179,16 @@ fn log_that_was_closed_for_a_stop_takes_nothing_that_comes_late() {
     host.handle(Input::Stop);
     host.wait(10_000);
     host.release_reads();
-    let answer = host.sent.pop_front().expect("a response");
-    let (_, answer) = decode_response::<ProduceRequestData>(9, &answer.slice(4..)).unwrap();
-    let taken = answer.responses[0].partition_responses[0].error_code == 0;
+    let response = host.sent.pop_front().expect("a response");
+    let (_, response) = decode_response::<ProduceRequestData>(9, &response.slice(4..)).unwrap();
+    let taken = response.responses[0].partition_responses[0].error_code == 0;
     let mut host = Host::start(host.kill(), 3, &[]);
-    let kept = values(&mut host, "a");
-    assert_eq!(kept.contains(&"first".to_owned()), taken, "{kept:?}");
+    let retained = values(&mut host, "a");
+    assert_eq!(
+        retained.contains(&"first".to_owned()),
+        taken,
+        "{retained:?}"
+    );
 }
 
 #[test]
@@ -197,7 +205,7 @@ fn config_that_does_nothing_is_named_when_it_is_set() {
 }
 
 #[test]
-fn cluster_id_that_somebody_else_wrote_is_kept_to_the_letter() {
+fn externally_written_cluster_id_is_preserved_verbatim() {
     // The last base64 digit has unused bits set.
     let text = "version=1\nnode.id=1\ncluster.id=MkU3OEVBNTcwNTJENDM2Qk\ndirectory.id=u8K8Zwj-6lyMeZW4dkhkFg\n";
     let mut disk = Disk::default();
@@ -214,11 +222,11 @@ fn session_counts_min_bytes_over_partitions_that_were_not_due() {
     let mut request = long_poll("a", (0, 0));
     request.topics.extend(long_poll("b", (0, 0)).topics);
     request.max_wait_ms = 0;
-    let session = host.ask_on(OTHER, 11, &request).unwrap().session_id;
+    let session = host.round_trip_on(OTHER, 11, &request).unwrap().session_id;
     let mut request = long_poll("a", (session, 1));
     request.topics.clear();
     request.min_bytes = 1500;
-    assert!(host.ask_on(OTHER, 11, &request).is_none());
+    assert!(host.round_trip_on(OTHER, 11, &request).is_none());
     let value = "x".repeat(1000);
     for (topic, responses) in [("a", 0), ("b", 1)] {
         send(&mut host, CLIENT, 9, &produce_request(topic, 0, &[&value]));

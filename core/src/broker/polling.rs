@@ -52,7 +52,7 @@ impl Broker {
         }
         busy |= self.settle_links();
         busy |= self.settle_partitions();
-        busy |= self.settle_duties();
+        busy |= self.settle_replica_actions();
         busy |= self.settle_repairs();
         // After the partitions, or a fetch would carry an outdated offset.
         busy |= self.settle_replication();

@@ -5,7 +5,7 @@ use crate::{
     ids::{Epoch, NodeId, Offset, TopicPartition, Uuid},
     log::LogState,
     raft::Raft,
-    replication::{FlushRule, Leadership, Partition, PartitionState},
+    replication::{FlushPolicy, Leadership, Partition, PartitionState},
 };
 
 /// The snapshot's version, bumped when a field changes its meaning.
@@ -59,7 +59,7 @@ pub struct PartitionProbe {
     /// Its topic's id.
     pub topic_id: Uuid,
     /// The flush policy.
-    pub rule: FlushRule,
+    pub rule: FlushPolicy,
     /// The state of the log.
     pub state: PartitionState,
     /// Whether a truncation is in progress; the offsets are inconsistent until it completes.
@@ -118,7 +118,7 @@ pub(super) fn take(broker: &Broker) -> Probe {
         quorum,
         voter_ends,
         partitions,
-        unanswered: broker.frontend.unanswered(),
+        unanswered: broker.frontend.pending_requests(),
     }
 }
 

@@ -39,7 +39,7 @@ fn outcome(response: ProduceResponseData) -> Result<i64, i16> {
 }
 
 fn produce(host: &mut Host, sequence: i32, count: i32) -> Result<i64, i16> {
-    outcome(host.ask(9, &request(0, sequence, count)))
+    outcome(host.round_trip(9, &request(0, sequence, count)))
 }
 
 fn host(properties: &[(&str, &str)]) -> Host {
@@ -88,10 +88,10 @@ fn gap_and_stale_epoch_are_rejected_without_changing_the_state() {
         [3, 2, 3].map(|sequence| produce(&mut host, sequence, 1)),
         [Err(45), Ok(2), Ok(3)]
     );
-    assert_eq!(outcome(host.ask(9, &request(1, 0, 2))), Ok(4));
+    assert_eq!(outcome(host.round_trip(9, &request(1, 0, 2))), Ok(4));
     assert_eq!(produce(&mut host, 4, 1), Err(47));
     assert_eq!(
-        described(host.ask(0, &describe("orders", 0))),
+        described(host.round_trip(0, &describe("orders", 0))),
         Ok(vec![(7, 1, 1)])
     );
 }
@@ -152,7 +152,7 @@ fn idle_producer_expires_and_then_continues() {
         host.now.wall = Timestamp::from_millis(host.now.wall.as_millis() + wall_step_ms);
         host.wait(1_000);
         assert_eq!(
-            described(host.ask(0, &describe("orders", 0)))
+            described(host.round_trip(0, &describe("orders", 0)))
                 .unwrap()
                 .len(),
             producers
@@ -173,7 +173,7 @@ fn unknown_codec_fails_only_its_own_partition() {
     both.topic_data[0].partition_data[0].records = Some(batch.into());
     both.topic_data
         .extend(produce_request("other", -1, &["a"]).topic_data);
-    let response = host.ask(9, &both);
+    let response = host.round_trip(9, &both);
     assert_eq!(
         [0, 1].map(|at| response.responses[at].partition_responses[0].error_code),
         [76, 0]
@@ -191,12 +191,12 @@ fn invalid_requests_are_rejected() {
         (transactional(""), 42),
         (transactional("tx"), 50),
     ] {
-        let response = host.ask(4, &request);
+        let response = host.round_trip(4, &request);
         assert_eq!((response.error_code, response.producer_id), (code, -1));
     }
     for (topic, partition, code) in [("orders", 1, 3), ("missing", 0, 3), ("a b", 0, 17)] {
         assert_eq!(
-            described(host.ask(0, &describe(topic, partition))),
+            described(host.round_trip(0, &describe(topic, partition))),
             Err(code)
         );
     }
@@ -209,7 +209,7 @@ fn ids_are_unique_across_blocks_brokers_and_restarts() {
     for victim in [0, 1, 2, 0] {
         net.await_ready();
         for (node, version) in [0; 1_100].into_iter().chain([1, 2]).zip((0..=5).cycle()) {
-            let response = net.ask(node, version, &init());
+            let response = net.round_trip(node, version, &init());
             assert_eq!((response.error_code, response.producer_epoch), (0, 0));
             assert!(ids.insert(response.producer_id));
         }
@@ -225,9 +225,9 @@ fn request_for_an_id_is_retriable_without_a_quorum() {
     net.await_ready();
     net.kill(1);
     net.kill(2);
-    assert_eq!(net.ask(0, 4, &init()).error_code, 14);
+    assert_eq!(net.round_trip(0, 4, &init()).error_code, 14);
     net.start(1);
-    assert!((0..5).any(|_| net.ask(0, 4, &init()).error_code == 0));
+    assert!((0..5).any(|_| net.round_trip(0, 4, &init()).error_code == 0));
 }
 
 #[test]
@@ -241,13 +241,13 @@ fn every_new_leader_recognises_the_last_five_batches() {
         let next = round * 5;
         for sequence in (next - 5).max(0)..next + 5 {
             assert_eq!(
-                outcome(net.ask(leader, 9, &request(0, sequence, 1))),
+                outcome(net.round_trip(leader, 9, &request(0, sequence, 1))),
                 Ok(sequence.into())
             );
         }
         let follower = (leader + 1) % 3;
         assert_eq!(
-            outcome(net.ask(follower, 9, &request(0, next + 4, 1))),
+            outcome(net.round_trip(follower, 9, &request(0, next + 4, 1))),
             Err(6)
         );
         net.kill(leader);
@@ -257,7 +257,7 @@ fn every_new_leader_recognises_the_last_five_batches() {
         assert_ne!(net.leader(0, "orders"), Some(leader));
         for node in 0..3 {
             assert_eq!(
-                described(net.ask(node, 0, &describe("orders", 0))),
+                described(net.round_trip(node, 0, &describe("orders", 0))),
                 Ok(vec![(7, 0, next + 4)])
             );
         }

@@ -21,7 +21,7 @@ use crate::{
 };
 
 #[test]
-fn every_broker_asks_the_quorums_leader_to_describe_it() {
+fn every_broker_forwards_describe_quorum_to_the_leader() {
     let mut net = Net::new(3);
     net.await_ready();
     let partition = describe_quorum_request::PartitionData::default().with_partition_index(0);
@@ -32,10 +32,10 @@ fn every_broker_asks_the_quorums_leader_to_describe_it() {
     for version in 0..=2 {
         let leaders: Vec<_> = (0..3)
             .map(|at| {
-                let answer = net.ask(at, version, &request);
-                let partition = &answer.topics[0].partitions[0];
-                assert_eq!(partition.error_code, 0, "{answer:?}");
-                assert_eq!(partition.current_voters.len(), 3, "{answer:?}");
+                let response = net.round_trip(at, version, &request);
+                let partition = &response.topics[0].partitions[0];
+                assert_eq!(partition.error_code, 0, "{response:?}");
+                assert_eq!(partition.current_voters.len(), 3, "{response:?}");
                 (partition.leader_id, partition.leader_epoch)
             })
             .collect();
@@ -45,7 +45,7 @@ fn every_broker_asks_the_quorums_leader_to_describe_it() {
 }
 
 #[test]
-fn what_clients_ask_of_the_controller_holds_up_no_heartbeat() {
+fn forwarded_requests_do_not_delay_heartbeats() {
     let mut net = Net::new(3);
     net.await_ready();
     let request = CreateTopicsRequestData {
@@ -59,7 +59,7 @@ fn what_clients_ask_of_the_controller_holds_up_no_heartbeat() {
         ..CreateTopicsRequestData::default()
     };
     for at in 0..3 {
-        net.ask(at, 7, &request);
+        net.round_trip(at, 7, &request);
     }
     let lanes = |at: usize| {
         let broker = net.nodes[at].broker.as_ref().unwrap();
@@ -76,7 +76,7 @@ fn what_clients_ask_of_the_controller_holds_up_no_heartbeat() {
 }
 
 #[test]
-fn replica_hears_where_the_leader_is_from_whomever_it_asks() {
+fn every_node_returns_the_quorum_leaders_address() {
     let mut net = Net::new(3);
     net.await_ready();
     let stranger = ReplicaKey {
@@ -104,7 +104,7 @@ fn replica_hears_where_the_leader_is_from_whomever_it_asks() {
         max_wait_ms: 0,
         max_bytes: 1 << 20,
     });
-    let told = |id: i32, host: &KafkaString, port: u16| {
+    let reported = |id: i32, host: &KafkaString, port: u16| {
         assert_eq!(host.as_str(), format!("node-{}", id - 1));
         assert_eq!(port, 9093);
         id
@@ -113,21 +113,21 @@ fn replica_hears_where_the_leader_is_from_whomever_it_asks() {
     for at in 0..3 {
         for version in 0..=wire::VOTE {
             vote.voter_id = -1;
-            let answer = net.ask_on(REPLICA, at, version, &vote);
-            let nodes = answer.node_endpoints.iter();
+            let response = net.round_trip_on(REPLICA, at, version, &vote);
+            let nodes = response.node_endpoints.iter();
             let nodes: Vec<_> = nodes
-                .map(|node| told(node.node_id, &node.host, node.port))
+                .map(|node| reported(node.node_id, &node.host, node.port))
                 .collect();
-            assert_eq!(nodes.len(), usize::from(version > 0), "{answer:?}");
+            assert_eq!(nodes.len(), usize::from(version > 0), "{response:?}");
             leaders.extend(nodes);
         }
         for version in [16, 17, wire::FETCH] {
-            let answer = net.ask_on(REPLICA, at, version, &fetch);
-            let nodes = answer.node_endpoints.iter();
+            let response = net.round_trip_on(REPLICA, at, version, &fetch);
+            let nodes = response.node_endpoints.iter();
             let nodes: Vec<_> = nodes
-                .map(|node| told(node.node_id, &node.host, u16::try_from(node.port).unwrap()))
+                .map(|node| reported(node.node_id, &node.host, u16::try_from(node.port).unwrap()))
                 .collect();
-            assert_eq!(nodes.len(), usize::from(version > 16), "{answer:?}");
+            assert_eq!(nodes.len(), usize::from(version > 16), "{response:?}");
             leaders.extend(nodes);
         }
     }
@@ -135,7 +135,7 @@ fn replica_hears_where_the_leader_is_from_whomever_it_asks() {
 }
 
 #[test]
-fn quorum_that_is_gone_is_told_and_holds_up_no_stop_for_long() {
+fn lost_quorum_is_reported_and_does_not_block_shutdown() {
     let mut net = Net::new(3);
     net.await_ready();
     net.create(0, "there");
@@ -145,15 +145,15 @@ fn quorum_that_is_gone_is_told_and_holds_up_no_stop_for_long() {
     net.run(9_000, |_| false);
     let warned = |event: &Event| matches!(event, Event::QuorumWarning { .. });
     assert!(net.nodes[2].events.iter().any(warned));
-    let asked = net.now.instant;
+    let sent_at = net.now.instant;
     net.feed(2, Input::Stop);
     assert!(net.run(30_000, |net| net.nodes[2].broker.is_none()));
-    let took = net.now.instant.since(asked);
+    let took = net.now.instant.since(sent_at);
     assert!(took < Duration::from_secs(9), "{took:?}");
 }
 
 #[test]
-fn topics_that_exist_are_told_without_a_controller_that_could_create_others() {
+fn metadata_lists_existing_topics_without_a_controller() {
     let mut net = Net::new(3);
     net.await_ready();
     net.create(0, "there");
@@ -170,10 +170,14 @@ fn topics_that_exist_are_told_without_a_controller_that_could_create_others() {
         ..MetadataRequestData::default()
     };
     for _ in 0..2 {
-        let asked = net.now.instant;
-        let answer = net.ask(2, 12, &request);
-        assert!(net.now.instant.since(asked) < Duration::from_secs(5));
-        let codes: Vec<i16> = answer.topics.iter().map(|topic| topic.error_code).collect();
+        let sent_at = net.now.instant;
+        let response = net.round_trip(2, 12, &request);
+        assert!(net.now.instant.since(sent_at) < Duration::from_secs(5));
+        let codes: Vec<i16> = response
+            .topics
+            .iter()
+            .map(|topic| topic.error_code)
+            .collect();
         assert_eq!(codes, [0, 3]);
         net.run(5_000, |_| false);
     }

@@ -130,7 +130,7 @@ fn create_on(net: &mut Net, topic: &str, at: usize) {
     let request = CreateTopicsRequestData::default()
         .with_topics(vec![topic])
         .with_timeout_ms(10_000);
-    assert_eq!(net.ask(at, 7, &request).topics[0].error_code, 0);
+    assert_eq!(net.round_trip(at, 7, &request).topics[0].error_code, 0);
     net.run(1_000, |_| false);
 }
 
@@ -215,7 +215,7 @@ fn two_old_disks_that_return_elect_no_leader_and_join_the_forced_quorum() {
 }
 
 #[test]
-fn old_disk_that_has_heard_of_the_forced_quorum_never_votes_for_the_old_one_again() {
+fn old_disk_that_saw_the_forced_quorum_never_votes_for_the_old_one() {
     let mut net = forced_onto_a_stale_node();
     start(&mut net, &[0, 2]);
     let epoch = |net: &Net| {
@@ -270,7 +270,7 @@ fn old_disk_keeps_a_replica_that_only_the_lost_metadata_assigned_to_it() {
         .with_name("moved".to_owned().into())
         .with_partitions(vec![partition]);
     let request = AlterPartitionReassignmentsRequestData::default().with_topics(vec![topic]);
-    assert_eq!(net.ask(0, 0, &request).error_code, 0);
+    assert_eq!(net.round_trip(0, 0, &request).error_code, 0);
     net.run(20_000, |_| false);
     assert_eq!(net.leader(0, "moved"), Some(0));
     outage(&mut net);
@@ -318,7 +318,7 @@ fn request_cannot_make_voters_take_themselves_for_superseded() {
             endpoints: Vec::new(),
         });
         for at in ALL {
-            net.ask_on(
+            net.round_trip_on(
                 super::cluster_tests::REPLICA,
                 at,
                 wire::END_QUORUM_EPOCH,
@@ -392,7 +392,7 @@ fn controller_lost_between_the_steps_of_its_disk_replacement_can_be_removed() {
         .with_cluster_id(None)
         .with_voter_id(3)
         .with_voter_directory_id(Uuid([9; 16]).into());
-    assert_eq!(net.ask(0, 0, &request).error_code, 0);
+    assert_eq!(net.round_trip(0, 0, &request).error_code, 0);
     start(&mut net, &[2]);
     net.await_ready();
     net.run(15_000, |_| false);

@@ -119,15 +119,17 @@ impl Machine {
         parts.into_iter().flat_map(part).collect::<Vec<u8>>().into()
     }
 
-    fn ask<R: ClientRequest>(&mut self, version: i16, request: &R) -> R::Response {
+    fn round_trip<R: ClientRequest>(&mut self, version: i16, request: &R) -> R::Response {
         self.next_call += 1;
         let frame = encode_request(version, self.next_call, "test", request).unwrap();
         self.handle(Input::Frame {
             connection: CLIENT,
             bytes: frame.slice(4..),
         });
-        let answer = self.sent.pop_front().expect("a response");
-        decode_response::<R>(version, &answer.slice(4..)).unwrap().1
+        let response = self.sent.pop_front().expect("a response");
+        decode_response::<R>(version, &response.slice(4..))
+            .unwrap()
+            .1
     }
 
     pub(super) fn wait(&mut self, millis: u64) {
@@ -153,9 +155,9 @@ impl Machine {
             timeout_ms: 1000,
             ..CreateTopicsRequestData::default()
         };
-        let answer = self.ask(7, &request);
-        assert_eq!(answer.topics[0].error_code, 0);
-        answer.topics[0].topic_id
+        let response = self.round_trip(7, &request);
+        assert_eq!(response.topics[0].error_code, 0);
+        response.topics[0].topic_id
     }
 
     pub(super) fn delete(&mut self) {
@@ -164,12 +166,12 @@ impl Machine {
             timeout_ms: 1000,
             ..DeleteTopicsRequestData::default()
         };
-        assert_eq!(self.ask(3, &request).responses[0].error_code, 0);
+        assert_eq!(self.round_trip(3, &request).responses[0].error_code, 0);
     }
 
     fn produce(&mut self, value: &str) -> (i16, i64) {
-        let answer = self.ask(9, &produce_request("orders", -1, &[value]));
-        let partition = &answer.responses[0].partition_responses[0];
+        let response = self.round_trip(9, &produce_request("orders", -1, &[value]));
+        let partition = &response.responses[0].partition_responses[0];
         (partition.error_code, partition.base_offset)
     }
 
@@ -189,8 +191,8 @@ impl Machine {
             topics: vec![topic],
             ..FetchRequestData::default()
         };
-        let answer = self.ask(11, &request);
-        let partition = &answer.responses[0].partitions[0];
+        let response = self.round_trip(11, &request);
+        let partition = &response.responses[0].partitions[0];
         assert_eq!(partition.error_code, 0, "{:?}", self.events);
         let records = partition.records.clone().unwrap_or_default();
         let text = String::from_utf8_lossy(&records);
@@ -201,7 +203,7 @@ impl Machine {
     }
 
     /// Returns the topic's directories, including stray ones.
-    fn folders(&self) -> Vec<String> {
+    fn directories(&self) -> Vec<String> {
         let names = self.disk.names(&FilePath::root(LogDirId(0)));
         let own = |name: &String| name.starts_with("orders-0");
         names.into_iter().filter(own).collect()
@@ -245,12 +247,12 @@ fn check(disk: Disk, what: &str) {
     let mut machine = Machine::start(disk, 3, u64::MAX);
     machine.wait(1);
     assert_eq!(machine.read(), (vec![], 0), "{what}");
-    let aside: Vec<String> = machine.folders();
+    let aside: Vec<String> = machine.directories();
     let old: Vec<&String> = aside.iter().filter(|name| *name != "orders-0").collect();
     assert_eq!(old.len(), 1, "{what}: {aside:?}");
     assert!(old[0].ends_with("-stray"), "{what}: {aside:?}");
-    let kept = machine.content(old[0]);
-    let text = String::from_utf8_lossy(&kept);
+    let retained = machine.content(old[0]);
+    let text = String::from_utf8_lossy(&retained);
     for value in ["old-1", "old-2", "old-3"] {
         assert!(text.contains(value), "{what}: {value}");
     }
@@ -262,7 +264,7 @@ fn check(disk: Disk, what: &str) {
 }
 
 #[test]
-fn topic_created_anew_while_its_broker_was_away_starts_empty_and_the_old_log_is_put_aside() {
+fn topic_recreated_while_its_broker_was_down_starts_empty_and_leaves_a_stray_log() {
     for times in 1..=3 {
         let mut machine = with_old_topic();
         for _ in 0..times {
@@ -325,7 +327,7 @@ fn topic_deleted_while_its_broker_was_away_leaves_nothing_to_a_later_one_of_its_
 }
 
 #[test]
-fn deletion_that_got_as_far_as_the_folder_leaves_no_mark_to_the_new_topic() {
+fn interrupted_deletion_leaves_no_checkpoint_to_the_new_topic() {
     let mut machine = with_old_topic();
     machine.delete();
     machine.create();
@@ -368,32 +370,32 @@ fn fetch_by_id(
         forgotten_topics_data: forgotten.collect(),
         ..FetchRequestData::default()
     };
-    let answer = machine.ask(13, &request);
-    assert_eq!(answer.error_code, 0);
-    let told = answer.responses.iter().map(|topic| {
+    let response = machine.round_trip(13, &request);
+    assert_eq!(response.error_code, 0);
+    let reported = response.responses.iter().map(|topic| {
         let partition = &topic.partitions[0];
         let size = partition.records.as_ref().map_or(0, Bytes::len);
         (topic.topic_id, partition.error_code, size)
     });
-    (answer.session_id, told.collect())
+    (response.session_id, reported.collect())
 }
 
 fn produce_by_id(machine: &mut Machine, topic_id: KafkaUuid, value: &str) -> (i16, i64) {
     let mut request = produce_request("", -1, &[value]);
     request.topic_data[0].topic_id = topic_id;
-    let answer = machine.ask(13, &request);
-    let partition = &answer.responses[0].partition_responses[0];
+    let response = machine.round_trip(13, &request);
+    let partition = &response.responses[0].partition_responses[0];
     (partition.error_code, partition.base_offset)
 }
 
 #[test]
-fn clients_that_still_name_a_deleted_topic_by_its_id_are_told_so_and_others_get_the_new_one() {
+fn deleted_topic_id_fails_while_its_name_reaches_the_new_topic() {
     let unknown = ErrorCode::UnknownTopicId.code();
     let mut machine = Machine::start(Disk::new(), 1, u64::MAX);
     let old = machine.create();
     assert_eq!(produce_by_id(&mut machine, old, "old-1"), (0, 0));
-    let (session, told) = fetch_by_id(&mut machine, (0, 0), &[old], &[]);
-    assert!(session > 0 && told[0].2 > 0, "{told:?}");
+    let (session, reported) = fetch_by_id(&mut machine, (0, 0), &[old], &[]);
+    assert!(session > 0 && reported[0].2 > 0, "{reported:?}");
     machine.delete();
     let none = ErrorCode::UnknownTopicOrPartition.code();
     assert_eq!(machine.produce("old-2"), (none, -1));
@@ -401,12 +403,12 @@ fn clients_that_still_name_a_deleted_topic_by_its_id_are_told_so_and_others_get_
     assert_ne!(old, new);
     assert_eq!(produce_by_id(&mut machine, old, "old-2"), (unknown, -1));
     // The session keeps reporting the partition until the client removes it.
-    let (_, told) = fetch_by_id(&mut machine, (session, 1), &[], &[]);
-    assert_eq!(told, [(old, unknown, 0)]);
+    let (_, reported) = fetch_by_id(&mut machine, (session, 1), &[], &[]);
+    assert_eq!(reported, [(old, unknown, 0)]);
     assert_eq!(produce_by_id(&mut machine, new, "new-1"), (0, 0));
-    let (_, told) = fetch_by_id(&mut machine, (session, 2), &[new], &[old]);
-    assert_eq!((told.len(), told[0].0, told[0].1), (1, new, 0));
-    assert!(told[0].2 > 0);
+    let (_, reported) = fetch_by_id(&mut machine, (session, 2), &[new], &[old]);
+    assert_eq!((reported.len(), reported[0].0, reported[0].1), (1, new, 0));
+    assert!(reported[0].2 > 0);
     // Older clients address topics by name only.
     assert_eq!(machine.produce("new-2"), (0, 1));
     assert_eq!(

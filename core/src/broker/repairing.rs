@@ -140,7 +140,7 @@ pub(super) fn start_over(broker: &mut Broker) {
 
 fn start(broker: &mut Broker, mut repair: Repair, name: &str, remedy: String) {
     let file = FilePath::root(LogDirId(0)).join(name);
-    broker.tell(Event::FileCorrupt { file, remedy });
+    broker.emit(Event::FileCorrupt { file, remedy });
     repair.advance(&mut broker.storage, LOG_DIR);
     broker.stage = Stage::Repairing(Box::new(repair));
 }

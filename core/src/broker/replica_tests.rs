@@ -68,10 +68,10 @@ impl Pair {
             timeout_ms: 1000,
             ..CreateTopicsRequestData::default()
         };
-        let answer = host.ask(7, &request);
-        assert_eq!(answer.topics[0].error_code, 0, "{answer:?}");
+        let response = host.round_trip(7, &request);
+        assert_eq!(response.topics[0].error_code, 0, "{response:?}");
         Self {
-            topic_id: answer.topics[0].topic_id,
+            topic_id: response.topics[0].topic_id,
             host,
             epoch,
         }
@@ -101,10 +101,10 @@ impl Pair {
             ..FetchRequestData::default()
         };
         self.begin(FOLLOWER, FETCH, 500, &request);
-        let answer = self
+        let response = self
             .take::<FetchRequestData>(FETCH, 500)
             .expect("a response");
-        answer.responses[0].partitions[0].clone()
+        response.responses[0].partitions[0].clone()
     }
 
     pub(super) fn begin<R: ClientRequest>(
@@ -134,7 +134,7 @@ impl Pair {
 }
 
 fn register(host: &mut Host) -> i64 {
-    let metadata = host.ask(12, &MetadataRequestData::default());
+    let metadata = host.round_trip(12, &MetadataRequestData::default());
     let listener = BrokerListener {
         name: text("PLAINTEXT"),
         host: text("far"),
@@ -165,7 +165,7 @@ fn register(host: &mut Host) -> i64 {
         log_dirs: vec![Uuid([8; 16]).into()],
         ..BrokerRegistrationRequestData::default()
     };
-    let registered = host.ask_on(CONTROLLER, 4, &registration).unwrap();
+    let registered = host.round_trip_on(CONTROLLER, 4, &registration).unwrap();
     assert_eq!(registered.error_code, 0);
     let heartbeat = BrokerHeartbeatRequestData {
         broker_id: 2,
@@ -173,8 +173,8 @@ fn register(host: &mut Host) -> i64 {
         current_metadata_offset: 1_000_000,
         ..BrokerHeartbeatRequestData::default()
     };
-    let answer = host.ask_on(CONTROLLER, 1, &heartbeat).unwrap();
-    assert_eq!((answer.error_code, answer.is_fenced), (0, false));
+    let response = host.round_trip_on(CONTROLLER, 1, &heartbeat).unwrap();
+    assert_eq!((response.error_code, response.is_fenced), (0, false));
     registered.broker_epoch
 }
 
@@ -194,7 +194,7 @@ fn records(partition: &PartitionData) -> usize {
 }
 
 #[test]
-fn acks_of_all_wait_for_the_fetch_that_proves_the_follower_s_copy() {
+fn acks_all_waits_for_the_followers_next_fetch() {
     let mut pair = Pair::new();
     pair.begin(CLIENT, 9, 700, &produce_request("orders", -1, &["a"]));
     assert!(pair.take::<ProduceRequestData>(9, 700).is_none());
@@ -207,8 +207,8 @@ fn acks_of_all_wait_for_the_fetch_that_proves_the_follower_s_copy() {
     assert!(pair.take::<ProduceRequestData>(9, 700).is_none());
     let second = pair.fetch(at(1));
     assert_eq!((second.high_watermark, records(&second)), (1, 0));
-    let answer = pair.take::<ProduceRequestData>(9, 700).expect("a response");
-    let partition = &answer.responses[0].partition_responses[0];
+    let response = pair.take::<ProduceRequestData>(9, 700).expect("a response");
+    let partition = &response.responses[0].partition_responses[0];
     assert_eq!((partition.error_code, partition.base_offset), (0, 0));
 }
 
@@ -230,37 +230,37 @@ fn consumer_sees_nothing_of_what_the_follower_does_not_hold() {
 fn fetch_of_an_earlier_incarnation_proves_nothing() {
     let mut pair = Pair::new();
     pair.host.produce("orders", 1, &["a"]);
-    let refused = pair.fetch_in(pair.epoch - 1, at(1));
-    assert_eq!(refused.error_code, ErrorCode::NotLeaderOrFollower.code());
+    let rejected = pair.fetch_in(pair.epoch - 1, at(1));
+    assert_eq!(rejected.error_code, ErrorCode::NotLeaderOrFollower.code());
     assert_eq!(pair.host.fetch("orders", 0), Some(Bytes::new()));
 }
 
 #[test]
-fn leader_epochs_are_compared_and_diverging_logs_told_where_to_cut() {
+fn fetch_validates_leader_epochs_and_returns_the_diverging_epoch() {
     let mut pair = Pair::new();
     pair.host.produce("orders", 1, &["a"]);
     let newer = FetchPartition {
         current_leader_epoch: 1,
         ..at(0)
     };
-    let refused = pair.fetch(newer);
-    assert_eq!(refused.error_code, ErrorCode::UnknownLeaderEpoch.code());
+    let rejected = pair.fetch(newer);
+    assert_eq!(rejected.error_code, ErrorCode::UnknownLeaderEpoch.code());
     // The follower has more of the epoch than the leader.
-    let answer = pair.fetch(at(5));
-    let parts_at = &answer.diverging_epoch;
+    let response = pair.fetch(at(5));
+    let parts_at = &response.diverging_epoch;
     assert_eq!((parts_at.epoch, parts_at.end_offset), (0, 1));
-    assert_eq!((answer.error_code, records(&answer)), (0, 0));
+    assert_eq!((response.error_code, records(&response)), (0, 0));
     // A leader's log holds no epoch above its current one, as in Kafka.
     let from_the_future = FetchPartition {
         last_fetched_epoch: 3,
         ..at(1)
     };
-    let refused = pair.fetch(from_the_future);
-    assert_eq!(refused.error_code, ErrorCode::OffsetOutOfRange.code());
+    let rejected = pair.fetch(from_the_future);
+    assert_eq!(rejected.error_code, ErrorCode::OffsetOutOfRange.code());
 }
 
 #[test]
-fn deletion_is_told_when_the_follower_has_deleted_too() {
+fn delete_records_waits_for_the_follower() {
     let mut pair = Pair::new();
     pair.host.produce("orders", 1, &["a", "b"]);
     pair.fetch(at(0));
@@ -281,17 +281,17 @@ fn deletion_is_told_when_the_follower_has_deleted_too() {
     };
     pair.begin(CLIENT, 2, 800, &request);
     assert!(pair.take::<DeleteRecordsRequestData>(2, 800).is_none());
-    let told = pair.fetch(at(2));
-    assert_eq!(told.log_start_offset, 2);
+    let reported = pair.fetch(at(2));
+    assert_eq!(reported.log_start_offset, 2);
     assert!(pair.take::<DeleteRecordsRequestData>(2, 800).is_none());
     pair.fetch(FetchPartition {
         log_start_offset: 2,
         ..at(2)
     });
-    let answer = pair
+    let response = pair
         .take::<DeleteRecordsRequestData>(2, 800)
         .expect("a response");
-    let partition = &answer.topics[0].partitions[0];
+    let partition = &response.topics[0].partitions[0];
     assert_eq!((partition.error_code, partition.low_watermark), (0, 2));
 }
 
@@ -302,8 +302,8 @@ fn clients_are_served_while_a_stopping_broker_hands_over() {
     pair.host.produce("orders", 1, &["a"]);
     pair.host.handle(Input::Stop);
     // The other broker has not replayed the change yet.
-    let answer = pair.host.ask(12, &MetadataRequestData::default());
-    assert_eq!(answer.topics.len(), 1);
+    let response = pair.host.round_trip(12, &MetadataRequestData::default());
+    assert_eq!(response.topics.len(), 1);
 }
 
 #[test]
@@ -325,7 +325,7 @@ fn offsets_end_at_the_high_watermark_for_consumers_alone() {
             topics: vec![topic],
             ..ListOffsetsRequestData::default()
         };
-        pair.host.ask(7, &request).topics[0].partitions[0].offset
+        pair.host.round_trip(7, &request).topics[0].partitions[0].offset
     };
     let [latest, by_time] = [-1, 0];
     assert_eq!((offset(-1, latest), offset(-1, by_time)), (0, -1));
@@ -352,7 +352,7 @@ fn removed_replica_is_kept_if_the_others_fail_before_its_deletion() {
             .with_name(text("orders"))
             .with_partitions(vec![partition]);
         let request = AlterPartitionReassignmentsRequestData::default().with_topics(vec![topic]);
-        assert_eq!(pair.host.ask(0, &request).error_code, 0);
+        assert_eq!(pair.host.round_trip(0, &request).error_code, 0);
         let heartbeat = BrokerHeartbeatRequestData {
             broker_id: 2,
             broker_epoch: pair.epoch,
@@ -360,7 +360,7 @@ fn removed_replica_is_kept_if_the_others_fail_before_its_deletion() {
             want_fence,
             ..BrokerHeartbeatRequestData::default()
         };
-        pair.host.ask_on(CONTROLLER, 1, &heartbeat).unwrap();
+        pair.host.round_trip_on(CONTROLLER, 1, &heartbeat).unwrap();
         pair.host.disk.full = None;
         (0..3).for_each(|_| pair.host.wait(1_000));
 

@@ -60,7 +60,7 @@ impl Broker {
                 }
             }
             Input::RangeUnreadable { file, fault } => {
-                self.tell(Event::RangeUnreadable { file, fault });
+                self.emit(Event::RangeUnreadable { file, fault });
             }
             Input::Timeout => self.on_timeout(),
             Input::Stop => self.stop(),
@@ -86,12 +86,12 @@ impl Broker {
     }
 
     /// After a failed fsync or a device error it is unknown which bytes are durable.
-    fn give_up_log_dir(&mut self, path: crate::storage::FilePath, fault: StorageFault) {
+    fn on_log_dir_failure(&mut self, path: crate::storage::FilePath, fault: StorageFault) {
         let message = format!(
             "the log directory failed ({path}: {fault}); writes since the last fsync may be lost, but none of them was \
              acknowledged on topics with flush.messages=1; check the disk and restart"
         );
-        self.tell(Event::LogDirFailed { path, fault });
+        self.emit(Event::LogDirFailed { path, fault });
         self.fail(message);
     }
 
@@ -121,10 +121,10 @@ impl Broker {
         busy
     }
 
-    pub(super) fn settle_duties(&mut self) -> bool {
+    pub(super) fn settle_replica_actions(&mut self) -> bool {
         let (replicas, mut env) = self.replicas();
         let mut busy = replicas.truncate_logs(&mut env);
-        while let Some(event) = self.replicas.poll_duty(&mut busy) {
+        while let Some(event) = self.replicas.poll_action(&mut busy) {
             self.route_replica_event(event);
         }
         busy
@@ -167,7 +167,7 @@ impl Broker {
             }
             ReplicaEvent::LogClosed(slot) => self.on_log_closed(slot),
             ReplicaEvent::IdentityWritten => self.on_identified(),
-            ReplicaEvent::LogDirFailed(path, fault) => self.give_up_log_dir(path, fault),
+            ReplicaEvent::LogDirFailed(path, fault) => self.on_log_dir_failure(path, fault),
             ReplicaEvent::MarkedClean => self.on_marked_clean(),
         }
     }

@@ -110,14 +110,14 @@ fn log_in(
 }
 
 fn is_served(host: &mut Host, connection: ConnectionId) -> bool {
-    host.ask_on(connection, 1, &m::DescribeClusterRequestData::default())
+    host.round_trip_on(connection, 1, &m::DescribeClusterRequestData::default())
         .is_some()
 }
 
 fn handshake(host: &mut Host, version: i16) {
     let request =
         m::SaslHandshakeRequestData::default().with_mechanism(KafkaString::from_static("PLAIN"));
-    assert_eq!(host.ask(version, &request).error_code, 0);
+    assert_eq!(host.round_trip(version, &request).error_code, 0);
 }
 
 #[test]
@@ -132,7 +132,7 @@ fn only_the_right_password_authenticates_and_none_is_printed() {
     let resource = m::DescribeConfigsResource::default()
         .with_resource_type(4)
         .with_resource_name(KafkaString::from_static("1"));
-    let configs = host.ask(
+    let configs = host.round_trip(
         4,
         &m::DescribeConfigsRequestData::default()
             .with_resources(vec![resource])
@@ -166,7 +166,7 @@ fn every_other_api_is_closed_before_it_is_decoded() {
                 matches!(host.events[0], Event::AuthenticationFailed { .. }),
                 "{api:?}"
             );
-            assert_eq!(host.unanswered(), 0);
+            assert_eq!(host.pending_requests(), 0);
         }
     }
 }
@@ -177,7 +177,7 @@ fn a_failure_is_delayed_and_allows_no_second_attempt() {
     handshake(host, 1);
     for token in ["bob\0alice\0hunter2", "\0alice\0hunter2"] {
         assert_eq!(
-            host.ask_on(
+            host.round_trip_on(
                 CLIENT,
                 1,
                 &m::SaslAuthenticateRequestData::default().with_auth_bytes(token.into())
@@ -298,7 +298,7 @@ fn credential_changes_survive_a_crash_and_initial_users_do_not_return() {
             .map(upsert)
             .into(),
         );
-    let results = host.ask_on(CONTROLLER, 0, &request).unwrap().results;
+    let results = host.round_trip_on(CONTROLLER, 0, &request).unwrap().results;
     assert_eq!(
         results
             .iter()
@@ -311,7 +311,7 @@ fn credential_changes_survive_a_crash_and_initial_users_do_not_return() {
     log_in(host, SHA_256, "alice", "hunter2").unwrap_err();
     log_in(host, SHA_256, "c,=", "new").unwrap();
     assert_eq!(
-        host.ask(0, &m::DescribeUserScramCredentialsRequestData::default())
+        host.round_trip(0, &m::DescribeUserScramCredentialsRequestData::default())
             .results
             .len(),
         1

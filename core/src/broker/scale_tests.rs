@@ -24,7 +24,7 @@ fn produce_to_all() -> ProduceRequestData {
 fn opening_all() -> Host {
     let mut host = Host::start(Disk::default(), 1, &[]);
     (0..LOGS).for_each(|topic| host.create(&topic.to_string()));
-    host.ask(9, &produce_to_all());
+    host.round_trip(9, &produce_to_all());
 
     let mut host = Host::start(host.stop(), 2, &[]);
     // The controller elects so many leaders over several timeouts.
@@ -85,7 +85,7 @@ fn a_produce_with_thousands_of_batches_takes_several_turns() {
     let mut request = produce_request("t", -1, &["value"]);
     let partitions = &mut request.topic_data[0].partition_data;
     *partitions = vec![partitions[0].clone(); 5000];
-    assert!(host.ask_on(CLIENT, 9, &request).is_none());
+    assert!(host.round_trip_on(CLIENT, 9, &request).is_none());
     host.wait(0);
     assert!(host.sent.pop_front().is_some());
     assert_eq!(host.end_offset("t"), 5000);

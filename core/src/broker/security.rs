@@ -70,7 +70,7 @@ impl Broker {
                 ClientStep::Failed(reason) => {
                     busy = true;
                     if let Some((node, _)) = self.links.target(connection) {
-                        self.tell(Event::PeerLoginFailed { node, reason });
+                        self.emit(Event::PeerLoginFailed { node, reason });
                     }
                     self.outputs.push_back(Output::Close { connection });
                     self.links.on_closed(self.now.instant, connection);

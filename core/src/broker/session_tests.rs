@@ -55,11 +55,14 @@ fn request((session_id, session_epoch): (i32, i32), topics: Vec<FetchTopic>) -> 
 }
 
 /// Returns the top-level error code, and each partition's high watermark and amount of records.
-fn told(answer: &FetchResponseData) -> (i16, Vec<(i64, usize)>) {
-    let partitions = answer.responses.iter().flat_map(|topic| &topic.partitions);
+fn reported(response: &FetchResponseData) -> (i16, Vec<(i64, usize)>) {
+    let partitions = response
+        .responses
+        .iter()
+        .flat_map(|topic| &topic.partitions);
     let of = |records: &Option<Bytes>| records.as_ref().map_or(0, Bytes::len);
-    let told = partitions.map(|partition| (partition.high_watermark, of(&partition.records)));
-    (answer.error_code, told.collect())
+    let reported = partitions.map(|partition| (partition.high_watermark, of(&partition.records)));
+    (response.error_code, reported.collect())
 }
 
 fn host() -> Host {
@@ -69,47 +72,49 @@ fn host() -> Host {
 }
 
 #[test]
-fn session_tells_only_what_is_new() {
+fn incremental_fetch_returns_only_changes() {
     let mut host = host();
-    let first = host.ask(VERSION, &request((0, 0), wanting(&[0])));
+    let first = host.round_trip(VERSION, &request((0, 0), wanting(&[0])));
     let id = first.session_id;
     assert_ne!(id, 0);
-    assert_eq!(told(&first), (0, vec![(0, 0)]));
-    let rest = host.ask(VERSION, &request((id, 1), Vec::new()));
+    assert_eq!(reported(&first), (0, vec![(0, 0)]));
+    let rest = host.round_trip(VERSION, &request((id, 1), Vec::new()));
     assert_eq!(rest.session_id, id);
-    assert_eq!(told(&rest), (0, vec![]), "nothing has changed");
+    assert_eq!(reported(&rest), (0, vec![]), "nothing has changed");
     host.produce("orders", -1, &["a"]);
-    let more = host.ask(VERSION, &request((id, 2), Vec::new()));
-    let (code, partitions) = told(&more);
+    let more = host.round_trip(VERSION, &request((id, 2), Vec::new()));
+    let (code, partitions) = reported(&more);
     assert_eq!((code, partitions[0].0), (0, 1));
     assert!(partitions[0].1 > 0);
-    let moved = host.ask(VERSION, &request((id, 3), wanting(&[1])));
+    let moved = host.round_trip(VERSION, &request((id, 3), wanting(&[1])));
     assert_eq!(
-        told(&moved),
+        reported(&moved),
         (0, vec![]),
         "no records and no changed offsets"
     );
 }
 
 #[test]
-fn partition_that_is_named_twice_is_read_once_as_the_last_mention_says() {
+fn last_entry_of_a_duplicate_partition_wins() {
     let mut host = host();
     host.produce("orders", -1, &["a", "b"]);
-    let answer = host.ask(VERSION, &request((0, -1), wanting(&[0, 7])));
-    let partitions = &answer.responses[0].partitions;
+    let response = host.round_trip(VERSION, &request((0, -1), wanting(&[0, 7])));
+    let partitions = &response.responses[0].partitions;
     assert_eq!(partitions.len(), 1);
     assert_eq!(partitions[0].error_code, ErrorCode::OffsetOutOfRange.code());
 }
 
 #[test]
-fn session_that_is_unknown_or_at_another_epoch_is_refused() {
+fn unknown_session_or_wrong_epoch_is_rejected() {
     let mut host = host();
-    let code =
-        |host: &mut Host, session| host.ask(VERSION, &request(session, Vec::new())).error_code;
+    let code = |host: &mut Host, session| {
+        host.round_trip(VERSION, &request(session, Vec::new()))
+            .error_code
+    };
     let not_found = ErrorCode::FetchSessionIdNotFound.code();
     assert_eq!(code(&mut host, (77, 1)), not_found);
     let id = host
-        .ask(VERSION, &request((0, 0), wanting(&[0])))
+        .round_trip(VERSION, &request((0, 0), wanting(&[0])))
         .session_id;
     let invalid = ErrorCode::InvalidFetchSessionEpoch.code();
     assert_eq!(code(&mut host, (id, 2)), invalid);
@@ -122,7 +127,7 @@ fn session_that_is_unknown_or_at_another_epoch_is_refused() {
 fn partition_that_is_forgotten_is_not_read_any_more() {
     let mut host = host();
     let id = host
-        .ask(VERSION, &request((0, 0), wanting(&[0])))
+        .round_trip(VERSION, &request((0, 0), wanting(&[0])))
         .session_id;
     let forget = FetchRequestData {
         forgotten_topics_data: vec![ForgottenTopic {
@@ -132,13 +137,13 @@ fn partition_that_is_forgotten_is_not_read_any_more() {
         }],
         ..request((id, 1), Vec::new())
     };
-    let answer = host.ask(VERSION, &forget);
-    assert_eq!((answer.session_id, told(&answer)), (0, (0, vec![])));
+    let response = host.round_trip(VERSION, &forget);
+    assert_eq!((response.session_id, reported(&response)), (0, (0, vec![])));
 }
 
 /// Regression test for a bug found by cluster swarm seeds 0xb8 and 0x1f8.
 #[test]
-fn records_that_found_no_room_come_with_the_next_answer() {
+fn records_that_did_not_fit_come_with_the_next_response() {
     let mut host = host();
     host.create("bills");
     for topic in ["orders", "bills"] {
@@ -149,17 +154,21 @@ fn records_that_found_no_room_come_with_the_next_answer() {
         ..request(session, topics)
     };
     let both = [wanting(&[0]), wanting_of("bills", &[0])].concat();
-    let first = host.ask(VERSION, &small((0, 0), both));
-    let sizes: Vec<_> = told(&first).1.iter().map(|(_, size)| *size > 0).collect();
+    let first = host.round_trip(VERSION, &small((0, 0), both));
+    let sizes: Vec<_> = reported(&first)
+        .1
+        .iter()
+        .map(|(_, size)| *size > 0)
+        .collect();
     assert_eq!(sizes, [true, false]);
-    let second = host.ask(VERSION, &small((first.session_id, 1), wanting(&[1])));
+    let second = host.round_trip(VERSION, &small((first.session_id, 1), wanting(&[1])));
     let read = second.responses.iter().map(|topic| topic.topic.as_str());
     assert_eq!(read.collect::<Vec<_>>(), ["bills"]);
-    assert!(told(&second).1[0].1 > 0);
+    assert!(reported(&second).1[0].1 > 0);
 }
 
 #[test]
-fn news_that_comes_while_the_disk_is_read_is_told_with_the_next_answer() {
+fn change_during_a_disk_read_comes_with_the_next_response() {
     let mut host = host();
     // The log must be longer than the tail that is cached when it opens.
     host.create_with("bills", &[("internal.segment.bytes", "4096")]);
@@ -186,18 +195,23 @@ fn news_that_comes_while_the_disk_is_read_is_told_with_the_next_answer() {
     });
     assert!(host.sent.is_empty(), "it waits for the disk");
     let produce = produce_request("orders", -1, &["b"]);
-    host.ask_on(PRODUCER, 9, &produce).expect("a response");
+    host.round_trip_on(PRODUCER, 9, &produce)
+        .expect("a response");
     assert!(host.release_reads() > 0);
-    let answer = host.sent.pop_front().expect("a response");
-    let (_, first) = decode_response::<FetchRequestData>(VERSION, &answer.slice(4..)).unwrap();
-    assert_eq!(told(&first).1[0].1, 0, "nothing was there when it was read");
+    let response = host.sent.pop_front().expect("a response");
+    let (_, first) = decode_response::<FetchRequestData>(VERSION, &response.slice(4..)).unwrap();
+    assert_eq!(
+        reported(&first).1[0].1,
+        0,
+        "nothing was there when it was read"
+    );
     let moved = wanting_of("bills", &[5]);
-    let second = host.ask(VERSION, &request((first.session_id, 1), moved));
-    assert!(told(&second).1.iter().any(|(_, size)| *size > 0));
+    let second = host.round_trip(VERSION, &request((first.session_id, 1), moved));
+    assert!(reported(&second).1.iter().any(|(_, size)| *size > 0));
 }
 
 #[test]
-fn long_poll_of_a_session_is_answered_when_one_of_its_partitions_has_more() {
+fn session_long_poll_completes_when_a_partition_has_records() {
     let mut host = host();
     let peer = std::net::SocketAddr::from(([127, 0, 0, 1], 5001));
     host.handle(Input::Connected {
@@ -206,7 +220,7 @@ fn long_poll_of_a_session_is_answered_when_one_of_its_partitions_has_more() {
         listener: 0,
     });
     let id = host
-        .ask(VERSION, &request((0, 0), wanting(&[0])))
+        .round_trip(VERSION, &request((0, 0), wanting(&[0])))
         .session_id;
     let waiting = FetchRequestData {
         max_wait_ms: 500,
@@ -223,9 +237,9 @@ fn long_poll_of_a_session_is_answered_when_one_of_its_partitions_has_more() {
         connection: PRODUCER,
         bytes: produce.slice(4..),
     });
-    let answer = host.sent.pop_front().expect("a response");
-    let (_, answer) = decode_response::<FetchRequestData>(VERSION, &answer.slice(4..)).unwrap();
-    assert_eq!(told(&answer).1[0].0, 1);
+    let response = host.sent.pop_front().expect("a response");
+    let (_, response) = decode_response::<FetchRequestData>(VERSION, &response.slice(4..)).unwrap();
+    assert_eq!(reported(&response).1[0].0, 1);
     let frame = FetchRequestData {
         max_wait_ms: 500,
         ..request((id, 2), wanting(&[1]))
@@ -237,13 +251,13 @@ fn long_poll_of_a_session_is_answered_when_one_of_its_partitions_has_more() {
     });
     assert!(host.sent.is_empty(), "there is nothing more");
     host.wait(500);
-    let answer = host.sent.pop_front().expect("the wait is over");
-    let (_, answer) = decode_response::<FetchRequestData>(VERSION, &answer.slice(4..)).unwrap();
-    assert_eq!(told(&answer), (0, vec![]));
+    let response = host.sent.pop_front().expect("the wait is over");
+    let (_, response) = decode_response::<FetchRequestData>(VERSION, &response.slice(4..)).unwrap();
+    assert_eq!(reported(&response), (0, vec![]));
 }
 
 #[test]
-fn fetch_of_a_broker_that_is_no_replica_is_refused() {
+fn fetch_from_a_non_replica_is_rejected() {
     let mut host = host();
     let code = |host: &mut Host, epoch| {
         let mut topics = wanting(&[0]);
@@ -252,20 +266,20 @@ fn fetch_of_a_broker_that_is_no_replica_is_refused() {
             replica_id: 9,
             ..request((0, -1), topics)
         };
-        host.ask(VERSION, &request).responses[0].partitions[0].error_code
+        host.round_trip(VERSION, &request).responses[0].partitions[0].error_code
     };
     assert_eq!(code(&mut host, -1), ErrorCode::NotLeaderOrFollower.code());
     assert_eq!(code(&mut host, 0), ErrorCode::UnknownLeaderEpoch.code());
 }
 
 #[test]
-fn end_of_an_epoch_is_told_to_whoever_knows_the_leaders() {
+fn offset_for_leader_epoch_checks_the_current_epoch() {
     let mut host = host();
     host.produce("orders", -1, &["a", "b"]);
-    let ask = |host: &mut Host, topic: &str, (known, asked)| {
+    let round_trip = |host: &mut Host, topic: &str, (known, requested)| {
         let partition = OffsetForLeaderPartition {
             current_leader_epoch: known,
-            leader_epoch: asked,
+            leader_epoch: requested,
             ..OffsetForLeaderPartition::default()
         };
         let topic = OffsetForLeaderTopic {
@@ -278,16 +292,16 @@ fn end_of_an_epoch_is_told_to_whoever_knows_the_leaders() {
             topics: vec![topic],
             ..OffsetForLeaderEpochRequestData::default()
         };
-        let end = &host.ask(4, &request).topics[0].partitions[0];
+        let end = &host.round_trip(4, &request).topics[0].partitions[0];
         (end.error_code, end.leader_epoch, end.end_offset)
     };
-    assert_eq!(ask(&mut host, "orders", (0, 0)), (0, 0, 2));
-    assert_eq!(ask(&mut host, "orders", (-1, 0)), (0, 0, 2));
+    assert_eq!(round_trip(&mut host, "orders", (0, 0)), (0, 0, 2));
+    assert_eq!(round_trip(&mut host, "orders", (-1, 0)), (0, 0, 2));
     // An epoch below -1 is treated as stale.
     let fenced = ErrorCode::FencedLeaderEpoch.code();
-    assert_eq!(ask(&mut host, "orders", (-2, 0)), (fenced, -1, -1));
+    assert_eq!(round_trip(&mut host, "orders", (-2, 0)), (fenced, -1, -1));
     let unknown = ErrorCode::UnknownLeaderEpoch.code();
-    assert_eq!(ask(&mut host, "orders", (1, 0)), (unknown, -1, -1));
+    assert_eq!(round_trip(&mut host, "orders", (1, 0)), (unknown, -1, -1));
     let missing = ErrorCode::UnknownTopicOrPartition.code();
-    assert_eq!(ask(&mut host, "other", (0, 0)), (missing, -1, -1));
+    assert_eq!(round_trip(&mut host, "other", (0, 0)), (missing, -1, -1));
 }

@@ -53,7 +53,7 @@ impl Broker {
                 Ok(None) => {}
                 Ok(Some(Replayed { bytes, is_corrupt })) => {
                     let (found, partition) = (take(&mut it.found), it.partition.take());
-                    self.tell(Event::JournalReplayed { bytes, is_corrupt });
+                    self.emit(Event::JournalReplayed { bytes, is_corrupt });
                     self.on_found(found, partition);
                 }
                 Err(error) => self.fail(replay_failed(&error)),

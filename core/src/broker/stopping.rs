@@ -7,12 +7,12 @@ use super::{Broker, Output, Stage};
 use crate::{event::Event, replication::SlotId, time::Instant};
 
 /// How long the controller may take to move leaderships to other brokers.
-const HANDING_MS_MAX: u64 = 15_000;
+const HANDOVER_MS_MAX: u64 = 15_000;
 /// How long shutdown waits for a controller to be elected. Container runtimes kill after ten seconds; an election takes one or
 /// two, and the handover little more.
 const LEADERLESS_MS_MAX: u64 = 5_000;
 /// How long requests that wait for storage may delay shutdown.
-const ANSWERS_MS_MAX: u64 = 5_000;
+const DRAIN_MS_MAX: u64 = 5_000;
 /// How many logs start to close in one turn.
 const CLOSING_BATCH: usize = 512;
 /// How long a batch of logs may take to close: a full or failing disk must not block shutdown forever.
@@ -21,13 +21,13 @@ const CLOSING_MS_MAX: u64 = 10_000;
 #[derive(Debug)]
 pub(super) enum Stopping {
     /// The controller moves this broker's leaderships to others; requests are served as before.
-    Handing {
+    MovingLeaderships {
         since: Instant,
         /// After this, shutdown continues and the partitions still led here are leaderless for a while.
         until: Instant,
     },
     /// Pending requests complete.
-    Answering {
+    Draining {
         /// After this, the remaining requests are dropped.
         until: Instant,
     },
@@ -43,16 +43,16 @@ pub(super) enum Stopping {
     },
     Checkpointing,
     /// The clean-shutdown marker is written.
-    Marking,
+    WritingMarker,
     Done,
 }
 
 impl Stopping {
     pub(super) const fn deadline(&self) -> Option<Instant> {
         match self {
-            Self::Handing { until, .. } | Self::Answering { until } => Some(*until),
+            Self::MovingLeaderships { until, .. } | Self::Draining { until } => Some(*until),
             Self::Closing { until, .. } => *until,
-            Self::Checkpointing | Self::Marking | Self::Done => None,
+            Self::Checkpointing | Self::WritingMarker | Self::Done => None,
         }
     }
 }
@@ -79,28 +79,31 @@ impl Broker {
             Some(cluster) if self.config.is_broker() && cluster.has_other_brokers() => {
                 cluster.shut_down(now);
                 self.replicas.logs().begin_handover();
-                let until = now.instant.plus_millis(HANDING_MS_MAX);
+                let until = now.instant.plus_millis(HANDOVER_MS_MAX);
                 let since = now.instant;
-                self.stage = Stage::Stopping(Stopping::Handing { since, until });
+                self.stage = Stage::Stopping(Stopping::MovingLeaderships { since, until });
             }
-            _ => self.answer_last(),
+            _ => self.begin_draining(),
         }
     }
 
     /// The controller has approved the shutdown.
     pub(super) fn on_may_stop(&mut self) {
-        if matches!(self.stage, Stage::Stopping(Stopping::Handing { .. })) {
-            self.answer_last();
+        if matches!(
+            self.stage,
+            Stage::Stopping(Stopping::MovingLeaderships { .. })
+        ) {
+            self.begin_draining();
         }
     }
 
-    fn answer_last(&mut self) {
+    fn begin_draining(&mut self) {
         self.replicas.logs().begin_draining();
         self.coordinators.stop();
         self.settle_coordinator();
         self.with_frontend(|frontend, services| frontend.release(services));
-        let until = self.now.instant.plus_millis(ANSWERS_MS_MAX);
-        self.stage = Stage::Stopping(Stopping::Answering { until });
+        let until = self.now.instant.plus_millis(DRAIN_MS_MAX);
+        self.stage = Stage::Stopping(Stopping::Draining { until });
     }
 
     /// Moves to the next phase of the shutdown if the current one is done.
@@ -112,23 +115,25 @@ impl Broker {
         };
         match stopping {
             // These wait for the disk alone. Without the marker, the next start recovers the logs.
-            Stopping::Closing { until: None, .. } | Stopping::Checkpointing | Stopping::Marking
+            Stopping::Closing { until: None, .. }
+            | Stopping::Checkpointing
+            | Stopping::WritingMarker
                 if self.disk.is_stalled() =>
             {
                 self.finish_stop();
             }
-            Stopping::Handing { since, until } => {
+            Stopping::MovingLeaderships { since, until } => {
                 // Elections wake this node often enough to notice.
                 let cluster = self.cluster.as_ref();
                 let lost = cluster.and_then(|cluster| cluster.leaderless_since());
                 let is_in_vain =
                     lost.is_some_and(|lost| lost.max(*since).plus_millis(LEADERLESS_MS_MAX) <= now);
                 if *until <= now || is_in_vain {
-                    self.answer_last();
+                    self.begin_draining();
                     self.step_stopping();
                 }
             }
-            Stopping::Answering { until } => {
+            Stopping::Draining { until } => {
                 // Running brokers always have a fetch parked at a dedicated controller.
                 let ignored = if self.config.is_broker() {
                     0
@@ -160,7 +165,7 @@ impl Broker {
                     self.mark_clean();
                 }
             }
-            Stopping::Marking | Stopping::Done => {}
+            Stopping::WritingMarker | Stopping::Done => {}
         }
     }
 
@@ -259,14 +264,14 @@ impl Broker {
     fn mark_clean(&mut self) {
         let (replicas, mut env) = self.replicas();
         if replicas.mark_clean(&mut env) {
-            self.stage = Stage::Stopping(Stopping::Marking);
+            self.stage = Stage::Stopping(Stopping::WritingMarker);
         } else {
             self.finish_stop();
         }
     }
 
     pub(super) fn on_marked_clean(&mut self) {
-        self.tell(Event::CleanShutdown { found: false });
+        self.emit(Event::CleanShutdown { found: false });
         self.finish_stop();
     }
 

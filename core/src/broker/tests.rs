@@ -300,13 +300,17 @@ impl Host {
         Bytes::from(whole)
     }
 
-    pub(super) fn ask<R: ClientRequest>(&mut self, version: i16, request: &R) -> R::Response {
-        self.ask_on(CLIENT, version, request)
+    pub(super) fn round_trip<R: ClientRequest>(
+        &mut self,
+        version: i16,
+        request: &R,
+    ) -> R::Response {
+        self.round_trip_on(CLIENT, version, request)
             .expect("an immediate response")
     }
 
     /// Returns `None` if the broker closed the connection instead of responding.
-    pub(super) fn ask_on<R: ClientRequest>(
+    pub(super) fn round_trip_on<R: ClientRequest>(
         &mut self,
         connection: ConnectionId,
         version: i16,
@@ -318,19 +322,24 @@ impl Host {
             connection,
             bytes: frame.slice(4..),
         });
-        let answer = self.sent.pop_front()?;
-        Some(decode_response::<R>(version, &answer.slice(4..)).unwrap().1)
-    }
-
-    /// Like [`Self::ask`], for a request whose wait of 0 ms ends with the next timeout.
-    pub(super) fn poll<R: ClientRequest>(&mut self, version: i16, request: &R) -> R::Response {
-        self.ask_on(CLIENT, version, request).unwrap_or_else(|| {
-            self.wait(0);
-            let response = self.sent.pop_front().expect("a response at the timeout");
+        let response = self.sent.pop_front()?;
+        Some(
             decode_response::<R>(version, &response.slice(4..))
                 .unwrap()
-                .1
-        })
+                .1,
+        )
+    }
+
+    /// Like [`Self::round_trip`], for a request whose wait of 0 ms ends with the next timeout.
+    pub(super) fn poll<R: ClientRequest>(&mut self, version: i16, request: &R) -> R::Response {
+        self.round_trip_on(CLIENT, version, request)
+            .unwrap_or_else(|| {
+                self.wait(0);
+                let response = self.sent.pop_front().expect("a response at the timeout");
+                decode_response::<R>(version, &response.slice(4..))
+                    .unwrap()
+                    .1
+            })
     }
 
     pub(super) fn wait(&mut self, millis: u64) {
@@ -345,8 +354,8 @@ impl Host {
     }
 
     pub(super) fn produce(&mut self, topic: &str, acks: i16, values: &[&str]) -> (i16, i64) {
-        let answer = self.ask(9, &produce_request(topic, acks, values));
-        let partition = &answer.responses[0].partition_responses[0];
+        let response = self.round_trip(9, &produce_request(topic, acks, values));
+        let partition = &response.responses[0].partition_responses[0];
         (partition.error_code, partition.base_offset)
     }
 
@@ -366,7 +375,7 @@ impl Host {
             topics: vec![topic],
             ..ListOffsetsRequestData::default()
         };
-        self.ask(5, &request).topics[0].partitions[0].offset
+        self.round_trip(5, &request).topics[0].partitions[0].offset
     }
 
     pub(super) fn fetch(&mut self, topic: &str, offset: i64) -> Option<Bytes> {
@@ -387,7 +396,7 @@ impl Host {
             topics: vec![topic],
             ..FetchRequestData::default()
         };
-        self.ask(11, &request).responses[0].partitions[0]
+        self.round_trip(11, &request).responses[0].partitions[0]
             .records
             .clone()
     }
@@ -415,8 +424,8 @@ impl Host {
             timeout_ms: 1000,
             ..CreateTopicsRequestData::default()
         };
-        let answer = self.ask(5, &request);
-        assert_eq!(answer.topics[0].error_code, 0);
+        let response = self.round_trip(5, &request);
+        assert_eq!(response.topics[0].error_code, 0);
     }
 
     pub(super) const fn fill_disk(&mut self, prefix: Option<&'static str>) {
@@ -427,8 +436,8 @@ impl Host {
         &self.disk
     }
 
-    pub(super) fn unanswered(&self) -> usize {
-        self.broker.frontend.unanswered()
+    pub(super) fn pending_requests(&self) -> usize {
+        self.broker.frontend.pending_requests()
     }
 
     /// Kills the process; its writes survive.
@@ -611,7 +620,7 @@ fn killed_process_recovers_what_it_acknowledged() {
 }
 
 #[test]
-fn metadata_request_creates_a_missing_topic_and_answers_with_its_leader() {
+fn metadata_request_creates_a_missing_topic_and_returns_its_leader() {
     let mut host = Host::start(Disk::default(), 1, &[]);
     let topic = MetadataRequestTopic {
         name: Some(KafkaString::from("fresh".to_owned())),
@@ -622,10 +631,10 @@ fn metadata_request_creates_a_missing_topic_and_answers_with_its_leader() {
         allow_auto_topic_creation: true,
         ..MetadataRequestData::default()
     };
-    let answer = host.ask(8, &request);
-    assert_eq!(answer.topics[0].error_code, 0);
-    assert_eq!(answer.topics[0].partitions[0].leader_id, 1);
-    assert_eq!(answer.brokers[0].port, 9092);
+    let response = host.round_trip(8, &request);
+    assert_eq!(response.topics[0].error_code, 0);
+    assert_eq!(response.topics[0].partitions[0].leader_id, 1);
+    assert_eq!(response.brokers[0].port, 9092);
     let request = MetadataRequestData {
         allow_auto_topic_creation: false,
         ..request
@@ -637,23 +646,23 @@ fn metadata_request_creates_a_missing_topic_and_answers_with_its_leader() {
         }),
         ..request
     };
-    assert_eq!(host.ask(8, &request).topics[0].error_code, 3);
+    assert_eq!(host.round_trip(8, &request).topics[0].error_code, 3);
 }
 
 #[test]
-fn topic_created_anew_under_its_old_name_starts_empty_also_after_a_crash() {
+fn recreated_topic_starts_empty_even_after_a_crash() {
     let mut host = Host::start(Disk::default(), 1, &[]);
     host.create("orders");
     assert_eq!(host.produce("orders", -1, &["a", "b"]), (0, 0));
     host.wait(61_000);
-    let mark = &host.disk.files["recovery-point-offset-checkpoint"];
-    assert!(String::from_utf8_lossy(mark).contains("orders 0 2"));
+    let checkpoint = &host.disk.files["recovery-point-offset-checkpoint"];
+    assert!(String::from_utf8_lossy(checkpoint).contains("orders 0 2"));
     let request = DeleteTopicsRequestData {
         topic_names: vec![KafkaString::from("orders".to_owned())],
         timeout_ms: 1000,
         ..DeleteTopicsRequestData::default()
     };
-    assert_eq!(host.ask(3, &request).responses[0].error_code, 0);
+    assert_eq!(host.round_trip(3, &request).responses[0].error_code, 0);
     host.create("orders");
     assert_eq!(host.produce("orders", -1, &["c"]), (0, 0));
     let mut host = Host::start(host.disk, 2, &[]);
@@ -690,29 +699,29 @@ fn heartbeats_keep_a_lone_broker_unfenced_for_ever() {
 const ORDERS_LOG: &str = "orders-0/00000000000000000000.log";
 
 /// Produces three batches, kills the broker, corrupts the log and restarts; the recovery point is still 0.
-fn killed_and_damaged(damage: impl FnOnce(&mut Vec<u8>)) -> (Host, Vec<u8>) {
+fn killed_and_corrupted(corrupt: impl FnOnce(&mut Vec<u8>)) -> (Host, Vec<u8>) {
     // A journal would repair the last batch.
     let mut host = Host::start(Disk::default(), 1, &[("seedlog.journal.bytes", "0")]);
     host.create("orders");
     for at in 0..3 {
         assert_eq!(host.produce("orders", -1, &["a"]), (0, at));
     }
-    damage(host.disk.files.get_mut(ORDERS_LOG).unwrap());
+    corrupt(host.disk.files.get_mut(ORDERS_LOG).unwrap());
     let left = host.disk.files[ORDERS_LOG].clone();
     (Host::start(host.disk, 2, &[]), left)
 }
 
 #[test]
-fn damage_to_the_last_acknowledged_record_is_reported_and_not_cut() {
+fn corrupt_last_acknowledged_record_is_reported_and_not_truncated() {
     let last_batch = |log: &[u8]| log.len() / 3 * 2;
-    let (host, left) = killed_and_damaged(|log| *log.last_mut().unwrap() ^= 1);
+    let (host, left) = killed_and_corrupted(|log| *log.last_mut().unwrap() ^= 1);
     let offline = host.events.iter().find_map(|event| match event {
         Event::PartitionOffline { at, .. } => *at,
         _ => None,
     });
     assert_eq!(offline, Some(last_batch(&left) as u64), "{:?}", host.events);
     assert_eq!(host.disk.files[ORDERS_LOG], left);
-    let (host, left) = killed_and_damaged(|log| log.truncate(last_batch(log)));
+    let (host, left) = killed_and_corrupted(|log| log.truncate(last_batch(log)));
     assert!(
         host.events
             .iter()
@@ -724,13 +733,13 @@ fn damage_to_the_last_acknowledged_record_is_reported_and_not_cut() {
 }
 
 #[test]
-fn torn_tail_behind_the_last_acknowledged_record_is_cut() {
-    let (mut host, _) = killed_and_damaged(|log| log.extend([0; 40]));
+fn torn_tail_after_the_last_acknowledged_record_is_truncated() {
+    let (mut host, _) = killed_and_corrupted(|log| log.extend([0; 40]));
     assert_eq!(host.produce("orders", -1, &["b"]), (0, 3));
 }
 
 #[test]
-fn synced_mark_costs_a_group_commit_one_write_and_no_sync() {
+fn flushed_offset_costs_a_group_commit_one_write_and_no_fsync() {
     let mut host = Host::start(Disk::default(), 1, &[]);
     host.create("orders");
     for at in 0..2 {
@@ -769,6 +778,6 @@ fn fetch_waits_for_min_bytes_only_in_the_newest_segment() {
     };
     host.produce("t", 1, &[&value]);
     host.produce("t", 1, &[&value]);
-    assert!(host.ask_on(CLIENT, 11, &fetch(0)).is_some());
-    assert!(host.ask_on(CLIENT, 11, &fetch(1)).is_none());
+    assert!(host.round_trip_on(CLIENT, 11, &fetch(0)).is_some());
+    assert!(host.round_trip_on(CLIENT, 11, &fetch(1)).is_none());
 }

@@ -54,7 +54,7 @@ fn fetch(net: &mut Net, at: usize, offset: i64) -> Result<(i64, i64, bool), i16>
     let request = FetchRequestData::default()
         .with_isolation_level(1)
         .with_topics(vec![topic]);
-    let found = &net.ask(at, 12, &request).responses[0].partitions[0];
+    let found = &net.round_trip(at, 12, &request).responses[0].partitions[0];
     let has_records = found.records.as_ref().is_some_and(|it| !it.is_empty());
     match found.error_code {
         0 => Ok((
@@ -102,7 +102,7 @@ fn no_replica_reports_an_end_below_acknowledged_records() {
             .with_name(KafkaString::from_static("orders"))
             .with_partitions(vec![DeleteRecordsPartition::default().with_offset(offset)]);
         let request = DeleteRecordsRequestData::default().with_topics(vec![topic]);
-        let code = net.ask(leader, 2, &request).topics[0].partitions[0].error_code;
+        let code = net.round_trip(leader, 2, &request).topics[0].partitions[0].error_code;
         assert_eq!(code, ErrorCode::NotLeaderOrFollower.code());
     }
 

@@ -86,11 +86,11 @@ impl Cluster {
     }
 
     /// Merges a response. Topics that it omits keep their cached metadata.
-    pub(super) fn update(&mut self, answer: MetadataResponseData) {
-        if let Some(id) = answer.cluster_id {
+    pub(super) fn update(&mut self, response: MetadataResponseData) {
+        if let Some(id) = response.cluster_id {
             self.cluster_id = Some(id.as_str().to_owned());
         }
-        self.brokers = answer
+        self.brokers = response
             .brokers
             .into_iter()
             .filter_map(|broker| {
@@ -104,8 +104,8 @@ impl Cluster {
             })
             .collect();
         self.controller =
-            Some(NodeId(answer.controller_id)).filter(|id| self.brokers.contains_key(id));
-        for topic in answer.topics {
+            Some(NodeId(response.controller_id)).filter(|id| self.brokers.contains_key(id));
+        for topic in response.topics {
             self.update_topic(topic);
         }
     }
@@ -131,14 +131,14 @@ impl Cluster {
         }
     }
 
-    fn update_topic(&mut self, answer: MetadataResponseTopic) {
-        let Some(name) = answer.name else { return };
+    fn update_topic(&mut self, response: MetadataResponseTopic) {
+        let Some(name) = response.name else { return };
         let name = TopicName::new(name.as_str());
-        let id = Uuid::from(answer.topic_id);
+        let id = Uuid::from(response.topic_id);
         let old = self.topics.remove(&name);
         // A broker that lags behind may name a leader that has been replaced already (KIP-320).
         let same_topic = old.filter(|old| old.id == id);
-        let partitions = answer
+        let partitions = response
             .partitions
             .into_iter()
             .filter(|partition| partition.partition_index >= 0)
@@ -161,8 +161,9 @@ impl Cluster {
             .collect();
         let topic = TopicMetadata {
             id,
-            error: ErrorCode::from_code(answer.error_code).unwrap_or(ErrorCode::UnknownServerError),
-            is_internal: answer.is_internal,
+            error: ErrorCode::from_code(response.error_code)
+                .unwrap_or(ErrorCode::UnknownServerError),
+            is_internal: response.is_internal,
             partitions,
         };
         self.topics.insert(name, topic);
@@ -170,14 +171,14 @@ impl Cluster {
 }
 
 impl From<MetadataResponsePartition> for PartitionMetadata {
-    fn from(answer: MetadataResponsePartition) -> Self {
+    fn from(response: MetadataResponsePartition) -> Self {
         let ids = |ids: Vec<i32>| ids.into_iter().map(NodeId).collect();
         Self {
-            leader: (answer.leader_id >= 0).then_some(NodeId(answer.leader_id)),
-            leader_epoch: Epoch(answer.leader_epoch),
-            replicas: ids(answer.replica_nodes),
-            isr: ids(answer.isr_nodes),
-            offline: ids(answer.offline_replicas),
+            leader: (response.leader_id >= 0).then_some(NodeId(response.leader_id)),
+            leader_epoch: Epoch(response.leader_epoch),
+            replicas: ids(response.replica_nodes),
+            isr: ids(response.isr_nodes),
+            offline: ids(response.offline_replicas),
         }
     }
 }

@@ -93,7 +93,7 @@ impl<T> Coordinator<T> {
         };
         // Only another broker can reveal whether the coordinator is frozen or just holding a JoinGroup.
         Some(
-            link.owes_since()?
+            link.pending_since()?
                 .max(self.looked_up_at)
                 .plus_millis(STALL_MS),
         )

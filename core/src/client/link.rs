@@ -114,14 +114,14 @@ impl<T> Link<T> {
 
     /// Returns the time from which a response or a connection is expected.
     pub(super) fn expected_from(&self) -> Option<Instant> {
-        if self.is_coming() {
+        if self.is_establishing() {
             return Some(self.begun);
         }
         self.oldest()
             .map(|oldest| oldest.sent.plus_millis(oldest.held_ms))
     }
 
-    pub(super) fn answered(&mut self) -> Option<InFlight<T>> {
+    pub(super) fn complete_request(&mut self) -> Option<InFlight<T>> {
         self.in_flight.pop_front()
     }
 
@@ -158,7 +158,7 @@ impl<T> Link<T> {
         matches!(self.state, State::Down) && now >= self.retry_at
     }
 
-    pub(super) const fn is_coming(&self) -> bool {
+    pub(super) const fn is_establishing(&self) -> bool {
         matches!(
             self.state,
             State::Connecting { .. } | State::Negotiating { .. }
@@ -166,15 +166,15 @@ impl<T> Link<T> {
     }
 
     /// Returns since when a response has been pending that the broker should send at once.
-    pub(super) fn owes_since(&self) -> Option<Instant> {
+    pub(super) fn pending_since(&self) -> Option<Instant> {
         match self.state {
             State::Down => None,
             State::Connecting { .. } | State::Negotiating { .. } => Some(self.begun),
             State::Ready { .. } => {
                 // Fetch and Produce may wait for records or replication.
                 let may_wait = |api: ApiKey| matches!(api, ApiKey::Fetch | ApiKey::Produce);
-                let owed = self.in_flight.iter().find(|asked| !may_wait(asked.api));
-                owed.map(|asked| asked.sent)
+                let owed = self.in_flight.iter().find(|request| !may_wait(request.api));
+                owed.map(|request| request.sent)
             }
         }
     }
@@ -201,13 +201,13 @@ impl<T> Link<T> {
     }
 
     /// Returns when the link next needs attention after `now`.
-    pub(super) fn wakes(&self, now: Instant, patience_ms: u64) -> Option<Instant> {
+    pub(super) fn wakes(&self, now: Instant, hedge_delay_ms: u64) -> Option<Instant> {
         match self.state {
             // The reconnect backoff ends.
             State::Down => Some(self.retry_at).filter(|at| *at > now),
             // Requests that any broker can serve then try another one.
             State::Connecting { .. } | State::Negotiating { .. } => {
-                let overdue = Some(self.begun.plus_millis(patience_ms)).filter(|at| *at > now);
+                let overdue = Some(self.begun.plus_millis(hedge_delay_ms)).filter(|at| *at > now);
                 overdue.into_iter().chain(self.expires()).min()
             }
             State::Ready { .. } => self.expires(),

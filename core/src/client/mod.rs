@@ -30,7 +30,7 @@ mod transactional;
 mod tests;
 
 pub use admin::{
-    Admin, AdminAnswer, AdminCall, AdminError, AdminEvent, ApiError, BrokerStatus, BrokersStatus,
+    Admin, AdminCall, AdminError, AdminEvent, AdminResult, ApiError, BrokerStatus, BrokersStatus,
     CallId, ConfigChange, ConfigEntry, ConfigResource, CreatedTopic, NewTopic, QuorumReplica,
     QuorumStatus,
 };
@@ -39,7 +39,7 @@ pub use cluster::{Cluster, PartitionMetadata, TopicMetadata};
 pub use config::ClientConfig;
 pub use consumer::{
     ConsumeFault, ConsumedBatch, ConsumedRecord, Consumer, ConsumerConfig, ConsumerEvent,
-    FetchAnswer, IsolationLevel, OffsetReset, StartAt,
+    FetchSummary, IsolationLevel, OffsetReset, StartAt,
 };
 pub use extended_admin::{
     AdminCompletion, AdminRequest, AdminResponse, BrokerFeatures, ExtendedAdmin, GroupDescription,
@@ -55,3 +55,7 @@ pub use request::RequestError;
 pub use transactional::{
     GroupMetadata, TransactionConfig, TransactionError, TransactionEvent, TransactionalProducer,
 };
+
+// Released names.
+#[doc(hidden)]
+pub use self::{AdminResult as AdminAnswer, FetchSummary as FetchAnswer};

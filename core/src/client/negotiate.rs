@@ -31,12 +31,12 @@ impl<T> Network<T> {
 
     /// Handles the ApiVersions response. An older broker rejects our version and reports its own (KIP-511).
     pub(super) fn on_versions(&mut self, now: Instant, peer: Peer, tried: i16, frame: &Bytes) {
-        let answer = self.decode::<ApiVersionsRequestData>(now, peer, tried, frame);
-        let Some(answer) = answer else { return };
-        let versions = known(&answer);
-        match ErrorCode::from_code(answer.error_code) {
+        let response = self.decode::<ApiVersionsRequestData>(now, peer, tried, frame);
+        let Some(response) = response else { return };
+        let versions = known(&response);
+        match ErrorCode::from_code(response.error_code) {
             Some(ErrorCode::None) => {
-                let mut features = answer.finalized_features.iter();
+                let mut features = response.finalized_features.iter();
                 if let Some(feature) =
                     features.find(|feature| feature.name.as_str() == "transaction.version")
                 {
@@ -58,8 +58,8 @@ impl<T> Network<T> {
 }
 
 /// Keeps only known APIs; a hostile broker may list anything.
-fn known(answer: &ApiVersionsResponseData) -> BTreeMap<ApiKey, VersionRange> {
-    let lines = answer.api_keys.iter();
+fn known(response: &ApiVersionsResponseData) -> BTreeMap<ApiKey, VersionRange> {
+    let lines = response.api_keys.iter();
     lines
         .filter_map(|line| {
             let range = VersionRange {

@@ -55,7 +55,7 @@ pub(super) enum Loss {
 #[derive(Debug)]
 pub(super) enum Reply<T> {
     /// The response, to be read with [`Network::decode`].
-    Answer {
+    Response {
         peer: Peer,
         tag: T,
         version: i16,
@@ -65,7 +65,7 @@ pub(super) enum Reply<T> {
     Lost { tag: T, loss: Loss },
 }
 
-enum Wire {
+enum SocketAction {
     Connect(ConnectionId, super::Address),
     Send(ConnectionId, Bytes),
     Close(ConnectionId),
@@ -81,7 +81,7 @@ pub(super) struct Network<T> {
     pub(super) refresh: Refresh,
     pub(super) links: BTreeMap<Peer, Link<Tag<T>>>,
     by_connection: BTreeMap<ConnectionId, Peer>,
-    outputs: VecDeque<Wire>,
+    outputs: VecDeque<SocketAction>,
     replies: VecDeque<Reply<T>>,
     next_connection: u64,
     connection_step: u64,
@@ -181,16 +181,16 @@ impl<T> Network<T> {
 
     pub(super) fn poll_output<E>(&mut self) -> Option<ClientOutput<E>> {
         Some(match self.outputs.pop_front()? {
-            Wire::Connect(connection, to) => ClientOutput::Connect { connection, to },
-            Wire::Send(connection, frame) => ClientOutput::Send { connection, frame },
-            Wire::Close(connection) => ClientOutput::Close { connection },
+            SocketAction::Connect(connection, to) => ClientOutput::Connect { connection, to },
+            SocketAction::Send(connection, frame) => ClientOutput::Send { connection, frame },
+            SocketAction::Close(connection) => ClientOutput::Close { connection },
         })
     }
 
     pub(super) fn deadline(&self, now: Instant) -> Option<Instant> {
-        let patience = self.config.broker_patience_ms;
+        let hedge_delay = self.config.broker_patience_ms;
         let links = self.links.values();
-        let links = links.filter_map(|link| link.wakes(now, patience));
+        let links = links.filter_map(|link| link.wakes(now, hedge_delay));
         let refreshes = self.refresh.due().into_iter().chain(self.stall_check_at());
         links.chain(refreshes.filter(|at| *at > now)).min()
     }
@@ -214,23 +214,24 @@ impl<T> Network<T> {
         if link.may_connect(now) {
             self.next_connection += self.connection_step;
             let connection = ConnectionId(self.next_connection);
-            let patience = self.config.connection_setup_timeout_ms;
-            link.begin(connection, now, now.plus_millis(patience));
+            let hedge_delay = self.config.connection_setup_timeout_ms;
+            link.begin(connection, now, now.plus_millis(hedge_delay));
             let address = link.address.clone();
             self.by_connection.insert(connection, peer);
-            self.outputs.push_back(Wire::Connect(connection, address));
+            self.outputs
+                .push_back(SocketAction::Connect(connection, address));
         }
     }
 
     /// Returns whether a response is so overdue that other brokers should be tried.
     fn is_silent(&self, now: Instant, link: &Link<Tag<T>>) -> bool {
-        let patience = self.config.broker_patience_ms;
-        let since = link.owes_since();
-        since.is_some_and(|since| since.plus_millis(patience) <= now)
+        let hedge_delay = self.config.broker_patience_ms;
+        let since = link.pending_since();
+        since.is_some_and(|since| since.plus_millis(hedge_delay) <= now)
     }
 
     /// Returns whether a broker is worth waiting for: it is neither unresponsive nor unreachable.
-    pub(super) fn is_hopeful(&self, now: Instant, peer: Peer) -> bool {
+    pub(super) fn is_responsive(&self, now: Instant, peer: Peer) -> bool {
         let link = self.links.get(&peer);
         link.is_some_and(|link| link.failures() <= 1 && !self.is_silent(now, link))
     }
@@ -238,13 +239,13 @@ impl<T> Network<T> {
     /// Returns the ready broker with the fewest requests in flight. If none is ready, starts connecting to one, and to another in
     /// parallel if that is slow.
     ///
-    /// Unresponsive brokers and those in `asked` are a last resort.
-    pub(super) fn any_peer(&mut self, now: Instant, asked: &BTreeSet<Peer>) -> Option<Peer> {
+    /// Unresponsive brokers and those in `tried` are a last resort.
+    pub(super) fn any_peer(&mut self, now: Instant, tried: &BTreeSet<Peer>) -> Option<Peer> {
         let links = self.links.range(..Peer::Coordinator);
         let ready = links.clone().filter(|(_, link)| link.is_ready());
         let ranked = ready.map(|(peer, link)| {
             let is_silent = self.is_silent(now, link);
-            (is_silent, asked.contains(peer), link.in_flight(), *peer)
+            (is_silent, tried.contains(peer), link.in_flight(), *peer)
         });
         let best = ranked.min();
         if let Some((false, false, _, peer)) = best {
@@ -252,7 +253,7 @@ impl<T> Network<T> {
         }
         if links
             .clone()
-            .any(|(_, link)| link.is_coming() && !self.is_silent(now, link))
+            .any(|(_, link)| link.is_establishing() && !self.is_silent(now, link))
         {
             return None;
         }
@@ -306,7 +307,7 @@ impl<T> Network<T> {
     }
 
     /// Sends a Produce with acks=0, which has no response. Returns whether it was passed to the driver.
-    pub(super) fn send_unanswered<R: ClientRequest>(
+    pub(super) fn send_without_response<R: ClientRequest>(
         &mut self,
         peer: Peer,
         version: i16,
@@ -316,7 +317,8 @@ impl<T> Network<T> {
         let frame = encode_request(version, id, &self.config.client_id, request)?;
         let connection = self.links.get(&peer).and_then(Link::connection);
         if let Some(connection) = connection {
-            self.outputs.push_back(Wire::Send(connection, frame));
+            self.outputs
+                .push_back(SocketAction::Send(connection, frame));
         }
         Ok(connection.is_some())
     }
@@ -330,7 +332,7 @@ impl<T> Network<T> {
         frame: &Bytes,
     ) -> Option<R::Response> {
         match decode_response::<R>(version, frame) {
-            Ok((_, answer)) => Some(answer),
+            Ok((_, response)) => Some(response),
             Err(_) => {
                 self.close(now, peer, Loss::Malformed);
                 None
@@ -384,7 +386,8 @@ impl<T> Network<T> {
         match link.and_then(|link| Some((link.connection()?, link))) {
             Some((connection, link)) => {
                 link.sent(request);
-                self.outputs.push_back(Wire::Send(connection, frame));
+                self.outputs
+                    .push_back(SocketAction::Send(connection, frame));
             }
             None => self.end_lost(now, peer, request.tag, Loss::NotSent),
         }
@@ -395,7 +398,7 @@ impl<T> Network<T> {
         let connection = self.links.get(&peer).and_then(Link::connection);
         if let Some(connection) = connection {
             self.by_connection.remove(&connection);
-            self.outputs.push_back(Wire::Close(connection));
+            self.outputs.push_back(SocketAction::Close(connection));
         }
         self.lose(now, peer, loss);
     }
@@ -431,7 +434,7 @@ impl<T> Network<T> {
     fn end_lost(&mut self, now: Instant, peer: Peer, tag: Tag<T>, loss: Loss) {
         match tag {
             Tag::Negotiate => {}
-            Tag::Metadata(question) => self.metadata_lost(now, peer, question),
+            Tag::Metadata(refresh_id) => self.metadata_lost(now, peer, refresh_id),
             Tag::Caller(tag) => self.replies.push_back(Reply::Lost { tag, loss }),
         }
     }
@@ -448,17 +451,21 @@ impl<T> Network<T> {
             };
             id == Some(oldest.correlation_id) && frame.len() <= max
         });
-        let request = if expected { link.answered() } else { None };
+        let request = if expected {
+            link.complete_request()
+        } else {
+            None
+        };
         let Some(request) = request else {
             self.close(now, peer, Loss::Malformed);
             return;
         };
         match request.tag {
             Tag::Negotiate => self.on_versions(now, peer, request.version, &frame),
-            Tag::Metadata(question) => {
-                self.on_metadata(now, peer, question, request.version, &frame);
+            Tag::Metadata(refresh_id) => {
+                self.on_metadata(now, peer, refresh_id, request.version, &frame);
             }
-            Tag::Caller(tag) => self.replies.push_back(Reply::Answer {
+            Tag::Caller(tag) => self.replies.push_back(Reply::Response {
                 peer,
                 tag,
                 version: request.version,

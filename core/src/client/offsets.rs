@@ -86,9 +86,9 @@ pub(super) fn request<'a>(
     }
 }
 
-pub(super) fn answers(answer: ListOffsetsResponseData) -> BTreeMap<TopicPartition, ListedOffset> {
+pub(super) fn results(response: ListOffsetsResponseData) -> BTreeMap<TopicPartition, ListedOffset> {
     let mut listed = BTreeMap::new();
-    for topic in answer.topics {
+    for topic in response.topics {
         let name = TopicName::new(topic.name.as_str());
         for partition in topic.partitions {
             let key = TopicPartition {

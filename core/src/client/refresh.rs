@@ -33,11 +33,11 @@ pub(super) struct Refresh {
     topics: BTreeSet<TopicName>,
     needed: bool,
     /// The brokers with a request of the current refresh in flight.
-    asked: BTreeSet<Peer>,
+    in_flight: BTreeSet<Peer>,
     /// The id of the current refresh; responses with other ids are stale.
-    question: u64,
+    refresh_id: u64,
     /// When to send a hedged request to another broker.
-    beside_at: Instant,
+    hedge_at: Instant,
     failures: u32,
     /// Rate-limits refreshes.
     not_before: Instant,
@@ -55,9 +55,9 @@ impl Refresh {
         Self {
             topics: BTreeSet::new(),
             needed: false,
-            asked: BTreeSet::new(),
-            question: 0,
-            beside_at: Instant::ORIGIN,
+            in_flight: BTreeSet::new(),
+            refresh_id: 0,
+            hedge_at: Instant::ORIGIN,
             failures: 0,
             not_before: Instant::ORIGIN,
             stale_at: Instant::NEVER,
@@ -86,7 +86,7 @@ impl Refresh {
 
     /// Returns whether no refresh is requested or in flight.
     pub(super) fn is_settled(&self) -> bool {
-        !self.needed && self.asked.is_empty()
+        !self.needed && self.in_flight.is_empty()
     }
 
     fn record_response(&mut self, now: Instant, peer: Peer) {
@@ -102,8 +102,8 @@ impl Refresh {
     }
 
     pub(super) fn due(&self) -> Option<Instant> {
-        if !self.asked.is_empty() {
-            Some(self.beside_at)
+        if !self.in_flight.is_empty() {
+            Some(self.hedge_at)
         } else if self.needed {
             Some(self.not_before)
         } else {
@@ -130,16 +130,16 @@ impl<T> Network<T> {
         if self.refresh.due().is_none_or(|at| at > now) {
             return;
         }
-        let asked = self.refresh.asked.clone();
-        let rotates = asked.is_empty() && self.refresh.streak >= ROTATE_AFTER;
+        let in_flight = self.refresh.in_flight.clone();
+        let rotates = in_flight.is_empty() && self.refresh.streak >= ROTATE_AFTER;
         let avoided = if rotates {
             &self.refresh.responders
         } else {
-            &asked
+            &in_flight
         }
         .clone();
         let peer = self.any_peer(now, &avoided);
-        let Some(peer) = peer.filter(|peer| !asked.contains(peer)) else {
+        let Some(peer) = peer.filter(|peer| !in_flight.contains(peer)) else {
             return;
         };
         let Some(version) = self.version(peer, ApiKey::Metadata, i16::MAX) else {
@@ -156,24 +156,24 @@ impl<T> Network<T> {
             ..Default::default()
         };
         let refresh = &mut self.refresh;
-        if asked.is_empty() {
-            refresh.question += 1;
+        if in_flight.is_empty() {
+            refresh.refresh_id += 1;
             // A hedged request must not clear this: the original may win, and it predates later refresh requests.
             refresh.needed = false;
         }
-        refresh.asked.insert(peer);
-        refresh.beside_at = now.plus_millis(self.config.broker_patience_ms);
-        let tag = Tag::Metadata(refresh.question);
+        refresh.in_flight.insert(peer);
+        refresh.hedge_at = now.plus_millis(self.config.broker_patience_ms);
+        let tag = Tag::Metadata(refresh.refresh_id);
         if self.transmit(now, peer, version, &request, tag).is_err() {
             self.metadata_failed(now);
         }
     }
 
     /// Handles one lost request; hedged ones may still succeed.
-    pub(super) fn metadata_lost(&mut self, now: Instant, peer: Peer, question: u64) {
+    pub(super) fn metadata_lost(&mut self, now: Instant, peer: Peer, refresh_id: u64) {
         let refresh = &mut self.refresh;
-        let was_asked = refresh.question == question && refresh.asked.remove(&peer);
-        if was_asked && refresh.asked.is_empty() {
+        let was_in_flight = refresh.refresh_id == refresh_id && refresh.in_flight.remove(&peer);
+        if was_in_flight && refresh.in_flight.is_empty() {
             self.metadata_failed(now);
         }
     }
@@ -181,7 +181,7 @@ impl<T> Network<T> {
     fn metadata_failed(&mut self, now: Instant) {
         let backoff = self.retry_backoff();
         let refresh = &mut self.refresh;
-        refresh.asked.clear();
+        refresh.in_flight.clear();
         refresh.needed = true;
         refresh.failures = refresh.failures.saturating_add(1);
         let wait = backoff.wait_ms(refresh.failures, &mut self.rng);
@@ -192,28 +192,28 @@ impl<T> Network<T> {
         &mut self,
         now: Instant,
         peer: Peer,
-        question: u64,
+        refresh_id: u64,
         version: i16,
         frame: &Bytes,
     ) {
         // Another broker was faster.
-        if question != self.refresh.question || !self.refresh.asked.contains(&peer) {
+        if refresh_id != self.refresh.refresh_id || !self.refresh.in_flight.contains(&peer) {
             return;
         }
-        let answer = self.decode::<MetadataRequestData>(now, peer, version, frame);
+        let response = self.decode::<MetadataRequestData>(now, peer, version, frame);
         // A broker that has just started may list no brokers, which is unusable.
-        let Some(mut answer) = answer.filter(|answer| !answer.brokers.is_empty()) else {
-            self.metadata_lost(now, peer, question);
+        let Some(mut response) = response.filter(|response| !response.brokers.is_empty()) else {
+            self.metadata_lost(now, peer, refresh_id);
             return;
         };
         let wanted = &self.refresh.topics;
-        answer.topics.retain(|topic| {
+        response.topics.retain(|topic| {
             let name = topic.name.as_ref();
             name.is_some_and(|name| wanted.contains(name.as_str()))
         });
-        self.cluster.update(answer);
+        self.cluster.update(response);
         self.cluster.topics.retain(|name, _| wanted.contains(name));
-        self.refresh.asked.clear();
+        self.refresh.in_flight.clear();
         self.refresh.failures = 0;
         self.refresh.record_response(now, peer);
         let wait = self.retry_backoff().wait_ms(1, &mut self.rng);

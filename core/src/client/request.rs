@@ -124,7 +124,7 @@ impl<T> Network<T> {
     /// Returns the next request that has ended, with its response unless that was lost.
     pub(super) fn poll_response(&mut self) -> Option<(T, Option<Response>)> {
         Some(match self.poll_reply()? {
-            Reply::Answer {
+            Reply::Response {
                 peer,
                 tag,
                 version,

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use super::{ErrandId, ReplyTo, quorum::Asked};
+use super::{ControllerRequestId, ReplyTo, quorum::RaftApi};
 use crate::{
     boundary::BrokerConfig,
     config::StaticConfig,
@@ -41,13 +41,13 @@ pub(crate) struct ClusterConfig<'a> {
 pub(crate) enum ClusterEvent {
     /// This node bootstraps as the only voter. The broker must persist its identity, and then call
     /// [`Cluster::identity_written`](super::Cluster::identity_written).
-    Founding,
+    Bootstrapping,
     /// The committed image changed.
     Changed(Change),
     /// The committed image was replaced as a whole.
     Reloaded,
     /// The cluster id is now known. The broker must persist it, and then call [`Cluster::join`](super::Cluster::join).
-    Founded(String),
+    Bootstrapped(String),
     /// This broker has replayed its own registration.
     Registered,
     Unfenced,
@@ -56,11 +56,11 @@ pub(crate) enum ClusterEvent {
     /// The controller's response to a request.
     Reply(ReplyTo, AnyReply),
     /// A call to another replica of the quorum.
-    CallReplica(NodeId, (raft::CallId, Asked), peer::Call),
+    CallReplica(NodeId, (raft::CallId, RaftApi), peer::Call),
     /// A call to the active controller on another node.
-    CallController(NodeId, ErrandId, peer::Call),
+    CallController(NodeId, ControllerRequestId, peer::Call),
     /// The outcome of an AlterPartition, by proposal number; `None` if it is unknown.
-    InSyncSets(u64, Option<AlterPartitionResponseData>),
+    IsrChange(u64, Option<AlterPartitionResponseData>),
     /// The outcome of [`Cluster::allocate_producer_ids`](super::Cluster::allocate_producer_ids).
     ProducerIds(Result<Range<i64>, ErrorCode>),
     /// Whether the controller accepted the report of offline replicas.
@@ -68,6 +68,6 @@ pub(crate) enum ClusterEvent {
     /// The metadata log is closed: all of it is durable.
     Closed,
     /// An event for logs and checkers.
-    Told(Event),
+    Emit(Event),
     Fatal(String),
 }

@@ -30,7 +30,7 @@ impl Cluster {
                 describe(self.image(), self.layers().fixed(), record, &mut changes);
             }
             let events = changes.into_iter().map(Event::MetadataChanged);
-            self.events.extend(events.map(ClusterEvent::Told));
+            self.events.extend(events.map(ClusterEvent::Emit));
         }
     }
 }

@@ -36,14 +36,17 @@ const ALLOCATE_PRODUCER_IDS: i16 = 0;
 const REPLACE_CONFIGS: i16 = 2;
 
 /// An encoded request: API, version and body.
-pub(super) type Written = (ApiKey, i16, Bytes);
+pub(super) type EncodedRequest = (ApiKey, i16, Bytes);
 
-pub(super) fn write<R: ClientRequest>(version: i16, request: &R) -> Result<Written, EncodeError> {
+pub(super) fn write<R: ClientRequest>(
+    version: i16,
+    request: &R,
+) -> Result<EncodedRequest, EncodeError> {
     Ok((R::API, version, encode_body(version, request)?))
 }
 
 /// Returns the API and version in which a request is sent.
-pub(super) const fn way(request: &AnyRequest) -> (ApiKey, i16) {
+pub(super) const fn api_and_version(request: &AnyRequest) -> (ApiKey, i16) {
     let request = match request {
         AnyRequest::Public(request) => request,
         AnyRequest::Voters(VoterRequest::Add(_)) => return (ApiKey::AddRaftVoter, 1),
@@ -77,8 +80,8 @@ pub(super) const fn way(request: &AnyRequest) -> (ApiKey, i16) {
     }
 }
 
-pub(super) fn encode(request: &AnyRequest) -> Result<Written, EncodeError> {
-    let (_, version) = way(request);
+pub(super) fn encode(request: &AnyRequest) -> Result<EncodedRequest, EncodeError> {
+    let (_, version) = api_and_version(request);
     match request {
         AnyRequest::Public(request) => encode_public(request, version),
         AnyRequest::Voters(VoterRequest::Add(request)) => write(version, request),
@@ -97,7 +100,7 @@ pub(super) fn encode(request: &AnyRequest) -> Result<Written, EncodeError> {
     }
 }
 
-fn encode_public(request: &ControllerRequest, version: i16) -> Result<Written, EncodeError> {
+fn encode_public(request: &ControllerRequest, version: i16) -> Result<EncodedRequest, EncodeError> {
     match request {
         ControllerRequest::CreateTopics(request) => write(version, request),
         ControllerRequest::DeleteTopics(request, _) => write(version, request),
@@ -113,7 +116,7 @@ fn encode_public(request: &ControllerRequest, version: i16) -> Result<Written, E
 }
 
 pub(super) fn decode(request: &AnyRequest, body: Bytes) -> Result<AnyReply, ResponseError> {
-    let (_, version) = way(request);
+    let (_, version) = api_and_version(request);
     match request {
         AnyRequest::Public(request) => decode_public(request, version, body).map(AnyReply::Public),
         AnyRequest::Voters(VoterRequest::Add(_)) => {

@@ -4,10 +4,10 @@ use std::net::IpAddr;
 
 use bytes::Bytes;
 
-use super::controller_wire::{self, Written};
+use super::controller_wire::{self, EncodedRequest};
 use crate::{
     controller::{AnyReply, AnyRequest},
-    forwarding::{self, Answered, ENVELOPE, Principal},
+    forwarding::{self, ENVELOPE, ForwardOutcome, Principal},
     protocol::{
         EncodeError, ErrorCode, FRAME_PREFIX_BYTES, decode_body, encode_call,
         messages::EnvelopeRequestData, split_answer,
@@ -25,7 +25,7 @@ pub(super) fn seal(
     request: &AnyRequest,
     principal: &Principal,
     client: IpAddr,
-) -> Result<Written, EncodeError> {
+) -> Result<EncodedRequest, EncodeError> {
     let (api, version, body) = controller_wire::encode(request)?;
     let frame = encode_call((api.key(), version), CORRELATION, "", &body)?;
     let frame = frame.slice(FRAME_PREFIX_BYTES..);
@@ -35,21 +35,21 @@ pub(super) fn seal(
 
 /// Decodes the embedded response; `None` if the sender is not the active controller.
 pub(super) fn open(request: &AnyRequest, body: Bytes) -> Option<AnyReply> {
-    let answer = decode_body::<EnvelopeRequestData>(ENVELOPE, body).ok()?;
-    match forwarding::open_answer(CORRELATION, &answer) {
-        Answered::Frame(frame) => {
-            let (api, version) = controller_wire::way(request);
+    let response = decode_body::<EnvelopeRequestData>(ENVELOPE, body).ok()?;
+    match forwarding::open_answer(CORRELATION, &response) {
+        ForwardOutcome::Frame(frame) => {
+            let (api, version) = controller_wire::api_and_version(request);
             let (_, body) = split_answer((api.key(), version), &frame).ok()?;
             controller_wire::decode(request, body).ok()
         }
-        Answered::NotController => None,
-        Answered::Failed
-            if answer.error_code == ErrorCode::UnsupportedVersion.code()
+        ForwardOutcome::NotController => None,
+        ForwardOutcome::Failed
+            if response.error_code == ErrorCode::UnsupportedVersion.code()
                 && !matches!(request, AnyRequest::Public(_)) =>
         {
             Some(request.rejected(ErrorCode::UnsupportedVersion, Some(OLDER_CONTROLLER)))
         }
-        Answered::Failed => Some(request.rejected(ErrorCode::UnknownServerError, None)),
+        ForwardOutcome::Failed => Some(request.rejected(ErrorCode::UnknownServerError, None)),
     }
 }
 
@@ -78,8 +78,8 @@ mod tests {
     }
 
     /// Returns the error code of the only topic in the embedded response.
-    fn opened(answer: EnvelopeResponseData) -> Option<i16> {
-        let frame = encode_response(ENVELOPE, 1, answer.into()).unwrap();
+    fn opened(response: EnvelopeResponseData) -> Option<i16> {
+        let frame = encode_response(ENVELOPE, 1, response.into()).unwrap();
         let api = (ApiKey::Envelope.key(), ENVELOPE);
         let (_, body) = split_answer(api, &frame.slice(FRAME_PREFIX_BYTES..)).unwrap();
         match open(&request(), body)? {
@@ -95,12 +95,12 @@ mod tests {
             .with_name(name())
             .with_error_code(error.code());
         let body = CreateTopicsResponseData::default().with_topics(vec![topic]);
-        let (_, version) = controller_wire::way(&request());
+        let (_, version) = controller_wire::api_and_version(&request());
         forwarding::answer(version, CORRELATION, body.into()).unwrap()
     }
 
     #[test]
-    fn controller_reads_what_is_asked_and_where_the_client_is() {
+    fn envelope_carries_the_request_and_client_address() {
         let (api, version, body) = seal(&request(), &Principal::anonymous(), CLIENT).unwrap();
         let frame = encode_call((api.key(), version), 1, "", &body).unwrap();
         let limits = DecodeLimits::new(Listener::Controller);
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn client_is_told_what_the_controller_decided_and_nothing_of_envelopes() {
+    fn client_gets_the_response_without_the_envelope() {
         for error in [ErrorCode::None, ErrorCode::TopicAlreadyExists] {
             assert_eq!(opened(created(error)), Some(error.code()));
         }
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn answer_of_no_controller_is_none() {
+    fn not_controller_response_is_discarded() {
         assert_eq!(opened(created(ErrorCode::NotController)), None);
     }
 }

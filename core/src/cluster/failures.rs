@@ -5,7 +5,7 @@ use crate::{
     controller::{AnyRequest, Evidence},
     ids::NodeId,
     protocol::messages::AssignReplicasToDirsRequestData,
-    raft::Suspicion,
+    raft::EarlyElection,
     storage::StorageQueue,
     time::Now,
 };
@@ -32,8 +32,8 @@ impl Cluster {
         &mut self,
         now: Now,
         storage: &mut StorageQueue,
-        suspicion: Suspicion,
-    ) -> Option<Suspicion> {
+        suspicion: EarlyElection,
+    ) -> Option<EarlyElection> {
         self.raft
             .act_on(&mut raft_context(self.planted, now, storage), suspicion)
     }
@@ -41,7 +41,7 @@ impl Cluster {
     /// Reports offline or recovered replicas; [`ClusterEvent::ReplicasReported`](super::ClusterEvent::ReplicasReported) follows.
     pub(crate) fn report_replicas(&mut self, now: Now, request: AssignReplicasToDirsRequestData) {
         let request = AnyRequest::AssignReplicasToDirs(request);
-        self.errands.add(
+        self.controller_requests.add(
             now.instant,
             request,
             Purpose::ReplicaReport,

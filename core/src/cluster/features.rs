@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::{
-    Cluster, ClusterConfig, ClusterEvent, ErrandId, encode, founding, raft_context,
+    Cluster, ClusterConfig, ClusterEvent, ControllerRequestId, bootstrap, encode, raft_context,
     voter_probe::VoterProbe,
 };
 use crate::{
@@ -46,7 +46,7 @@ pub(super) struct FeatureUpdates {
 
 impl FeatureUpdates {
     pub(super) fn new(config: &ClusterConfig<'_>, cluster_id: Uuid) -> Self {
-        let mut bootstrap_records = founding::first_records(config, cluster_id);
+        let mut bootstrap_records = bootstrap::first_records(config, cluster_id);
         bootstrap_records.retain(|record| !matches!(record, Record::FeatureLevel(_)));
         let image = MetadataImage::new();
         let layers = image.layers(config.fixed, config.broker.node_id);
@@ -62,7 +62,11 @@ impl FeatureUpdates {
     }
 
     /// Takes the outcome of a call; returns false if the call is not a probe.
-    pub(super) fn on_response(&mut self, id: ErrandId, outcome: &Result<Bytes, CallError>) -> bool {
+    pub(super) fn on_response(
+        &mut self,
+        id: ControllerRequestId,
+        outcome: &Result<Bytes, CallError>,
+    ) -> bool {
         self.probe
             .as_mut()
             .is_some_and(|probe| probe.on_response(id, outcome))
@@ -97,7 +101,7 @@ impl Cluster {
         let probe = self.features.probe.insert(VoterProbe::default());
         let voters = self.raft.voters().iter().map(|voter| voter.id);
         for voter in voters.filter(|voter| *voter != self.node_id) {
-            let id = self.errands.next_id();
+            let id = self.controller_requests.next_id();
             let call = probe.request(id, voter, self.quorum_timeout_ms);
             self.events
                 .push_back(ClusterEvent::CallController(voter, id, call));
@@ -165,7 +169,7 @@ impl Cluster {
                 self.image().feature_level(METADATA_VERSION)
             );
             self.events
-                .push_back(ClusterEvent::Told(Event::QuorumWarning { message }));
+                .push_back(ClusterEvent::Emit(Event::QuorumWarning { message }));
         }
     }
 }

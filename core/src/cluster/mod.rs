@@ -4,18 +4,19 @@
 //! two and keeps the broker registered. Every node runs all three. The quorum leader's controller is the active one: requests go
 //! to the local controller while this node leads, and over the network otherwise.
 
-mod asking;
+mod bootstrap;
 mod boundary;
 mod changes;
 mod configs;
+mod controller_client;
+mod controller_requests;
 mod controller_wire;
 mod envelopes;
-mod errands;
 mod failures;
 mod features;
-mod founding;
 mod health;
 mod quorum;
+mod quorum_monitor;
 mod quorum_wire;
 mod registration;
 mod request;
@@ -23,7 +24,6 @@ mod throttles;
 mod tracked;
 mod voter_probe;
 mod voters;
-mod watch;
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -38,17 +38,17 @@ use rand_chacha::{
 
 pub(crate) use self::{
     boundary::{ClusterConfig, ClusterEvent},
-    errands::ErrandId,
-    quorum::Asked,
+    controller_requests::ControllerRequestId,
+    quorum::RaftApi,
     request::ReplyTo,
     tracked::Tracked,
 };
 use self::{
-    errands::{Errands, Purpose},
+    controller_requests::{PendingRequests, Purpose},
     features::FeatureUpdates,
+    quorum_monitor::QuorumMonitor,
     registration::Registration,
     voters::{Addresses, Joining, VoterChanges},
-    watch::Watch,
 };
 use crate::{
     config::{BrokerSettings, StaticConfig},
@@ -57,7 +57,7 @@ use crate::{
         decide::{DecisionContext, describe_configs},
         image::{BrokerImage, MetadataImage},
         records::{EndpointV1, Record, RecordError},
-        refusal,
+        rejection,
     },
     ids::{NodeId, Offset, Uuid},
     planted::PlantedSet,
@@ -78,15 +78,15 @@ const FORWARD_MS: u64 = 60_000;
 /// The timeout of an auto-creation, which delays the whole Metadata response.
 const CREATION_MS: u64 = 3_000;
 /// The timeout of the broker's own requests.
-const OWN_MS: u64 = 30_000;
+const REQUEST_TIMEOUT_MS: u64 = 30_000;
 /// The version of AlterPartition that is sent.
 const ALTER_PARTITION: i16 = 3;
 
 /// The origin of a request to the local controller.
 #[derive(Debug)]
-enum Asker {
+enum Requester {
     /// This node itself, or one of its clients.
-    Errand(ErrandId),
+    PendingRequest(ControllerRequestId),
     /// Another node or a client of the controller listener, with the NOT_CONTROLLER response to fall back on.
     Call(Call, Box<AnyReply>),
 }
@@ -106,13 +106,13 @@ pub(crate) struct Cluster {
     first_records: Vec<Record>,
     /// `None` on a controller-only node.
     registration: Option<Registration>,
-    errands: Errands,
+    controller_requests: PendingRequests,
     features: FeatureUpdates,
-    askers: BTreeMap<Ticket, Asker>,
+    requesters: BTreeMap<Ticket, Requester>,
     reports_changes: bool,
     next_ticket: u64,
     events: VecDeque<ClusterEvent>,
-    watch: Watch,
+    watch: QuorumMonitor,
     has_caught_up: bool,
     addresses: Addresses,
     voter_changes: VoterChanges,
@@ -124,8 +124,8 @@ impl Cluster {
         let node_id = config.broker.node_id;
         let fixed = config.fixed.clone();
         let mut rng = ChaCha12Rng::from_seed(config.seed);
-        let mut founding_id = [0; 16];
-        rng.fill_bytes(&mut founding_id);
+        let mut bootstrap_id = [0; 16];
+        rng.fill_bytes(&mut bootstrap_id);
         let controller =
             Controller::new(node_id, fixed.clone(), rng).with_planted(config.broker.planted);
         let settings = settings(controller.committed(), &fixed, node_id);
@@ -137,11 +137,11 @@ impl Cluster {
             log_dir: LogDirId(0),
             owner: config.owner,
         };
-        let founding_id = Uuid::from_random(founding_id);
-        let raft_config = founding::raft_config(config, &settings, founding_id);
+        let bootstrap_id = Uuid::from_random(bootstrap_id);
+        let raft_config = bootstrap::raft_config(config, &settings, bootstrap_id);
         let quorum_timeout_ms = raft_config.request_timeout_ms;
         let mut raft = Raft::new(raft_config, local);
-        raft.configure_peers(founding::peer_settings(config));
+        raft.configure_peers(bootstrap::peer_settings(config));
         if !config.broker.is_alone() {
             raft.defer_bootstrap();
         }
@@ -156,19 +156,19 @@ impl Cluster {
             raft,
             controller,
             first_records: if config.broker.is_alone() {
-                founding::first_records(config, founding_id)
+                bootstrap::first_records(config, bootstrap_id)
             } else {
                 Vec::new()
             },
             registration: config.broker.is_broker().then(|| Registration::new(config)),
-            errands: Errands::default(),
-            features: FeatureUpdates::new(config, founding_id),
-            askers: BTreeMap::new(),
+            controller_requests: PendingRequests::default(),
+            features: FeatureUpdates::new(config, bootstrap_id),
+            requesters: BTreeMap::new(),
             has_caught_up: false,
             reports_changes: false,
             next_ticket: 0,
             events: VecDeque::new(),
-            watch: Watch::default(),
+            watch: QuorumMonitor::default(),
             addresses: Addresses::new(config.broker),
             voter_changes: VoterChanges::default(),
             joining: Joining::new(config.broker),
@@ -194,7 +194,7 @@ impl Cluster {
         self.raft.on_completion(&mut context, completion);
     }
 
-    /// Reports that the identity requested by [`ClusterEvent::Founding`] is durable.
+    /// Reports that the identity requested by [`ClusterEvent::Bootstrapping`] is durable.
     pub(crate) fn identity_written(&mut self, now: Now, storage: &mut StorageQueue) {
         let mut context = raft_context(self.planted, now, storage);
         self.raft.identity_written(&mut context);
@@ -207,8 +207,8 @@ impl Cluster {
         // Heartbeat first: a node that was paused must not fence itself when it resumes.
         self.maybe_heartbeat(now);
         self.controller.on_timeout(now.instant);
-        while let Some((request, purpose)) = self.errands.overdue(now.instant) {
-            self.give_up(now, &request, purpose);
+        while let Some((request, purpose)) = self.controller_requests.overdue(now.instant) {
+            self.on_request_timeout(now, &request, purpose);
         }
     }
 
@@ -222,10 +222,10 @@ impl Cluster {
         let heartbeat = self.registration.as_ref().and_then(Registration::deadline);
         let deadlines = [
             self.raft.deadline(),
-            heartbeat.filter(|_| !self.has_heartbeat_under_way()),
+            heartbeat.filter(|_| !self.has_heartbeat_in_flight()),
             self.controller.deadline(),
             self.voter_changes.deadline(),
-            self.errands.deadline(self.knows_controller()),
+            self.controller_requests.deadline(self.knows_controller()),
         ];
         deadlines.into_iter().flatten().min()
     }
@@ -239,36 +239,37 @@ impl Cluster {
         to: ReplyTo,
     ) {
         let request = request.into();
-        let patience = match to {
+        let timeout = match to {
             ReplyTo::Metadata(_) => CREATION_MS,
             _ => FORWARD_MS,
         };
         let purpose = Purpose::Client(to, Arc::clone(&context.principal));
-        self.errands.add(now.instant, request, purpose, patience);
+        self.controller_requests
+            .add(now.instant, request, purpose, timeout);
     }
 
-    /// Sends an AlterPartition to the active controller; [`ClusterEvent::InSyncSets`] follows with the same number.
+    /// Sends an AlterPartition to the active controller; [`ClusterEvent::IsrChange`] follows with the same number.
     pub(crate) fn propose(&mut self, now: Now, number: u64, request: AlterPartitionRequestData) {
         let request = ControllerRequest::AlterPartition(request, ALTER_PARTITION);
-        let purpose = Purpose::InSyncSets(number);
-        self.errands
+        let purpose = Purpose::IsrChange(number);
+        self.controller_requests
             .add(now.instant, request, purpose, self.timeout_ms());
     }
 
     /// Returns how long a request of this broker waits for the controller.
     fn timeout_ms(&self) -> u64 {
         let seconds = self.planted.small_limit();
-        seconds.map_or(OWN_MS, |seconds| u64::from(seconds) * 1_000)
+        seconds.map_or(REQUEST_TIMEOUT_MS, |seconds| u64::from(seconds) * 1_000)
     }
 
     /// Passes a request from the controller listener to the local controller, which returns NOT_CONTROLLER unless it is active.
     pub(crate) fn decide(&mut self, now: Now, request: impl Into<AnyRequest>, call: Call) {
-        let message = refusal::wrong_controller(self.raft.leader_id());
+        let message = rejection::wrong_controller(self.raft.leader_id());
         let request = request.into();
-        let refusal = request.rejected(ErrorCode::NotController, Some(&message));
+        let rejection = request.rejected(ErrorCode::NotController, Some(&message));
         let ticket = self.ticket();
-        self.askers
-            .insert(ticket, Asker::Call(call, Box::new(refusal)));
+        self.requesters
+            .insert(ticket, Requester::Call(call, Box::new(rejection)));
         self.decide_here(now, ticket, request);
     }
 
@@ -323,7 +324,7 @@ impl Cluster {
             }
             self.maintain_own_voter(now.instant);
             self.maybe_heartbeat(now);
-            if self.ask_controller(now) {
+            if self.send_to_controller(now) {
                 continue;
             }
             self.has_caught_up = self.has_caught_up || self.is_metadata_current();
@@ -352,7 +353,7 @@ impl Cluster {
                 // The unfencing heartbeat shares the registration's fsync.
                 let registration = self.registration.as_mut();
                 if registration.is_some_and(|known| known.learn_epoch(&records))
-                    && !self.has_heartbeat_under_way()
+                    && !self.has_heartbeat_in_flight()
                 {
                     // The local controller wrote the registration, so it can be reported as replayed.
                     let epoch = self.broker_epoch().unwrap_or(-1);

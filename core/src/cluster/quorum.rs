@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::{
     Cluster, ClusterEvent, Purpose, decode, encode, quorum_wire, raft_context,
-    registration::Standing,
+    registration::RegistrationChange,
 };
 use crate::{
     controller::features::Capability,
@@ -17,10 +17,10 @@ use crate::{
     time::Now,
 };
 
-pub(crate) use super::quorum_wire::Asked;
+pub(crate) use super::quorum_wire::RaftApi;
 
 /// The size limit of a Raft response: a full fetch plus one oversized batch.
-const ANSWER_BYTES_MAX: usize = 16 << 20;
+const RESPONSE_BYTES_MAX: usize = 16 << 20;
 
 impl Cluster {
     /// Handles a Raft request from another node; [`Self::poll_peer_reply`] returns the response.
@@ -60,17 +60,17 @@ impl Cluster {
     }
 
     /// Handles the response to a Raft request, or its loss.
-    pub(crate) fn on_peer_answer(
+    pub(crate) fn on_peer_response(
         &mut self,
         now: Now,
         storage: &mut StorageQueue,
         from: NodeId,
-        (id, asked): (raft::CallId, Asked),
+        (id, kind): (raft::CallId, RaftApi),
         outcome: Result<Bytes, CallError>,
     ) {
         let reply = outcome.map_err(|_| LinkLost).and_then(|body| {
             // A malformed response is treated as lost.
-            let (reply, address) = quorum_wire::decode(asked, body).map_err(|_| LinkLost)?;
+            let (reply, address) = quorum_wire::decode(kind, body).map_err(|_| LinkLost)?;
             if let (Some(epoch), Some(leader), Some(address)) = (reply.epoch, reply.leader, address)
             {
                 self.addresses.on_leader(from, epoch, leader, address);
@@ -92,7 +92,7 @@ impl Cluster {
                     .to_owned(),
             ));
         }
-        let (to, id, (asked, api, version, body)) = loop {
+        let (to, id, (kind, api, version, body)) = loop {
             let (to, id, request) = self.raft.poll_send()?;
             // A request that cannot be encoded is dropped, and times out.
             if let Ok(written) = quorum_wire::encode(&request) {
@@ -104,9 +104,9 @@ impl Cluster {
             version,
             body,
             timeout_ms: self.quorum_timeout_ms,
-            answer_bytes_max: ANSWER_BYTES_MAX,
+            answer_bytes_max: RESPONSE_BYTES_MAX,
         };
-        Some(ClusterEvent::CallReplica(to, (id, asked), call))
+        Some(ClusterEvent::CallReplica(to, (id, kind), call))
     }
 
     pub(super) fn on_raft_event(
@@ -129,14 +129,14 @@ impl Cluster {
                 loaded.map_err(|error| format!("cannot load the metadata snapshot: {error}"))?;
                 self.refresh_settings();
                 self.events.push_back(ClusterEvent::Reloaded);
-                self.see_image()?;
+                self.on_image_changed()?;
             }
             RaftEvent::Committed {
                 base_offset,
                 records,
                 ..
             } => self.on_committed(base_offset, &records)?,
-            RaftEvent::Founding => self.events.push_back(ClusterEvent::Founding),
+            RaftEvent::Founding => self.events.push_back(ClusterEvent::Bootstrapping),
             RaftEvent::BecameLeader { epoch } => {
                 let log_end = self.raft.probe().log_end;
                 self.controller.skip_to(self.raft.high_watermark());
@@ -145,10 +145,10 @@ impl Cluster {
                 if self.image().cluster_id().is_none() && !first_records.is_empty() {
                     self.controller.append_own(first_records);
                 }
-                let told = Event::BecameController { epoch };
-                self.events.push_back(ClusterEvent::Told(told));
-                self.errands.wake(now.instant, self.node_id);
-                self.knows_leader();
+                let notice = Event::BecameController { epoch };
+                self.events.push_back(ClusterEvent::Emit(notice));
+                self.controller_requests.wake(now.instant, self.node_id);
+                self.on_leader_known();
             }
             RaftEvent::SnapshotNeeded { at } => {
                 write_snapshot(self, now, storage, at)?;
@@ -156,15 +156,15 @@ impl Cluster {
             RaftEvent::LostLeadership { .. } => self.controller.resign(),
             RaftEvent::LeaderChanged { leader, .. } => {
                 if let Some(leader) = leader {
-                    self.errands.wake(now.instant, leader);
-                    self.knows_leader();
+                    self.controller_requests.wake(now.instant, leader);
+                    self.on_leader_known();
                 }
             }
             RaftEvent::Warning { message } => {
                 let warning = Event::QuorumWarning { message };
-                self.events.push_back(ClusterEvent::Told(warning));
+                self.events.push_back(ClusterEvent::Emit(warning));
             }
-            RaftEvent::Notice(event) => self.events.push_back(ClusterEvent::Told(event)),
+            RaftEvent::Notice(event) => self.events.push_back(ClusterEvent::Emit(event)),
             RaftEvent::Closed => self.events.push_back(ClusterEvent::Closed),
             RaftEvent::Fatal { message } => return Err(message),
         }
@@ -185,39 +185,39 @@ impl Cluster {
             changes.map_err(|error| format!("cannot replay the metadata log: {error}"))?;
         self.events
             .extend(changes.into_iter().map(ClusterEvent::Changed));
-        self.see_image()
+        self.on_image_changed()
     }
 
     /// A controller-only node is ready as soon as it knows the leader.
-    fn knows_leader(&mut self) {
+    fn on_leader_known(&mut self) {
         if self.registration.is_none() {
             self.events.push_back(ClusterEvent::Unfenced);
         }
     }
 
     /// Checks the committed image for the cluster id and for changes to this broker's registration.
-    fn see_image(&mut self) -> Result<(), String> {
+    fn on_image_changed(&mut self) -> Result<(), String> {
         if self.cluster_id.is_none()
             && let Some(cluster_id) = self.controller.committed().cluster_id()
         {
             self.cluster_id = Some(cluster_id.to_owned());
-            let founded = ClusterEvent::Founded(cluster_id.to_owned());
-            self.events.push_back(founded);
+            let bootstrapped = ClusterEvent::Bootstrapped(cluster_id.to_owned());
+            self.events.push_back(bootstrapped);
         }
         let own = self.controller.committed().broker(self.node_id);
         let Some(registration) = &mut self.registration else {
             return Ok(());
         };
-        for standing in registration.see(own) {
-            match standing {
-                Standing::Registered => {
+        for change in registration.observe(own) {
+            match change {
+                RegistrationChange::Registered => {
                     self.events.push_back(ClusterEvent::Registered);
                 }
-                Standing::Unfenced => {
+                RegistrationChange::Unfenced => {
                     self.warn_if_not_finalized();
                     self.events.push_back(ClusterEvent::Unfenced);
                 }
-                Standing::Replaced => {
+                RegistrationChange::Replaced => {
                     return Err(format!(
                         "broker {} was unregistered or replaced by another process; check that node.id is unique",
                         self.node_id
@@ -234,8 +234,8 @@ impl Cluster {
         self.begin_registration(now);
     }
 
-    pub(super) fn has_heartbeat_under_way(&self) -> bool {
-        self.errands
+    pub(super) fn has_heartbeat_in_flight(&self) -> bool {
+        self.controller_requests
             .has(|purpose| matches!(purpose, Purpose::Heartbeat))
     }
 }

@@ -16,7 +16,7 @@ use crate::{
 
 /// The kind of a sent request, which is needed to decode its response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Asked {
+pub(crate) enum RaftApi {
     Vote,
     BeginQuorumEpoch,
     EndQuorumEpoch,
@@ -26,7 +26,7 @@ pub(crate) enum Asked {
 
 /// Why a response could not be decoded.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum AnswerFault {
+pub(super) enum DecodeFault {
     #[error(transparent)]
     Response(#[from] ResponseError),
     #[error(transparent)]
@@ -34,34 +34,36 @@ pub(super) enum AnswerFault {
 }
 
 /// An encoded request: kind, API, version and body.
-pub(super) type Written = (Asked, ApiKey, i16, Bytes);
+pub(super) type EncodedRequest = (RaftApi, ApiKey, i16, Bytes);
 
 fn write<R: ClientRequest>(
-    asked: Asked,
+    kind: RaftApi,
     version: i16,
     request: &R,
-) -> Result<Written, EncodeError> {
-    Ok((asked, R::API, version, encode_body(version, request)?))
+) -> Result<EncodedRequest, EncodeError> {
+    Ok((kind, R::API, version, encode_body(version, request)?))
 }
 
-pub(super) fn encode(request: &PeerRequest) -> Result<Written, EncodeError> {
+pub(super) fn encode(request: &PeerRequest) -> Result<EncodedRequest, EncodeError> {
     match request {
-        PeerRequest::Vote(request) => write(Asked::Vote, wire::VOTE, &wire::vote_request(request)),
+        PeerRequest::Vote(request) => {
+            write(RaftApi::Vote, wire::VOTE, &wire::vote_request(request))
+        }
         PeerRequest::BeginQuorumEpoch(request) => write(
-            Asked::BeginQuorumEpoch,
+            RaftApi::BeginQuorumEpoch,
             wire::BEGIN_QUORUM_EPOCH,
             &wire::begin_request(request),
         ),
         PeerRequest::EndQuorumEpoch(request) => write(
-            Asked::EndQuorumEpoch,
+            RaftApi::EndQuorumEpoch,
             wire::END_QUORUM_EPOCH,
             &wire::end_request(request),
         ),
         PeerRequest::Fetch(request) => {
-            write(Asked::Fetch, wire::FETCH, &wire::fetch_request(request))
+            write(RaftApi::Fetch, wire::FETCH, &wire::fetch_request(request))
         }
         PeerRequest::FetchSnapshot(request) => write(
-            Asked::FetchSnapshot,
+            RaftApi::FetchSnapshot,
             wire::FETCH_SNAPSHOT,
             &wire::fetch_snapshot_request(request),
         ),
@@ -70,9 +72,9 @@ pub(super) fn encode(request: &PeerRequest) -> Result<Written, EncodeError> {
 
 /// Decodes a response, and the leader's address if it has one.
 pub(super) fn decode(
-    asked: Asked,
+    kind: RaftApi,
     body: Bytes,
-) -> Result<(PeerReply, Option<Address>), AnswerFault> {
+) -> Result<(PeerReply, Option<Address>), DecodeFault> {
     macro_rules! read {
         ($request:ty, $version:ident, $read:ident) => {{
             let response = decode_body::<$request>(wire::$version, body)?;
@@ -81,20 +83,20 @@ pub(super) fn decode(
             (wire::$read(&response)?, address)
         }};
     }
-    Ok(match asked {
-        Asked::Vote => read!(VoteRequestData, VOTE, read_vote_response),
-        Asked::BeginQuorumEpoch => read!(
+    Ok(match kind {
+        RaftApi::Vote => read!(VoteRequestData, VOTE, read_vote_response),
+        RaftApi::BeginQuorumEpoch => read!(
             BeginQuorumEpochRequestData,
             BEGIN_QUORUM_EPOCH,
             read_begin_response
         ),
-        Asked::EndQuorumEpoch => read!(
+        RaftApi::EndQuorumEpoch => read!(
             EndQuorumEpochRequestData,
             END_QUORUM_EPOCH,
             read_end_response
         ),
-        Asked::Fetch => read!(FetchRequestData, FETCH, read_fetch_response),
-        Asked::FetchSnapshot => read!(
+        RaftApi::Fetch => read!(FetchRequestData, FETCH, read_fetch_response),
+        RaftApi::FetchSnapshot => read!(
             FetchSnapshotRequestData,
             FETCH_SNAPSHOT,
             read_fetch_snapshot_response

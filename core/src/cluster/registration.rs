@@ -38,7 +38,7 @@ pub(super) struct Registration {
     clean_epoch: i64,
     was_clean: bool,
     has_begun: bool,
-    refused_since: Option<Instant>,
+    rejected_since: Option<Instant>,
     /// The previous incarnation's epoch, according to the metadata replayed so far.
     previous: Option<i64>,
     epoch: Option<i64>,
@@ -55,7 +55,7 @@ pub(super) struct Registration {
 
 /// A change to this broker's registration in the committed metadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Standing {
+pub(super) enum RegistrationChange {
     /// The broker may start its assigned partitions.
     Registered,
     /// The broker may lead and join ISRs.
@@ -100,7 +100,7 @@ impl Registration {
             clean_epoch: config.clean_epoch,
             was_clean: false,
             has_begun: false,
-            refused_since: None,
+            rejected_since: None,
             previous: None,
             epoch: None,
             is_read: false,
@@ -139,20 +139,20 @@ impl Registration {
     }
 
     /// Returns `Ok(true)` if the registration must be retried.
-    pub(super) fn on_answer(
+    pub(super) fn on_response(
         &mut self,
         now: Instant,
-        answer: &BrokerRegistrationResponseData,
+        response: &BrokerRegistrationResponseData,
     ) -> Result<bool, String> {
-        match ErrorCode::from_code(answer.error_code) {
+        match ErrorCode::from_code(response.error_code) {
             Some(ErrorCode::None) => {
                 // An epoch taken from a local append may have been lost with this node's leadership.
-                self.epoch = Some(answer.broker_epoch);
+                self.epoch = Some(response.broker_epoch);
                 self.heartbeat_due = Some(Instant::ORIGIN);
                 Ok(false)
             }
             Some(ErrorCode::DuplicateBrokerRegistration) => {
-                let since = *self.refused_since.get_or_insert(now);
+                let since = *self.rejected_since.get_or_insert(now);
                 if since.plus_millis(DUPLICATE_MS_MAX) > now {
                     return Ok(true);
                 }
@@ -178,28 +178,28 @@ impl Registration {
     }
 
     /// Compares this broker's entry in the committed image with the last known state.
-    pub(super) fn see(&mut self, broker: Option<&BrokerImage>) -> Vec<Standing> {
+    pub(super) fn observe(&mut self, broker: Option<&BrokerImage>) -> Vec<RegistrationChange> {
         let own = broker.filter(|broker| broker.incarnation_id == self.incarnation);
         let Some(own) = own else {
             self.previous = broker.map(|broker| broker.epoch);
             return match self.is_read {
-                true => vec![Standing::Replaced],
+                true => vec![RegistrationChange::Replaced],
                 false => Vec::new(),
             };
         };
-        let mut news = Vec::new();
+        let mut changes = Vec::new();
         self.epoch = Some(own.epoch);
         if !std::mem::replace(&mut self.is_read, true) {
             self.was_clean = self.clean_epoch >= 0 && self.previous == Some(self.clean_epoch);
             // Heartbeat immediately, since unfencing waits for it.
             self.heartbeat_due = Some(Instant::ORIGIN);
-            news.push(Standing::Registered);
+            changes.push(RegistrationChange::Registered);
         }
         if !own.fenced && !self.is_unfenced {
-            news.push(Standing::Unfenced);
+            changes.push(RegistrationChange::Unfenced);
         }
         self.is_unfenced = !own.fenced;
-        news
+        changes
     }
 
     /// Builds a heartbeat, once the epoch is known, and schedules the next for `due`.
@@ -242,13 +242,14 @@ impl Registration {
     pub(super) fn on_heartbeat(
         &mut self,
         now: Instant,
-        answer: &BrokerHeartbeatResponseData,
+        response: &BrokerHeartbeatResponseData,
     ) -> bool {
-        self.unfenced_at = (!answer.is_fenced).then_some(now);
-        let may_stop = self.wants_shut_down && answer.error_code == 0 && answer.should_shut_down;
-        let is_news = may_stop && !self.may_stop;
+        self.unfenced_at = (!response.is_fenced).then_some(now);
+        let may_stop =
+            self.wants_shut_down && response.error_code == 0 && response.should_shut_down;
+        let is_first = may_stop && !self.may_stop;
         self.may_stop |= may_stop;
-        is_news
+        is_first
     }
 
     /// Requests a controlled shutdown in every heartbeat from now on.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::ErrandId;
+use super::ControllerRequestId;
 use crate::{
     controller::{
         features::VoterFeatures,
@@ -22,13 +22,18 @@ const RESPONSE_BYTES_MAX: usize = 64 << 10;
 /// One round of requests. Nothing is cached between rounds, since a voter may have been rolled back.
 #[derive(Debug, Default)]
 pub(super) struct VoterProbe {
-    in_flight: BTreeMap<ErrandId, NodeId>,
+    in_flight: BTreeMap<ControllerRequestId, NodeId>,
     found: VoterFeatures,
 }
 
 impl VoterProbe {
     /// Returns the request for one voter.
-    pub(super) fn request(&mut self, id: ErrandId, voter: NodeId, timeout_ms: u64) -> Call {
+    pub(super) fn request(
+        &mut self,
+        id: ControllerRequestId,
+        voter: NodeId,
+        timeout_ms: u64,
+    ) -> Call {
         let previous = self.in_flight.insert(id, voter);
         assert!(previous.is_none(), "a request id is used once");
         let request = ApiVersionsRequestData::default()
@@ -44,7 +49,11 @@ impl VoterProbe {
     }
 
     /// Takes the outcome of a call; returns false if the call is not of this round.
-    pub(super) fn on_response(&mut self, id: ErrandId, outcome: &Result<Bytes, CallError>) -> bool {
+    pub(super) fn on_response(
+        &mut self,
+        id: ControllerRequestId,
+        outcome: &Result<Bytes, CallError>,
+    ) -> bool {
         let Some(voter) = self.in_flight.remove(&id) else {
             return false;
         };

@@ -91,25 +91,25 @@ static DEFAULTS: LazyLock<(BTreeSet<&'static str>, BrokerSettings)> = LazyLock::
     let (fixed, none) = (StaticConfig::default(), OverrideMap::new());
     let mut reader = Reader::new(Layers::new(&fixed, &none, &none));
     let settings = BrokerSettings::read(&mut reader);
-    (reader.asked, settings)
+    (reader.requested, settings)
 });
 
 struct Reader<'layers> {
     layers: Layers<'layers>,
     /// The config names that were looked up.
-    asked: BTreeSet<&'static str>,
+    requested: BTreeSet<&'static str>,
 }
 
 impl<'layers> Reader<'layers> {
     const fn new(layers: Layers<'layers>) -> Self {
         Self {
             layers,
-            asked: BTreeSet::new(),
+            requested: BTreeSet::new(),
         }
     }
 
     fn long(&mut self, name: &'static str) -> i64 {
-        self.asked.insert(name);
+        self.requested.insert(name);
         let set = self.layers.broker_number(name);
         set.or_else(|| built_in(name)).unwrap_or(0)
     }
@@ -130,7 +130,7 @@ impl<'layers> Reader<'layers> {
     }
 
     fn class(&mut self, name: &'static str) -> Option<String> {
-        self.asked.insert(name);
+        self.requested.insert(name);
         self.layers.broker_value(name).text
     }
 }
@@ -223,10 +223,10 @@ mod tests {
     }
 
     #[test]
-    fn whatever_is_set_in_any_layer_counts_as_if_there_were_no_short_cut() {
+    fn cached_defaults_hide_no_override() {
         let none = OverrideMap::new();
         let empty = StaticConfig::default();
-        let mut told = 0;
+        let mut differing = 0;
         for key in broker_keys() {
             for value in ["7", "true", "false", "x"] {
                 let set = OverrideMap::from([(key.name().to_owned(), value.to_owned())]);
@@ -238,10 +238,10 @@ mod tests {
                 ] {
                     let settings = BrokerSettings::resolve(&layers);
                     assert_eq!(settings, BrokerSettings::read(&mut Reader::new(layers)));
-                    told += usize::from(settings != DEFAULTS.1);
+                    differing += usize::from(settings != DEFAULTS.1);
                 }
             }
         }
-        assert!(told > 3 * 30, "{told}");
+        assert!(differing > 3 * 30, "{differing}");
     }
 }

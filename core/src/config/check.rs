@@ -82,16 +82,16 @@ impl Check {
     }
 
     fn number(self, name: &str, number: i64) -> Result<(), ConfigError> {
-        let refuse = |why: String| Err(ConfigError::value(name, number, &why));
+        let reject = |why: String| Err(ConfigError::value(name, number, &why));
         match self {
             Self::AtLeast(min) | Self::Between(min, _) if number < min => {
-                refuse(format!("Value must be at least {min}"))
+                reject(format!("Value must be at least {min}"))
             }
             Self::Between(_, max) if number > max => {
-                refuse(format!("Value must be no more than {max}"))
+                reject(format!("Value must be no more than {max}"))
             }
             Self::GzipLevel if number != -1 && !(1..=9).contains(&number) => {
-                refuse("Value must be between 1 and 9 or equal to -1".to_owned())
+                reject("Value must be between 1 and 9 or equal to -1".to_owned())
             }
             _ => Ok(()),
         }

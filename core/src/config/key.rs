@@ -210,7 +210,7 @@ pub fn topic_keys() -> &'static [ConfigKey] {
 mod tests {
     use super::*;
 
-    fn refusal(name: &str, text: &str) -> String {
+    fn rejection(name: &str, text: &str) -> String {
         topic_key(name)
             .unwrap()
             .parse(text)
@@ -235,7 +235,7 @@ mod tests {
 
     /// The messages were captured from a Kafka 4.3.1 broker.
     #[test]
-    fn refusals_are_worded_as_kafka_words_them() {
+    fn error_messages_match_kafka() {
         for (name, text, message) in [
             (
                 "segment.bytes",
@@ -292,12 +292,12 @@ mod tests {
                  format: [partitionId]:[brokerId],[partitionId]:[brokerId],...",
             ),
         ] {
-            assert_eq!(refusal(name, text), message);
+            assert_eq!(rejection(name, text), message);
         }
     }
 
     #[test]
-    fn duplicates_in_a_checked_list_are_dropped_not_refused() {
+    fn duplicates_in_a_validated_list_are_dropped() {
         let value = topic_key("cleanup.policy")
             .unwrap()
             .parse("delete,delete")

@@ -75,14 +75,14 @@ static LOG_DEFAULTS: LazyLock<(BTreeSet<&'static str>, LogConfig)> = LazyLock::n
             let others = broker_config_group_or_sides(name).iter().copied();
             others.chain([*name])
         })
-        .filter(|name| *name != SET_AT_FOUNDING);
+        .filter(|name| *name != SET_AT_BOOTSTRAP);
     let (fixed, none) = (StaticConfig::default(), OverrideMap::new());
     let config = Layers::new(&fixed, &none, &none).read_log_defaults();
     (synonyms.collect(), config)
 });
 
 /// The only log config that every cluster sets at bootstrap; its broker config has the same name.
-const SET_AT_FOUNDING: &str = "min.insync.replicas";
+const SET_AT_BOOTSTRAP: &str = "min.insync.replicas";
 
 /// The broker-level layers of one broker.
 #[derive(Clone, Copy, Debug)]
@@ -288,7 +288,7 @@ impl<'layers> Layers<'layers> {
             return self.read_log_defaults();
         }
         let mut config = config.clone();
-        if let Some(key) = topic_key(SET_AT_FOUNDING) {
+        if let Some(key) = topic_key(SET_AT_BOOTSTRAP) {
             self.read_log_default(&mut config, key);
         }
         config
@@ -420,7 +420,7 @@ mod tests {
 
     /// Matches Kafka 4.3.1, including its omissions.
     #[test]
-    fn synonyms_are_listed_from_the_asked_name_on() {
+    fn synonyms_start_at_the_requested_name() {
         let none = OverrideMap::new();
         let file = fixed(&[("log.retention.hours", "100")]);
         let layers = Layers::new(&file, &none, &none);
@@ -445,7 +445,7 @@ mod tests {
     }
 
     #[test]
-    fn default_flush_rule_is_durable() {
+    fn default_flush_policy_is_durable() {
         let (file, none) = (StaticConfig::default(), OverrideMap::new());
         let layers = Layers::new(&file, &none, &none);
         assert!(layers.log_defaults().flushes_before_answer());
@@ -454,11 +454,11 @@ mod tests {
     }
 
     #[test]
-    fn log_config_is_the_same_whether_or_not_its_short_cut_is_taken() {
+    fn cached_log_config_equals_the_resolved_one() {
         let none = OverrideMap::new();
         let empty = StaticConfig::default();
         let standard = Layers::new(&empty, &none, &none).log_defaults();
-        let mut told = 0;
+        let mut differing = 0;
         for key in broker_keys() {
             for value in ["7", "true", "false", "compact", "zstd"] {
                 let set = map(&[(key.name(), value)]);
@@ -470,11 +470,11 @@ mod tests {
                 ] {
                     let config = layers.log_defaults();
                     assert_eq!(config, layers.read_log_defaults(), "{}", key.name());
-                    told += usize::from(config != standard);
+                    differing += usize::from(config != standard);
                 }
             }
         }
-        assert!(told > 3 * 15, "{told}");
+        assert!(differing > 3 * 15, "{differing}");
     }
 
     #[test]

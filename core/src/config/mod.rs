@@ -18,11 +18,11 @@ mod layers;
 mod log_config;
 mod memory;
 mod properties;
-mod rules;
 mod security;
 mod static_config;
 mod synonyms;
 mod topic_keys;
+mod validation;
 
 pub(crate) use self::log_config::millionths;
 pub use self::{
@@ -35,14 +35,14 @@ pub use self::{
     log_config::{CleanupPolicy, CompressionType, LogConfig, TimestampType},
     memory::MemoryBudget,
     properties::{Property, parse_properties},
-    rules::{validate_dynamic_broker_configs, validate_topic_overrides},
     security::redacted,
     static_config::{Finding, StaticConfig},
     synonyms::{Conversion, broker_config_group, topic_synonyms},
     topic_keys::{DURABLE_FLUSH_MESSAGES, KAFKA_FLUSH_MESSAGES},
+    validation::{validate_dynamic_broker_configs, validate_topic_overrides},
 };
 pub(crate) use self::{
     connection_limits::ConnectionLimits,
-    rules::is_dynamic_store_setting,
     security::{SecurityName, redact},
+    validation::is_dynamic_store_setting,
 };

@@ -8,10 +8,10 @@ use super::{
     key::topic_key,
     kind::{ConfigError, trim},
     layers::{Layers, OverrideMap},
-    rules::validate_broker_values,
     security::{SecurityName, redacted},
     synonyms::{broker_config_group, topic_synonyms},
     topic_keys::{DURABLE_FLUSH_MESSAGES, KAFKA_FLUSH_MESSAGES},
+    validation::validate_broker_values,
 };
 
 const AUTHORIZER_KEYS: [&str; 2] = ["allow.everyone.if.no.acl.found", "super.users"];
@@ -386,7 +386,7 @@ mod tests {
     }
 
     #[test]
-    fn refused_values_are_all_reported() {
+    fn invalid_values_are_all_reported() {
         let errors = config(&[
             ("log.segment.bytes", "5"),
             ("num.partitions", "x"),
@@ -397,7 +397,7 @@ mod tests {
     }
 
     #[test]
-    fn contradicting_settings_are_refused() {
+    fn conflicting_settings_are_rejected() {
         let errors = config(&[("log.retention.ms", "0")]).unwrap_err();
         assert_eq!(
             errors[0].message(),

@@ -5,7 +5,7 @@ use super::{
     decide::credentials::reject_credentials,
     decide::{acls, client_quotas},
     messages::wire_string,
-    refusal,
+    rejection,
 };
 use crate::protocol::{
     ErrorCode, ResponseBody,
@@ -68,7 +68,7 @@ impl AnyRequest {
         let (code, text) = (error.code(), message.map(wire_string));
         match self {
             Self::Voters(request) => request.response(error, message),
-            Self::Public(request) => refusal::refused(request, error, message).into(),
+            Self::Public(request) => rejection::rejected(request, error, message).into(),
             Self::AssignReplicasToDirs(_) => AnyReply::response(
                 AssignReplicasToDirsResponseData::default().with_error_code(code),
             ),

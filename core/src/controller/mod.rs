@@ -18,7 +18,7 @@ mod machine;
 pub mod messages;
 mod placement_request;
 pub mod records;
-pub(crate) mod refusal;
+pub(crate) mod rejection;
 mod request;
 mod sessions;
 mod voter_request;

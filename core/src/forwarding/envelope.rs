@@ -29,7 +29,7 @@ pub struct Forwarded {
 
 /// The outcome of a forwarded request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Answered {
+pub enum ForwardOutcome {
     /// The response, header and body.
     Frame(Bytes),
     /// The receiver is not the active controller; retry the request.
@@ -129,7 +129,7 @@ pub fn answer(
     correlation_id: i32,
     body: ResponseBody,
 ) -> Result<EnvelopeResponseData, EncodeError> {
-    if says_not_controller(&body) {
+    if has_not_controller_error(&body) {
         return Ok(refuse(ErrorCode::NotController));
     }
     let mut frame = encode_response(version, correlation_id, body)?;
@@ -145,25 +145,27 @@ pub fn refuse(error: ErrorCode) -> EnvelopeResponseData {
 
 /// Unwraps an Envelope response.
 #[must_use]
-pub fn open_answer(correlation_id: i32, answer: &EnvelopeResponseData) -> Answered {
-    match ErrorCode::from_code(answer.error_code) {
-        Some(ErrorCode::None) => answer
+pub fn open_answer(correlation_id: i32, response: &EnvelopeResponseData) -> ForwardOutcome {
+    match ErrorCode::from_code(response.error_code) {
+        Some(ErrorCode::None) => response
             .response_data
             .as_ref()
-            .filter(|data| answers(correlation_id, data))
-            .map_or(Answered::Failed, |data| Answered::Frame(data.clone())),
-        Some(ErrorCode::NotController) => Answered::NotController,
-        _ => Answered::Failed,
+            .filter(|data| matches_request(correlation_id, data))
+            .map_or(ForwardOutcome::Failed, |data| {
+                ForwardOutcome::Frame(data.clone())
+            }),
+        Some(ErrorCode::NotController) => ForwardOutcome::NotController,
+        _ => ForwardOutcome::Failed,
     }
 }
 
 /// Checks the correlation id, so that a client never receives another request's response.
-fn answers(correlation_id: i32, data: &Bytes) -> bool {
+fn matches_request(correlation_id: i32, data: &Bytes) -> bool {
     data.first_chunk().map(|bytes| i32::from_be_bytes(*bytes)) == Some(correlation_id)
 }
 
 /// Returns whether any error in the response means that its sender is not the active controller.
-pub(crate) fn says_not_controller(body: &ResponseBody) -> bool {
+pub(crate) fn has_not_controller_error(body: &ResponseBody) -> bool {
     let code = ErrorCode::NotController.code();
     match body {
         ResponseBody::CreateTopics(body) => body.topics.iter().any(|it| it.error_code == code),

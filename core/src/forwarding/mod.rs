@@ -16,8 +16,12 @@ mod principal;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use self::envelope::says_not_controller;
+pub(crate) use self::envelope::has_not_controller_error;
 pub use self::{
-    envelope::{Answered, ENVELOPE, Forwarded, answer, open_answer, refuse, seal, unseal},
+    envelope::{ENVELOPE, ForwardOutcome, Forwarded, answer, open_answer, refuse, seal, unseal},
     principal::{Principal, PrincipalFault},
 };
+
+// Released names.
+#[doc(hidden)]
+pub use self::ForwardOutcome as Answered;

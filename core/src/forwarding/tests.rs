@@ -64,34 +64,34 @@ fn principal_is_written_as_kafka_writes_it() {
     let bytes = Principal::anonymous().to_bytes().unwrap();
     assert_eq!(&bytes[..], b"\0\0\x05User\x0aANONYMOUS\0\0");
     assert_eq!(Principal::from_bytes(&bytes), Ok(Principal::anonymous()));
-    for damaged in [&b""[..], b"\0", b"\0\x01\x05User\x02A\0\0", b"\0\0\x05Us"] {
-        let damaged = Bytes::from_static(damaged);
-        assert_eq!(Principal::from_bytes(&damaged), Err(PrincipalFault));
+    for corrupt in [&b""[..], b"\0", b"\0\x01\x05User\x02A\0\0", b"\0\0\x05Us"] {
+        let corrupt = Bytes::from_static(corrupt);
+        assert_eq!(Principal::from_bytes(&corrupt), Err(PrincipalFault));
     }
 }
 
 #[test]
-fn envelope_that_cannot_be_opened_is_refused_as_kafka_refuses_it() {
+fn envelope_that_cannot_be_opened_is_rejected_as_kafka_rejects_it() {
     let good = sealed(&creation());
-    let refused = |change: &dyn Fn(&mut EnvelopeRequestData)| {
+    let rejected = |change: &dyn Fn(&mut EnvelopeRequestData)| {
         let mut envelope = good.clone();
         change(&mut envelope);
         unseal(&envelope).unwrap_err()
     };
     let unreadable = ErrorCode::PrincipalDeserializationFailure;
-    assert_eq!(refused(&|it| it.request_principal = None), unreadable);
+    assert_eq!(rejected(&|it| it.request_principal = None), unreadable);
     let bytes = Some(Bytes::from_static(b"\0\x01"));
     assert_eq!(
-        refused(&|it| it.request_principal.clone_from(&bytes)),
+        rejected(&|it| it.request_principal.clone_from(&bytes)),
         unreadable
     );
     for address in [&b""[..], b"12345", b"0123456789abcdefg"] {
         let address = Bytes::from_static(address);
-        let code = refused(&|it| it.client_host_address = address.clone());
+        let code = rejected(&|it| it.client_host_address = address.clone());
         assert_eq!(code, ErrorCode::InvalidRequest);
     }
     let fetch = frame(17, &FetchRequestData::default());
-    let code = refused(&|it| it.request_data = fetch.clone());
+    let code = rejected(&|it| it.request_data = fetch.clone());
     assert_eq!(code, ErrorCode::InvalidRequest);
     let short = creation().slice(..12);
     for data in [
@@ -100,15 +100,15 @@ fn envelope_that_cannot_be_opened_is_refused_as_kafka_refuses_it() {
         short,
         Bytes::from_static(&[0, 19, 0, 99, 0, 0, 0, 7, 0, 0]),
     ] {
-        let code = refused(&|it| it.request_data = data.clone());
+        let code = rejected(&|it| it.request_data = data.clone());
         assert_eq!(code, ErrorCode::UnsupportedVersion);
     }
 }
 
 #[test]
-fn client_gets_the_controllers_answer_as_if_it_had_asked_there() {
-    let answer = answer(7, 77, created(ErrorCode::TopicAlreadyExists)).unwrap();
-    let Answered::Frame(frame) = open_answer(77, &answer) else {
+fn forwarded_response_equals_a_direct_response() {
+    let response = answer(7, 77, created(ErrorCode::TopicAlreadyExists)).unwrap();
+    let ForwardOutcome::Frame(frame) = open_answer(77, &response) else {
         panic!("a response");
     };
     let (id, read) = decode_response::<CreateTopicsRequestData>(7, &frame).expect("whole");
@@ -116,14 +116,14 @@ fn client_gets_the_controllers_answer_as_if_it_had_asked_there() {
     let code = ErrorCode::TopicAlreadyExists.code();
     assert_eq!(read.topics[0].error_code, code);
     assert_eq!(
-        open_answer(78, &answer),
-        Answered::Failed,
+        open_answer(78, &response),
+        ForwardOutcome::Failed,
         "a response to another request"
     );
 }
 
 #[test]
-fn answer_of_another_than_the_controller_is_not_handed_on() {
+fn not_controller_response_is_not_relayed() {
     let not_leader = describe_quorum_response::PartitionData::default()
         .with_error_code(ErrorCode::NotLeaderOrFollower.code());
     let topic = describe_quorum_response::TopicData::default().with_partitions(vec![not_leader]);
@@ -136,24 +136,30 @@ fn answer_of_another_than_the_controller_is_not_handed_on() {
             .with_topics(vec![topic])
             .into(),
     ] {
-        let answer = answer(2, 77, body).unwrap();
-        assert_eq!(answer.response_data, None);
-        assert_eq!(open_answer(77, &answer), Answered::NotController);
+        let response = answer(2, 77, body).unwrap();
+        assert_eq!(response.response_data, None);
+        assert_eq!(open_answer(77, &response), ForwardOutcome::NotController);
     }
 }
 
 #[test]
 fn errors_of_the_envelope_are_not_the_clients() {
     for (error, outcome) in [
-        (ErrorCode::UnsupportedVersion, Answered::Failed),
-        (ErrorCode::NotController, Answered::NotController),
-        (ErrorCode::PrincipalDeserializationFailure, Answered::Failed),
-        (ErrorCode::ClusterAuthorizationFailed, Answered::Failed),
+        (ErrorCode::UnsupportedVersion, ForwardOutcome::Failed),
+        (ErrorCode::NotController, ForwardOutcome::NotController),
+        (
+            ErrorCode::PrincipalDeserializationFailure,
+            ForwardOutcome::Failed,
+        ),
+        (
+            ErrorCode::ClusterAuthorizationFailed,
+            ForwardOutcome::Failed,
+        ),
     ] {
         assert_eq!(open_answer(77, &refuse(error)), outcome);
     }
     let empty = EnvelopeResponseData::default();
-    assert_eq!(open_answer(77, &empty), Answered::Failed);
+    assert_eq!(open_answer(77, &empty), ForwardOutcome::Failed);
     let unknown = EnvelopeResponseData::default().with_error_code(9_999);
-    assert_eq!(open_answer(77, &unknown), Answered::Failed);
+    assert_eq!(open_answer(77, &unknown), ForwardOutcome::Failed);
 }

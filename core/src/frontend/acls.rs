@@ -23,7 +23,7 @@ pub(super) fn execute(
     let request = match body {
         RequestBody::DescribeClientQuotas(request) => {
             let response = client_quotas::describe(image, &request);
-            return frontend.answer(services, call, response);
+            return frontend.respond(services, call, response);
         }
         RequestBody::AlterClientQuotas(request) => {
             return admin::execute(
@@ -39,7 +39,7 @@ pub(super) fn execute(
                 Some(_) => acls::describe(image, &request),
                 None => acls::reject_describe(ErrorCode::SecurityDisabled, DISABLED),
             };
-            return frontend.answer(services, call, response);
+            return frontend.respond(services, call, response);
         }
         RequestBody::CreateAcls(request) => AnyRequest::CreateAcls(request),
         RequestBody::DeleteAcls(request) => AnyRequest::DeleteAcls(request),

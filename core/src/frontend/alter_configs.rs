@@ -24,16 +24,16 @@ pub(super) fn execute(
     context: &RequestContext,
     mut request: IncrementalAlterConfigsRequestData,
 ) {
-    let refused = refuse_strangers(&mut request.resources, services.cluster.node_id(), |it| {
+    let rejected = reject_other_brokers(&mut request.resources, services.cluster.node_id(), |it| {
         (it.resource_type, &it.resource_name)
     });
-    if request.resources.is_empty() && !refused.is_empty() {
+    if request.resources.is_empty() && !rejected.is_empty() {
         let mut response = IncrementalAlterConfigsResponseData::default();
-        complete(&mut response.responses, refused, identity);
-        return frontend.answer(services, call, response);
+        complete(&mut response.responses, rejected, identity);
+        return frontend.respond(services, call, response);
     }
     let request = ControllerRequest::AlterConfigs(request);
-    let to = ReplyTo::AlterConfigs(call, refused);
+    let to = ReplyTo::AlterConfigs(call, rejected);
     services.cluster.submit(services.now, context, request, to);
 }
 
@@ -45,46 +45,46 @@ pub(super) fn replace(
     context: &RequestContext,
     mut request: AlterConfigsRequestData,
 ) {
-    let refused = refuse_strangers(&mut request.resources, services.cluster.node_id(), |it| {
+    let rejected = reject_other_brokers(&mut request.resources, services.cluster.node_id(), |it| {
         (it.resource_type, &it.resource_name)
     });
     if request.resources.is_empty() {
         let mut response = AlterConfigsResponseData::default();
-        complete(&mut response.responses, refused, legacy_result);
-        return frontend.answer(services, call, response);
+        complete(&mut response.responses, rejected, legacy_result);
+        return frontend.respond(services, call, response);
     }
     let request = AnyRequest::ReplaceConfigs(request);
-    let to = ReplyTo::AlterConfigs(call, refused);
+    let to = ReplyTo::AlterConfigs(call, rejected);
     services.cluster.submit(services.now, context, request, to);
 }
 
 /// Inserts the results of resources that were rejected here at their positions in the request.
 pub(super) fn complete<T>(
     all: &mut Vec<T>,
-    refused: Vec<(usize, AlterConfigsResourceResponse)>,
+    rejected: Vec<(usize, AlterConfigsResourceResponse)>,
     convert: fn(AlterConfigsResourceResponse) -> T,
 ) {
     let mut decided = std::mem::take(all).into_iter();
-    all.reserve(decided.len() + refused.len());
-    for (at, refusal) in refused {
+    all.reserve(decided.len() + rejected.len());
+    for (at, rejection) in rejected {
         all.extend(decided.by_ref().take(at.saturating_sub(all.len())));
-        all.push(convert(refusal));
+        all.push(convert(rejection));
     }
     all.extend(decided);
 }
 
 /// Removes the resources that name another broker and returns their results.
-fn refuse_strangers<T>(
+fn reject_other_brokers<T>(
     resources: &mut Vec<T>,
     own: NodeId,
     type_and_name: fn(&T) -> (i8, &KafkaString),
 ) -> Vec<(usize, AlterConfigsResourceResponse)> {
-    let mut refused = Vec::new();
+    let mut rejected = Vec::new();
     for (at, resource) in std::mem::take(resources).into_iter().enumerate() {
         let (resource_type, name) = type_and_name(&resource);
-        match stranger(resource_type, name.as_str(), own) {
+        match other_broker_error(resource_type, name.as_str(), own) {
             None => resources.push(resource),
-            Some(message) => refused.push((
+            Some(message) => rejected.push((
                 at,
                 AlterConfigsResourceResponse {
                     error_code: ErrorCode::InvalidRequest.code(),
@@ -96,11 +96,11 @@ fn refuse_strangers<T>(
             )),
         }
     }
-    refused
+    rejected
 }
 
 /// Returns an error message if this broker may not alter the resource.
-fn stranger(resource_type: i8, name: &str, own: NodeId) -> Option<String> {
+fn other_broker_error(resource_type: i8, name: &str, own: NodeId) -> Option<String> {
     let is_broker = resource_type == ResourceKind::Broker.code();
     if !is_broker || name.is_empty() {
         return None;
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_names_another_broker_is_refused_and_answers_stand_in_the_order_asked() {
+    fn only_other_brokers_are_rejected_and_results_keep_request_order() {
         let names = [
             (ResourceKind::Broker, "3"),
             (ResourceKind::Topic, "3"),
@@ -140,7 +140,7 @@ mod tests {
             resources: names.map(|(kind, name)| resource(kind, name)).into(),
             ..IncrementalAlterConfigsRequestData::default()
         };
-        let refused = refuse_strangers(&mut request.resources, NodeId(2), |it| {
+        let rejected = reject_other_brokers(&mut request.resources, NodeId(2), |it| {
             (it.resource_type, &it.resource_name)
         });
         let left = |request: &IncrementalAlterConfigsRequestData| {
@@ -150,9 +150,16 @@ mod tests {
                 .collect::<Vec<_>>()
         };
         assert_eq!(left(&request), ["3", "2", ""]);
-        let texts: Vec<_> = refused
+        let texts: Vec<_> = rejected
             .iter()
-            .map(|(_, refusal)| refusal.error_message.as_ref().unwrap().as_str().to_owned())
+            .map(|(_, rejection)| {
+                rejection
+                    .error_message
+                    .as_ref()
+                    .unwrap()
+                    .as_str()
+                    .to_owned()
+            })
             .collect();
         assert_eq!(
             texts,
@@ -172,7 +179,7 @@ mod tests {
             responses: decided,
             ..IncrementalAlterConfigsResponseData::default()
         };
-        complete(&mut response.responses, refused, identity);
+        complete(&mut response.responses, rejected, identity);
         let codes: Vec<_> = response
             .responses
             .iter()

@@ -227,7 +227,7 @@ pub(super) fn handshake(
         .session(connection)
         .filter(|(listener, _)| listener.protocol.uses_sasl())
     else {
-        return frontend.answer(
+        return frontend.respond(
             services,
             call,
             response.with_error_code(ErrorCode::IllegalSaslState.code()),
@@ -262,7 +262,7 @@ pub(super) fn handshake(
     session.exchange = Some(Box::new(Exchange::First(mechanism)));
     session.has_bare_tokens = call.version == 0;
     session.early_requests = 0;
-    frontend.answer(services, call, response);
+    frontend.respond(services, call, response);
 }
 
 pub(super) fn authenticate(
@@ -285,7 +285,7 @@ pub(super) fn authenticate(
     }) = frontend.connections.session(connection)
     else {
         let message = "SaslAuthenticate request received after successful authentication";
-        return frontend.answer(
+        return frontend.respond(
             services,
             call,
             response(ErrorCode::IllegalSaslState, message),
@@ -305,7 +305,7 @@ pub(super) fn authenticate(
             let response = response(ErrorCode::None, "")
                 .with_auth_bytes(Bytes::from(token))
                 .with_session_lifetime_ms(lifetime_ms);
-            frontend.answer(services, call, response);
+            frontend.respond(services, call, response);
         }
         // Clients retry after a lost connection, but not after an error.
         Err(Rejection {
@@ -430,7 +430,7 @@ pub(super) fn on_timeout(frontend: &mut Frontend, services: &mut Services<'_>) {
         && let Some(((_, connection), response)) = frontend.authenticator.failures.pop_first()
     {
         if let Some((call, response)) = response {
-            frontend.answer(services, call, response);
+            frontend.respond(services, call, response);
         }
         close(frontend, services, connection);
     }

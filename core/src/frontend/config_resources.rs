@@ -26,7 +26,7 @@ pub(super) fn execute(
     };
     if !types.iter().all(is_known) {
         response.error_code = ErrorCode::UnsupportedVersion.code();
-        return frontend.answer(services, call, response);
+        return frontend.respond(services, call, response);
     }
     let listener = frontend.listener_name(call.token.connection);
     let cluster = &*services.cluster;
@@ -56,5 +56,5 @@ pub(super) fn execute(
             .config_resources
             .extend(names.into_iter().map(resource));
     }
-    frontend.answer(services, call, response);
+    frontend.respond(services, call, response);
 }

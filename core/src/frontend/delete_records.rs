@@ -34,7 +34,7 @@ struct Pending {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Place {
+struct ResultIndex {
     request: u64,
     topic: usize,
     partition: usize,
@@ -44,7 +44,7 @@ struct Place {
 #[derive(Debug, Default)]
 pub(super) struct PendingDeletes {
     pending: BTreeMap<u64, Pending>,
-    by_slot: BTreeMap<SlotId, Vec<(Offset, Place)>>,
+    by_slot: BTreeMap<SlotId, Vec<(Offset, ResultIndex)>>,
     deadlines: BTreeSet<(Instant, u64)>,
     next: u64,
 }
@@ -82,33 +82,35 @@ pub(super) fn execute(
             ..DeleteRecordsTopicResult::default()
         };
         for (partition_at, wanted) in topic.partitions.iter().enumerate() {
-            let mut answer = DeleteRecordsPartitionResult {
+            let mut partition_result = DeleteRecordsPartitionResult {
                 partition_index: wanted.partition_index,
                 low_watermark: NO_LOW_WATERMARK,
                 ..DeleteRecordsPartitionResult::default()
             };
             let name = TopicRef::Name(topic.name.as_str());
             match check(services, &name, wanted.partition_index, wanted.offset) {
-                Ok(wanted) if wanted.low >= wanted.offset => answer.low_watermark = wanted.low,
-                Ok(Wanted { slot, offset, .. }) => {
+                Ok(wanted) if wanted.low >= wanted.offset => {
+                    partition_result.low_watermark = wanted.low
+                }
+                Ok(Deletion { slot, offset, .. }) => {
                     waiting += 1;
-                    let place = Place {
+                    let result_index = ResultIndex {
                         request: id,
                         topic: topic_at,
                         partition: partition_at,
                     };
-                    let places = frontend.deletes.by_slot.entry(slot).or_default();
-                    places.push((offset, place));
+                    let waiters = frontend.deletes.by_slot.entry(slot).or_default();
+                    waiters.push((offset, result_index));
                     services.log_starts.want(slot, offset);
                 }
-                Err(code) => answer.error_code = code.code(),
+                Err(code) => partition_result.error_code = code.code(),
             }
-            result.partitions.push(answer);
+            result.partitions.push(partition_result);
         }
         response.topics.push(result);
     }
     if waiting == 0 {
-        return frontend.answer(services, call, response);
+        return frontend.respond(services, call, response);
     }
     let timeout = u64::try_from(request.timeout_ms)
         .ok()
@@ -128,7 +130,7 @@ pub(super) fn execute(
 }
 
 /// A partition's requested log start offset and its current low watermark.
-struct Wanted {
+struct Deletion {
     slot: SlotId,
     offset: Offset,
     low: Offset,
@@ -151,7 +153,7 @@ fn check(
     name: &TopicRef<'_>,
     index: i32,
     offset: Offset,
-) -> Result<Wanted, ErrorCode> {
+) -> Result<Deletion, ErrorCode> {
     if matches!(name, TopicRef::Name(name) if is_internal_topic(name)) {
         return Err(ErrorCode::InvalidTopicException);
     }
@@ -186,20 +188,20 @@ fn check(
     }
     let offset = high_watermark.min(offset + i64::from(services.planted.has(Planted::B107)));
     let low = low_watermark(services, partition);
-    Ok(Wanted { slot, offset, low })
+    Ok(Deletion { slot, offset, low })
 }
 
 /// Fails the waiting requests: the log start offset could not be made durable.
 pub(super) fn on_start_failed(frontend: &mut Frontend, services: &mut Services<'_>, slot: SlotId) {
     let waiting = frontend.deletes.by_slot.remove(&slot);
-    for (_, place) in waiting.into_iter().flatten() {
-        let refused = Err(ErrorCode::KafkaStorageError);
-        conclude(frontend, services, place, refused);
+    for (_, result_index) in waiting.into_iter().flatten() {
+        let rejected = Err(ErrorCode::KafkaStorageError);
+        conclude(frontend, services, result_index, rejected);
     }
 }
 
 /// Tries to complete the waiting requests after a log start checkpoint, a follower's fetch or a leader change.
-pub(super) fn look_at(frontend: &mut Frontend, services: &mut Services<'_>, slot: SlotId) {
+pub(super) fn try_complete(frontend: &mut Frontend, services: &mut Services<'_>, slot: SlotId) {
     let Some(waiting) = frontend.deletes.by_slot.remove(&slot) else {
         return;
     };
@@ -208,36 +210,37 @@ pub(super) fn look_at(frontend: &mut Frontend, services: &mut Services<'_>, slot
     let result = led
         .map(|partition| low_watermark(services, partition))
         .ok_or_else(|| partition.map_or(ErrorCode::NotLeaderOrFollower, super::unavailable));
-    let is_done =
-        |(offset, _): &(Offset, Place)| result.is_ok_and(|low| low >= *offset) || result.is_err();
+    let is_done = |(offset, _): &(Offset, ResultIndex)| {
+        result.is_ok_and(|low| low >= *offset) || result.is_err()
+    };
     let (done, later): (Vec<_>, Vec<_>) = waiting.into_iter().partition(is_done);
     if !later.is_empty() {
         frontend.deletes.by_slot.insert(slot, later);
     }
-    for (_, place) in done {
-        conclude(frontend, services, place, result);
+    for (_, result_index) in done {
+        conclude(frontend, services, result_index, result);
     }
 }
 
 fn conclude(
     frontend: &mut Frontend,
     services: &mut Services<'_>,
-    place: Place,
+    result_index: ResultIndex,
     result: Result<Offset, ErrorCode>,
 ) {
-    let pending = frontend.deletes.pending.get_mut(&place.request);
+    let pending = frontend.deletes.pending.get_mut(&result_index.request);
     let pending = pending.expect("a request with a waiting partition is pending");
-    if let Some(answer) = pending.answer(place) {
+    if let Some(partition_result) = pending.partition_result(result_index) {
         match result {
-            Ok(low) => answer.low_watermark = low,
-            Err(code) => answer.error_code = code.code(),
+            Ok(low) => partition_result.low_watermark = low,
+            Err(code) => partition_result.error_code = code.code(),
         }
     }
     pending.waiting -= 1;
     if pending.waiting == 0
-        && let Some(done) = frontend.deletes.take(place.request)
+        && let Some(done) = frontend.deletes.take(result_index.request)
     {
-        frontend.answer(services, done.call, done.response);
+        frontend.respond(services, done.call, done.response);
     }
 }
 
@@ -250,22 +253,27 @@ pub(super) fn on_timeout(frontend: &mut Frontend, services: &mut Services<'_>) {
         let late = frontend.deletes.take(id);
         let mut late = late.expect("a request with a deadline is pending");
         frontend.deletes.by_slot.retain(|_, waiting| {
-            waiting.retain(|(_, place)| {
-                let is_late = place.request == id;
-                if let Some(answer) = late.answer(*place).filter(|_| is_late) {
-                    answer.error_code = ErrorCode::RequestTimedOut.code();
+            waiting.retain(|(_, result_index)| {
+                let is_late = result_index.request == id;
+                if let Some(partition_result) =
+                    late.partition_result(*result_index).filter(|_| is_late)
+                {
+                    partition_result.error_code = ErrorCode::RequestTimedOut.code();
                 }
                 !is_late
             });
             !waiting.is_empty()
         });
-        frontend.answer(services, late.call, late.response);
+        frontend.respond(services, late.call, late.response);
     }
 }
 
 impl Pending {
-    fn answer(&mut self, place: Place) -> Option<&mut DeleteRecordsPartitionResult> {
-        let topic = self.response.topics.get_mut(place.topic)?;
-        topic.partitions.get_mut(place.partition)
+    fn partition_result(
+        &mut self,
+        result_index: ResultIndex,
+    ) -> Option<&mut DeleteRecordsPartitionResult> {
+        let topic = self.response.topics.get_mut(result_index.topic)?;
+        topic.partitions.get_mut(result_index.partition)
     }
 }

@@ -35,11 +35,11 @@ pub(super) fn api_versions(
     };
     if !names_client_software(call.version, request) {
         response.error_code = ErrorCode::InvalidRequest.code();
-        return frontend.answer(services, call, response);
+        return frontend.respond(services, call, response);
     }
     response.api_keys = protocol::api_versions(frontend.kind(call.token.connection));
     services.cluster.advertise_features(&mut response);
-    frontend.answer(services, call, response);
+    frontend.respond(services, call, response);
 }
 
 /// DescribeCluster on a broker listener: lists the brokers.
@@ -49,8 +49,8 @@ pub(super) fn cluster(
     call: Call,
     request: &DescribeClusterRequestData,
 ) {
-    if let Some(refusal) = wrong_endpoints(call.version, request, BROKER_ENDPOINTS) {
-        return frontend.answer(services, call, refusal);
+    if let Some(rejection) = wrong_endpoints(call.version, request, BROKER_ENDPOINTS) {
+        return frontend.respond(services, call, rejection);
     }
     let listener = frontend.listener_name(call.token.connection);
     let cluster = &*services.cluster;
@@ -66,7 +66,7 @@ pub(super) fn cluster(
         ..DescribeClusterBroker::default()
     });
     let response = described(cluster, request, nodes.collect(), cluster.controller_id());
-    frontend.answer(services, call, response);
+    frontend.respond(services, call, response);
 }
 
 /// DescribeCluster on a controller listener: lists the voters with a known endpoint for that listener.
@@ -76,8 +76,8 @@ pub(super) fn controllers(
     call: Call,
     request: &DescribeClusterRequestData,
 ) {
-    if let Some(refusal) = wrong_endpoints(call.version, request, CONTROLLER_ENDPOINTS) {
-        return frontend.answer(services, call, refusal);
+    if let Some(rejection) = wrong_endpoints(call.version, request, CONTROLLER_ENDPOINTS) {
+        return frontend.respond(services, call, rejection);
     }
     let listener = frontend.listener_name(call.token.connection);
     let cluster = &*services.cluster;
@@ -97,7 +97,7 @@ pub(super) fn controllers(
         nodes.collect(),
         cluster.raft().leader_id(),
     );
-    frontend.answer(services, call, response);
+    frontend.respond(services, call, response);
 }
 
 /// Fills the fields common to both endpoint types. An unlisted controller's id is omitted, since the client could not reach it.
@@ -133,20 +133,20 @@ fn wrong_endpoints(
         CONTROLLER_ENDPOINTS => Some("CONTROLLER"),
         _ => None,
     };
-    let asked = request.endpoint_type;
-    if asked == here {
+    let requested = request.endpoint_type;
+    if requested == here {
         return None;
     }
-    let (code, message) = match (name(asked), name(here)) {
-        (Some(asked), Some(here)) => (
+    let (code, message) = match (name(requested), name(here)) {
+        (Some(requested), Some(here)) => (
             ErrorCode::MismatchedEndpointType,
             format!(
-                "The request was sent to an endpoint of type {here}, but we wanted an endpoint of type {asked}"
+                "The request was sent to an endpoint of type {here}, but we wanted an endpoint of type {requested}"
             ),
         ),
         _ => (
             ErrorCode::UnsupportedEndpointType,
-            format!("Unsupported endpoint type {asked}"),
+            format!("Unsupported endpoint type {requested}"),
         ),
     };
     // Version 0 has no endpoint type, and always requests brokers.
@@ -183,7 +183,7 @@ pub(super) fn quorum(
         Listener::Controller => {
             let cluster = &*services.cluster;
             let response = cluster.describe_quorum(services.now, &request, call.version);
-            frontend.answer(services, call, response);
+            frontend.respond(services, call, response);
         }
     }
 }
@@ -195,5 +195,5 @@ pub(super) fn configs(
     request: &DescribeConfigsRequestData,
 ) {
     let response = services.cluster.describe_configs(request);
-    frontend.answer(services, call, response);
+    frontend.respond(services, call, response);
 }

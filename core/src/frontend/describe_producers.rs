@@ -66,7 +66,7 @@ pub(super) fn execute(
                 .with_partitions(partitions),
         );
     }
-    frontend.answer(services, call, response);
+    frontend.respond(services, call, response);
 }
 
 fn producers(

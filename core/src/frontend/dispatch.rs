@@ -69,7 +69,7 @@ impl Frontend {
             }
             RequestBody::DescribeUserScramCredentials(request) => {
                 let response = describe_credentials(services.cluster.image(), &request);
-                self.answer(services, call, response);
+                self.respond(services, call, response);
             }
             RequestBody::AlterUserScramCredentials(request) => {
                 to_controller!(AnyRequest::AlterCredentials(request))
@@ -81,7 +81,7 @@ impl Frontend {
             | RequestBody::StreamsGroupHeartbeat(_)
             | RequestBody::StreamsGroupDescribe(_) => {
                 let response = disabled::respond(&context.principal, call.version, body);
-                self.answer(services, call, response);
+                self.respond(services, call, response);
             }
             RequestBody::FindCoordinator(request) => {
                 find_coordinator::execute(self, services, call, context, request);
@@ -149,7 +149,7 @@ impl Frontend {
             }
             RequestBody::AlterReplicaLogDirs(request) => {
                 let response = alter_log_dirs::execute(services, &request);
-                self.answer(services, call, response);
+                self.respond(services, call, response);
             }
             RequestBody::DescribeLogDirs(request) => {
                 log_dirs::execute(self, services, call, &request);

@@ -261,7 +261,7 @@ impl Lookup {
         });
         let response =
             FindCoordinatorResponseData::default().with_coordinators(coordinators.collect());
-        frontend.answer(services, self.call, response);
+        frontend.respond(services, self.call, response);
     }
 
     fn reject(
@@ -277,7 +277,7 @@ impl Lookup {
         });
         let response =
             FindCoordinatorResponseData::default().with_coordinators(coordinators.collect());
-        frontend.answer(services, self.call, response);
+        frontend.respond(services, self.call, response);
     }
 }
 

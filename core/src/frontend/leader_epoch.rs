@@ -30,7 +30,7 @@ pub(super) fn execute(
         OffsetForLeaderTopicResult {
             topic: topic.topic.clone(),
             partitions: partitions
-                .map(|wanted| answer(services, &name, wanted))
+                .map(|wanted| partition_result(services, &name, wanted))
                 .collect(),
             ..OffsetForLeaderTopicResult::default()
         }
@@ -39,10 +39,10 @@ pub(super) fn execute(
         topics: topics.collect(),
         ..OffsetForLeaderEpochResponseData::default()
     };
-    frontend.answer(services, call, response);
+    frontend.respond(services, call, response);
 }
 
-fn answer(
+fn partition_result(
     services: &Services<'_>,
     topic: &TopicRef<'_>,
     wanted: &OffsetForLeaderPartition,
@@ -72,7 +72,7 @@ fn find(
         .ok_or(ErrorCode::UnknownTopicOrPartition)?;
     let known =
         (wanted.current_leader_epoch != NO_EPOCH).then_some(Epoch(wanted.current_leader_epoch));
-    let asked = Epoch(wanted.leader_epoch);
-    let end = partition.epoch_end(known, asked, services.planted)?;
+    let requested = Epoch(wanted.leader_epoch);
+    let end = partition.epoch_end(known, requested, services.planted)?;
     Ok(end.map_or(UNDEFINED, |end| (end.epoch.0, end.end_offset)))
 }

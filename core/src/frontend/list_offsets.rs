@@ -14,7 +14,7 @@ use crate::{
             ListOffsetsResponseData, ListOffsetsTopic, ListOffsetsTopicResponse,
         },
     },
-    replication::{FetchRefusal, Partition, SlotId},
+    replication::{FetchRejection, Partition, SlotId},
     time::Instant,
 };
 
@@ -105,13 +105,13 @@ pub(super) fn execute(
         let name = TopicRef::Name(topic_name);
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for (partition_at, wanted) in topic.partitions.iter().enumerate() {
-            let place = |slot| Lookup {
+            let entry = |slot| Lookup {
                 request: id,
                 topic: topic_at,
                 partition: partition_at,
                 slot,
             };
-            let mut answer = ListOffsetsPartitionResponse {
+            let mut result = ListOffsetsPartitionResponse {
                 partition_index: wanted.partition_index,
                 ..ListOffsetsPartitionResponse::default()
             };
@@ -126,26 +126,26 @@ pub(super) fn execute(
                     call,
                     &name,
                     (wanted, &request),
-                    place,
+                    entry,
                     &mut searches,
                 )
             };
             match found {
-                Ok(Some(found)) => fill(&mut answer, found),
+                Ok(Some(found)) => fill(&mut result, found),
                 Ok(None) => waiting += 1,
-                Err(code) => answer.error_code = code.code(),
+                Err(code) => result.error_code = code.code(),
             }
-            partitions.push(answer);
+            partitions.push(result);
         }
-        let answer = ListOffsetsTopicResponse {
+        let result = ListOffsetsTopicResponse {
             name: topic.name.clone(),
             partitions,
             ..ListOffsetsTopicResponse::default()
         };
-        response.topics.push(answer);
+        response.topics.push(result);
     }
     if waiting == 0 {
-        return frontend.answer(services, call, response);
+        return frontend.respond(services, call, response);
     }
     frontend.lookups.pending.insert(
         id,
@@ -203,7 +203,7 @@ fn look_up(
     call: Call,
     name: &TopicRef<'_>,
     (wanted, request): (&ListOffsetsPartition, &ListOffsetsRequestData),
-    place: impl FnOnce(SlotId) -> Lookup,
+    entry: impl FnOnce(SlotId) -> Lookup,
     searches: &mut Searches,
 ) -> Result<Option<FoundOffset>, ErrorCode> {
     let replica_id = request.replica_id;
@@ -228,7 +228,7 @@ fn look_up(
         // Consumers get the high watermark; followers get the log end offset.
         let mut offset = partition
             .latest_offset(known, is_consumer, planted)
-            .map_err(|refusal| not_available(refusal, call.version))?;
+            .map_err(|rejection| not_available(rejection, call.version))?;
         if is_consumer && request.isolation_level == READ_COMMITTED {
             offset = partition.last_stable_offset();
         }
@@ -241,7 +241,7 @@ fn look_up(
     frontend.lookups.next_lookup += 1;
     let id = ReadId(FIRST_LOOKUP + frontend.lookups.next_lookup);
     if target != LookupTarget::Earliest {
-        frontend.lookups.lookups.insert(id, place(slot));
+        frontend.lookups.lookups.insert(id, entry(slot));
         searches.push_back((id, slot, target));
         return Ok(None);
     }
@@ -252,7 +252,7 @@ fn look_up(
         }
         Some(LookupOutcome::Failed(error)) => Err(failed(error)),
         Some(LookupOutcome::Pending) => {
-            frontend.lookups.lookups.insert(id, place(slot));
+            frontend.lookups.lookups.insert(id, entry(slot));
             Ok(None)
         }
         None => Err(ErrorCode::NotLeaderOrFollower),
@@ -271,14 +271,14 @@ pub(super) fn on_found(
     let Some(pending) = frontend.lookups.pending.get_mut(&lookup.request) else {
         return;
     };
-    let place = pending
+    let entry = pending
         .response
         .topics
         .get_mut(lookup.topic)
         .and_then(|topic| topic.partitions.get_mut(lookup.partition));
-    if let Some(place) = place {
+    if let Some(entry) = entry {
         match result {
-            Ok(found) if !pending.is_consumer => fill(place, found.unwrap_or(NOTHING)),
+            Ok(found) if !pending.is_consumer => fill(entry, found.unwrap_or(NOTHING)),
             Ok(found) => {
                 let partition = services.partitions.get(lookup.slot);
                 let stable = partition.map_or(0, Partition::last_stable_offset);
@@ -286,18 +286,18 @@ pub(super) fn on_found(
                     !pending.is_read_committed || found.offset < stable || found.timestamp < 0
                 });
                 match visible(partition, found, pending.call.version, services.planted) {
-                    Ok(found) => fill(place, found),
-                    Err(code) => place.error_code = code.code(),
+                    Ok(found) => fill(entry, found),
+                    Err(code) => entry.error_code = code.code(),
                 }
             }
-            Err(error) => place.error_code = failed(error).code(),
+            Err(error) => entry.error_code = failed(error).code(),
         }
     }
     pending.waiting -= 1;
     if pending.waiting == 0
         && let Some(done) = frontend.lookups.pending.remove(&lookup.request)
     {
-        frontend.answer(services, done.call, done.response);
+        frontend.respond(services, done.call, done.response);
     }
 }
 
@@ -324,14 +324,14 @@ fn visible(
     if let Some(partition) = partition {
         partition
             .latest_offset(None, true, planted)
-            .map_err(|refusal| not_available(refusal, version))?;
+            .map_err(|rejection| not_available(rejection, version))?;
     }
     Ok(NOTHING)
 }
 
 /// Older clients do not know OFFSET_NOT_AVAILABLE (as in Kafka).
-fn not_available(refusal: FetchRefusal, version: i16) -> ErrorCode {
-    match ErrorCode::from(refusal) {
+fn not_available(rejection: FetchRejection, version: i16) -> ErrorCode {
+    match ErrorCode::from(rejection) {
         ErrorCode::OffsetNotAvailable if version < NOT_AVAILABLE_SINCE => {
             ErrorCode::LeaderNotAvailable
         }
@@ -339,10 +339,10 @@ fn not_available(refusal: FetchRefusal, version: i16) -> ErrorCode {
     }
 }
 
-fn fill(answer: &mut ListOffsetsPartitionResponse, found: FoundOffset) {
-    answer.offset = found.offset;
-    answer.timestamp = found.timestamp;
-    answer.leader_epoch = found.epoch.map_or(-1, |epoch| epoch.0);
+fn fill(response: &mut ListOffsetsPartitionResponse, found: FoundOffset) {
+    response.offset = found.offset;
+    response.timestamp = found.timestamp;
+    response.leader_epoch = found.epoch.map_or(-1, |epoch| epoch.0);
 }
 
 fn failed(error: ReadError) -> ErrorCode {

@@ -64,7 +64,7 @@ pub(super) fn execute(
         result.total_bytes = i64::try_from(total).unwrap_or(i64::MAX);
         result.usable_bytes = i64::try_from(usable).unwrap_or(i64::MAX);
     }
-    frontend.answer(
+    frontend.respond(
         services,
         call,
         DescribeLogDirsResponseData::default().with_results(vec![result]),

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{
-    Call, Frontend, RequestContext, Services, TopicRef, local::LocalCaller, produce::Refusal,
+    Call, Frontend, RequestContext, Services, TopicRef, local::LocalCaller, produce::ProduceError,
 };
 use crate::{
     batch::Marker,
@@ -60,7 +60,7 @@ pub(super) fn execute(
     request: WriteTxnMarkersRequestData,
 ) {
     if !services.cluster.image().supports(Capability::Transactions) {
-        return frontend.answer(
+        return frontend.respond(
             services,
             call,
             markers_response(&request, ErrorCode::UnsupportedVersion),
@@ -139,7 +139,7 @@ fn append(
     let partition = partitions
         .get(slot)
         .ok_or(ErrorCode::UnknownTopicOrPartition)?;
-    let code = |refusal| Refusal::of_append(refusal, -1).code;
+    let code = |rejection| ProduceError::of_append(rejection, -1).code;
     partition.check_writable(Acks::All).map_err(code)?;
     partition
         .log()
@@ -159,7 +159,7 @@ pub(super) fn on_acknowledged(
 ) {
     let error = result
         .err()
-        .map_or(ErrorCode::None, |failure| Refusal::from(failure).code);
+        .map_or(ErrorCode::None, |failure| ProduceError::from(failure).code);
     finish(frontend, services, token, error);
 }
 
@@ -220,5 +220,5 @@ fn respond(frontend: &mut Frontend, services: &mut Services<'_>, mut pending: Pe
     {
         partition.error_code = error.code();
     }
-    frontend.answer(services, pending.call, pending.response);
+    frontend.respond(services, pending.call, pending.response);
 }

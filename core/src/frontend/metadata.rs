@@ -63,13 +63,13 @@ pub(super) fn execute(
     services.cluster.submit(now, context, request, reply_to);
 }
 
-/// Responds after topic auto-creation. `refused` has the errors of the topics that were not created.
+/// Responds after topic auto-creation. `rejected` has the errors of the topics that were not created.
 pub(super) fn respond(
     frontend: &mut Frontend,
     services: &mut Services<'_>,
     call: Call,
     request: &MetadataRequestData,
-    refused: &BTreeMap<String, ErrorCode>,
+    rejected: &BTreeMap<String, ErrorCode>,
 ) {
     let listener = frontend.listener_name(call.token.connection);
     let cluster = &*services.cluster;
@@ -111,7 +111,7 @@ pub(super) fn respond(
             let topics: Vec<_> = topics.iter().filter(is_new).collect();
             topics
                 .into_iter()
-                .map(|topic| view.answer(topic, refused))
+                .map(|topic| view.topic_response(topic, rejected))
                 .collect()
         }
     };
@@ -119,7 +119,7 @@ pub(super) fn respond(
     for topic in &mut response.topics {
         topic.topic_authorized_operations = operations;
     }
-    frontend.answer(services, call, response);
+    frontend.respond(services, call, response);
 }
 
 enum Wanted<'a> {
@@ -166,38 +166,38 @@ struct View<'a> {
 }
 
 impl View<'_> {
-    fn answer(
+    fn topic_response(
         &self,
         wanted: &MetadataRequestTopic,
-        refused: &BTreeMap<String, ErrorCode>,
+        rejected: &BTreeMap<String, ErrorCode>,
     ) -> MetadataResponseTopic {
         let image = self.cluster.image();
         let id = Uuid::from(wanted.topic_id);
-        let mut answer = MetadataResponseTopic::default();
+        let mut topic_response = MetadataResponseTopic::default();
         if id != Uuid::ZERO {
             if let Some(topic) = image.topic_by_id(id) {
                 return self.found(topic);
             }
-            answer.topic_id = wanted.topic_id;
-            answer.error_code = ErrorCode::UnknownTopicId.code();
+            topic_response.topic_id = wanted.topic_id;
+            topic_response.error_code = ErrorCode::UnknownTopicId.code();
             // The name is nullable only from version 12.
-            answer.name = (self.version < 12).then(KafkaString::default);
-            return answer;
+            topic_response.name = (self.version < 12).then(KafkaString::default);
+            return topic_response;
         }
         let name = wanted.name.as_ref().map_or("", KafkaString::as_str);
         if let Some(topic) = image.topic(name) {
             return self.found(topic);
         }
-        answer.name = Some(text(name));
-        answer.topic_id = KafkaUuid::ZERO;
-        answer.is_internal = is_internal_topic(name);
-        let code = match refused.get(name) {
+        topic_response.name = Some(text(name));
+        topic_response.topic_id = KafkaUuid::ZERO;
+        topic_response.is_internal = is_internal_topic(name);
+        let code = match rejected.get(name) {
             Some(code) => *code,
             None if invalid_topic_name(name).is_none() => ErrorCode::UnknownTopicOrPartition,
             None => ErrorCode::InvalidTopicException,
         };
-        answer.error_code = code.code();
-        answer
+        topic_response.error_code = code.code();
+        topic_response
     }
 
     fn found(&self, topic: &Arc<TopicImage>) -> MetadataResponseTopic {
@@ -226,7 +226,7 @@ impl View<'_> {
             !self.reachable.contains(node)
                 || self.cluster.image().is_reported_offline(partition, **node)
         });
-        let mut answer = MetadataResponsePartition {
+        let mut topic_response = MetadataResponsePartition {
             partition_index: index,
             leader_id: partition.leader.0,
             leader_epoch: partition.leader_epoch.0,
@@ -235,14 +235,14 @@ impl View<'_> {
             offline_replicas: offline.map(|node| node.0).collect(),
             ..MetadataResponsePartition::default()
         };
-        let is_whole = answer.replica_nodes.len() == partition.replicas.len();
+        let is_whole = topic_response.replica_nodes.len() == partition.replicas.len();
         if !self.reachable.contains(&partition.leader) {
-            answer.leader_id = NO_NODE;
-            answer.error_code = self.missing_leader(partition.leader).code();
+            topic_response.leader_id = NO_NODE;
+            topic_response.error_code = self.missing_leader(partition.leader).code();
         } else if !is_whole {
-            answer.error_code = ErrorCode::ReplicaNotAvailable.code();
+            topic_response.error_code = ErrorCode::ReplicaNotAvailable.code();
         }
-        answer
+        topic_response
     }
 
     /// Returns the error for a leader that is missing or lacks the client's listener.

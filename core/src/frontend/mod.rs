@@ -61,8 +61,8 @@ mod topic_partitions;
 mod verification;
 
 use self::{
-    fetch::News,
-    opening::{OpeningRequests, is_unconfirmed},
+    fetch::PartitionUpdate,
+    opening::{OpeningRequests, is_acks_zero},
 };
 pub use crate::request::RequestToken;
 use crate::request::{Call, RequestContext};
@@ -155,7 +155,7 @@ impl Frontend {
         self.keep_memory_budget(outputs);
         if self.connections.is_paused(connection) {
             // Requests queued behind a long poll hold memory for as long as the client chooses.
-            self.fetches.hurry(connection);
+            self.fetches.end_wait(connection);
         }
         self.make_runnable(connection);
     }
@@ -223,7 +223,7 @@ impl Frontend {
             },
         };
         let Request { header, body } = request;
-        if !self.connections.is_open(token.connection) && !is_unconfirmed(&body) {
+        if !self.connections.is_open(token.connection) && !is_acks_zero(&body) {
             return self.send(services.outputs, token, None);
         }
         let call = Call {
@@ -275,19 +275,21 @@ impl Frontend {
         self.shares.on_partition_change(slot);
         match change {
             PartitionChange::Opened => self.on_opened(services, slot),
-            PartitionChange::Grown => fetch::on_news(self, services, slot, News::Grown),
+            PartitionChange::Grown => {
+                fetch::on_partition_update(self, services, slot, PartitionUpdate::Grown)
+            }
             PartitionChange::HighWatermark => {
-                fetch::on_news(self, services, slot, News::Committed);
-                delete_records::look_at(self, services, slot);
+                fetch::on_partition_update(self, services, slot, PartitionUpdate::Committed);
+                delete_records::try_complete(self, services, slot);
             }
             PartitionChange::BecameLeader => fetch::on_elected(self, services, slot),
             PartitionChange::Role => {
-                fetch::on_news(self, services, slot, News::Changed);
-                delete_records::look_at(self, services, slot);
+                fetch::on_partition_update(self, services, slot, PartitionUpdate::Changed);
+                delete_records::try_complete(self, services, slot);
             }
             PartitionChange::LogStart => {
                 fetch::on_start_moved(self, services, slot);
-                delete_records::look_at(self, services, slot);
+                delete_records::try_complete(self, services, slot);
             }
             PartitionChange::LogStartFailed => {
                 delete_records::on_start_failed(self, services, slot)
@@ -387,11 +389,11 @@ impl Frontend {
         self.connections.executing()
     }
 
-    pub(crate) fn unanswered(&self) -> usize {
+    pub(crate) fn pending_requests(&self) -> usize {
         self.connections.unanswered()
     }
 
-    pub(crate) fn answer(
+    pub(crate) fn respond(
         &mut self,
         services: &mut Services<'_>,
         call: Call,
@@ -404,7 +406,7 @@ impl Frontend {
         let written = match call.envelope {
             None => encode_response(call.version, call.correlation_id, body),
             Some(outer) => forwarding::answer(call.version, call.correlation_id, body)
-                .and_then(|answer| encode_response(ENVELOPE, outer, answer.into())),
+                .and_then(|inner| encode_response(ENVELOPE, outer, inner.into())),
         };
         match written {
             Ok(bytes) => self.send(services.outputs, call.token, Some(Frame::Whole(bytes))),

@@ -19,7 +19,7 @@ impl OpeningRequests {
     /// Returns whether the closed connection has an acks=0 request, which must still be executed.
     pub(super) fn on_closed(&mut self, connection: ConnectionId) -> bool {
         let waiting = self.waiting.get(&connection);
-        if waiting.is_some_and(|(_, body, _)| is_unconfirmed(body)) {
+        if waiting.is_some_and(|(_, body, _)| is_acks_zero(body)) {
             return true;
         }
         if let Some((_, _, closed)) = self.waiting.remove(&connection) {
@@ -34,7 +34,7 @@ impl OpeningRequests {
 }
 
 /// Returns whether the request gets no response, and so runs even after its client has disconnected.
-pub(super) fn is_unconfirmed(body: &RequestBody) -> bool {
+pub(super) fn is_acks_zero(body: &RequestBody) -> bool {
     matches!(body, RequestBody::Produce(request) if request.acks == 0)
 }
 

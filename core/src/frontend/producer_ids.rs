@@ -111,7 +111,7 @@ fn assign(frontend: &mut Frontend, services: &mut Services<'_>) {
         let response = InitProducerIdResponseData::default()
             .with_producer_id(id)
             .with_producer_epoch(0);
-        frontend.answer(services, call, response);
+        frontend.respond(services, call, response);
     }
     if frontend.producer_ids.is_low() {
         services.cluster.allocate_producer_ids(services.now);
@@ -123,5 +123,5 @@ fn reject(frontend: &mut Frontend, services: &mut Services<'_>, call: Call, erro
         .with_error_code(error.code())
         .with_producer_id(NO_PRODUCER_ID)
         .with_producer_epoch(NO_PRODUCER_EPOCH);
-    frontend.answer(services, call, response);
+    frontend.respond(services, call, response);
 }

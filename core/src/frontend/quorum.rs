@@ -16,7 +16,7 @@ use crate::{
 /// Raft requests that await their response.
 #[derive(Debug, Default)]
 pub(super) struct PeerRequests {
-    asked: BTreeMap<PeerTicket, (RequestToken, PeerCall)>,
+    in_flight: BTreeMap<PeerTicket, (RequestToken, PeerCall)>,
     new: VecDeque<(PeerTicket, PeerRequest)>,
     next: u64,
 }
@@ -25,7 +25,7 @@ impl PeerRequests {
     fn add(&mut self, token: RequestToken, call: PeerCall, request: PeerRequest) {
         self.next += 1;
         let ticket = PeerTicket(self.next);
-        self.asked.insert(ticket, (token, call));
+        self.in_flight.insert(ticket, (token, call));
         self.new.push_back((ticket, request));
     }
 
@@ -39,7 +39,7 @@ impl PeerRequests {
 
     /// Drops a connection's requests; their responses will be discarded.
     pub(super) fn on_closed(&mut self, connection: ConnectionId) {
-        self.asked
+        self.in_flight
             .retain(|_, (token, _)| token.connection != connection);
     }
 }
@@ -47,7 +47,7 @@ impl PeerRequests {
 impl Frontend {
     /// Returns how many of the executing requests are Raft requests, most of them parked fetches.
     pub(crate) fn raft_requests(&self) -> usize {
-        self.peers.asked.len()
+        self.peers.in_flight.len()
     }
 }
 
@@ -90,7 +90,7 @@ pub(super) fn open_envelope(
             };
             frontend.authorize(services, call, context, body);
         }
-        Err(error) => frontend.answer(services, outer, forwarding::refuse(error)),
+        Err(error) => frontend.respond(services, outer, forwarding::refuse(error)),
     }
 }
 
@@ -101,7 +101,7 @@ pub(super) fn on_reply(
     ticket: PeerTicket,
     (reply, leader_at): (&PeerReply, &[Endpoint]),
 ) {
-    if let Some((token, peer)) = frontend.peers.asked.remove(&ticket) {
+    if let Some((token, peer)) = frontend.peers.in_flight.remove(&ticket) {
         let listener = frontend.listener(token.connection);
         let at = leader_at
             .iter()

@@ -14,15 +14,15 @@ impl Frontend {
     pub(crate) fn on_reply(&mut self, services: &mut Services<'_>, to: ReplyTo, reply: AnyReply) {
         let call = match to {
             ReplyTo::Call(call) => call,
-            ReplyTo::AlterConfigs(call, refused) => {
+            ReplyTo::AlterConfigs(call, rejected) => {
                 return match reply {
                     AnyReply::Response(ResponseBody::AlterConfigs(mut response)) => {
-                        alter_configs::complete(&mut response.responses, refused, legacy_result);
-                        self.answer(services, call, response);
+                        alter_configs::complete(&mut response.responses, rejected, legacy_result);
+                        self.respond(services, call, response);
                     }
                     AnyReply::Public(ControllerReply::AlterConfigs(mut response)) => {
-                        alter_configs::complete(&mut response.responses, refused, identity);
-                        self.answer(services, call, response);
+                        alter_configs::complete(&mut response.responses, rejected, identity);
+                        self.respond(services, call, response);
                     }
                     _ => self.on_reply(services, ReplyTo::Call(call), reply),
                 };
@@ -32,27 +32,27 @@ impl Frontend {
             }
             ReplyTo::Metadata(waiting) => {
                 let (call, request) = *waiting;
-                let refused = match reply {
+                let rejected = match reply {
                     AnyReply::Public(ControllerReply::CreateTopics(response)) => denied(&response),
                     _ => BTreeMap::new(),
                 };
-                return metadata::respond(self, services, call, &request, &refused);
+                return metadata::respond(self, services, call, &request, &rejected);
             }
         };
         let reply = match reply {
             AnyReply::Public(reply) => reply,
-            AnyReply::Response(body) => return self.answer(services, call, body),
+            AnyReply::Response(body) => return self.respond(services, call, body),
         };
         match reply {
-            ControllerReply::CreateTopics(response) => self.answer(services, call, response),
-            ControllerReply::DeleteTopics(response) => self.answer(services, call, response),
-            ControllerReply::CreatePartitions(response) => self.answer(services, call, response),
-            ControllerReply::AlterConfigs(response) => self.answer(services, call, response),
-            ControllerReply::ElectLeaders(response) => self.answer(services, call, response),
-            ControllerReply::RegisterBroker(response) => self.answer(services, call, response),
-            ControllerReply::BrokerHeartbeat(response) => self.answer(services, call, response),
-            ControllerReply::AlterPartition(response) => self.answer(services, call, response),
-            ControllerReply::DescribeQuorum(response) => self.answer(services, call, response),
+            ControllerReply::CreateTopics(response) => self.respond(services, call, response),
+            ControllerReply::DeleteTopics(response) => self.respond(services, call, response),
+            ControllerReply::CreatePartitions(response) => self.respond(services, call, response),
+            ControllerReply::AlterConfigs(response) => self.respond(services, call, response),
+            ControllerReply::ElectLeaders(response) => self.respond(services, call, response),
+            ControllerReply::RegisterBroker(response) => self.respond(services, call, response),
+            ControllerReply::BrokerHeartbeat(response) => self.respond(services, call, response),
+            ControllerReply::AlterPartition(response) => self.respond(services, call, response),
+            ControllerReply::DescribeQuorum(response) => self.respond(services, call, response),
             // Closing the connection makes the client retry at the next active controller.
             ControllerReply::NotController | ControllerReply::AutoCreateTopics(_) => {
                 let reason = "the controller resigned before it decided".to_owned();

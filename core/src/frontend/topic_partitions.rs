@@ -49,7 +49,7 @@ pub(super) fn execute(
                 .with_name(Some(topic.name.clone()))
                 .with_error_code(ErrorCode::InvalidRequest.code())
         });
-        return frontend.answer(
+        return frontend.respond(
             services,
             call,
             Response::default().with_topics(topics.collect()),
@@ -93,7 +93,7 @@ pub(super) fn execute(
             .with_name(Some(text(name)))
             .with_error_code(ErrorCode::TopicAuthorizationFailed.code())
     }));
-    frontend.answer(services, call, response);
+    frontend.respond(services, call, response);
 }
 
 struct Page<'a> {

@@ -247,7 +247,7 @@ fn finish(frontend: &mut Frontend, services: &mut Services<'_>, write: Write) {
         other => unreachable!("{:?} is not a transactional write", other.api()),
     };
     if let Some(Err(error)) = verified.partitions.values().next() {
-        return frontend.answer(
+        return frontend.respond(
             services,
             call,
             txn_commit_error(&request, call.version, *error),

@@ -24,11 +24,11 @@ impl Integrity {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Replicas {
     One,
-    Several,
+    Multiple,
 }
 
 impl Replicas {
     pub(crate) const fn of(count: usize) -> Self {
-        if count > 1 { Self::Several } else { Self::One }
+        if count > 1 { Self::Multiple } else { Self::One }
     }
 }

@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn meta_properties_of_another_version_or_without_an_id_are_refused_by_name() {
+    fn meta_properties_errors_name_the_invalid_or_missing_key() {
         let text = String::from_utf8(meta().encode().to_vec()).unwrap();
         let newer = text.replace("version=1", "version=2");
         let newer = MetaProperties::parse(newer.as_bytes()).unwrap_err();
@@ -179,7 +179,7 @@ mod tests {
     #[test]
     fn clean_marker_without_a_broker_epoch_is_no_marker() {
         assert_eq!(parse_clean_shutdown(&encode_clean_shutdown(12)), Some(12));
-        for damaged in [
+        for corrupt in [
             "",
             "{}",
             "{\"version\":0}",
@@ -187,9 +187,9 @@ mod tests {
             "xx",
         ] {
             assert_eq!(
-                parse_clean_shutdown(damaged.as_bytes()),
+                parse_clean_shutdown(corrupt.as_bytes()),
                 None,
-                "{damaged:?}"
+                "{corrupt:?}"
             );
         }
     }

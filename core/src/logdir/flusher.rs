@@ -77,32 +77,32 @@ impl<K: Ord + Copy, M> Flusher<K, M> {
             return;
         }
         let mut set = FlushSet::default();
-        let mut marks = Vec::new();
-        while marks.len() < self.logs_max
+        let mut tokens = Vec::new();
+        while tokens.len() < self.logs_max
             && let Some(log) = self.ready.pop_front()
         {
             self.dirty.remove(&log);
-            marks.extend(collect(log, &mut set).map(|mark| (log, mark)));
+            tokens.extend(collect(log, &mut set).map(|token| (log, token)));
         }
-        if marks.is_empty() {
+        if tokens.is_empty() {
             return;
         }
-        self.busy.extend(marks.iter().map(|(log, _)| *log));
+        self.busy.extend(tokens.iter().map(|(log, _)| *log));
         set.dirs.sort_unstable();
         set.dirs.dedup();
         let op = storage.submit(self.owner, set.into_op());
-        self.in_flight.push_back((op, marks));
+        self.in_flight.push_back((op, tokens));
     }
 
     /// Returns the logs and tokens that a completed sync covers; `None` for an unrelated operation.
     pub fn on_completion(&mut self, op: OpId) -> Option<Vec<(K, M)>> {
         let at = self.in_flight.iter().position(|(id, _)| *id == op)?;
-        let (_, marks) = self.in_flight.remove(at)?;
-        for (log, _) in &marks {
+        let (_, tokens) = self.in_flight.remove(at)?;
+        for (log, _) in &tokens {
             self.busy.remove(log);
             self.ready.extend(self.dirty.get(log));
         }
-        Some(marks)
+        Some(tokens)
     }
 
     /// Returns whether no log is dirty and no sync is in flight.
@@ -118,7 +118,7 @@ mod tests {
     use crate::storage::{FileOp, FilePath, LogDirId};
 
     #[test]
-    fn one_sync_covers_all_dirty_logs_and_names_a_shared_folder_once() {
+    fn one_sync_covers_all_dirty_logs_and_names_a_shared_directory_once() {
         let mut storage = StorageQueue::default();
         let mut flusher = Flusher::new(Owner(4));
         flusher.mark_dirty(1_u32);
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn what_gets_dirty_while_two_syncs_run_waits_for_the_next() {
+    fn log_dirtied_during_two_syncs_waits_for_the_next() {
         let mut storage = StorageQueue::default();
         let mut flusher = Flusher::new(Owner(4));
         for log in 0..3_u32 {

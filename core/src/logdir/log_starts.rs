@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn moves_asked_for_while_a_checkpoint_is_written_wait_for_the_next() {
+    fn offsets_requested_during_a_checkpoint_wait_for_the_next() {
         let mut starts = LogStarts::default();
         starts.want(1_u32, 5);
         starts.want(1, 3);

@@ -3,6 +3,7 @@
 mod checkpoints;
 mod clean_marker;
 pub mod files;
+mod flushed_offsets;
 mod flusher;
 mod identity_backup;
 mod journal;
@@ -10,10 +11,10 @@ mod log_starts;
 pub(crate) mod names;
 mod repair;
 mod startup;
-mod synced_marks;
 
 pub use checkpoints::{CheckpointKind, Checkpoints};
 pub(crate) use clean_marker::MarkerRemoval;
+pub use flushed_offsets::FlushedOffsets;
 pub use flusher::Flusher;
 pub(crate) use identity_backup::{IDENTITY_BACKUP, IdentityBackup};
 pub(crate) use journal::{Journal, JournalConfig, JournalEvent};
@@ -21,4 +22,7 @@ pub use journal::{JournalReplay, Replayed};
 pub use log_starts::LogStarts;
 pub(crate) use repair::Repair;
 pub use startup::{Found, StartError, Startup};
-pub use synced_marks::SyncedMarks;
+
+// Released names.
+#[doc(hidden)]
+pub use self::FlushedOffsets as SyncedMarks;

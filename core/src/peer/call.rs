@@ -73,7 +73,7 @@ pub enum CallError {
 
 /// How a call ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Answer {
+pub struct CallResult {
     /// The completed call.
     pub id: CallId,
     /// The destination node.

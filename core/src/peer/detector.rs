@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_refusal_right_after_a_reset_is_evidence() {
+    fn only_a_failed_connect_right_after_a_reset_is_evidence() {
         for (script, dead) in [
             ("ar", 1),
             ("aar", 1),

@@ -103,7 +103,7 @@ impl Link {
     }
 
     /// Completes the oldest in-flight call if `frame` is a valid response to it, and returns the body.
-    pub(super) fn answered(&mut self, frame: &Bytes) -> Option<(CallId, Bytes)> {
+    pub(super) fn complete_call(&mut self, frame: &Bytes) -> Option<(CallId, Bytes)> {
         let oldest = self.sent.front()?;
         if frame.len() > oldest.answer_bytes_max {
             return None;

@@ -25,7 +25,11 @@ mod tests;
 
 pub(crate) use self::detector::{DetectorOutput, FailureDetector, Target};
 pub use self::{
-    call::{Answer, Call, CallError, CallId, Lane, PeerOutput},
+    call::{Call, CallError, CallId, CallResult, Lane, PeerOutput},
     config::{LaneConfig, PeerConfig},
     peers::Peers,
 };
+
+// Released names.
+#[doc(hidden)]
+pub use self::CallResult as Answer;

@@ -7,7 +7,7 @@ use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
 
 use super::{
-    Answer, Call, CallError, CallId, Lane, PeerConfig, PeerOutput,
+    Call, CallError, CallId, CallResult, Lane, PeerConfig, PeerOutput,
     link::{Link, Sent, State, Waiting},
 };
 use crate::{
@@ -17,19 +17,19 @@ use crate::{
     time::Instant,
 };
 
-type Way = (NodeId, Lane);
+type LinkKey = (NodeId, Lane);
 
 /// This node's outbound connections to other nodes.
 #[derive(Debug)]
 pub struct Peers {
     config: PeerConfig,
     rng: ChaCha8Rng,
-    links: BTreeMap<Way, Link>,
-    by_connection: BTreeMap<ConnectionId, Way>,
+    links: BTreeMap<LinkKey, Link>,
+    by_connection: BTreeMap<ConnectionId, LinkKey>,
     next_connection: u64,
     next_correlation: i32,
     outputs: VecDeque<PeerOutput>,
-    answers: VecDeque<Answer>,
+    results: VecDeque<CallResult>,
 }
 
 impl Peers {
@@ -46,7 +46,7 @@ impl Peers {
             next_connection: first_connection,
             next_correlation: 0,
             outputs: VecDeque::new(),
-            answers: VecDeque::new(),
+            results: VecDeque::new(),
         }
     }
 
@@ -60,15 +60,15 @@ impl Peers {
         lane: Lane,
         address: Option<Address>,
     ) {
-        let way = (node, lane);
-        let known = self.links.get(&way).map(|link| &link.address);
+        let key = (node, lane);
+        let known = self.links.get(&key).map(|link| &link.address);
         if known == address.as_ref() {
             return;
         }
-        self.close(now, way, None);
-        self.links.remove(&way);
+        self.close(now, key, None);
+        self.links.remove(&key);
         if let Some(address) = address {
-            self.links.insert(way, Link::new(address));
+            self.links.insert(key, Link::new(address));
         }
     }
 
@@ -81,9 +81,9 @@ impl Peers {
 
     /// Submits a request; [`Self::poll_answer`] returns its result exactly once.
     pub fn call(&mut self, now: Instant, node: NodeId, lane: Lane, id: CallId, call: Call) {
-        let way = (node, lane);
+        let key = (node, lane);
         let limits = self.config.lane(lane);
-        let refusal = match self.links.get(&way).map(Link::waiting) {
+        let rejection = match self.links.get(&key).map(Link::waiting) {
             None => Some(CallError::NoAddress),
             Some((calls, bytes)) => {
                 let is_full = calls >= limits.waiting_max
@@ -91,76 +91,76 @@ impl Peers {
                 is_full.then_some(CallError::Overloaded)
             }
         };
-        if let Some(error) = refusal {
-            self.end(way, id, Err(error));
+        if let Some(error) = rejection {
+            self.end(key, id, Err(error));
             return;
         }
         let deadline = now.plus_millis(call.timeout_ms);
-        if let Some(link) = self.links.get_mut(&way) {
+        if let Some(link) = self.links.get_mut(&key) {
             link.wait(Waiting { id, call, deadline });
         }
-        self.advance(now, way);
+        self.advance(now, key);
     }
 
     /// Handles an established connection.
     pub fn on_dialled(&mut self, now: Instant, connection: ConnectionId) {
-        let Some(way) = self.by_connection.get(&connection).copied() else {
+        let Some(key) = self.by_connection.get(&connection).copied() else {
             return;
         };
-        if let Some(link) = self.links.get_mut(&way)
+        if let Some(link) = self.links.get_mut(&key)
             && matches!(link.state, State::Dialling { .. })
         {
             link.state = State::Up { connection };
-            self.advance(now, way);
+            self.advance(now, key);
         }
     }
 
     /// Handles a received frame, without its length prefix.
     pub fn on_frame(&mut self, now: Instant, connection: ConnectionId, frame: &Bytes) {
-        let Some(way) = self.by_connection.get(&connection).copied() else {
+        let Some(key) = self.by_connection.get(&connection).copied() else {
             return;
         };
-        let answered = self
+        let completed = self
             .links
-            .get_mut(&way)
-            .and_then(|link| link.answered(frame));
-        match answered {
+            .get_mut(&key)
+            .and_then(|link| link.complete_call(frame));
+        match completed {
             Some((id, body)) => {
-                self.end(way, id, Ok(body));
-                self.advance(now, way);
+                self.end(key, id, Ok(body));
+                self.advance(now, key);
             }
-            None => self.close(now, way, Some(CallError::Malformed)),
+            None => self.close(now, key, Some(CallError::Malformed)),
         }
     }
 
     /// Handles a disconnect or a failed connection attempt.
     pub fn on_closed(&mut self, now: Instant, connection: ConnectionId) {
-        if let Some(way) = self.by_connection.remove(&connection) {
-            self.lose(now, way, None);
+        if let Some(key) = self.by_connection.remove(&connection) {
+            self.lose(now, key, None);
         }
     }
 
     /// Fails timed-out calls, and reconnects links whose backoff has passed.
     pub fn on_timeout(&mut self, now: Instant) {
         let due = |link: &Link| link.deadline().is_some_and(|deadline| deadline <= now);
-        let ways: Vec<Way> = self
+        let ways: Vec<LinkKey> = self
             .links
             .iter()
             .filter(|(_, link)| due(link))
-            .map(|(way, _)| *way)
+            .map(|(key, _)| *key)
             .collect();
-        for way in ways {
-            let Some(link) = self.links.get_mut(&way) else {
+        for key in ways {
+            let Some(link) = self.links.get_mut(&key) else {
                 continue;
             };
             if link.is_stuck(now) {
-                self.close(now, way, None);
+                self.close(now, key, None);
                 continue;
             }
             for id in link.overdue(now) {
-                self.end(way, id, Err(CallError::TimedOut));
+                self.end(key, id, Err(CallError::TimedOut));
             }
-            self.advance(now, way);
+            self.advance(now, key);
         }
     }
 
@@ -176,8 +176,8 @@ impl Peers {
     }
 
     /// Returns the next completed call.
-    pub fn poll_answer(&mut self) -> Option<Answer> {
-        self.answers.pop_front()
+    pub fn poll_answer(&mut self) -> Option<CallResult> {
+        self.results.pop_front()
     }
 
     /// Returns whether a lane to a node is connected.
@@ -201,14 +201,14 @@ impl Peers {
         self.by_connection.contains_key(&connection)
     }
 
-    pub(crate) fn way(&self, connection: ConnectionId) -> Option<Way> {
+    pub(crate) fn key(&self, connection: ConnectionId) -> Option<LinkKey> {
         self.by_connection.get(&connection).copied()
     }
 
     /// Connects, or sends queued calls.
-    fn advance(&mut self, now: Instant, way: Way) {
-        let limits = *self.config.lane(way.1);
-        let Some(link) = self.links.get_mut(&way) else {
+    fn advance(&mut self, now: Instant, key: LinkKey) {
+        let limits = *self.config.lane(key.1);
+        let Some(link) = self.links.get_mut(&key) else {
             return;
         };
         if link.wants_dial(now) {
@@ -218,7 +218,7 @@ impl Peers {
                 connection,
                 deadline: now.plus_millis(limits.setup_timeout_ms),
             };
-            self.by_connection.insert(connection, way);
+            self.by_connection.insert(connection, key);
             self.outputs.push_back(PeerOutput::Dial {
                 connection,
                 host: link.address.host.to_string(),
@@ -226,7 +226,7 @@ impl Peers {
                 frame_bytes_max: limits.answer_bytes_max,
             });
         }
-        while let Some(link) = self.links.get_mut(&way)
+        while let Some(link) = self.links.get_mut(&key)
             && let Some(connection) = link.connection()
             && let Some(waiting) = link.next(limits.in_flight_max)
         {
@@ -246,29 +246,29 @@ impl Peers {
                     self.outputs
                         .push_back(PeerOutput::Send { connection, frame });
                 }
-                Err(_) => self.end(way, id, Err(CallError::TooLong)),
+                Err(_) => self.end(key, id, Err(CallError::TooLong)),
             }
         }
     }
 
     /// Closes a connection; `oldest` is the error for its oldest call.
-    fn close(&mut self, now: Instant, way: Way, oldest: Option<CallError>) {
-        let connection = self.links.get(&way).and_then(Link::connection);
+    fn close(&mut self, now: Instant, key: LinkKey, oldest: Option<CallError>) {
+        let connection = self.links.get(&key).and_then(Link::connection);
         if let Some(connection) = connection {
             self.by_connection.remove(&connection);
             self.outputs.push_back(PeerOutput::Close { connection });
         }
-        self.lose(now, way, oldest);
+        self.lose(now, key, oldest);
     }
 
     /// Fails every call of a disconnected link.
-    fn lose(&mut self, now: Instant, way: Way, oldest: Option<CallError>) {
-        let limits = self.config.lane(way.1);
+    fn lose(&mut self, now: Instant, key: LinkKey, oldest: Option<CallError>) {
+        let limits = self.config.lane(key.1);
         let backoff = Backoff {
             first_ms: limits.backoff_ms,
             max_ms: limits.backoff_max_ms,
         };
-        let Some(link) = self.links.get_mut(&way) else {
+        let Some(link) = self.links.get_mut(&key) else {
             return;
         };
         link.failures = link.failures.saturating_add(1);
@@ -277,11 +277,11 @@ impl Peers {
             retry_at: now.plus_millis(wait),
         };
         for (id, error) in link.down(now, oldest) {
-            self.end(way, id, Err(error));
+            self.end(key, id, Err(error));
         }
     }
 
-    fn end(&mut self, (node, _): Way, id: CallId, outcome: Result<Bytes, CallError>) {
-        self.answers.push_back(Answer { id, node, outcome });
+    fn end(&mut self, (node, _): LinkKey, id: CallId, outcome: Result<Bytes, CallError>) {
+        self.results.push_back(CallResult { id, node, outcome });
     }
 }

@@ -90,8 +90,8 @@ mod tests {
         let old = encode_call((1, 11), 7, "", b"x").unwrap();
         let new = encode_call((1, 12), 7, "", b"x").unwrap();
         assert_eq!((old.len(), new.len()), (15, 16));
-        let answer = Bytes::from_static(&[0, 0, 0, 7, 0, 9]);
-        let split = |version| split_answer((1, version), &answer).unwrap();
+        let response = Bytes::from_static(&[0, 0, 0, 7, 0, 9]);
+        let split = |version| split_answer((1, version), &response).unwrap();
         assert_eq!(split(11), (7, Bytes::from_static(&[0, 9])));
         assert_eq!(split(12), (7, Bytes::from_static(&[9])));
         assert!(split_answer((1, 12), &Bytes::from_static(&[0, 0, 0, 7])).is_err());

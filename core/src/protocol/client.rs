@@ -17,15 +17,15 @@ mod sealed {
         reason = "sealed: nobody else implements or calls it"
     )]
     pub trait Wire {
-        type Answer;
+        type Decoded;
         fn len(&self, version: i16) -> Result<usize>;
         fn put(&self, buffer: &mut BytesMut, version: i16) -> Result<()>;
-        fn answer(buffer: &mut Bytes, version: i16) -> Result<Self::Answer>;
+        fn decode_response_body(buffer: &mut Bytes, version: i16) -> Result<Self::Decoded>;
     }
 }
 
 /// A request that a client can send.
-pub trait ClientRequest: sealed::Wire<Answer = Self::Response> {
+pub trait ClientRequest: sealed::Wire<Decoded = Self::Response> {
     /// Its API.
     const API: ApiKey;
     /// The response to it.
@@ -40,7 +40,7 @@ macro_rules! client_requests {
         }
 
         impl sealed::Wire for messages::$request {
-            type Answer = messages::$response;
+            type Decoded = messages::$response;
 
             fn len(&self, version: i16) -> kacrab_protocol::Result<usize> {
                 self.encoded_len(version)
@@ -50,7 +50,7 @@ macro_rules! client_requests {
                 self.write(buffer, version)
             }
 
-            fn answer(buffer: &mut Bytes, version: i16) -> kacrab_protocol::Result<messages::$response> {
+            fn decode_response_body(buffer: &mut Bytes, version: i16) -> kacrab_protocol::Result<messages::$response> {
                 messages::$response::read(buffer, version)
             }
         }
@@ -147,7 +147,7 @@ pub fn decode_response<R: ClientRequest>(
     });
     let correlation_id = header.map_err(|fault| ResponseError::Header { fault: fault.fault })?;
     let body = frame.slice(reader.position()..);
-    let version = if api == ApiKey::ApiVersions && says_unsupported(&body) {
+    let version = if api == ApiKey::ApiVersions && is_unsupported_version(&body) {
         0
     } else {
         version
@@ -186,11 +186,12 @@ pub fn decode_body<R: ClientRequest>(
     mut body: Bytes,
 ) -> Result<R::Response, ResponseError> {
     let api = R::API;
-    let response = R::answer(&mut body, version).map_err(|source| ResponseError::Body {
-        api,
-        version,
-        source: source.into(),
-    })?;
+    let response =
+        R::decode_response_body(&mut body, version).map_err(|source| ResponseError::Body {
+            api,
+            version,
+            source: source.into(),
+        })?;
     match body.len() {
         0 => Ok(response),
         count => Err(ResponseError::Trailing {
@@ -201,7 +202,7 @@ pub fn decode_body<R: ClientRequest>(
     }
 }
 
-fn says_unsupported(body: &Bytes) -> bool {
+fn is_unsupported_version(body: &Bytes) -> bool {
     body.first_chunk().map(|code| i16::from_be_bytes(*code))
         == Some(ErrorCode::UnsupportedVersion.code())
 }

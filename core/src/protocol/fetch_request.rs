@@ -3,7 +3,7 @@
 use kacrab_protocol::{KafkaString, KafkaUuid};
 
 use super::{
-    Fault, Few,
+    Fault, SmallArray,
     reader::{FieldFault, Read, Reader},
 };
 
@@ -29,9 +29,9 @@ pub struct FetchRequest {
     /// The epoch of the fetch session, or -1.
     pub session_epoch: i32,
     /// The topics to fetch.
-    pub topics: Few<FetchTopic>,
+    pub topics: SmallArray<FetchTopic>,
     /// The partitions to remove from the fetch session.
-    pub forgotten_topics: Few<ForgottenTopic>,
+    pub forgotten_topics: SmallArray<ForgottenTopic>,
     /// The rack of the consumer, or empty (KIP-392).
     pub rack_id: KafkaString,
 }
@@ -44,7 +44,7 @@ pub struct FetchTopic {
     /// The topic's id, from version 13; zero before.
     pub topic_id: KafkaUuid,
     /// The partitions to fetch.
-    pub partitions: Few<FetchPartition>,
+    pub partitions: SmallArray<FetchPartition>,
 }
 
 /// The part of a Fetch request for one partition.
@@ -77,7 +77,7 @@ pub struct ForgottenTopic {
     /// The topic's id, from version 13; zero before.
     pub topic_id: KafkaUuid,
     /// The partitions.
-    pub partitions: Few<i32>,
+    pub partitions: SmallArray<i32>,
 }
 
 impl FetchRequest {
@@ -100,7 +100,7 @@ impl FetchRequest {
         let forgotten_topics = if version >= 7 {
             reader.array("ForgottenTopicsData", |reader| forgotten(reader, version))?
         } else {
-            Few::default()
+            SmallArray::default()
         };
         let rack_id = if version >= 11 {
             reader.string("RackId")?

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use kacrab_protocol::{KafkaString, KafkaUuid};
 
 use super::{
-    ApiKey, EncodeError, ErrorCode, FRAME_PREFIX_BYTES, Few, LeaderIdAndEpoch, NodeEndpoint,
+    ApiKey, EncodeError, ErrorCode, FRAME_PREFIX_BYTES, LeaderIdAndEpoch, NodeEndpoint, SmallArray,
     sink::{HotMessage, Sink},
 };
 
@@ -20,7 +20,7 @@ pub struct FetchResponse {
     /// The fetch session, or 0; written from version 7.
     pub session_id: i32,
     /// The results by topic.
-    pub topics: Few<FetchTopicResponse>,
+    pub topics: SmallArray<FetchTopicResponse>,
     /// Where the leaders named in `current_leader` are; written from version 16.
     pub node_endpoints: Vec<NodeEndpoint>,
 }
@@ -33,7 +33,7 @@ pub struct FetchTopicResponse {
     /// The topic's id, written from version 13.
     pub topic_id: KafkaUuid,
     /// The results by partition.
-    pub partitions: Few<FetchPartitionResponse>,
+    pub partitions: SmallArray<FetchPartitionResponse>,
 }
 
 /// The part of a Fetch response for one partition.

@@ -31,19 +31,19 @@ mod error_code;
 mod fault;
 mod fetch_request;
 mod fetch_response;
-mod few;
 mod frame;
 mod gate;
 mod header;
 pub mod health;
 pub(crate) mod leader_epochs;
 pub mod messages;
+mod predicates;
 mod produce_request;
 mod produce_response;
-mod questions;
 mod reader;
 mod request;
 mod response;
+mod small_array;
 // Not a stable interface: tests generate requests from it.
 #[doc(hidden)]
 pub mod schema;
@@ -71,14 +71,18 @@ pub use self::{
         AbortedTransaction, EpochEndOffset, FetchFrame, FetchPartitionResponse, FetchRecords,
         FetchResponse, FetchTopicResponse, FramePart, SnapshotId, encode_fetch_response,
     },
-    few::Few,
     frame::{FRAME_PREFIX_BYTES, FrameError, FrameLimits, FrameStage, frame_len},
     header::{ClientId, RequestHeader},
+    predicates::{asks_for_all_topics, names_client_software},
     produce_request::{ProducePartition, ProduceRequest, ProduceTopic},
     produce_response::{
         ProducePartitionResponse, ProduceResponse, ProduceTopicResponse, RecordError,
     },
-    questions::{asks_for_all_topics, names_client_software},
     request::{DecodeLimits, Request, RequestBody, decode_request},
     response::{ResponseBody, encode_response, unsupported_api_versions_response},
+    small_array::SmallArray,
 };
+
+// Released names.
+#[doc(hidden)]
+pub use self::SmallArray as Few;

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use kacrab_protocol::{KafkaString, KafkaUuid};
 
 use super::{
-    Few,
+    SmallArray,
     reader::{Read, Reader},
 };
 
@@ -18,7 +18,7 @@ pub struct ProduceRequest {
     /// How long to wait for them.
     pub timeout_ms: i32,
     /// The records by topic.
-    pub topics: Few<ProduceTopic>,
+    pub topics: SmallArray<ProduceTopic>,
 }
 
 /// The part of a Produce request for one topic.
@@ -29,7 +29,7 @@ pub struct ProduceTopic {
     /// The topic's id, from version 13; zero before.
     pub topic_id: KafkaUuid,
     /// The records by partition.
-    pub partitions: Few<ProducePartition>,
+    pub partitions: SmallArray<ProducePartition>,
 }
 
 /// The part of a Produce request for one partition.

@@ -3,7 +3,7 @@
 use kacrab_protocol::{KafkaString, KafkaUuid};
 
 use super::{
-    ApiKey, EncodeError, ErrorCode, Few, LeaderIdAndEpoch, NodeEndpoint,
+    ApiKey, EncodeError, ErrorCode, LeaderIdAndEpoch, NodeEndpoint, SmallArray,
     sink::{HotMessage, Sink},
 };
 
@@ -11,7 +11,7 @@ use super::{
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ProduceResponse {
     /// The results by topic.
-    pub topics: Few<ProduceTopicResponse>,
+    pub topics: SmallArray<ProduceTopicResponse>,
     /// How long the client is throttled.
     pub throttle_time_ms: i32,
     /// Where the leaders named in `current_leader` are; written from version 10.
@@ -26,7 +26,7 @@ pub struct ProduceTopicResponse {
     /// The topic's id, written from version 13.
     pub topic_id: KafkaUuid,
     /// The results by partition.
-    pub partitions: Few<ProducePartitionResponse>,
+    pub partitions: SmallArray<ProducePartitionResponse>,
 }
 
 /// The part of a Produce response for one partition.

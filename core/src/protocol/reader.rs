@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use kacrab_protocol::{KafkaString, KafkaUuid};
 
-use super::{DecodeLimits, Fault, Few};
+use super::{DecodeLimits, Fault, SmallArray};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct FieldFault {
@@ -277,16 +277,16 @@ impl<'a> Reader<'a> {
         &mut self,
         field: &'static str,
         mut element: impl FnMut(&mut Self) -> Read<T>,
-    ) -> Read<Few<T>> {
+    ) -> Read<SmallArray<T>> {
         match self.count(field, size_of::<T>())? {
-            1 => element(self).map(Few::one),
+            1 => element(self).map(SmallArray::one),
             count => {
                 let count = count as usize;
                 let mut elements = Vec::with_capacity(count.min(PREALLOCATED_ELEMENTS));
                 for _ in 0..count {
                     elements.push(element(self)?);
                 }
-                Ok(Few::Many(elements))
+                Ok(SmallArray::Many(elements))
             }
         }
     }

@@ -65,7 +65,7 @@ macro_rules! bodies {
                         let mut body = body;
                         gate::$gate(&mut body, version);
                     )?
-                    let around = Around { api: ApiKey::$name, version, correlation_id };
+                    let around = ResponseFraming { api: ApiKey::$name, version, correlation_id };
                     around.frame(
                         || body.encoded_len(version),
                         |buffer| body.write(buffer, version),
@@ -79,13 +79,13 @@ macro_rules! bodies {
 from_table!(responses => bodies);
 
 /// The framing for a body that the wire crate encodes.
-struct Around {
+struct ResponseFraming {
     api: ApiKey,
     version: i16,
     correlation_id: i32,
 }
 
-impl Around {
+impl ResponseFraming {
     fn frame(
         &self,
         body_len: impl FnOnce() -> kacrab_protocol::Result<usize>,

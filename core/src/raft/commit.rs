@@ -9,8 +9,8 @@ use super::{
     config::RaftContext,
     control::ControlRecord,
     entry::{Content, Entry},
+    error::RaftError,
     event::{AppendError, RaftEvent},
-    refusal::Refusal,
     role::Role,
     snapshot::{Snapshot, SnapshotId},
     snapshots::Requested,
@@ -34,9 +34,9 @@ impl Raft {
         }
         match self.append_content(cx, Content::Data(records)) {
             Ok(offsets) => Ok(offsets),
-            Err(Refusal::Build(_)) => Err(AppendError::TooLarge),
-            Err(refusal) => {
-                self.fail(&refusal);
+            Err(RaftError::Build(_)) => Err(AppendError::TooLarge),
+            Err(error) => {
+                self.fail(&error);
                 Err(self.not_leader())
             }
         }
@@ -53,13 +53,13 @@ impl Raft {
         &mut self,
         cx: &mut RaftContext<'_>,
         content: Content,
-    ) -> Result<(Offset, Offset), Refusal> {
+    ) -> Result<(Offset, Offset), RaftError> {
         // Records cannot carry a timestamp before 1970.
         let now = Timestamp::from_millis(cx.now.wall.as_millis().max(0));
         let (entry, batch) = Entry::build(self.log.end(), self.epoch(), now, content)?;
         self.log
             .append(cx, &batch, self.epoch())
-            .map_err(|error| Refusal::Append { error })?;
+            .map_err(|error| RaftError::Append { error })?;
         let offsets = (entry.base_offset, entry.next_offset - 1);
         self.commits.append(entry);
         // Entries appended in one turn share one fsync, which would otherwise start after the first write.
@@ -68,7 +68,7 @@ impl Raft {
     }
 
     /// Counts the leader's own log towards the majority, up to its flushed offset.
-    pub(super) fn count_own_copy(&mut self, cx: &mut RaftContext<'_>) {
+    pub(super) fn update_leader_progress(&mut self, cx: &mut RaftContext<'_>) {
         if self.bootstrap.is_active() {
             return;
         }
@@ -105,8 +105,8 @@ impl Raft {
         {
             self.announce();
         }
-        self.maybe_ask_for_snapshot(cx);
-        self.wake_parked(cx);
+        self.maybe_request_snapshot(cx);
+        self.retry_delayed_fetches(cx);
     }
 
     /// Notifies the host that this replica is the leader.
@@ -138,13 +138,13 @@ impl Raft {
         }
     }
 
-    pub(super) fn maybe_ask_for_snapshot(&mut self, cx: &RaftContext<'_>) {
+    pub(super) fn maybe_request_snapshot(&mut self, cx: &RaftContext<'_>) {
         let now = cx.now.instant;
         let Some(voters) = self.membership.committed() else {
             return;
         };
         if self.lifecycle.is_closing()
-            || self.is_busy()
+            || self.is_truncating_or_installing()
             || !self.snapshots.is_due(&self.config, now)
         {
             return;
@@ -171,21 +171,21 @@ impl Raft {
         if !matches!(self.phase, Phase::Running) {
             return;
         }
-        let Some(asked) = self.snapshots.take_requested(at) else {
+        let Some(requested) = self.snapshots.take_requested(at) else {
             return;
         };
         let snapshot = Snapshot {
-            last_timestamp: asked.timestamp,
-            voters: asked.voters.clone(),
+            last_timestamp: requested.timestamp,
+            voters: requested.voters.clone(),
             records,
         };
         let now = Timestamp::from_millis(cx.now.wall.as_millis().max(0));
-        match snapshot.encode_with(asked.id, now, self.snapshots.stores_end_offset()) {
+        match snapshot.encode_with(requested.id, now, self.snapshots.stores_end_offset()) {
             Ok(content) => {
-                let last = (asked.id, asked.timestamp);
+                let last = (requested.id, requested.timestamp);
                 self.snapshots.write(cx.storage, last, content);
             }
-            Err(error) => self.fail(&Refusal::Build(error)),
+            Err(error) => self.fail(&RaftError::Build(error)),
         }
     }
 
@@ -194,21 +194,21 @@ impl Raft {
         &mut self,
         cx: &mut RaftContext<'_>,
         completion: Completion,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), RaftError> {
         let path = self.snapshots.path().clone();
         let is_durable = self
             .snapshots
             .on_completion(cx.storage, completion)
-            .map_err(|fault| Refusal::Storage { path, fault })?;
+            .map_err(|fault| RaftError::Storage { path, fault })?;
         if is_durable && !self.maybe_replace_log(cx) {
             self.clean(cx)?;
-            self.maybe_ask_for_snapshot(cx);
+            self.maybe_request_snapshot(cx);
         }
         Ok(())
     }
 
     /// Applies retention to snapshots, and deletes the log below the oldest retained one.
-    pub(super) fn clean(&mut self, cx: &mut RaftContext<'_>) -> Result<(), Refusal> {
+    pub(super) fn clean(&mut self, cx: &mut RaftContext<'_>) -> Result<(), RaftError> {
         let now = (cx.now.instant, cx.now.wall);
         let log_bytes = self.log.size_bytes();
         if let Some(start) = self.snapshots.clean(&self.config, now, log_bytes) {
@@ -223,14 +223,14 @@ impl Raft {
 
     /// Advances the log start offset. The first remaining segment must be durable before earlier ones are deleted, or a power loss
     /// could leave no segment to recover the offset from.
-    pub(super) fn maybe_move_start(&mut self, cx: &mut RaftContext<'_>) -> Result<(), Refusal> {
+    pub(super) fn maybe_move_start(&mut self, cx: &mut RaftContext<'_>) -> Result<(), RaftError> {
         let start = if cx.planted.has(Planted::B36) {
             self.high_watermark()
         } else {
             self.snapshots.target_log_start()
         };
         let stays = self.log.flushed_end() > start || self.log.end() == start;
-        if start > self.log.start() && stays && !self.is_busy() {
+        if start > self.log.start() && stays && !self.is_truncating_or_installing() {
             self.log.move_start(cx, start);
             self.drain_log(cx)
         } else {

@@ -81,8 +81,8 @@ impl Raft {
             .replicas()
             .filter(|(key, _)| !self.voters().contains(*key))
             .filter(|(key, fetched)| {
-                self.timing.last_input() < fetched.heard.plus_millis(OBSERVER_SESSION_MS)
-                    && !leader.is_superseded(*key, fetched.heard)
+                self.timing.last_input() < fetched.last_contact.plus_millis(OBSERVER_SESSION_MS)
+                    && !leader.is_superseded(*key, fetched.last_contact)
             })
             .map(|(key, fetched)| known(key, fetched))
             .chain((!self.voters().contains(own.replica)).then_some(own));

@@ -12,20 +12,20 @@ use super::{
     config::RaftContext,
     control::{ControlRecord, LeaderChange},
     entry::Content,
+    error::RaftError,
     leader::Leader,
     quorum_state::{self, ElectionState},
-    refusal::Refusal,
     role::{Role, Votes},
     voters::{ReplicaKey, VoterSet},
 };
 
 impl Raft {
     /// Rejects a vote that was cast under another directory id, and another node's log on a node without peers.
-    pub(super) fn check_identity(&self, voted: Option<ReplicaKey>) -> Result<(), Refusal> {
+    pub(super) fn check_identity(&self, voted: Option<ReplicaKey>) -> Result<(), RaftError> {
         let local = self.local.key;
         let node = local.id;
         if let Some(voted) = voted.filter(|voted| voted.id == node && *voted != local) {
-            return Err(Refusal::OtherDirectory {
+            return Err(RaftError::OtherDirectory {
                 node,
                 recorded: voted.directory,
                 own: local.directory,
@@ -34,13 +34,13 @@ impl Raft {
         let has_peers = !self.peers.bootstrap_servers.is_empty()
             || self.config.voters.iter().any(|voter| voter.id != node);
         if !has_peers && !self.voters().contains(local) {
-            return Err(Refusal::NotAVoter { node });
+            return Err(RaftError::NotAVoter { node });
         }
         Ok(())
     }
 
     /// Starts an election immediately on a sole voter. Other voters first wait for an existing leader.
-    pub(super) fn maybe_elect(&mut self, cx: &mut RaftContext<'_>) -> Result<(), Refusal> {
+    pub(super) fn maybe_elect(&mut self, cx: &mut RaftContext<'_>) -> Result<(), RaftError> {
         match &self.role {
             Role::Unattached { .. } | Role::Follower(_) | Role::Resigned(_)
                 if self.is_only_voter() =>
@@ -62,7 +62,7 @@ impl Raft {
         Votes::new(!self.membership.has_voters())
     }
 
-    pub(super) fn become_prospective(&mut self, cx: &mut RaftContext<'_>) -> Result<(), Refusal> {
+    pub(super) fn become_prospective(&mut self, cx: &mut RaftContext<'_>) -> Result<(), RaftError> {
         if !self.is_voter() {
             self.enter(cx, Role::Observer(None));
             return Ok(());
@@ -77,7 +77,7 @@ impl Raft {
                 voted: None,
                 ..self.next_state(self.epoch())
             };
-            self.ballot.restore(forgotten);
+            self.election_store.restore(forgotten);
         }
         let mut votes = self.new_votes();
         if !self.membership.has_voters() {
@@ -90,24 +90,25 @@ impl Raft {
         let could_win = votes.are_enough_of(self.membership.voters());
         self.enter(cx, Role::Prospective { leader, votes });
         if could_win {
-            self.stand_for_election(cx)
+            self.become_candidate(cx)
         } else {
             Ok(())
         }
     }
 
     /// Becomes a candidate in the next epoch. Vote requests wait until the self-vote is durable.
-    pub(super) fn stand_for_election(&mut self, cx: &mut RaftContext<'_>) -> Result<(), Refusal> {
+    pub(super) fn become_candidate(&mut self, cx: &mut RaftContext<'_>) -> Result<(), RaftError> {
         let last = self.epoch();
         let epoch = last
             .0
             .checked_add(1)
             .map(Epoch)
-            .ok_or(Refusal::NoMoreEpochs { epoch: last })?;
+            .ok_or(RaftError::NoMoreEpochs { epoch: last })?;
         let next = self.next_state(epoch);
         let state = ElectionState {
             voted: Some(self.local.key),
-            is_founder: next.is_founder || (!self.membership.has_voters() && !self.is_only_voter()),
+            is_bootstrap_voter: next.is_bootstrap_voter
+                || (!self.membership.has_voters() && !self.is_only_voter()),
             ..next
         };
         self.decide(cx, state);
@@ -118,13 +119,14 @@ impl Raft {
 
     /// Returns whether a candidate's vote for itself is safe.
     pub(super) fn may_campaign(&self, cx: &RaftContext<'_>) -> bool {
-        let is_rooted = self.bootstrap.is_directory_durable();
+        let is_directory_durable = self.bootstrap.is_directory_durable();
         cx.planted.has(Planted::B34)
             || self.bootstrap.is_active()
-            || (self.ballot.has_own_vote(self.local.key) && (is_rooted || self.is_only_voter()))
+            || (self.election_store.has_own_vote(self.local.key)
+                && (is_directory_durable || self.is_only_voter()))
     }
 
-    pub(super) fn count_own_vote(&mut self, cx: &mut RaftContext<'_>) -> Result<(), Refusal> {
+    pub(super) fn count_own_vote(&mut self, cx: &mut RaftContext<'_>) -> Result<(), RaftError> {
         if !self.may_campaign(cx) {
             return Ok(());
         }
@@ -133,39 +135,40 @@ impl Raft {
         {
             votes.grant(self.membership.voters(), self.local.key);
             // Restart the election timeout, so that a slow disk does not shorten it.
-            let until = self.timing.election_end(cx.now.instant);
+            let until = self.timing.election_deadline(cx.now.instant);
             let deadline = self.timing.role_deadline().map(|_| until);
             self.timing.set_role_deadline(deadline);
         }
         self.maybe_lead(cx)
     }
 
-    pub(super) fn on_ballot(
+    pub(super) fn on_election_state_written(
         &mut self,
         cx: &mut RaftContext<'_>,
         completion: Completion,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), RaftError> {
         let path = self.state_path();
         let is_durable = self
-            .ballot
+            .election_store
             .on_completion(cx.storage, completion)
-            .map_err(|fault| Refusal::Storage { path, fault })?;
+            .map_err(|fault| RaftError::Storage { path, fault })?;
         if is_durable {
             self.count_own_vote(cx)?;
             self.release_votes();
-            self.maybe_found(cx);
+            self.maybe_finish_bootstrap(cx);
         }
         Ok(())
     }
 
     /// Becomes leader once elected, when the log is appendable and its directory is durable.
-    pub(super) fn maybe_lead(&mut self, cx: &mut RaftContext<'_>) -> Result<(), Refusal> {
+    pub(super) fn maybe_lead(&mut self, cx: &mut RaftContext<'_>) -> Result<(), RaftError> {
         let Role::Candidate { votes } = &self.role else {
             return Ok(());
         };
         let is_elected = votes.are_enough_of(self.membership.voters());
-        let is_rooted = self.bootstrap.is_directory_durable() || self.bootstrap.is_active();
-        if !is_elected || !self.log.is_appendable() || !is_rooted {
+        let is_directory_durable =
+            self.bootstrap.is_directory_durable() || self.bootstrap.is_active();
+        if !is_elected || !self.log.is_appendable() || !is_directory_durable {
             return Ok(());
         }
         let leader = Leader::new(self.log.end(), cx.now.instant, votes.granted());
@@ -176,14 +179,14 @@ impl Raft {
 
     /// Appends the epoch's first entries. In a new cluster they include the voter set and the bootstrap records, so the leader
     /// first needs every voter's directory id.
-    pub(super) fn maybe_begin(&mut self, cx: &mut RaftContext<'_>) -> Result<(), Refusal> {
+    pub(super) fn maybe_begin(&mut self, cx: &mut RaftContext<'_>) -> Result<(), RaftError> {
         let Role::Leader(leader) = &self.role else {
             return Ok(());
         };
         if leader.has_begun() || self.awaits_bootstrap() {
             return Ok(());
         }
-        let founding = if self.membership.has_voters() {
+        let initial_voters = if self.membership.has_voters() {
             None
         } else {
             let mut voters = self.voters().clone().with_directory_of(self.local.key);
@@ -199,7 +202,7 @@ impl Raft {
             Some(voters)
         };
         let granting_voters = leader.granting_voters().to_vec();
-        self.append_first_entries(cx, granting_voters, founding)
+        self.append_first_entries(cx, granting_voters, initial_voters)
     }
 
     /// Makes the leader of a new cluster wait for [`Self::bootstrap`] before it appends anything.
@@ -228,15 +231,15 @@ impl Raft {
         &mut self,
         cx: &mut RaftContext<'_>,
         granting_voters: Vec<NodeId>,
-        founding: Option<VoterSet>,
-    ) -> Result<(), Refusal> {
+        initial_voters: Option<VoterSet>,
+    ) -> Result<(), RaftError> {
         let change = LeaderChange {
             leader: self.local.key.id,
             voters: self.voters().iter().map(|voter| voter.id).collect(),
             granting_voters,
         };
         let mut control = vec![ControlRecord::LeaderChange(change)];
-        if let Some(voters) = founding {
+        if let Some(voters) = initial_voters {
             control.push(ControlRecord::current_kraft_version());
             control.push(ControlRecord::Voters(voters.clone()));
             self.membership
@@ -254,7 +257,7 @@ impl Raft {
             // The host has no earlier records to apply, so its first append can share the bootstrap's fsync.
             self.announce();
         }
-        self.wake_parked(cx);
+        self.retry_delayed_fetches(cx);
         Ok(())
     }
 

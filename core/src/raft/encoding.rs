@@ -184,7 +184,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn varint_with_surplus_bits_is_refused() {
+    fn varint_with_surplus_bits_is_rejected() {
         let mut from = Reader::new(&[0xff, 0xff, 0xff, 0xff, 0x7f]);
         assert_eq!(from.varint(), Err(ControlFault::Value));
         let mut from = Reader::new(&[0x80, 0x01]);

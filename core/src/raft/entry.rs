@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn no_damaged_byte_behind_the_length_is_read() {
+    fn no_corrupt_byte_behind_the_length_is_read() {
         let (entry, bytes) = built(Content::Data(vec![Bytes::from_static(b"one")]));
         for at in 16..bytes.len() {
             let mut bad = bytes.to_vec();
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn entry_above_the_limit_is_refused() {
+    fn entry_above_the_limit_is_rejected() {
         let records = vec![Bytes::from(vec![0; BATCH_BYTES_MAX])];
         let timestamp = Timestamp::from_millis(0);
         let built = Entry::build(0, Epoch(1), timestamp, Content::Data(records));

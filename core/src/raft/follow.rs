@@ -9,12 +9,12 @@ use crate::{
 
 use super::{
     Raft,
-    calls::CallKind,
     config::RaftContext,
     entry::{BATCH_BYTES_MAX, Entry},
+    error::RaftError,
     install::Download,
-    messages::{FetchLogReply, FetchLogRequest, FetchNews, PeerRequest},
-    refusal::Refusal,
+    messages::{FetchLogReply, FetchLogRequest, FetchOutcome, PeerRequest},
+    request_manager::RequestKind,
     truncate::voters_of,
 };
 
@@ -33,12 +33,12 @@ impl Raft {
                 .is_some_and(|end| self.high_watermark() >= end)
     }
 
-    pub(super) const fn is_busy(&self) -> bool {
+    pub(super) const fn is_truncating_or_installing(&self) -> bool {
         self.log.is_truncating() || self.snapshots.is_installing()
     }
 
     /// Returns whether the whole log and the epoch are durable, which a Fetch request guarantees to the leader.
-    pub(super) fn may_promise(&self, cx: &RaftContext<'_>) -> bool {
+    pub(super) fn is_durable_for_fetch(&self, cx: &RaftContext<'_>) -> bool {
         let durable_end = if cx.planted.has(Planted::B33) {
             self.log.written_end()
         } else {
@@ -47,17 +47,21 @@ impl Raft {
         self.log.is_appendable()
             && durable_end == self.log.end()
             && self.bootstrap.is_directory_durable()
-            && self.ballot.durable().epoch == self.epoch()
+            && self.election_store.durable().epoch == self.epoch()
     }
 
     pub(super) fn maybe_fetch(&mut self, cx: &RaftContext<'_>, leader: NodeId) {
-        let may_call = self.calls.may_call(leader, cx.now.instant);
-        if self.lifecycle.is_closing() || self.is_busy() || !may_call || !self.may_promise(cx) {
+        let is_ready = self.requests.is_ready(leader, cx.now.instant);
+        if self.lifecycle.is_closing()
+            || self.is_truncating_or_installing()
+            || !is_ready
+            || !self.is_durable_for_fetch(cx)
+        {
             return;
         }
         if let Some(download) = self.role.download() {
-            let request = download.next_piece(self);
-            return self.send(cx, leader, CallKind::FetchSnapshot, request);
+            let request = download.next_chunk_request(self);
+            return self.send(cx, leader, RequestKind::FetchSnapshot, request);
         }
         let wait = FETCH_WAIT_MS.min(self.config.fetch_timeout_ms / 2);
         let wait = if self.role.expect_follower().take_retry() {
@@ -66,15 +70,15 @@ impl Raft {
             wait
         };
         let request = self.fetch_request(wait);
-        self.send(cx, leader, CallKind::Fetch, request);
+        self.send(cx, leader, RequestKind::Fetch, request);
     }
 
     /// Fetches from the known and configured voters and the bootstrap servers in turn, to find the leader.
-    pub(super) fn look_for_leader(&mut self, cx: &RaftContext<'_>) {
+    pub(super) fn discover_leader(&mut self, cx: &RaftContext<'_>) {
         if self.lifecycle.is_closing()
-            || self.is_busy()
-            || self.calls.is_waiting()
-            || !self.may_promise(cx)
+            || self.is_truncating_or_installing()
+            || self.requests.is_waiting()
+            || !self.is_durable_for_fetch(cx)
         {
             return;
         }
@@ -92,9 +96,9 @@ impl Raft {
             .filter(|id| *id != local)
             .chain(self.peers.bootstrap_servers.iter().copied())
             .collect();
-        if let Some(voter) = self.calls.next_peer(&voters, cx.now.instant) {
+        if let Some(voter) = self.requests.next_peer(&voters, cx.now.instant) {
             let request = self.fetch_request(0);
-            self.send(cx, voter, CallKind::Fetch, request);
+            self.send(cx, voter, RequestKind::Fetch, request);
         }
     }
 
@@ -116,13 +120,13 @@ impl Raft {
         from: NodeId,
         error: ErrorCode,
         reply: FetchLogReply,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), RaftError> {
         let is_leader = self.leader_id() == Some(from);
         match error {
-            ErrorCode::None if is_leader && !self.is_busy() => {}
+            ErrorCode::None if is_leader && !self.is_truncating_or_installing() => {}
             ErrorCode::InconsistentClusterId if !self.membership.has_voters() => {
                 let cluster = self.config.cluster_id.clone().unwrap_or_default();
-                return Err(Refusal::StrangeQuorum { cluster });
+                return Err(RaftError::ForeignQuorum { cluster });
             }
             ErrorCode::InconsistentClusterId => {
                 // The log proves this node's cluster id, so the peer is the misconfigured one.
@@ -140,17 +144,16 @@ impl Raft {
                 return Ok(());
             }
         }
-        if self.is_empty() && !self.ballot.latest().is_founder {
+        if self.is_empty() && !self.election_store.latest().is_bootstrap_voter {
             self.membership
                 .on_fetch_into_empty_log(reply.high_watermark);
         }
         self.role.expect_follower().set_fetched(true);
         self.membership.on_leader_seen();
         self.timing.reset_fetch_timer(cx.now.instant);
-        let has_news =
-            !matches!(&reply.news, FetchNews::Records(parts) if parts.iter().all(Part::is_empty));
-        if has_news && self.needs_confirmation() {
-            self.ask_for_vote(cx, from, true);
+        let has_payload = !matches!(&reply.news, FetchOutcome::Records(parts) if parts.iter().all(Part::is_empty));
+        if has_payload && self.needs_confirmation() {
+            self.request_vote(cx, from, true);
             return Ok(());
         }
         if cx.planted.has(Planted::B29) {
@@ -159,16 +162,16 @@ impl Raft {
         }
         match reply.news {
             // The rest of a diverging response describes a different log, so it is ignored.
-            FetchNews::Diverging(own) => self.truncate_to_leader(cx, own),
-            FetchNews::Snapshot(id) if id.end_offset > self.high_watermark() => {
+            FetchOutcome::Diverging(own) => self.truncate_to_leader(cx, own),
+            FetchOutcome::Snapshot(id) if id.end_offset > self.high_watermark() => {
                 self.role.expect_follower().set_download(Download::new(id));
                 Ok(())
             }
-            FetchNews::Snapshot(_) => {
+            FetchOutcome::Snapshot(_) => {
                 self.retry_later(cx, from);
                 Ok(())
             }
-            FetchNews::Records(parts) => {
+            FetchOutcome::Records(parts) => {
                 if !self.append_fetched(cx, &gather(parts))? {
                     self.retry_later(cx, from);
                 }
@@ -181,7 +184,11 @@ impl Raft {
     }
 
     /// Returns false at the first batch that is invalid or cannot be appended.
-    fn append_fetched(&mut self, cx: &mut RaftContext<'_>, bytes: &Bytes) -> Result<bool, Refusal> {
+    fn append_fetched(
+        &mut self,
+        cx: &mut RaftContext<'_>,
+        bytes: &Bytes,
+    ) -> Result<bool, RaftError> {
         self.check_history(bytes)?;
         for view in BatchIter::new(bytes, 0).with_size_max(BATCH_BYTES_MAX) {
             let Ok(view) = view else {
@@ -204,14 +211,14 @@ impl Raft {
             }
             self.log
                 .append_fetched(cx, batch)
-                .map_err(|error| Refusal::Append { error })?;
+                .map_err(|error| RaftError::Append { error })?;
             self.take_entry(entry)?;
         }
         Ok(true)
     }
 
     /// Checks a whole response before any of it is appended, so that a rejected replica's log stays empty.
-    fn check_history(&self, bytes: &Bytes) -> Result<(), Refusal> {
+    fn check_history(&self, bytes: &Bytes) -> Result<(), RaftError> {
         if self.log.end() >= self.membership.history_end() {
             return Ok(());
         }

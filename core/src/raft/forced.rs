@@ -11,7 +11,7 @@
 use crate::ids::{Epoch, Offset};
 
 use super::{
-    Raft, config::RaftContext, messages::PeerRequest, refusal::Refusal, role::Role,
+    Raft, config::RaftContext, error::RaftError, messages::PeerRequest, role::Role,
     snapshot::SnapshotId,
 };
 
@@ -44,8 +44,10 @@ impl Raft {
 
     /// Returns whether `offset` is of a log that a forced quorum has superseded, and a restart would not forget that.
     pub(crate) fn is_superseded_offset(&self, offset: Offset) -> bool {
-        is_beyond_gap(self.ballot.durable().epoch, self.last_position().epoch)
-            && offset < self.log.end().saturating_add(OFFSET_GAP)
+        is_beyond_gap(
+            self.election_store.durable().epoch,
+            self.last_position().epoch,
+        ) && offset < self.log.end().saturating_add(OFFSET_GAP)
     }
 
     /// Returns whether a request's epoch is so far ahead that it could make this replica appear superseded.
@@ -72,11 +74,11 @@ impl Raft {
     }
 
     /// Stands for election. Before the first leader since the start, voters that have not responded get a little longer.
-    pub(super) fn on_pre_vote_won(&mut self, cx: &mut RaftContext<'_>) -> Result<(), Refusal> {
+    pub(super) fn on_pre_vote_won(&mut self, cx: &mut RaftContext<'_>) -> Result<(), RaftError> {
         let is_complete = matches!(&self.role, Role::Prospective { votes, .. }
             if !self.voters().iter().any(|voter| votes.is_open(voter.id)));
         if is_complete || self.membership.has_had_leader() {
-            return self.stand_for_election(cx);
+            return self.become_candidate(cx);
         }
         let until = cx.now.instant.plus_millis(FIRST_PRE_VOTE_WAIT_MS);
         let current = self.timing.role_deadline().unwrap_or(until);

@@ -7,11 +7,11 @@ use crate::{ids::NodeId, protocol::ErrorCode};
 use super::{
     Raft,
     config::RaftContext,
+    error::RaftError,
     follow::{FETCH_BYTES, gather},
     messages::{FetchSnapshotRequest, PeerRequest, SnapshotPiece},
-    refusal::Refusal,
     snapshot::{Snapshot, SnapshotId},
-    truncate::Cut,
+    truncate::Truncation,
 };
 
 /// A snapshot being fetched. Its bytes are gathered in memory, where the metadata will be anyway.
@@ -35,7 +35,7 @@ impl Download {
         u64::try_from(self.bytes.len()).unwrap_or(u64::MAX)
     }
 
-    pub(super) fn next_piece(&self, raft: &Raft) -> PeerRequest {
+    pub(super) fn next_chunk_request(&self, raft: &Raft) -> PeerRequest {
         PeerRequest::FetchSnapshot(FetchSnapshotRequest {
             cluster_id: raft.config.cluster_id.clone(),
             replica: raft.local.key,
@@ -70,13 +70,13 @@ impl Download {
 
 impl Raft {
     /// Handles a FetchSnapshot response. An unexpected chunk aborts the download, and the follower returns to fetching the log.
-    pub(super) fn on_snapshot_piece(
+    pub(super) fn on_snapshot_chunk(
         &mut self,
         cx: &mut RaftContext<'_>,
         from: NodeId,
         error: ErrorCode,
         piece: SnapshotPiece,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), RaftError> {
         if self.leader_id() != Some(from) {
             return Ok(());
         }
@@ -117,7 +117,7 @@ impl Raft {
         let Some((id, snapshot)) = self.snapshots.take_fetched() else {
             return false;
         };
-        self.log.begin_truncation(cx, Cut::All(id, snapshot));
+        self.log.begin_truncation(cx, Truncation::All(id, snapshot));
         true
     }
 }

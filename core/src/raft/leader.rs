@@ -22,7 +22,7 @@ pub(super) struct Leader {
     /// The flushed offset of each voter that has reported one in this epoch.
     durable_ends: BTreeMap<NodeId, Offset>,
     /// When each voter fetched last in this epoch.
-    heard: BTreeMap<NodeId, Instant>,
+    last_contact: BTreeMap<NodeId, Instant>,
     /// The directories of the voters that have fetched, until the voters are in the log.
     directories: BTreeMap<NodeId, Uuid>,
     /// The progress of each replica that fetched in this epoch, for DescribeQuorum.
@@ -38,7 +38,7 @@ pub(super) struct Leader {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Fetched {
     pub(super) end: Offset,
-    pub(super) heard: Instant,
+    pub(super) last_contact: Instant,
     pub(super) at: Timestamp,
     pub(super) caught_up_at: Timestamp,
     last_end: Offset,
@@ -51,7 +51,7 @@ impl Leader {
             since,
             commit_floor: epoch_start,
             durable_ends: BTreeMap::new(),
-            heard: BTreeMap::new(),
+            last_contact: BTreeMap::new(),
             directories: BTreeMap::new(),
             replicas: BTreeMap::new(),
             granting_voters,
@@ -116,10 +116,12 @@ impl Leader {
         assert!(offset >= self.commit_floor, "the leader's log shrank");
         self.commit_floor = offset;
         self.durable_ends.retain(|id, _| voters.get(*id).is_some());
-        self.heard.retain(|id, _| voters.get(*id).is_some());
+        self.last_contact.retain(|id, _| voters.get(*id).is_some());
         for voter in voters.iter() {
             if let Some(fetched) = self.progress(voter.key()) {
-                self.heard.entry(voter.id).or_insert(fetched.heard);
+                self.last_contact
+                    .entry(voter.id)
+                    .or_insert(fetched.last_contact);
             }
         }
     }
@@ -134,7 +136,7 @@ impl Leader {
     }
 
     /// Returns whether the node has fetched with another directory since this replica last did.
-    pub(super) fn is_superseded(&self, replica: ReplicaKey, heard: Instant) -> bool {
+    pub(super) fn is_superseded(&self, replica: ReplicaKey, last_contact: Instant) -> bool {
         let first = ReplicaKey {
             directory: Uuid::ZERO,
             ..replica
@@ -143,12 +145,12 @@ impl Leader {
             .replicas
             .range(first..)
             .take_while(|(key, _)| key.id == replica.id);
-        same_node.any(|(_, other)| other.heard > heard)
+        same_node.any(|(_, other)| other.last_contact > last_contact)
     }
 
-    pub(super) fn on_heard(&mut self, voters: &VoterSet, replica: ReplicaKey, now: Instant) {
+    pub(super) fn on_contact(&mut self, voters: &VoterSet, replica: ReplicaKey, now: Instant) {
         if voters.contains(replica) {
-            self.heard.insert(replica.id, now);
+            self.last_contact.insert(replica.id, now);
             self.directories.insert(replica.id, replica.directory);
         }
     }
@@ -170,14 +172,14 @@ impl Leader {
         };
         let fetched = Fetched {
             end,
-            heard: now,
+            last_contact: now,
             at: wall,
             caught_up_at,
             last_end: log_end,
         };
         if last.is_none() {
             self.replicas
-                .retain(|_, known| now < known.heard.plus_millis(OBSERVER_SESSION_MS));
+                .retain(|_, known| now < known.last_contact.plus_millis(OBSERVER_SESSION_MS));
         }
         if last.is_some() || self.replicas.len() < OBSERVERS_MAX {
             self.replicas.insert(replica, fetched);
@@ -190,21 +192,21 @@ impl Leader {
 
     /// Returns the time of a voter's last fetch, or else the start of the epoch.
     #[must_use]
-    pub(super) fn heard_of(&self, voter: NodeId) -> Instant {
-        self.heard.get(&voter).copied().unwrap_or(self.since)
+    pub(super) fn last_contact_with(&self, voter: NodeId) -> Instant {
+        self.last_contact.get(&voter).copied().unwrap_or(self.since)
     }
 
     /// Returns the latest time since which a majority, counting the leader, has fetched. `None` if the leader alone is a majority.
     #[must_use]
-    pub(super) fn majority_heard(&self, voters: &VoterSet, local: ReplicaKey) -> Option<Instant> {
+    pub(super) fn majority_contact(&self, voters: &VoterSet, local: ReplicaKey) -> Option<Instant> {
         let others_needed = voters.majority() - usize::from(voters.contains(local));
-        let mut heard: Vec<Instant> = voters
+        let mut last_contact: Vec<Instant> = voters
             .iter()
             .filter(|voter| voter.id != local.id)
-            .map(|voter| self.heard_of(voter.id))
+            .map(|voter| self.last_contact_with(voter.id))
             .collect();
-        heard.sort_unstable_by(|left, right| right.cmp(left));
-        heard.get(others_needed.checked_sub(1)?).copied()
+        last_contact.sort_unstable_by(|left, right| right.cmp(left));
+        last_contact.get(others_needed.checked_sub(1)?).copied()
     }
 
     /// Returns each voter's flushed offset.
@@ -287,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn copies_of_older_epochs_commit_nothing() {
+    fn entries_of_older_epochs_commit_nothing() {
         let set = voters(1..=3);
         let mut leader = Leader::new(10, Instant::ORIGIN, vec![]);
         leader.on_durable(&set, key(1), 11);
@@ -319,27 +321,27 @@ mod tests {
     }
 
     #[test]
-    fn nobody_commits_nothing() {
+    fn empty_voter_set_commits_nothing() {
         let leader = Leader::new(0, Instant::ORIGIN, vec![]);
         assert_eq!(leader.committed(&VoterSet::default()), None);
     }
 
     #[test]
-    fn majority_is_heard_when_enough_others_are() {
+    fn majority_contact_needs_enough_other_voters() {
         let set = voters(1..=5);
         let at = |millis| Instant::ORIGIN.plus_millis(millis);
         let mut leader = Leader::new(0, at(10), vec![]);
-        leader.on_heard(&set, key(2), at(50));
-        leader.on_heard(&set, key(9), at(80));
-        assert_eq!(leader.majority_heard(&set, key(1)), Some(at(10)));
-        leader.on_heard(&set, key(4), at(40));
-        assert_eq!(leader.majority_heard(&set, key(1)), Some(at(40)));
+        leader.on_contact(&set, key(2), at(50));
+        leader.on_contact(&set, key(9), at(80));
+        assert_eq!(leader.majority_contact(&set, key(1)), Some(at(10)));
+        leader.on_contact(&set, key(4), at(40));
+        assert_eq!(leader.majority_contact(&set, key(1)), Some(at(40)));
         let alone = voters(1..=1);
-        assert_eq!(leader.majority_heard(&alone, key(1)), None);
+        assert_eq!(leader.majority_contact(&alone, key(1)), None);
     }
 
     #[test]
-    fn longest_copy_is_the_first_successor() {
+    fn longest_log_is_the_first_successor() {
         let set = voters(1..=4);
         let mut leader = Leader::new(0, Instant::ORIGIN, vec![]);
         leader.on_durable(&set, key(1), 9);

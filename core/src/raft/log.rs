@@ -18,9 +18,9 @@ use crate::{
 
 use super::{
     config::{RaftConfig, RaftContext},
+    flushed_offset::FlushedOffsetFile,
     follow::gather,
-    synced_mark::SyncedMark,
-    truncate::Cut,
+    truncate::Truncation,
 };
 
 const TOPIC: &str = "__cluster_metadata";
@@ -33,12 +33,12 @@ const READ_BYTES: u32 = 1024 * 1024;
 pub(super) struct MetadataLog {
     owner: Owner,
     log: Log,
-    mark: SyncedMark,
+    checkpoint: FlushedOffsetFile,
     events: Vec<LogEvent>,
     flush: Option<(OpId, PendingFlush)>,
     /// The next fsync waits until the log is written up to here, so that related entries share it.
     flush_from: Offset,
-    truncation: Option<Cut>,
+    truncation: Option<Truncation>,
     replaying: Option<ReadId>,
     next_read: u64,
 }
@@ -70,9 +70,9 @@ impl MetadataLog {
 
     pub(super) fn new(
         config: &RaftConfig,
-        folder: FilePath,
+        directory: FilePath,
         owner: Owner,
-        (log_start, synced_mark): (Offset, Offset),
+        (log_start, flushed_offset): (Offset, Offset),
     ) -> Self {
         // Only a snapshot removes records here, never their age or the size of the log.
         let settings = LogConfig {
@@ -84,19 +84,25 @@ impl MetadataLog {
         };
         let hint = OpenHint {
             log_start,
-            recovery_point: synced_mark,
+            recovery_point: flushed_offset,
             fresh: Some(Uuid::METADATA_TOPIC),
             clean: config.clean,
             ..OpenHint::default()
         };
-        let mark = SyncedMark::new(owner, &folder);
-        let mut log = Log::new(Self::partition(), folder, owner, Arc::new(settings), hint);
+        let checkpoint = FlushedOffsetFile::new(owner, &directory);
+        let mut log = Log::new(
+            Self::partition(),
+            directory,
+            owner,
+            Arc::new(settings),
+            hint,
+        );
 
         log.keep_unsettled(true);
         Self {
             owner,
             log,
-            mark,
+            checkpoint,
             events: Vec::new(),
             flush: None,
             flush_from: 0,
@@ -107,7 +113,7 @@ impl MetadataLog {
     }
 
     pub(super) fn open(&mut self, cx: &mut RaftContext<'_>) {
-        self.mark.open(cx.storage);
+        self.checkpoint.open(cx.storage);
         self.log.open(&mut context(cx, &mut self.events));
     }
 
@@ -157,12 +163,12 @@ impl MetadataLog {
         self.log
             .deadline()
             .into_iter()
-            .chain(self.mark.deadline())
+            .chain(self.checkpoint.deadline())
             .min()
     }
 
     pub(super) fn on_timeout(&mut self, cx: &mut RaftContext<'_>) {
-        self.mark.on_timeout(cx.storage, cx.now);
+        self.checkpoint.on_timeout(cx.storage, cx.now);
         self.log.on_timeout(&mut context(cx, &mut self.events));
     }
 
@@ -197,41 +203,42 @@ impl MetadataLog {
         self.log.append_as_is(&mut cx, batch).map(|_| ())
     }
 
-    /// Suspends writes of the flushed offset until [`MetadataLog::release_mark`].
-    pub(super) const fn hold_mark(&mut self) {
-        self.mark.hold();
+    /// Suspends writes of the flushed offset until [`MetadataLog::release_flushed_offset`].
+    pub(super) const fn hold_flushed_offset(&mut self) {
+        self.checkpoint.hold();
     }
 
-    pub(super) fn release_mark(&mut self, cx: &mut RaftContext<'_>) {
-        self.mark.release();
-        self.advance_mark(cx);
+    pub(super) fn release_flushed_offset(&mut self, cx: &mut RaftContext<'_>) {
+        self.checkpoint.release();
+        self.advance_flushed_offset(cx);
     }
 
     /// Starts to lower the flushed offset; [`Progress::Lowered`] follows. Records below `to` may still await their fsync or epoch.
-    pub(super) fn lower_mark(&mut self, cx: &mut RaftContext<'_>, to: Offset) {
-        self.mark.lower(cx.storage, to.min(self.recovery_point()));
+    pub(super) fn lower_flushed_offset(&mut self, cx: &mut RaftContext<'_>, to: Offset) {
+        self.checkpoint
+            .lower(cx.storage, to.min(self.recovery_point()));
     }
 
     /// Lowers the flushed offset for a truncation. Call [`Self::truncate`] on [`Progress::Lowered`].
-    pub(super) fn begin_truncation(&mut self, cx: &mut RaftContext<'_>, truncation: Cut) {
+    pub(super) fn begin_truncation(&mut self, cx: &mut RaftContext<'_>, truncation: Truncation) {
         assert!(!self.is_truncating(), "truncations overlap");
         let end = match truncation {
-            Cut::End(end) => end,
-            Cut::All(..) => 0,
+            Truncation::End(end) => end,
+            Truncation::All(..) => 0,
         };
         self.truncation = Some(truncation);
-        self.lower_mark(cx, end);
+        self.lower_flushed_offset(cx, end);
     }
 
     /// Performs the pending truncation; [`Progress::Truncated`] follows.
     pub(super) fn truncate(&mut self, cx: &mut RaftContext<'_>) {
         let cx = &mut context(cx, &mut self.events);
         match self.truncation {
-            Some(Cut::End(end)) => {
+            Some(Truncation::End(end)) => {
                 self.flush_from = self.flush_from.min(end);
                 self.log.truncate_to(cx, end);
             }
-            Some(Cut::All(id, _)) => {
+            Some(Truncation::All(id, _)) => {
                 self.flush_from = id.end_offset;
                 self.log.truncate_fully_and_start_at(cx, id.end_offset);
             }
@@ -243,7 +250,7 @@ impl MetadataLog {
         self.truncation.is_some()
     }
 
-    pub(super) const fn take_truncation(&mut self) -> Option<Cut> {
+    pub(super) const fn take_truncation(&mut self) -> Option<Truncation> {
         self.truncation.take()
     }
 
@@ -339,7 +346,7 @@ impl MetadataLog {
         }
         let mut set = FlushSet::default();
         if let Some(pending) = self.log.flush_set(&mut set) {
-            self.mark.join(&mut set.files, &mut set.dirs);
+            self.checkpoint.join(&mut set.files, &mut set.dirs);
             let op = cx.storage.submit(self.owner, set.into_op());
             self.flush = Some((op, pending));
         }
@@ -359,18 +366,18 @@ impl MetadataLog {
                 Ok(_) => {
                     self.log
                         .flush_done(&mut context(cx, &mut self.events), pending);
-                    self.advance_mark(cx);
+                    self.advance_flushed_offset(cx);
                     progress.push(Progress::Flushed);
                 }
                 Err(fault) => {
                     progress.push(Progress::Fault(self.log.dir().clone(), fault));
                 }
             }
-        } else if self.mark.awaits(completion.id) {
-            match self.mark.on_completion(cx.storage, completion) {
+        } else if self.checkpoint.awaits(completion.id) {
+            match self.checkpoint.on_completion(cx.storage, completion) {
                 Ok(true) => progress.push(Progress::Lowered),
                 Ok(false) => {}
-                Err(fault) => progress.push(Progress::Fault(self.mark.path().clone(), fault)),
+                Err(fault) => progress.push(Progress::Fault(self.checkpoint.path().clone(), fault)),
             }
         } else {
             self.log
@@ -381,9 +388,9 @@ impl MetadataLog {
     }
 
     /// Checkpoints the log's recovery point, which waits for epochs and indexes as well as for records.
-    fn advance_mark(&mut self, cx: &mut RaftContext<'_>) {
+    fn advance_flushed_offset(&mut self, cx: &mut RaftContext<'_>) {
         let synced = self.log.recovery_point();
-        self.mark.advance(cx.storage, cx.now, synced);
+        self.checkpoint.advance(cx.storage, cx.now, synced);
     }
 
     pub(super) fn take_progress(&mut self, cx: &mut RaftContext<'_>) -> Vec<Progress> {
@@ -397,12 +404,12 @@ impl MetadataLog {
                 },
                 LogEvent::ReadDone { id, result } => progress.push(Progress::Served(id, result)),
                 LogEvent::Truncated { .. } => {
-                    self.mark.release();
+                    self.checkpoint.release();
                     progress.push(Progress::Truncated);
                 }
                 other => {
                     if let LogEvent::EpochRecorded { .. } = other {
-                        self.advance_mark(cx);
+                        self.advance_flushed_offset(cx);
                     }
                     progress.push(Progress::Other(other));
                 }

@@ -174,12 +174,12 @@ pub struct FetchLogReply {
     /// The leader's log start.
     pub log_start: Offset,
     /// Records, a diverging epoch or a snapshot id.
-    pub news: FetchNews,
+    pub news: FetchOutcome,
 }
 
 /// The result of a fetch.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum FetchNews {
+pub enum FetchOutcome {
     /// Whole batches from the fetch offset, possibly none. A received response contains no file ranges.
     Records(Vec<Part>),
     /// The logs diverge: the leader's largest epoch at or below the last fetched epoch, and its end offset.
@@ -188,7 +188,7 @@ pub enum FetchNews {
     Snapshot(SnapshotId),
 }
 
-impl Default for FetchNews {
+impl Default for FetchOutcome {
     fn default() -> Self {
         Self::Records(Vec::new())
     }

@@ -53,22 +53,25 @@ use crate::{
     time::Instant,
 };
 
-mod ballot;
-mod calls;
+mod bootstrap;
 mod commit;
 mod commit_state;
 mod config;
 mod control;
 mod description;
+mod early_election;
 mod election;
+mod election_store;
 mod encoding;
 mod entry;
+mod error;
 mod event;
+mod flushed_offset;
 mod follow;
 mod forced;
-mod founding;
 mod install;
 mod leader;
+mod leadership;
 mod lifecycle;
 mod log;
 mod membership;
@@ -79,8 +82,8 @@ mod probe;
 mod purgatory;
 mod quorum_state;
 mod reconfiguration;
-mod refusal;
 mod replay;
+mod request_manager;
 mod role;
 mod salvage;
 mod serve;
@@ -89,9 +92,6 @@ mod snapshots;
 mod stall;
 mod startup;
 mod stored;
-mod succession;
-mod suspicion;
-mod synced_mark;
 #[cfg(test)]
 mod tests;
 mod timing;
@@ -101,14 +101,14 @@ mod vote;
 mod voters;
 pub mod wire;
 
-use ballot::Ballot;
-use calls::Calls;
 use commit_state::CommitState;
+use election_store::ElectionStore;
+use error::{Position, RaftError};
 use lifecycle::{BootstrapState, Lifecycle};
 use log::{MetadataLog, Progress};
 use membership::Membership;
 use outbox::Outbox;
-use refusal::{Position, Refusal};
+use request_manager::RequestManager;
 use role::Role;
 use snapshots::Snapshots;
 use startup::Loading;
@@ -117,18 +117,22 @@ use timing::Timing;
 pub(crate) use config::PeerSettings;
 pub use config::{LocalReplica, RaftConfig, RaftContext, RecordCheck};
 pub use description::{QuorumDescription, ReplicaProgress};
+pub(crate) use early_election::EarlyElection;
 pub use entry::BATCH_BYTES_MAX;
 pub use event::{AppendError, RaftEvent};
 pub use messages::{
     BeginQuorumEpochRequest, CallId, EndQuorumEpochRequest, FetchLogReply, FetchLogRequest,
-    FetchNews, FetchSnapshotRequest, LinkLost, LogPosition, PeerReply, PeerRequest, PeerTicket,
+    FetchOutcome, FetchSnapshotRequest, LinkLost, LogPosition, PeerReply, PeerRequest, PeerTicket,
     ReplyBody, SnapshotPiece, VoteRequest,
 };
 pub use probe::RaftProbe;
 pub use snapshot::SnapshotId;
 pub(crate) use stored::StoredLog;
-pub(crate) use suspicion::Suspicion;
 pub use voters::{Endpoint, ReplicaKey, Voter, VoterSet};
+
+// Released names.
+#[doc(hidden)]
+pub use self::FetchOutcome as FetchNews;
 
 /// The replica of the metadata log on this node.
 #[derive(Debug)]
@@ -139,14 +143,14 @@ pub struct Raft {
     phase: Phase,
     lifecycle: Lifecycle,
     bootstrap: BootstrapState,
-    ballot: Ballot,
+    election_store: ElectionStore,
     role: Role,
     timing: Timing,
     membership: Membership,
     log: MetadataLog,
     commits: CommitState,
     snapshots: Snapshots,
-    calls: Calls,
+    requests: RequestManager,
     outbox: Outbox,
 }
 
@@ -163,14 +167,14 @@ impl Raft {
     #[must_use]
     pub fn new(config: RaftConfig, local: LocalReplica) -> Self {
         let partition = MetadataLog::partition().to_string();
-        let folder = FilePath::root(local.log_dir).join(&partition);
+        let directory = FilePath::root(local.log_dir).join(&partition);
         let synced = (0, config.recovery_point);
-        let log = MetadataLog::new(&config, folder.clone(), local.owner, synced);
+        let log = MetadataLog::new(&config, directory.clone(), local.owner, synced);
         let mut timing = Timing::new(&config);
         Self {
-            snapshots: Snapshots::new(local.owner, folder),
+            snapshots: Snapshots::new(local.owner, directory),
             membership: Membership::new(config.voters.clone()),
-            calls: Calls::new(timing.draw()),
+            requests: RequestManager::new(timing.draw()),
             timing,
             config,
             local,
@@ -179,7 +183,7 @@ impl Raft {
             phase: Phase::New,
             lifecycle: Lifecycle::default(),
             bootstrap: BootstrapState::default(),
-            ballot: Ballot::default(),
+            election_store: ElectionStore::default(),
             role: Role::Unattached { leader: None },
             commits: CommitState::new(),
             outbox: Outbox::default(),
@@ -201,18 +205,17 @@ impl Raft {
             return None;
         }
         if self.lifecycle.is_closing() {
-            let by = self
-                .lifecycle
-                .close_deadline()
-                .filter(|by| !self.is_end_told() && *by > self.timing.last_input())?;
-            return self.calls.deadline().into_iter().chain([by]).min();
+            let by = self.lifecycle.close_deadline().filter(|by| {
+                !self.is_resignation_acknowledged() && *by > self.timing.last_input()
+            })?;
+            return self.requests.deadline().into_iter().chain([by]).min();
         }
         let deadlines = [
             self.snapshots.deadline(&self.config),
             self.log.deadline(),
             self.timing.role_deadline(),
             self.leader_deadline(),
-            self.calls.deadline(),
+            self.requests.deadline(),
             self.fetches_due(),
         ];
         deadlines.into_iter().flatten().min()
@@ -227,20 +230,20 @@ impl Raft {
         self.finish(cx, done);
     }
 
-    fn on_due(&mut self, cx: &mut RaftContext<'_>) -> Result<(), Refusal> {
+    fn on_due(&mut self, cx: &mut RaftContext<'_>) -> Result<(), RaftError> {
         let now = cx.now.instant;
-        for call in self.calls.expire(now) {
-            self.on_silence(cx, call);
+        for call in self.requests.expire(now) {
+            self.on_request_failed(cx, call);
         }
-        self.calls.wake(now);
+        self.requests.expire_backoffs(now);
         if self.lifecycle.is_closing() {
             return Ok(());
         }
         self.on_role_timeout(cx)?;
-        self.wake_parked(cx);
+        self.retry_delayed_fetches(cx);
         self.log.on_timeout(cx);
-        self.maybe_ask_for_snapshot(cx);
-        if self.snapshots.cleaning_is_due(now) && !self.is_busy() {
+        self.maybe_request_snapshot(cx);
+        if self.snapshots.cleaning_is_due(now) && !self.is_truncating_or_installing() {
             self.clean(cx)
         } else {
             self.drain_log(cx)
@@ -263,7 +266,7 @@ impl Raft {
     /// Returns the current epoch.
     #[must_use]
     pub const fn epoch(&self) -> Epoch {
-        self.ballot.latest().epoch
+        self.election_store.latest().epoch
     }
 
     /// Returns the leader of the current epoch, if known.
@@ -290,22 +293,22 @@ impl Raft {
         self.log.recovery_point()
     }
 
-    fn route(&mut self, cx: &mut RaftContext<'_>, completion: Completion) -> Result<(), Refusal> {
+    fn route(&mut self, cx: &mut RaftContext<'_>, completion: Completion) -> Result<(), RaftError> {
         if self.bootstrap.awaits(completion.id) {
             completion.result.map_err(|fault| self.fault(fault))?;
             self.bootstrap.on_directory_synced();
             self.release_votes();
             self.count_own_vote(cx)?;
-            self.maybe_found(cx);
+            self.maybe_finish_bootstrap(cx);
             return Ok(());
         }
-        if self.ballot.awaits(completion.id) {
-            return self.on_ballot(cx, completion);
+        if self.election_store.awaits(completion.id) {
+            return self.on_election_state_written(cx, completion);
         }
         if self.snapshots.awaits(completion.id) {
             return self.on_snapshot_written(cx, completion);
         }
-        let Some(completion) = self.on_piece_read(cx, completion) else {
+        let Some(completion) = self.on_chunk_read(cx, completion) else {
             return Ok(());
         };
         let Some(completion) = self.on_loading(cx, completion)? else {
@@ -321,7 +324,7 @@ impl Raft {
     }
 
     /// Handles the log's pending events.
-    fn drain_log(&mut self, cx: &mut RaftContext<'_>) -> Result<(), Refusal> {
+    fn drain_log(&mut self, cx: &mut RaftContext<'_>) -> Result<(), RaftError> {
         for progress in self.log.take_progress(cx) {
             self.on_progress(cx, progress)?;
         }
@@ -331,14 +334,18 @@ impl Raft {
         Ok(())
     }
 
-    fn on_progress(&mut self, cx: &mut RaftContext<'_>, progress: Progress) -> Result<(), Refusal> {
+    fn on_progress(
+        &mut self,
+        cx: &mut RaftContext<'_>,
+        progress: Progress,
+    ) -> Result<(), RaftError> {
         match progress {
             Progress::Opened => {
                 self.on_opened(cx)?;
                 self.maybe_lead(cx)
             }
             Progress::Flushed => {
-                self.count_own_copy(cx);
+                self.update_leader_progress(cx);
                 self.follow_commit(cx);
                 self.log.flush(cx);
                 self.maybe_move_start(cx)
@@ -346,7 +353,7 @@ impl Raft {
             Progress::Read(bytes) => self.on_replayed(cx, &bytes),
             // `LogEvent::Offline` follows, with the file.
             Progress::ReadFailed(crate::log::ReadError::Offline) => Ok(()),
-            Progress::ReadFailed(error) => Err(Refusal::Read { error }),
+            Progress::ReadFailed(error) => Err(RaftError::Read { error }),
             Progress::Served(id, result) => self.on_served(cx, id, result),
             Progress::Lowered if self.log.is_truncating() => {
                 self.log.truncate(cx);
@@ -354,22 +361,22 @@ impl Raft {
             }
             Progress::Lowered => Ok(()),
             Progress::Truncated => self.on_truncated(cx),
-            Progress::Fault(path, fault) => Err(Refusal::Storage { path, fault }),
+            Progress::Fault(path, fault) => Err(RaftError::Storage { path, fault }),
             Progress::Other(event) => self.on_log_event(cx, event),
         }
     }
 
-    fn on_log_event(&mut self, cx: &mut RaftContext<'_>, event: LogEvent) -> Result<(), Refusal> {
+    fn on_log_event(&mut self, cx: &mut RaftContext<'_>, event: LogEvent) -> Result<(), RaftError> {
         match event {
             LogEvent::Written { .. } => {
                 self.log.flush(cx);
-                self.count_own_copy(cx);
-                self.wake_parked(cx);
+                self.update_leader_progress(cx);
+                self.retry_delayed_fetches(cx);
                 Ok(())
             }
             LogEvent::AppendFailed { fault, .. } => Err(self.fault(fault)),
-            LogEvent::SyncFailed { path, fault } => Err(Refusal::Storage { path, fault }),
-            LogEvent::Offline { file, at, reason } => Err(Refusal::Offline {
+            LogEvent::SyncFailed { path, fault } => Err(RaftError::Storage { path, fault }),
+            LogEvent::Offline { file, at, reason } => Err(RaftError::Offline {
                 file,
                 position: Position(at),
                 reason,
@@ -391,14 +398,14 @@ impl Raft {
         }
     }
 
-    fn fault(&self, fault: StorageFault) -> Refusal {
-        Refusal::Storage {
+    fn fault(&self, fault: StorageFault) -> RaftError {
+        RaftError::Storage {
             path: self.log.dir().clone(),
             fault,
         }
     }
 
-    fn fail(&mut self, error: &Refusal) {
+    fn fail(&mut self, error: &RaftError) {
         if matches!(self.phase, Phase::Failed { .. }) {
             return;
         }

@@ -4,10 +4,10 @@ use crate::{ids::NodeId, protocol::ErrorCode};
 
 use super::{
     Phase, Raft,
-    calls::{Call, CallKind},
     config::RaftContext,
+    error::RaftError,
     messages::{CallId, LinkLost, PeerReply, PeerRequest, PeerTicket, ReplyBody},
-    refusal::Refusal,
+    request_manager::{InFlightRequest, RequestKind},
     role::Role,
     voters::ReplicaKey,
 };
@@ -22,14 +22,14 @@ impl Raft {
         request: PeerRequest,
         ticket: PeerTicket,
     ) {
-        let is_stranger = request
+        let is_other_cluster = request
             .cluster_id()
             .zip(self.config.cluster_id.as_deref())
             .is_some_and(|(theirs, own)| theirs != own);
         let is_up = matches!(self.phase, Phase::Running) && !self.bootstrap.is_active();
         let error = if !is_up || self.lifecycle.is_closing() {
             Some(ErrorCode::BrokerNotAvailable)
-        } else if is_stranger {
+        } else if is_other_cluster {
             Some(ErrorCode::InconsistentClusterId)
         } else if self.opens_epoch_gap(&request) {
             Some(ErrorCode::UnknownLeaderEpoch)
@@ -80,13 +80,13 @@ impl Raft {
         if !matches!(self.phase, Phase::Running) {
             return;
         }
-        let Some(call) = self.calls.close(from, call) else {
+        let Some(call) = self.requests.close(from, call) else {
             return;
         };
         let taken = match reply {
             Ok(reply) => self.on_reply(cx, call, reply),
             Err(LinkLost) => {
-                self.on_silence(cx, call);
+                self.on_request_failed(cx, call);
                 Ok(())
             }
         };
@@ -100,7 +100,7 @@ impl Raft {
 
     /// Returns the next request to send, with its destination and the id to pass to [`Raft::on_peer_reply`].
     pub fn poll_send(&mut self) -> Option<(NodeId, CallId, PeerRequest)> {
-        self.calls.poll_send()
+        self.requests.poll_send()
     }
 
     /// Sets the cluster id, once it is committed and the host has persisted it.
@@ -112,14 +112,14 @@ impl Raft {
         &mut self,
         cx: &RaftContext<'_>,
         to: NodeId,
-        kind: CallKind,
+        kind: RequestKind,
         request: PeerRequest,
     ) {
         let due = cx
             .now
             .instant
             .plus_millis(self.config.request_timeout_ms.max(1));
-        self.calls.send(to, kind, due, request);
+        self.requests.send(to, kind, due, request);
     }
 
     /// Builds a response with the current epoch and leader.
@@ -132,30 +132,31 @@ impl Raft {
         }
     }
 
-    pub(super) fn answer(&mut self, ticket: PeerTicket, error: ErrorCode, body: ReplyBody) {
+    pub(super) fn respond(&mut self, ticket: PeerTicket, error: ErrorCode, body: ReplyBody) {
         let reply = self.reply(error, body);
         self.outbox.respond(ticket, reply);
     }
 
     /// Returns whether a key identifies this replica. A zero directory id matches any directory.
-    pub(super) fn is_local(&self, asked: ReplicaKey) -> bool {
+    pub(super) fn is_local(&self, requested: ReplicaKey) -> bool {
         let local = self.local.key;
-        asked.id == local.id
-            && (asked.directory == Uuid::ZERO || asked.directory == local.directory)
+        requested.id == local.id
+            && (requested.directory == Uuid::ZERO || requested.directory == local.directory)
     }
 
     fn on_reply(
         &mut self,
         cx: &mut RaftContext<'_>,
-        call: Call,
+        call: InFlightRequest,
         reply: PeerReply,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), RaftError> {
         let before = self.epoch();
         if let Some(epoch) = reply.epoch {
             let node = self.local.key.id;
             // A leader persists its vote before any peer learns of its epoch.
             let never_led = epoch > self.epoch()
-                || epoch == self.epoch() && self.ballot.latest().voted != Some(self.local.key);
+                || epoch == self.epoch()
+                    && self.election_store.latest().voted != Some(self.local.key);
             if reply.leader == Some(node) && never_led && !self.membership.has_voters() {
                 return self.on_named_as_leader(cx, call.to, epoch);
             }
@@ -169,7 +170,7 @@ impl Raft {
                 }
             );
             let leader = reply.leader.filter(|_| epoch > self.epoch() || !is_known);
-            self.learn(cx, epoch, leader);
+            self.observe_epoch(cx, epoch, leader);
             // The role that sent the request has ended.
             if self.epoch() != before || self.role.may_follow() != is_follower {
                 return Ok(());
@@ -177,35 +178,35 @@ impl Raft {
         }
         let (from, error) = (call.to, reply.error);
         match (call.kind, reply.body) {
-            (CallKind::Vote, ReplyBody::Vote { granted }) => {
+            (RequestKind::Vote, ReplyBody::Vote { granted }) => {
                 self.on_vote_reply(cx, from, error, granted)
             }
-            (CallKind::Begin, ReplyBody::BeginQuorumEpoch) => {
+            (RequestKind::Begin, ReplyBody::BeginQuorumEpoch) => {
                 self.on_begin_reply(cx, from, error);
                 Ok(())
             }
-            (CallKind::End, ReplyBody::EndQuorumEpoch) => {
+            (RequestKind::End, ReplyBody::EndQuorumEpoch) => {
                 self.on_end_reply(from);
                 Ok(())
             }
             // The leader sends nothing to observers, so it can learn this one's later epoch only from a pre-vote.
-            (CallKind::Fetch, ReplyBody::Fetch(_))
+            (RequestKind::Fetch, ReplyBody::Fetch(_))
                 if error == ErrorCode::UnknownLeaderEpoch
                     && reply.leader.is_some()
                     && matches!(self.role, Role::Observer(None)) =>
             {
-                self.ask_for_vote(cx, from, true);
+                self.request_vote(cx, from, true);
                 Ok(())
             }
-            (CallKind::Fetch, ReplyBody::Fetch(reply)) => {
+            (RequestKind::Fetch, ReplyBody::Fetch(reply)) => {
                 self.on_fetch_reply(cx, from, error, reply)
             }
-            (CallKind::FetchSnapshot, ReplyBody::FetchSnapshot(piece)) => {
-                self.on_snapshot_piece(cx, from, error, piece)
+            (RequestKind::FetchSnapshot, ReplyBody::FetchSnapshot(piece)) => {
+                self.on_snapshot_chunk(cx, from, error, piece)
             }
             // A response of the wrong type is treated as lost.
             _ => {
-                self.on_silence(cx, call);
+                self.on_request_failed(cx, call);
                 Ok(())
             }
         }
@@ -218,22 +219,22 @@ impl Raft {
         cx: &mut RaftContext<'_>,
         from: NodeId,
         epoch: Epoch,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), RaftError> {
         let node = self.local.key.id;
         if from == node {
-            return Err(Refusal::LedByDouble { node, epoch });
+            return Err(RaftError::DuplicateNodeId { node, epoch });
         }
         self.become_unattached(cx, epoch);
         self.retry_later(cx, from);
         if self.is_voter() {
-            self.send(cx, node, CallKind::Fetch, self.fetch_request(0));
+            self.send(cx, node, RequestKind::Fetch, self.fetch_request(0));
         }
         Ok(())
     }
 
     /// Backs off after a request got no response. The role decides whether to retry.
-    pub(super) fn on_silence(&mut self, cx: &RaftContext<'_>, call: Call) {
-        if call.kind == CallKind::Fetch
+    pub(super) fn on_request_failed(&mut self, cx: &RaftContext<'_>, call: InFlightRequest) {
+        if call.kind == RequestKind::Fetch
             && let Some(follower) = self.role.follower_mut()
         {
             follower.on_fetch_lost();
@@ -243,19 +244,20 @@ impl Raft {
 
     pub(super) fn retry_later(&mut self, cx: &RaftContext<'_>, peer: NodeId) {
         let pause = self.config.retry_backoff_ms.max(1);
-        self.calls.quiet(peer, cx.now.instant.plus_millis(pause));
+        self.requests
+            .back_off(peer, cx.now.instant.plus_millis(pause));
     }
 
     /// Runs after every input: fails on an error, and otherwise does the work that the input unblocked.
-    pub(super) fn finish(&mut self, cx: &mut RaftContext<'_>, taken: Result<(), Refusal>) {
+    pub(super) fn finish(&mut self, cx: &mut RaftContext<'_>, taken: Result<(), RaftError>) {
         self.timing.on_input(cx.now.instant);
-        let done = taken.and_then(|()| self.go_on(cx));
-        if let Err(refusal) = done {
-            self.fail(&refusal);
+        let done = taken.and_then(|()| self.make_progress(cx));
+        if let Err(error) = done {
+            self.fail(&error);
         }
     }
 
-    fn go_on(&mut self, cx: &mut RaftContext<'_>) -> Result<(), Refusal> {
+    fn make_progress(&mut self, cx: &mut RaftContext<'_>) -> Result<(), RaftError> {
         if !matches!(self.phase, Phase::Running) {
             return Ok(());
         }
@@ -264,7 +266,7 @@ impl Raft {
             self.drain_log(cx)?;
             self.align_role(cx);
         }
-        self.call_peers(cx);
+        self.send_requests(cx);
         self.maybe_closed();
         Ok(())
     }

@@ -42,7 +42,7 @@ impl Raft {
     /// Returns the replica's current state.
     #[must_use]
     pub fn probe(&self) -> RaftProbe {
-        let durable = self.ballot.durable();
+        let durable = self.election_store.durable();
         RaftProbe {
             role: self.role.name(),
             epoch: self.epoch(),

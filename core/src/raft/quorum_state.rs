@@ -25,7 +25,7 @@ pub(super) struct ElectionState {
     pub(super) voted: Option<ReplicaKey>,
     /// This replica voted in the bootstrap election and has no voter set in its log yet, so an empty log is expected. Without this
     /// flag, an empty log may have lost acknowledged entries.
-    pub(super) is_founder: bool,
+    pub(super) is_bootstrap_voter: bool,
 }
 
 impl ElectionState {
@@ -39,8 +39,8 @@ impl ElectionState {
             self.leader.map_or(NOBODY, |leader| leader.0),
             self.epoch,
         );
-        if self.is_founder {
-            text.push_str(FOUNDER);
+        if self.is_bootstrap_voter {
+            text.push_str(BOOTSTRAP_VOTER);
         }
         let crc = crc32c::crc32c(text.as_bytes());
         // Writing to a string cannot fail.
@@ -75,7 +75,7 @@ impl ElectionState {
             epoch: Epoch(epoch),
             leader: node(leader)?,
             voted,
-            is_founder: rest.starts_with(FOUNDER),
+            is_bootstrap_voter: rest.starts_with(BOOTSTRAP_VOTER),
         };
         if epoch < 0 || (voted.is_none() && directory != Uuid::ZERO) {
             return Err(StateFault::Value);
@@ -111,7 +111,7 @@ pub(super) enum StateFault {
 
 const DATA_VERSION: i32 = 1;
 const CHECKSUM: &str = ",\"crc32c\":";
-const FOUNDER: &str = ",\"foundingVoter\":true";
+const BOOTSTRAP_VOTER: &str = ",\"foundingVoter\":true";
 const NOBODY: i32 = -1;
 
 fn node(id: i32) -> Result<Option<NodeId>, StateFault> {
@@ -168,13 +168,13 @@ mod tests {
             epoch: Epoch(i32::MAX),
             leader: Some(NodeId(3)),
             voted: None,
-            is_founder: false,
+            is_bootstrap_voter: false,
         };
-        let founder = ElectionState {
-            is_founder: true,
+        let bootstrap_voter = ElectionState {
+            is_bootstrap_voter: true,
             ..voted()
         };
-        for state in [ElectionState::default(), voted(), follower, founder] {
+        for state in [ElectionState::default(), voted(), follower, bootstrap_voter] {
             assert_eq!(ElectionState::decode(state.encode().as_bytes()), Ok(state));
             let line = format!("{}\n", state.encode());
             assert_eq!(ElectionState::decode(line.as_bytes()), Ok(state));
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn no_damaged_byte_and_no_cut_is_believed() {
+    fn no_corrupt_byte_and_no_truncation_is_accepted() {
         let good = voted().encode().into_bytes();
         for at in 0..good.len() {
             for flip in 1..=255_u8 {
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn file_of_apache_kafka_is_told_from_one_that_was_torn() {
+    fn file_of_apache_kafka_is_distinguished_from_one_that_was_torn() {
         let of_3_9 = "{\"clusterId\":\"\",\"leaderId\":1,\"leaderEpoch\":2,\"votedId\":-1,\"appliedOffset\":0,\
                       \"currentVoters\":[{\"voterId\":1}],\"data_version\":0}";
         let of_4 = "{\"leaderId\":1,\"leaderEpoch\":2,\"votedId\":-1,\

@@ -15,7 +15,7 @@ use super::{
     config::RaftContext,
     control::ControlRecord,
     entry::Content,
-    refusal::Refusal,
+    error::RaftError,
     role::Role,
     voters::{Endpoint, ReplicaKey, VoterSet},
 };
@@ -68,7 +68,7 @@ impl Raft {
 
     /// Returns whether a voter has let a whole fetch timeout of this epoch pass.
     pub(crate) fn is_silent(&self, voter: NodeId, now: Instant) -> bool {
-        matches!(&self.role, Role::Leader(leader) if self.timing.fetch_end(leader.heard_of(voter)) <= now)
+        matches!(&self.role, Role::Leader(leader) if self.timing.fetch_deadline(leader.last_contact_with(voter)) <= now)
     }
 
     fn recent_end(&self, replica: ReplicaKey, now: Instant) -> Option<Offset> {
@@ -79,7 +79,7 @@ impl Raft {
             return Some(self.log.end());
         }
         let fetched = leader.progress(replica)?;
-        (now < self.timing.fetch_end(fetched.heard)).then_some(fetched.end)
+        (now < self.timing.fetch_deadline(fetched.last_contact)).then_some(fetched.end)
     }
 
     /// Appends a voter set and returns the new log end. Requires [`Self::may_change_voters`].
@@ -132,7 +132,7 @@ impl Raft {
                 self.role.toggle_voter()
             }
             (Role::Leader(_), false) => self.resign(cx),
-            (Role::Resigned(_), false) if !self.is_end_told() => {}
+            (Role::Resigned(_), false) if !self.is_resignation_acknowledged() => {}
             (Role::Observer(_), true)
             | (
                 Role::Unattached { .. }
@@ -150,7 +150,9 @@ impl Raft {
     /// Returns whether the leader must confirm that this replica is no voter before it stores anything. The voter set that
     /// lists it may lie beyond the first fetch, and after a restart a partial log would pass for a complete one.
     pub(super) fn needs_confirmation(&self) -> bool {
-        self.is_empty() && !self.ballot.latest().is_founder && !self.membership.is_confirmed_new()
+        self.is_empty()
+            && !self.election_store.latest().is_bootstrap_voter
+            && !self.membership.is_confirmed_new()
     }
 
     /// Takes the leader's response to a pre-vote, whose error code says whether its voter set lists this replica.
@@ -159,7 +161,7 @@ impl Raft {
         cx: &RaftContext<'_>,
         leader: NodeId,
         error: ErrorCode,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), RaftError> {
         match error {
             ErrorCode::None => return Err(self.emptied()),
             ErrorCode::InconsistentVoterSet => self.membership.confirm_new(),
@@ -168,15 +170,15 @@ impl Raft {
         Ok(())
     }
 
-    const fn emptied(&self) -> Refusal {
-        Refusal::Emptied {
+    const fn emptied(&self) -> RaftError {
+        RaftError::Emptied {
             node: self.local.key.id,
             directory: self.local.key.directory,
         }
     }
 
     /// Rejects a fetched voter set at `offset` which shows that this replica was a voter before its log was emptied.
-    pub(super) fn check_voters(&self, voters: &VoterSet, offset: Offset) -> Result<(), Refusal> {
+    pub(super) fn check_voters(&self, voters: &VoterSet, offset: Offset) -> Result<(), RaftError> {
         if offset < self.membership.history_end() && voters.contains(self.local.key) {
             return Err(self.emptied());
         }

@@ -14,17 +14,17 @@ use super::{
     config::RaftContext,
     control::ControlRecord,
     entry::{BATCH_BYTES_MAX, Content, Entry, EntryFault},
+    error::RaftError,
     messages::LogPosition,
-    refusal::Refusal,
     snapshot::{Snapshot, SnapshotFault, SnapshotId},
-    snapshots::Kept,
+    snapshots::SnapshotInfo,
     startup::Step,
-    truncate::Cut,
+    truncate::Truncation,
 };
 
 impl Raft {
     /// Reads the latest untried snapshot that ends at or above the log start offset.
-    pub(super) fn next_snapshot(&mut self, cx: &mut RaftContext<'_>) -> Result<(), Refusal> {
+    pub(super) fn next_snapshot(&mut self, cx: &mut RaftContext<'_>) -> Result<(), RaftError> {
         let log_start = self.log.start();
         let Phase::Loading(loading) = &mut self.phase else {
             return Ok(());
@@ -38,12 +38,12 @@ impl Raft {
             return Ok(());
         }
         if log_start > 0 {
-            return Err(loading.damaged.map_or(
-                Refusal::Hole {
+            return Err(loading.corrupt.map_or(
+                RaftError::Hole {
                     snapshot: 0,
                     log_start,
                 },
-                |(id, fault)| Refusal::Snapshot {
+                |(id, fault)| RaftError::Snapshot {
                     path: self.log.dir().join(&id.file_name()),
                     fault,
                     log_start,
@@ -58,22 +58,22 @@ impl Raft {
         cx: &mut RaftContext<'_>,
         (id, len): (SnapshotId, u64),
         progress: Result<ReadProgress, StorageFault>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), RaftError> {
         let path = self.log.dir().join(&id.file_name());
         let decoded = match progress {
             Ok(ReadProgress::Pending) => return Ok(()),
             Ok(ReadProgress::Content(content)) => Snapshot::decode(id, &content),
             Ok(ReadProgress::TooLarge) => Err(SnapshotFault::TooLarge),
             Ok(ReadProgress::Missing) => Err(SnapshotFault::Footer),
-            Err(fault) => return Err(Refusal::Storage { path, fault }),
+            Err(fault) => return Err(RaftError::Storage { path, fault }),
         };
         let snapshot = match decoded {
             Ok(snapshot) => snapshot,
             Err(fault) => {
                 self.outbox.emit(self.snapshots.report(id, "it is skipped"));
-                self.snapshots.damaged(path);
+                self.snapshots.corrupt(path);
                 if let Phase::Loading(loading) = &mut self.phase {
-                    loading.damaged.get_or_insert((id, fault));
+                    loading.corrupt.get_or_insert((id, fault));
                 }
                 return self.next_snapshot(cx);
             }
@@ -81,13 +81,13 @@ impl Raft {
         if self.is_within_log(id) {
             self.check_records(&snapshot.records)?;
             self.note_snapshots(cx, (id, len), snapshot.last_timestamp);
-            self.adopt(id, snapshot, false);
+            self.restore_snapshot(id, snapshot, false);
             return self.replay_from(cx, id.end_offset);
         }
         let is_own = snapshot.voters.len() == 1 && snapshot.voters.contains(self.local.key);
         if is_own && !self.is_forced_snapshot(id) {
             // No peer could have sent this snapshot, so the log once contained all of it.
-            return Err(Refusal::LogShort {
+            return Err(RaftError::LogShort {
                 log_end: self.log.end(),
                 snapshot: id.end_offset,
             });
@@ -98,7 +98,7 @@ impl Raft {
             loading.step = Step::Replacing;
         }
         self.log
-            .begin_truncation(cx, Cut::All(id, Box::new(snapshot)));
+            .begin_truncation(cx, Truncation::All(id, Box::new(snapshot)));
         Ok(())
     }
 
@@ -123,12 +123,12 @@ impl Raft {
         timestamp: Timestamp,
     ) {
         let log_start = self.log.start();
-        self.snapshots.found(id, Kept { len, timestamp });
+        self.snapshots.found(id, SnapshotInfo { len, timestamp });
         if let Phase::Loading(loading) = &mut self.phase {
             loading.epoch = id.epoch;
             for (older, len) in loading.untried.drain(..) {
                 // Older snapshots are not read, so the latest one's timestamp serves as an upper bound.
-                self.snapshots.found(older, Kept { len, timestamp });
+                self.snapshots.found(older, SnapshotInfo { len, timestamp });
             }
         }
         self.snapshots.remove_before(cx.storage, log_start);
@@ -138,7 +138,7 @@ impl Raft {
         &mut self,
         cx: &mut RaftContext<'_>,
         offset: Offset,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), RaftError> {
         let end = self.log.end();
         let Phase::Loading(loading) = &mut self.phase else {
             return Ok(());
@@ -159,20 +159,20 @@ impl Raft {
         &mut self,
         cx: &mut RaftContext<'_>,
         bytes: &Bytes,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), RaftError> {
         let Phase::Loading(loading) = &self.phase else {
             return Ok(());
         };
         let (from, mut next, mut epoch) = (loading.next, loading.next, loading.epoch);
         for view in BatchIter::new(bytes, 0).with_size_max(BATCH_BYTES_MAX) {
-            let damaged = |fault| Refusal::Damaged {
+            let corrupt = |fault| RaftError::Corrupt {
                 offset: next,
                 fault,
             };
-            let view = view.map_err(|fault| damaged(fault.into()))?;
-            let entry = Entry::read(&view, bytes).map_err(damaged)?;
+            let view = view.map_err(|fault| corrupt(fault.into()))?;
+            let entry = Entry::read(&view, bytes).map_err(corrupt)?;
             if entry.base_offset != next || entry.epoch < epoch {
-                return Err(Refusal::Sequence {
+                return Err(RaftError::Sequence {
                     expected: next,
                     found: entry.base_offset,
                     epoch: entry.epoch,
@@ -183,7 +183,7 @@ impl Raft {
         }
         if next == from {
             let fault = EntryFault::Foreign;
-            return Err(Refusal::Damaged {
+            return Err(RaftError::Corrupt {
                 offset: next,
                 fault,
             });
@@ -195,7 +195,7 @@ impl Raft {
     }
 
     /// Tracks an entry until it is committed. A voter set in it takes effect immediately (KIP-853).
-    pub(super) fn take_entry(&mut self, entry: Entry) -> Result<(), Refusal> {
+    pub(super) fn take_entry(&mut self, entry: Entry) -> Result<(), RaftError> {
         match &entry.content {
             Content::Data(records) => self.check_records(records)?,
             Content::Control(records) => {
@@ -211,13 +211,13 @@ impl Raft {
         Ok(())
     }
 
-    pub(super) fn check_records(&self, records: &[Bytes]) -> Result<(), Refusal> {
+    pub(super) fn check_records(&self, records: &[Bytes]) -> Result<(), RaftError> {
         let check = self.config.check_record;
         let Some(cluster_id) = &self.config.cluster_id else {
             return Ok(());
         };
         records.iter().try_for_each(|record| {
-            check(cluster_id, record).map_err(|reason| Refusal::OtherCluster { reason })
+            check(cluster_id, record).map_err(|reason| RaftError::OtherCluster { reason })
         })
     }
 }

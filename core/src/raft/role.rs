@@ -335,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn vote_of_a_stranger_or_of_another_disk_is_not_counted() {
+    fn vote_of_a_non_voter_or_of_another_disk_is_not_counted() {
         let set = voters(1..=3);
         let mut votes = Votes::default();
         votes.grant(&set, key(1, 1));
@@ -349,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn founding_election_needs_every_vote() {
+    fn bootstrap_election_needs_every_vote() {
         let set = voters(1..=3);
         let mut votes = Votes::new(true);
         votes.grant(&set, key(1, 1));
@@ -372,7 +372,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_no_majority() {
+    fn empty_voter_set_has_no_majority() {
         assert!(!Votes::default().are_enough_of(&VoterSet::default()));
     }
 
@@ -385,7 +385,7 @@ mod tests {
                 epoch: Epoch(4),
                 leader: leader.map(NodeId),
                 voted,
-                is_founder: false,
+                is_bootstrap_voter: false,
             };
             let role = Role::at_start(&state, &set, local);
             (role.name(), role.leader(local.id))

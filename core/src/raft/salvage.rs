@@ -7,9 +7,9 @@ use bytes::Bytes;
 use super::{
     LogPosition, SnapshotId, StoredLog, VoterSet,
     entry::{BATCH_BYTES_MAX, Content, Entry},
+    flushed_offset,
     quorum_state::{self, ElectionState, StateFault},
     snapshot::Snapshot,
-    synced_mark,
     truncate::voters_of,
 };
 use crate::{
@@ -61,8 +61,8 @@ impl StoredLog {
             }
         }
         let flushed = files
-            .get(synced_mark::FILE_NAME)
-            .and_then(|content| synced_mark::decode(content));
+            .get(flushed_offset::FILE_NAME)
+            .and_then(|content| flushed_offset::decode(content));
         lost += (flushed.unwrap_or(0) - log.last.end).max(0);
         log.last.end = log.last.end.max(flushed.unwrap_or(0));
         // Unlike the epoch of a batch, this one has a checksum.

@@ -15,22 +15,22 @@ use crate::{
 use super::{
     Raft,
     config::RaftContext,
+    error::RaftError,
     messages::{
-        FetchLogReply, FetchLogRequest, FetchNews, FetchSnapshotRequest, LogPosition, PeerTicket,
-        ReplyBody, SnapshotPiece,
+        FetchLogReply, FetchLogRequest, FetchOutcome, FetchSnapshotRequest, LogPosition,
+        PeerTicket, ReplyBody, SnapshotPiece,
     },
     purgatory::{DelayedFetch, FetchPurgatory},
-    refusal::Refusal,
     role::Role,
     snapshot::SnapshotId,
 };
 
 /// Kafka's size limit for the quorum's Fetch responses.
-const ANSWER_BYTES_MAX: u32 = 8 * 1024 * 1024;
+const RESPONSE_BYTES_MAX: u32 = 8 * 1024 * 1024;
 
 impl Raft {
     /// Returns an error unless this replica is the leader of `epoch`.
-    fn refuse_follower(&self, epoch: crate::ids::Epoch) -> Option<ErrorCode> {
+    fn validate_leader_epoch(&self, epoch: crate::ids::Epoch) -> Option<ErrorCode> {
         if epoch < self.epoch() {
             Some(ErrorCode::FencedLeaderEpoch)
         } else if epoch > self.epoch() {
@@ -47,23 +47,23 @@ impl Raft {
         cx: &mut RaftContext<'_>,
         ticket: PeerTicket,
         request: FetchLogRequest,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), RaftError> {
         let error = self
-            .refuse_follower(request.epoch)
+            .validate_leader_epoch(request.epoch)
             .or_else(|| (request.fetch.end < 0).then_some(ErrorCode::InvalidRequest));
         let news = self.compare(request.fetch);
         let log_end = self.log.end();
         let Role::Leader(leader) = &mut self.role else {
             let error = error.unwrap_or(ErrorCode::NotLeaderOrFollower);
-            self.answer_fetch(ticket, error, FetchNews::default());
+            self.respond_to_fetch(ticket, error, FetchOutcome::default());
             return Ok(());
         };
         if let Some(error) = error {
-            self.answer_fetch(ticket, error, FetchNews::default());
+            self.respond_to_fetch(ticket, error, FetchOutcome::default());
             return Ok(());
         }
         let now = cx.now.instant;
-        leader.on_heard(self.membership.voters(), request.replica, now);
+        leader.on_contact(self.membership.voters(), request.replica, now);
         let counts = news.is_none() || cx.planted.has(Planted::B30);
         if counts {
             let (replica, end) = (request.replica, request.fetch.end);
@@ -77,7 +77,7 @@ impl Raft {
         }
         self.commit_by_majority(cx);
         if let Some(news) = news {
-            self.answer_fetch(ticket, ErrorCode::None, news);
+            self.respond_to_fetch(ticket, ErrorCode::None, news);
             return Ok(());
         }
         self.maybe_begin(cx)?;
@@ -95,7 +95,7 @@ impl Raft {
     }
 
     /// Validates a fetch offset and epoch. Returns `None` if the replica's log is a prefix of the leader's.
-    fn compare(&self, fetch: LogPosition) -> Option<FetchNews> {
+    fn compare(&self, fetch: LogPosition) -> Option<FetchOutcome> {
         let (start, end) = (self.known_start(), self.log.end());
         let is_whole_snapshot = self
             .snapshots
@@ -110,14 +110,14 @@ impl Raft {
         if fetch.end <= start
             && let Some(latest) = self.snapshots.latest()
         {
-            return Some(FetchNews::Snapshot(latest));
+            return Some(FetchOutcome::Snapshot(latest));
         }
         let own = self.log.end_of(fetch.epoch).map_or_else(
             || self.last_position(),
             |(epoch, end)| LogPosition { epoch, end },
         );
         let is_same = own.epoch == fetch.epoch && fetch.end <= own.end && fetch.end <= end;
-        (!is_same).then_some(FetchNews::Diverging(own))
+        (!is_same).then_some(FetchOutcome::Diverging(own))
     }
 
     /// Returns the first offset with a known epoch. After a restart the first segment may hold earlier entries, which are served
@@ -132,7 +132,7 @@ impl Raft {
     /// A replica has one fetch in flight, so an older one has timed out or lost its connection.
     fn drop_older_fetch(&mut self, request: &FetchLogRequest) {
         while let Some(older) = self.purgatory().take_from(request.replica) {
-            self.answer_fetch(older.ticket, ErrorCode::None, FetchNews::default());
+            self.respond_to_fetch(older.ticket, ErrorCode::None, FetchOutcome::default());
         }
     }
 
@@ -140,11 +140,11 @@ impl Raft {
     fn serve(&mut self, cx: &mut RaftContext<'_>, fetch: DelayedFetch) {
         let request = &fetch.request;
         if self.log.written_end() > request.fetch.end {
-            let max_bytes = request.max_bytes.min(ANSWER_BYTES_MAX);
+            let max_bytes = request.max_bytes.min(RESPONSE_BYTES_MAX);
             let (id, outcome) = self.log.begin_read(cx, request.fetch.end, max_bytes);
             match outcome {
-                ReadOutcome::Ready(slice) => self.answer_slice(&fetch, Ok(slice)),
-                ReadOutcome::Failed(error) => self.answer_slice(&fetch, Err(error)),
+                ReadOutcome::Ready(slice) => self.respond_with_slice(&fetch, Ok(slice)),
+                ReadOutcome::Failed(error) => self.respond_with_slice(&fetch, Err(error)),
                 ReadOutcome::Pending => self.purgatory().await_read(id, fetch),
             }
             return;
@@ -153,13 +153,13 @@ impl Raft {
             .high_watermark
             .is_some_and(|known| self.high_watermark() > known);
         if is_behind || fetch.due <= cx.now.instant {
-            self.answer_fetch(fetch.ticket, ErrorCode::None, FetchNews::default());
+            self.respond_to_fetch(fetch.ticket, ErrorCode::None, FetchOutcome::default());
         } else {
             self.purgatory().delay(fetch);
         }
     }
 
-    pub(super) fn wake_parked(&mut self, cx: &mut RaftContext<'_>) {
+    pub(super) fn retry_delayed_fetches(&mut self, cx: &mut RaftContext<'_>) {
         if let Role::Leader(leader) = &mut self.role {
             for fetch in leader.purgatory_mut().take_waiting() {
                 self.serve(cx, fetch);
@@ -167,12 +167,12 @@ impl Raft {
         }
     }
 
-    pub(super) fn refuse_parked(&mut self, purgatory: &mut FetchPurgatory) {
+    pub(super) fn reject_delayed_fetches(&mut self, purgatory: &mut FetchPurgatory) {
         for fetch in purgatory.drain() {
-            self.answer_fetch(
+            self.respond_to_fetch(
                 fetch.ticket,
                 ErrorCode::NotLeaderOrFollower,
-                FetchNews::default(),
+                FetchOutcome::default(),
             );
         }
     }
@@ -196,7 +196,7 @@ impl Raft {
         cx: &RaftContext<'_>,
         id: ReadId,
         result: Result<FetchSlice, ReadError>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), RaftError> {
         let Role::Leader(leader) = &mut self.role else {
             return Ok(());
         };
@@ -206,42 +206,42 @@ impl Raft {
         if let Err(error @ ReadError::Unreadable) = result {
             let offset = fetch.request.fetch.end;
             if let Some(id) = self.snapshots.latest().filter(|id| id.end_offset > offset) {
-                self.answer_fetch(fetch.ticket, ErrorCode::None, FetchNews::Snapshot(id));
+                self.respond_to_fetch(fetch.ticket, ErrorCode::None, FetchOutcome::Snapshot(id));
                 return Ok(());
             }
             if offset >= self.high_watermark() {
-                return Err(Refusal::Read { error });
+                return Err(RaftError::Read { error });
             }
             self.snapshots.make_due();
-            self.maybe_ask_for_snapshot(cx);
+            self.maybe_request_snapshot(cx);
         }
-        self.answer_slice(&fetch, result);
+        self.respond_with_slice(&fetch, result);
         Ok(())
     }
 
-    fn answer_slice(&mut self, fetch: &DelayedFetch, result: Result<FetchSlice, ReadError>) {
+    fn respond_with_slice(&mut self, fetch: &DelayedFetch, result: Result<FetchSlice, ReadError>) {
         let (error, news) = match result {
-            Ok(slice) => (ErrorCode::None, FetchNews::Records(slice.parts)),
+            Ok(slice) => (ErrorCode::None, FetchOutcome::Records(slice.parts)),
             // The log start has moved meanwhile.
             Err(ReadError::OutOfRange { .. }) => (
                 ErrorCode::None,
                 self.compare(fetch.request.fetch).unwrap_or_default(),
             ),
             Err(ReadError::NotOpen | ReadError::Offline | ReadError::Unreadable) => {
-                (ErrorCode::KafkaStorageError, FetchNews::default())
+                (ErrorCode::KafkaStorageError, FetchOutcome::default())
             }
         };
-        self.answer_fetch(fetch.ticket, error, news);
+        self.respond_to_fetch(fetch.ticket, error, news);
     }
 
-    fn answer_fetch(&mut self, ticket: PeerTicket, error: ErrorCode, news: FetchNews) {
+    fn respond_to_fetch(&mut self, ticket: PeerTicket, error: ErrorCode, news: FetchOutcome) {
         let is_leader = matches!(self.role, Role::Leader(_));
         let body = FetchLogReply {
             high_watermark: is_leader.then_some(self.high_watermark()),
             log_start: self.log.start(),
             news,
         };
-        self.answer(ticket, error, ReplyBody::Fetch(body));
+        self.respond(ticket, error, ReplyBody::Fetch(body));
     }
 
     pub(super) fn on_fetch_snapshot_request(
@@ -257,7 +257,7 @@ impl Raft {
             bytes: Vec::new(),
         };
         let size = self.snapshots.len_of(request.snapshot);
-        let error = match (self.refuse_follower(request.epoch), size) {
+        let error = match (self.validate_leader_epoch(request.epoch), size) {
             (Some(error), _) => error,
             (None, None) => ErrorCode::SnapshotNotFound,
             (None, Some(size)) if request.position >= size => ErrorCode::PositionOutOfRange,
@@ -265,18 +265,18 @@ impl Raft {
         };
         if let (ErrorCode::None, Role::Leader(leader)) = (error, &mut self.role) {
             // FetchSnapshot counts for check-quorum, since a download may take long.
-            leader.on_heard(self.membership.voters(), request.replica, cx.now.instant);
+            leader.on_contact(self.membership.voters(), request.replica, cx.now.instant);
         }
         let Some(size) = size.filter(|_| error == ErrorCode::None) else {
-            return self.answer(ticket, error, ReplyBody::FetchSnapshot(piece));
+            return self.respond(ticket, error, ReplyBody::FetchSnapshot(piece));
         };
         piece.size = size;
-        let max_bytes = request.max_bytes.min(ANSWER_BYTES_MAX);
+        let max_bytes = request.max_bytes.min(RESPONSE_BYTES_MAX);
         self.snapshots.read(cx.storage, ticket, piece, max_bytes);
     }
 
     /// Handles a completion of a snapshot read, and returns any other.
-    pub(super) fn on_piece_read(
+    pub(super) fn on_chunk_read(
         &mut self,
         cx: &RaftContext<'_>,
         completion: Completion,
@@ -293,9 +293,9 @@ impl Raft {
                     .report(snapshot, "a new snapshot replaces it"),
             );
             self.snapshots.make_due();
-            self.maybe_ask_for_snapshot(cx);
+            self.maybe_request_snapshot(cx);
         }
-        self.answer(ticket, error, ReplyBody::FetchSnapshot(piece));
+        self.respond(ticket, error, ReplyBody::FetchSnapshot(piece));
         None
     }
 

@@ -61,7 +61,7 @@ impl fmt::Display for SnapshotId {
 
 /// Returns whether a file remains from an interrupted write or deletion of a snapshot.
 #[must_use]
-pub(super) fn is_leftover(name: &str) -> bool {
+pub(super) fn is_temporary_file(name: &str) -> bool {
     [PARTIAL_SUFFIX, DELETED_SUFFIX]
         .iter()
         .filter_map(|suffix| name.strip_suffix(suffix))
@@ -271,8 +271,8 @@ mod tests {
         ] {
             assert_eq!(SnapshotId::from_file_name(other), None, "{other}");
         }
-        assert!(is_leftover(&ID.partial_file_name()));
-        assert!(!is_leftover(&ID.file_name()));
+        assert!(is_temporary_file(&ID.partial_file_name()));
+        assert!(!is_temporary_file(&ID.file_name()));
     }
 
     #[test]
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn snapshot_cut_anywhere_is_refused() {
+    fn snapshot_truncated_anywhere_is_rejected() {
         let whole = encoded(&snapshot(3, 10));
         for len in 0..whole.len() {
             assert!(Snapshot::decode(ID, &whole.slice(..len)).is_err(), "{len}");
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn snapshot_with_any_damaged_byte_is_refused() {
+    fn snapshot_with_any_corrupt_byte_is_rejected() {
         let whole = encoded(&snapshot(3, 10));
         for at in 0..whole.len() {
             let mut bad = whole.to_vec();
@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn snapshot_under_another_epoch_is_refused() {
+    fn snapshot_under_another_epoch_is_rejected() {
         let whole = encoded(&snapshot(1, 1));
         let other = SnapshotId {
             epoch: Epoch(4),
@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn record_larger_than_a_batch_is_refused() {
+    fn record_larger_than_a_batch_is_rejected() {
         let large = snapshot(1, BATCH_BYTES_MAX);
         assert_eq!(
             large.encode(ID, Timestamp::from_millis(0)),

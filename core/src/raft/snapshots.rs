@@ -29,9 +29,9 @@ const CLEAN_INTERVAL_MS: u64 = 60_000;
 pub(super) struct Snapshots {
     owner: Owner,
     directory: FilePath,
-    kept: BTreeMap<SnapshotId, Kept>,
+    stored: BTreeMap<SnapshotId, SnapshotInfo>,
     /// Corrupt snapshot files, deleted once a new snapshot is durable.
-    damaged: Vec<FilePath>,
+    corrupt: Vec<FilePath>,
     writing: Option<Writing>,
     requested: Option<Requested>,
     /// Bytes committed since the last snapshot request. Role changes do not reset it, or frequent elections could prevent
@@ -43,7 +43,7 @@ pub(super) struct Snapshots {
     /// The end offset of the oldest snapshot to retain.
     target_log_start: Offset,
     installing: Option<Installing>,
-    reads: Vec<PieceRead>,
+    reads: Vec<ChunkRead>,
 }
 
 /// The installation of a fully fetched snapshot.
@@ -57,7 +57,7 @@ enum Installing {
 }
 
 #[derive(Debug)]
-struct PieceRead {
+struct ChunkRead {
     open: OpId,
     read: OpId,
     ticket: PeerTicket,
@@ -65,7 +65,7 @@ struct PieceRead {
     len: u32,
 }
 
-impl PieceRead {
+impl ChunkRead {
     fn awaits(&self, op: OpId) -> bool {
         self.open == op || self.read == op
     }
@@ -90,7 +90,7 @@ impl PieceRead {
 
 /// A durable snapshot.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Kept {
+pub(super) struct SnapshotInfo {
     pub(super) len: u64,
     /// Timestamp of the last entry in it.
     pub(super) timestamp: Timestamp,
@@ -99,7 +99,7 @@ pub(super) struct Kept {
 #[derive(Debug)]
 struct Writing {
     id: SnapshotId,
-    kept: Kept,
+    stored: SnapshotInfo,
     file: AtomicFile,
 }
 
@@ -118,8 +118,8 @@ impl Snapshots {
         Self {
             owner,
             directory,
-            kept: BTreeMap::new(),
-            damaged: Vec::new(),
+            stored: BTreeMap::new(),
+            corrupt: Vec::new(),
             writing: None,
             requested: None,
             bytes: 0,
@@ -149,12 +149,12 @@ impl Snapshots {
     }
 
     /// Registers a snapshot found at startup, whether or not it was read.
-    pub(super) fn found(&mut self, id: SnapshotId, kept: Kept) {
-        self.kept.insert(id, kept);
+    pub(super) fn found(&mut self, id: SnapshotId, stored: SnapshotInfo) {
+        self.stored.insert(id, stored);
     }
 
-    pub(super) fn damaged(&mut self, path: FilePath) {
-        self.damaged.push(path);
+    pub(super) fn corrupt(&mut self, path: FilePath) {
+        self.corrupt.push(path);
     }
 
     pub(super) fn report(&self, id: SnapshotId, remedy: &str) -> RaftEvent {
@@ -183,12 +183,12 @@ impl Snapshots {
         let by_time = self
             .is_wanted(config)
             .then(|| self.last_at.plus_millis(config.max_snapshot_interval_ms));
-        let cleaning = (self.kept.len() > 1).then_some(self.clean_at);
+        let cleaning = (self.stored.len() > 1).then_some(self.clean_at);
         by_time.into_iter().chain(cleaning).min()
     }
 
     pub(super) fn cleaning_is_due(&self, now: Instant) -> bool {
-        self.kept.len() > 1 && now >= self.clean_at
+        self.stored.len() > 1 && now >= self.clean_at
     }
 
     fn is_wanted(&self, config: &RaftConfig) -> bool {
@@ -213,7 +213,7 @@ impl Snapshots {
 
     pub(super) fn take_requested(&mut self, end_offset: Offset) -> Option<Requested> {
         self.requested
-            .take_if(|asked| asked.id.end_offset == end_offset)
+            .take_if(|requested| requested.id.end_offset == end_offset)
     }
 
     pub(super) fn write(
@@ -222,7 +222,7 @@ impl Snapshots {
         (id, timestamp): (SnapshotId, Timestamp),
         content: Bytes,
     ) {
-        let kept = Kept {
+        let stored = SnapshotInfo {
             len: u64::try_from(content.len()).unwrap_or(u64::MAX),
             timestamp,
         };
@@ -233,7 +233,7 @@ impl Snapshots {
             self.directory.join(&id.partial_file_name()),
             content,
         );
-        self.writing = Some(Writing { id, kept, file });
+        self.writing = Some(Writing { id, stored, file });
     }
 
     pub(super) const fn is_installing(&self) -> bool {
@@ -298,7 +298,7 @@ impl Snapshots {
         let open = storage.submit(self.owner, open);
         let read = storage.submit(self.owner, read);
         storage.submit(Owner::NOBODY, FileOp::Close { file });
-        self.reads.push(PieceRead {
+        self.reads.push(ChunkRead {
             open,
             read,
             ticket,
@@ -325,7 +325,7 @@ impl Snapshots {
     }
 
     pub(super) fn len_of(&self, id: SnapshotId) -> Option<u64> {
-        self.kept.get(&id).map(|kept| kept.len)
+        self.stored.get(&id).map(|stored| stored.len)
     }
 
     /// Drops the pending request, which a loaded snapshot has superseded.
@@ -359,11 +359,11 @@ impl Snapshots {
         if !writing.file.on_completion(storage, completion)? {
             return Ok(false);
         }
-        self.kept.insert(writing.id, writing.kept);
+        self.stored.insert(writing.id, writing.stored);
         // The new snapshot may have taken the name of a corrupt one.
-        self.damaged.retain(|path| path != writing.file.path());
+        self.corrupt.retain(|path| path != writing.file.path());
         self.writing = None;
-        for path in self.damaged.drain(..) {
+        for path in self.corrupt.drain(..) {
             storage.submit(Owner::NOBODY, FileOp::Remove { path });
         }
         Ok(true)
@@ -383,11 +383,15 @@ impl Snapshots {
         let bytes_max = u64::try_from(config.max_retention_bytes).ok();
         let age_max = (config.max_retention_ms >= 0).then_some(config.max_retention_ms);
         let mut total = self
-            .kept
+            .stored
             .values()
-            .fold(log_bytes, |sum, kept| sum.saturating_add(kept.len));
+            .fold(log_bytes, |sum, stored| sum.saturating_add(stored.len));
         let mut start = None;
-        let ids: Vec<_> = self.kept.iter().map(|(id, kept)| (*id, *kept)).collect();
+        let ids: Vec<_> = self
+            .stored
+            .iter()
+            .map(|(id, stored)| (*id, *stored))
+            .collect();
         for pair in ids.windows(2) {
             let &[(_, oldest), (next, _)] = pair else {
                 break;
@@ -407,13 +411,13 @@ impl Snapshots {
 
     pub(super) fn remove_before(&mut self, storage: &mut StorageQueue, log_start: Offset) {
         let gone: Vec<_> = self
-            .kept
+            .stored
             .keys()
             .copied()
             .filter(|id| id.end_offset < log_start)
             .collect();
         for id in gone {
-            self.kept.remove(&id);
+            self.stored.remove(&id);
             let path = self.directory.join(&id.file_name());
             // The next start retries a failed deletion.
             storage.submit(Owner::NOBODY, FileOp::Remove { path });
@@ -421,6 +425,6 @@ impl Snapshots {
     }
 
     pub(super) fn latest(&self) -> Option<SnapshotId> {
-        self.kept.keys().next_back().copied()
+        self.stored.keys().next_back().copied()
     }
 }

@@ -21,12 +21,12 @@ use crate::{
 use super::{
     Phase, Raft,
     config::RaftContext,
+    error::RaftError,
+    flushed_offset,
     log::MetadataLog,
     quorum_state::{self, ElectionState, StateFault},
-    refusal::Refusal,
     role::Role,
-    snapshot::{SnapshotFault, SnapshotId, is_leftover},
-    synced_mark,
+    snapshot::{SnapshotFault, SnapshotId, is_temporary_file},
 };
 
 #[derive(Debug)]
@@ -35,16 +35,16 @@ pub(super) struct Loading {
     /// Deletions of temporary files, which must finish before their names are reused.
     removing: Vec<OpId>,
     /// Temporary files, deleted only once the directory is known to be this replica's.
-    leftovers: Vec<String>,
+    temporary_files: Vec<String>,
     state: Option<ElectionState>,
     state_fault: Option<StateFault>,
     /// The flushed offset from the `synced-mark` file.
-    pub(super) mark: Option<Offset>,
+    pub(super) checkpoint: Option<Offset>,
     has_segments: bool,
     /// Snapshots not tried yet, the latest last.
     pub(super) untried: Vec<(SnapshotId, u64)>,
     /// The latest corrupt snapshot.
-    pub(super) damaged: Option<(SnapshotId, SnapshotFault)>,
+    pub(super) corrupt: Option<(SnapshotId, SnapshotFault)>,
     /// The next offset to replay.
     pub(super) next: Offset,
     pub(super) epoch: Epoch,
@@ -60,7 +60,7 @@ pub(super) enum Step {
     /// Reads `quorum-state` and `synced-mark`.
     Reading {
         state: Option<ReadFile>,
-        mark: Option<ReadFile>,
+        checkpoint: Option<ReadFile>,
     },
     Opening,
     Snapshot(SnapshotId, u64, ReadFile),
@@ -75,13 +75,13 @@ impl Loading {
         Self {
             step: Step::Listing(list),
             removing: Vec::new(),
-            leftovers: Vec::new(),
+            temporary_files: Vec::new(),
             state: None,
             state_fault: None,
-            mark: None,
+            checkpoint: None,
             has_segments: false,
             untried: Vec::new(),
-            damaged: None,
+            corrupt: None,
             next: 0,
             epoch: Epoch(0),
         }
@@ -109,7 +109,7 @@ impl Raft {
         &mut self,
         cx: &mut RaftContext<'_>,
         completion: Completion,
-    ) -> Result<Option<Completion>, Refusal> {
+    ) -> Result<Option<Completion>, RaftError> {
         let Phase::Loading(loading) = &mut self.phase else {
             return Ok(Some(completion));
         };
@@ -139,10 +139,11 @@ impl Raft {
                 self.on_state_read(cx, progress)?;
             }
             Step::Reading {
-                mark: Some(read), ..
+                checkpoint: Some(read),
+                ..
             } if read.awaits(completion.id) => {
                 let progress = read.on_completion(cx.storage, completion);
-                self.on_mark_read(cx, progress)?;
+                self.on_flushed_offset_read(cx, progress)?;
             }
             Step::Snapshot(id, len, read) if read.awaits(completion.id) => {
                 let (id, len) = (*id, *len);
@@ -167,7 +168,7 @@ impl Raft {
         &mut self,
         cx: &mut RaftContext<'_>,
         result: Result<OpResult, StorageFault>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), RaftError> {
         let entries = match result {
             Ok(OpResult::Listing(entries)) => entries,
             Ok(_) => Vec::new(),
@@ -187,7 +188,7 @@ impl Raft {
         // With a flushed offset, recovery names the segment that is missing.
         if snapshots.is_empty()
             && !entries.iter().any(holds_entries)
-            && !is_there(synced_mark::FILE_NAME)
+            && !is_there(flushed_offset::FILE_NAME)
         {
             self.check_may_be_empty()?;
         }
@@ -198,61 +199,64 @@ impl Raft {
             })
         };
         let state = read(quorum_state::FILE_NAME, quorum_state::FILE_LEN_MAX);
-        let mark = read(synced_mark::FILE_NAME, synced_mark::FILE_LEN_MAX);
+        let checkpoint = read(flushed_offset::FILE_NAME, flushed_offset::FILE_LEN_MAX);
         if let Phase::Loading(loading) = &mut self.phase {
             let names = entries.iter().map(|entry| &entry.name);
-            loading.leftovers = names.filter(|name| is_leftover(name)).cloned().collect();
+            loading.temporary_files = names
+                .filter(|name| is_temporary_file(name))
+                .cloned()
+                .collect();
             loading.untried = snapshots;
             loading.has_segments = entries.iter().any(|entry| entry.name.ends_with(SEGMENT));
-            loading.step = Step::Reading { state, mark };
+            loading.step = Step::Reading { state, checkpoint };
         }
         self.maybe_open_log(cx)
     }
 
     /// Opens the log once the small files are read.
-    fn maybe_open_log(&mut self, cx: &mut RaftContext<'_>) -> Result<(), Refusal> {
-        let is_unfounded = self.is_unfounded();
+    fn maybe_open_log(&mut self, cx: &mut RaftContext<'_>) -> Result<(), RaftError> {
+        let is_bootstrap_incomplete = self.is_bootstrap_incomplete();
         let Phase::Loading(loading) = &mut self.phase else {
             return Ok(());
         };
         let Step::Reading {
             state: None,
-            mark: None,
+            checkpoint: None,
         } = loading.step
         else {
             return Ok(());
         };
         if let Some(fault @ StateFault::Foreign) = loading.state_fault {
             let path = self.state_path();
-            return Err(Refusal::Foreign { path, fault });
+            return Err(RaftError::Foreign { path, fault });
         }
         let is_whole = loading.state.is_some() || !loading.has_segments;
-        if self.config.is_new_identity && !is_unfounded {
+        if self.config.is_new_identity && !is_bootstrap_incomplete {
             return Err(self.identity_lost());
         }
         let is_left = self.config.is_new_identity || loading.state_fault.is_some() || !is_whole;
-        if is_unfounded && is_left {
+        if is_bootstrap_incomplete && is_left {
             self.discard(cx);
             return Ok(());
         }
         if let Some(fault) = loading.state_fault {
             let path = self.state_path();
-            return Err(Refusal::State { path, fault });
+            return Err(RaftError::State { path, fault });
         }
         loading.step = Step::Opening;
-        for name in std::mem::take(&mut loading.leftovers) {
+        for name in std::mem::take(&mut loading.temporary_files) {
             let path = self.log.dir().join(&name);
             let remove = cx.storage.submit(self.local.owner, FileOp::Remove { path });
             loading.removing.push(remove);
         }
-        let (mark, has_segments) = (loading.mark, loading.has_segments);
+        let (checkpoint, has_segments) = (loading.checkpoint, loading.has_segments);
         let snapshot = loading.untried.last().map(|(id, _)| id.end_offset);
-        self.sync_root(cx);
+        self.sync_parent_directory(cx);
         // A truncation lowers `synced-mark` but not the broker's checkpoint, which is written only periodically and at a clean
         // shutdown. A snapshot's end offset is durable too, but the log's epoch cache and indexes may not reach it.
-        let synced = match mark {
-            Some(mark) if !self.config.clean => mark,
-            mark => mark.unwrap_or(0).max(self.config.recovery_point),
+        let synced = match checkpoint {
+            Some(checkpoint) if !self.config.clean => checkpoint,
+            checkpoint => checkpoint.unwrap_or(0).max(self.config.recovery_point),
         };
         // A log replaced by a snapshot starts at the snapshot's end, and has no segment until its first append.
         let start = snapshot.filter(|_| !has_segments).unwrap_or(0);
@@ -268,16 +272,16 @@ impl Raft {
         &mut self,
         cx: &mut RaftContext<'_>,
         result: Result<OpResult, StorageFault>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), RaftError> {
         result.map_err(|fault| self.fault(fault))?;
-        self.sync_root(cx);
-        self.begin_founding();
+        self.sync_parent_directory(cx);
+        self.begin_bootstrap();
         self.log.open(cx);
         self.begin(cx, ElectionState::default())
     }
 
     /// Fsyncs the parent directory. The metadata directory may be new, or its creator may have crashed before this fsync.
-    fn sync_root(&mut self, cx: &mut RaftContext<'_>) {
+    fn sync_parent_directory(&mut self, cx: &mut RaftContext<'_>) {
         let sync = FileOp::Sync {
             files: vec![],
             dirs: vec![self.log.dir().parent()],
@@ -290,14 +294,14 @@ impl Raft {
         &mut self,
         cx: &mut RaftContext<'_>,
         progress: Result<ReadProgress, StorageFault>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), RaftError> {
         let path = self.state_path();
         let state = match progress {
             Ok(ReadProgress::Pending) => return Ok(()),
             Ok(ReadProgress::Missing) => Ok(None),
             Ok(ReadProgress::TooLarge) => Err(StateFault::TooLarge),
             Ok(ReadProgress::Content(content)) => ElectionState::decode(&content).map(Some),
-            Err(fault) => return Err(Refusal::Storage { path, fault }),
+            Err(fault) => return Err(RaftError::Storage { path, fault }),
         };
         if let Phase::Loading(loading) = &mut self.phase {
             loading.state_fault = state.err();
@@ -309,31 +313,31 @@ impl Raft {
         self.maybe_open_log(cx)
     }
 
-    fn on_mark_read(
+    fn on_flushed_offset_read(
         &mut self,
         cx: &mut RaftContext<'_>,
         progress: Result<ReadProgress, StorageFault>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), RaftError> {
         let content = match progress {
             Ok(ReadProgress::Pending) => return Ok(()),
             // An unreadable flushed offset is treated as absent, so it is never too high.
             Ok(ReadProgress::Missing | ReadProgress::TooLarge) => Bytes::new(),
             Ok(ReadProgress::Content(content)) => content,
             Err(fault) => {
-                let path = self.log.dir().join(synced_mark::FILE_NAME);
-                return Err(Refusal::Storage { path, fault });
+                let path = self.log.dir().join(flushed_offset::FILE_NAME);
+                return Err(RaftError::Storage { path, fault });
             }
         };
         if let Phase::Loading(loading) = &mut self.phase {
-            loading.mark = synced_mark::decode(&content);
-            if let Step::Reading { mark, .. } = &mut loading.step {
-                *mark = None;
+            loading.checkpoint = flushed_offset::decode(&content);
+            if let Step::Reading { checkpoint, .. } = &mut loading.step {
+                *checkpoint = None;
             }
         }
         self.maybe_open_log(cx)
     }
 
-    pub(super) fn on_opened(&mut self, cx: &mut RaftContext<'_>) -> Result<(), Refusal> {
+    pub(super) fn on_opened(&mut self, cx: &mut RaftContext<'_>) -> Result<(), RaftError> {
         match &self.phase {
             Phase::Loading(loading) if matches!(loading.step, Step::Opening) => {
                 self.next_snapshot(cx)
@@ -342,7 +346,10 @@ impl Raft {
         }
     }
 
-    pub(super) fn maybe_finish_loading(&mut self, cx: &mut RaftContext<'_>) -> Result<(), Refusal> {
+    pub(super) fn maybe_finish_loading(
+        &mut self,
+        cx: &mut RaftContext<'_>,
+    ) -> Result<(), RaftError> {
         let Phase::Loading(loading) = &self.phase else {
             return Ok(());
         };
@@ -369,17 +376,18 @@ impl Raft {
     }
 
     /// Ends loading and enters the initial role.
-    fn begin(&mut self, cx: &mut RaftContext<'_>, state: ElectionState) -> Result<(), Refusal> {
+    fn begin(&mut self, cx: &mut RaftContext<'_>, state: ElectionState) -> Result<(), RaftError> {
         self.phase = Phase::Running;
         self.log.start_serving();
-        self.ballot.restore(state);
+        self.election_store.restore(state);
         let role = Role::at_start(&state, self.voters(), self.local.key);
         self.snapshots.started(cx.now.instant);
         self.enter(cx, role);
         self.maybe_elect(cx)?;
         // If an election has already begun, the write of its vote supersedes this one.
         let path = self.state_path();
-        self.ballot.keep(cx.storage, self.local.owner, path);
+        self.election_store
+            .persist(cx.storage, self.local.owner, path);
         Ok(())
     }
 }
@@ -401,13 +409,13 @@ fn snapshots_among(entries: &[DirEntry]) -> Vec<(SnapshotId, u64)> {
     found
 }
 
-fn check_state(raft: &Raft, state: Option<ElectionState>, log: Epoch) -> Result<(), Refusal> {
+fn check_state(raft: &Raft, state: Option<ElectionState>, log: Epoch) -> Result<(), RaftError> {
     let path = raft.state_path();
     let Some(state) = state else {
-        return Err(Refusal::StateMissing { path });
+        return Err(RaftError::StateMissing { path });
     };
     if state.epoch < log {
-        return Err(Refusal::StateBehind {
+        return Err(RaftError::StateBehind {
             path,
             state: state.epoch,
             segment: raft.log.last_segment(),
@@ -415,7 +423,7 @@ fn check_state(raft: &Raft, state: Option<ElectionState>, log: Epoch) -> Result<
         });
     }
     if !raft.membership.has_voters() {
-        return Err(Refusal::NoVoters);
+        return Err(RaftError::NoVoters);
     }
     Ok(())
 }

@@ -58,7 +58,7 @@ impl Timing {
     }
 
     pub(super) const fn reset_fetch_timer(&mut self, now: Instant) {
-        self.role_deadline = Some(self.fetch_end(now));
+        self.role_deadline = Some(self.fetch_deadline(now));
     }
 
     pub(super) const fn count_lost_election(&mut self) {
@@ -74,7 +74,7 @@ impl Timing {
     }
 
     /// Returns a random deadline between one and two election timeouts from now.
-    pub(super) fn election_end(&mut self, now: Instant) -> Instant {
+    pub(super) fn election_deadline(&mut self, now: Instant) -> Instant {
         let extra = self.draw() % self.election_timeout_ms;
         now.plus_millis(self.election_timeout_ms.saturating_add(extra))
     }
@@ -87,27 +87,27 @@ impl Timing {
     }
 
     /// Schedules an election by this replica's rank among the preferred successors.
-    pub(super) fn schedule_successor(&mut self, now: Instant, place: usize) {
-        let wait = match u32::try_from(place) {
+    pub(super) fn schedule_successor(&mut self, now: Instant, rank: usize) {
+        let wait = match u32::try_from(rank) {
             Ok(0) => 0,
-            Ok(place) => (BACKOFF_BASE_MS << place.clamp(1, 20)).min(self.election_backoff_max_ms),
+            Ok(rank) => (BACKOFF_BASE_MS << rank.clamp(1, 20)).min(self.election_backoff_max_ms),
             Err(_) => self.election_backoff_max_ms,
         };
         self.role_deadline = Some(now.plus_millis(wait));
     }
 
-    pub(super) const fn fetch_end(&self, now: Instant) -> Instant {
+    pub(super) const fn fetch_deadline(&self, now: Instant) -> Instant {
         now.plus_millis(self.fetch_timeout_ms)
     }
 
     /// Returns the check-quorum deadline. As in Kafka it is 1.5 fetch timeouts, so that a follower that has just found the leader
     /// has time to fetch.
-    pub(super) const fn quorum_end(&self, heard: Instant) -> Instant {
-        heard.plus_millis(self.fetch_timeout_ms.saturating_mul(3) / 2)
+    pub(super) const fn check_quorum_deadline(&self, last_contact: Instant) -> Instant {
+        last_contact.plus_millis(self.fetch_timeout_ms.saturating_mul(3) / 2)
     }
 
-    /// Returns when to resend BeginQuorumEpoch to a voter that last fetched at `heard`.
-    pub(super) const fn reminder(&self, heard: Instant) -> Instant {
-        heard.plus_millis(self.fetch_timeout_ms / 2)
+    /// Returns when to resend BeginQuorumEpoch to a voter that last fetched at `last_contact`.
+    pub(super) const fn begin_epoch_deadline(&self, last_contact: Instant) -> Instant {
+        last_contact.plus_millis(self.fetch_timeout_ms / 2)
     }
 }

@@ -10,40 +10,40 @@ use crate::{
 use super::{
     Raft,
     config::RaftContext,
+    error::RaftError,
     event::RaftEvent,
     quorum_state::ElectionState,
-    refusal::Refusal,
     role::{FollowerState, Role, Votes},
 };
 
 impl Raft {
     /// Changes the role. Drops the old role's in-flight requests, and rejects a leader's delayed fetches.
     pub(super) fn enter(&mut self, cx: &RaftContext<'_>, role: Role) {
-        let has_own_vote = self.ballot.latest().voted == Some(self.local.key);
+        let has_own_vote = self.election_store.latest().voted == Some(self.local.key);
         let is_legal = match role {
             Role::Candidate { .. } => has_own_vote && matches!(self.role, Role::Prospective { .. }),
             Role::Leader(_) => has_own_vote && matches!(self.role, Role::Candidate { .. }),
             _ => true,
         };
         assert!(is_legal, "{:?} cannot become {role:?}", self.role);
-        self.calls.forget();
+        self.requests.forget();
         if matches!(role, Role::Leader(_) | Role::Follower(_)) {
             self.timing.reset_backoff();
         }
         if let Role::Leader(mut leader) = mem::replace(&mut self.role, role) {
-            self.refuse_parked(leader.purgatory_mut());
+            self.reject_delayed_fetches(leader.purgatory_mut());
             if let Some(epoch) = leader.announced() {
                 self.outbox.emit(RaftEvent::LostLeadership { epoch });
             }
         }
-        let deadline = self.patience(cx.now.instant);
+        let deadline = self.new_role_deadline(cx.now.instant);
         self.timing.set_role_deadline(deadline);
         // The host learns of its own leadership from `BecameLeader` instead.
         let leader = self.leader_id().filter(|id| *id != self.local.key.id);
         self.outbox.notify_leader(self.epoch(), leader);
     }
 
-    fn patience(&mut self, now: Instant) -> Option<Instant> {
+    fn new_role_deadline(&mut self, now: Instant) -> Option<Instant> {
         // A voter that the removal of its leader leaves alone still needs a timeout.
         if self.is_only_voter()
             && matches!(self.role, Role::Prospective { .. } | Role::Candidate { .. })
@@ -54,8 +54,8 @@ impl Raft {
             Role::Unattached { .. }
             | Role::Prospective { .. }
             | Role::Candidate { .. }
-            | Role::Resigned(_) => Some(self.timing.election_end(now)),
-            Role::Follower(_) | Role::Observer(Some(_)) => Some(self.timing.fetch_end(now)),
+            | Role::Resigned(_) => Some(self.timing.election_deadline(now)),
+            Role::Follower(_) | Role::Observer(Some(_)) => Some(self.timing.fetch_deadline(now)),
             Role::Observer(None) | Role::Leader(_) => None,
         }
     }
@@ -68,17 +68,20 @@ impl Raft {
 
     /// Returns the election state to build on in `epoch`; a new epoch has no vote or leader.
     pub(super) fn next_state(&self, epoch: Epoch) -> ElectionState {
-        let last = *self.ballot.latest();
+        let last = *self.election_store.latest();
         // Once the voters are durable here, an empty log would be a loss. Before that a power loss may still empty it.
-        let is_founder = last.is_founder && !self.has_durable_log();
+        let is_bootstrap_voter = last.is_bootstrap_voter && !self.has_durable_log();
         if last.epoch == epoch {
-            return ElectionState { is_founder, ..last };
+            return ElectionState {
+                is_bootstrap_voter,
+                ..last
+            };
         }
         ElectionState {
             epoch,
             leader: None,
             voted: None,
-            is_founder,
+            is_bootstrap_voter,
         }
     }
 
@@ -95,12 +98,17 @@ impl Raft {
     pub(super) fn decide(&mut self, cx: &mut RaftContext<'_>, state: ElectionState) {
         let path = self.state_path();
         let decided = (state, self.bootstrap.is_active());
-        self.ballot
+        self.election_store
             .decide(cx.storage, self.local.owner, path, decided);
     }
 
     /// Applies the epoch and leader that a peer reported.
-    pub(super) fn learn(&mut self, cx: &mut RaftContext<'_>, epoch: Epoch, leader: Option<NodeId>) {
+    pub(super) fn observe_epoch(
+        &mut self,
+        cx: &mut RaftContext<'_>,
+        epoch: Epoch,
+        leader: Option<NodeId>,
+    ) {
         let local = self.local.key.id;
         let leader = leader.filter(|id| *id != local);
         if epoch > self.epoch() {
@@ -111,7 +119,7 @@ impl Raft {
         } else if epoch == self.epoch()
             && let Some(leader) = leader
             && self.role.may_follow()
-            && self.ballot.accepts_leader(leader)
+            && self.election_store.accepts_leader(leader)
         {
             self.become_follower(cx, epoch, leader);
         }
@@ -150,7 +158,7 @@ impl Raft {
         self.plant_early_truncation(cx);
     }
 
-    pub(super) fn on_role_timeout(&mut self, cx: &mut RaftContext<'_>) -> Result<(), Refusal> {
+    pub(super) fn on_role_timeout(&mut self, cx: &mut RaftContext<'_>) -> Result<(), RaftError> {
         let now = cx.now.instant;
         if let Role::Leader(_) = &self.role {
             self.maybe_resign(cx);
@@ -160,7 +168,9 @@ impl Raft {
             return Ok(());
         }
         match &self.role {
-            Role::Unattached { .. } | Role::Follower(_) | Role::Resigned(_) if self.is_busy() => {
+            Role::Unattached { .. } | Role::Follower(_) | Role::Resigned(_)
+                if self.is_truncating_or_installing() =>
+            {
                 // Entries that are being truncated must not count in an election.
                 let retry = now.plus_millis(self.config.retry_backoff_ms.max(1));
                 self.timing.set_role_deadline(Some(retry));
@@ -174,14 +184,14 @@ impl Raft {
                 self.become_prospective(cx)
             }
             Role::Prospective { votes, .. } if votes.are_enough_of(self.membership.voters()) => {
-                self.stand_for_election(cx)
+                self.become_candidate(cx)
             }
             Role::Prospective { .. } => {
                 self.on_election_lost(cx);
                 Ok(())
             }
             // The disk kept the observer from fetching, and would block leader discovery too.
-            Role::Observer(_) if !self.may_promise(cx) => {
+            Role::Observer(_) if !self.is_durable_for_fetch(cx) => {
                 self.await_disk(cx);
                 Ok(())
             }
@@ -213,22 +223,22 @@ impl Raft {
     }
 
     /// Sends the requests that the current role has due.
-    pub(super) fn call_peers(&mut self, cx: &mut RaftContext<'_>) {
+    pub(super) fn send_requests(&mut self, cx: &mut RaftContext<'_>) {
         match &self.role {
             Role::Prospective { votes, .. } => {
                 let votes = votes.clone();
-                self.ask_for_votes(cx, &votes, true);
+                self.request_votes(cx, &votes, true);
             }
             Role::Candidate { votes } if self.may_campaign(cx) => {
                 let votes = votes.clone();
-                self.ask_for_votes(cx, &votes, false);
+                self.request_votes(cx, &votes, false);
             }
-            Role::Leader(_) => self.remind_voters(cx),
-            Role::Resigned(_) => self.tell_end(cx),
+            Role::Leader(_) => self.send_begin_quorum_epoch(cx),
+            Role::Resigned(_) => self.send_end_quorum_epoch(cx),
             Role::Follower(state) | Role::Observer(Some(state)) => {
                 self.maybe_fetch(cx, state.leader())
             }
-            Role::Observer(None) => self.look_for_leader(cx),
+            Role::Observer(None) => self.discover_leader(cx),
             Role::Candidate { .. } | Role::Unattached { .. } => {}
         }
         if !self.lifecycle.is_closing() {
@@ -236,19 +246,19 @@ impl Raft {
         }
     }
 
-    fn ask_for_votes(&mut self, cx: &RaftContext<'_>, votes: &Votes, is_pre_vote: bool) {
+    fn request_votes(&mut self, cx: &RaftContext<'_>, votes: &Votes, is_pre_vote: bool) {
         let now = cx.now.instant;
         // Their responses lead a voter with an outdated voter set to the leader.
         let servers = self.peers.bootstrap_servers.iter().filter(|_| is_pre_vote);
-        let asked: Vec<NodeId> = self
+        let requested: Vec<NodeId> = self
             .voters()
             .iter()
             .map(|voter| voter.id)
             .chain(servers.copied())
-            .filter(|id| votes.is_open(*id) && self.calls.may_call(*id, now))
+            .filter(|id| votes.is_open(*id) && self.requests.is_ready(*id, now))
             .collect();
-        for voter in asked {
-            self.ask_for_vote(cx, voter, is_pre_vote);
+        for voter in requested {
+            self.request_vote(cx, voter, is_pre_vote);
         }
     }
 }

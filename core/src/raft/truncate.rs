@@ -14,15 +14,15 @@ use super::{
     config::RaftContext,
     control::ControlRecord,
     entry::{Content, Entry},
+    error::RaftError,
     event::RaftEvent,
     messages::LogPosition,
-    refusal::Refusal,
     snapshot::{Snapshot, SnapshotId},
     voters::VoterSet,
 };
 
 #[derive(Debug)]
-pub(super) enum Cut {
+pub(super) enum Truncation {
     /// Everything from an offset on.
     End(Offset),
     /// The whole log, which the snapshot replaces.
@@ -35,7 +35,7 @@ impl Raft {
         &mut self,
         cx: &mut RaftContext<'_>,
         leader: LogPosition,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), RaftError> {
         let own_end = self
             .log
             .end_of(leader.epoch)
@@ -49,14 +49,14 @@ impl Raft {
             .find(|entry| entry.next_offset > shared)
             .map_or(shared, |entry| entry.base_offset.min(shared));
         if end < self.high_watermark() {
-            return Err(Refusal::Diverged {
+            return Err(RaftError::Diverged {
                 committed: self.high_watermark(),
                 leader: leader.end,
                 epoch: leader.epoch,
             });
         }
         if end < self.log.end() {
-            self.log.begin_truncation(cx, Cut::End(end));
+            self.log.begin_truncation(cx, Truncation::End(end));
         }
         Ok(())
     }
@@ -66,22 +66,22 @@ impl Raft {
         let end = self.high_watermark();
         if cx.planted.has(Planted::B13)
             && self.log.is_open()
-            && !self.is_busy()
+            && !self.is_truncating_or_installing()
             && end > 0
             && self.log.end() > end
         {
-            self.log.begin_truncation(cx, Cut::End(end));
+            self.log.begin_truncation(cx, Truncation::End(end));
         }
     }
 
-    pub(super) fn on_truncated(&mut self, cx: &mut RaftContext<'_>) -> Result<(), Refusal> {
+    pub(super) fn on_truncated(&mut self, cx: &mut RaftContext<'_>) -> Result<(), RaftError> {
         match self.log.take_truncation() {
-            Some(Cut::End(_)) => {
+            Some(Truncation::End(_)) => {
                 self.forget_entries();
                 Ok(())
             }
-            Some(Cut::All(id, snapshot)) => {
-                self.adopt(id, *snapshot, cx.planted.has(Planted::B38));
+            Some(Truncation::All(id, snapshot)) => {
+                self.restore_snapshot(id, *snapshot, cx.planted.has(Planted::B38));
                 self.snapshots.finish_install(cx.storage, id);
                 if matches!(self.phase, Phase::Loading(_)) {
                     self.replay_from(cx, id.end_offset)
@@ -102,7 +102,12 @@ impl Raft {
     }
 
     /// Replaces the in-memory state with a snapshot's. `keeps_stale_voters` is a planted bug.
-    pub(super) fn adopt(&mut self, id: SnapshotId, snapshot: Snapshot, keeps_stale_voters: bool) {
+    pub(super) fn restore_snapshot(
+        &mut self,
+        id: SnapshotId,
+        snapshot: Snapshot,
+        keeps_stale_voters: bool,
+    ) {
         self.commits.restore(id, snapshot.last_timestamp);
         self.membership.restore(snapshot.voters, keeps_stale_voters);
         self.snapshots.restarted();

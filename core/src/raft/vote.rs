@@ -5,9 +5,9 @@ use crate::{ids::NodeId, planted::Planted, protocol::ErrorCode};
 use super::{
     Raft,
     config::RaftContext,
+    error::RaftError,
     messages::{LogPosition, PeerRequest, PeerTicket, ReplyBody, VoteRequest},
     quorum_state::ElectionState,
-    refusal::Refusal,
     role::Role,
 };
 
@@ -27,7 +27,7 @@ impl Raft {
         }
     }
 
-    pub(super) fn ask_for_vote(&mut self, cx: &RaftContext<'_>, to: NodeId, is_pre_vote: bool) {
+    pub(super) fn request_vote(&mut self, cx: &RaftContext<'_>, to: NodeId, is_pre_vote: bool) {
         let request = PeerRequest::Vote(VoteRequest {
             cluster_id: self.config.cluster_id.clone(),
             voter: self.voters().get(to).map(super::voters::Voter::key),
@@ -36,7 +36,7 @@ impl Raft {
             last: self.last_position(),
             is_pre_vote,
         });
-        self.send(cx, to, super::calls::CallKind::Vote, request);
+        self.send(cx, to, super::request_manager::RequestKind::Vote, request);
     }
 
     pub(super) fn on_vote_request(
@@ -45,8 +45,8 @@ impl Raft {
         ticket: PeerTicket,
         request: &VoteRequest,
     ) {
-        let refused = |error| (error, ReplyBody::Vote { granted: false });
-        if let Some(error) = self.refuse_candidate(request) {
+        let rejected = |error| (error, ReplyBody::Vote { granted: false });
+        if let Some(error) = self.validate_vote_request(request) {
             // A non-voter in the epoch of an abandoned election can follow no leader until the quorum has passed that epoch.
             if error == ErrorCode::InconsistentVoterSet
                 && request.is_pre_vote
@@ -55,8 +55,8 @@ impl Raft {
             {
                 self.become_unattached(cx, request.epoch);
             }
-            let (error, body) = refused(error);
-            return self.answer(ticket, error, body);
+            let (error, body) = rejected(error);
+            return self.respond(ticket, error, body);
         }
         let is_newer = request.epoch > self.epoch();
         if request.is_pre_vote {
@@ -64,32 +64,32 @@ impl Raft {
                 self.become_unattached(cx, request.epoch);
             }
             let granted = self.would_vote(cx, request);
-            return self.answer(ticket, ErrorCode::None, ReplyBody::Vote { granted });
+            return self.respond(ticket, ErrorCode::None, ReplyBody::Vote { granted });
         }
         let state = self.next_state(request.epoch);
         let granted = self.votes(cx, request, &state);
         let vote = ElectionState {
             voted: granted.then_some(request.candidate).or(state.voted),
-            is_founder: state.is_founder
+            is_bootstrap_voter: state.is_bootstrap_voter
                 || (granted && !self.membership.has_voters() && self.is_empty()),
             ..state
         };
         // Only a new epoch or a newly granted vote ends the current role.
-        if is_newer || vote.voted != self.ballot.latest().voted {
+        if is_newer || vote.voted != self.election_store.latest().voted {
             self.decide(cx, vote);
             let role = self.waiting_role();
             self.enter(cx, role);
         }
         let reply = self.reply(ErrorCode::None, ReplyBody::Vote { granted });
         if granted && !cx.planted.has(Planted::B23) {
-            self.ballot.delay(vote, ticket, reply);
+            self.election_store.delay(vote, ticket, reply);
             self.release_votes();
         } else {
             self.outbox.respond(ticket, reply);
         }
     }
 
-    fn refuse_candidate(&self, request: &VoteRequest) -> Option<ErrorCode> {
+    fn validate_vote_request(&self, request: &VoteRequest) -> Option<ErrorCode> {
         // A candidate's epoch has no entries yet. A pre-vote carries the current epoch, which may have some.
         let is_possible = if request.is_pre_vote {
             request.last.epoch <= request.epoch
@@ -127,11 +127,11 @@ impl Raft {
         } else {
             last >= own
         };
-        let is_founding = last == LogPosition::default() && self.peers.cluster_data.is_none();
+        let is_bootstrap = last == LogPosition::default() && self.peers.cluster_data.is_none();
         let is_entitled = (self.membership.has_voters()
             && own.end >= self.membership.history_end())
-            || is_founding
-            || self.ballot.latest().is_founder;
+            || is_bootstrap
+            || self.election_store.latest().is_bootstrap_voter;
         is_up_to_date && is_entitled && !self.is_superseded()
     }
 
@@ -163,7 +163,7 @@ impl Raft {
     /// Sends the granted votes that are durable, once their directory is durable too.
     pub(super) fn release_votes(&mut self) {
         if self.bootstrap.is_directory_durable() {
-            self.ballot.release(&mut self.outbox);
+            self.election_store.release(&mut self.outbox);
         }
     }
 
@@ -174,7 +174,7 @@ impl Raft {
         from: NodeId,
         error: ErrorCode,
         granted: bool,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), RaftError> {
         if self.is_led() && self.needs_confirmation() {
             return self.on_confirmation(cx, from, error);
         }
@@ -183,7 +183,7 @@ impl Raft {
             return Ok(());
         }
         let voter = self.voters().get(from).map(super::voters::Voter::key);
-        let is_answer = match error {
+        let is_final = match error {
             ErrorCode::None => true,
             ErrorCode::InconsistentVoterSet
                 if voter.is_none() || !self.membership.has_voters() && self.epoch().0 > 0 =>
@@ -201,7 +201,7 @@ impl Raft {
         let (Role::Prospective { votes, .. } | Role::Candidate { votes }) = &mut self.role else {
             return Ok(());
         };
-        if !is_answer {
+        if !is_final {
             self.retry_later(cx, from);
             return Ok(());
         }

@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn malformed_record_is_refused() {
+    fn malformed_record_is_rejected() {
         let good = VoterSet::new([voter(1, 7), voter(2, 8)]).encode();
         for at in 0..good.len() {
             assert!(VoterSet::decode(&good[..at]).is_err(), "truncated at {at}");

@@ -146,7 +146,7 @@ fn every_entry_is_read_back() {
 }
 
 #[test]
-fn a_file_that_is_cut_anywhere_has_all_its_whole_entries() {
+fn a_file_truncated_anywhere_has_all_its_whole_entries() {
     let (file, ends) = write(&entries());
     for len in 20..file.len() {
         assert_eq!(

@@ -15,7 +15,7 @@ use crate::{
     ids::{Epoch, Offset, TopicPartition},
     log::{Log, LogContext, LogEvent, OpenHint, checkpoint, partition_metadata, segment_base},
     logdir::{
-        SyncedMarks,
+        FlushedOffsets,
         files::{self, MetaProperties},
     },
     planted::PlantedSet,
@@ -65,14 +65,14 @@ impl ReplicaPlan {
             );
             return Err(failure(&dir, cause));
         }
-        let mut marks = SyncedMarks::new(Owner::NOBODY, &root());
-        marks.load(&directory::read(
+        let mut flushed_offsets = FlushedOffsets::new(Owner::NOBODY, &root());
+        flushed_offsets.load(&directory::read(
             perform,
             &root().join(files::SYNCED_MARKS),
         )?);
         let mut recovery_points = Checkpoint::read(perform, files::RECOVERY_POINT)?;
         let mut log_starts = Checkpoint::read(perform, files::LOG_START)?;
-        let flushed = marks
+        let flushed = flushed_offsets
             .get(topic_id, name.partition)
             .max(recovery_points.offsets.remove(name).unwrap_or(0));
         let log_start = log_starts.offsets.get(name).copied().unwrap_or(0);
@@ -99,10 +99,13 @@ impl ReplicaPlan {
         } else {
             0
         };
-        marks.advance(topic_id, name.partition, flushed);
-        marks.lower(topic_id, name.partition, keep);
+        flushed_offsets.advance(topic_id, name.partition, flushed);
+        flushed_offsets.lower(topic_id, name.partition, keep);
         changes.extend([
-            FileChange::Replace(root().join(files::SYNCED_MARKS), marks.to_bytes().into()),
+            FileChange::Replace(
+                root().join(files::SYNCED_MARKS),
+                flushed_offsets.to_bytes().into(),
+            ),
             recovery_points.change(),
         ]);
         let plan = Plan {

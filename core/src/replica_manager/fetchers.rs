@@ -15,7 +15,7 @@ use crate::{
         },
     },
     replication::{
-        FetchAsk, FetcherAsk, OffsetAsk, Readiness,
+        FetcherRequest, LeaderOffsetRequest, Readiness, ReplicaFetchRequest,
         wire::{self, Follower},
     },
 };
@@ -50,11 +50,11 @@ impl ReplicaManager {
                 })
             })?;
             let (id, call) = match request {
-                FetcherAsk::Fetch(request) => (
+                FetcherRequest::Fetch(request) => (
                     LeaderCall::Fetch(request.number),
                     fetch(env.cluster(), &request),
                 ),
-                FetcherAsk::Offset(request) => (
+                FetcherRequest::Offset(request) => (
                     LeaderCall::ListOffsets(request.number),
                     self.list_offsets(env.cluster(), &request),
                 ),
@@ -66,7 +66,7 @@ impl ReplicaManager {
         }
     }
 
-    fn list_offsets(&self, cluster: &Cluster, request: &OffsetAsk) -> Option<Call> {
+    fn list_offsets(&self, cluster: &Cluster, request: &LeaderOffsetRequest) -> Option<Call> {
         let topic = self.partitions.topic_name(request.partition.topic_id)?;
         let request = wire::offset_request(&follower(cluster)?, topic, request);
         Some(Call {
@@ -112,10 +112,10 @@ impl ReplicaManager {
                 }
             }
             LeaderCall::ListOffsets(number) => {
-                if let Some((slot, question)) = fetcher.on_offset(number) {
+                if let Some((slot, query)) = fetcher.on_offset(number) {
                     self.partitions
                         .with(&mut env.io, slot, |partition, log, effects| {
-                            partition.on_leader_offset(log, question, listed_offset(body), effects);
+                            partition.on_leader_offset(log, query, listed_offset(body), effects);
                         });
                 }
             }
@@ -162,7 +162,7 @@ impl ReplicaManager {
     }
 }
 
-fn fetch(cluster: &Cluster, request: &FetchAsk) -> Option<Call> {
+fn fetch(cluster: &Cluster, request: &ReplicaFetchRequest) -> Option<Call> {
     let follower = follower(cluster)?;
     let records = usize::try_from(follower.answer_bytes_max).unwrap_or(0);
     Some(Call {

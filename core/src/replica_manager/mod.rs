@@ -32,7 +32,7 @@ use crate::{
     log::{ReadId, ReadOutcome, ReadRequest},
     logdir::LogStarts,
     replication::{
-        AckToken, Acks, AppendRefusal, Context, Fetchers, IsrProposals, Outcome, PartitionDuty,
+        AckToken, Acks, AppendRejection, Context, Fetchers, IsrProposals, Outcome, PartitionAction,
         PartitionState, Partitions, ReplicationConfig, SlotId, TopicIdPartition,
     },
     storage::{Completion, FilePath, Owner},
@@ -119,7 +119,7 @@ impl ReplicaManager {
         slot: SlotId,
         batch: Batch,
         acks: Acks,
-    ) -> Result<(), AppendRefusal> {
+    ) -> Result<(), AppendRejection> {
         token.request = origin.tag(token.request);
         self.partitions.append(io, slot, batch, acks, token)
     }
@@ -244,9 +244,9 @@ impl ReplicaManager {
     }
 
     /// Performs the partitions' actions up to the next one that concerns the broker. Sets `busy` if there were any.
-    pub(crate) fn poll_duty(&mut self, busy: &mut bool) -> Option<ReplicaEvent> {
+    pub(crate) fn poll_action(&mut self, busy: &mut bool) -> Option<ReplicaEvent> {
         loop {
-            let (slot, duty) = self.partitions.poll_duty()?;
+            let (slot, action) = self.partitions.poll_duty()?;
             *busy = true;
             let Some(partition) = self.partitions.get(slot) else {
                 continue;
@@ -255,23 +255,23 @@ impl ReplicaManager {
                 topic_id: partition.topic_id(),
                 partition: partition.name().partition,
             };
-            match duty {
-                PartitionDuty::Open => self.logs.open_later(slot),
-                PartitionDuty::Follow { leader } => self.fetchers.follow(slot, partition, leader),
-                PartitionDuty::Unfollow => {
+            match action {
+                PartitionAction::Open => self.logs.open_later(slot),
+                PartitionAction::Follow { leader } => self.fetchers.follow(slot, partition, leader),
+                PartitionAction::Unfollow => {
                     self.fetchers.unfollow(slot);
                     self.logs.cancel_truncation(slot);
                 }
-                PartitionDuty::Ask => self.fetchers.wake(slot),
-                PartitionDuty::ProposeIsr(proposal) => {
+                PartitionAction::Ask => self.fetchers.wake(slot),
+                PartitionAction::ProposeIsr(proposal) => {
                     self.isr_proposals.submit(slot, partition, proposal);
                 }
-                PartitionDuty::LowerRecoveryPoint(to) => {
+                PartitionAction::LowerRecoveryPoint(to) => {
                     self.logs.prepare_truncation(slot, partition, to);
                 }
-                PartitionDuty::KeepLogStart => self.logs.await_log_start(slot),
-                PartitionDuty::KeepHighWatermark => self.logs.await_high_watermark(slot),
-                PartitionDuty::Serve => {
+                PartitionAction::KeepLogStart => self.logs.await_log_start(slot),
+                PartitionAction::KeepHighWatermark => self.logs.await_high_watermark(slot),
+                PartitionAction::Serve => {
                     return Some(ReplicaEvent::Partition(slot, PartitionChange::Grown));
                 }
             }

@@ -35,7 +35,7 @@ impl ReplicaManager {
         self.fetchers = Fetchers::new(replication);
         self.update_brokers(env);
         if env.io.planted.has(Planted::B76) {
-            self.logs.clear_leftovers(env, &self.partitions);
+            self.logs.clear_strays(env, &self.partitions);
         }
         let provenance = if clean {
             Provenance::CleanStart

@@ -70,10 +70,10 @@ impl ParkedAcks {
         queue.insert(at, (accepted, token));
     }
 
-    /// Takes the oldest append that can be acknowledged. The leader has stored all records below `counted`.
+    /// Takes the oldest append that can be acknowledged. The leader has stored all records below `stored_end`.
     pub fn pop_done(
         &mut self,
-        counted: Offset,
+        stored_end: Offset,
         high_watermark: Offset,
     ) -> Option<(Accepted, AckToken)> {
         let pop = |queue: &mut VecDeque<(Accepted, AckToken)>, up_to: Offset| {
@@ -82,7 +82,7 @@ impl ParkedAcks {
                 .is_some_and(|(accepted, _)| accepted.last_offset < up_to)
                 .then(|| queue.pop_front())?
         };
-        pop(&mut self.leader, counted).or_else(|| pop(&mut self.all, high_watermark))
+        pop(&mut self.leader, stored_end).or_else(|| pop(&mut self.all, high_watermark))
     }
 
     /// Takes the newest append with a record at or above `offset`, so that the caller can fail it.
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn leader_acks_follow_the_local_copy_and_all_acks_the_high_watermark() {
+    fn leader_acks_follow_the_local_log_and_all_acks_the_high_watermark() {
         let mut parked = ParkedAcks::default();
         parked.park(Acks::Leader, accepted(0, 4), token(1));
         parked.park(Acks::All, accepted(5, 9), token(2));

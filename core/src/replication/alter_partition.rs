@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{IsrAnswer, IsrProposal, ProposalId, SlotId, TopicIdPartition};
+use super::{IsrProposal, IsrResponse, ProposalId, SlotId, TopicIdPartition};
 use crate::{
     ids::{Epoch, NodeId},
     planted::PlantedSet,
@@ -29,7 +29,7 @@ pub struct PartitionAlteration {
 
 /// An AlterPartition request to be sent to the active controller.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AlterPartitionAsk {
+pub struct AlterPartitionCall {
     /// The request number, passed back with the response.
     pub number: u64,
     /// The proposed changes, one per partition.
@@ -57,7 +57,7 @@ pub struct SettledProposal {
     /// The proposal that this result belongs to.
     pub id: ProposalId,
     /// Whether the change was applied.
-    pub answer: IsrAnswer,
+    pub answer: IsrResponse,
     /// The controller's error code.
     pub error: ErrorCode,
 }
@@ -91,7 +91,7 @@ impl IsrProposals {
         now: Instant,
         local: NodeId,
         broker_epoch: i64,
-    ) -> Option<AlterPartitionAsk> {
+    ) -> Option<AlterPartitionCall> {
         self.poll_limited(now, local, broker_epoch, PlantedSet::NONE)
     }
 
@@ -101,7 +101,7 @@ impl IsrProposals {
         local: NodeId,
         broker_epoch: i64,
         planted: PlantedSet,
-    ) -> Option<AlterPartitionAsk> {
+    ) -> Option<AlterPartitionCall> {
         if self.in_flight.is_some() || self.waiting.is_empty() {
             return None;
         }
@@ -130,7 +130,7 @@ impl IsrProposals {
             });
         }
         self.in_flight = Some((self.number, sent));
-        Some(AlterPartitionAsk {
+        Some(AlterPartitionCall {
             number: self.number,
             alterations,
         })
@@ -141,17 +141,17 @@ impl IsrProposals {
         &mut self,
         now: Instant,
         number: u64,
-        answer: Result<&[PartitionAltered], ErrorCode>,
+        response: Result<&[PartitionAltered], ErrorCode>,
     ) -> Vec<SettledProposal> {
         let Some((_, sent)) = self.in_flight.take_if(|(known, _)| *known == number) else {
             return Vec::new();
         };
         let mut settled = Vec::new();
-        for altered in answer.unwrap_or_default() {
+        for altered in response.unwrap_or_default() {
             let Some((slot, id)) = sent.get(&altered.partition).copied() else {
                 continue;
             };
-            let Some(answer) = conclude(altered, id) else {
+            let Some(response) = conclude(altered, id) else {
                 continue;
             };
             let is_it = |waiting: &(TopicIdPartition, IsrProposal)| waiting.1.id == id;
@@ -161,7 +161,7 @@ impl IsrProposals {
             settled.push(SettledProposal {
                 slot,
                 id,
-                answer,
+                answer: response,
                 error: altered.error,
             });
         }
@@ -197,13 +197,13 @@ impl IsrProposals {
 }
 
 /// Classifies a partition's response; `None` if it is retriable.
-fn conclude(altered: &PartitionAltered, id: ProposalId) -> Option<IsrAnswer> {
+fn conclude(altered: &PartitionAltered, id: ProposalId) -> Option<IsrResponse> {
     Some(match altered.error {
-        ErrorCode::None if altered.leader_epoch == id.leader_epoch => IsrAnswer::Accepted {
+        ErrorCode::None if altered.leader_epoch == id.leader_epoch => IsrResponse::Accepted {
             partition_epoch: altered.partition_epoch,
         },
         // The partition epoch matched and this controller rejected the change, so no other controller will apply it.
-        ErrorCode::IneligibleReplica | ErrorCode::OperationNotAttempted => IsrAnswer::NotApplied,
+        ErrorCode::IneligibleReplica | ErrorCode::OperationNotAttempted => IsrResponse::NotApplied,
         // The controller has newer state, or has already applied the change.
         ErrorCode::None
         | ErrorCode::InvalidUpdateVersion
@@ -211,7 +211,7 @@ fn conclude(altered: &PartitionAltered, id: ProposalId) -> Option<IsrAnswer> {
         | ErrorCode::NewLeaderElected
         | ErrorCode::InvalidRequest
         | ErrorCode::UnknownTopicOrPartition
-        | ErrorCode::UnknownTopicId => IsrAnswer::AwaitMetadata,
+        | ErrorCode::UnknownTopicId => IsrResponse::AwaitMetadata,
         // An inactive or lagging controller (NOT_CONTROLLER) is not authoritative.
         _ => return None,
     })

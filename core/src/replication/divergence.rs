@@ -50,11 +50,11 @@ pub(super) fn compare(
 /// end offset is. The exchange repeats until the logs agree.
 pub(super) fn truncation_point(log: &Log, leader: EpochEnd, planted: PlantedSet) -> Offset {
     let end = log.end();
-    let cut = match log.epoch_end(leader.epoch) {
+    let truncation_offset = match log.epoch_end(leader.epoch) {
         _ if planted.has(Planted::B15) => leader.end_offset,
         Some((epoch, own_end)) if epoch == leader.epoch => own_end.min(leader.end_offset),
         Some((_, own_end)) => own_end,
         None => leader.end_offset,
     };
-    cut.min(end)
+    truncation_offset.min(end)
 }

@@ -1,6 +1,6 @@
 //! Collects the output of one partition step for the partition table.
 
-use super::{AckToken, Acknowledged, AppendFailure, PartitionDuty, TopicIdPartition};
+use super::{AckToken, Acknowledged, AppendFailure, PartitionAction, TopicIdPartition};
 use crate::{
     event::Event,
     ids::{Offset, TopicPartition, Uuid},
@@ -15,7 +15,7 @@ pub struct Effects {
     pub(super) reads: Vec<(ReadId, Result<FetchSlice, ReadError>)>,
     pub(super) lookups: Vec<(ReadId, Result<Option<FoundOffset>, ReadError>)>,
     pub(super) events: Vec<Event>,
-    pub(super) duties: Vec<PartitionDuty>,
+    pub(super) actions: Vec<PartitionAction>,
     pub(super) opened: bool,
     pub(super) moved: bool,
     pub(super) changed: bool,
@@ -25,14 +25,14 @@ pub struct Effects {
     pub(super) closed: bool,
     pub(super) unlinked: bool,
     /// The directory belongs to another topic, so the partition is dropped.
-    pub(super) foreign: Option<ForeignFolder>,
+    pub(super) foreign: Option<ForeignDirectory>,
     pub(super) retention: Option<Offset>,
     pub(super) sync_failed: Option<(FilePath, StorageFault)>,
 }
 
 /// A partition directory whose topic id is wrong or missing.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ForeignFolder {
+pub struct ForeignDirectory {
     /// The name of the partition and its directory.
     pub name: TopicPartition,
     /// The partition that wants the name.

@@ -13,14 +13,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
-    FetchPosition, FetchedPartition, OffsetQuestion, Readiness, ReplicationConfig, SlotId,
+    FetchPosition, FetchedPartition, LeaderOffsetQuery, Readiness, ReplicationConfig, SlotId,
     TopicIdPartition,
 };
 use crate::{protocol::ErrorCode, time::Instant};
 
 /// One partition of a fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct FetchWant {
+pub struct ReplicaFetchPartition {
     /// The topic id and partition index.
     pub partition: TopicIdPartition,
     /// The follower's offsets and epochs.
@@ -29,7 +29,7 @@ pub struct FetchWant {
 
 /// A Fetch request to be sent to the leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FetchAsk {
+pub struct ReplicaFetchRequest {
     /// The request number, passed back with the response.
     pub number: u64,
     /// The fetch session, or 0.
@@ -39,34 +39,34 @@ pub struct FetchAsk {
     /// How long the leader may wait for records.
     pub max_wait_ms: u64,
     /// The partitions to add or update.
-    pub wanted: Vec<FetchWant>,
+    pub wanted: Vec<ReplicaFetchPartition>,
     /// The partitions to remove from the session.
     pub forgotten: Vec<TopicIdPartition>,
 }
 
 /// A ListOffsets request to be sent to the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct OffsetAsk {
+pub struct LeaderOffsetRequest {
     /// The request number, passed back with the response.
     pub number: u64,
     /// The topic id and partition index.
     pub partition: TopicIdPartition,
     /// The offset to look up.
-    pub question: OffsetQuestion,
+    pub question: LeaderOffsetQuery,
 }
 
 /// A request to the leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum FetcherAsk {
+pub enum FetcherRequest {
     /// A Fetch request.
-    Fetch(FetchAsk),
+    Fetch(ReplicaFetchRequest),
     /// A ListOffsets request.
-    Offset(OffsetAsk),
+    Offset(LeaderOffsetRequest),
 }
 
-/// The response to a [`FetchAsk`].
+/// The response to a [`ReplicaFetchRequest`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct FetchAnswer {
+pub struct ReplicaFetchResponse {
     /// The top-level error code.
     pub error: ErrorCode,
     /// The id of the new or continued session; 0 for none.
@@ -100,7 +100,7 @@ impl Session {
     }
 
     /// Makes the next request close this session and open a new one.
-    const fn doubt(&mut self) {
+    const fn reset(&mut self) {
         self.epoch = INITIAL_EPOCH;
     }
 
@@ -121,7 +121,7 @@ pub struct Fetcher {
     followed: BTreeMap<SlotId, TopicIdPartition>,
     slots: BTreeMap<TopicIdPartition, SlotId>,
     /// Partitions whose readiness may have changed.
-    news: BTreeSet<SlotId>,
+    woken: BTreeSet<SlotId>,
     ready: BTreeMap<TopicIdPartition, FetchPosition>,
     soon: BTreeSet<SlotId>,
     /// Partitions whose entry in the session may be out of date.
@@ -130,7 +130,7 @@ pub struct Fetcher {
     sent: BTreeMap<TopicIdPartition, FetchPosition>,
     session: Session,
     in_flight: Option<u64>,
-    questions: BTreeMap<u64, (SlotId, OffsetQuestion)>,
+    queries: BTreeMap<u64, (SlotId, LeaderOffsetQuery)>,
     number: u64,
     retry_at: Option<Instant>,
     hold_until: Option<Instant>,
@@ -144,14 +144,14 @@ impl Fetcher {
             config,
             followed: BTreeMap::new(),
             slots: BTreeMap::new(),
-            news: BTreeSet::new(),
+            woken: BTreeSet::new(),
             ready: BTreeMap::new(),
             soon: BTreeSet::new(),
             changed: BTreeSet::new(),
             sent: BTreeMap::new(),
             session: Session::default(),
             in_flight: None,
-            questions: BTreeMap::new(),
+            queries: BTreeMap::new(),
             number: 0,
             retry_at: None,
             hold_until: None,
@@ -162,7 +162,7 @@ impl Fetcher {
     pub fn follow(&mut self, slot: SlotId, partition: TopicIdPartition) {
         self.followed.insert(slot, partition);
         self.slots.insert(partition, slot);
-        self.news.insert(slot);
+        self.woken.insert(slot);
     }
 
     /// Removes a partition.
@@ -171,17 +171,17 @@ impl Fetcher {
             return;
         };
         self.slots.remove(&partition);
-        self.news.remove(&slot);
+        self.woken.remove(&slot);
         self.soon.remove(&slot);
         self.ready.remove(&partition);
         self.changed.insert(partition);
-        self.questions.retain(|_, (asking, _)| *asking != slot);
+        self.queries.retain(|_, (owner, _)| *owner != slot);
     }
 
     /// Records that a partition's readiness may have changed.
     pub fn wake(&mut self, slot: SlotId) {
         if self.followed.contains_key(&slot) {
-            self.news.insert(slot);
+            self.woken.insert(slot);
         }
     }
 
@@ -196,27 +196,27 @@ impl Fetcher {
         &mut self,
         now: Instant,
         mut readiness: impl FnMut(SlotId) -> Readiness,
-    ) -> Option<FetcherAsk> {
+    ) -> Option<FetcherRequest> {
         if self.retry_at.is_some_and(|at| at > now) {
             return None;
         }
         self.retry_at = None;
-        while let Some(slot) = self.news.pop_first() {
+        while let Some(slot) = self.woken.pop_first() {
             let Some(partition) = self.followed.get(&slot).copied() else {
                 continue;
             };
             let readiness = readiness(slot);
-            self.place(slot, partition, readiness);
-            if let Readiness::Ask(question) = readiness
-                && let Some(ask) = self.ask(slot, partition, question)
+            self.set_readiness(slot, partition, readiness);
+            if let Readiness::Ask(query) = readiness
+                && let Some(offset_request) = self.offset_request(slot, partition, query)
             {
-                return Some(FetcherAsk::Offset(ask));
+                return Some(FetcherRequest::Offset(offset_request));
             }
         }
-        self.fetch(now).map(FetcherAsk::Fetch)
+        self.fetch(now).map(FetcherRequest::Fetch)
     }
 
-    fn place(&mut self, slot: SlotId, partition: TopicIdPartition, readiness: Readiness) {
+    fn set_readiness(&mut self, slot: SlotId, partition: TopicIdPartition, readiness: Readiness) {
         self.changed.insert(partition);
         self.soon.remove(&slot);
         match readiness {
@@ -233,29 +233,25 @@ impl Fetcher {
         }
     }
 
-    fn ask(
+    fn offset_request(
         &mut self,
         slot: SlotId,
         partition: TopicIdPartition,
-        question: OffsetQuestion,
-    ) -> Option<OffsetAsk> {
-        if self
-            .questions
-            .values()
-            .any(|known| *known == (slot, question))
-        {
+        query: LeaderOffsetQuery,
+    ) -> Option<LeaderOffsetRequest> {
+        if self.queries.values().any(|known| *known == (slot, query)) {
             return None;
         }
         self.number += 1;
-        self.questions.insert(self.number, (slot, question));
-        Some(OffsetAsk {
+        self.queries.insert(self.number, (slot, query));
+        Some(LeaderOffsetRequest {
             number: self.number,
             partition,
-            question,
+            question: query,
         })
     }
 
-    fn fetch(&mut self, now: Instant) -> Option<FetchAsk> {
+    fn fetch(&mut self, now: Instant) -> Option<ReplicaFetchRequest> {
         if self.in_flight.is_some() {
             return None;
         }
@@ -287,7 +283,7 @@ impl Fetcher {
         } else {
             self.difference(changed)
         };
-        Some(FetchAsk {
+        Some(ReplicaFetchRequest {
             number: self.number,
             session_id: self.session.id,
             session_epoch: self.session.epoch,
@@ -301,7 +297,7 @@ impl Fetcher {
     fn difference(
         &mut self,
         changed: BTreeSet<TopicIdPartition>,
-    ) -> (Vec<FetchWant>, Vec<TopicIdPartition>) {
+    ) -> (Vec<ReplicaFetchPartition>, Vec<TopicIdPartition>) {
         let (mut wanted, mut forgotten) = (Vec::new(), Vec::new());
         for partition in changed {
             match self.ready.get(&partition) {
@@ -319,34 +315,39 @@ impl Fetcher {
     }
 
     /// Handles a Fetch response. Ignores it unless its request is in flight.
-    pub fn on_fetched(&mut self, now: Instant, number: u64, answer: FetchAnswer) -> Vec<Delivery> {
+    pub fn on_fetched(
+        &mut self,
+        now: Instant,
+        number: u64,
+        response: ReplicaFetchResponse,
+    ) -> Vec<Delivery> {
         if self.in_flight != Some(number) {
             return Vec::new();
         }
         self.in_flight = None;
-        if answer.error.is_error() {
-            self.on_session_error(now, answer.error);
+        if response.error.is_error() {
+            self.on_session_error(now, response.error);
             return Vec::new();
         }
         let is_full = self.session.is_full();
         let is_known = |(partition, _): &(TopicIdPartition, _)| self.sent.contains_key(partition);
-        let all_known = answer.partitions.iter().all(is_known);
-        let answered: BTreeSet<_> = answer.partitions.iter().map(|(key, _)| *key).collect();
-        let all_answered = !is_full || answered.len() == self.sent.len();
-        if !all_known || !all_answered || answered.len() != answer.partitions.len() {
+        let all_known = response.partitions.iter().all(is_known);
+        let responded: BTreeSet<_> = response.partitions.iter().map(|(key, _)| *key).collect();
+        let all_responded = !is_full || responded.len() == self.sent.len();
+        if !all_known || !all_responded || responded.len() != response.partitions.len() {
             // Leader and follower disagree about the session's contents.
-            self.session.id = answer.session_id;
-            self.session.doubt();
+            self.session.id = response.session_id;
+            self.session.reset();
             self.pause(now);
             return Vec::new();
         }
-        self.session.advance(answer.session_id);
-        let partitions = answer.partitions.into_iter();
-        let deliveries = partitions.filter_map(|(partition, answer)| {
+        self.session.advance(response.session_id);
+        let partitions = response.partitions.into_iter();
+        let deliveries = partitions.filter_map(|(partition, response)| {
             Some(Delivery {
                 slot: *self.slots.get(&partition)?,
                 sent: *self.sent.get(&partition)?,
-                answer,
+                answer: response,
             })
         });
         deliveries.collect()
@@ -356,7 +357,7 @@ impl Fetcher {
         if error == ErrorCode::FetchSessionIdNotFound {
             self.session.id = 0;
         }
-        self.session.doubt();
+        self.session.reset();
         let is_of_session = matches!(
             error,
             ErrorCode::FetchSessionIdNotFound
@@ -372,14 +373,14 @@ impl Fetcher {
     pub fn on_failed(&mut self, now: Instant, number: u64) {
         if self.in_flight == Some(number) {
             self.in_flight = None;
-            self.session.doubt();
+            self.session.reset();
             self.pause(now);
         }
     }
 
     /// Completes a ListOffsets request, successful or not, and returns its partition and query.
-    pub fn on_offset(&mut self, number: u64) -> Option<(SlotId, OffsetQuestion)> {
-        self.questions.remove(&number)
+    pub fn on_offset(&mut self, number: u64) -> Option<(SlotId, LeaderOffsetQuery)> {
+        self.queries.remove(&number)
     }
 
     fn pause(&mut self, now: Instant) {
@@ -393,8 +394,8 @@ impl Fetcher {
     }
 }
 
-fn want((partition, position): (&TopicIdPartition, &FetchPosition)) -> FetchWant {
-    FetchWant {
+fn want((partition, position): (&TopicIdPartition, &FetchPosition)) -> ReplicaFetchPartition {
+    ReplicaFetchPartition {
         partition: *partition,
         position: *position,
     }

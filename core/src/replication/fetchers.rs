@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Fetcher, FetcherAsk, Readiness, ReplicationConfig, SlotId, TopicIdPartition};
+use super::{Fetcher, FetcherRequest, Readiness, ReplicationConfig, SlotId, TopicIdPartition};
 use crate::{ids::NodeId, time::Instant};
 
 /// Assigns each follower partition to its leader's fetcher.
@@ -59,7 +59,7 @@ impl Fetchers {
         &mut self,
         now: Instant,
         mut readiness: impl FnMut(SlotId) -> Readiness,
-    ) -> Option<(NodeId, FetcherAsk)> {
+    ) -> Option<(NodeId, FetcherRequest)> {
         self.by_leader
             .iter_mut()
             .find_map(|(leader, fetcher)| Some((*leader, fetcher.poll(now, &mut readiness)?)))

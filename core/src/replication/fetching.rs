@@ -49,7 +49,7 @@ pub enum FetchGrant {
 
 /// Why a fetch or offset lookup is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum FetchRefusal {
+pub enum FetchRejection {
     /// NOT_LEADER_OR_FOLLOWER.
     #[error("this broker does not serve the partition to this reader")]
     NotLeader,
@@ -73,15 +73,15 @@ pub enum FetchRefusal {
     Offline,
 }
 
-impl From<FetchRefusal> for ErrorCode {
-    fn from(refusal: FetchRefusal) -> Self {
-        match refusal {
-            FetchRefusal::NotLeader | FetchRefusal::NotOpen => Self::NotLeaderOrFollower,
-            FetchRefusal::FencedLeaderEpoch => Self::FencedLeaderEpoch,
-            FetchRefusal::UnknownLeaderEpoch => Self::UnknownLeaderEpoch,
-            FetchRefusal::OutOfRange => Self::OffsetOutOfRange,
-            FetchRefusal::NotAvailable => Self::OffsetNotAvailable,
-            FetchRefusal::Offline => Self::KafkaStorageError,
+impl From<FetchRejection> for ErrorCode {
+    fn from(rejection: FetchRejection) -> Self {
+        match rejection {
+            FetchRejection::NotLeader | FetchRejection::NotOpen => Self::NotLeaderOrFollower,
+            FetchRejection::FencedLeaderEpoch => Self::FencedLeaderEpoch,
+            FetchRejection::UnknownLeaderEpoch => Self::UnknownLeaderEpoch,
+            FetchRejection::OutOfRange => Self::OffsetOutOfRange,
+            FetchRejection::NotAvailable => Self::OffsetNotAvailable,
+            FetchRejection::Offline => Self::KafkaStorageError,
         }
     }
 }
@@ -95,30 +95,30 @@ impl Partition {
         &self,
         claim: &FetchClaim,
         planted: PlantedSet,
-    ) -> Result<FetchGrant, FetchRefusal> {
+    ) -> Result<FetchGrant, FetchRejection> {
         let leader_only = match claim.reader {
             // An only replica has no leader to follow: until it is elected, its high watermark is an old checkpoint.
             Reader::Consumer { leader_only } => leader_only || self.has_one_replica(),
             Reader::Follower(_) => true,
         };
         let known = claim.current_leader_epoch;
-        let is_question = claim.last_fetched_epoch.is_some() && leader_only;
-        let is_unfenced = is_question && planted.has(Planted::B17);
+        let checks_divergence = claim.last_fetched_epoch.is_some() && leader_only;
+        let is_unfenced = checks_divergence && planted.has(Planted::B17);
         self.check_epoch(known.filter(|_| !is_unfenced), leader_only)?;
         if let Reader::Follower(node) = claim.reader
             && (node == self.assignment().local || !self.is_replica(node))
         {
             // With an equal epoch the follower may be one that a reassignment adds: it has seen newer metadata than we have.
             return Err(match claim.current_leader_epoch {
-                Some(_) => FetchRefusal::UnknownLeaderEpoch,
-                None => FetchRefusal::NotLeader,
+                Some(_) => FetchRejection::UnknownLeaderEpoch,
+                None => FetchRejection::NotLeader,
             });
         }
         if let Some(claimed) = claim.last_fetched_epoch {
             match divergence::compare(self.log(), claimed, claim.fetch_offset, planted) {
-                Agreement::Unknown => return Err(FetchRefusal::OutOfRange),
+                Agreement::Unknown => return Err(FetchRejection::OutOfRange),
                 _ if claim.fetch_offset < self.log().start() => {
-                    return Err(FetchRefusal::OutOfRange);
+                    return Err(FetchRejection::OutOfRange);
                 }
                 Agreement::Diverges(end) => return Ok(FetchGrant::Diverging(end)),
                 // B17: a leader of another epoch only confirms the offset. It serves no records and records no progress.
@@ -132,24 +132,24 @@ impl Partition {
             }
         }
         if claim.fetch_offset < self.log().start() {
-            return Err(FetchRefusal::OutOfRange);
+            return Err(FetchRejection::OutOfRange);
         }
         let leads = self.leadership().is_some();
         if !leads && claim.fetch_offset > self.high_watermark() && planted.has(Planted::B80) {
-            return Err(FetchRefusal::OutOfRange);
+            return Err(FetchRejection::OutOfRange);
         }
         if claim.fetch_offset > self.log().end() {
             // A follower cannot know whether the leader has committed that offset already.
             return Err(if leads {
-                FetchRefusal::OutOfRange
+                FetchRejection::OutOfRange
             } else {
-                FetchRefusal::NotAvailable
+                FetchRejection::NotAvailable
             });
         }
         let limit = match claim.reader {
             Reader::Follower(_) => self.log().written_end(),
             Reader::Consumer { .. } if planted.has(Planted::B09) => self.log().written_end(),
-            Reader::Consumer { .. } => self.up_to_cut(self.high_watermark()),
+            Reader::Consumer { .. } => self.cap_at_truncation(self.high_watermark()),
         };
         Ok(FetchGrant::Read { limit })
     }
@@ -158,24 +158,28 @@ impl Partition {
     ///
     /// # Errors
     /// One side has a stale epoch, or this replica cannot serve the request.
-    pub fn check_epoch(&self, known: Option<Epoch>, leader_only: bool) -> Result<(), FetchRefusal> {
+    pub fn check_epoch(
+        &self,
+        known: Option<Epoch>,
+        leader_only: bool,
+    ) -> Result<(), FetchRejection> {
         match self.state() {
-            PartitionState::Offline(_) => return Err(FetchRefusal::Offline),
-            PartitionState::Deleted => return Err(FetchRefusal::NotLeader),
+            PartitionState::Offline(_) => return Err(FetchRejection::Offline),
+            PartitionState::Deleted => return Err(FetchRejection::NotLeader),
             PartitionState::Closed | PartitionState::Opening | PartitionState::Open => {}
         }
         let current = self.assignment().epoch;
         match known {
-            Some(known) if known < current => return Err(FetchRefusal::FencedLeaderEpoch),
-            Some(known) if known > current => return Err(FetchRefusal::UnknownLeaderEpoch),
+            Some(known) if known < current => return Err(FetchRejection::FencedLeaderEpoch),
+            Some(known) if known > current => return Err(FetchRejection::UnknownLeaderEpoch),
             Some(_) | None => {}
         }
         if leader_only && self.assignment().leader != Some(self.assignment().local) {
-            return Err(FetchRefusal::NotLeader);
+            return Err(FetchRejection::NotLeader);
         }
         // The log does not match the new epoch until its truncation has finished.
         if !self.log().is_open() || (leader_only && self.leadership().is_none()) {
-            return Err(FetchRefusal::NotOpen);
+            return Err(FetchRejection::NotOpen);
         }
         Ok(())
     }
@@ -188,12 +192,12 @@ impl Partition {
     pub fn epoch_end(
         &self,
         known: Option<Epoch>,
-        asked: Epoch,
+        requested: Epoch,
         planted: PlantedSet,
-    ) -> Result<Option<EpochEnd>, FetchRefusal> {
+    ) -> Result<Option<EpochEnd>, FetchRejection> {
         let known = known.filter(|_| !planted.has(Planted::B17));
         self.check_epoch(known, true)?;
-        let end = self.log().epoch_end(asked);
+        let end = self.log().epoch_end(requested);
         Ok(end.map(|(epoch, end_offset)| EpochEnd { epoch, end_offset }))
     }
 
@@ -207,7 +211,7 @@ impl Partition {
         known: Option<Epoch>,
         for_client: bool,
         planted: PlantedSet,
-    ) -> Result<Offset, FetchRefusal> {
+    ) -> Result<Offset, FetchRejection> {
         if !for_client {
             return Ok(self.log().written_end());
         }
@@ -216,7 +220,7 @@ impl Partition {
             .leadership()
             .is_some_and(|leadership| leadership.epoch_start() > self.high_watermark());
         if lags && !planted.has(Planted::B10) {
-            return Err(FetchRefusal::NotAvailable);
+            return Err(FetchRejection::NotAvailable);
         }
         Ok(self.high_watermark())
     }

@@ -60,7 +60,7 @@ pub enum LeaderOffset {
 
 /// A follower's ListOffsets query for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct OffsetQuestion {
+pub struct LeaderOffsetQuery {
     /// The leader epoch the follower follows.
     pub leader_epoch: Epoch,
     /// The end of the leader's log to look up.
@@ -73,7 +73,7 @@ pub enum Readiness {
     /// A Fetch from this position.
     Fetch(FetchPosition),
     /// A ListOffsets request.
-    Ask(OffsetQuestion),
+    Ask(LeaderOffsetQuery),
     /// None until a write, group commit or truncation in progress ends.
     Soon,
     /// None for now: the replica is not a follower, or is backing off.
@@ -105,7 +105,7 @@ pub struct FetchedPartition {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Cut {
+pub(super) struct Truncation {
     pub(super) to: Offset,
     /// Deletes all records and restarts the log at `to`.
     pub(super) fully: bool,
@@ -113,7 +113,7 @@ pub(super) struct Cut {
     pub(super) may_split_batch: bool,
 }
 
-impl Cut {
+impl Truncation {
     pub(super) const fn at_boundary(to: Offset) -> Self {
         Self {
             to,
@@ -141,7 +141,7 @@ impl Cut {
     }
 
     /// Returns the offset below which the log stays intact, even after a crash during the truncation.
-    pub(super) fn kept(self, log: &Log) -> Offset {
+    pub(super) fn intact_end(self, log: &Log) -> Offset {
         if self.empties(log) {
             self.to.min(log.start())
         } else {
@@ -155,8 +155,8 @@ pub(super) enum Stage {
     Fetching,
     LeaderEnd,
     LeaderStart,
-    CopyingTail,
-    Lowering(Cut),
+    SavingTail,
+    Lowering(Truncation),
     Truncating,
 }
 
@@ -178,7 +178,7 @@ pub(super) struct Following {
     early_pause_ms: u64,
     /// The leader's removal state when this replica began to fetch from an empty log.
     initial_removals: Option<Removals>,
-    told: Option<Readiness>,
+    reported: Option<Readiness>,
 }
 
 impl Following {
@@ -193,69 +193,71 @@ impl Following {
             is_trusted: false,
             early_pause_ms: 10,
             initial_removals: None,
-            told: None,
+            reported: None,
         }
     }
 
-    /// Returns the next request. A fetch acknowledges its offset, so it waits until `counted` reaches the log end.
+    /// Returns the next request. A fetch acknowledges its offset, so it waits until `stored_end` reaches the log end.
     pub(super) fn readiness(
         &self,
         log: &Log,
-        counted: Offset,
+        stored_end: Offset,
         high_watermark: Offset,
         now: Instant,
     ) -> Readiness {
         if self.retry_at.is_some_and(|at| at > now) {
             return Readiness::Later;
         }
-        let question = |which| {
-            Readiness::Ask(OffsetQuestion {
+        let query = |which| {
+            Readiness::Ask(LeaderOffsetQuery {
                 leader_epoch: self.epoch,
                 which,
             })
         };
         match self.stage {
-            Stage::LeaderEnd => question(LeaderOffset::End),
-            Stage::LeaderStart => question(LeaderOffset::Start),
-            Stage::Fetching if log.is_open() && counted == log.end() => {
+            Stage::LeaderEnd => query(LeaderOffset::End),
+            Stage::LeaderStart => query(LeaderOffset::Start),
+            Stage::Fetching if log.is_open() && stored_end == log.end() => {
                 Readiness::Fetch(FetchPosition {
                     leader_epoch: self.epoch,
                     offset: log.end(),
-                    last_fetched_epoch: self.claimed_epoch(log),
+                    last_fetched_epoch: self.last_fetched_epoch(log),
                     log_start: log.start(),
                     high_watermark,
                 })
             }
-            Stage::CopyingTail => Readiness::Later,
+            Stage::SavingTail => Readiness::Later,
             Stage::Fetching | Stage::Lowering(_) | Stage::Truncating => Readiness::Soon,
         }
     }
 
     /// Returns the `LastFetchedEpoch` to send.
-    fn claimed_epoch(&self, log: &Log) -> Option<Epoch> {
+    fn last_fetched_epoch(&self, log: &Log) -> Option<Epoch> {
         log.latest_epoch().filter(|_| !self.is_trusted)
     }
 
     /// Records the readiness and returns whether it has changed.
-    pub(super) fn is_news(&mut self, readiness: Readiness) -> bool {
-        let is_known = self.told.is_some_and(|told| told.asks_the_same(&readiness));
-        self.told = Some(readiness);
+    pub(super) fn report_readiness(&mut self, readiness: Readiness) -> bool {
+        let is_known = self
+            .reported
+            .is_some_and(|reported| reported.asks_the_same(&readiness));
+        self.reported = Some(readiness);
         !is_known
     }
 
     /// Makes the next step wake the fetcher even if the readiness is unchanged.
-    pub(super) const fn tell_again(&mut self) {
-        self.told = None;
+    pub(super) const fn reset_readiness(&mut self) {
+        self.reported = None;
     }
 
     /// Returns the truncation that waits for its checkpoints, if any.
-    pub(super) const fn pending_truncation(&self) -> Option<Cut> {
+    pub(super) const fn pending_truncation(&self) -> Option<Truncation> {
         match self.stage {
-            Stage::Lowering(cut) => Some(cut),
+            Stage::Lowering(truncation) => Some(truncation),
             Stage::Fetching
             | Stage::LeaderEnd
             | Stage::LeaderStart
-            | Stage::CopyingTail
+            | Stage::SavingTail
             | Stage::Truncating => None,
         }
     }
@@ -268,7 +270,7 @@ impl Following {
 
     pub(super) fn pause(&mut self, now: Instant, pause_ms: u64) {
         self.retry_at = Some(now.plus_millis(pause_ms));
-        self.tell_again();
+        self.reset_readiness();
     }
 
     pub(super) fn back_off(&mut self, now: Instant, pause_ms_max: u64) {
@@ -291,15 +293,19 @@ impl Following {
             && log.is_open()
             && sent.leader_epoch == self.epoch
             && sent.offset == log.end()
-            && sent.last_fetched_epoch == self.claimed_epoch(log)
+            && sent.last_fetched_epoch == self.last_fetched_epoch(log)
     }
 
     /// Returns the truncation for a diverging epoch; `None` if the response is invalid.
-    pub(super) fn on_diverging(log: &Log, leader: EpochEnd, planted: PlantedSet) -> Option<Cut> {
+    pub(super) fn on_diverging(
+        log: &Log,
+        leader: EpochEnd,
+        planted: PlantedSet,
+    ) -> Option<Truncation> {
         if leader.epoch.0 < 0 || leader.end_offset < 0 {
             return None;
         }
         let to = divergence::truncation_point(log, leader, planted);
-        Some(Cut::at_boundary(to))
+        Some(Truncation::at_boundary(to))
     }
 }

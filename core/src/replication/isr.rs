@@ -42,7 +42,7 @@ pub struct IsrProposal {
 
 /// The controller's final response to a proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum IsrAnswer {
+pub enum IsrResponse {
     /// The ISR is as proposed, as of this partition epoch.
     Accepted {
         /// The partition epoch after the change.
@@ -77,7 +77,7 @@ pub(super) struct Isr {
 }
 
 /// The backoff after a rejection, which lets the leader's metadata catch up.
-pub(super) const REFUSAL_PAUSE_MS: u64 = 100;
+pub(super) const REJECTION_BACKOFF_MS: u64 = 100;
 
 impl Isr {
     pub(super) fn new(committed: &[NodeId], partition_epoch: i32) -> Self {
@@ -190,20 +190,27 @@ impl Isr {
     }
 
     /// Returns whether the response ends the change in flight.
-    pub(super) fn on_answer(&mut self, id: ProposalId, answer: IsrAnswer, now: Instant) -> bool {
+    pub(super) fn on_response(
+        &mut self,
+        id: ProposalId,
+        response: IsrResponse,
+        now: Instant,
+    ) -> bool {
         if self.in_flight.as_ref().is_none_or(|known| known.id != id) {
             return false;
         }
-        match answer {
+        match response {
             // The change was a no-op, so no metadata will follow.
-            IsrAnswer::Accepted { partition_epoch } if partition_epoch == self.partition_epoch => {
+            IsrResponse::Accepted { partition_epoch }
+                if partition_epoch == self.partition_epoch =>
+            {
                 self.in_flight = None;
                 true
             }
-            IsrAnswer::Accepted { .. } | IsrAnswer::AwaitMetadata => false,
-            IsrAnswer::NotApplied => {
+            IsrResponse::Accepted { .. } | IsrResponse::AwaitMetadata => false,
+            IsrResponse::NotApplied => {
                 self.in_flight = None;
-                self.not_before = Some(now.plus_millis(REFUSAL_PAUSE_MS));
+                self.not_before = Some(now.plus_millis(REJECTION_BACKOFF_MS));
                 true
             }
         }
@@ -254,26 +261,26 @@ mod tests {
     fn accepted_change_stays_in_flight_until_the_metadata_brings_it() {
         let mut isr = isr();
         let (id, _) = isr.shrink(EPOCH, ids(&[2]));
-        let answer = IsrAnswer::Accepted {
+        let response = IsrResponse::Accepted {
             partition_epoch: 11,
         };
-        assert!(!isr.on_answer(id, answer, Instant::ORIGIN));
+        assert!(!isr.on_response(id, response, Instant::ORIGIN));
         assert_eq!(isr.committed(), ids(&[1, 2]));
         isr.on_metadata(&ids(&[1]), 11);
         assert_eq!(isr.committed(), ids(&[1]));
     }
 
     #[test]
-    fn answer_to_a_superseded_proposal_changes_nothing() {
+    fn response_to_a_superseded_proposal_is_ignored() {
         let mut isr = isr();
         let (old, _) = isr.expand(EPOCH, NodeId(3));
         isr.on_metadata(&ids(&[1]), 11);
         let (new, _) = isr.expand(EPOCH, NodeId(2));
-        assert!(!isr.on_answer(old, IsrAnswer::NotApplied, Instant::ORIGIN));
+        assert!(!isr.on_response(old, IsrResponse::NotApplied, Instant::ORIGIN));
         assert!(isr.is_in_flight());
-        assert!(isr.on_answer(new, IsrAnswer::NotApplied, Instant::ORIGIN));
+        assert!(isr.on_response(new, IsrResponse::NotApplied, Instant::ORIGIN));
         assert!(!isr.may_propose(Instant::ORIGIN));
-        assert!(isr.may_propose(Instant::ORIGIN.plus_millis(REFUSAL_PAUSE_MS)));
+        assert!(isr.may_propose(Instant::ORIGIN.plus_millis(REJECTION_BACKOFF_MS)));
     }
 
     #[test]
@@ -285,12 +292,12 @@ mod tests {
     }
 
     #[test]
-    fn proposal_that_changes_nothing_ends_with_its_answer() {
+    fn no_op_proposal_ends_with_its_response() {
         let mut isr = isr();
         let (id, _) = isr.expand(EPOCH, NodeId(3));
-        let answer = IsrAnswer::Accepted {
+        let response = IsrResponse::Accepted {
             partition_epoch: 10,
         };
-        assert!(isr.on_answer(id, answer, Instant::ORIGIN));
+        assert!(isr.on_response(id, response, Instant::ORIGIN));
     }
 }

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::{
-    FlushRule, FollowerFetch, FollowerProgress, IsrAnswer, IsrMember, IsrProposal, KnownBrokers,
-    ProposalId, isr::Isr,
+    FlushPolicy, FollowerFetch, FollowerProgress, IsrMember, IsrProposal, IsrResponse,
+    KnownBrokers, ProposalId, isr::Isr,
 };
 use crate::{
     ids::{Epoch, NodeId, Offset},
@@ -68,11 +68,11 @@ pub struct Leadership {
     isr: Isr,
     followers: BTreeMap<NodeId, FollowerProgress>,
     /// The end of the records that the leader has stored as its flush policy requires.
-    counted: Option<Offset>,
+    stored_end: Option<Offset>,
     /// The end of the records that followers may read.
     end: Offset,
     /// The flush policy that the whole ISR is known to apply.
-    rule: FlushRule,
+    flush_policy: FlushPolicy,
 }
 
 impl Leadership {
@@ -83,7 +83,7 @@ impl Leadership {
     pub fn new(
         assignment: &LeaderAssignment,
         log_end: Offset,
-        rule: FlushRule,
+        flush_policy: FlushPolicy,
         now: Instant,
     ) -> Self {
         let followers = assignment.followers();
@@ -98,9 +98,9 @@ impl Leadership {
                     (node, FollowerProgress::new(is_in_sync, now))
                 })
                 .collect(),
-            counted: None,
+            stored_end: None,
             end: log_end,
-            rule,
+            flush_policy,
         }
     }
 
@@ -164,13 +164,13 @@ impl Leadership {
     /// Returns the flush policy that the whole ISR applies. A switch to `durable` takes effect in the next leader epoch: only then
     /// is every follower known to report fsynced offsets only.
     #[must_use]
-    pub const fn rule_in_force(&self) -> FlushRule {
-        self.rule
+    pub const fn rule_in_force(&self) -> FlushPolicy {
+        self.flush_policy
     }
 
     /// Records that followers may stop fsyncing, for the rest of this epoch.
-    pub(super) const fn weaken_rule(&mut self) {
-        self.rule = FlushRule::Replicated;
+    pub(super) const fn weaken_flush_policy(&mut self) {
+        self.flush_policy = FlushPolicy::Replicated;
     }
 
     /// Returns `min_insync_replicas`, capped at the replication factor.
@@ -187,7 +187,7 @@ impl Leadership {
 
     /// Records that the leader has stored all records below `up_to` as its flush policy requires.
     pub fn count_local(&mut self, up_to: Offset) {
-        self.counted = self.counted.max(Some(up_to));
+        self.stored_end = self.stored_end.max(Some(up_to));
     }
 
     /// Updates the end that followers may read; returns whether to wake their fetches.
@@ -216,7 +216,7 @@ impl Leadership {
         if !self.has_min_isr(view.min_insync_replicas) && !view.planted.has(Planted::B05) {
             return None;
         }
-        let mut lowest = self.counted?;
+        let mut lowest = self.stored_end?;
         for (node, follower) in &self.followers {
             let holds_back = if self.isr.is_leaving(*node) && view.planted.has(Planted::B04) {
                 false
@@ -347,11 +347,16 @@ impl Leadership {
     }
 
     /// Returns whether the controller's response ends the change in flight.
-    pub(super) fn on_answer(&mut self, id: ProposalId, answer: IsrAnswer, now: Instant) -> bool {
+    pub(super) fn on_response(
+        &mut self,
+        id: ProposalId,
+        response: IsrResponse,
+        now: Instant,
+    ) -> bool {
         let joining = self.isr.joining();
-        let is_over = self.isr.on_answer(id, answer, now);
+        let is_over = self.isr.on_response(id, response, now);
         // It is not proposed again before its next fetch or newer metadata.
-        if let (true, IsrAnswer::NotApplied, Some(node)) = (is_over, answer, joining)
+        if let (true, IsrResponse::NotApplied, Some(node)) = (is_over, response, joining)
             && let Some(follower) = self.followers.get_mut(&node)
         {
             follower.set_rejected(true);

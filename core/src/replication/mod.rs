@@ -1,8 +1,8 @@
 //! Leader and follower logic: ISR, acks and the high watermark.
 //!
 //! A [`Partition`] is one replica, and [`Partitions`] is the table of all replicas on this broker. They request work from the
-//! broker with a [`PartitionDuty`] and report results with an [`Outcome`]. A record is *stored* on a replica once it is written or
-//! fsynced, whichever the topic's [`FlushRule`] requires.
+//! broker with a [`PartitionAction`] and report results with an [`Outcome`]. A record is *stored* on a replica once it is written or
+//! fsynced, whichever the topic's [`FlushPolicy`] requires.
 //!
 //! The caller must:
 //! - apply assignments in metadata log order, and only after its own registration, so that a restarted broker never leads in an
@@ -40,25 +40,29 @@ mod tests;
 
 pub use acks::{Accepted, AckToken, Acks, ParkedAcks};
 pub use alter_partition::{
-    AlterPartitionAsk, IsrProposals, PartitionAlteration, PartitionAltered, SettledProposal,
+    AlterPartitionCall, IsrProposals, PartitionAlteration, PartitionAltered, SettledProposal,
 };
 pub use config::ReplicationConfig;
 pub use divergence::EpochEnd;
-pub use effects::{Effects, ForeignFolder};
+pub use effects::{Effects, ForeignDirectory};
 pub use fetch_sessions::{
-    FetchContext, FetchSessions, ReadPartition, SessionAnswer, SessionError, SessionRequest,
+    FetchContext, FetchSessions, ReadPartition, SessionError, SessionRequest, SessionResponse,
 };
-pub use fetcher::{Delivery, FetchAnswer, FetchAsk, FetchWant, Fetcher, FetcherAsk, OffsetAsk};
+pub use fetcher::{
+    Delivery, Fetcher, FetcherRequest, LeaderOffsetRequest, ReplicaFetchPartition,
+    ReplicaFetchRequest, ReplicaFetchResponse,
+};
 pub use fetchers::Fetchers;
-pub use fetching::{FetchClaim, FetchGrant, FetchRefusal, Reader};
-pub use following::{FetchPosition, FetchedPartition, LeaderOffset, OffsetQuestion, Readiness};
-pub use isr::{IsrAnswer, IsrMember, IsrProposal, ProposalId};
+pub use fetching::{FetchClaim, FetchGrant, FetchRejection, Reader};
+pub use following::{FetchPosition, FetchedPartition, LeaderOffset, LeaderOffsetQuery, Readiness};
+pub use isr::{IsrMember, IsrProposal, IsrResponse, ProposalId};
 pub use known_brokers::{KnownBroker, KnownBrokers};
 pub use leadership::{LeaderAssignment, Leadership};
 pub use new_partition::NewPartition;
 pub use outcome::Outcome;
 pub use partition::{
-    Acknowledged, AppendFailure, AppendRefusal, FlushRule, Partition, PartitionDuty, PartitionState,
+    Acknowledged, AppendFailure, AppendRejection, FlushPolicy, Partition, PartitionAction,
+    PartitionState,
 };
 pub(crate) use partition::{Elections, Freshness};
 pub use partitions::{Context, Partitions};
@@ -70,6 +74,18 @@ pub(crate) use throttle::{RateLimit, Throttle};
 
 pub use crate::event::PayloadFault;
 use crate::ids::Uuid;
+
+// Released names.
+#[doc(hidden)]
+pub use self::{
+    AlterPartitionCall as AlterPartitionAsk, AppendRejection as AppendRefusal,
+    FetchRejection as FetchRefusal, FetcherRequest as FetcherAsk,
+    ForeignDirectory as ForeignFolder, IsrResponse as IsrAnswer,
+    LeaderOffsetQuery as OffsetQuestion, LeaderOffsetRequest as OffsetAsk,
+    PartitionAction as PartitionDuty, ReplicaFetchPartition as FetchWant,
+    ReplicaFetchRequest as FetchAsk, ReplicaFetchResponse as FetchAnswer,
+    SessionResponse as SessionAnswer,
+};
 
 /// Identifies a partition by topic id, which a recreated topic never reuses (KIP-516).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

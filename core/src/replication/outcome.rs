@@ -1,6 +1,6 @@
 //! The results that the partition table hands to its owner.
 
-use super::{AckToken, Acknowledged, AppendFailure, ForeignFolder, SlotId};
+use super::{AckToken, Acknowledged, AppendFailure, ForeignDirectory, SlotId};
 use crate::{
     event::Event,
     ids::{Offset, TopicPartition},
@@ -30,7 +30,7 @@ pub enum Outcome {
     /// A deleted log's directory name is durably free.
     Unlinked(TopicPartition),
     /// A partition was dropped because its directory belongs to another topic.
-    Foreign(SlotId, ForeignFolder),
+    Foreign(SlotId, ForeignDirectory),
     /// An fsync failed, which is fatal for the log directory.
     SyncFailed(FilePath, StorageFault),
     /// An event for the broker to emit.

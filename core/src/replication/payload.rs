@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn batches_that_continue_the_log_are_taken_and_a_cut_off_one_waits() {
+    fn contiguous_batches_are_accepted_and_a_partial_one_waits() {
         let mut bytes = batch(10, 2, 2);
         bytes.extend(batch(12, 4, 1));
         let third = batch(13, 4, 1);
@@ -152,11 +152,11 @@ mod tests {
     }
 
     #[test]
-    fn damaged_byte_a_gap_and_a_wrong_epoch_are_refused() {
-        let mut damaged = batch(10, 2, 2);
-        *damaged.last_mut().unwrap() ^= 1;
+    fn corrupt_byte_gap_and_wrong_epoch_are_rejected() {
+        let mut corrupt = batch(10, 2, 2);
+        *corrupt.last_mut().unwrap() ^= 1;
         let fault = |bytes: Vec<u8>| check(&bytes.into(), &expected(10)).fault;
-        assert_eq!(fault(damaged), Some(PayloadFault::Invalid { at: 10 }));
+        assert_eq!(fault(corrupt), Some(PayloadFault::Invalid { at: 10 }));
         assert_eq!(
             fault(batch(11, 2, 1)),
             Some(PayloadFault::Unordered {
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn empty_log_that_begins_within_a_batch_begins_anew_with_it() {
+    fn empty_log_starting_inside_a_batch_restarts_with_it() {
         let mut expected = expected(11);
         let bytes: Bytes = batch(10, 2, 3).into();
         assert!(check(&bytes, &expected).fault.is_some());

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::FlushRule;
+use super::FlushPolicy;
 use crate::{
     batch::{self, Compression, ProduceRules},
     config::{self, CompressionType},
@@ -17,7 +17,7 @@ pub struct TopicSettings {
     /// The limits for validating produced batches.
     pub produce_rules: ProduceRules,
     /// The flush policy.
-    pub rule: FlushRule,
+    pub rule: FlushPolicy,
     /// `min.insync.replicas`.
     pub min_insync_replicas: usize,
     /// `flush.messages`: the number of unflushed records at which a `replicated` log is fsynced.
@@ -28,15 +28,15 @@ pub struct TopicSettings {
 
 impl From<&config::LogConfig> for TopicSettings {
     fn from(config: &config::LogConfig) -> Self {
-        let rule = if config.flush_messages == 1 {
-            FlushRule::Durable
+        let flush_policy = if config.flush_messages == 1 {
+            FlushPolicy::Durable
         } else {
-            FlushRule::Replicated
+            FlushPolicy::Replicated
         };
         Self {
             log: Arc::new(log_config(config)),
             produce_rules: produce_rules(config),
-            rule,
+            rule: flush_policy,
             min_insync_replicas: usize::try_from(config.min_insync_replicas).unwrap_or(1),
             flush_messages: config.flush_messages,
             flush_ms: config.flush_ms,

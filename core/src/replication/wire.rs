@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::{
-    AlterPartitionAsk, EpochEnd, FetchAnswer, FetchAsk, FetchedPartition, LeaderOffset, OffsetAsk,
-    PartitionAltered, TopicIdPartition,
+    AlterPartitionCall, EpochEnd, FetchedPartition, LeaderOffset, LeaderOffsetRequest,
+    PartitionAltered, ReplicaFetchRequest, ReplicaFetchResponse, TopicIdPartition,
 };
 use crate::{
     ids::{Epoch, NodeId, Offset, TopicName, Uuid},
@@ -50,9 +50,9 @@ pub struct Follower {
 
 /// Builds a Fetch request.
 #[must_use]
-pub fn fetch_request(follower: &Follower, ask: &FetchAsk) -> FetchRequestData {
+pub fn fetch_request(follower: &Follower, request: &ReplicaFetchRequest) -> FetchRequestData {
     let mut topics: BTreeMap<Uuid, Vec<fetch_request::FetchPartition>> = BTreeMap::new();
-    for want in &ask.wanted {
+    for want in &request.wanted {
         let position = &want.position;
         let partition = fetch_request::FetchPartition::default()
             .with_partition(want.partition.partition)
@@ -69,7 +69,7 @@ pub fn fetch_request(follower: &Follower, ask: &FetchAsk) -> FetchRequestData {
             .push(partition);
     }
     let mut forgotten: BTreeMap<Uuid, Vec<i32>> = BTreeMap::new();
-    for partition in &ask.forgotten {
+    for partition in &request.forgotten {
         forgotten
             .entry(partition.topic_id)
             .or_default()
@@ -90,20 +90,20 @@ pub fn fetch_request(follower: &Follower, ask: &FetchAsk) -> FetchRequestData {
         .with_replica_epoch(follower.broker_epoch);
     FetchRequestData::default()
         .with_replica_state(replica)
-        .with_max_wait_ms(i32::try_from(ask.max_wait_ms).unwrap_or(i32::MAX))
+        .with_max_wait_ms(i32::try_from(request.max_wait_ms).unwrap_or(i32::MAX))
         .with_min_bytes(follower.answer_bytes_min)
         .with_max_bytes(follower.answer_bytes_max)
-        .with_session_id(ask.session_id)
-        .with_session_epoch(ask.session_epoch)
+        .with_session_id(request.session_id)
+        .with_session_epoch(request.session_epoch)
         .with_topics(topics.collect())
         .with_forgotten_topics_data(forgotten.collect())
 }
 
 /// Converts a Fetch response.
 #[must_use]
-pub fn fetch_answer(answer: FetchResponseData) -> FetchAnswer {
+pub fn fetch_answer(response: FetchResponseData) -> ReplicaFetchResponse {
     let mut partitions = Vec::new();
-    for topic in answer.responses {
+    for topic in response.responses {
         let topic_id = Uuid::from(topic.topic_id);
         for partition in topic.partitions {
             let key = TopicIdPartition {
@@ -113,9 +113,9 @@ pub fn fetch_answer(answer: FetchResponseData) -> FetchAnswer {
             partitions.push((key, fetched(partition)));
         }
     }
-    FetchAnswer {
-        error: code(answer.error_code),
-        session_id: answer.session_id,
+    ReplicaFetchResponse {
+        error: code(response.error_code),
+        session_id: response.session_id,
         partitions,
     }
 }
@@ -170,15 +170,15 @@ fn code(code: i16) -> ErrorCode {
 pub fn offset_request(
     follower: &Follower,
     topic: &TopicName,
-    ask: &OffsetAsk,
+    request: &LeaderOffsetRequest,
 ) -> ListOffsetsRequestData {
-    let timestamp = match ask.question.which {
+    let timestamp = match request.question.which {
         LeaderOffset::End => LATEST,
         LeaderOffset::Start => EARLIEST,
     };
     let partition = ListOffsetsPartition {
-        partition_index: ask.partition.partition,
-        current_leader_epoch: ask.question.leader_epoch.0,
+        partition_index: request.partition.partition,
+        current_leader_epoch: request.question.leader_epoch.0,
         timestamp,
         ..ListOffsetsPartition::default()
     };
@@ -198,8 +198,8 @@ pub fn offset_request(
 ///
 /// # Errors
 /// The leader's error code.
-pub fn offset_answer(answer: &ListOffsetsResponseData) -> Result<Offset, ErrorCode> {
-    let mut partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
+pub fn offset_answer(response: &ListOffsetsResponseData) -> Result<Offset, ErrorCode> {
+    let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
     let partition = partitions.next().ok_or(ErrorCode::UnknownServerError)?;
     match code(partition.error_code) {
         ErrorCode::None => Ok(partition.offset),
@@ -212,10 +212,10 @@ pub fn offset_answer(answer: &ListOffsetsResponseData) -> Result<Offset, ErrorCo
 pub fn alter_request(
     node: NodeId,
     broker_epoch: i64,
-    ask: &AlterPartitionAsk,
+    request: &AlterPartitionCall,
 ) -> AlterPartitionRequestData {
     let mut topics: BTreeMap<Uuid, Vec<alter_partition_request::PartitionData>> = BTreeMap::new();
-    for alteration in &ask.alterations {
+    for alteration in &request.alterations {
         let proposal = &alteration.proposal;
         let member = |member: &super::IsrMember| {
             alter_partition_request::BrokerState::default()
@@ -248,13 +248,13 @@ pub fn alter_request(
 /// # Errors
 /// The top-level error code.
 pub fn alter_answer(
-    answer: &AlterPartitionResponseData,
+    response: &AlterPartitionResponseData,
 ) -> Result<Vec<PartitionAltered>, ErrorCode> {
-    let whole = code(answer.error_code);
+    let whole = code(response.error_code);
     if whole != ErrorCode::None {
         return Err(whole);
     }
-    let altered = answer.topics.iter().flat_map(|topic| {
+    let altered = response.topics.iter().flat_map(|topic| {
         topic.partitions.iter().map(|partition| PartitionAltered {
             partition: TopicIdPartition {
                 topic_id: Uuid::from(topic.topic_id),

@@ -57,7 +57,7 @@ impl Rejection {
         }
     }
 
-    const fn telling(mut self, message: &'static str) -> Self {
+    const fn with_message(mut self, message: &'static str) -> Self {
         self.message = Some(message);
         self
     }
@@ -94,7 +94,9 @@ impl Exchange {
                 Progress::Authenticated(plain(token, listener)?, None),
             )),
             Self::First(Mechanism::Bearer) => bearer(now, token, listener),
-            Self::Acknowledgement(reason) => Err(Rejection::new(reason).telling(INVALID_TOKEN)),
+            Self::Acknowledgement(reason) => {
+                Err(Rejection::new(reason).with_message(INVALID_TOKEN))
+            }
             Self::First(Mechanism::Scram(scram)) => {
                 let first = ClientFirst::parse(token).ok_or_else(Rejection::malformed)?;
                 if first.is_delegation_token {
@@ -147,9 +149,9 @@ fn plain(token: &str, listener: &ListenerSecurity) -> Result<String, Rejection> 
     // Digests have one length, so the comparison does not reveal that of the password.
     let digest = Scram::Sha256.hash(password.as_bytes());
     match listener.plain_digests.0.get(user) {
-        None => Err(Rejection::new("unknown user").telling(INVALID)),
+        None => Err(Rejection::new("unknown user").with_message(INVALID)),
         Some(expected) if password.is_empty() || !equal_secrets(expected, &digest) => {
-            Err(Rejection::wrong_password(user).telling(INVALID))
+            Err(Rejection::wrong_password(user).with_message(INVALID))
         }
         Some(_) => check_identity(authorization_id, user).map(|()| user.to_owned()),
     }
@@ -190,6 +192,6 @@ fn check_identity(authorization_id: &str, user: &str) -> Result<(), Rejection> {
     }
     Err(
         Rejection::new(format!("user {user} requested another authorization id"))
-            .telling(OTHER_IDENTITY),
+            .with_message(OTHER_IDENTITY),
     )
 }

@@ -23,7 +23,7 @@ pub struct AtomicFile {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
     Open,
-    Cut,
+    Truncate,
     Write,
     Sync,
     Rename,
@@ -112,7 +112,7 @@ impl AtomicFile {
             "a completion of somebody else"
         );
         if let Err(fault) = completion.result {
-            if matches!(self.step, Step::Cut | Step::Write | Step::Sync) {
+            if matches!(self.step, Step::Truncate | Step::Write | Step::Sync) {
                 storage.submit(Owner::NOBODY, FileOp::Close { file: self.file });
             }
             return Err(fault);
@@ -120,13 +120,13 @@ impl AtomicFile {
         let (next, op) = match self.step {
             // A stale temporary file may be longer than the new content.
             Step::Open => (
-                Step::Cut,
+                Step::Truncate,
                 FileOp::Truncate {
                     file: self.file,
                     len: 0,
                 },
             ),
-            Step::Cut => {
+            Step::Truncate => {
                 let data = WriteData::from_body(self.content.clone());
                 (
                     Step::Write,
@@ -177,7 +177,11 @@ impl AtomicFile {
 
     /// Returns the file that the owner must close if it abandons the replacement.
     pub(crate) fn open_file(&self) -> Option<FileId> {
-        matches!(self.step, Step::Open | Step::Cut | Step::Write | Step::Sync).then_some(self.file)
+        matches!(
+            self.step,
+            Step::Open | Step::Truncate | Step::Write | Step::Sync
+        )
+        .then_some(self.file)
     }
 
     fn sync(&self) -> FileOp {
@@ -185,10 +189,10 @@ impl AtomicFile {
             file: self.file,
             generation: Generation::default(),
         };
-        let folder = self.is_first.then(|| self.path.parent());
+        let directory = self.is_first.then(|| self.path.parent());
         FileOp::Sync {
             files: vec![target],
-            dirs: folder.into_iter().collect(),
+            dirs: directory.into_iter().collect(),
         }
     }
 }
@@ -299,7 +303,7 @@ mod tests {
     use crate::storage::{LogDirId, OpResult};
 
     #[test]
-    fn content_is_synced_before_the_rename_and_the_folder_after_it() {
+    fn content_is_synced_before_the_rename_and_the_directory_after_it() {
         let mut storage = StorageQueue::default();
         let path = FilePath::root(LogDirId(0)).join("meta.properties");
         let content = Bytes::from_static(b"version=1\n");

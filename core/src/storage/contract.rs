@@ -101,12 +101,12 @@ pub const CHECKS: &[(&str, Check)] = &[
     ),
 ];
 
-struct Bench<'h> {
+struct Harness<'h> {
     host: &'h mut dyn Host,
     queue: StorageQueue,
 }
 
-impl<'h> Bench<'h> {
+impl<'h> Harness<'h> {
     fn new(host: &'h mut dyn Host) -> Self {
         let queue = StorageQueue::default();
         Self { host, queue }
@@ -199,7 +199,7 @@ fn expect<T: Debug + PartialEq>(what: &str, seen: Result<T, StorageFault>, wante
 }
 
 fn missing_file_is_not_created_unasked(host: &mut dyn Host) {
-    let mut bench = Bench::new(host);
+    let mut bench = Harness::new(host);
     let path = root().join("log");
     assert_eq!(bench.open(&path, false), Err(FaultKind::NotFound));
     assert_eq!(bench.list(&root()), []);
@@ -208,7 +208,7 @@ fn missing_file_is_not_created_unasked(host: &mut dyn Host) {
 }
 
 fn created_file_is_empty_and_listed(host: &mut dyn Host) {
-    let mut bench = Bench::new(host);
+    let mut bench = Harness::new(host);
     let opened = bench.open(&root().join("log"), true);
     assert_eq!(opened.map(|(_, len)| len), Ok(0));
     let listed = bench.list(&root());
@@ -216,7 +216,7 @@ fn created_file_is_empty_and_listed(host: &mut dyn Host) {
 }
 
 fn opening_again_tells_the_length(host: &mut dyn Host) {
-    let mut bench = Bench::new(host);
+    let mut bench = Harness::new(host);
     let path = root().join("log");
     let file = bench.file(&path, b"twelve bytes");
     bench.done(FileOp::Close { file });
@@ -227,7 +227,7 @@ fn opening_again_tells_the_length(host: &mut dyn Host) {
 }
 
 fn written_bytes_are_read_back(host: &mut dyn Host) {
-    let mut bench = Bench::new(host);
+    let mut bench = Harness::new(host);
     let file = bench.file(&root().join("log"), b"");
     let head = Head::new(b"head ").unwrap_or(Head::EMPTY);
     let body = Bytes::from_static(b"and body");
@@ -251,7 +251,7 @@ fn written_bytes_are_read_back(host: &mut dyn Host) {
 }
 
 fn overwriting_keeps_what_surrounds_it(host: &mut dyn Host) {
-    let mut bench = Bench::new(host);
+    let mut bench = Harness::new(host);
     let file = bench.file(&root().join("log"), b"0123456789");
     bench.write(file, 3, b"abc");
     assert_eq!(&bench.read(file, 0, 100)[..], b"012abc6789");
@@ -260,7 +260,7 @@ fn overwriting_keeps_what_surrounds_it(host: &mut dyn Host) {
 }
 
 fn gap_reads_as_zeros(host: &mut dyn Host) {
-    let mut bench = Bench::new(host);
+    let mut bench = Harness::new(host);
     let file = bench.file(&root().join("log"), b"start");
     bench.write(file, 10_000, b"end");
     let bytes = bench.read(file, 0, 20_000);
@@ -271,7 +271,7 @@ fn gap_reads_as_zeros(host: &mut dyn Host) {
 }
 
 fn read_is_short_only_at_the_end(host: &mut dyn Host) {
-    let mut bench = Bench::new(host);
+    let mut bench = Harness::new(host);
     let file = bench.file(&root().join("log"), b"0123456789");
     assert_eq!(&bench.read(file, 8, 100)[..], b"89");
     assert_eq!(&bench.read(file, 10, 100)[..], b"");
@@ -281,7 +281,7 @@ fn read_is_short_only_at_the_end(host: &mut dyn Host) {
 }
 
 fn large_bytes_survive(host: &mut dyn Host) {
-    let mut bench = Bench::new(host);
+    let mut bench = Harness::new(host);
     let bytes: Vec<u8> = (0..=250_u8).cycle().take(3_000_000).collect();
     let file = bench.file(&root().join("log"), &bytes);
     for (at, len) in [(0, 3_000_000), (1, 1_000_000), (2_999_999, 10)] {
@@ -294,7 +294,7 @@ fn large_bytes_survive(host: &mut dyn Host) {
 }
 
 fn truncation_cuts_and_extends(host: &mut dyn Host) {
-    let mut bench = Bench::new(host);
+    let mut bench = Harness::new(host);
     let path = root().join("log");
     let file = bench.file(&path, b"0123456789");
     bench.done(FileOp::Truncate { file, len: 4 });
@@ -312,7 +312,7 @@ fn truncation_cuts_and_extends(host: &mut dyn Host) {
 }
 
 fn folder_is_created_once_under_an_existing_parent(host: &mut dyn Host) {
-    let mut bench = Bench::new(host);
+    let mut bench = Harness::new(host);
     let dir = root().join("orders-0");
     bench.done(FileOp::CreateDir { dir: dir.clone() });
     bench.file(&dir.join("log"), b"kept");
@@ -327,13 +327,13 @@ fn folder_is_created_once_under_an_existing_parent(host: &mut dyn Host) {
 }
 
 fn missing_folder_is_not_listed(host: &mut dyn Host) {
-    let mut bench = Bench::new(host);
+    let mut bench = Harness::new(host);
     let dir = root().join("nowhere");
     bench.fails(FileOp::List { dir }, FaultKind::NotFound);
 }
 
 fn listing_tells_files_from_folders(host: &mut dyn Host) {
-    let mut bench = Bench::new(host);
+    let mut bench = Harness::new(host);
     let dir = root().join("orders-0");
     bench.done(FileOp::CreateDir { dir: dir.clone() });
     bench.file(&dir.join("inner"), b"not listed above");
@@ -347,7 +347,7 @@ fn listing_tells_files_from_folders(host: &mut dyn Host) {
 }
 
 fn renamed_file_stays_bound(host: &mut dyn Host) {
-    let mut bench = Bench::new(host);
+    let mut bench = Harness::new(host);
     let (from, to) = (root().join("log.swap"), root().join("log"));
     let file = bench.file(&from, b"before ");
     bench.done(FileOp::Rename {
@@ -362,7 +362,7 @@ fn renamed_file_stays_bound(host: &mut dyn Host) {
 }
 
 fn renamed_folder_keeps_its_files_bound(host: &mut dyn Host) {
-    let mut bench = Bench::new(host);
+    let mut bench = Harness::new(host);
     let (from, to) = (root().join("orders-0"), root().join("orders-0.deleted"));
     // A sibling with the same name prefix must not be renamed.
     let neighbour = root().join("orders-01");
@@ -385,7 +385,7 @@ fn renamed_folder_keeps_its_files_bound(host: &mut dyn Host) {
 }
 
 fn rename_replaces_a_file(host: &mut dyn Host) {
-    let mut bench = Bench::new(host);
+    let mut bench = Harness::new(host);
     let (from, to) = (root().join("checkpoint.tmp"), root().join("checkpoint"));
     let old = bench.file(&to, b"old");
     let new = bench.file(&from, b"newer");
@@ -404,13 +404,13 @@ fn rename_replaces_a_file(host: &mut dyn Host) {
 }
 
 fn rename_of_nothing_is_not_found(host: &mut dyn Host) {
-    let mut bench = Bench::new(host);
+    let mut bench = Harness::new(host);
     let (from, to) = (root().join("nothing"), root().join("something"));
     bench.fails(FileOp::Rename { from, to }, FaultKind::NotFound);
 }
 
 fn removed_file_is_read_until_closed(host: &mut dyn Host) {
-    let mut bench = Bench::new(host);
+    let mut bench = Harness::new(host);
     let path = root().join("log");
     let old = bench.file(&path, b"old bytes");
     bench.done(FileOp::Remove { path: path.clone() });
@@ -423,7 +423,7 @@ fn removed_file_is_read_until_closed(host: &mut dyn Host) {
 }
 
 fn removal_of_nothing_is_not_found(host: &mut dyn Host) {
-    let mut bench = Bench::new(host);
+    let mut bench = Harness::new(host);
     let path = root().join("nothing");
     bench.fails(FileOp::Remove { path }, FaultKind::NotFound);
     let dir = root().join("no folder");
@@ -431,7 +431,7 @@ fn removal_of_nothing_is_not_found(host: &mut dyn Host) {
 }
 
 fn removed_folder_takes_its_contents_along(host: &mut dyn Host) {
-    let mut bench = Bench::new(host);
+    let mut bench = Harness::new(host);
     let dir = root().join("orders-0.deleted");
     let inner = dir.join("inner");
     bench.done(FileOp::CreateDir { dir: dir.clone() });
@@ -445,7 +445,7 @@ fn removed_folder_takes_its_contents_along(host: &mut dyn Host) {
 }
 
 fn sync_completes_for_files_and_folders(host: &mut dyn Host) {
-    let mut bench = Bench::new(host);
+    let mut bench = Harness::new(host);
     let dir = root().join("orders-0");
     bench.done(FileOp::CreateDir { dir: dir.clone() });
     let log = bench.file(&dir.join("log"), b"bytes");
@@ -456,14 +456,14 @@ fn sync_completes_for_files_and_folders(host: &mut dyn Host) {
 }
 
 fn sync_of_nothing_completes(host: &mut dyn Host) {
-    let mut bench = Bench::new(host);
+    let mut bench = Harness::new(host);
     let (files, dirs) = (Vec::new(), Vec::new());
     bench.done(FileOp::Sync { files, dirs });
 }
 
 /// A sync covers the operations that completed before it. Later ones on the same files neither wait for it nor affect it.
 fn sync_does_not_hold_back_what_follows(host: &mut dyn Host) {
-    let mut bench = Bench::new(host);
+    let mut bench = Harness::new(host);
     let file = bench.file(&root().join("log"), b"first");
     let sync = FileOp::Sync {
         files: vec![target(file)],
@@ -482,7 +482,7 @@ fn sync_does_not_hold_back_what_follows(host: &mut dyn Host) {
 
 /// A directory may be renamed or removed while its sync is in flight.
 fn sync_finds_a_moved_folder(host: &mut dyn Host) {
-    let mut bench = Bench::new(host);
+    let mut bench = Harness::new(host);
     let (from, to) = (root().join("orders-0"), root().join("orders-0.deleted"));
     bench.done(FileOp::CreateDir { dir: from.clone() });
     bench.file(&from.join("log"), b"bytes");
@@ -505,13 +505,13 @@ fn sync_finds_a_moved_folder(host: &mut dyn Host) {
 }
 
 fn operations_on_one_file_keep_their_order(host: &mut dyn Host) {
-    let mut bench = Bench::new(host);
+    let mut bench = Harness::new(host);
     let file = bench.file(&root().join("log"), b"");
     let body: Vec<u8> = (0..=250_u8).cycle().take(600_000).collect();
     let mut ops = Vec::new();
     for round in 0..20_u64 {
-        let mark = round.to_be_bytes();
-        ops.push(write(file, 0, &mark));
+        let pattern = round.to_be_bytes();
+        ops.push(write(file, 0, &pattern));
         // Long and short reads, so that a host which treats them differently is caught.
         ops.push(FileOp::Read {
             file,
@@ -535,18 +535,18 @@ fn operations_on_one_file_keep_their_order(host: &mut dyn Host) {
     assert!(seqs.is_sorted(), "completions out of order: {seqs:?}");
     completions.sort_by_key(|done| done.id.seq);
     for (round, done) in completions.chunks(5).enumerate() {
-        let mark = (round as u64).to_be_bytes();
+        let pattern = (round as u64).to_be_bytes();
         for (at, wanted) in [(1, 8), (3, 600_008)] {
             let data = done[at].result.clone().map(OpResult::into_data);
             let data = data.unwrap_or_default();
             assert_eq!(data.len(), wanted, "round {round}");
-            assert_eq!(data[..8], mark, "round {round}");
+            assert_eq!(data[..8], pattern, "round {round}");
         }
     }
 }
 
 fn every_operation_completes_once(host: &mut dyn Host) {
-    let mut bench = Bench::new(host);
+    let mut bench = Harness::new(host);
     let dir = root().join("orders-0");
     let file = bench.file(&root().join("log"), b"bytes");
     let ops = vec![
@@ -575,7 +575,7 @@ fn every_operation_completes_once(host: &mut dyn Host) {
 }
 
 fn two_ids_of_one_path_see_the_same_bytes(host: &mut dyn Host) {
-    let mut bench = Bench::new(host);
+    let mut bench = Harness::new(host);
     let path = root().join("log");
     let writer = bench.file(&path, b"one file");
     let reader = bench.open(&path, false);

@@ -187,11 +187,11 @@ mod tests {
     #[test]
     fn paths_join_and_split_at_slashes() {
         let root = FilePath::root(LogDirId(0));
-        let folder = root.join("orders-0");
-        let file = folder.join("00000000000000000000.log");
+        let directory = root.join("orders-0");
+        let file = directory.join("00000000000000000000.log");
         assert_eq!(file.relative(), "orders-0/00000000000000000000.log");
-        assert_eq!(file.parent(), folder);
-        assert_eq!(folder.parent(), root);
+        assert_eq!(file.parent(), directory);
+        assert_eq!(directory.parent(), root);
         assert_eq!(root.parent(), root);
         assert_eq!(file.name(), "00000000000000000000.log");
         assert_eq!(root.name(), "");

@@ -1,7 +1,5 @@
 //! The exceptions to the limits in `ratchets.rs`. Ceilings only go down; a failing test prints its current table.
 
-
-
 pub(crate) const WIDE_STRUCTS: &[(&str, usize)] = &[
     ("core/src/broker::Broker", 19),
     ("core/src/broker::PartitionProbe", 19),

@@ -17,7 +17,7 @@ use rules::{
     LINES_LONG, LINES_MAX, LONG_FILES, SLACK, TOP_LEVEL,
 };
 use sources::{rust_sources, sources, workspace};
-use words::{cited_tests, grouped_std_names, has_part, identifiers, links, names};
+use words::{cited_tests, grouped_std_names, has_part, identifiers, links, names, parts};
 
 #[test]
 fn no_file_grows_without_bound() {
@@ -300,20 +300,26 @@ impl Faults {
 
 #[test]
 fn files_and_types_are_named_in_standard_terms() {
-let mut faults = Faults::default();
-for source in rust_sources() {
-let types = source.code().filter_map(|(number, line)| {
-let mut words = identifiers(line).skip_while(|word| ["pub", "crate", "super"].contains(word));
-words.next().filter(|word| ["struct", "enum", "trait"].contains(word))?;
-Some((number, words.next()?))
-});
-for (number, name) in types.chain([(0, source.name.as_str())]) {
-for part in identifiers(name).flat_map(parts) {
-if let Some((_, term)) = rules::BANNED_NAMES.iter().find(|(word, _)| part.trim_end_matches('s') == *word) {
-faults.add(&source.name, number, &format!("{name}: write {term}"));
-}
-}
-}
-}
-faults.none();
+    let mut faults = Faults::default();
+    for source in rust_sources() {
+        let types = source.code().filter_map(|(number, line)| {
+            let mut words =
+                identifiers(line).skip_while(|word| ["pub", "crate", "super"].contains(word));
+            words
+                .next()
+                .filter(|word| ["struct", "enum", "trait"].contains(word))?;
+            Some((number, words.next()?))
+        });
+        for (number, name) in types.chain([(0, source.name.as_str())]) {
+            for part in identifiers(name).flat_map(parts) {
+                if let Some((_, term)) = rules::BANNED_NAMES
+                    .iter()
+                    .find(|(word, _)| part.trim_end_matches('s') == *word)
+                {
+                    faults.add(&source.name, number, &format!("{name}: write {term}"));
+                }
+            }
+        }
+    }
+    faults.none();
 }

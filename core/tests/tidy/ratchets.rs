@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 
 use crate::{
     Faults,
-    ceilings::{LARGE_IMPLS,  WIDE_STRUCTS},
-    rules::{FIELDS_MAX, IMPL_LINES_MAX,  SLACK},
+    ceilings::{LARGE_IMPLS, WIDE_STRUCTS},
+    rules::{FIELDS_MAX, IMPL_LINES_MAX, SLACK},
     sources::{Source, rust_sources},
     words::identifiers,
 };

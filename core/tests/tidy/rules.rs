@@ -29,7 +29,20 @@ pub(crate) const FIELDS_MAX: usize = 15;
 pub(crate) const IMPL_LINES_MAX: usize = 1000;
 
 /// Words that no file or type is named with, and the standard term. A released name stays as a hidden alias.
-pub(crate) const BANNED_NAMES: &[(&str, &str)] = &[("answer", "response"), ("ask", "request"), ("cut", "truncation, partition"), ("damage", "corruption"), ("errand", "controller request"), ("folder", "directory"), ("founding", "bootstrap"), ("ghost", "reference model"), ("jury", "checkers"), ("promise", "guarantee"), ("question", "request"), ("refusal", "rejection")];
+pub(crate) const BANNED_NAMES: &[(&str, &str)] = &[
+    ("answer", "response"),
+    ("ask", "request"),
+    ("cut", "truncation, partition"),
+    ("damage", "corruption"),
+    ("errand", "controller request"),
+    ("folder", "directory"),
+    ("founding", "bootstrap"),
+    ("ghost", "reference model"),
+    ("jury", "checkers"),
+    ("promise", "guarantee"),
+    ("question", "request"),
+    ("refusal", "rejection"),
+];
 
 /// Words that Rust code does not contain, and what to write instead.
 pub(crate) const BANNED_IN_CODE: &[(&str, &str)] = &[

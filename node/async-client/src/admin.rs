@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, fmt::Display, sync::Arc, time::Duration};
 
 use seedlog_core::{
     client::{
-        self, AdminAnswer, AdminCall, AdminCompletion, AdminEvent, AdminRequest, AdminResponse,
+        self, AdminCall, AdminCompletion, AdminEvent, AdminRequest, AdminResponse, AdminResult,
         ApiError, CallId, ClientMachine, Cluster, ExtendedAdmin, NewTopic, OffsetSpec,
         PartitionMetadata,
     },
@@ -96,7 +96,7 @@ impl Admin {
             topics: vec![topic.0],
             validate_only: false,
         };
-        let AdminAnswer::Created(results) = self.call("Admin::create_topic", call).await? else {
+        let AdminResult::Created(results) = self.call("Admin::create_topic", call).await? else {
             unreachable!("a response matches its request");
         };
         check(results)?;
@@ -109,7 +109,7 @@ impl Admin {
         let call = AdminCall::DeleteTopics {
             topics: vec![TopicName::new(topic)],
         };
-        let AdminAnswer::Deleted(results) = self.call("Admin::delete_topic", call).await? else {
+        let AdminResult::Deleted(results) = self.call("Admin::delete_topic", call).await? else {
             unreachable!("a response matches its request");
         };
         check(results)
@@ -165,7 +165,7 @@ impl Admin {
                 )
             })
             .collect();
-        let AdminAnswer::Offsets(offsets) = self
+        let AdminResult::Offsets(offsets) = self
             .call("Admin::end_offsets", AdminCall::ListOffsets { specs })
             .await?
         else {
@@ -213,7 +213,7 @@ impl Admin {
         name: &'static str,
         topics: Option<Vec<TopicName>>,
     ) -> Result<Cluster> {
-        let AdminAnswer::Cluster(cluster) = self
+        let AdminResult::Cluster(cluster) = self
             .call(name, AdminCall::DescribeTopics { topics })
             .await?
         else {
@@ -222,7 +222,7 @@ impl Admin {
         Ok(cluster)
     }
 
-    async fn call(&self, name: &'static str, call: AdminCall) -> Result<AdminAnswer> {
+    async fn call(&self, name: &'static str, call: AdminCall) -> Result<AdminResult> {
         let event = self
             .topics
             .call(name, |machine, now| machine.call(now, call))

@@ -19,19 +19,19 @@ use crate::batch::{PRODUCE_VERSION, Request, TOPIC, batch_bytes};
 
 pub(crate) struct Client {
     stream: TcpStream,
-    answers: BufReader<TcpStream>,
-    answer: Vec<u8>,
+    responses: BufReader<TcpStream>,
+    response: Vec<u8>,
 }
 
 impl Client {
     pub(crate) fn connect(address: SocketAddr) -> Self {
         let stream = TcpStream::connect(address).unwrap();
         stream.set_nodelay(true).unwrap();
-        let answers = BufReader::with_capacity(64 << 10, stream.try_clone().unwrap());
+        let responses = BufReader::with_capacity(64 << 10, stream.try_clone().unwrap());
         Self {
             stream,
-            answers,
-            answer: Vec::new(),
+            responses,
+            response: Vec::new(),
         }
     }
 
@@ -46,8 +46,12 @@ impl Client {
             }],
             ..Default::default()
         };
-        let answer = self.ask(5, &request);
-        let codes: Vec<i16> = answer.topics.iter().map(|topic| topic.error_code).collect();
+        let response = self.call(5, &request);
+        let codes: Vec<i16> = response
+            .topics
+            .iter()
+            .map(|topic| topic.error_code)
+            .collect();
         assert_eq!(codes, [0], "the topic was not created");
     }
 
@@ -62,27 +66,27 @@ impl Client {
             ..Default::default()
         };
         loop {
-            let answer = self.ask(9, &request);
-            let mut partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
+            let response = self.call(9, &request);
+            let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
             if partitions.any(|partition| partition.error_code == 0 && partition.leader_id >= 0) {
                 return;
             }
         }
     }
 
-    pub(crate) fn ask<R: ClientRequest>(&mut self, version: i16, request: &R) -> R::Response {
+    pub(crate) fn call<R: ClientRequest>(&mut self, version: i16, request: &R) -> R::Response {
         let bytes = encode_request(version, 1, "bench", request).unwrap();
         self.stream.write_all(&bytes).unwrap();
         self.receive();
-        let answer = Bytes::copy_from_slice(&self.answer);
-        decode_response::<R>(version, &answer).unwrap().1
+        let response = Bytes::copy_from_slice(&self.response);
+        decode_response::<R>(version, &response).unwrap().1
     }
 
     fn receive(&mut self) {
         let mut length = [0; 4];
-        self.answers.read_exact(&mut length).unwrap();
-        self.answer.resize(u32::from_be_bytes(length) as usize, 0);
-        self.answers.read_exact(&mut self.answer).unwrap();
+        self.responses.read_exact(&mut length).unwrap();
+        self.response.resize(u32::from_be_bytes(length) as usize, 0);
+        self.responses.read_exact(&mut self.response).unwrap();
     }
 
     /// Sends `bytes` in total, with `in_flight` requests in flight. Returns the number of responses.
@@ -96,14 +100,14 @@ impl Client {
         let request_bytes = requests[0].bytes.len() as u64;
         let count = bytes.div_ceil(request_bytes);
         let mut sent = 0;
-        for answered in 0..count {
-            while sent < count && sent - answered < in_flight as u64 {
+        for completed in 0..count {
+            while sent < count && sent - completed < in_flight as u64 {
                 let request = &requests[(sent % requests.len() as u64) as usize];
                 self.stream.write_all(&request.bytes).unwrap();
                 sent += 1;
             }
             self.receive();
-            if is_kafka && answered % 64 == 0 {
+            if is_kafka && completed % 64 == 0 {
                 self.check_produced();
             }
         }
@@ -111,9 +115,10 @@ impl Client {
     }
 
     fn check_produced(&self) {
-        let answer = Bytes::copy_from_slice(&self.answer);
-        let (_, answer) = decode_response::<ProduceRequestData>(PRODUCE_VERSION, &answer).unwrap();
-        let partitions = answer
+        let response = Bytes::copy_from_slice(&self.response);
+        let (_, response) =
+            decode_response::<ProduceRequestData>(PRODUCE_VERSION, &response).unwrap();
+        let partitions = response
             .responses
             .iter()
             .flat_map(|topic| &topic.partition_responses);
@@ -125,9 +130,9 @@ impl Client {
     pub(crate) fn fetch(&mut self, bytes: u64, chunk: usize) -> (u64, u64) {
         let (mut requests, mut received, mut offset) = (0, 0, 0);
         while received < bytes {
-            let answer = self.ask(FETCH_VERSION, &fetch(offset, chunk));
+            let response = self.call(FETCH_VERSION, &fetch(offset, chunk));
             requests += 1;
-            let partition = &answer.responses[0].partitions[0];
+            let partition = &response.responses[0].partitions[0];
             assert_eq!(partition.error_code, 0, "a fetch was rejected");
             let mut records = partition.records.as_deref().unwrap_or_default();
             received += records.len() as u64;

@@ -45,8 +45,8 @@ impl Cluster {
             .collect();
         let replicas = count.min(3);
         let commands = (0..count).map(|at| {
-            let folder = dir.join(format!("broker-{}", at + 1));
-            fs::create_dir_all(&folder).unwrap();
+            let broker_dir = dir.join(format!("broker-{}", at + 1));
+            fs::create_dir_all(&broker_dir).unwrap();
             let text = format!(
                 "process.roles=broker,controller\nnode.id={}\ncontroller.listener.names=CONTROLLER\n\
                  listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT\n\
@@ -56,10 +56,10 @@ impl Cluster {
                 ports[2 * at],
                 ports[2 * at + 1],
                 voters.join(","),
-                folder.join("data").display(),
+                broker_dir.join("data").display(),
                 replicas.min(2),
             );
-            let file = folder.join("server.properties");
+            let file = broker_dir.join("server.properties");
             fs::write(&file, text).unwrap();
             let mut command = Command::new(BINARY);
             command.arg("start").arg("--config").arg(file);
@@ -118,8 +118,12 @@ impl Cluster {
             }],
             ..Default::default()
         };
-        let answer = self.connect().ask(5, &request);
-        let codes: Vec<i16> = answer.topics.iter().map(|topic| topic.error_code).collect();
+        let response = self.connect().call(5, &request);
+        let codes: Vec<i16> = response
+            .topics
+            .iter()
+            .map(|topic| topic.error_code)
+            .collect();
         assert_eq!(codes, [0], "the topic was not created");
     }
 
@@ -131,9 +135,11 @@ impl Cluster {
             .collect();
         loop {
             let mut leaders = clients.iter_mut().map(|client| {
-                let places = places(client);
-                let place = places.iter().find(|place| place.partition == partition)?;
-                place.leader.filter(|_| place.in_sync == replicas)
+                let describe_partitions = describe_partitions(client);
+                let info = describe_partitions
+                    .iter()
+                    .find(|info| info.partition == partition)?;
+                info.leader.filter(|_| info.in_sync == replicas)
             });
             let first = leaders.next().unwrap();
             if let Some(leader) = first
@@ -155,13 +161,13 @@ impl Drop for Cluster {
     }
 }
 
-pub(crate) struct Place {
+pub(crate) struct PartitionInfo {
     pub(crate) partition: usize,
     pub(crate) leader: Option<usize>,
     pub(crate) in_sync: usize,
 }
 
-pub(crate) fn places(client: &mut Client) -> Vec<Place> {
+pub(crate) fn describe_partitions(client: &mut Client) -> Vec<PartitionInfo> {
     let request = MetadataRequestData {
         topics: Some(vec![MetadataRequestTopic {
             name: Some(topic()),
@@ -169,13 +175,13 @@ pub(crate) fn places(client: &mut Client) -> Vec<Place> {
         }]),
         ..Default::default()
     };
-    let answer = client.ask(9, &request);
-    let partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
+    let response = client.call(9, &request);
+    let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
     partitions
-        .map(|place| Place {
-            partition: usize::try_from(place.partition_index).unwrap(),
-            leader: usize::try_from(place.leader_id).ok(),
-            in_sync: place.isr_nodes.len(),
+        .map(|info| PartitionInfo {
+            partition: usize::try_from(info.partition_index).unwrap(),
+            leader: usize::try_from(info.leader_id).ok(),
+            in_sync: info.isr_nodes.len(),
         })
         .collect()
 }
@@ -197,12 +203,12 @@ pub(crate) fn produce(client: &mut Client, partitions: &[usize], batch: &Bytes) 
         }],
         ..Default::default()
     };
-    let answer = client.ask(PRODUCE_VERSION, &request);
-    let answers = answer
+    let response = client.call(PRODUCE_VERSION, &request);
+    let responses = response
         .responses
         .iter()
         .flat_map(|topic| &topic.partition_responses);
-    let acknowledged = answers.filter(|partition| partition.error_code == 0);
+    let acknowledged = responses.filter(|partition| partition.error_code == 0);
     acknowledged
         .map(|partition| usize::try_from(partition.index).unwrap())
         .collect()

@@ -5,7 +5,7 @@ use std::{collections::VecDeque, net::TcpListener, path::Path};
 use bytes::Bytes;
 use seedlog::{
     Clock, Machine,
-    shard::{Ground, Limits, Stop, serve as serve_shard},
+    shard::{Limits, ShardResources, Stop, serve as serve_shard},
 };
 use seedlog_core::{
     broker::{Input, Output},
@@ -18,7 +18,7 @@ use seedlog_core::{
 
 use crate::{
     batch::batch_bytes,
-    floor::{answer, check},
+    floor::{check, response},
 };
 
 struct Append {
@@ -28,14 +28,14 @@ struct Append {
     file: FileId,
     end: u64,
     batch_at: usize,
-    answer: Bytes,
+    response: Bytes,
 }
 
 impl Append {
     fn stored(&mut self, completion: Completion) {
         completion.result.unwrap();
         if let Some(connection) = self.waiting.pop_front() {
-            let frame = Frame::Whole(self.answer.clone());
+            let frame = Frame::Whole(self.response.clone());
             self.outputs.push_back(Output::Send { connection, frame });
         }
     }
@@ -94,9 +94,9 @@ pub(crate) fn serve(listener: TcpListener, dir: &Path, batch_at: usize) {
         file,
         end: 0,
         batch_at,
-        answer: Bytes::copy_from_slice(&answer()),
+        response: Bytes::copy_from_slice(&response()),
     };
-    let ground = Ground::prepare(&[dir.to_owned()], vec![listener]).unwrap();
+    let ground = ShardResources::prepare(&[dir.to_owned()], vec![listener]).unwrap();
     let observer = Box::new(|_: &_| {});
     let clock = Clock::start();
     serve_shard(

@@ -20,7 +20,7 @@ use crate::{
     Plan,
     batch::batch,
     client::Client,
-    cluster::{Cluster, places, produce},
+    cluster::{Cluster, describe_partitions, produce},
     report::{median, sorted},
 };
 
@@ -70,7 +70,7 @@ fn measure(is_controller: bool, partitions: usize, dir: &Path) -> f64 {
         println!("  idle: {}", idle(&cluster));
     }
 
-    let lost = places(&mut cluster.connect());
+    let lost = describe_partitions(&mut cluster.connect());
     let controller = active_controller(&cluster);
     let victim = if is_controller {
         controller
@@ -79,8 +79,8 @@ fn measure(is_controller: bool, partitions: usize, dir: &Path) -> f64 {
     };
     let led: Vec<usize> = lost
         .iter()
-        .filter(|place| place.leader == Some(victim))
-        .map(|place| place.partition)
+        .filter(|info| info.leader == Some(victim))
+        .map(|info| info.partition)
         .collect();
     let healthy = await_acknowledged(&cluster, &led, &batch, Instant::now());
     println!(
@@ -107,7 +107,7 @@ fn active_controller(cluster: &Cluster) -> usize {
     let topic = TopicData::default()
         .with_topic_name("__cluster_metadata".to_owned().into())
         .with_partitions(vec![PartitionData::default()]);
-    let response = cluster.connect().ask(
+    let response = cluster.connect().call(
         0,
         &DescribeQuorumRequestData::default().with_topics(vec![topic]),
     );
@@ -144,16 +144,16 @@ fn await_acknowledged(
     let mut clients: Vec<Option<Client>> = (0..3).map(|_| None).collect();
     while !waiting.is_empty() {
         assert!(
-            since.elapsed() < PATIENCE,
+            since.elapsed() < TIMEOUT,
             "{} partitions acknowledge nothing",
             waiting.len()
         );
-        let leaders = places(&mut cluster.connect());
+        let leaders = describe_partitions(&mut cluster.connect());
         for id in (1..=3).filter(|id| cluster.runs(*id)) {
             let led: Vec<usize> = leaders
                 .iter()
-                .filter(|place| place.leader == Some(id) && waiting.contains(&place.partition))
-                .map(|place| place.partition)
+                .filter(|info| info.leader == Some(id) && waiting.contains(&info.partition))
+                .map(|info| info.partition)
                 .collect();
             if led.is_empty() {
                 continue;
@@ -172,18 +172,20 @@ fn await_acknowledged(
 fn await_all_in_sync(cluster: &Cluster, partitions: usize) {
     let begin = Instant::now();
     loop {
-        let places = places(&mut cluster.connect());
-        if places.len() == partitions && places.iter().all(|place| place.in_sync == 3) {
+        let describe_partitions = describe_partitions(&mut cluster.connect());
+        if describe_partitions.len() == partitions
+            && describe_partitions.iter().all(|info| info.in_sync == 3)
+        {
             return;
         }
-        assert!(begin.elapsed() < PATIENCE, "replicas stay behind");
+        assert!(begin.elapsed() < TIMEOUT, "replicas stay behind");
         thread::sleep(Duration::from_millis(20));
     }
 }
 
 const IDLE: Duration = Duration::from_secs(10);
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 const BACKOFF_MS: u64 = 50;
 const LIMIT_SECONDS: f64 = 1.5;

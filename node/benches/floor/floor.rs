@@ -19,7 +19,7 @@ pub(crate) fn produce(mut stream: TcpStream, dir: &Path, request_bytes: usize, b
         let batch = &batch[..batch_bytes(batch)];
         check(batch);
         log.write_all(batch).unwrap();
-        if stream.write_all(&answer()).is_err() {
+        if stream.write_all(&response()).is_err() {
             return;
         }
     }
@@ -62,7 +62,7 @@ pub(crate) fn durable(
         }
         buffer.copy_within(count * request_bytes..filled, 0);
         filled -= count * request_bytes;
-        if stream.write_all(&answer().repeat(count)).is_err() {
+        if stream.write_all(&response().repeat(count)).is_err() {
             return;
         }
     }
@@ -99,10 +99,10 @@ pub(crate) fn check(batch: &[u8]) {
     assert_eq!(crc32c::crc32c(&batch[21..]), stored);
 }
 
-pub(crate) fn answer() -> [u8; 60] {
-    let mut answer = [0; 60];
-    answer[..4].copy_from_slice(&56_u32.to_be_bytes());
-    answer
+pub(crate) fn response() -> [u8; 60] {
+    let mut response = [0; 60];
+    response[..4].copy_from_slice(&56_u32.to_be_bytes());
+    response
 }
 
 pub(crate) const FETCHED: &str = "fetched.log";

@@ -68,7 +68,7 @@ fn round(dir: &Path) -> [f64; 3] {
     let first = millis(|| {
         let mut member = join(address, "first", 1);
         let offsets = OffsetFetchRequestData::default().with_group_id(text("first"));
-        assert_eq!(member.ask(7, &offsets).error_code, 0);
+        assert_eq!(member.call(7, &offsets).error_code, 0);
         member.fetch(1, 1 << 20);
     });
     // Consecutive characters hash to consecutive partitions.
@@ -94,7 +94,7 @@ fn join(address: SocketAddr, group: &str, size: u8) -> Client {
     let rebalancing = ErrorCode::RebalanceInProgress.code();
     let mut client = Client::connect(address);
     let find = FindCoordinatorRequestData::default().with_key(text(group));
-    assert_eq!(client.ask(3, &find).error_code, 0);
+    assert_eq!(client.call(3, &find).error_code, 0);
     let mut join = JoinGroupRequestData {
         group_id: text(group),
         session_timeout_ms: 45_000,
@@ -103,9 +103,9 @@ fn join(address: SocketAddr, group: &str, size: u8) -> Client {
         protocols: vec![JoinGroupRequestProtocol::default().with_name(text("count"))],
         ..Default::default()
     };
-    join.member_id = client.ask(5, &join).member_id;
+    join.member_id = client.call(5, &join).member_id;
     loop {
-        let joined = client.ask(5, &join);
+        let joined = client.call(5, &join);
         assert_eq!(joined.error_code, 0);
         // The leader assigns every member the size of the generation.
         let count = Bytes::from(vec![u8::try_from(joined.members.len()).unwrap()]);
@@ -119,7 +119,7 @@ fn join(address: SocketAddr, group: &str, size: u8) -> Client {
             .with_generation_id(joined.generation_id)
             .with_member_id(join.member_id.clone())
             .with_assignments(assignments.collect());
-        let synced = client.ask(3, &sync);
+        let synced = client.call(3, &sync);
         if synced.assignment[..] == [size] {
             return client;
         }
@@ -130,7 +130,7 @@ fn join(address: SocketAddr, group: &str, size: u8) -> Client {
         let mut error = synced.error_code;
         while error == 0 {
             thread::sleep(HEARTBEAT_INTERVAL);
-            error = client.ask(3, &heartbeat).error_code;
+            error = client.call(3, &heartbeat).error_code;
         }
         assert_eq!(error, rebalancing);
     }

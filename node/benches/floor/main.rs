@@ -55,43 +55,43 @@ fn main() -> ExitCode {
     for work in plan.works() {
         passed &= compare(work, &plan);
     }
-    if plan.asks_for("fsync") {
+    if plan.selects("fsync") {
         fsync::run(&scratch());
     }
-    if plan.asks_for("threads") {
+    if plan.selects("threads") {
         threads::run(&plan, &scratch());
     }
-    if plan.asks_for("records") {
+    if plan.selects("records") {
         records::run(&plan, &scratch());
     }
-    if plan.asks_for("monitoring") {
+    if plan.selects("monitoring") {
         monitoring::run(&plan, &scratch());
     }
-    if plan.asks_for("start") {
+    if plan.selects("start") {
         passed &= start::run(&plan, &scratch());
     }
-    if plan.asks_for("embedded") {
+    if plan.selects("embedded") {
         embedded::run(&plan);
     }
-    if plan.asks_for("memory") {
+    if plan.selects("memory") {
         passed &= memory::run(&plan, &scratch());
     }
-    if plan.asks_for("groups") {
+    if plan.selects("groups") {
         passed &= groups::run(&plan, &scratch());
     }
-    if plan.asks_for("move") {
+    if plan.selects("move") {
         moving::run(&plan, &scratch());
     }
-    if plan.asks_for("compaction") {
+    if plan.selects("compaction") {
         compaction::run(&plan, &scratch());
     }
-    if plan.asks_for("scrub") {
+    if plan.selects("scrub") {
         scrub::run(&plan, &scratch());
     }
-    if plan.asks_for("replicated") {
+    if plan.selects("replicated") {
         replicated::run(&plan, &scratch());
     }
-    if plan.asks_for("replicated") || plan.asks_for("failover") {
+    if plan.selects("replicated") || plan.selects("failover") {
         passed &= failover::run(&plan, &scratch());
     }
     if passed {

@@ -113,7 +113,7 @@ fn create_acls(client: &mut Client) {
         permission_type: ALLOW,
         ..Default::default()
     });
-    let response = client.ask(
+    let response = client.call(
         3,
         &CreateAclsRequestData::default().with_creations(creations.collect()),
     );

@@ -70,7 +70,7 @@ fn create_topic(cluster: &Cluster) {
     let request = m::CreateTopicsRequestData::default()
         .with_topics(vec![topic])
         .with_timeout_ms(60_000);
-    assert_eq!(cluster.connect().ask(5, &request).topics[0].error_code, 0);
+    assert_eq!(cluster.connect().call(5, &request).topics[0].error_code, 0);
     cluster.await_in_sync(0, 2);
 }
 
@@ -109,7 +109,7 @@ fn measure(dir: &Path) -> [f64; 3] {
             .with_name(topic())
             .with_partitions(vec![partition]),
     ];
-    let response = admin.ask(
+    let response = admin.call(
         0,
         &m::AlterPartitionReassignmentsRequestData::default().with_topics(topics),
     );

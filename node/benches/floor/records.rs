@@ -58,7 +58,7 @@ fn measure(plan: &Plan, scratch: &Path, records: usize, is_idempotent: bool) -> 
     );
     let mut client = Client::connect(address);
     client.create_topic(1);
-    let granted = client.ask(
+    let granted = client.call(
         4,
         &InitProducerIdRequestData::default().with_transactional_id(None),
     );

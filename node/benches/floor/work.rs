@@ -7,13 +7,9 @@ pub(crate) enum Work {
     /// Produce without an fsync.
     Produce,
     /// Produce round-robin to many partitions, acknowledged after the fsync.
-    Durable {
-        partitions: usize,
-    },
+    Durable { partitions: usize },
     /// Fetch from the log start, at most `chunk` bytes per response.
-    Fetch {
-        chunk: usize,
-    },
+    Fetch { chunk: usize },
 }
 
 impl Work {
@@ -112,21 +108,21 @@ impl Plan {
     }
 
     /// Without names on the command line, every workload is selected.
-    pub(crate) fn asks_for(&self, name: &str) -> bool {
-        self.names.is_empty() || self.names.iter().any(|asked| asked == name)
+    pub(crate) fn selects(&self, name: &str) -> bool {
+        self.names.is_empty() || self.names.iter().any(|selected| selected == name)
     }
 
     /// Returns the kinds of work that are compared with a floor.
     pub(crate) fn works(&self) -> Vec<Work> {
         let mut works = Vec::new();
-        if self.asks_for("produce") {
+        if self.selects("produce") {
             works.push(Work::Produce);
         }
-        if self.asks_for("durable") {
+        if self.selects("durable") {
             let partitions = self.partitions.iter();
             works.extend(partitions.map(|&partitions| Work::Durable { partitions }));
         }
-        if self.asks_for("fetch") {
+        if self.selects("fetch") {
             works.extend([128 << 10, 1 << 20].map(|chunk| Work::Fetch { chunk }));
         }
         works

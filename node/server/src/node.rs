@@ -21,7 +21,7 @@ use crate::{
     machine::Machine,
     monitor::Monitor,
     recording::RecordedBroker,
-    shard::{Exit, Ground, Observer, Stop, serve},
+    shard::{Exit, Observer, ShardResources, Stop, serve},
 };
 
 /// Why a node did not start.
@@ -127,7 +127,7 @@ pub(crate) fn run_bound<M: Machine + 'static>(
         kill,
     } = bound;
     let mut broker_config = config.broker_config(&sockets);
-    let mut ground = Ground::prepare_beside(&config.log_dirs, sockets, nodes_in_process)?;
+    let mut ground = ShardResources::prepare_shared(&config.log_dirs, sockets, nodes_in_process)?;
     ground.security = config.security.clone();
     ground.threads = config.network_threads;
     ground.kill = kill;

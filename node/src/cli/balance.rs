@@ -104,7 +104,7 @@ pub(super) async fn decommission(args: &DecommissionArgs) -> Result<(), CommandE
     if status.registered.contains(&broker) {
         let text =
             format!("the decommission was cancelled; broker {broker} may still have replicas");
-        return Err(CommandError::Said(text.into()));
+        return Err(CommandError::Message(text.into()));
     }
     Ok(print(format_args!("Broker {broker} is unregistered."))?)
 }

@@ -20,12 +20,12 @@ use tokio::{
 
 use super::{
     bootstrap::{Bootstrap, CommandError, retriable},
+    connect_errors::ConnectErrors,
     json,
     output::print,
     produce::{acks, compression},
-    troubles::Troubles,
 };
-use crate::client::{Driver, Happening};
+use crate::client::{Driver, DriverEvent};
 
 /// Responses are read between bursts.
 const BURST_RECORDS: u64 = 256;
@@ -104,7 +104,7 @@ pub(super) async fn run(args: &BenchArgs) -> Result<(), CommandError> {
         compression: Compression::of(args.compression_type),
         linger_ms: args.linger_ms,
         batch_size: args.batch_size,
-        max_block_ms: args.bootstrap.patience_ms(),
+        max_block_ms: args.bootstrap.effective_timeout_ms(),
         ..ProducerConfig::default()
     };
     let client = args.bootstrap.client("bench")?;
@@ -138,7 +138,7 @@ impl Run<'_> {
     async fn produce(&mut self) -> Result<(), CommandError> {
         let mut interrupts = signal(SignalKind::interrupt())?;
         let end = self.start + Duration::from_secs(self.args.seconds.into());
-        let mut troubles = Troubles::default();
+        let mut connect_errors = ConnectErrors::default();
         loop {
             let is_sending = Instant::now() < end;
             if !is_sending && self.driver.machine().outstanding() == 0 {
@@ -161,9 +161,9 @@ impl Run<'_> {
             tokio::select! {
                 biased;
                 _ = interrupts.recv() => return Ok(()),
-                happening = self.driver.next() => match happening {
-                    Happening::Event(report) => self.record(&report),
-                    Happening::CannotConnect { to, error } => troubles.tell(&to, retriable(&to, error)?),
+                driver_event = self.driver.next() => match driver_event {
+                    DriverEvent::Event(report) => self.record(&report),
+                    DriverEvent::CannotConnect { to, error } => connect_errors.report(&to, retriable(&to, error)?),
                 },
                 () = pause, if has_room => {}
                 () = sleep_until(end), if is_sending => {}
@@ -197,7 +197,7 @@ impl Run<'_> {
                     has_room = false;
                     break;
                 }
-                Err(error) => return Err(CommandError::Said(error.to_string().into())),
+                Err(error) => return Err(CommandError::Message(error.to_string().into())),
             }
         }
         // The driver's timer would round a due deadline up to the next millisecond.
@@ -244,7 +244,7 @@ impl Run<'_> {
         }
         match self.failed {
             0 => Ok(()),
-            failed => Err(CommandError::Said(
+            failed => Err(CommandError::Message(
                 format!(
                     "failed records: {failed}; last error: {}",
                     self.last_failure

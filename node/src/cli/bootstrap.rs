@@ -4,7 +4,7 @@ use std::{io, process::ExitCode, time::Duration};
 
 use seedlog_core::{
     client::{
-        Address, Admin, AdminAnswer, AdminCall, AdminError, AdminEvent, ClientConfig,
+        Address, Admin, AdminCall, AdminError, AdminEvent, AdminResult, ClientConfig,
         ClientMachine, RequestError,
     },
     ids::{TopicName, TopicPartition},
@@ -13,11 +13,11 @@ use seedlog_core::{
 use tokio::{runtime, time};
 
 use super::{
-    output::{complain, remark},
-    troubles::Troubles,
+    connect_errors::ConnectErrors,
+    output::{print_error, print_note},
 };
 use crate::{
-    client::{ClientSecurity, Driver, Happening, SecurityError},
+    client::{ClientSecurity, Driver, DriverEvent, SecurityError},
     tls::is_rejection,
 };
 
@@ -53,7 +53,7 @@ fn command_config(path: &str) -> Result<ClientSecurity, SecurityError> {
     }
     let security = ClientSecurity::load(path)?;
     if !security.ignored().is_empty() {
-        remark(format_args!(
+        print_note(format_args!(
             "--command-config: ignoring {}",
             security.ignored().join(", ")
         ));
@@ -64,7 +64,7 @@ fn command_config(path: &str) -> Result<ClientSecurity, SecurityError> {
 /// Passes on a connection error that a retry may fix. A TLS or SASL rejection ends the command.
 pub(super) fn retriable(to: &Address, error: io::Error) -> Result<io::Error, CommandError> {
     if is_rejection(&error) {
-        return Err(CommandError::Said(
+        return Err(CommandError::Message(
             format!("cannot connect to {to}: {error}; check --command-config").into(),
         ));
     }
@@ -147,7 +147,7 @@ pub(super) enum CommandError {
     Io(#[from] io::Error),
     /// A command-specific message.
     #[error("{0}")]
-    Said(Box<str>),
+    Message(Box<str>),
 }
 
 fn admin_error(error: &AdminError) -> String {
@@ -183,7 +183,7 @@ impl Bootstrap {
         let name = format!("seedlog-{purpose}");
         Ok(ClientConfig {
             // Unresponsive brokers must leave time to try the others.
-            broker_patience_ms: (self.patience_ms() / 10).clamp(50, 1_000),
+            broker_patience_ms: (self.effective_timeout_ms() / 10).clamp(50, 1_000),
             ..ClientConfig::new(addresses, &name, seed()?)
         })
     }
@@ -196,20 +196,20 @@ impl Bootstrap {
         )
     }
 
-    pub(super) fn patience_ms(&self) -> u64 {
-        self.timeout_ms.unwrap_or(PATIENCE_MS)
+    pub(super) fn effective_timeout_ms(&self) -> u64 {
+        self.timeout_ms.unwrap_or(DEFAULT_TIMEOUT_MS)
     }
 
-    pub(super) async fn call(&self, call: AdminCall) -> Result<Told, CommandError> {
+    pub(super) async fn call(&self, call: AdminCall) -> Result<CallOutcome, CommandError> {
         self.session()?.call(call).await
     }
 
     pub(super) fn session(&self) -> Result<Session<'_>, CommandError> {
-        let admin = Admin::new(self.client("admin")?, self.patience_ms());
+        let admin = Admin::new(self.client("admin")?, self.effective_timeout_ms());
         Ok(Session {
             bootstrap: self,
             driver: self.driver(admin, ClientConfig::CONTROL_BYTES_MAX),
-            troubles: Troubles::default(),
+            connect_errors: ConnectErrors::default(),
         })
     }
 
@@ -220,8 +220,8 @@ impl Bootstrap {
         indexes: &[i32],
     ) -> Result<Vec<TopicPartition>, CommandError> {
         let topics = Some(vec![topic.clone()]);
-        let told = self.call(AdminCall::DescribeTopics { topics }).await?;
-        let AdminAnswer::Cluster(cluster) = told.answer else {
+        let outcome = self.call(AdminCall::DescribeTopics { topics }).await?;
+        let AdminResult::Cluster(cluster) = outcome.response else {
             return Err(unexpected());
         };
         let topic = topic.clone();
@@ -283,7 +283,7 @@ impl Bootstrap {
     pub(super) fn unreachable(&self, last: Option<io::Error>) -> CommandError {
         CommandError::Unreachable {
             servers: self.bootstrap_server.text.clone(),
-            timeout_ms: self.patience_ms(),
+            timeout_ms: self.effective_timeout_ms(),
             last,
         }
     }
@@ -293,7 +293,7 @@ impl Bootstrap {
 pub(super) struct Session<'a> {
     bootstrap: &'a Bootstrap,
     driver: Driver<Admin>,
-    troubles: Troubles,
+    connect_errors: ConnectErrors,
 }
 
 impl Session<'_> {
@@ -302,21 +302,21 @@ impl Session<'_> {
         self.driver.machine().health()
     }
 
-    pub(super) async fn call(&mut self, call: AdminCall) -> Result<Told, CommandError> {
-        let is_order = is_order(&call);
+    pub(super) async fn call(&mut self, call: AdminCall) -> Result<CallOutcome, CommandError> {
+        let is_mutation = is_mutation(&call);
         let (machine, now) = self.driver.machine_now();
         let id = machine.call(now, call);
-        let timeout_ms = self.bootstrap.patience_ms();
-        let patience = Duration::from_millis(timeout_ms.saturating_add(GRACE_MS));
-        let ended = time::timeout(patience, async {
+        let timeout_ms = self.bootstrap.effective_timeout_ms();
+        let timeout = Duration::from_millis(timeout_ms.saturating_add(GRACE_MS));
+        let ended = time::timeout(timeout, async {
             loop {
                 match self.driver.next().await {
-                    Happening::Event(event) if event.id == id => {
+                    DriverEvent::Event(event) if event.id == id => {
                         return Ok::<_, CommandError>(event);
                     }
-                    Happening::Event(_) => {}
-                    Happening::CannotConnect { to, error } => {
-                        self.troubles.tell(&to, retriable(&to, error)?)
+                    DriverEvent::Event(_) => {}
+                    DriverEvent::CannotConnect { to, error } => {
+                        self.connect_errors.report(&to, retriable(&to, error)?)
                     }
                 }
             }
@@ -325,24 +325,26 @@ impl Session<'_> {
             result, repeats, ..
         }) = ended.await.ok().transpose()?
         else {
-            return Err(self.bootstrap.unreachable(self.troubles.take_last()));
+            return Err(self.bootstrap.unreachable(self.connect_errors.take_last()));
         };
         match result {
-            Ok(answer) => Ok(Told { answer, repeats }),
-            Err(AdminError::Unanswered) if is_order => Err(CommandError::Undecided { timeout_ms }),
+            Ok(response) => Ok(CallOutcome { response, repeats }),
+            Err(AdminError::Unanswered) if is_mutation => {
+                Err(CommandError::Undecided { timeout_ms })
+            }
             // It was sent before its connection was lost.
-            Err(AdminError::TimedOut(_)) if is_order && repeats > 0 => {
+            Err(AdminError::TimedOut(_)) if is_mutation && repeats > 0 => {
                 Err(CommandError::Undecided { timeout_ms })
             }
             Err(AdminError::TimedOut(ErrorCode::None)) => {
-                Err(self.bootstrap.unreachable(self.troubles.take_last()))
+                Err(self.bootstrap.unreachable(self.connect_errors.take_last()))
             }
             Err(error) => Err(CommandError::Admin(error)),
         }
     }
 }
 
-const fn is_order(call: &AdminCall) -> bool {
+const fn is_mutation(call: &AdminCall) -> bool {
     matches!(
         call,
         AdminCall::CreateTopics { .. }
@@ -353,8 +355,8 @@ const fn is_order(call: &AdminCall) -> bool {
     )
 }
 
-pub(super) struct Told {
-    pub(super) answer: AdminAnswer,
+pub(super) struct CallOutcome {
+    pub(super) response: AdminResult,
     /// The number of earlier attempts that may have taken effect.
     pub(super) repeats: u32,
 }
@@ -372,7 +374,7 @@ pub(super) fn unless_denied<T>(result: Result<T, CommandError>) -> Result<Option
 }
 
 pub(super) fn unexpected() -> CommandError {
-    CommandError::Said("the response does not match the request".into())
+    CommandError::Message("the response does not match the request".into())
 }
 
 /// Runs a command to its end on a runtime of its own.
@@ -397,7 +399,7 @@ pub(super) fn exit_status(result: Result<(), CommandError>) -> ExitCode {
             ExitCode::SUCCESS
         }
         Err(error) => {
-            complain(error);
+            print_error(error);
             ExitCode::FAILURE
         }
     }
@@ -411,7 +413,7 @@ fn seed() -> io::Result<u64> {
 const DEFAULT_PORT: u16 = 9092;
 
 /// The default of `--timeout-ms`.
-const PATIENCE_MS: u64 = 10_000;
+const DEFAULT_TIMEOUT_MS: u64 = 10_000;
 
 /// Extra time for the client to report its own timeout.
 const GRACE_MS: u64 = 1_000;

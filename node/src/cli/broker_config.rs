@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Subcommand;
 use seedlog_core::{
-    client::{AdminAnswer, AdminCall, ConfigChange, ConfigResource, RequestError},
+    client::{AdminCall, AdminResult, ConfigChange, ConfigResource, RequestError},
     config::{broker_key, parse_properties},
     ids::NodeId,
 };
@@ -13,7 +13,7 @@ use super::{
     bootstrap::{Bootstrap, CommandError, unexpected},
     group_config,
     listing::{Listing, print_listing},
-    output::{complain, print},
+    output::{print, print_error},
     topic::setting,
 };
 use crate::config::read_text;
@@ -88,7 +88,7 @@ pub(super) async fn run(command: &ConfigCommand) -> Result<(), CommandError> {
             let mut configs = configs.clone();
             if let Some(path) = file {
                 let unreadable = |error| {
-                    CommandError::Said(format!("cannot read {}: {error}", path.display()).into())
+                    CommandError::Message(format!("cannot read {}: {error}", path.display()).into())
                 };
                 let properties = parse_properties(&read_text(path).map_err(unreadable)?);
                 configs.extend(properties.into_iter().map(|it| (it.name, it.value)));
@@ -130,9 +130,9 @@ async fn alter(
         .filter(|(name, _)| !name.starts_with("listener.name."))
     {
         match broker_key(name) {
-            None => complain(format_args!("warning: {name} is not a known broker config")),
+            None => print_error(format_args!("warning: {name} is not a known broker config")),
             Some(key) if key.is_honoured() => {}
-            Some(_) => complain(format_args!(
+            Some(_) => print_error(format_args!(
                 "warning: {name} has no effect on a Seedlog broker"
             )),
         }
@@ -141,7 +141,7 @@ async fn alter(
         changes: [(scope.resource(), changes)].into(),
         validate_only: false,
     };
-    let AdminAnswer::Altered(results) = bootstrap.call(call).await?.answer else {
+    let AdminResult::Altered(results) = bootstrap.call(call).await?.response else {
         return Err(unexpected());
     };
     let result = results.into_values().next().ok_or_else(unexpected)?;
@@ -161,7 +161,7 @@ async fn list(listing: &Listing, scope: &Scope, all: bool) -> Result<(), Command
         .bootstrap
         .call(AdminCall::DescribeConfigs { resources })
         .await?;
-    let AdminAnswer::Configs(results) = response.answer else {
+    let AdminResult::Configs(results) = response.response else {
         return Err(unexpected());
     };
     let result = results.into_values().next().ok_or_else(unexpected)?;

@@ -10,7 +10,7 @@ use std::{
 use clap::Subcommand;
 use seedlog_core::{
     client::{
-        AdminAnswer, AdminCall, AdminError, ApiError, BrokersStatus, Cluster, ConfigResource,
+        AdminCall, AdminError, AdminResult, ApiError, BrokersStatus, Cluster, ConfigResource,
         PartitionMetadata, QuorumReplica, QuorumStatus,
     },
     ids::{NodeId, TopicName},
@@ -88,12 +88,12 @@ pub(super) fn run(command: &ClusterCommand) -> ExitCode {
 
 async fn status(args: &StatusArgs) -> Result<(), CommandError> {
     let mut session = args.bootstrap.session()?;
-    let brokers = match session.call(AdminCall::DescribeBrokers).await?.answer {
-        AdminAnswer::Brokers(Some(brokers)) => said("the brokers", brokers)?,
+    let brokers = match session.call(AdminCall::DescribeBrokers).await?.response {
+        AdminResult::Brokers(Some(brokers)) => described("the brokers", brokers)?,
         _ => return Err(unexpected()),
     };
     let all = AdminCall::DescribeTopics { topics: None };
-    let AdminAnswer::Cluster(cluster) = session.call(all).await?.answer else {
+    let AdminResult::Cluster(cluster) = session.call(all).await?.response else {
         return Err(unexpected());
     };
     let needed = min_in_sync(&mut session, &cluster).await?;
@@ -103,7 +103,7 @@ async fn status(args: &StatusArgs) -> Result<(), CommandError> {
     } else {
         write_brokers(&mut io::stdout().lock(), &brokers)
     };
-    let quorum = quorum(&mut session, args.bootstrap.patience_ms()).await;
+    let quorum = quorum(&mut session, args.bootstrap.effective_timeout_ms()).await;
     let report = Report {
         brokers,
         quorum: quorum.as_ref().ok(),
@@ -119,7 +119,7 @@ async fn status(args: &StatusArgs) -> Result<(), CommandError> {
     // A closed standard output must not hide the verdict.
     quorum?;
     if args.check && !problems.is_empty() {
-        return Err(CommandError::Said(
+        return Err(CommandError::Message(
             format!("the cluster is unhealthy: {}", problems.join("; ")).into(),
         ));
     }
@@ -169,10 +169,9 @@ impl Report<'_> {
     ) -> impl Iterator<Item = (&TopicName, i32, &PartitionMetadata, Vec<&'static str>)> {
         self.cluster.topics.iter().flat_map(|(name, topic)| {
             let needed = self.needed.get(name).copied().unwrap_or(1);
-            topic
-                .partitions
-                .iter()
-                .map(move |(index, partition)| (name, *index, partition, lacks(partition, needed)))
+            topic.partitions.iter().map(move |(index, partition)| {
+                (name, *index, partition, health_problems(partition, needed))
+            })
         })
     }
 
@@ -238,8 +237,8 @@ pub(super) async fn quorum(
     timeout_ms: u64,
 ) -> Result<QuorumStatus, CommandError> {
     match session.call(AdminCall::DescribeQuorum).await {
-        Ok(told) => match told.answer {
-            AdminAnswer::Quorum(Some(quorum)) => said("the quorum", quorum),
+        Ok(outcome) => match outcome.response {
+            AdminResult::Quorum(Some(quorum)) => described("the quorum", quorum),
             _ => Err(unexpected()),
         },
         Err(
@@ -250,8 +249,9 @@ pub(super) async fn quorum(
     }
 }
 
-fn said<T>(what: &str, answer: Result<T, ApiError>) -> Result<T, CommandError> {
-    answer.map_err(|error| CommandError::Said(format!("cannot describe {what}: {error}").into()))
+fn described<T>(what: &str, response: Result<T, ApiError>) -> Result<T, CommandError> {
+    response
+        .map_err(|error| CommandError::Message(format!("cannot describe {what}: {error}").into()))
 }
 
 /// Returns each topic's `min.insync.replicas`.
@@ -270,7 +270,7 @@ async fn min_in_sync(
         return Ok(BTreeMap::new());
     }
     let call = AdminCall::DescribeConfigs { resources };
-    let AdminAnswer::Configs(configs) = session.call(call).await?.answer else {
+    let AdminResult::Configs(configs) = session.call(call).await?.response else {
         return Err(unexpected());
     };
     let needed = configs.into_iter().filter_map(|(resource, entries)| {
@@ -303,10 +303,10 @@ fn write_brokers(out: &mut impl Write, status: &BrokersStatus) -> io::Result<()>
             .rack
             .as_ref()
             .map_or_else(String::new, |rack| format!("\track {}", escaped(rack)));
-        let standing = if broker.is_fenced { "fenced" } else { "up" };
+        let state = if broker.is_fenced { "fenced" } else { "up" };
         writeln!(
             out,
-            "\t{}\t{}\t{standing}{rack}",
+            "\t{}\t{}\t{state}{rack}",
             broker.id,
             escaped(&broker.address)
         )?;
@@ -353,19 +353,19 @@ fn progress(replica: &QuorumReplica, end: i64, now: Option<Timestamp>) -> String
 }
 
 /// Returns a partition's health problems.
-fn lacks(partition: &PartitionMetadata, needed: usize) -> Vec<&'static str> {
-    let mut lacks = Vec::new();
+fn health_problems(partition: &PartitionMetadata, needed: usize) -> Vec<&'static str> {
+    let mut health_problems = Vec::new();
     if partition.leader.is_none() {
-        lacks.push("offline");
+        health_problems.push("offline");
     }
     if partition.isr.len() < partition.replicas.len() {
-        lacks.push("under-replicated");
+        health_problems.push("under-replicated");
     }
     // The effective minimum ISR is capped at the replication factor.
     if partition.isr.len() < needed.min(partition.replicas.len()) {
-        lacks.push("under min ISR");
+        health_problems.push("under min ISR");
     }
-    lacks
+    health_problems
 }
 
 fn write_partitions(
@@ -381,11 +381,11 @@ fn write_partitions(
         let name = escaped(name);
         for (number, partition) in &topic.partitions {
             total += 1;
-            let lacks = lacks(partition, needed);
-            for what in &lacks {
+            let health_problems = health_problems(partition, needed);
+            for what in &health_problems {
                 *counts.entry(what).or_default() += 1;
             }
-            if !lacks.is_empty() {
+            if !health_problems.is_empty() {
                 let leader = partition
                     .leader
                     .map_or_else(|| "none".to_owned(), |id| id.to_string());
@@ -393,7 +393,7 @@ fn write_partitions(
                     "\t{name}-{number}\tleader {leader}\treplicas {}\tisr {}\t{}",
                     ids(&partition.replicas),
                     ids(&partition.isr),
-                    lacks.join(", ")
+                    health_problems.join(", ")
                 ));
             }
         }

@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 use super::{
     bootstrap::CommandError,
     inputs, json,
-    output::{complain, escaped},
+    output::{escaped, print_error},
 };
 
 /// As stored, and again after decompression.
@@ -47,14 +47,14 @@ pub(super) fn run(args: &DumpArgs) -> Result<(), CommandError> {
             Ok(found) => files.extend(found),
             Err(error) => {
                 problems += 1;
-                complain(format_args!("{}: {error}", path.display()));
+                print_error(format_args!("{}: {error}", path.display()));
             }
         }
     }
     for path in &files {
         let mut report = |problem: &dyn std::fmt::Display| {
             problems += 1;
-            complain(format_args!("{}: {problem}", path.display()));
+            print_error(format_args!("{}: {problem}", path.display()));
         };
         match dump(args, path, &mut out, &mut report) {
             Err(error) if error.kind() != io::ErrorKind::BrokenPipe => report(&error),
@@ -64,7 +64,7 @@ pub(super) fn run(args: &DumpArgs) -> Result<(), CommandError> {
     }
     match problems {
         0 => Ok(()),
-        _ => Err(CommandError::Said(
+        _ => Err(CommandError::Message(
             format!("problems found: {problems}").into(),
         )),
     }

@@ -14,7 +14,7 @@ use seedlog_core::{
 use super::{
     bootstrap::{Bootstrap, CommandError},
     extended_session::{ExtendedSession, check, wire},
-    output::{complain, print},
+    output::{print, print_error},
 };
 
 #[derive(Debug, clap::Args)]
@@ -66,7 +66,7 @@ pub(super) async fn elect(args: &ElectArgs) -> Result<(), CommandError> {
                 Err(error) if error.code == ErrorCode::ElectionNotNeeded => {}
                 Err(error) => {
                     failed += 1;
-                    complain(format_args!(
+                    print_error(format_args!(
                         "{}-{}: {error}",
                         topic.topic, result.partition_id
                     ));
@@ -77,7 +77,7 @@ pub(super) async fn elect(args: &ElectArgs) -> Result<(), CommandError> {
     print(format_args!("Partitions with a new leader: {elected}."))?;
     match failed {
         0 => Ok(()),
-        _ => Err(CommandError::Said(
+        _ => Err(CommandError::Message(
             format!("failed elections: {failed}").into(),
         )),
     }

@@ -14,9 +14,9 @@ use tokio::time::{Instant, sleep};
 
 use super::{
     bootstrap::{Bootstrap, CommandError, retriable, unexpected},
-    troubles::Troubles,
+    connect_errors::ConnectErrors,
 };
-use crate::client::{Driver, Happening};
+use crate::client::{Driver, DriverEvent};
 
 /// The request had no effect, and the same broker will accept it soon.
 const TRANSIENT: [ErrorCode; 3] = [
@@ -45,7 +45,7 @@ pub(super) fn check(code: i16, message: Option<&KafkaString>) -> Result<(), ApiE
 pub(super) struct ExtendedSession<'a> {
     bootstrap: &'a Bootstrap,
     driver: Driver<ExtendedAdmin>,
-    troubles: Troubles,
+    connect_errors: ConnectErrors,
 }
 
 impl<'a> ExtendedSession<'a> {
@@ -67,10 +67,10 @@ impl<'a> ExtendedSession<'a> {
         Self {
             bootstrap,
             driver: bootstrap.driver(
-                ExtendedAdmin::new(client, bootstrap.patience_ms()),
+                ExtendedAdmin::new(client, bootstrap.effective_timeout_ms()),
                 frame_bytes_max,
             ),
-            troubles: Troubles::default(),
+            connect_errors: ConnectErrors::default(),
         }
     }
 
@@ -94,7 +94,8 @@ impl<'a> ExtendedSession<'a> {
                 return Err(unexpected());
             };
             let response = response.decode::<R>()?;
-            let has_time = start.elapsed() < Duration::from_millis(self.bootstrap.patience_ms());
+            let has_time =
+                start.elapsed() < Duration::from_millis(self.bootstrap.effective_timeout_ms());
             match error(&response) {
                 Ok(()) => return Ok(response),
                 Err(error) if has_time && TRANSIENT.contains(&error.code) => {
@@ -133,9 +134,9 @@ impl<'a> ExtendedSession<'a> {
         admin.call(now, request);
         let completion = loop {
             match self.driver.next().await {
-                Happening::Event(completion) => break completion,
-                Happening::CannotConnect { to, error } => {
-                    self.troubles.tell(&to, retriable(&to, error)?)
+                DriverEvent::Event(completion) => break completion,
+                DriverEvent::CannotConnect { to, error } => {
+                    self.connect_errors.report(&to, retriable(&to, error)?)
                 }
             }
         };
@@ -149,9 +150,9 @@ impl<'a> ExtendedSession<'a> {
                 Ok(AdminResponse::Done)
             }
             Err(_) if self.driver.machine().cluster().brokers.is_empty() => {
-                Err(self.bootstrap.unreachable(self.troubles.take_last()))
+                Err(self.bootstrap.unreachable(self.connect_errors.take_last()))
             }
-            Err(error @ RequestError::TimedOut(_)) if is_in_doubt => Err(CommandError::Said(
+            Err(error @ RequestError::TimedOut(_)) if is_in_doubt => Err(CommandError::Message(
                 format!("{error}; the change may still happen, so check before you retry").into(),
             )),
             Err(error) => Err(error.into()),

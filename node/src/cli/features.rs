@@ -126,7 +126,7 @@ pub(super) async fn upgrade(args: &UpgradeArgs) -> Result<(), CommandError> {
             let text = format!(
                 "broker {broker} does not report {METADATA_VERSION}; every node must run this Seedlog release first"
             );
-            return Err(CommandError::Said(text.into()));
+            return Err(CommandError::Message(text.into()));
         }
         // The controller rejects a level that some node does not support.
         for (name, range) in &features.supported {

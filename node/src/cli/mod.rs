@@ -18,6 +18,7 @@ mod bench;
 mod bootstrap;
 mod broker_config;
 mod cluster;
+mod connect_errors;
 mod consume;
 mod dev;
 mod dump;
@@ -40,7 +41,6 @@ mod test;
 mod times;
 mod topic;
 mod transaction;
-mod troubles;
 mod user;
 mod voter;
 
@@ -177,7 +177,7 @@ pub struct DevArgs {
     #[arg(long, value_name = "DIR")]
     record: Option<String>,
     /// The data directory; delete it to start empty
-    #[arg(long, value_name = "DIR", default_value = "seedlog-data", value_parser = data_folder)]
+    #[arg(long, value_name = "DIR", default_value = "seedlog-data", value_parser = data_directory)]
     data: String,
     /// A broker setting; repeatable
     #[arg(long = "override", value_name = "NAME=VALUE", value_parser = dev::setting)]
@@ -219,7 +219,7 @@ fn advertised_address(text: &str) -> Result<String, &'static str> {
 }
 
 /// Checks that a path is a valid value of `log.dirs`.
-fn data_folder(text: &str) -> Result<String, &'static str> {
+fn data_directory(text: &str) -> Result<String, &'static str> {
     let text = text.trim();
     if text.is_empty() || text.contains(',') {
         return Err("expected one directory, without a comma (the separator in log.dirs)");

@@ -8,12 +8,12 @@ use std::{
 pub(super) use crate::logging::escaped;
 
 /// Writes an error to standard error.
-pub(super) fn complain(what: impl Display) {
-    remark(format_args!("seedlog: {what}"));
+pub(super) fn print_error(what: impl Display) {
+    print_note(format_args!("seedlog: {what}"));
 }
 
 /// Writes an escaped line to standard error.
-pub(super) fn remark(line: impl Display) {
+pub(super) fn print_note(line: impl Display) {
     let _ = writeln!(io::stderr(), "{}", escaped(line));
 }
 

@@ -6,7 +6,7 @@ use tokio::sync::oneshot;
 
 use super::{
     StartArgs,
-    output::{complain, remark},
+    output::{print_error, print_note},
 };
 use crate::{
     config::{NodeConfig, SettingsError, ignored_variables},
@@ -21,7 +21,7 @@ const LOOKUP_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) fn run(args: &StartArgs) -> ExitCode {
     let mut config = match load(args) {
         Ok(config) => config,
-        Err(error) => return refused(error),
+        Err(error) => return config_error(error),
     };
     start_logging();
     if !config.may_become_initial_voter() {
@@ -30,7 +30,7 @@ pub(super) fn run(args: &StartArgs) -> ExitCode {
     let relay = match SignalRelay::start() {
         Ok(relay) => relay,
         Err(error) => {
-            complain(error);
+            print_error(error);
             return ExitCode::FAILURE;
         }
     };
@@ -45,7 +45,7 @@ pub(super) fn run(args: &StartArgs) -> ExitCode {
         );
         config = match load(args) {
             Ok(config) => config,
-            Err(error) => return refused(error),
+            Err(error) => return config_error(error),
         };
     }
     ExitCode::SUCCESS
@@ -94,12 +94,12 @@ fn start_logging() {
 }
 
 /// Prints a configuration error and returns the usage status.
-pub(super) fn refused(error: impl Display) -> ExitCode {
+pub(super) fn config_error(error: impl Display) -> ExitCode {
     // A configuration error lists its problems on indented lines.
     let text = error.to_string();
     let mut lines = text.split("\n  ");
-    complain(lines.next().unwrap_or_default());
-    lines.for_each(|line| remark(format_args!("  {line}")));
+    print_error(lines.next().unwrap_or_default());
+    lines.for_each(|line| print_note(format_args!("  {line}")));
     ExitCode::from(USAGE)
 }
 
@@ -108,11 +108,11 @@ pub(super) fn exit_code(ended: Result<Exit, StartError>) -> ExitCode {
         Ok(Exit::Clean) => ExitCode::SUCCESS,
         Ok(Exit::Forced) => ExitCode::from(FORCED),
         Ok(Exit::Fatal(message)) => {
-            complain(message);
+            print_error(message);
             ExitCode::FAILURE
         }
         Err(error) => {
-            complain(error);
+            print_error(error);
             ExitCode::FAILURE
         }
     }

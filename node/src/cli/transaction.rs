@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Subcommand;
 use seedlog_core::{
-    client::{AdminAnswer, AdminCall, Cluster},
+    client::{AdminCall, AdminResult, Cluster},
     ids::{NodeId, Offset, TopicName, TopicPartition},
     protocol::{
         ErrorCode,
@@ -24,7 +24,7 @@ use super::{
     bootstrap::{Bootstrap, CommandError, unexpected},
     extended_session::{ExtendedSession, check, wire},
     listing::{Listing, print_listing},
-    output::{complain, print},
+    output::{print, print_error},
     times,
 };
 use crate::Clock;
@@ -95,7 +95,7 @@ pub(super) async fn run(command: &TransactionCommand) -> Result<(), CommandError
             age,
             listing,
         } => {
-            let mut inquiry = Inquiry::new(&listing.bootstrap, topic.as_deref()).await?;
+            let mut inquiry = TransactionQueries::new(&listing.bootstrap, topic.as_deref()).await?;
             let (open, hang) = inquiry.judged(age).await?;
             let shown = open
                 .iter()
@@ -127,7 +127,7 @@ pub(super) async fn run(command: &TransactionCommand) -> Result<(), CommandError
 }
 
 async fn list(listing: &Listing) -> Result<(), CommandError> {
-    let transactions = Inquiry::new(&listing.bootstrap, None)
+    let transactions = TransactionQueries::new(&listing.bootstrap, None)
         .await?
         .coordinated()
         .await?;
@@ -162,7 +162,7 @@ async fn list(listing: &Listing) -> Result<(), CommandError> {
 }
 
 async fn abort(args: &AbortArgs) -> Result<(), CommandError> {
-    let mut inquiry = Inquiry::new(&args.bootstrap, Some(&args.topic)).await?;
+    let mut inquiry = TransactionQueries::new(&args.bootstrap, Some(&args.topic)).await?;
     let (open, hanging) = match args.force {
         true => (inquiry.open().await?, BTreeSet::new()),
         false => inquiry.judged(&args.age).await?,
@@ -177,11 +177,11 @@ async fn abort(args: &AbortArgs) -> Result<(), CommandError> {
         let text = format!(
             "no open transaction starts at offset {start} of {name}; see `seedlog transaction open`"
         );
-        return Err(CommandError::Said(text.into()));
+        return Err(CommandError::Message(text.into()));
     };
     if !hanging.contains(&key) && !args.force {
         let text = "the transaction does not hang: a coordinator knows it, or it is younger than --max-timeout-ms";
-        return Err(CommandError::Said(text.into()));
+        return Err(CommandError::Message(text.into()));
     }
     let topic = WritableTxnMarkerTopic::default()
         .with_name(wire(&args.topic))
@@ -212,19 +212,19 @@ async fn abort(args: &AbortArgs) -> Result<(), CommandError> {
     ))?)
 }
 
-struct Inquiry<'a> {
+struct TransactionQueries<'a> {
     bootstrap: &'a Bootstrap,
     session: ExtendedSession<'a>,
     cluster: Cluster,
 }
 
-impl<'a> Inquiry<'a> {
+impl<'a> TransactionQueries<'a> {
     async fn new(bootstrap: &'a Bootstrap, topic: Option<&str>) -> Result<Self, CommandError> {
         let topics = topic.map(|name| vec![TopicName::new(name)]);
-        let AdminAnswer::Cluster(cluster) = bootstrap
+        let AdminResult::Cluster(cluster) = bootstrap
             .call(AdminCall::DescribeTopics { topics })
             .await?
-            .answer
+            .response
         else {
             return Err(unexpected());
         };
@@ -286,7 +286,7 @@ impl<'a> Inquiry<'a> {
     /// ListTransactions silently omits the ids of a partition without a leader, and those that the caller may not describe.
     async fn check_visibility(&mut self) -> Result<(), CommandError> {
         let unsure = |reason: &str| {
-            CommandError::Said(format!("cannot tell which transactions hang: {reason}").into())
+            CommandError::Message(format!("cannot tell which transactions hang: {reason}").into())
         };
         let any_id = format!("{:016x}", getrandom::u64().map_err(std::io::Error::other)?);
         let request =
@@ -301,11 +301,11 @@ impl<'a> Inquiry<'a> {
             return Err(unsure("that needs Describe on every transactional id"));
         }
         let topics = Some(vec![TopicName::new(STATE_TOPIC)]);
-        let AdminAnswer::Cluster(cluster) = self
+        let AdminResult::Cluster(cluster) = self
             .bootstrap
             .call(AdminCall::DescribeTopics { topics })
             .await?
-            .answer
+            .response
         else {
             return Err(unexpected());
         };
@@ -357,7 +357,7 @@ impl<'a> Inquiry<'a> {
                     if let Err(error) =
                         check(partition.error_code, partition.error_message.as_ref())
                     {
-                        complain(format_args!("warning: skipping {name}: {error}"));
+                        print_error(format_args!("warning: skipping {name}: {error}"));
                     }
                     let producers = partition
                         .active_producers

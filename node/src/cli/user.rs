@@ -107,7 +107,7 @@ async fn set(args: &SetArgs) -> Result<(), CommandError> {
         None => read_password()?,
     };
     let password = text.lines().next().filter(|line| !line.is_empty());
-    let password = password.ok_or_else(|| CommandError::Said("the password is empty".into()))?;
+    let password = password.ok_or_else(|| CommandError::Message("the password is empty".into()))?;
     let mut session = ExtendedSession::new(&args.bootstrap)?;
     set_password(
         &mut session,
@@ -176,7 +176,7 @@ async fn delete(args: &DeleteArgs) -> Result<(), CommandError> {
     credentials.retain(|(user, ..)| *user == args.name);
     if credentials.is_empty() {
         let text = format!("user {} does not exist; see `seedlog user list`", args.name);
-        return Err(CommandError::Said(text.into()));
+        return Err(CommandError::Message(text.into()));
     }
     for (user, mechanism, _) in credentials {
         let deletion = ScramCredentialDeletion::default()

@@ -62,7 +62,7 @@ fn directory_id(text: &str) -> Result<Uuid, &'static str> {
 }
 
 async fn quorum(bootstrap: &Bootstrap) -> Result<QuorumStatus, CommandError> {
-    cluster::quorum(&mut bootstrap.session()?, bootstrap.patience_ms()).await
+    cluster::quorum(&mut bootstrap.session()?, bootstrap.effective_timeout_ms()).await
 }
 
 impl Voter {
@@ -80,7 +80,7 @@ impl Voter {
         let current = own.max_by_key(|replica| replica.last_fetch);
         let text = format!("node {} is not {role}; see `seedlog voter list`", self.id);
         Ok(current
-            .ok_or_else(|| CommandError::Said(text.into()))?
+            .ok_or_else(|| CommandError::Message(text.into()))?
             .directory)
     }
 }
@@ -90,7 +90,8 @@ pub(super) async fn run(command: &VoterCommand) -> Result<(), CommandError> {
         VoterCommand::List(listing) => list(listing).await,
         VoterCommand::Add { listeners, voter } => {
             // The controller's explanation of a timeout must arrive before the command's own.
-            let timeout_ms = i32::try_from(voter.bootstrap.patience_ms() / 2).unwrap_or(i32::MAX);
+            let timeout_ms =
+                i32::try_from(voter.bootstrap.effective_timeout_ms() / 2).unwrap_or(i32::MAX);
             let request = AddRaftVoterRequestData::default()
                 .with_timeout_ms(timeout_ms)
                 .with_voter_id(voter.id)

@@ -42,8 +42,8 @@ fn assert_stored(client: &mut Connection, numbers: impl Iterator<Item = u32>) {
     assert!(
         stored
             .iter()
-            .map(Batch::kept_bytes)
-            .eq(sent.iter().map(Batch::kept_bytes))
+            .map(Batch::immutable_bytes)
+            .eq(sent.iter().map(Batch::immutable_bytes))
     );
 }
 

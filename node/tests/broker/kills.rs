@@ -65,11 +65,11 @@ fn nothing_acknowledged_is_lost_by_kills() {
 
 fn check(site: &Site, acknowledged: &BTreeMap<i64, Vec<u8>>) {
     let broker = site.start();
-    let kept = Connection::to(broker.address()).values(TOPIC);
+    let stored = Connection::to(broker.address()).values(TOPIC);
     for (offset, value) in acknowledged {
-        let kept = kept.get(offset);
+        let stored = stored.get(offset);
         assert!(
-            kept == Some(value),
+            stored == Some(value),
             "acknowledged record {offset} is lost or changed"
         );
     }

@@ -287,7 +287,7 @@ fn a_panic_recurs_at_the_same_line() {
 }
 
 #[tokio::test]
-async fn a_changed_cut_corrupt_or_foreign_file_is_told_apart() {
+async fn changed_truncated_corrupt_and_foreign_files_are_distinguished() {
     let directory = temp_dir();
     let cluster = Cluster::start_with(
         1,

@@ -3,7 +3,7 @@
 use std::{fs, net::SocketAddr, time::Duration};
 
 use seedlog::{
-    client::{ClientSecurity, Driver, Happening},
+    client::{ClientSecurity, Driver, DriverEvent},
     config::NodeConfig,
 };
 use seedlog_core::client::{Admin, AdminCall, ClientConfig};
@@ -293,7 +293,7 @@ async fn a_client_that_was_not_polled_renews_its_session_before_it_sends() {
         tokio::time::sleep(Duration::from_millis(idle_ms)).await;
         let (admin, now) = driver.machine_now();
         admin.call(now, AdminCall::DescribeTopics { topics: None });
-        assert!(matches!(driver.next().await, Happening::Event(event) if event.result.is_ok()));
+        assert!(matches!(driver.next().await, DriverEvent::Event(event) if event.result.is_ok()));
     }
     assert!(
         !fs::read_to_string(site.log())

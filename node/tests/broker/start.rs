@@ -14,14 +14,14 @@ use seedlog_test_support::{
     raw::Connection,
 };
 
-fn refused(arguments: &[&str]) -> String {
+fn rejected(arguments: &[&str]) -> String {
     let Output { status, stderr, .. } = Command::new(binary()).args(arguments).output().unwrap();
     assert_ne!(status.code(), Some(0));
     String::from_utf8(stderr).unwrap()
 }
 
 #[test]
-fn dev_needs_nothing_but_a_folder() {
+fn dev_needs_only_a_directory() {
     let dir = temp_dir();
     let broker = Process::dev(&dir.path().join("a b"), &[], Stdio::null());
     let mut client = Connection::to(broker.address());
@@ -100,44 +100,44 @@ fn a_stop_is_quick_while_clients_are_connected() {
 }
 
 #[test]
-fn the_command_says_what_to_do_next() {
+fn startup_errors_suggest_a_fix() {
     let dir = temp_dir();
     let file = dir.path().join("server.properties");
     let file_text = file.to_str().unwrap();
-    let said = refused(&["start", "--config", file_text]);
-    assert!(said.contains("cannot read"), "{said}");
+    let message = rejected(&["start", "--config", file_text]);
+    assert!(message.contains("cannot read"), "{message}");
 
     fs::write(&file, "listeners=SSL://localhost:9092\n").unwrap();
-    let said = refused(&["start", "--config", file_text]);
-    assert!(said.contains("TLS"), "{said}");
+    let message = rejected(&["start", "--config", file_text]);
+    assert!(message.contains("TLS"), "{message}");
 
-    let said = refused(&["start", "--config", file_text, "--override", "listeners"]);
-    assert!(said.contains("NAME=VALUE"), "{said}");
+    let message = rejected(&["start", "--config", file_text, "--override", "listeners"]);
+    assert!(message.contains("NAME=VALUE"), "{message}");
 
-    let said = refused(&["dev", "--listen", "9092"]);
-    assert!(said.contains("HOST:PORT"), "{said}");
+    let message = rejected(&["dev", "--listen", "9092"]);
+    assert!(message.contains("HOST:PORT"), "{message}");
 
-    let said = refused(&["dev", "--data", "a,b"]);
-    assert!(said.contains("comma"), "{said}");
+    let message = rejected(&["dev", "--data", "a,b"]);
+    assert!(message.contains("comma"), "{message}");
 
-    let said = refused(&["strat"]);
-    assert!(said.contains("start"), "{said}");
+    let message = rejected(&["strat"]);
+    assert!(message.contains("start"), "{message}");
 }
 
 #[test]
-fn a_folder_in_use_is_named() {
+fn locked_directory_is_reported() {
     let dir = temp_dir();
     let broker = Site::standalone(dir.path(), "").start();
     let data = dir.path().join("data");
     let data = data.to_str().unwrap();
-    let said = refused(&["dev", "--listen", "127.0.0.1:0", "--data", data]);
-    assert!(said.contains("in use by another process"), "{said}");
+    let message = rejected(&["dev", "--listen", "127.0.0.1:0", "--data", data]);
+    assert!(message.contains("in use by another process"), "{message}");
     broker.stop();
 }
 
 /// A config copied from Kafka points at Kafka's log directory, whose metadata is the only record of what its logs are.
 #[test]
-fn folder_of_apache_kafka_is_refused_and_left_as_it_is() {
+fn kafka_log_directory_is_rejected_and_unchanged() {
     let dir = temp_dir();
     let data = dir.path().join("kafka-logs");
     let metadata = data.join("__cluster_metadata-0");
@@ -163,8 +163,8 @@ fn folder_of_apache_kafka_is_refused_and_left_as_it_is() {
         data.display()
     );
     fs::write(&file, settings).unwrap();
-    let said = refused(&["start", "--config", file.to_str().unwrap()]);
-    assert!(said.contains("Apache Kafka"), "{said}");
+    let message = rejected(&["start", "--config", file.to_str().unwrap()]);
+    assert!(message.contains("Apache Kafka"), "{message}");
     for (path, text) in &files {
         assert_eq!(fs::read_to_string(path).unwrap(), *text);
     }
@@ -172,14 +172,14 @@ fn folder_of_apache_kafka_is_refused_and_left_as_it_is() {
 
 /// Java's locks and those of other programs do not see each other.
 #[test]
-fn folder_that_kafka_has_locked_is_in_use() {
+fn directory_locked_by_kafka_is_in_use() {
     let dir = temp_dir();
     let file = File::create(dir.path().join(".lock")).unwrap();
     let lock = rustix::fs::FlockOperation::NonBlockingLockExclusive;
     rustix::fs::fcntl_lock(&file, lock).unwrap();
     let data = dir.path().to_str().unwrap();
-    let said = refused(&["dev", "--listen", "127.0.0.1:0", "--data", data]);
-    assert!(said.contains("in use by another process"), "{said}");
+    let message = rejected(&["dev", "--listen", "127.0.0.1:0", "--data", data]);
+    assert!(message.contains("in use by another process"), "{message}");
 }
 
 /// franz-go guesses the release from the list of APIs, and web consoles read `metadata.version`.

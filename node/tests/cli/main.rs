@@ -178,7 +178,7 @@ fn topics_are_created_described_and_deleted() {
 }
 
 #[test]
-fn failures_say_what_to_do_next() {
+fn command_errors_suggest_a_fix() {
     let broker = Broker::start();
     broker.ok("topic create t --partitions 2", b"");
     let cases: [(&str, &[u8], i32, &str); 7] = [
@@ -209,7 +209,7 @@ fn reading_ends_when_nothing_comes_for_as_long_as_the_timeout() {
 }
 
 #[test]
-fn commands_end_as_they_should_when_nobody_reads_what_they_say() {
+fn closed_output_does_not_change_the_exit_status() {
     let unread = || {
         let (_, writer) = io::pipe().unwrap();
         Stdio::from(writer)
@@ -219,12 +219,12 @@ fn commands_end_as_they_should_when_nobody_reads_what_they_say() {
     let created = create().stdout(unread()).status().unwrap();
     assert_eq!(created.code(), Some(0));
     assert_eq!(broker.ok("topic list", b""), "t\n");
-    let refused = create().stderr(unread()).status().unwrap();
-    assert_eq!(refused.code(), Some(1), "it exists already");
+    let rejected = create().stderr(unread()).status().unwrap();
+    assert_eq!(rejected.code(), Some(1), "it exists already");
 }
 
 #[test]
-fn nobody_answering_is_said_within_the_timeout() {
+fn unresponsive_broker_is_reported_within_the_timeout() {
     let output = Command::new(env!("CARGO_BIN_EXE_seedlog"))
         .args(["topic", "list", "-b", "127.0.0.1:1", "--timeout-ms", "300"])
         .output()

@@ -66,7 +66,7 @@ fn serve(mut client: TcpStream, at: SocketAddr, batches: &SyncSender<Bytes>) -> 
         client.read_exact(&mut frame)?;
         let frame = Bytes::from(frame);
         let request = decode_request(&frame, &DecodeLimits::new(Listener::Broker)).unwrap();
-        let answer: ResponseBody = match request.body {
+        let response: ResponseBody = match request.body {
             RequestBody::ApiVersions(_) => ApiVersionsResponseData {
                 api_keys: api_versions(Listener::Broker),
                 ..Default::default()
@@ -74,12 +74,15 @@ fn serve(mut client: TcpStream, at: SocketAddr, batches: &SyncSender<Bytes>) -> 
             .into(),
             RequestBody::Metadata(_) => metadata(at).into(),
             RequestBody::DescribeCluster(_) => cluster(at).into(),
-            RequestBody::DescribeConfigs(asked) => {
-                let results = asked.resources.iter().map(|asked| DescribeConfigsResult {
-                    resource_type: asked.resource_type,
-                    resource_name: asked.resource_name.clone(),
-                    ..Default::default()
-                });
+            RequestBody::DescribeConfigs(requested) => {
+                let results = requested
+                    .resources
+                    .iter()
+                    .map(|requested| DescribeConfigsResult {
+                        resource_type: requested.resource_type,
+                        resource_name: requested.resource_name.clone(),
+                        ..Default::default()
+                    });
                 let results = results.collect();
                 DescribeConfigsResponseData {
                     results,
@@ -100,7 +103,7 @@ fn serve(mut client: TcpStream, at: SocketAddr, batches: &SyncSender<Bytes>) -> 
             _ => continue,
         };
         let (version, id) = (request.header.version, request.header.correlation_id);
-        client.write_all(&encode_response(version, id, answer).unwrap())?;
+        client.write_all(&encode_response(version, id, response).unwrap())?;
     }
 }
 
@@ -255,7 +258,7 @@ fn partitions_that_were_not_read_to_their_end_are_named() {
 }
 
 #[test]
-fn what_is_known_is_shown_when_the_quorum_does_not_answer() {
+fn partial_status_is_shown_when_the_quorum_does_not_respond() {
     let (address, _batches) = listen();
     let output = run(&address, "cluster status --timeout-ms 2000", b"");
     assert_eq!(output.status.code(), Some(1));

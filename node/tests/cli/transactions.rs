@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use seedlog::client::{Driver, Happening};
+use seedlog::client::{Driver, DriverEvent};
 use seedlog_core::{
     client::{
         ClientConfig, Failure, GroupMetadata, ProduceRecord, ProducerConfig, TransactionConfig,
@@ -31,7 +31,7 @@ impl Session {
 
     async fn next(&mut self) -> TransactionEvent {
         match tokio::time::timeout(Duration::from_secs(60), self.0.next()).await {
-            Ok(Happening::Event(event)) => event,
+            Ok(DriverEvent::Event(event)) => event,
             _ => panic!("no event: {:?}", self.producer().last_error()),
         }
     }

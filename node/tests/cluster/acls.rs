@@ -23,7 +23,7 @@ fn assert_mentions(output: &str, words: &[&str]) {
 
 /// Writes a user's client properties and returns the flag that names them.
 fn login(setting: &Setting, user: &str) -> String {
-    let file = setting.folder.join(format!("{user}.properties"));
+    let file = setting.dir.join(format!("{user}.properties"));
     let properties = format!(
         "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config=\
          org.apache.kafka.common.security.plain.PlainLoginModule required username=\"{user}\" password=\"secret\";"
@@ -45,12 +45,12 @@ fn kcat_as_alice(applications: &Applications, arguments: &str) -> String {
 
 pub(crate) fn tools_manage_acls_and_quotas(setting: &Setting) -> String {
     let kafka = tools::install("kafka-jars", "kafka-4.3.1");
-    let mut trio = Trio::with(&setting.folder, setting.session_timeout_ms, None, WITH_ACLS);
+    let mut trio = Trio::with(&setting.dir, setting.session_timeout_ms, None, WITH_ACLS);
     trio.start(&[1, 2, 3]);
     let applications = Applications::new(
         &tools::install("client-tools", "clients"),
         &trio.addresses(),
-        &setting.folder.join("clients"),
+        &setting.dir.join("clients"),
     );
     let [admin, alice] = ["admin", "alice"].map(|user| login(setting, user));
     let acls = |arguments: &str| {

@@ -33,7 +33,7 @@ struct Table {
 impl Table {
     fn create(setting: &Setting, configs: &[(&str, &str)]) -> Self {
         let tools = tools::install("client-tools", "clients");
-        let mut trio = Trio::with(&setting.folder, setting.session_timeout_ms, None, SETTINGS);
+        let mut trio = Trio::with(&setting.dir, setting.session_timeout_ms, None, SETTINGS);
         trio.start(&[1, 2, 3]);
         trio.create(
             TOPIC,
@@ -45,11 +45,11 @@ impl Table {
             applications: Applications::new(
                 &tools,
                 &trio.addresses(),
-                &setting.folder.join("clients"),
+                &setting.dir.join("clients"),
             ),
             trio,
             node,
-            data: setting.folder.join(format!("node-{node}/data")),
+            data: setting.dir.join(format!("node-{node}/data")),
         }
     }
 
@@ -230,8 +230,8 @@ pub(crate) fn truncated(setting: &Setting) -> String {
     let (node, other) = (table.node, table.node % 3 + 1);
     let await_isr = |trio: &Trio, isr: &[usize]| {
         trio.wait_for("the ISR", || {
-            let mut places = trio.places()?.partitions;
-            let mut found = places.remove(&0)?.in_sync;
+            let mut metadata = trio.record_metadata()?.partitions;
+            let mut found = metadata.remove(&0)?.in_sync;
             found.retain(|id| !isr.contains(&(id.unsigned_abs() as usize)));
             found.is_empty().then_some(())
         });
@@ -252,7 +252,7 @@ pub(crate) fn truncated(setting: &Setting) -> String {
     table.stop();
     table.trio.start(&[other]);
     table.trio.wait_for("the unclean election", || {
-        let leader = table.trio.places()?.partitions.get(&0)?.leader?;
+        let leader = table.trio.record_metadata()?.partitions.get(&0)?.leader?;
         (leader.unsigned_abs() as usize == other).then_some(())
     });
     table.trio.start(&[node]);

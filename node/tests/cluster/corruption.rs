@@ -18,7 +18,7 @@ use seedlog_test_support::{
     paths,
     raw::{Batch, Connection},
     tools,
-    trio::{Trio, places_of},
+    trio::{Trio, metadata_of},
 };
 
 use crate::scenarios::{Scenario, Setting};
@@ -196,7 +196,7 @@ fn metadata_log(setting: &Setting) -> String {
 
 fn directory(setting: &Setting) -> &Path {
     tools::install("client-tools", "clients");
-    &setting.folder
+    &setting.dir
 }
 
 fn single_node(setting: &Setting) -> Site {
@@ -229,7 +229,7 @@ fn with_lagging_follower(setting: &Setting) -> (Trio, usize, usize) {
 }
 
 fn leader_at(address: SocketAddr) -> Option<usize> {
-    places_of(TOPIC, address)
+    metadata_of(TOPIC, address)
         .ok()?
         .partitions
         .get(&0)?

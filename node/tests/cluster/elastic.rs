@@ -28,10 +28,9 @@ use crate::{
 
 fn start(setting: &Setting) -> (Trio, Applications) {
     let tools = tools::install("client-tools", "clients");
-    let mut trio = Trio::new(&setting.folder, setting.session_timeout_ms, None);
+    let mut trio = Trio::new(&setting.dir, setting.session_timeout_ms, None);
     trio.begin();
-    let applications =
-        Applications::new(&tools, &trio.addresses(), &setting.folder.join("clients"));
+    let applications = Applications::new(&tools, &trio.addresses(), &setting.dir.join("clients"));
     (trio, applications)
 }
 
@@ -183,7 +182,7 @@ pub(crate) fn grow_shrink_and_replace_disks(setting: &Setting) -> String {
     received.sort();
     assert!(received == log, "the group skipped or repeated records");
     successor.stop();
-    verify::copies(&mut trio);
+    verify::replicas(&mut trio);
     format!("{sent} records stored and consumed once; replicas per broker {grown:?}, then {last:?}")
 }
 
@@ -196,7 +195,7 @@ pub(crate) fn reassignment_tool(setting: &Setting) -> String {
     let (mut trio, applications) = start(setting);
     add_idle_broker_and_fill(&mut trio);
     let records = trio.log_bytes(trio.leader(0), 0);
-    let file = setting.folder.join("plan.json");
+    let file = setting.dir.join("plan.json");
     let run = |json: &str, arguments: &str, expected: &str| {
         fs::write(&file, json).expect("a file under target/ can be written");
         let output = applications
@@ -287,6 +286,6 @@ fn unregister_added_broker(trio: &mut Trio, applications: &Applications) {
 
 fn await_isr(trio: &Trio, size: usize) {
     trio.wait_for("the new ISR", || {
-        (trio.places()?.partitions[&0].in_sync.len() == size).then_some(())
+        (trio.record_metadata()?.partitions[&0].in_sync.len() == size).then_some(())
     });
 }

@@ -23,11 +23,7 @@ fn outgrow(setting: &Setting) -> ([Site; 3], Process, Records) {
     let [first, second, third, controller] = free_ports();
     let sites = [(1, first), (2, second), (3, third)].map(|(id, address)| {
         let settings = format!("node.id={id}\nlisteners=PLAINTEXT://{address}\n{HTTP}");
-        Site::with(
-            &setting.folder.join(format!("node-{id}")),
-            address,
-            &settings,
-        )
+        Site::with(&setting.dir.join(format!("node-{id}")), address, &settings)
     });
     let (node, records) = (sites[0].start(), Records::new(setting, &[first]));
     let mut client = Connection::to(first);

@@ -66,10 +66,9 @@ impl<'a> Group<'a> {
 
 pub(crate) fn leader_and_coordinator_killed(setting: &Setting) -> String {
     let tools = tools::install("client-tools", "clients");
-    let mut trio = Trio::new(&setting.folder, setting.session_timeout_ms, None);
+    let mut trio = Trio::new(&setting.dir, setting.session_timeout_ms, None);
     trio.begin();
-    let applications =
-        Applications::new(&tools, &trio.addresses(), &setting.folder.join("clients"));
+    let applications = Applications::new(&tools, &trio.addresses(), &setting.dir.join("clients"));
     let mut groups = GROUPS.map(|name| Group::start(&applications, name));
     let mut producer = applications.start("java", "produce", &[TOPIC]);
     let (running, stopped) = mpsc::channel();
@@ -106,7 +105,7 @@ pub(crate) fn leader_and_coordinator_killed(setting: &Setting) -> String {
         group.members.iter_mut().for_each(Running::stop);
         received.len() - sent
     });
-    verify::copies(&mut trio);
+    verify::replicas(&mut trio);
     format!(
         "{sent} records once and in order; the groups {GROUPS:?} skipped none and repeated {repeated:?}"
     )

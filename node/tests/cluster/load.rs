@@ -15,32 +15,32 @@ use std::{
 
 use crate::{
     raw::{self, Batch, Connection},
-    trio::{Addresses, PARTITIONS, TOPIC, places_at},
+    trio::{Addresses, PARTITIONS, TOPIC, metadata_at},
 };
 
 const IN_FLIGHT: usize = 5;
 
 /// How long a producer waits for a response before checking for a new leader.
-const PATIENCE: Duration = Duration::from_millis(250);
+const TIMEOUT: Duration = Duration::from_millis(250);
 
 /// The record ids of acknowledged batches, by partition and base offset.
 pub(crate) type Acknowledged = BTreeMap<i32, BTreeMap<i64, Vec<u64>>>;
 
 /// The results of one producer.
 #[derive(Debug, Default)]
-struct Told {
+struct ProducerResults {
     partition: i32,
     batches: Vec<(i64, Vec<u64>)>,
     times: Vec<Instant>,
-    refused: BTreeMap<i16, u64>,
+    rejected: BTreeMap<i16, u64>,
     lost: u64,
 }
 
 #[derive(Debug)]
 pub(crate) struct Load {
     stop: Arc<AtomicBool>,
-    answers: Vec<Arc<AtomicU64>>,
-    producers: Vec<JoinHandle<Told>>,
+    acks: Vec<Arc<AtomicU64>>,
+    producers: Vec<JoinHandle<ProducerResults>>,
     begun: Instant,
 }
 
@@ -52,7 +52,7 @@ pub(crate) struct Outcome {
     /// The longest time for which a partition acknowledged nothing.
     pub(crate) gap: Duration,
     /// The number of rejected batches, by error code.
-    pub(crate) refused: BTreeMap<i16, u64>,
+    pub(crate) rejected: BTreeMap<i16, u64>,
     /// The number of batches without a response.
     pub(crate) lost: u64,
 }
@@ -61,44 +61,40 @@ impl Load {
     /// Starts the producers. `round` makes record ids unique across rounds.
     pub(crate) fn begin(addresses: &Addresses, round: u64) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
-        let mut answers = Vec::new();
+        let mut acks = Vec::new();
         let mut producers = Vec::new();
         for partition in 0..PARTITIONS {
             let count = Arc::new(AtomicU64::new(0));
-            answers.push(Arc::clone(&count));
+            acks.push(Arc::clone(&count));
             let number = round << 8 | u64::try_from(partition).expect("the partition count fits");
             let mut producer = Producer {
                 addresses: addresses.clone(),
                 number,
-                dice: Dice(number),
+                rng: Rng(number),
                 next: 0,
                 stop: Arc::clone(&stop),
                 count,
-                told: Told {
+                results: ProducerResults {
                     partition,
-                    ..Told::default()
+                    ..ProducerResults::default()
                 },
             };
             producers.push(thread::spawn(move || {
                 producer.run();
-                producer.told
+                producer.results
             }));
         }
         Self {
             stop,
-            answers,
+            acks,
             producers,
             begun: Instant::now(),
         }
     }
 
     /// Waits until every partition has acknowledged `more` further batches.
-    pub(crate) fn await_answers(&self, more: u64) {
-        let counts = || {
-            self.answers
-                .iter()
-                .map(|count| count.load(Ordering::Acquire))
-        };
+    pub(crate) fn await_acks(&self, more: u64) {
+        let counts = || self.acks.iter().map(|count| count.load(Ordering::Acquire));
         let wanted: Vec<u64> = counts().map(|count| count + more).collect();
         let deadline = Instant::now() + Duration::from_secs(120);
         while counts().zip(&wanted).any(|(count, wanted)| count < *wanted) {
@@ -117,24 +113,24 @@ impl Load {
         let ended = Instant::now();
         let mut outcome = Outcome::default();
         for producer in self.producers {
-            let told = producer.join().expect("a producer does not fail");
-            outcome.batches += told.batches.len();
-            outcome.lost += told.lost;
-            for (error, count) in told.refused {
-                *outcome.refused.entry(error).or_default() += count;
+            let results = producer.join().expect("a producer does not fail");
+            outcome.batches += results.batches.len();
+            outcome.lost += results.lost;
+            for (error, count) in results.rejected {
+                *outcome.rejected.entry(error).or_default() += count;
             }
             let mut last = self.begun;
-            for time in told.times.into_iter().chain([ended]) {
+            for time in results.times.into_iter().chain([ended]) {
                 outcome.gap = outcome.gap.max(time.saturating_duration_since(last));
                 last = time;
             }
-            let place = acknowledged.entry(told.partition).or_default();
-            for (base_offset, ids) in told.batches {
-                let twice = place.insert(base_offset, ids);
+            let state = acknowledged.entry(results.partition).or_default();
+            for (base_offset, ids) in results.batches {
+                let twice = state.insert(base_offset, ids);
                 assert_eq!(
                     twice, None,
                     "offset {base_offset} of partition {} was acknowledged twice",
-                    told.partition
+                    results.partition
                 );
             }
         }
@@ -145,11 +141,11 @@ impl Load {
 struct Producer {
     addresses: Addresses,
     number: u64,
-    dice: Dice,
+    rng: Rng,
     next: u64,
     stop: Arc<AtomicBool>,
     count: Arc<AtomicU64>,
-    told: Told,
+    results: ProducerResults,
 }
 
 impl Producer {
@@ -166,20 +162,20 @@ impl Producer {
             let mut pending = VecDeque::new();
             // However the connection ends, the outcome of pending requests stays unknown.
             let _ended = self.produce_to(leader, &mut pending);
-            self.told.lost += u64::try_from(pending.len()).expect("the batch count fits");
+            self.results.lost += u64::try_from(pending.len()).expect("the batch count fits");
         }
     }
 
     /// Looks up the leader at any node except `but`.
     fn find_leader(&mut self, but: Option<usize>) -> Option<usize> {
         let count = u64::try_from(self.addresses.len()).expect("the node count fits");
-        let at = usize::try_from(self.dice.roll() % count).expect("the node count fits");
+        let at = usize::try_from(self.rng.roll() % count).expect("the node count fits");
         if Some(at + 1) == but {
             return None;
         }
-        let places = places_at(self.addresses[at]).ok()?;
-        let place = places.partitions.get(&self.told.partition)?;
-        usize::try_from(place.leader?).ok()
+        let metadata = metadata_at(self.addresses[at]).ok()?;
+        let state = metadata.partitions.get(&self.results.partition)?;
+        usize::try_from(state.leader?).ok()
     }
 
     fn produce_to(
@@ -198,39 +194,39 @@ impl Producer {
             } else {
                 while pending.len() < IN_FLIGHT {
                     let (ids, batch) = self.make_batch();
-                    let batches = [(self.told.partition, batch)];
+                    let batches = [(self.results.partition, batch)];
                     let sent = connection.send_produce(TOPIC, -1, &batches)?;
                     pending.push_back((sent, ids));
                 }
             }
-            if !connection.wait(PATIENCE)? {
+            if !connection.wait(TIMEOUT)? {
                 match self.find_leader(Some(leader)) {
                     Some(other) if other != leader => return Ok(()),
                     _ => continue,
                 }
             }
-            let (answered, body) = connection.receive()?;
+            let (received, body) = connection.receive()?;
             let (sent, ids) = pending.pop_front().expect("requests are in flight");
-            assert_eq!(answered, sent, "responses are in request order");
-            let [answer] = raw::produced(&body)[..] else {
+            assert_eq!(received, sent, "responses are in request order");
+            let [response] = raw::produced(&body)[..] else {
                 panic!("the request had one partition");
             };
-            if answer.error == 0 {
-                self.told.batches.push((answer.base_offset, ids));
-                self.told.times.push(Instant::now());
+            if response.error == 0 {
+                self.results.batches.push((response.base_offset, ids));
+                self.results.times.push(Instant::now());
                 self.count.fetch_add(1, Ordering::AcqRel);
                 continue;
             }
-            *self.told.refused.entry(answer.error).or_default() += 1;
+            *self.results.rejected.entry(response.error).or_default() += 1;
             thread::sleep(Duration::from_millis(10));
-            if !STAY.contains(&answer.error) {
+            if !STAY.contains(&response.error) {
                 return Ok(());
             }
         }
     }
 
     fn make_batch(&mut self) -> (Vec<u64>, Vec<u8>) {
-        let records = 1 + self.dice.roll() % 8;
+        let records = 1 + self.rng.roll() % 8;
         let ids: Vec<u64> = (self.next..self.next + records)
             .map(|number| self.number << 32 | number)
             .collect();
@@ -249,10 +245,10 @@ const STAY: [i16; 3] = [19, 20, 7];
 
 /// Returns a record's value: its id and up to half a kilobyte derived from it.
 fn value(id: u64) -> Vec<u8> {
-    let mut dice = Dice(id);
-    let size = dice.roll() % 500;
+    let mut rng = Rng(id);
+    let size = rng.roll() % 500;
     let mut value = id.to_be_bytes().to_vec();
-    value.extend((0..size).map(|_| dice.roll().to_le_bytes()[0]));
+    value.extend((0..size).map(|_| rng.roll().to_le_bytes()[0]));
     value
 }
 
@@ -265,9 +261,9 @@ pub(crate) fn checked_id(found: &[u8]) -> u64 {
 
 /// A seeded pseudorandom generator.
 #[derive(Debug)]
-pub(crate) struct Dice(pub(crate) u64);
+pub(crate) struct Rng(pub(crate) u64);
 
-impl Dice {
+impl Rng {
     pub(crate) fn roll(&mut self) -> u64 {
         // SplitMix64.
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);

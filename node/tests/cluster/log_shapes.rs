@@ -26,7 +26,7 @@ use seedlog_test_support::{
 
 use self::Step::{Abort, Commit, Idempotent, Plain, Restart, Transactional};
 use crate::{
-    beside_kafka::{Subject, seedlog},
+    kafka_parity::{Subject, seedlog},
     raw::Connection,
 };
 

@@ -12,7 +12,7 @@ use crate::{
 };
 
 pub(crate) fn names_no_leader(setting: &Setting) -> String {
-    let mut trio = Trio::with(&setting.folder, setting.session_timeout_ms, None, HTTP);
+    let mut trio = Trio::with(&setting.dir, setting.session_timeout_ms, None, HTTP);
     trio.begin();
     let records = Records::new(setting, &trio.addresses());
     records.produce("a");

@@ -9,13 +9,13 @@
 //! those that run on Apache Kafka too.
 
 mod acls;
-mod beside_kafka;
 mod compacted;
 mod corruption;
 mod elastic;
 mod growth;
 mod hosts;
 mod java;
+mod kafka_parity;
 mod load;
 mod log_shapes;
 mod lone_survivor;
@@ -73,13 +73,16 @@ fn main() -> ExitCode {
         println!("{name}");
         let from = Instant::now();
         let setting = scenarios::Setting {
-            folder: work.join(name.replace(' ', "-")),
+            dir: work.join(name.replace(' ', "-")),
             session_timeout_ms,
             seed,
         };
         // A failing scenario ends the process, which leaves its directory intact for inspection.
-        let said = scenario(&setting);
-        println!("ok {name}: {said} ({:.1} s)", from.elapsed().as_secs_f32());
+        let summary = scenario(&setting);
+        println!(
+            "ok {name}: {summary} ({:.1} s)",
+            from.elapsed().as_secs_f32()
+        );
         passed += 1;
     }
     println!("{passed} passed, 0 failed");
@@ -105,7 +108,7 @@ fn arguments() -> Option<Arguments> {
             None if word == "--upgrade" => found.scenarios = &upgrade::ALL,
             None if word == "--corruption" => found.scenarios = &corruption::ALL,
             None if word == "--security" => found.scenarios = &security::ALL,
-            None if word == "--beside-kafka" => found.scenarios = &beside_kafka::ALL,
+            None if word == "--beside-kafka" => found.scenarios = &kafka_parity::ALL,
             _ if word.starts_with('-') => return None,
             _ => found.words.push(word),
         }

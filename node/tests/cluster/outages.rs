@@ -15,9 +15,9 @@ use seedlog_test_support::{
     application::{Applications, wait_until},
     broker::{Process, Site, free_ports},
     paths,
-    raw::{Batch, Connection, Place},
+    raw::{Batch, Connection, PartitionMetadata},
     tools,
-    trio::{PARTITIONS, TOPIC, places_of},
+    trio::{PARTITIONS, TOPIC, metadata_of},
 };
 
 use crate::scenarios::Setting;
@@ -60,7 +60,7 @@ impl Cluster {
                 clients[id - 1],
                 controllers[id - 1],
             );
-            let directory = setting.folder.join(format!("node-{id}"));
+            let directory = setting.dir.join(format!("node-{id}"));
             Site::with(&directory, clients[id - 1], &settings)
         };
         let tools = tools::install("client-tools", "clients");
@@ -68,7 +68,7 @@ impl Cluster {
             sites: (1..=nodes).map(site).collect(),
             processes: (0..nodes).map(|_| None).collect(),
             replicas: replicas.unsigned_abs().into(),
-            applications: Applications::new(&tools, clients, &setting.folder.join("clients")),
+            applications: Applications::new(&tools, clients, &setting.dir.join("clients")),
             tools,
             steps: 0,
         };
@@ -154,12 +154,17 @@ impl Cluster {
         assert_eq!(found, expected);
     }
 
-    fn await_partitions(&self, what: &str, topics: &[&str], holds: impl Fn(&Place) -> bool) {
+    fn await_partitions(
+        &self,
+        what: &str,
+        topics: &[&str],
+        holds: impl Fn(&PartitionMetadata) -> bool,
+    ) {
         let running = || self.processes.iter().flatten();
         wait_until(what, || {
             running().all(|process| {
                 topics.iter().all(|topic| {
-                    places_of(topic, process.address()).is_ok_and(|it| {
+                    metadata_of(topic, process.address()).is_ok_and(|it| {
                         !it.partitions.is_empty() && it.partitions.values().all(&holds)
                     })
                 })
@@ -253,7 +258,7 @@ fn roll_back_lone_leader(setting: &Setting) -> (Cluster, usize, usize) {
     let created = connection.create_replicated(PAIR, (1, 2), &[]);
     assert_eq!(created.expect("a response"), 0);
     cluster.await_partitions("the pair", &[PAIR], |it| it.in_sync.len() == 2);
-    let placed = places_of(PAIR, cluster.sites[0].address()).expect("metadata");
+    let placed = metadata_of(PAIR, cluster.sites[0].address()).expect("metadata");
     let [leader, follower] =
         [0, 1].map(|at| placed.partitions[&0].in_sync[at].unsigned_abs() as usize);
     let append = |cluster: &Cluster, value: &str| {

@@ -47,7 +47,7 @@ impl Node {
         let settings = format!(
             "node.id={id}\nprocess.roles={roles}\nlisteners={listeners}\ncontroller.listener.names=CONTROLLER\n{quorum}\n"
         );
-        let dir = setting.folder.join(format!("node-{id}"));
+        let dir = setting.dir.join(format!("node-{id}"));
         let site = Site::with(&dir, controller, &settings);
         Self {
             id,
@@ -225,7 +225,7 @@ pub(crate) fn kafka_tool(setting: &Setting) -> String {
     let jars = tools::install("client-tools", "clients").join("jars/*");
     let tool = |arguments: String, expected: &str| {
         let mut java = Command::new("java");
-        java.current_dir(&setting.folder)
+        java.current_dir(&setting.dir)
             .args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp"])
             .arg(&jars);
         let output = java

@@ -32,7 +32,7 @@ struct Host(PathBuf);
 
 impl Host {
     fn of(setting: &Setting, id: usize) -> Self {
-        Self(setting.folder.join(format!("node-{id}")))
+        Self(setting.dir.join(format!("node-{id}")))
     }
 
     fn log_dir(&self) -> PathBuf {
@@ -154,7 +154,7 @@ fn cluster(setting: &Setting) -> (Trio, SocketAddr) {
         "kcat cannot be installed"
     );
     let more = "offsets.topic.num.partitions=2\n";
-    let mut trio = Trio::with(&setting.folder, setting.session_timeout_ms, None, more);
+    let mut trio = Trio::with(&setting.dir, setting.session_timeout_ms, None, more);
     trio.begin();
     let address = trio.addresses()[2];
     produce(address, TOPIC, 0);
@@ -229,7 +229,7 @@ pub(crate) fn return_old_disks(setting: &Setting, mut trio: Trio, on_return: fn(
     Host::of(setting, 3).run("Force a quorum", 1);
     trio.start(&[3]);
     trio.wait_for("node 3 to lead every partition", || {
-        let partitions = trio.places()?.partitions;
+        let partitions = trio.record_metadata()?.partitions;
         partitions
             .values()
             .all(|it| it.leader == Some(3))
@@ -309,8 +309,8 @@ pub(crate) fn cluster_restored(setting: &Setting) -> String {
 }
 
 pub(crate) fn only_node_restored(setting: &Setting) -> String {
-    let site = Site::standalone(&setting.folder, "");
-    let host = Host(setting.folder.clone());
+    let site = Site::standalone(&setting.dir, "");
+    let host = Host(setting.dir.clone());
     let process = site.start();
     produce(process.address(), TOPIC, 0);
     assert!(process.stop().success());

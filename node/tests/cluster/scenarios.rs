@@ -9,7 +9,7 @@ use std::{
 use crate::{
     elastic, java,
     links::Links,
-    load::{Acknowledged, Dice, Load, Outcome},
+    load::{Acknowledged, Load, Outcome, Rng},
     streams,
     trio::{PARTITIONS, Trio},
     verify,
@@ -17,14 +17,14 @@ use crate::{
 
 /// Where and how a scenario runs.
 pub(crate) struct Setting {
-    pub(crate) folder: PathBuf,
+    pub(crate) dir: PathBuf,
     pub(crate) session_timeout_ms: u64,
     pub(crate) seed: u64,
 }
 
 impl Setting {
     pub(crate) fn directory(&self, id: usize) -> PathBuf {
-        self.folder.join(format!("node-{id}"))
+        self.dir.join(format!("node-{id}"))
     }
 }
 
@@ -61,7 +61,7 @@ pub(crate) const ALL: [(&str, Scenario); 46] = [
         "tools manage acls and quotas",
         crate::acls::tools_manage_acls_and_quotas,
     ),
-    ("links cut one way", cut_one_way),
+    ("links cut one way", one_way_partitions),
     (
         "start beside foreign directories",
         crate::starts::foreign_directories,
@@ -177,7 +177,7 @@ impl Run {
     fn begin(setting: &Setting, links: Option<&Links>) -> Self {
         Self::on(
             setting,
-            Trio::new(&setting.folder, setting.session_timeout_ms, links),
+            Trio::new(&setting.dir, setting.session_timeout_ms, links),
         )
     }
 
@@ -196,9 +196,9 @@ impl Run {
     pub(crate) fn round(&mut self, what: &str, act: impl FnOnce(&mut Trio, &Load)) {
         self.round += 1;
         let load = Load::begin(&self.trio.addresses(), self.round);
-        load.await_answers(50);
+        load.await_acks(50);
         act(&mut self.trio, &load);
-        load.await_answers(50);
+        load.await_acks(50);
         let outcome = load.end(&mut self.acknowledged);
         let from = Instant::now();
         self.trio.await_in_sync();
@@ -208,11 +208,11 @@ impl Run {
         let Outcome {
             batches,
             gap,
-            refused,
+            rejected,
             lost,
         } = outcome;
         println!(
-            "  {what}: {batches} batches acknowledged, {lost} unanswered, refused {refused:?}; longest gap {} ms; all in sync \
+            "  {what}: {batches} batches acknowledged, {lost} unanswered, refused {rejected:?}; longest gap {} ms; all in sync \
              {} ms after the load; {} records checked",
             gap.as_millis(),
             healed.as_millis(),
@@ -221,8 +221,8 @@ impl Run {
     }
 
     pub(crate) fn end(mut self) -> String {
-        verify::copies(&mut self.trio);
-        let promised: usize = self
+        verify::replicas(&mut self.trio);
+        let acked: usize = self
             .acknowledged
             .values()
             .flat_map(|partition| partition.values())
@@ -230,7 +230,7 @@ impl Run {
             .sum();
         let longest = self.gaps.iter().max().copied().unwrap_or_default();
         format!(
-            "{promised} acknowledged records are all there, of {}, on three copies alike; longest gap {} ms",
+            "{acked} acknowledged records are all there, of {}, on three copies alike; longest gap {} ms",
             self.records,
             longest.as_millis()
         )
@@ -254,7 +254,7 @@ fn rolling_restart(setting: &Setting) -> String {
                     (from.elapsed() - stopped).as_millis()
                 );
                 trio.await_in_sync();
-                load.await_answers(20);
+                load.await_acks(20);
             }
         });
     }
@@ -267,7 +267,7 @@ fn leader_killed(setting: &Setting) -> String {
         run.round(&format!("kill {}", round + 1), |trio, load| {
             let leader = trio.leader(round % PARTITIONS);
             trio.kill(&[leader]);
-            load.await_answers(20);
+            load.await_acks(20);
             trio.start(&[leader]);
         });
     }
@@ -305,33 +305,33 @@ fn frozen(setting: &Setting) -> String {
         let leader = trio.leader(0);
         trio.pause(leader);
         thread::sleep(Duration::from_secs(40));
-        load.await_answers(20);
+        load.await_acks(20);
         trio.resume(leader);
         // The resumed node acts as leader until it learns of the new one.
-        load.await_answers(50);
+        load.await_acks(50);
     });
     run.end()
 }
 
 /// Blocks each direction of each link in turn, in seeded order, for longer than a session.
-fn cut_one_way(setting: &Setting) -> String {
+fn one_way_partitions(setting: &Setting) -> String {
     let links = Links::default();
     let mut run = Run::begin(setting, Some(&links));
     let mut ways: Vec<(usize, usize)> = (1..=3)
         .flat_map(|from| (1..=3).map(move |to| (from, to)))
         .filter(|(from, to)| from != to)
         .collect();
-    let mut dice = Dice(setting.seed);
-    ways.sort_by_cached_key(|_| dice.roll());
+    let mut rng = Rng(setting.seed);
+    ways.sort_by_cached_key(|_| rng.roll());
     let length = Duration::from_millis(setting.session_timeout_ms + 3_000);
     for way in ways {
         run.round(
             &format!("nothing from {} to {}", way.0, way.1),
             |_, load| {
-                links.cut(way);
+                links.truncate(way);
                 thread::sleep(length);
                 links.heal();
-                load.await_answers(20);
+                load.await_acks(20);
             },
         );
     }

@@ -103,18 +103,14 @@ impl Cluster {
                     "{common}node.id={id}\nlisteners={}\n{more}",
                     listeners.join(",")
                 );
-                Site::with(
-                    &setting.folder.join(format!("node-{id}")),
-                    own[0],
-                    &settings,
-                )
+                Site::with(&setting.dir.join(format!("node-{id}")), own[0], &settings)
             });
         let mut cluster = Self {
             processes: Vec::new(),
             sites: sites.collect(),
             ports,
             files,
-            directory: setting.folder.clone(),
+            directory: setting.dir.clone(),
         };
         cluster.restart();
         wait_until("a topic on three brokers", || {

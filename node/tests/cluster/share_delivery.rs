@@ -17,7 +17,7 @@ use seedlog_test_support::{
 use serde_json::Value;
 
 use crate::{
-    beside_kafka::seedlog,
+    kafka_parity::seedlog,
     raw::{Batch, Connection},
     scenarios::Setting,
     share_groups::leader,

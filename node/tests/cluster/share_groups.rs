@@ -12,11 +12,11 @@ use seedlog_test_support::{
 use serde_json::{Value, json};
 
 use crate::{
-    beside_kafka::seedlog,
     java,
+    kafka_parity::seedlog,
     raw::{Batch, Connection, produced},
     scenarios::Setting,
-    trio::{Trio, places_of},
+    trio::{Trio, metadata_of},
 };
 
 const TOPIC: &str = "jobs";
@@ -285,8 +285,8 @@ fn produce(trio: &Trio, round: usize) {
 
 pub(crate) fn leader(trio: &Trio, topic: &str, partition: i32) -> usize {
     trio.wait_for("a leader", || {
-        let places = places_of(topic, trio.addresses()[0]).ok()?;
-        places.partitions.get(&partition)?.leader?.try_into().ok()
+        let metadata = metadata_of(topic, trio.addresses()[0]).ok()?;
+        metadata.partitions.get(&partition)?.leader?.try_into().ok()
     })
 }
 
@@ -295,8 +295,8 @@ fn await_in_sync(trio: &Trio) {
     trio.await_in_sync();
     for topic in [STATE_TOPIC, "__consumer_offsets"] {
         trio.wait_for("the internal topics to be in sync", || {
-            let places = places_of(topic, trio.addresses()[0]).ok()?;
-            let mut partitions = places.partitions.values();
+            let metadata = metadata_of(topic, trio.addresses()[0]).ok()?;
+            let mut partitions = metadata.partitions.values();
             partitions.all(|it| it.in_sync.len() == 3).then_some(())
         });
     }

@@ -2,7 +2,7 @@
 
 use seedlog_test_support::application::{Applications, Running, wait_until};
 
-use crate::{beside_kafka::Subject, raw::Connection};
+use crate::{kafka_parity::Subject, raw::Connection};
 
 const SETTINGS: &str = "share.coordinator.state.topic.num.partitions=1\n\
     group.share.min.heartbeat.interval.ms=500\ngroup.share.heartbeat.interval.ms=500\n";

@@ -18,7 +18,7 @@ use crate::{
     raw::Connection,
     scenarios::Setting,
     starts::Records,
-    trio::{PARTITIONS, TOPIC, Trio, places_at},
+    trio::{PARTITIONS, TOPIC, Trio, metadata_at},
     verify,
 };
 
@@ -39,7 +39,7 @@ fn await_writes(producer: &mut Running) -> Duration {
 }
 
 pub(crate) fn in_a_cluster(setting: &Setting) -> String {
-    let mut trio = Trio::with(&setting.folder, setting.session_timeout_ms, None, HTTP);
+    let mut trio = Trio::with(&setting.dir, setting.session_timeout_ms, None, HTTP);
     let disks = [1, 2, 3].map(|id| preload::install(trio.site_mut(id)));
     trio.begin();
     let records = Records::new(setting, &trio.addresses());
@@ -67,13 +67,13 @@ pub(crate) fn in_a_cluster(setting: &Setting) -> String {
             status.contains(&format!("the disk of broker {id} is stalled")),
             "{status}"
         );
-        let places = places_at(healthy).expect("metadata");
+        let metadata = metadata_at(healthy).expect("metadata");
         assert!(
-            places
+            metadata
                 .partitions
                 .values()
                 .all(|it| !it.in_sync.contains(&(id as i32))),
-            "{places:?}"
+            "{metadata:?}"
         );
         assert_ne!(
             observe::gauge(trio.site_mut(other), "quorum_leader"),
@@ -101,7 +101,7 @@ pub(crate) fn in_a_cluster(setting: &Setting) -> String {
         log.len() == sent && log == acknowledged,
         "records are lost or repeated"
     );
-    verify::copies(&mut trio);
+    verify::replicas(&mut trio);
     assert!(gaps.iter().all(|gap| *gap < GAP_MAX), "{gaps:?}");
     format!(
         "no writes for {:.1?}, and for {:.1?} on the active controller; {sent} records",
@@ -111,7 +111,7 @@ pub(crate) fn in_a_cluster(setting: &Setting) -> String {
 
 pub(crate) fn on_a_single_node(setting: &Setting) -> String {
     let settings = format!("{HTTP}seedlog.disk.stall.timeout.ms=2000");
-    let mut site = Site::new(&setting.folder.join("node"), None, &settings);
+    let mut site = Site::new(&setting.dir.join("node"), None, &settings);
     let disk = preload::install(&mut site);
     let _node = site.start();
     let mut client = Connection::to(site.address());

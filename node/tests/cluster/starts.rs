@@ -68,7 +68,7 @@ impl Records {
         Self(Applications::new(
             &tools,
             brokers,
-            &setting.folder.join("clients"),
+            &setting.dir.join("clients"),
         ))
     }
 
@@ -104,7 +104,7 @@ fn fill(setting: &Setting, site: &Site) -> (Process, Records) {
 }
 
 pub(crate) fn foreign_directories(setting: &Setting) -> String {
-    let site = Site::new(&setting.folder.join("node"), None, "file.delete.delay.ms=0");
+    let site = Site::new(&setting.dir.join("node"), None, "file.delete.delay.ms=0");
     let dir = site.log_dir();
     let mut foreign = vec![
         "backup-do-not-delete",
@@ -166,10 +166,10 @@ pub(crate) fn foreign_directories(setting: &Setting) -> String {
 }
 
 pub(crate) fn rejected(setting: &Setting) -> String {
-    let site = Site::new(&setting.folder.join("node"), None, "");
+    let site = Site::new(&setting.dir.join("node"), None, "");
     let (node, records) = fill(setting, &site);
     assert!(node.stop().success());
-    let (dir, elsewhere) = (site.log_dir(), setting.folder.join("node/elsewhere"));
+    let (dir, elsewhere) = (site.log_dir(), setting.dir.join("node/elsewhere"));
     assert!(dir.join(".kafka_cleanshutdown").exists());
     // Kafka removes its lock file when it stops.
     fs::remove_file(dir.join(".lock")).expect("there is a lock file");
@@ -206,7 +206,7 @@ pub(crate) fn rejected(setting: &Setting) -> String {
 }
 
 pub(crate) fn all_metadata_logs_missing(setting: &Setting) -> String {
-    let mut trio = Trio::new(&setting.folder, setting.session_timeout_ms, None);
+    let mut trio = Trio::new(&setting.dir, setting.session_timeout_ms, None);
     trio.begin();
     let records = Records::new(setting, &trio.addresses());
     records.produce("a");
@@ -235,11 +235,7 @@ pub(crate) fn headless_service(setting: &Setting) -> String {
              controller.quorum.bootstrap.servers={HEADLESS_NAME}:{controller}"
         );
         let address = SocketAddr::from(([127, 0, 0, id], client));
-        Site::with(
-            &setting.folder.join(format!("node-{id}")),
-            address,
-            &settings,
-        )
+        Site::with(&setting.dir.join(format!("node-{id}")), address, &settings)
     });
     for site in &mut sites {
         preload::install(site);

@@ -21,7 +21,7 @@ use crate::{
     java,
     raw::Connection,
     scenarios::Setting,
-    trio::{PARTITIONS, TOPIC, Trio, places_of},
+    trio::{PARTITIONS, TOPIC, Trio, metadata_of},
 };
 
 const GROUP: &str = "words";
@@ -34,10 +34,10 @@ type Counts = BTreeMap<String, u64>;
 
 pub(crate) fn word_count(setting: &Setting) -> String {
     let tools = tools::install("client-tools", "clients");
-    let mut trio = Trio::with(&setting.folder, SESSION_TIMEOUT_MS, None, SETTINGS);
+    let mut trio = Trio::with(&setting.dir, SESSION_TIMEOUT_MS, None, SETTINGS);
     trio.begin();
     trio.create(OUTPUT, PARTITIONS, &[]);
-    let clients = setting.folder.join("clients");
+    let clients = setting.dir.join("clients");
     let applications = Applications::new(&tools, &trio.addresses(), &clients);
     let state = clients.join("state").display().to_string();
     let start = || applications.start("streams", "count", &[TOPIC, OUTPUT, &state]);
@@ -87,7 +87,7 @@ pub(crate) fn word_count(setting: &Setting) -> String {
     assert!(trio.stop(1).success());
     drop(trio);
     let words = expected.values().sum();
-    let kept = dump_logs(&applications, &setting.folder.join("node-1/data"));
+    let kept = dump_logs(&applications, &setting.dir.join("node-1/data"));
     assert!(
         (1..words).contains(&kept),
         "{kept} changelog records for {words} words"
@@ -150,8 +150,8 @@ fn busy_coordinator(trio: &Trio) -> usize {
 
 fn changelog_leader(trio: &Trio) -> usize {
     trio.wait_for("a changelog leader", || {
-        let places = places_of(CHANGELOG, trio.addresses()[0]).ok()?;
-        places.partitions.get(&0)?.leader?.try_into().ok()
+        let metadata = metadata_of(CHANGELOG, trio.addresses()[0]).ok()?;
+        metadata.partitions.get(&0)?.leader?.try_into().ok()
     })
 }
 

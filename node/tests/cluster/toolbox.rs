@@ -17,7 +17,7 @@ use seedlog_test_support::{
 use serde_json::{Value, json};
 
 use crate::{
-    beside_kafka::{Subject, await_brokers, seedlog},
+    kafka_parity::{Subject, await_brokers, seedlog},
     log_shapes::{Step, send},
     scenarios::Setting,
 };

@@ -88,7 +88,7 @@ fn restart(trio: &mut Trio, load: &Load, id: usize, binary: &Path) {
     trio.install(id, binary);
     trio.start(&[id]);
     trio.await_in_sync();
-    load.await_answers(20);
+    load.await_acks(20);
 }
 
 fn assert_not_finalized(address: SocketAddr) {
@@ -111,7 +111,7 @@ fn assert_not_finalized(address: SocketAddr) {
 }
 
 fn forced_quorum(setting: &Setting) -> String {
-    let mut trio = Trio::new(&setting.folder, setting.session_timeout_ms, None);
+    let mut trio = Trio::new(&setting.dir, setting.session_timeout_ms, None);
     (1..=3).for_each(|id| trio.install(id, &old_binary()));
     trio.begin();
     for id in 1..=3 {
@@ -139,7 +139,7 @@ fn corrupt_checkpoints(setting: &Setting) -> String {
 
 fn rolling_upgrade(setting: &Setting) -> String {
     let (old, new) = (old_binary(), paths::binary());
-    let mut trio = Trio::new(&setting.folder, setting.session_timeout_ms, None);
+    let mut trio = Trio::new(&setting.dir, setting.session_timeout_ms, None);
     (1..=3).for_each(|id| trio.install(id, &old));
     let mut run = Run::on(setting, trio);
     let addresses = run.trio.addresses();
@@ -172,7 +172,7 @@ fn rolling_upgrade(setting: &Setting) -> String {
     run.round("rollback of one node, then kill -9", |trio, load| {
         restart(trio, load, 2, &old);
         trio.kill(&[2]);
-        load.await_answers(20);
+        load.await_acks(20);
         let error = finalize(addresses[0]).expect_err("node 2 last ran the old release");
         assert!(error.contains("Broker 2"), "{error}");
         trio.install(2, &new);
@@ -207,11 +207,7 @@ fn separate_roles(setting: &Setting) -> [Site; 4] {
             "process.roles={role}\nnode.id={id}\nlisteners={listener}://{address}\n\
              controller.listener.names=CONTROLLER\ncontroller.quorum.voters={voters}\n"
         );
-        Site::with(
-            &setting.folder.join(format!("node-{id}")),
-            address,
-            &settings,
-        )
+        Site::with(&setting.dir.join(format!("node-{id}")), address, &settings)
     })
 }
 

@@ -16,7 +16,7 @@ pub(crate) fn contents(trio: &Trio, acknowledged: &Acknowledged) -> usize {
         let leader = trio.leader(partition);
         let mut connection =
             Connection::open(trio.addresses()[leader - 1]).expect("a leader accepts connections");
-        let mut promised = acknowledged.get(&partition).cloned().unwrap_or_default();
+        let mut acked = acknowledged.get(&partition).cloned().unwrap_or_default();
         let mut next = 0;
         let batches = connection.read_all(TOPIC, partition, 0);
         for batch in batches.expect("the partition is readable") {
@@ -27,9 +27,9 @@ pub(crate) fn contents(trio: &Trio, acknowledged: &Acknowledged) -> usize {
             );
             let values = batch.values();
             let ids: Vec<u64> = values.iter().map(|value| checked_id(value)).collect();
-            if let Some(promised) = promised.remove(&next) {
+            if let Some(acked) = acked.remove(&next) {
                 assert_eq!(
-                    ids, promised,
+                    ids, acked,
                     "partition {partition} holds something else at {next}"
                 );
             }
@@ -42,15 +42,15 @@ pub(crate) fn contents(trio: &Trio, acknowledged: &Acknowledged) -> usize {
             next = batch.next_offset();
         }
         assert!(
-            promised.is_empty(),
-            "partition {partition} ends at {next}, and lacks acknowledged {promised:x?}"
+            acked.is_empty(),
+            "partition {partition} ends at {next}, and lacks acknowledged {acked:x?}"
         );
     }
     seen.len()
 }
 
 /// Shuts down all nodes cleanly and compares the three replicas of each log, byte for byte.
-pub(crate) fn copies(trio: &mut Trio) {
+pub(crate) fn replicas(trio: &mut Trio) {
     for id in 1..=3 {
         let status = trio.stop(id);
         assert!(status.success(), "SIGTERM ended node {id} with {status}");

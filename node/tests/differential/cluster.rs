@@ -39,7 +39,7 @@ auto.create.topics.enable=true
 
 /// Multi-node settings under which only a case changes state, never a timer. Brokers are stopped cleanly and never killed, so no
 /// case waits for a session to expire.
-const SETTINGS_OF_SEVERAL: &str = "\
+const MULTI_NODE_SETTINGS: &str = "\
 inter.broker.listener.name=INSIDE
 auto.leader.rebalance.enable=false
 broker.session.timeout.ms=600000
@@ -53,7 +53,7 @@ replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector
 const KAFKA_SETTINGS: &str = "log.cleaner.dedupe.buffer.size=4194304\n";
 
 /// How long nodes may take to start and to find each other.
-const PATIENCE: Duration = Duration::from_secs(180);
+const TIMEOUT: Duration = Duration::from_secs(180);
 
 #[derive(Debug, Clone)]
 pub(crate) enum Software {
@@ -150,8 +150,8 @@ impl Cluster {
                 voters.join(",")
             );
             if size > 1 {
-                settings += SETTINGS_OF_SEVERAL;
-                settings += &only_in_several(id);
+                settings += MULTI_NODE_SETTINGS;
+                settings += &multi_node_settings(id);
             }
             if matches!(software, Software::Kafka(_)) {
                 settings += KAFKA_SETTINGS;
@@ -235,7 +235,7 @@ impl Cluster {
             }
         });
         let up = self.up();
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         for &id in &up {
             while !self.nodes[id - 1].knows(up.len()) {
                 assert!(
@@ -275,7 +275,7 @@ impl Node {
 }
 
 /// Each broker has a rack of its own. Node 1 stands for election long before the others do, so that it leads the quorum.
-fn only_in_several(id: usize) -> String {
+fn multi_node_settings(id: usize) -> String {
     let election_timeout_ms = if id == 1 { 1_000 } else { 60_000 };
     format!("broker.rack=rack-{id}\ncontroller.quorum.election.timeout.ms={election_timeout_ms}\n")
 }

@@ -10,7 +10,7 @@
 mod batch;
 mod cases;
 mod cluster;
-mod ghosts;
+mod fake_brokers;
 mod known;
 mod normalise;
 mod report;
@@ -118,10 +118,10 @@ fn compare_all(options: &Options) -> Result<bool, String> {
         if options.show {
             report.show(case, &left);
         }
-        let (excused, kept) = differences(&left, &right)
+        let (excused, unexpected) = differences(&left, &right)
             .into_iter()
             .partition(|d| !options.against_kafka && known.excuses(&case.name, d));
-        report.case(case, excused, kept);
+        report.case(case, excused, unexpected);
     };
     let kafka = Software::Kafka(distribution);
     let other = if options.against_kafka {
@@ -129,7 +129,7 @@ fn compare_all(options: &Options) -> Result<bool, String> {
     } else {
         &Software::Seedlog
     };
-    let (results, in_order) = timed::beside(&schemas, &timed, [&kafka, other], || {
+    let (results, in_order) = timed::run_alongside(&schemas, &timed, [&kafka, other], || {
         run_in_order(&schemas, &cases, clusters, &mut judge)
     });
     in_order?;
@@ -148,7 +148,7 @@ fn compare_all(options: &Options) -> Result<bool, String> {
     let well = report.finish(&stale);
     if well {
         // After a failure the directory stays, as the brokers' logs may explain a difference.
-        let _left_over = std::fs::remove_dir_all(work_folder());
+        let _left_over = std::fs::remove_dir_all(work_dir());
     }
     Ok(well)
 }
@@ -195,30 +195,30 @@ fn transcript(
 /// Where Kafka's jars and schemas are, fetched by Maven on first use.
 fn kafka_distribution(root: &Path) -> Result<PathBuf, String> {
     let script = root.join("../.ci/kafka-jars");
-    let folder = target_folder().join("../kafka-4.3.1");
+    let dir = target_dir().join("../kafka-4.3.1");
     let output = Command::new(&script)
-        .arg(&folder)
+        .arg(&dir)
         .stderr(Stdio::inherit())
         .output();
     let output = output.map_err(|e| format!("{}: {e}", script.display()))?;
     if output.status.success() {
-        Ok(folder)
+        Ok(dir)
     } else {
         Err("Maven could not fetch Kafka".to_owned())
     }
 }
 
-fn target_folder() -> PathBuf {
+fn target_dir() -> PathBuf {
     PathBuf::from(env!("CARGO_TARGET_TMPDIR"))
 }
 
 /// Where the brokers of this run keep their settings, data and logs.
-fn work_folder() -> PathBuf {
-    target_folder().join(format!("differential-{}", std::process::id()))
+fn work_dir() -> PathBuf {
+    target_dir().join(format!("differential-{}", std::process::id()))
 }
 
 fn start(options: &Options, distribution: &Path) -> Result<[Cluster; 2], String> {
-    let work = work_folder();
+    let work = work_dir();
     let running = |name: &str, address: &String| {
         let parsed = address.parse().map_err(|e| format!("{address}: {e}"));
         parsed.map(|address| Cluster::running(name, address))

@@ -81,8 +81,8 @@ impl Names {
     }
 
     /// Remembers the topic and member ids in a response.
-    pub(crate) fn learn(&mut self, answer: &Value) {
-        match answer {
+    pub(crate) fn learn(&mut self, response: &Value) {
+        match response {
             Value::Array(items) => items.iter().for_each(|item| self.learn(item)),
             Value::Object(fields) => {
                 let text = |key: &str| fields.get(key).and_then(Value::as_str);
@@ -103,11 +103,11 @@ impl Names {
         }
     }
 
-    pub(crate) fn normalise(&mut self, api: &str, request: &Value, mut answer: Value) -> Value {
-        self.learn(&answer);
+    pub(crate) fn normalise(&mut self, api: &str, request: &Value, mut response: Value) -> Value {
+        self.learn(&response);
         if api == "Metadata"
             && lists_all(request)
-            && let Some(topics) = answer["topics"].as_array_mut()
+            && let Some(topics) = response["topics"].as_array_mut()
         {
             let own = |name: &Value| {
                 name.as_str()
@@ -116,7 +116,7 @@ impl Names {
             topics.retain(|topic| topic["errorCode"] != 0 || own(&topic["name"]));
         }
         if api == "ListGroups"
-            && let Some(groups) = answer["groups"].as_array_mut()
+            && let Some(groups) = response["groups"].as_array_mut()
         {
             groups.retain(|group| {
                 group["groupId"]
@@ -125,9 +125,9 @@ impl Names {
             });
         }
         if ABOUT_THE_QUORUM.contains(&api) || (api == "Fetch" && mentions(request, METADATA_ID)) {
-            hide_progress(&mut answer, self.quorum_epoch);
+            hide_progress(&mut response, self.quorum_epoch);
         }
-        self.value("", request, answer)
+        self.value("", request, response)
     }
 
     fn value(&self, field: &str, request: &Value, value: Value) -> Value {
@@ -232,7 +232,7 @@ fn ports(cluster: &Cluster) -> BTreeMap<i64, String> {
 }
 
 /// Masks quorum offsets and timestamps, which differ between clusters. Keeps "unknown" values, and epochs relative to `first`.
-fn hide_progress(answer: &mut Value, first: Option<i64>) {
+fn hide_progress(response: &mut Value, first: Option<i64>) {
     const OWN: [&str; 7] = [
         "endOffset",
         "epoch",
@@ -242,7 +242,7 @@ fn hide_progress(answer: &mut Value, first: Option<i64>) {
         "lastFetchTimestamp",
         "lastCaughtUpTimestamp",
     ];
-    match answer {
+    match response {
         Value::Array(items) => items.iter_mut().for_each(|item| hide_progress(item, first)),
         Value::Object(fields) => {
             for (name, value) in fields {

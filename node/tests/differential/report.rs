@@ -41,7 +41,12 @@ impl Report {
     }
 
     /// Prints and counts a case.
-    pub(crate) fn case(&mut self, case: &Case, excused: Vec<Difference>, kept: Vec<Difference>) {
+    pub(crate) fn case(
+        &mut self,
+        case: &Case,
+        excused: Vec<Difference>,
+        unexpected: Vec<Difference>,
+    ) {
         *self
             .counts
             .entry(case.api)
@@ -49,7 +54,7 @@ impl Report {
             .entry(case.version)
             .or_default() += 1;
         self.excused += excused.len();
-        let verdict = match (excused.len(), kept.len()) {
+        let verdict = match (excused.len(), unexpected.len()) {
             (0, 0) => {
                 self.equal += 1;
                 "equal".to_owned()
@@ -58,19 +63,23 @@ impl Report {
                 self.known += 1;
                 format!("known ({known})")
             }
-            (_, kept) => {
+            (_, unexpected) => {
                 self.different.push(case.name.clone());
-                format!("DIFFERS ({kept})")
+                format!("DIFFERS ({unexpected})")
             }
         };
         println!("{verdict:<12} {}", case.name);
-        for difference in kept {
+        for difference in unexpected {
             println!("             {}", difference.path);
-            println!("                 {}: {}", self.left, cut(&difference.left));
+            println!(
+                "                 {}: {}",
+                self.left,
+                truncate(&difference.left)
+            );
             println!(
                 "                 {}: {}",
                 self.right,
-                cut(&difference.right)
+                truncate(&difference.right)
             );
         }
     }
@@ -119,7 +128,7 @@ impl Report {
     }
 }
 
-fn cut(text: &str) -> String {
+fn truncate(text: &str) -> String {
     let mut shown: String = text.chars().take(SHOWN).collect();
     if shown.len() < text.len() {
         shown.push('…');

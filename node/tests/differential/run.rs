@@ -10,16 +10,16 @@ use serde_json::{Value, json};
 
 use crate::{
     cluster::{Cluster, Listener},
-    ghosts::Ghost,
+    fake_brokers::FakeBroker,
     normalise::Names,
     raw::{Connection, Reply, framed},
     schema::Schemas,
     wire,
 };
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 /// The timeout of a request that may get no response.
-const PATIENCE_FOR_ODDITIES: Duration = Duration::from_secs(3);
+const SHORT_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a broker is watched before it counts as silent.
 const SILENCE: Duration = Duration::from_secs(2);
 /// How long set-up waits for a change to reach the broker's own view.
@@ -31,9 +31,9 @@ pub(crate) struct Run<'a> {
     /// The node and listener that requests go to.
     at: (usize, Listener),
     pub(crate) names: Names,
-    pub(crate) ghosts: Vec<Ghost>,
+    pub(crate) fake_brokers: Vec<FakeBroker>,
     /// How long to poll for an expected state.
-    patience: Duration,
+    timeout: Duration,
     connection: Option<Connection>,
     correlation: i32,
     /// The number of calls to `settle`.
@@ -50,8 +50,8 @@ impl<'a> Run<'a> {
             cluster,
             at: (1, Listener::Clients),
             names,
-            ghosts: Vec::new(),
-            patience: PROPAGATION,
+            fake_brokers: Vec::new(),
+            timeout: PROPAGATION,
             connection: None,
             correlation: 0,
             settled: 0,
@@ -60,7 +60,7 @@ impl<'a> Run<'a> {
     }
 
     pub(crate) fn into_transcript(mut self) -> Vec<Value> {
-        self.dismiss_ghosts();
+        self.fence_fake_brokers();
         self.transcript
     }
 
@@ -127,21 +127,21 @@ impl<'a> Run<'a> {
     }
 
     /// Like `send_timed`, with another request sent over a connection of its own while the first one waits.
-    pub(crate) fn send_timed_beside(
+    pub(crate) fn send_timed_with(
         &mut self,
         api: &str,
         version: i16,
         body: Value,
         max_wait_ms: u64,
-        (beside, beside_version, beside_body): (&str, i16, Value),
+        (concurrent, concurrent_version, concurrent_body): (&str, i16, Value),
     ) {
-        let beside = framed(&self.frame(beside, beside_version, &beside_body));
+        let concurrent = framed(&self.frame(concurrent, concurrent_version, &concurrent_body));
         let address = self.address();
         let second = thread::spawn(move || {
             thread::sleep(Duration::from_millis(max_wait_ms / 6));
             if let Ok(mut connection) = Connection::open(address) {
-                let _closed = connection.send_bytes(&beside);
-                connection.reply(PATIENCE);
+                let _closed = connection.send_bytes(&concurrent);
+                connection.reply(TIMEOUT);
             }
         });
         self.send_timed(api, version, body, max_wait_ms);
@@ -150,10 +150,10 @@ impl<'a> Run<'a> {
 
     /// Sends a request on a new connection, without waiting for its response.
     pub(crate) fn begin(&mut self, api: &'static str, version: i16, body: Value) -> Waiting {
-        let kept = self.connection.take();
+        let previous = self.connection.take();
         let frame = self.frame(api, version, &body);
         self.write(&framed(&frame));
-        let connection = std::mem::replace(&mut self.connection, kept);
+        let connection = std::mem::replace(&mut self.connection, previous);
         Waiting {
             api,
             version,
@@ -167,9 +167,9 @@ impl<'a> Run<'a> {
     /// Waits for the response to a request from `begin`, and records it.
     pub(crate) fn end(&mut self, waiting: Waiting) -> Value {
         self.turn_to(waiting.at);
-        let kept = std::mem::replace(&mut self.connection, waiting.connection);
+        let previous = std::mem::replace(&mut self.connection, waiting.connection);
         let outcome = self.outcome(waiting.api, waiting.version, waiting.correlation);
-        self.connection = kept;
+        self.connection = previous;
         self.record(waiting.api, waiting.version, &waiting.body, &outcome, None);
         outcome.body
     }
@@ -195,20 +195,20 @@ impl<'a> Run<'a> {
     }
 
     /// Sends a request that must get no response, then a second request to verify that.
-    pub(crate) fn send_unanswered(&mut self, api: &str, version: i16, body: Value) {
+    pub(crate) fn send_one_way(&mut self, api: &str, version: i16, body: Value) {
         let frame = self.frame(api, version, &body);
         let correlation = self.correlation;
         self.write(&framed(&frame));
         let probe = self.frame("ApiVersions", 0, &json!({}));
         self.write(&framed(&probe));
-        let seen = match self.read(PATIENCE_FOR_ODDITIES) {
+        let seen = match self.read(SHORT_TIMEOUT) {
             Reply::Frame(frame) if frame.starts_with(&self.correlation.to_be_bytes()) => {
                 json!("none")
             }
             Reply::Frame(frame) if frame.starts_with(&correlation.to_be_bytes()) => {
-                let answer = self.open_answer(api, version, correlation, &frame);
-                self.read(PATIENCE);
-                answer.unwrap_or_else(Value::from)
+                let response = self.parse_response(api, version, correlation, &frame);
+                self.read(TIMEOUT);
+                response.unwrap_or_else(Value::from)
             }
             Reply::Frame(frame) => wire::hex(&frame).into(),
             Reply::Closed => json!("closed"),
@@ -221,7 +221,7 @@ impl<'a> Run<'a> {
     }
 
     /// Sends a request that may get no response.
-    pub(crate) fn send_oddity(&mut self, api: &str, version: i16, body: &Value) {
+    pub(crate) fn send_maybe_ignored(&mut self, api: &str, version: i16, body: &Value) {
         let frame = self.frame(api, version, body);
         self.bytes_as(api, version, &format!("{api} v{version}"), &framed(&frame));
     }
@@ -270,10 +270,10 @@ impl<'a> Run<'a> {
     /// Sends the rest of a frame and records the response, decoded as `api` at `version`.
     pub(crate) fn bytes_as(&mut self, api: &str, version: i16, label: &str, bytes: &[u8]) {
         self.write(bytes);
-        let seen = match self.read(PATIENCE_FOR_ODDITIES) {
+        let seen = match self.read(SHORT_TIMEOUT) {
             Reply::Frame(frame) => {
-                let answer = self.open_answer(api, version, self.correlation, &frame);
-                answer.map_or_else(Value::from, |body| {
+                let response = self.parse_response(api, version, self.correlation, &frame);
+                response.map_or_else(Value::from, |body| {
                     self.names.normalise(api, &json!({}), body)
                 })
             }
@@ -290,7 +290,7 @@ impl<'a> Run<'a> {
 
     /// The correlation id of the next response.
     pub(crate) fn next_correlation(&mut self) -> i32 {
-        match self.read(PATIENCE) {
+        match self.read(TIMEOUT) {
             Reply::Frame(frame) => frame
                 .get(..4)
                 .and_then(|c| c.try_into().ok())
@@ -318,9 +318,9 @@ impl<'a> Run<'a> {
     }
 
     /// Records a response that the case has reduced to its relevant fields.
-    pub(crate) fn note_answer(&mut self, api: &str, answer: Value) {
-        let answer = self.names.normalise(api, &json!({}), answer);
-        self.push(api.to_owned(), json!({ "answer": answer }));
+    pub(crate) fn note_response(&mut self, api: &str, response: Value) {
+        let response = self.names.normalise(api, &json!({}), response);
+        self.push(api.to_owned(), json!({ "answer": response }));
     }
 
     pub(crate) fn exchange_until(
@@ -330,17 +330,17 @@ impl<'a> Run<'a> {
         body: &Value,
         wanted: impl Fn(&Value) -> bool,
     ) -> Outcome {
-        let deadline = Instant::now() + self.patience;
+        let deadline = Instant::now() + self.timeout;
         loop {
             let outcome = self.exchange(api, version, body);
-            if wanted(&outcome.body) || !outcome.trouble.is_null() {
+            if wanted(&outcome.body) || !outcome.failure.is_null() {
                 return outcome;
             }
             if Instant::now() > deadline {
                 // The name makes the transcripts differ even if both clusters fail. The rest of the case is not worth waiting for.
                 let name = self.cluster.name().to_owned();
                 self.note("waited in vain", format!("{name}: {}", outcome.body).into());
-                self.patience = Duration::ZERO;
+                self.timeout = Duration::ZERO;
                 return outcome;
             }
             thread::sleep(Duration::from_millis(10));
@@ -355,12 +355,12 @@ impl<'a> Run<'a> {
     }
 
     fn outcome(&mut self, api: &str, version: i16, correlation: i32) -> Outcome {
-        let trouble = match self.read(PATIENCE) {
-            Reply::Frame(frame) => match self.open_answer(api, version, correlation, &frame) {
+        let failure = match self.read(TIMEOUT) {
+            Reply::Frame(frame) => match self.parse_response(api, version, correlation, &frame) {
                 Ok(body) => {
                     return Outcome {
                         body,
-                        trouble: Value::Null,
+                        failure: Value::Null,
                     };
                 }
                 Err(reason) => reason.into(),
@@ -373,12 +373,12 @@ impl<'a> Run<'a> {
         };
         Outcome {
             body: Value::Null,
-            trouble,
+            failure,
         }
     }
 
     /// Checks a response's header and decodes its body.
-    fn open_answer(
+    fn parse_response(
         &self,
         api: &str,
         version: i16,
@@ -410,7 +410,7 @@ impl<'a> Run<'a> {
         outcome: &Outcome,
         timing: Option<&str>,
     ) {
-        let answer = if outcome.trouble.is_null() {
+        let response = if outcome.failure.is_null() {
             let mut body = outcome.body.clone();
             // Clients get an arbitrary broker as the controller id, and it forwards their requests. Kafka returns none if it
             // picked a broker without this listener.
@@ -427,9 +427,9 @@ impl<'a> Run<'a> {
             }
             self.names.normalise(api, request, body)
         } else {
-            outcome.trouble.clone()
+            outcome.failure.clone()
         };
-        let mut step = json!({ "answer": answer });
+        let mut step = json!({ "answer": response });
         if let Some(class) = timing {
             step["timing"] = class.into();
         }
@@ -461,11 +461,11 @@ impl<'a> Run<'a> {
         }
     }
 
-    fn read(&mut self, patience: Duration) -> Reply {
+    fn read(&mut self, timeout: Duration) -> Reply {
         let reply = self
             .connection
             .as_mut()
-            .map_or(Reply::Closed, |connection| connection.reply(patience));
+            .map_or(Reply::Closed, |connection| connection.reply(timeout));
         if matches!(reply, Reply::Closed) {
             self.connection = None;
         }
@@ -487,5 +487,5 @@ pub(crate) struct Outcome {
     /// The decoded body, null if there is none.
     pub(crate) body: Value,
     /// The reason for a missing body.
-    trouble: Value,
+    failure: Value,
 }

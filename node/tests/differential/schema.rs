@@ -103,10 +103,10 @@ pub(crate) struct Api {
 
 impl Schemas {
     /// Reads all `*Request.json` and `*Response.json` in a directory.
-    pub(crate) fn read(folder: &Path) -> Self {
+    pub(crate) fn read(dir: &Path) -> Self {
         let mut apis = BTreeMap::new();
         let entries =
-            fs::read_dir(folder).unwrap_or_else(|e| panic!("schemas in {}: {e}", folder.display()));
+            fs::read_dir(dir).unwrap_or_else(|e| panic!("schemas in {}: {e}", dir.display()));
         for entry in entries {
             let path = entry.expect("a readable schema directory").path();
             let Some(name) = path
@@ -116,7 +116,7 @@ impl Schemas {
                 continue;
             };
             let request = parse_json(&path);
-            let response = parse_json(&folder.join(format!("{name}Response.json")));
+            let response = parse_json(&dir.join(format!("{name}Response.json")));
             if request["validVersions"] == "none" {
                 continue;
             }

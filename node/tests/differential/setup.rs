@@ -21,7 +21,7 @@ impl Run<'_> {
     /// Set-up: waits until node 1 has applied all metadata so far, by waiting for it to serve a new topic.
     pub(crate) fn settle(&mut self) {
         self.settled += 1;
-        self.place(&format!("settled{}", self.settled), &[&[1]], &[]);
+        self.create_assigned(&format!("settled{}", self.settled), &[&[1]], &[]);
     }
 
     pub(crate) fn create_topic_with(
@@ -36,15 +36,15 @@ impl Run<'_> {
             .map(|(name, value)| json!({ "name": name, "value": value }))
             .collect();
         let topic = json!({ "name": name, "numPartitions": partitions, "replicationFactor": 1, "configs": configs });
-        let answer = self.quietly(
+        let response = self.quietly(
             "CreateTopics",
             5,
             json!({ "topics": [topic], "timeoutMs": 10_000 }),
         );
-        if answer["topics"][0]["errorCode"] != 0 {
+        if response["topics"][0]["errorCode"] != 0 {
             self.note(
                 &format!("set-up: create {label}"),
-                answer["topics"][0]["errorCode"].clone(),
+                response["topics"][0]["errorCode"].clone(),
             );
         }
         self.await_topic(&name, partitions);
@@ -53,26 +53,26 @@ impl Run<'_> {
 
     /// Set-up: creates a topic with a manual assignment, leaders first. Waits until all nodes know it, and directs requests to
     /// node 1.
-    pub(crate) fn place(
+    pub(crate) fn create_assigned(
         &mut self,
         label: &str,
         replicas: &[&[i32]],
         configs: &[(&str, &str)],
     ) -> String {
-        let name = self.create_placed(label, replicas, configs);
-        self.await_places(&name, replicas);
+        let name = self.create_without_waiting(label, replicas, configs);
+        self.await_assigned(&name, replicas);
         name
     }
 
-    /// Set-up: like `place`, but waits only for the metadata, so fake brokers may lead or follow.
-    pub(crate) fn place_anywhere(&mut self, label: &str, replicas: &[&[i32]]) -> String {
-        let name = self.create_placed(label, replicas, &[]);
+    /// Set-up: like `create_assigned`, but waits only for the metadata, so fake brokers may lead or follow.
+    pub(crate) fn create_with_fakes(&mut self, label: &str, replicas: &[&[i32]]) -> String {
+        let name = self.create_without_waiting(label, replicas, &[]);
         self.await_leaders(&name, replicas);
         name
     }
 
     /// Set-up: creates a topic without waiting for it.
-    pub(crate) fn create_placed(
+    pub(crate) fn create_without_waiting(
         &mut self,
         label: &str,
         replicas: &[&[i32]],
@@ -91,11 +91,11 @@ impl Run<'_> {
             "name": name, "numPartitions": -1, "replicationFactor": -1, "assignments": assignments, "configs": configs,
         });
         let body = json!({ "topics": [topic], "timeoutMs": 30_000 });
-        let answer = self.at(1).quietly("CreateTopics", 5, body);
-        if answer["topics"][0]["errorCode"] != 0 {
+        let response = self.at(1).quietly("CreateTopics", 5, body);
+        if response["topics"][0]["errorCode"] != 0 {
             self.note(
                 &format!("set-up: create {label}"),
-                answer["topics"][0].clone(),
+                response["topics"][0].clone(),
             );
         }
         name
@@ -107,9 +107,9 @@ impl Run<'_> {
         for node in self.cluster.up() {
             let metadata = self
                 .at(node)
-                .exchange_until("Metadata", 10, &body, |answer| {
-                    let partitions = answer["topics"][0]["partitions"].as_array();
-                    let in_place = |partition: &Value| {
+                .exchange_until("Metadata", 10, &body, |response| {
+                    let partitions = response["topics"][0]["partitions"].as_array();
+                    let is_assigned = |partition: &Value| {
                         let index = partition["partitionIndex"]
                             .as_u64()
                             .and_then(|index| usize::try_from(index).ok());
@@ -121,8 +121,9 @@ impl Run<'_> {
                                     .is_some_and(|isr| isr.len() == wanted.len())
                         })
                     };
-                    partitions
-                        .is_some_and(|all| all.len() == replicas.len() && all.iter().all(in_place))
+                    partitions.is_some_and(|all| {
+                        all.len() == replicas.len() && all.iter().all(is_assigned)
+                    })
                 });
             self.names.learn(&metadata.body);
         }
@@ -130,7 +131,7 @@ impl Run<'_> {
     }
 
     /// Set-up: waits for `await_leaders`, and until the leaders serve.
-    pub(crate) fn await_places(&mut self, name: &str, replicas: &[&[i32]]) {
+    pub(crate) fn await_assigned(&mut self, name: &str, replicas: &[&[i32]]) {
         self.await_leaders(name, replicas);
         for (partition, brokers) in (0..).zip(replicas) {
             let leader = usize::try_from(brokers[0]).expect("the id of a node");
@@ -154,8 +155,8 @@ impl Run<'_> {
         let wanted =
             json!({ "partitionIndex": partition, "currentLeaderEpoch": epoch, "timestamp": -1 });
         let body = json!({ "replicaId": -1, "topics": [{ "name": name, "partitions": [wanted] }] });
-        self.exchange_until("ListOffsets", 7, &body, |answer| {
-            let code = &answer["topics"][0]["partitions"][0]["errorCode"];
+        self.exchange_until("ListOffsets", 7, &body, |response| {
+            let code = &response["topics"][0]["partitions"][0]["errorCode"];
             *code == 0 || *code == OFFSET_NOT_AVAILABLE
         });
     }
@@ -171,12 +172,12 @@ impl Run<'_> {
     pub(crate) fn elect_preferred(&mut self, name: &str, replicas: &[&[i32]]) {
         let topic = json!({ "topic": name, "partitions": [0] });
         let body = json!({ "electionType": 0, "topicPartitions": [topic], "timeoutMs": 30_000 });
-        let answer = self.at(1).quietly("ElectLeaders", 2, body);
-        let result = &answer["replicaElectionResults"][0]["partitionResult"][0];
+        let response = self.at(1).quietly("ElectLeaders", 2, body);
+        let result = &response["replicaElectionResults"][0]["partitionResult"][0];
         if result["errorCode"] != 0 {
             self.note("set-up: elect the preferred leader", result.clone());
         }
-        self.await_places(name, replicas);
+        self.await_assigned(name, replicas);
     }
 
     /// Set-up: waits until a replica serves consumers all records up to an offset.
@@ -185,17 +186,18 @@ impl Run<'_> {
         let body = json!({
             "maxWaitMs": 0, "minBytes": 0, "topics": [{ "topic": name, "partitions": [wanted] }],
         });
-        self.at(node).exchange_until("Fetch", 12, &body, |answer| {
-            answer["responses"][0]["partitions"][0]["highWatermark"] == offset
-        });
+        self.at(node)
+            .exchange_until("Fetch", 12, &body, |response| {
+                response["responses"][0]["partitions"][0]["highWatermark"] == offset
+            });
     }
 
     /// Set-up: waits until a topic has leaders for all partitions and serves them.
     pub(crate) fn await_topic(&mut self, name: &str, partitions: i32) {
         let body = json!({ "topics": [{ "name": name }], "allowAutoTopicCreation": false });
         let led = |partition: &Value| partition["errorCode"] == 0 && partition["leaderId"] != -1;
-        let metadata = self.exchange_until("Metadata", 10, &body, |answer| {
-            let led = answer["topics"][0]["partitions"]
+        let metadata = self.exchange_until("Metadata", 10, &body, |response| {
+            let led = response["topics"][0]["partitions"]
                 .as_array()
                 .map_or(0, |all| all.iter().filter(|p| led(p)).count());
             i64::try_from(led) == Ok(i64::from(partitions))
@@ -205,8 +207,8 @@ impl Run<'_> {
             .map(|p| json!({ "partitionIndex": p, "timestamp": -1 }))
             .collect();
         let body = json!({ "replicaId": -1, "topics": [{ "name": name, "partitions": wanted }] });
-        self.exchange_until("ListOffsets", 1, &body, |answer| {
-            let served = answer["topics"][0]["partitions"].as_array();
+        self.exchange_until("ListOffsets", 1, &body, |response| {
+            let served = response["topics"][0]["partitions"].as_array();
             served.is_some_and(|all| all.iter().all(|partition| partition["errorCode"] == 0))
         });
     }
@@ -223,8 +225,8 @@ impl Run<'_> {
     fn produce_with(&mut self, acks: i16, topic: &str, partition: i32, batch: &Batch) {
         let data = json!({ "index": partition, "records": batch.hex() });
         let body = json!({ "acks": acks, "timeoutMs": 10_000, "topicData": [{ "name": topic, "partitionData": [data] }] });
-        let answer = self.quietly("Produce", 9, body);
-        let code = &answer["responses"][0]["partitionResponses"][0]["errorCode"];
+        let response = self.quietly("Produce", 9, body);
+        let code = &response["responses"][0]["partitionResponses"][0]["errorCode"];
         if *code != 0 {
             self.note("set-up: produce", code.clone());
         }
@@ -233,8 +235,8 @@ impl Run<'_> {
     /// The id of a topic of this case; zero if the broker does not know it.
     pub(crate) fn topic_id(&mut self, name: &str) -> Value {
         let body = json!({ "topics": [{ "name": name }], "allowAutoTopicCreation": false });
-        let answer = self.quietly("Metadata", 10, body);
-        let id = answer["topics"][0]["topicId"].clone();
+        let response = self.quietly("Metadata", 10, body);
+        let id = response["topics"][0]["topicId"].clone();
         if id.is_string() {
             id
         } else {

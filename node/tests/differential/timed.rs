@@ -9,7 +9,7 @@ use crate::{
     cases::Case,
     cluster::{Cluster, Listener, Software},
     schema::Schemas,
-    transcript, work_folder,
+    transcript, work_dir,
 };
 
 /// Each member needs a connection to each side, within a limit of 1024 file descriptors.
@@ -24,7 +24,7 @@ group.consumer.max.size=2
 ";
 
 /// Runs the cases on both sides while `other` runs. Returns both transcripts of each case, and the result of `other`.
-pub(crate) fn beside<T>(
+pub(crate) fn run_alongside<T>(
     schemas: &Schemas,
     cases: &[Case],
     [left, right]: [&Software; 2],
@@ -49,7 +49,7 @@ fn run(schemas: &Schemas, cases: &[Case], software: &Software, side: char) -> Ve
     }
     let name = format!("timed-{side}");
     let settings = format!("{SETTINGS}group.max.size={GROUP_MAX_SIZE}\n");
-    let broker = Cluster::start(&name, software, &work_folder().join(&name), 1, &settings);
+    let broker = Cluster::start(&name, software, &work_dir().join(&name), 1, &settings);
     thread::scope(|scope| {
         let mut threads = Vec::new();
         for (number, case) in cases.iter().enumerate() {

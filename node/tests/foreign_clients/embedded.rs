@@ -27,7 +27,7 @@ pub(crate) fn kill_and_restart() -> Result<String, Box<dyn Error>> {
     }
     let read = kcat
         .consume(&Consume::of(TOPIC, 0, Start::Beginning, 4))
-        .map_err(|failure| failure.said)?;
+        .map_err(|failure| failure.message)?;
     let values: Vec<String> = read.into_iter().filter_map(|record| record.value).collect();
     assert_eq!(values, ["0", "1", "2", "3"]);
     Ok("4 records in order across 3 kills".to_owned())
@@ -53,5 +53,5 @@ fn produce(kcat: &mut Kcat, value: i32) -> Result<Vec<i64>, String> {
         records: &[Record::of(0, &value.to_string())],
     };
     kcat.keep_producing(job, Duration::from_millis(1))
-        .map_err(|failure| failure.said)
+        .map_err(|failure| failure.message)
 }

@@ -99,12 +99,12 @@ impl Kcat {
             let lines_max = u32::try_from(lines.len()).unwrap_or(u32::MAX);
             let seconds = 60 + pace.saturating_mul(lines_max).as_secs();
             let output = self.run(seconds, &arguments, Lines { lines, pace })?;
-            let said = String::from_utf8_lossy(&output.stderr);
+            let printed = String::from_utf8_lossy(&output.stderr);
             // Errors do not matter if the retried records were delivered.
-            if !output.status.success() || pace.is_zero() && said.contains("ERROR") {
-                return Err(format!("{}: {said}", output.status).into());
+            if !output.status.success() || pace.is_zero() && printed.contains("ERROR") {
+                return Err(format!("{}: {printed}", output.status).into());
             }
-            let delivered = said.lines().filter_map(|line| {
+            let delivered = printed.lines().filter_map(|line| {
                 line.strip_prefix("% Message delivered to partition ")?
                     .split_once("(offset ")?
                     .1
@@ -162,11 +162,11 @@ impl Client for Kcat {
             .iter()
             .flatten()
             .for_each(|limit| arguments.extend(["-X", limit]));
-        let output = self.run(job.patience_ms.div_ceil(1000), &arguments, Lines::default())?;
-        let said = String::from_utf8_lossy(&output.stderr);
+        let output = self.run(job.timeout_ms.div_ceil(1000), &arguments, Lines::default())?;
+        let printed = String::from_utf8_lossy(&output.stderr);
         // `timeout` exits with status 124 when it expires, which is not a kcat failure.
         if !output.status.success() && output.status.code() != Some(124) {
-            return Err(format!("{}: {said}", output.status).into());
+            return Err(format!("{}: {printed}", output.status).into());
         }
         let records = output
             .stdout
@@ -189,14 +189,14 @@ impl Client for Kcat {
             &["-Q", "-t", &format!("{topic}:{partition}:{time}")],
             Lines::default(),
         )?;
-        let said = String::from_utf8_lossy(&output.stdout);
-        let offset: Option<i64> = said
+        let printed = String::from_utf8_lossy(&output.stdout);
+        let offset: Option<i64> = printed
             .trim()
             .rsplit(' ')
             .next()
             .and_then(|word| word.parse().ok());
-        let offset =
-            offset.ok_or_else(|| format!("{said}{}", String::from_utf8_lossy(&output.stderr)))?;
+        let offset = offset
+            .ok_or_else(|| format!("{printed}{}", String::from_utf8_lossy(&output.stderr)))?;
         Ok((offset >= 0).then_some(offset))
     }
 

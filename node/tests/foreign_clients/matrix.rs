@@ -29,8 +29,10 @@ pub(crate) fn run(suite: &mut Suite, wanted: &dyn Fn(&str) -> bool) {
         let mut filled = Vec::new();
         suite.check(&format!("{name} produces"), |suite| {
             for codec in CODECS {
-                filled
-                    .push(fill(suite, producer, codec).map_err(|said| format!("{codec}: {said}"))?);
+                filled.push(
+                    fill(suite, producer, codec)
+                        .map_err(|message| format!("{codec}: {message}"))?,
+                );
             }
             Ok("each codec, batches identical from the magic byte on".to_owned())
         });
@@ -41,7 +43,7 @@ pub(crate) fn run(suite: &mut Suite, wanted: &dyn Fn(&str) -> bool) {
                     let mut records = 0;
                     for topic in &mut filled {
                         records += read(client, topic)
-                            .map_err(|said| format!("{}: {said}", topic.codec))?;
+                            .map_err(|message| format!("{}: {message}", topic.codec))?;
                     }
                     Ok(format!("{} {records} records", CODECS.join(" ")))
                 });
@@ -69,7 +71,7 @@ fn fill(suite: &mut Suite, producer: usize, codec: &'static str) -> Result<Fille
             acks,
             records: half,
         });
-        let offsets = offsets.map_err(|e| e.said)?;
+        let offsets = offsets.map_err(|e| e.message)?;
         half.iter_mut()
             .zip(offsets)
             .for_each(|(record, offset)| record.offset = Some(offset));
@@ -126,7 +128,8 @@ fn identical(suite: &Suite, topic: &str, codec: &str) -> Result<(), String> {
                     sent.codec()
                 ));
             }
-            if sent.kept_bytes() != stored.kept_bytes() || sent.bytes[8..12] != stored.bytes[8..12]
+            if sent.immutable_bytes() != stored.immutable_bytes()
+                || sent.bytes[8..12] != stored.bytes[8..12]
             {
                 return Err(format!(
                     "partition {partition}: the batch at {} was changed",
@@ -159,7 +162,7 @@ fn read(client: &mut dyn Client, filled: &mut Filled) -> Result<usize, String> {
     if middle[0].timestamp.is_none() {
         settle(middle, &got)?;
     }
-    same(middle, &got).map_err(|said| format!("from offset 7: {said}"))?;
+    same(middle, &got).map_err(|message| format!("from offset 7: {message}"))?;
     // The time lies inside a batch if the client can set timestamps. Expects the first record at or after it.
     let time =
         whole[whole.len() * 3 / 4].timestamp.unwrap_or_default() - i64::from(client.is_library());
@@ -169,7 +172,7 @@ fn read(client: &mut dyn Client, filled: &mut Filled) -> Result<usize, String> {
         .expect("the record itself, at the latest");
     let later = &whole[first..];
     let got = consume(client, topic, 0, Start::Time(time), later.len())?;
-    same(later, &got).map_err(|said| format!("by time {time}: {said}"))?;
+    same(later, &got).map_err(|message| format!("by time {time}: {message}"))?;
     Ok(whole.len() + middle.len() + later.len())
 }
 
@@ -208,8 +211,8 @@ pub(crate) fn same(wanted: &[Record], got: &[Record]) -> Result<(), String> {
 }
 
 fn brief(record: &Record) -> String {
-    let said = format!("{record:?}");
-    said.chars().take(300).collect()
+    let message = format!("{record:?}");
+    message.chars().take(300).collect()
 }
 
 /// Records of all shapes that the client can make. Those of a library are an hour old and a second apart.

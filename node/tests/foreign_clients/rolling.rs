@@ -18,7 +18,7 @@ use crate::{
     program::Program,
     raw::Connection,
     suite::{Suite, now_ms},
-    trio::{Trio, places_of},
+    trio::{Trio, metadata_of},
 };
 
 /// Records of one job of a producer, which takes about two seconds for them.
@@ -45,8 +45,8 @@ struct Producer {
 
 /// Reports one check for each client.
 pub(crate) fn run(suite: &mut Suite, tools: &Path, work: &Path) {
-    for (name, said) in restart_under_load(tools, work) {
-        suite.check(&format!("rolling_restart: {name}"), |_| said);
+    for (name, message) in restart_under_load(tools, work) {
+        suite.check(&format!("rolling_restart: {name}"), |_| message);
     }
 }
 
@@ -88,9 +88,9 @@ fn restart_under_load(tools: &Path, work: &Path) -> Vec<(&'static str, Result<St
         let judged = judged.and_then(|sent| {
             let name = reader.name();
             let tail = tails[number].as_ref();
-            let tail = tail.map_err(|said| format!("{name} reads: {said}"))?;
-            let said = judge(&trio, reader, producer, sent, tail)?;
-            Ok(format!("{said}; read by {name}"))
+            let tail = tail.map_err(|message| format!("{name} reads: {message}"))?;
+            let message = judge(&trio, reader, producer, sent, tail)?;
+            Ok(format!("{message}; read by {name}"))
         });
         (producer.client.name(), judged)
     };
@@ -208,7 +208,7 @@ fn fill(
             },
             PACE,
         );
-        let offsets = produced.map_err(|e| e.said).and_then(|offsets| {
+        let offsets = produced.map_err(|e| e.message).and_then(|offsets| {
             match offsets.iter().position(|it| *it < 0) {
                 None if offsets.len() == records.len() => Ok(offsets),
                 first => Err(format!(
@@ -225,9 +225,9 @@ fn fill(
                 }
                 acknowledged.append(&mut records);
             }
-            Err(said) => {
+            Err(message) => {
                 jobs.store(u64::MAX, Ordering::Release);
-                return Err(format!("job {job}: {said}"));
+                return Err(format!("job {job}: {message}"));
             }
         }
         jobs.fetch_add(1, Ordering::AcqRel);
@@ -268,13 +268,13 @@ fn follow(
     loop {
         let is_filled = filled.load(Ordering::Acquire);
         let job = Consume {
-            patience_ms: CONSUMER_MS,
+            timeout_ms: CONSUMER_MS,
             ..Consume::of(topic, 0, Start::Offset(next), 1_000_000)
         };
         let records = match client.consume(&job) {
             Ok(records) => records,
             // librdkafka counts a broker that was restarted as down until it needs it again, and kcat gives up when all are.
-            Err(e) if e.said.contains("brokers are down") && starts < STARTS_MAX => {
+            Err(e) if e.message.contains("brokers are down") && starts < STARTS_MAX => {
                 starts += 1;
                 continue;
             }
@@ -307,8 +307,8 @@ fn dense(records: &[Record], mut next: i64) -> Result<i64, String> {
 /// Returns a partition's end offset from its leader.
 fn end_of(trio: &Trio, topic: &str, partition: i32) -> Option<i64> {
     let addresses = trio.addresses();
-    let places = places_of(topic, addresses[0]).ok()?;
-    let leader = usize::try_from(places.partitions.get(&partition)?.leader?).ok()?;
+    let metadata = metadata_of(topic, addresses[0]).ok()?;
+    let leader = usize::try_from(metadata.partitions.get(&partition)?.leader?).ok()?;
     let mut connection = Connection::open(addresses[leader - 1]).ok()?;
     let (error, _time, end) = connection.offset_at(topic, partition, -1).ok()?;
     (error == 0).then_some(end)
@@ -327,7 +327,7 @@ fn judge(
         let end = trio.wait_for("the end of a partition", || end_of(trio, topic, partition));
         let count = usize::try_from(end).map_err(|e| e.to_string())?;
         let job = Consume::of(topic, partition, Start::Beginning, count);
-        let stored = reader.consume(&job).map_err(|e| e.said)?;
+        let stored = reader.consume(&job).map_err(|e| e.message)?;
         if dense(&stored, 0)? != end {
             return Err(format!("{} of {count} records are readable", stored.len()));
         }

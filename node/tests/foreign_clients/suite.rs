@@ -35,7 +35,7 @@ impl Suite {
     pub(crate) fn start(work: &Path, tools: &Path, kafka: Option<PathBuf>) -> Self {
         let proxy = Proxy::listen().expect("a free port");
         let site = Site::new(&work.join("broker"), Some(proxy.address()), OFTEN);
-        proxy.lead_to(site.address());
+        proxy.forward_to(site.address());
         let bootstrap = proxy.address().to_string();
         let mut clients: Vec<Box<dyn Client>> = vec![Box::new(Kcat::new(&bootstrap))];
         for program in Program::all(tools, &bootstrap, work) {
@@ -115,15 +115,20 @@ impl Suite {
     }
 
     /// Prints and counts the result of a check.
-    pub(crate) fn report(&mut self, name: &str, said: Result<String, String>, elapsed: Duration) {
+    pub(crate) fn report(
+        &mut self,
+        name: &str,
+        message: Result<String, String>,
+        elapsed: Duration,
+    ) {
         let seconds = elapsed.as_secs_f32();
-        match said {
-            Ok(said) => {
+        match message {
+            Ok(message) => {
                 self.passed += 1;
-                println!("ok    {name:<44} {said} ({seconds:.1}s)");
+                println!("ok    {name:<44} {message} ({seconds:.1}s)");
             }
-            Err(said) => {
-                println!("WRONG {name:<44} {said}");
+            Err(message) => {
+                println!("WRONG {name:<44} {message}");
                 self.failed.push(name.to_owned());
             }
         }

@@ -112,18 +112,13 @@ fn check(tool: &Path, baseline: &Path, work: &Path, sasl: &str) -> ExitCode {
 }
 
 fn start(brokers: u16, work: &Path) -> (Process, Vec<SocketAddr>) {
-    let folder = work.join(format!("{brokers}-brokers"));
-    if folder.exists() {
-        fs::remove_dir_all(&folder).expect("the directory of an earlier run can be removed");
+    let dir = work.join(format!("{brokers}-brokers"));
+    if dir.exists() {
+        fs::remove_dir_all(&dir).expect("the directory of an earlier run can be removed");
     }
-    fs::create_dir_all(&folder).expect("a directory below target/ can be created");
-    let log =
-        fs::File::create(folder.join("broker.log")).expect("a file below target/ can be made");
-    let dev = Process::dev(
-        &folder.join("data"),
-        &["--brokers", &brokers.to_string()],
-        log,
-    );
+    fs::create_dir_all(&dir).expect("a directory below target/ can be created");
+    let log = fs::File::create(dir.join("broker.log")).expect("a file below target/ can be made");
+    let dev = Process::dev(&dir.join("data"), &["--brokers", &brokers.to_string()], log);
     let addresses = dev.addresses().to_vec();
     (dev, addresses)
 }
@@ -142,9 +137,9 @@ impl Run {
         command.arg("300").arg(tool).arg("--json").arg("--server");
         let output = command.arg(address.to_string()).args(more).output();
         let output = output.expect("the tool starts");
-        let said = String::from_utf8_lossy(&output.stderr);
+        let message = String::from_utf8_lossy(&output.stderr);
         let report: Value = serde_json::from_slice(&output.stdout)
-            .unwrap_or_else(|e| panic!("the tool reports in JSON, not ({e}): {said}"));
+            .unwrap_or_else(|e| panic!("the tool reports in JSON, not ({e}): {message}"));
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let outcome = |outcome: &Value| {
             let observed = ["details", "reason"]
@@ -156,7 +151,7 @@ impl Run {
         let compared = more.iter().any(|word| *word == Path::new("--baseline"));
         Self {
             outcomes: outcomes.map(outcome).collect(),
-            differs: (compared && !output.status.success()).then(|| said.trim().to_owned()),
+            differs: (compared && !output.status.success()).then(|| message.trim().to_owned()),
         }
     }
 

@@ -81,9 +81,9 @@ fn serve(mut client: TcpStream, entry: SocketAddr) -> io::Result<()> {
 fn open(broker: SocketAddr, client: &TcpStream) -> io::Result<TcpStream> {
     let stream = TcpStream::connect(broker)?;
     stream.set_nodelay(true)?;
-    let (mut answers, mut to_client) = (stream.try_clone()?, client.try_clone()?);
+    let (mut responses, mut to_client) = (stream.try_clone()?, client.try_clone()?);
     thread::spawn(move || {
-        let _ended = io::copy(&mut answers, &mut to_client);
+        let _ended = io::copy(&mut responses, &mut to_client);
         let _closed = to_client.shutdown(Shutdown::Both);
     });
     Ok(stream)
@@ -179,9 +179,9 @@ fn leader_of(topic: &Topic, broker: SocketAddr) -> io::Result<Option<SocketAddr>
     let request = encode_request(VERSION, 1, "router", &all).map_err(io::Error::other)?;
     let mut stream = TcpStream::connect(broker)?;
     stream.write_all(&request)?;
-    let answer = read_frame(&mut stream)?;
+    let response = read_frame(&mut stream)?;
     let (_, metadata) =
-        decode_response::<MetadataRequestData>(VERSION, &answer).map_err(io::Error::other)?;
+        decode_response::<MetadataRequestData>(VERSION, &response).map_err(io::Error::other)?;
     let found = metadata.topics.iter().find(|known| match topic {
         Topic::Name(name) => known.name.as_ref() == Some(name),
         Topic::Id(id) => known.topic_id == *id,

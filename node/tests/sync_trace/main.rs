@@ -64,8 +64,8 @@ fn main() {
     let text = fs::read_to_string(&trace).expect("strace wrote its output");
     let calls = strace::read(&text);
     println!("{} system calls traced", calls.len());
-    check_durable(&site, &calls, &answers(&calls, &ports, "durable"));
-    check_replicated(&site, &calls, &answers(&calls, &ports, "replicated"));
+    check_durable(&site, &calls, &acks(&calls, &ports, "durable"));
+    check_replicated(&site, &calls, &acks(&calls, &ports, "replicated"));
     lone_client::every_durable_response_follows_an_fsync();
     lone_client::replicated_response_needs_no_fsync_and_no_other_thread();
     portable::portable_io_serves_a_log_without_linux_calls();
@@ -88,7 +88,8 @@ fn load(
             let acks = if number % 2 == 0 { -1 } else { 1 };
             let mut waiting = 0;
             for request in 0..requests {
-                let partition = i32::try_from(request).expect("the request count fits") % partitions;
+                let partition =
+                    i32::try_from(request).expect("the request count fits") % partitions;
                 let values = vec![vec![b'x'; 8000]; if connections == 1 { 1 } else { 2 }];
                 let batches = [(partition, Batch::of(&values, 1_000_000_000_000).bytes)];
                 connection
@@ -96,12 +97,8 @@ fn load(
                     .expect("the broker runs");
                 waiting += 1;
                 while waiting == in_flight || (waiting > 0 && request + 1 == requests) {
-                    let (_, answer) = connection.receive().expect("the broker runs");
-                    assert!(
-                        raw::produced(&answer)
-                            .iter()
-                            .all(|answer| answer.error == 0)
-                    );
+                    let (_, ack) = connection.receive().expect("the broker runs");
+                    assert!(raw::produced(&ack).iter().all(|ack| ack.error == 0));
                     waiting -= 1;
                 }
             }
@@ -121,14 +118,14 @@ fn load(
 
 /// An acknowledgement, with the trace line at which the broker began to send it.
 #[derive(Debug)]
-struct Answer {
+struct Ack {
     partition: i32,
     base_offset: i64,
-    place: usize,
+    line_number: usize,
 }
 
 /// Parses a topic's Produce responses from the bytes that the broker sent to the producers' ports.
-fn answers(calls: &[Call], ports: &HashMap<u16, &str>, topic: &str) -> Vec<Answer> {
+fn acks(calls: &[Call], ports: &HashMap<u16, &str>, topic: &str) -> Vec<Ack> {
     let mut streams: BTreeMap<u16, Vec<(usize, Vec<u8>)>> = BTreeMap::new();
     for call in calls.iter().filter(|call| call.result() > 0) {
         let port = call
@@ -143,9 +140,9 @@ fn answers(calls: &[Call], ports: &HashMap<u16, &str>, topic: &str) -> Vec<Answe
     }
     let mut out = Vec::new();
     for pieces in streams.into_values() {
-        let places: Vec<usize> = pieces
+        let line_numbers: Vec<usize> = pieces
             .iter()
-            .flat_map(|(place, bytes)| vec![*place; bytes.len()])
+            .flat_map(|(line_number, bytes)| vec![*line_number; bytes.len()])
             .collect();
         let bytes: Vec<u8> = pieces.into_iter().flat_map(|(_, bytes)| bytes).collect();
         let mut at = 0;
@@ -153,24 +150,28 @@ fn answers(calls: &[Call], ports: &HashMap<u16, &str>, topic: &str) -> Vec<Answe
             let size = u32::from_be_bytes(size.try_into().expect("four bytes"));
             let end = at + 4 + usize::try_from(size).expect("a size");
             // Size and correlation id come first.
-            for answer in raw::produced(&bytes[at + 8..end]) {
-                let (partition, base_offset) = (answer.partition, answer.base_offset);
-                out.push(Answer {
+            for ack in raw::produced(&bytes[at + 8..end]) {
+                let (partition, base_offset) = (ack.partition, ack.base_offset);
+                out.push(Ack {
                     partition,
                     base_offset,
-                    place: places[at],
+                    line_number: line_numbers[at],
                 });
             }
             at = end;
         }
     }
     let wanted = 20 + REQUESTS + CONNECTIONS * REQUESTS;
-    assert_eq!(out.len(), wanted, "the trace shows each response on {topic}");
+    assert_eq!(
+        out.len(),
+        wanted,
+        "the trace shows each response on {topic}"
+    );
     out
 }
 
 /// Maps each batch of a partition to its file and the trace line at which its write completed.
-fn appends(calls: &[Call], folder: &Path) -> BTreeMap<i64, (PathBuf, usize)> {
+fn appends(calls: &[Call], dir: &Path) -> BTreeMap<i64, (PathBuf, usize)> {
     let mut out = BTreeMap::new();
     for call in calls
         .iter()
@@ -178,7 +179,7 @@ fn appends(calls: &[Call], folder: &Path) -> BTreeMap<i64, (PathBuf, usize)> {
     {
         let log = call
             .file()
-            .filter(|file| file.parent() == Some(folder) && is_log(file));
+            .filter(|file| file.parent() == Some(dir) && is_log(file));
         if let Some(file) = log {
             for batch in Batch::split(&call.bytes()) {
                 out.insert(batch.base_offset(), (file.clone(), call.end));
@@ -236,35 +237,32 @@ fn syncs(calls: &[Call]) -> Vec<(&Call, PathBuf)> {
         .collect()
 }
 
-fn check_durable(site: &Site, calls: &[Call], answers: &[Answer]) {
+fn check_durable(site: &Site, calls: &[Call], acks: &[Ack]) {
     let syncs = syncs(calls);
     let mut files = BTreeSet::new();
     let mut directories = 0;
     let journal = site.log_dir().join("journal");
     let (journaled, mut by_journal) = (journaled(calls, &journal), 0);
     for partition in 0..PARTITIONS {
-        let folder = site.partition("durable", partition);
-        let appends = appends(calls, &folder);
-        for answer in answers
-            .iter()
-            .filter(|answer| answer.partition == partition)
-        {
-            let what = format!("durable-{partition} at {}", answer.base_offset);
+        let dir = site.partition("durable", partition);
+        let appends = appends(calls, &dir);
+        for ack in acks.iter().filter(|ack| ack.partition == partition) {
+            let what = format!("durable-{partition} at {}", ack.base_offset);
             let (file, written) = appends
-                .get(&answer.base_offset)
+                .get(&ack.base_offset)
                 .unwrap_or_else(|| panic!("{what} was never written"));
             assert!(
-                *written < answer.place,
+                *written < ack.line_number,
                 "{what} was acknowledged before it was written"
             );
-            let copied = journaled.get(&(format!("durable-{partition}"), answer.base_offset));
+            let copied = journaled.get(&(format!("durable-{partition}"), ack.base_offset));
             let is_journaled =
-                copied.is_some_and(|copied| synced(&syncs, &journal, *copied, answer.place));
+                copied.is_some_and(|copied| synced(&syncs, &journal, *copied, ack.line_number));
             by_journal += usize::from(is_journaled);
             assert!(
-                is_journaled || synced(&syncs, file, *written, answer.place),
+                is_journaled || synced(&syncs, file, *written, ack.line_number),
                 "{what} was acknowledged at line {} of the trace, and {} not synced since it was written at line {written}",
-                answer.place + 1,
+                ack.line_number + 1,
                 file.display()
             );
             files.insert(file.clone());
@@ -272,19 +270,13 @@ fn check_durable(site: &Site, calls: &[Call], answers: &[Answer]) {
         // The first response that depends on a new file or directory must follow the fsync of its parent.
         for (path, made) in made(calls)
             .into_iter()
-            .filter(|(path, _)| *path == folder || files.contains(path))
+            .filter(|(path, _)| *path == dir || files.contains(path))
         {
-            let rests = |answer: &&Answer| {
-                answer.partition == partition
-                    && (path == folder || appends[&answer.base_offset].0 == path)
+            let rests = |ack: &&Ack| {
+                ack.partition == partition && (path == dir || appends[&ack.base_offset].0 == path)
             };
             let parent = path.parent().expect("a parent directory");
-            if let Some(first) = answers
-                .iter()
-                .filter(rests)
-                .map(|answer| answer.place)
-                .min()
-            {
+            if let Some(first) = acks.iter().filter(rests).map(|ack| ack.line_number).min() {
                 assert!(
                     synced(&syncs, parent, made, first),
                     "{} was not synced in {}",
@@ -300,12 +292,12 @@ fn check_durable(site: &Site, calls: &[Call], answers: &[Answer]) {
         "each partition rolled at least once: {files:?}"
     );
     assert!(
-        (1..answers.len()).contains(&by_journal),
+        (1..acks.len()).contains(&by_journal),
         "both paths were taken"
     );
     println!(
         "durable: {} responses after an fsync, {by_journal} of the journal; {directories} new names synced first",
-        answers.len()
+        acks.len()
     );
 }
 
@@ -325,23 +317,23 @@ fn made(calls: &[Call]) -> Vec<(PathBuf, usize)> {
     made.collect()
 }
 
-fn check_replicated(site: &Site, calls: &[Call], answers: &[Answer]) {
+fn check_replicated(site: &Site, calls: &[Call], acks: &[Ack]) {
     let syncs = syncs(calls);
     let mut without = 0;
     for partition in 0..PARTITIONS {
         let appends = appends(calls, &site.partition("replicated", partition));
-        for answer in answers
-            .iter()
-            .filter(|answer| answer.partition == partition)
-        {
-            let (file, written) = &appends[&answer.base_offset];
-            assert!(*written < answer.place, "acknowledged before it was written");
-            without += usize::from(!synced(&syncs, file, *written, answer.place));
+        for ack in acks.iter().filter(|ack| ack.partition == partition) {
+            let (file, written) = &appends[&ack.base_offset];
+            assert!(
+                *written < ack.line_number,
+                "acknowledged before it was written"
+            );
+            without += usize::from(!synced(&syncs, file, *written, ack.line_number));
         }
     }
     println!(
         "replicated: {without} of {} answers left without a sync of their log file",
-        answers.len()
+        acks.len()
     );
-    assert_eq!(without, answers.len(), "no response waits for an fsync");
+    assert_eq!(without, acks.len(), "no response waits for an fsync");
 }

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use super::{Check, Checker, Seen, Verdict};
 use crate::{
-    ghost::Ghost,
     history::{Acked, Acks, Note, Outcome, Place, WriteId},
+    model::ReferenceModel,
     time::SimTime,
 };
 
@@ -20,7 +20,7 @@ impl Checker for Acknowledgements {
         "AckOffset"
     }
 
-    fn see(&mut self, model: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
+    fn see(&mut self, model: &ReferenceModel, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
         if let Seen::Note {
             client,
             note:
@@ -35,13 +35,13 @@ impl Checker for Acknowledgements {
         }
     }
 
-    fn judge(&mut self, model: &Ghost, verdict: &mut Verdict<'_>) {
+    fn judge(&mut self, model: &ReferenceModel, verdict: &mut Verdict<'_>) {
         verdict.check(check_real_time_order(model));
     }
 }
 
 impl Acknowledgements {
-    fn check(&mut self, model: &Ghost, client: usize, id: WriteId, acked: Acked) -> Check {
+    fn check(&mut self, model: &ReferenceModel, client: usize, id: WriteId, acked: Acked) -> Check {
         let write = model
             .write(id)
             .filter(|it| it.transmissions > 0 && it.acks != Acks::None);
@@ -67,7 +67,7 @@ impl Acknowledgements {
 }
 
 /// Writes that may be lost have no order.
-fn check_real_time_order(model: &Ghost) -> Check {
+fn check_real_time_order(model: &ReferenceModel) -> Check {
     let mut writes: Vec<_> = model
         .writes()
         .filter_map(|(id, write)| Some((id, write, write.acked?)))

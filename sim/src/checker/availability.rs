@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use seedlog_core::ids::NodeId;
 
 use super::{Checker, Seen, Verdict};
-use crate::{ghost::Ghost, history::Place, time::SimTime};
+use crate::{history::Place, model::ReferenceModel, time::SimTime};
 
 const SAMPLE_MS: u64 = 500;
 /// Covers the election of a controller, which restarts all broker sessions, and reconnect backoffs.
@@ -22,7 +22,7 @@ impl Checker for Availability {
         "Availability"
     }
 
-    fn see(&mut self, model: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
+    fn see(&mut self, model: &ReferenceModel, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
         let now = verdict.at();
         if !matches!(seen, Seen::Probe { .. }) || now < self.next_sample || model.is_beyond_any() {
             return;
@@ -70,7 +70,7 @@ impl Checker for Availability {
 }
 
 /// A log opens on first use, so an elected leader may not show it yet. ProduceAnswered checks that it then serves.
-fn leads(model: &Ghost, node: usize, place: Place, elected: Option<NodeId>) -> bool {
+fn leads(model: &ReferenceModel, node: usize, place: Place, elected: Option<NodeId>) -> bool {
     let is_elected = elected.and_then(|id| model.node(id)) == Some(node);
     let is_usable = model.health.of(node).is_ready() && !model.is_offline_on(node, place);
     let replica = model.copies(place).get(&node);

@@ -14,8 +14,8 @@ use super::{Cause, Checker, Findings, Moment, NodeChange, Phase, Seen, Verdict};
 use crate::{
     batch::{self, SeenRecord, ValueId},
     disk::{Disk, Loss, Survival},
-    ghost::{self, Ghost, LogView, METADATA_FOLDER, Promise},
     history::{Acked, Acks, Note, Outcome, Place, Places, Values, WriteId},
+    model::{self, Guarantee, LogView, METADATA_FOLDER, ReferenceModel},
     node::{AssignmentProbe, PartitionProbe, Probe, QuorumProbe},
     random::Streams,
     time::SimTime,
@@ -24,7 +24,7 @@ use crate::{
 /// One checker and one partition. Actions apply to the current node.
 pub(super) struct Bench<C> {
     checker: C,
-    ghost: Ghost,
+    model: ReferenceModel,
     findings: Findings,
     /// The current node's disk.
     pub(super) disk: Disk,
@@ -36,20 +36,20 @@ pub(super) struct Bench<C> {
 
 impl<C: Checker> Bench<C> {
     pub(super) fn new(checker: C, durable: bool) -> Self {
-        Self::of(checker, Promise::single(durable))
+        Self::of(checker, Guarantee::single(durable))
     }
 
-    pub(super) fn of(checker: C, promise: Promise) -> Self {
-        Self::among(checker, promise, promise.copies)
+    pub(super) fn of(checker: C, guarantee: Guarantee) -> Self {
+        Self::among(checker, guarantee, guarantee.copies)
     }
 
     /// A cluster may have more brokers than the partition has replicas.
-    pub(super) fn among(checker: C, promise: Promise, brokers: usize) -> Self {
+    pub(super) fn among(checker: C, guarantee: Guarantee, brokers: usize) -> Self {
         let nodes = (1..).map(NodeId).take(brokers).collect();
         let places = Places::new(vec![partition()]);
         Self {
             checker,
-            ghost: Ghost::new(places, &[promise]).of_nodes(nodes, promise.copies),
+            model: ReferenceModel::new(places, &[guarantee]).of_nodes(nodes, guarantee.copies),
             findings: Findings::default(),
             disk: Disk::new(1),
             node: 0,
@@ -61,14 +61,14 @@ impl<C: Checker> Bench<C> {
 
     /// Makes the topic id known to the model.
     pub(super) fn name(&mut self) {
-        self.ghost.admit(&partition(), OLD_ID);
+        self.model.admit(&partition(), OLD_ID);
     }
 
     /// Deletes and recreates the topic; returns the new partition's index.
     pub(super) fn recreate(&mut self) -> Place {
         self.name();
         self.note(Note::DeletionAsked { topic_id: OLD_ID });
-        let place = self.ghost.admit(&partition(), NEW_ID);
+        let place = self.model.admit(&partition(), NEW_ID);
         place.expect("the name is known")
     }
 
@@ -83,7 +83,7 @@ impl<C: Checker> Bench<C> {
     }
 
     pub(super) fn view(&self) -> LogView {
-        ghost::view(self.ghost.places(), &self.disk)
+        model::view(self.model.places(), &self.disk)
     }
 
     pub(super) fn phase(&mut self, phase: Phase) {
@@ -165,29 +165,29 @@ impl<C: Checker> Bench<C> {
     /// Reports an unclean election, which the current node sees first.
     pub(super) fn elect(&mut self, leader: i32, epoch: i32) {
         let (leader, epoch) = (NodeId(leader), Epoch(epoch));
-        self.ghost
+        self.model
             .elect_uncleanly(self.now, Place(0), leader, epoch);
         self.show(&Probe::default());
     }
 
     /// Returns whether an append at `base` shows that the present node's corrupt replica is repaired.
     pub(super) fn is_repaired_at(&mut self, base: i64) -> bool {
-        self.ghost.see_repair(self.node, Place(0), base, &self.disk)
+        self.model.see_repair(self.node, Place(0), base, &self.disk)
     }
 
     /// The present node has submitted the write of the batch at `index` in its log.
     pub(super) fn submit(&mut self, index: usize) {
         let segment = self.disk.segments("t-0")[0];
         let (bytes, _) = self.disk.content(segment).expect("the segment exists");
-        let mark = self.disk.batches(segment)[index];
-        let batch = &bytes[mark.at..mark.end];
-        self.ghost.see_append(self.node, Place(0), batch, 0);
+        let stored = self.disk.batches(segment)[index];
+        let batch = &bytes[stored.at..stored.end];
+        self.model.see_append(self.node, Place(0), batch, 0);
     }
 
     /// A client deletes the first batch of the present node's log.
     pub(super) fn delete_first_batch(&mut self) {
         self.submit(0);
-        self.ghost.see_delete_records(Place(0), -1);
+        self.model.see_delete_records(Place(0), -1);
     }
 
     /// Reports the current node's state after a step.
@@ -198,13 +198,13 @@ impl<C: Checker> Bench<C> {
 
     pub(super) fn show_disks(&mut self) {
         let disk = |node| self.other_disks.get(&node).unwrap_or(&self.disk);
-        let disks: Vec<&Disk> = (0..self.ghost.nodes()).map(disk).collect();
+        let disks: Vec<&Disk> = (0..self.model.nodes()).map(disk).collect();
         let mut verdict = Verdict::new("bench", moment(self.now), &mut self.findings);
-        self.checker.see_disks(&self.ghost, &disks, &mut verdict);
+        self.checker.see_disks(&self.model, &disks, &mut verdict);
     }
 
-    pub(super) const fn ghost(&self) -> &Ghost {
-        &self.ghost
+    pub(super) const fn model(&self) -> &ReferenceModel {
+        &self.model
     }
 
     /// Reports a power loss of the batches that are in `before` but not on the disk.
@@ -218,7 +218,7 @@ impl<C: Checker> Bench<C> {
 
     pub(super) fn judge(&mut self) {
         let mut verdict = Verdict::new("bench", moment(self.now), &mut self.findings);
-        self.checker.judge(&self.ghost, &mut verdict);
+        self.checker.judge(&self.model, &mut verdict);
     }
 
     pub(super) fn pass_millis(&mut self, millis: u64) {
@@ -247,7 +247,7 @@ impl<C: Checker> Bench<C> {
     }
 
     pub(super) fn make_strict(&mut self) {
-        self.ghost.make_strict();
+        self.model.make_strict();
     }
 
     pub(super) fn allowed(&self) -> u64 {
@@ -311,12 +311,12 @@ impl<C: Checker> Bench<C> {
 
     fn see(&mut self, seen: &Seen<'_>) {
         self.now = self.now.plus_millis(1);
-        self.ghost.see(self.now, seen);
-        if self.ghost.is_over(seen) {
+        self.model.see(self.now, seen);
+        if self.model.is_over(seen) {
             return;
         }
         let mut verdict = Verdict::new("bench", moment(self.now), &mut self.findings);
-        self.checker.see(&self.ghost, seen, &mut verdict);
+        self.checker.see(&self.model, seen, &mut verdict);
     }
 }
 
@@ -337,7 +337,7 @@ pub(super) const OLD_ID: Uuid = Uuid([1; 16]);
 pub(super) const NEW_ID: Uuid = Uuid([2; 16]);
 
 /// Replication factor 3 and min ISR 2.
-pub(super) const REPLICATED: Promise = Promise {
+pub(super) const REPLICATED: Guarantee = Guarantee {
     durable: false,
     copies: 3,
     min_isr: 2,
@@ -413,7 +413,7 @@ pub(super) fn metadata_records(disk: &mut Disk, records: &[Bytes]) -> i64 {
     i64::try_from(records.len()).unwrap()
 }
 
-fn append(disk: &mut Disk, folder: &str, batches: &[(i64, i64, i32)]) {
+fn append(disk: &mut Disk, directory: &str, batches: &[(i64, i64, i32)]) {
     let encoded = batches.iter().map(|(base, end, epoch)| {
         let values: Vec<ValueId> = (*base..*end)
             .map(|offset| ValueId(u64::try_from(offset).unwrap()))
@@ -423,19 +423,19 @@ fn append(disk: &mut Disk, folder: &str, batches: &[(i64, i64, i32)]) {
         bytes[12..16].copy_from_slice(&epoch.to_be_bytes());
         bytes
     });
-    write(disk, folder, encoded.collect());
+    write(disk, directory, encoded.collect());
 }
 
-fn write(disk: &mut Disk, folder: &str, batches: Vec<Vec<u8>>) {
-    let folder = FilePath::root(LogDirId(0)).join(folder);
-    let path = folder.join("00000000000000000000.log");
+fn write(disk: &mut Disk, directory: &str, batches: Vec<Vec<u8>>) {
+    let directory = FilePath::root(LogDirId(0)).join(directory);
+    let path = directory.join("00000000000000000000.log");
     let file = FileId(1);
     let open = FileOp::Open {
         file,
         path,
         create: true,
     };
-    disk.apply(&FileOp::CreateDir { dir: folder }).unwrap();
+    disk.apply(&FileOp::CreateDir { dir: directory }).unwrap();
     let OpResult::Opened { len: mut at } = disk.apply(&open).unwrap() else {
         panic!("open returns a length");
     };

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use seedlog_core::{event::Event, ids::Epoch};
 
 use super::{Checker, Seen, Verdict};
-use crate::{ghost::Ghost, history::Place, node::PartitionProbe, time::SimTime};
+use crate::{history::Place, model::ReferenceModel, node::PartitionProbe, time::SimTime};
 
 const SAMPLE_MS: u64 = 250;
 /// Covers fetch and reconnect backoffs.
@@ -44,14 +44,14 @@ impl Checker for BoundedProgress {
         "BoundedProgress"
     }
 
-    fn see(&mut self, ghost: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
+    fn see(&mut self, model: &ReferenceModel, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
         match *seen {
-            Seen::Probe { node, probe, .. } => self.sample(ghost, node, &probe.partitions, verdict),
+            Seen::Probe { node, probe, .. } => self.sample(model, node, &probe.partitions, verdict),
             Seen::Event {
                 node,
                 event: Event::IsrProposed { partition, .. },
             } => {
-                let proposed = ghost.places().place(partition);
+                let proposed = model.places().place(partition);
                 let (_, waits) = self.nodes.entry(node).or_default();
                 waits.retain(|(place, _, wait), _| {
                     Some(*place) != proposed || !matches!(wait, Wait::Shrink(..))
@@ -65,29 +65,29 @@ impl Checker for BoundedProgress {
 impl BoundedProgress {
     fn sample(
         &mut self,
-        ghost: &Ghost,
+        model: &ReferenceModel,
         node: usize,
         replicas: &[PartitionProbe],
         verdict: &mut Verdict<'_>,
     ) {
         let now = verdict.at();
         let (next, waits) = self.nodes.entry(node).or_default();
-        if now < *next || ghost.is_beyond_any() {
+        if now < *next || model.is_beyond_any() {
             return;
         }
         *next = now.plus_millis(SAMPLE_MS);
         let before = std::mem::take(waits);
         for replica in replicas.iter().filter(|replica| !replica.offline) {
             let Some(place) = replica.place else { continue };
-            for (wait, healthy_since) in due(ghost, node, place, replica, now) {
+            for (wait, healthy_since) in due(model, node, place, replica, now) {
                 let key = (place, replica.leader_epoch, wait);
                 let since = before.get(&key).copied().unwrap_or(now);
                 waits.insert(key, since);
                 let since = since.max(healthy_since);
-                let (bound_ms, guarantee, state) = bound(ghost, node, wait);
+                let (bound_ms, guarantee, state) = bound(model, node, wait);
                 if since
                     .plus_millis(bound_ms + SLACK_MS)
-                    .plus_nanos(4 * ghost.health.round_nanos)
+                    .plus_nanos(4 * model.health.round_nanos)
                     < now
                 {
                     verdict.fail(
@@ -108,8 +108,8 @@ impl BoundedProgress {
     }
 }
 
-fn bound(ghost: &Ghost, node: usize, wait: Wait) -> (u64, &'static str, String) {
-    let health = ghost.health.of(node);
+fn bound(model: &ReferenceModel, node: usize, wait: Wait) -> (u64, &'static str, String) {
+    let health = model.health.of(node);
     match wait {
         Wait::Commit(offset) => (
             0,
@@ -139,15 +139,15 @@ fn bound(ghost: &Ghost, node: usize, wait: Wait) -> (u64, &'static str, String) 
     }
 }
 
-fn dead_members(ghost: &Ghost, isr: &[usize]) -> Vec<(Wait, SimTime)> {
+fn dead_members(model: &ReferenceModel, isr: &[usize]) -> Vec<(Wait, SimTime)> {
     let wait = |&member: &usize| {
-        let down = ghost
+        let down = model
             .health
             .of(member)
             .down_since
-            .filter(|_| ghost.has_quorum_without(member))?;
-        let others = (0..ghost.nodes()).filter(|other| *other != member);
-        let since = others.map(|other| ghost.health.of(other).healthy_since());
+            .filter(|_| model.has_quorum_without(member))?;
+        let others = (0..model.nodes()).filter(|other| *other != member);
+        let since = others.map(|other| model.health.of(other).healthy_since());
         Some((Wait::Fence(member), since.fold(down, SimTime::max)))
     };
     isr.iter()
@@ -158,69 +158,69 @@ fn dead_members(ghost: &Ghost, isr: &[usize]) -> Vec<(Wait, SimTime)> {
 
 /// Returns the steps that a replica waits for, each with the time since which the nodes that it needs are healthy.
 fn due(
-    ghost: &Ghost,
+    model: &ReferenceModel,
     node: usize,
     place: Place,
     replica: &PartitionProbe,
     now: SimTime,
 ) -> Vec<(Wait, SimTime)> {
-    let health = |node| ghost.health.of(node);
+    let health = |node| model.health.of(node);
     let isr: Vec<usize> = replica
         .isr
         .iter()
-        .filter_map(|id| ghost.node(*id))
+        .filter_map(|id| model.node(*id))
         .collect();
-    let mut waits = dead_members(ghost, &isr);
+    let mut waits = dead_members(model, &isr);
     if !replica.leads {
         return waits;
     }
-    let linked_since = |other| linked_since(ghost, (node, other), place, replica);
+    let linked_since = |other| linked_since(model, (node, other), place, replica);
     let lags = |other: usize, end: i64| {
-        other != node && ghost.log_end(other, place).is_some_and(|own| own < end)
+        other != node && model.log_end(other, place).is_some_and(|own| own < end)
     };
-    for (&follower, copy) in ghost
+    for (&follower, state) in model
         .copies(place)
         .iter()
         .filter(|(other, _)| lags(**other, replica.written))
     {
-        let (since, sets) = (linked_since(follower), &ghost.replica_sets);
+        let (since, sets) = (linked_since(follower), &model.replica_sets);
         if sets.was_added_since(follower, place, replica.partition_epoch) {
-            let since = since.max(has_controller_since(ghost, node));
-            waits.push((Wait::ReplicateToNew(follower, copy.end), since));
+            let since = since.max(has_controller_since(model, node));
+            waits.push((Wait::ReplicateToNew(follower, state.end), since));
         } else {
-            waits.push((Wait::Replicate(follower, copy.end), since));
+            waits.push((Wait::Replicate(follower, state.end), since));
         }
         // The leader cannot know what a follower lost after its last fetch.
         let counted = replica
             .follower_ends
             .iter()
-            .find(|(id, _)| ghost.node(*id) == Some(follower));
+            .find(|(id, _)| model.node(*id) == Some(follower));
         if isr.contains(&follower)
             && !replica.is_isr_changing
             && counted.is_none_or(|(_, end)| *end < replica.written)
         {
             waits.push((
-                Wait::Shrink(follower, copy.end),
+                Wait::Shrink(follower, state.end),
                 health(node).running_since(),
             ));
         }
     }
-    let min_isr = ghost.min_isr(place, health(node).metadata_end).1;
-    let members = || replica.maximal_isr.iter().filter_map(|id| ghost.node(*id));
+    let min_isr = model.min_isr(place, health(node).metadata_end).1;
+    let members = || replica.maximal_isr.iter().filter_map(|id| model.node(*id));
     if replica.high_watermark < replica.end
         && isr.len() >= min_isr
         && !members().any(|member| lags(member, replica.high_watermark))
     {
-        let wait = if is_held_by_follower(ghost, node, replica, now) {
+        let wait = if is_held_by_follower(model, node, replica, now) {
             Wait::CommitPastFollower
         } else {
             Wait::Commit
         };
         let mut since = members().map(linked_since).max().unwrap_or(SimTime::START);
         if replica.is_isr_changing
-            && ghost.has_dropped_holder(place, &members().collect::<Vec<_>>())
+            && model.has_dropped_holder(place, &members().collect::<Vec<_>>())
         {
-            since = since.max(has_controller_since(ghost, node));
+            since = since.max(has_controller_since(model, node));
         }
         waits.push((wait(replica.high_watermark), since));
     }
@@ -230,7 +230,7 @@ fn due(
 
 /// Returns since when a leader and another replica, which may be the leader itself, can exchange records.
 fn linked_since(
-    model: &Ghost,
+    model: &ReferenceModel,
     (node, other): (usize, usize),
     place: Place,
     leader: &PartitionProbe,
@@ -239,7 +239,7 @@ fn linked_since(
     let follows = model
         .copies(place)
         .get(&other)
-        .is_some_and(|copy| copy.runs && copy.epoch == leader.leader_epoch);
+        .is_some_and(|replica| replica.runs && replica.epoch == leader.leader_epoch);
     if other == node {
         health(node).running_since()
     } else if follows && !model.is_offline_on(other, place) && !model.is_stranded(other, place) {
@@ -252,11 +252,11 @@ fn linked_since(
 }
 
 /// Returns since when a node can reach a controller, which it needs after a replica is added or removed.
-fn has_controller_since(ghost: &Ghost, node: usize) -> SimTime {
-    let since = |node| ghost.health.of(node).healthy_since();
-    let times = (0..ghost.nodes()).map(since);
+fn has_controller_since(model: &ReferenceModel, node: usize) -> SimTime {
+    let since = |node| model.health.of(node).healthy_since();
+    let times = (0..model.nodes()).map(since);
     let quorum = times
-        .filter(|time| ghost.is_quorum(|voter| since(voter) <= *time))
+        .filter(|time| model.is_quorum(|voter| since(voter) <= *time))
         .min();
     quorum
         .unwrap_or(SimTime::NEVER)
@@ -265,13 +265,18 @@ fn has_controller_since(ghost: &Ghost, node: usize) -> SimTime {
 }
 
 /// Whether a follower outside the ISR may hold the high watermark. One that has been down for the lag time cannot.
-fn is_held_by_follower(ghost: &Ghost, node: usize, replica: &PartitionProbe, now: SimTime) -> bool {
-    let leader = ghost.health.of(node);
+fn is_held_by_follower(
+    model: &ReferenceModel,
+    node: usize,
+    replica: &PartitionProbe,
+    now: SimTime,
+) -> bool {
+    let leader = model.health.of(node);
     let lag_ms = leader.millis("replica.lag.time.max.ms", 30_000);
     replica.follower_ends.iter().any(|(id, end)| {
-        let down_since = ghost
+        let down_since = model
             .node(*id)
-            .and_then(|follower| ghost.health.of(follower).down_since);
+            .and_then(|follower| model.health.of(follower).down_since);
         *end <= replica.high_watermark
             && !replica.maximal_isr.contains(id)
             && down_since

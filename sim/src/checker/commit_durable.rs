@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 
 use super::{Cause, Checker, NodeChange, Seen, Verdict};
 use crate::{
-    disk::{BatchMark, Disk},
-    ghost::{Ghost, Write, safe_ends},
+    disk::{Disk, StoredBatch},
     history::{Acked, Acks, Note, Outcome, Place, WriteId},
+    model::{ReferenceModel, Write, safe_ends},
     node::PartitionProbe,
     places,
 };
@@ -31,11 +31,11 @@ impl Checker for CommitDurable {
         true
     }
 
-    fn see(&mut self, ghost: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
+    fn see(&mut self, model: &ReferenceModel, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
         match seen {
             Seen::Probe { node, probe, disk } => {
-                for partition in probe.partitions.iter().filter(|_| !ghost.is_beyond(*node)) {
-                    self.watermark(ghost, *node, partition, disk, verdict);
+                for partition in probe.partitions.iter().filter(|_| !model.is_beyond(*node)) {
+                    self.watermark(model, *node, partition, disk, verdict);
                 }
             }
             Seen::Note {
@@ -46,17 +46,17 @@ impl Checker for CommitDurable {
                     },
                 cause: Some(cause),
                 ..
-            } if !ghost.is_beyond(cause.node) => {
+            } if !model.is_beyond(cause.node) => {
                 // Recovery rewrites the batches that it keeps, which erases their earlier fsync times. The high watermark check
                 // covers responses sent before it.
                 let started = self.started.get(&cause.node).copied();
                 let is_of_present = started.is_none_or(|started| cause.step >= started);
                 // The disk also has no record of a replica that was removed while its response waited.
-                let known = ghost.write(*write).filter(|write| {
-                    is_of_present && !ghost.replica_sets.is_removed(cause.node, write.place)
+                let known = model.write(*write).filter(|write| {
+                    is_of_present && !model.replica_sets.is_removed(cause.node, write.place)
                 });
                 if let Some(known) = known {
-                    acknowledged(ghost, (*write, known), *acked, cause, verdict);
+                    acknowledged(model, (*write, known), *acked, cause, verdict);
                 }
             }
             Seen::Node {
@@ -75,20 +75,20 @@ impl Checker for CommitDurable {
 impl CommitDurable {
     fn watermark(
         &mut self,
-        ghost: &Ghost,
+        model: &ReferenceModel,
         node: usize,
         probe: &PartitionProbe,
         disk: &Disk,
         verdict: &mut Verdict<'_>,
     ) {
-        let Some(place) = ghost.places().place(&probe.partition) else {
+        let Some(place) = model.places().place(&probe.partition) else {
             return;
         };
         // AckHonest covers partitions with several replicas.
         if probe.offline
-            || ghost.promise(place).copies > 1
+            || model.promise(place).copies > 1
             || !probe.leads
-            || ghost.is_corrupt_on(node, place)
+            || model.is_corrupt_on(node, place)
         {
             return;
         }
@@ -100,7 +100,7 @@ impl CommitDurable {
         // The flush policy may have changed after the high watermark advanced, in the same step.
         let durable = probe.durable && looked.is_none_or(|(_, durable)| durable);
         // The broker sees a failed fsync only after the page cache has lost the records, and keeps appending after the hole.
-        if !durable && ghost.has_lost_dirty_records(node, place) {
+        if !durable && model.has_lost_dirty_records(node, place) {
             return;
         }
         let safe = safe_ends(disk, &places::folder(&probe.partition)).by(durable);
@@ -120,7 +120,7 @@ impl CommitDurable {
 }
 
 fn acknowledged(
-    ghost: &Ghost,
+    model: &ReferenceModel,
     (id, write): (WriteId, &Write),
     acked: Acked,
     cause: &Cause<'_>,
@@ -128,26 +128,26 @@ fn acknowledged(
 ) {
     let place = write.place;
     if write.acks == Acks::None
-        || ghost.is_corrupt_on(cause.node, place)
-        || acked.base < ghost.start(place)
+        || model.is_corrupt_on(cause.node, place)
+        || acked.base < model.start(place)
     {
         return;
     }
-    let folder = ghost.places().folder(place);
-    let found = find(cause.disk, &folder, acked.base);
+    let directory = model.places().folder(place);
+    let found = find(cause.disk, &directory, acked.base);
     // A leader that was deposed may hold other records there by now.
-    let is_other = |mark: &BatchMark| {
+    let is_other = |batch: &StoredBatch| {
         write
             .acked_in
-            .is_some_and(|epoch| mark.leader_epoch != epoch.0)
+            .is_some_and(|epoch| batch.leader_epoch != epoch.0)
     };
-    if ghost.promise(place).copies > 1 && found.as_ref().is_none_or(is_other) {
+    if model.promise(place).copies > 1 && found.as_ref().is_none_or(is_other) {
         return;
     }
     let durable = write.on_disks;
     let (since, wanted) = match found {
-        Some(mark) if durable => (mark.durable, "durable"),
-        Some(mark) => (Some(mark.written), "written"),
+        Some(batch) if durable => (batch.durable, "durable"),
+        Some(batch) => (Some(batch.written), "written"),
         None if durable => (None, "durable"),
         // It was written, and may have been lost since by a power loss.
         None => return,
@@ -156,20 +156,20 @@ fn acknowledged(
         verdict.fail(
             format!("the answer to write {} leaves after its records are {wanted}", id.0),
             format!(
-                "offset {} of {folder}: answered at {} at step {} of the disk, {wanted} since step {since:?}",
+                "offset {} of {directory}: answered at {} at step {} of the disk, {wanted} since step {since:?}",
                 acked.base, cause.left, cause.step
             ),
         );
     }
 }
 
-fn find(disk: &Disk, folder: &str, offset: i64) -> Option<BatchMark> {
-    disk.segments_in(folder).rev().find_map(|segment| {
-        let marks = disk.batches(segment);
-        marks
+fn find(disk: &Disk, directory: &str, offset: i64) -> Option<StoredBatch> {
+    disk.segments_in(directory).rev().find_map(|segment| {
+        let batches = disk.batches(segment);
+        batches
             .iter()
             .rev()
-            .find(|mark| mark.base <= offset && offset <= mark.last)
+            .find(|batch| batch.base <= offset && offset <= batch.last)
             .copied()
     })
 }
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn answer_before_the_sync_is_rejected() {
+    fn response_before_the_fsync_is_rejected() {
         let mut bench = Bench::new(CommitDurable::default(), true);
         bench.write(1, Acks::Leader, 1);
         log(&mut bench.disk, &[(0, 1)]);

@@ -10,7 +10,7 @@ use seedlog_core::{
 
 use super::{Checker, NodeChange, Seen, Verdict};
 use crate::{
-    ghost::{Ghost, Voters},
+    model::{ReferenceModel, Voters},
     node::Probe,
     time::SimTime,
 };
@@ -46,7 +46,7 @@ impl Checker for ConfigSafety {
         true
     }
 
-    fn see(&mut self, ghost: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
+    fn see(&mut self, model: &ReferenceModel, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
         match *seen {
             Seen::Event {
                 node,
@@ -69,14 +69,14 @@ impl Checker for ConfigSafety {
             Seen::Node { node, change, .. } if change.ends_process() => {
                 self.processes.remove(&node);
             }
-            Seen::Probe { node, probe, .. } if !ghost.is_quorum_exempt(node) => {
+            Seen::Probe { node, probe, .. } if !model.is_quorum_exempt(node) => {
                 self.processes
                     .entry(node)
                     .or_default()
-                    .see(ghost, node, probe, verdict);
+                    .see(model, node, probe, verdict);
                 if probe.quorum.voted.is_some()
-                    && ghost.health.of(node).was_wiped
-                    && ghost
+                    && model.health.of(node).was_wiped
+                    && model
                         .directory_id(node)
                         .is_some_and(|directory| !self.listed.contains(&directory))
                 {
@@ -94,8 +94,8 @@ impl Checker for ConfigSafety {
         }
     }
 
-    fn judge(&mut self, ghost: &Ghost, verdict: &mut Verdict<'_>) {
-        let sets: Vec<&Voters> = ghost.voter_sets(i64::MAX).collect();
+    fn judge(&mut self, model: &ReferenceModel, verdict: &mut Verdict<'_>) {
+        let sets: Vec<&Voters> = model.voter_sets(i64::MAX).collect();
         for pair in sets
             .windows(2)
             .filter(|pair| pair[0].symmetric_difference(pair[1]).count() > 1)
@@ -107,7 +107,7 @@ impl Checker for ConfigSafety {
         }
         let Some(last) = sets
             .first()
-            .filter(|_| ghost.majority() > 1 && !ghost.is_beyond_any())
+            .filter(|_| model.majority() > 1 && !model.is_beyond_any())
         else {
             return;
         };
@@ -115,11 +115,11 @@ impl Checker for ConfigSafety {
             let is_due = process
                 .ready_at
                 .is_some_and(|at| at.plus_millis(REJOIN_MS) < verdict.at());
-            let is_missing = match last.iter().find(|(id, _)| ghost.node(*id) == Some(node)) {
-                Some((_, directory)) => ghost.is_wiped_directory(*directory),
-                None => ghost.is_voter(node) && !ghost.expects_voter_removals(),
+            let is_missing = match last.iter().find(|(id, _)| model.node(*id) == Some(node)) {
+                Some((_, directory)) => model.is_wiped_directory(*directory),
+                None => model.is_voter(node) && !model.expects_voter_removals(),
             };
-            if is_due && is_missing && !ghost.is_left_behind(node) {
+            if is_due && is_missing && !model.is_left_behind(node) {
                 verdict.fail(
                     "every controller is a voter once the faults are over",
                     format!("broker {} is not: {}", node + 1, list(last)),
@@ -130,10 +130,16 @@ impl Checker for ConfigSafety {
 }
 
 impl Process {
-    fn see(&mut self, ghost: &Ghost, node: usize, probe: &Probe, verdict: &mut Verdict<'_>) {
+    fn see(
+        &mut self,
+        model: &ReferenceModel,
+        node: usize,
+        probe: &Probe,
+        verdict: &mut Verdict<'_>,
+    ) {
         let (quorum, committed) = (probe.quorum, probe.committed_metadata);
-        let in_log = ghost.voter_sets(committed).next();
-        let leads = quorum.leader.and_then(|id| ghost.node(id)) == Some(node);
+        let in_log = model.voter_sets(committed).next();
+        let leads = quorum.leader.and_then(|id| model.node(id)) == Some(node);
         let led = self
             .leads
             .filter(|(epoch, _)| leads && *epoch == quorum.epoch);

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use seedlog_core::{controller::decide::is_internal_topic, event::Event, ids::NodeId};
 
 use super::{Check, Checker, Phase, Seen, Verdict};
-use crate::{disk::Disk, ghost::Ghost, history::Place};
+use crate::{disk::Disk, history::Place, model::ReferenceModel};
 
 /// Kafka's default for internal topics, which no scenario changes.
 const REPLICATION_FACTOR: usize = 3;
@@ -24,7 +24,7 @@ impl Checker for Convergence {
         "ReplicaMoves"
     }
 
-    fn see(&mut self, model: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
+    fn see(&mut self, model: &ReferenceModel, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
         if let Seen::Event { node, event } = *seen
             && model.phase().0 >= Phase::Settle
             && !model.is_left_behind(node)
@@ -34,7 +34,7 @@ impl Checker for Convergence {
         }
     }
 
-    fn see_disks(&mut self, model: &Ghost, disks: &[&Disk], _: &mut Verdict<'_>) {
+    fn see_disks(&mut self, model: &ReferenceModel, disks: &[&Disk], _: &mut Verdict<'_>) {
         let places = model.places();
         self.undeleted = disks.iter().enumerate().find_map(|(node, disk)| {
             let mut removed = model.replica_sets.removed_from(node);
@@ -47,7 +47,7 @@ impl Checker for Convergence {
         });
     }
 
-    fn judge(&mut self, model: &Ghost, verdict: &mut Verdict<'_>) {
+    fn judge(&mut self, model: &ReferenceModel, verdict: &mut Verdict<'_>) {
         verdict.check(check_converged(model));
         if let Some((node, place)) = self.undeleted.filter(|_| model.is_whole()) {
             verdict.fail(
@@ -63,7 +63,7 @@ impl Checker for Convergence {
 }
 
 impl Convergence {
-    fn count(&mut self, model: &Ghost, node: usize, event: &Event) -> Check {
+    fn count(&mut self, model: &ReferenceModel, node: usize, event: &Event) -> Check {
         let (name, max, step) = match event {
             Event::BecameController { .. } => {
                 ("StableLeader", 12, "elections of the quorum".to_owned())
@@ -92,7 +92,7 @@ impl Convergence {
 }
 
 /// Returns the first piece of work that is left. Its text changes with every offset, ISR and epoch that it depends on.
-pub(crate) fn check_converged(model: &Ghost) -> Check {
+pub(crate) fn check_converged(model: &ReferenceModel) -> Check {
     if model.is_beyond_any() || model.nodes() == 1 {
         return Ok(());
     }
@@ -131,11 +131,11 @@ pub(crate) fn check_converged(model: &Ghost) -> Check {
     Ok(())
 }
 
-fn serves(model: &Ghost, node: usize) -> bool {
+fn serves(model: &ReferenceModel, node: usize) -> bool {
     model.health.of(node).is_serving() && !model.is_left_behind(node) && !model.is_double(node)
 }
 
-fn check_partition(model: &Ghost, place: Place) -> Check {
+fn check_partition(model: &ReferenceModel, place: Place) -> Check {
     let Some(state) = model
         .committed_state(place)
         .filter(|_| model.must_have_leader(place))
@@ -171,7 +171,7 @@ fn check_partition(model: &Ghost, place: Place) -> Check {
     Ok(())
 }
 
-fn check_assignments(model: &Ghost) -> Check {
+fn check_assignments(model: &ReferenceModel) -> Check {
     let (image, sets) = (model.committed_image(), &model.replica_sets);
     let is_automatic = !model
         .health

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{Checker, Seen, Verdict};
-use crate::ghost::Ghost;
+use crate::model::ReferenceModel;
 
 #[derive(Debug)]
 pub(super) struct Duplicate;
@@ -13,12 +13,12 @@ impl Checker for Duplicate {
         "duplicate"
     }
 
-    fn see(&mut self, _ghost: &Ghost, _seen: &Seen<'_>, _verdict: &mut Verdict<'_>) {}
+    fn see(&mut self, _model: &ReferenceModel, _seen: &Seen<'_>, _verdict: &mut Verdict<'_>) {}
 
-    fn judge(&mut self, ghost: &Ghost, verdict: &mut Verdict<'_>) {
+    fn judge(&mut self, model: &ReferenceModel, verdict: &mut Verdict<'_>) {
         let mut copies = BTreeMap::new();
-        for place in ghost.places().all() {
-            for record in ghost.drained(place).values() {
+        for place in model.places().all() {
+            for record in model.drained(place).values() {
                 if let Some(value) = record.value {
                     copies
                         .entry(value)
@@ -28,7 +28,7 @@ impl Checker for Duplicate {
             }
         }
         for (value, found) in copies {
-            let Some((id, write)) = ghost.writer_of(value) else {
+            let Some((id, write)) = model.writer_of(value) else {
                 verdict.fail(
                     "only what was written is read",
                     format!("{value} at {found:?}, which no producer wrote"),
@@ -39,7 +39,7 @@ impl Checker for Duplicate {
                 verdict.fail(
                     format!(
                         "{value} was written to {}",
-                        ghost.places().partition(write.place)
+                        model.places().partition(write.place)
                     ),
                     format!("it is found at {found:?}"),
                 );
@@ -69,7 +69,7 @@ mod tests {
     };
 
     #[test]
-    fn more_copies_than_transmissions_are_rejected() {
+    fn more_occurrences_than_transmissions_are_rejected() {
         let mut bench = Bench::new(Duplicate, true);
         bench.write(1, Acks::All, 1);
         bench.drain(&[1, 1]);
@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn copy_by_a_retry_is_allowed() {
+    fn duplicate_from_a_retry_is_allowed() {
         let mut bench = Bench::new(Duplicate, true);
         bench.write(1, Acks::All, 1);
         bench.note(Note::Transmitted { write: WriteId(1) });

@@ -16,11 +16,11 @@ use crate::{
     batch::BatchHeader,
     digest::Digest,
     disk::{
-        BatchMark, Disk,
+        Disk, StoredBatch,
         oracle::{intact_prefix, recoverable},
     },
-    ghost::{Ghost, marks_from},
     history::{Acks, Note, Outcome, Place, WriteId},
+    model::{ReferenceModel, marks_from},
     time::SimTime,
 };
 
@@ -61,7 +61,7 @@ impl Checker for Durability {
         true
     }
 
-    fn see(&mut self, ghost: &Ghost, seen: &Seen<'_>, _verdict: &mut Verdict<'_>) {
+    fn see(&mut self, model: &ReferenceModel, seen: &Seen<'_>, _verdict: &mut Verdict<'_>) {
         match seen {
             Seen::Note {
                 note:
@@ -71,24 +71,24 @@ impl Checker for Durability {
                     },
                 cause: Some(cause),
                 ..
-            } => self.acknowledge(ghost, *write, acked.base, cause),
+            } => self.acknowledge(model, *write, acked.base, cause),
             Seen::Node { change, .. } => self.is_after_fault |= change.destroys_data(),
             _ => {}
         }
     }
 
-    fn see_disks(&mut self, ghost: &Ghost, disks: &[&Disk], verdict: &mut Verdict<'_>) {
+    fn see_disks(&mut self, model: &ReferenceModel, disks: &[&Disk], verdict: &mut Verdict<'_>) {
         let is_after_fault = std::mem::take(&mut self.is_after_fault);
         self.partitions
-            .retain(|place, _| !ghost.places().is_gone(*place));
+            .retain(|place, _| !model.places().is_gone(*place));
         for (&place, partition) in &mut self.partitions {
-            let (deleted, deletable) = (ghost.start(place), ghost.deletable(place));
+            let (deleted, deletable) = (model.start(place), model.deletable(place));
             partition.batches.retain(|_, batch| batch.last >= deletable);
             let replicas = Replicas {
-                ghost,
+                model,
                 place,
                 disks,
-                directory: ghost.places().folder(place),
+                directory: model.places().folder(place),
                 deletable: deleted..deletable,
             };
             partition.find_copies(&replicas, is_after_fault, verdict);
@@ -98,15 +98,15 @@ impl Checker for Durability {
 }
 
 impl Durability {
-    fn acknowledge(&mut self, ghost: &Ghost, id: WriteId, base: i64, cause: &Cause<'_>) {
-        let Some(write) = ghost.write(id).filter(|write| write.acks == Acks::All) else {
+    fn acknowledge(&mut self, model: &ReferenceModel, id: WriteId, base: i64, cause: &Cause<'_>) {
+        let Some(write) = model.write(id).filter(|write| write.acks == Acks::All) else {
             return;
         };
-        let marks = marks_from(cause.disk, &ghost.places().folder(write.place), base);
+        let batches = marks_from(cause.disk, &model.places().folder(write.place), base);
         // The disk may have changed while the response was on its way. Then only lost-write follows the record.
-        let Some(mark) = marks
+        let Some(stored) = batches
             .first()
-            .filter(|mark| mark.base == base && mark.written <= cause.step)
+            .filter(|stored| stored.base == base && stored.written <= cause.step)
         else {
             return;
         };
@@ -114,10 +114,10 @@ impl Durability {
         let is_in_log = write.acked_in >= Some(partition.leader_epoch);
         let batch = Acknowledged {
             write: id,
-            last: mark.last,
+            last: stored.last,
             is_in_log,
         };
-        partition.batches.insert((base, mark.digest), batch);
+        partition.batches.insert((base, stored.digest), batch);
     }
 }
 
@@ -128,7 +128,7 @@ impl Partition {
         is_after_fault: bool,
         verdict: &mut Verdict<'_>,
     ) {
-        let Replicas { ghost, place, .. } = *replicas;
+        let Replicas { model, place, .. } = *replicas;
         let mut missing: Vec<BatchId> = self.batches.keys().copied().collect();
         for node in 0..replicas.disks.len() {
             if missing.is_empty() {
@@ -153,7 +153,7 @@ impl Partition {
                         "offsets {}..={} of {} (write {}) are on no disk, and no fault destroyed them",
                         id.0,
                         batch.last,
-                        ghost.places().partition(place),
+                        model.places().partition(place),
                         batch.write.0
                     ),
                 );
@@ -162,11 +162,11 @@ impl Partition {
     }
 
     fn check_election(&mut self, replicas: &Replicas<'_>, verdict: &mut Verdict<'_>) -> Option<()> {
-        let Replicas { ghost, place, .. } = *replicas;
-        let state = ghost
+        let Replicas { model, place, .. } = *replicas;
+        let state = model
             .committed_state(place)
             .filter(|state| state.leader_epoch > self.leader_epoch)?;
-        let leader = ghost.node(state.leader)?;
+        let leader = model.node(state.leader)?;
         self.leader_epoch = state.leader_epoch;
         let own = replicas.log(leader);
         let mut first = None;
@@ -188,7 +188,7 @@ impl Partition {
                     .last()
                     .is_none_or(|last| contains(&log, (last.base, last.digest)))
         };
-        let mut others = state.replicas.iter().filter_map(|id| ghost.node(*id));
+        let mut others = state.replicas.iter().filter_map(|id| model.node(*id));
         let since =
             SimTime::from_nanos(verdict.at().as_nanos().saturating_sub(LIVE_MS * 1_000_000));
         let better = others.find(|node| replicas.is_live(*node, since) && has_more(node))?;
@@ -197,7 +197,7 @@ impl Partition {
             format!(
                 "broker {} leads {} in epoch {} without offset {}, which broker {} has",
                 leader + 1,
-                ghost.places().partition(place),
+                model.places().partition(place),
                 state.leader_epoch,
                 lacking.0,
                 better + 1
@@ -209,7 +209,7 @@ impl Partition {
 
 /// One partition on all disks.
 struct Replicas<'a> {
-    ghost: &'a Ghost,
+    model: &'a ReferenceModel,
     place: Place,
     disks: &'a [&'a Disk],
     directory: String,
@@ -218,19 +218,19 @@ struct Replicas<'a> {
 }
 
 impl Replicas<'_> {
-    fn log(&self, node: usize) -> Vec<BatchMark> {
+    fn log(&self, node: usize) -> Vec<StoredBatch> {
         intact_prefix(self.disks[node], &self.directory, self.deletable.end)
     }
 
     /// Whether a replica has served, unfenced and without a disk fault, since a time.
     fn is_live(&self, node: usize, since: SimTime) -> bool {
-        let (ghost, place) = (self.ghost, self.place);
-        let mut brokers = ghost.committed_image().brokers().iter();
-        brokers.any(|(id, broker)| ghost.node(*id) == Some(node) && broker.is_active())
-            && ghost.health.of(node).running_since() <= since
-            && !ghost.is_corrupt_on(node, place)
-            && !ghost.is_offline_on(node, place)
-            && !ghost.has_lost_dirty_pages(node)
+        let (model, place) = (self.model, self.place);
+        let mut brokers = model.committed_image().brokers().iter();
+        brokers.any(|(id, broker)| model.node(*id) == Some(node) && broker.is_active())
+            && model.health.of(node).running_since() <= since
+            && !model.is_corrupt_on(node, place)
+            && !model.is_offline_on(node, place)
+            && !model.has_lost_dirty_pages(node)
     }
 
     /// Returns the batches that no file outside the logs holds, and whether each is in a log behind a hole, out of reach.
@@ -239,9 +239,9 @@ impl Replicas<'_> {
         let bases: BTreeSet<i64> = batches.iter().map(|(base, _)| *base).collect();
         for disk in self.disks.iter().filter(|_| !batches.is_empty()) {
             let segments = disk.segments(&self.directory);
-            for mark in segments.iter().flat_map(|segment| disk.batches(*segment)) {
+            for stored in segments.iter().flat_map(|segment| disk.batches(*segment)) {
                 missing
-                    .entry((mark.base, mark.digest))
+                    .entry((stored.base, stored.digest))
                     .and_modify(|is_behind_hole| *is_behind_hole = true);
             }
             // A replica is erased when it is renamed for deletion, not when its files go.
@@ -264,8 +264,8 @@ impl Replicas<'_> {
     }
 }
 
-fn contains(log: &[BatchMark], (base, digest): BatchId) -> bool {
-    let found = log.binary_search_by_key(&base, |mark| mark.base);
+fn contains(log: &[StoredBatch], (base, digest): BatchId) -> bool {
+    let found = log.binary_search_by_key(&base, |batch| batch.base);
     found.is_ok_and(|at| log[at].digest == digest)
 }
 

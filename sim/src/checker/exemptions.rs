@@ -10,8 +10,8 @@ use seedlog_core::{
 use super::{Cause, Checker, NodeChange, Seen, Verdict};
 use crate::{
     audit::{Basis, Mismatch},
-    ghost::{Ghost, METADATA_FOLDER, health::NodeHealth},
     group::OFFSETS_TOPIC,
+    model::{METADATA_FOLDER, ReferenceModel, health::NodeHealth},
     places,
     time::SimTime,
 };
@@ -24,18 +24,18 @@ impl Checker for Exemptions {
         "Exemptions"
     }
 
-    fn judge(&mut self, ghost: &Ghost, verdict: &mut Verdict<'_>) {
-        for place in ghost.places().all() {
-            if !ghost.must_have_leader(place) {
+    fn judge(&mut self, model: &ReferenceModel, verdict: &mut Verdict<'_>) {
+        for place in model.places().all() {
+            if !model.must_have_leader(place) {
                 verdict.allow("partition without enough intact live replicas to elect a leader");
             }
-            if (0..ghost.nodes()).any(|node| ghost.is_stranded(node, place)) {
+            if (0..model.nodes()).any(|node| model.is_stranded(node, place)) {
                 verdict.allow("replica keeps records that left the log beyond the fault budget");
             }
         }
     }
 
-    fn see(&mut self, ghost: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
+    fn see(&mut self, model: &ReferenceModel, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
         match *seen {
             Seen::Event {
                 node,
@@ -46,7 +46,7 @@ impl Checker for Exemptions {
                         file,
                         ..
                     },
-            } => match offline_cause(ghost, node, partition, *reason, verdict.at()) {
+            } => match offline_cause(model, node, partition, *reason, verdict.at()) {
                 Some(cause) => verdict.allow(cause),
                 None => verdict.fail(
                     "a replica goes offline only after an injected disk fault",
@@ -54,10 +54,10 @@ impl Checker for Exemptions {
                 ),
             },
             Seen::Node { node, change, .. } => match change {
-                NodeChange::GaveUp(message) if failed_to_replay(ghost.health.of(node), message) => {
+                NodeChange::GaveUp(message) if failed_to_replay(model.health.of(node), message) => {
                     verdict.allow("exit after an injected I/O error in the journal's replay")
                 }
-                NodeChange::GaveUp(message) => match exit_cause(ghost, node, verdict) {
+                NodeChange::GaveUp(message) => match exit_cause(model, node, verdict) {
                     Some(cause) => verdict.allow(cause),
                     None => verdict.fail(
                         "a broker exits only after an injected fault",
@@ -83,8 +83,8 @@ impl Checker for Exemptions {
 }
 
 /// Returns the corrupted files of a node that a broker cannot rebuild.
-fn corrupted(ghost: &Ghost, node: usize) -> impl Iterator<Item = &String> {
-    let paths = ghost.health.of(node).corrupted.iter();
+fn corrupted(model: &ReferenceModel, node: usize) -> impl Iterator<Item = &String> {
+    let paths = model.health.of(node).corrupted.iter();
     paths.filter(|path| !is_rebuilt(path))
 }
 
@@ -107,7 +107,7 @@ pub(crate) fn is_rebuilt(path: &str) -> bool {
 }
 
 fn offline_cause(
-    ghost: &Ghost,
+    model: &ReferenceModel,
     node: usize,
     partition: &TopicPartition,
     reason: OfflineReason,
@@ -115,12 +115,12 @@ fn offline_cause(
 ) -> Option<&'static str> {
     let directory = places::folder(partition);
     let concerns = |path: &String| path.split('/').next() == Some(&directory);
-    if ghost.has_lied(node) || corrupted(ghost, node).any(concerns) {
+    if model.has_lied(node) || corrupted(model, node).any(concerns) {
         return Some("replica offline after injected corruption");
     }
     // A failed fsync may take bytes out of the page cache, which then look corrupt.
-    let fits = matches!(reason, OfflineReason::Fault(_)) || ghost.has_lost_dirty_pages(node);
-    (fits && ghost.health.of(node).has_io_error(Some(&directory), now))
+    let fits = matches!(reason, OfflineReason::Fault(_)) || model.has_lost_dirty_pages(node);
+    (fits && model.health.of(node).has_io_error(Some(&directory), now))
         .then_some("replica offline after an injected I/O error")
 }
 
@@ -131,8 +131,8 @@ fn failed_to_replay(health: &NodeHealth, message: &str) -> bool {
     directory.is_some_and(|(directory, _)| health.had_io_error_in(directory))
 }
 
-fn exit_cause(ghost: &Ghost, node: usize, verdict: &Verdict<'_>) -> Option<&'static str> {
-    let health = ghost.health.of(node);
+fn exit_cause(model: &ReferenceModel, node: usize, verdict: &Verdict<'_>) -> Option<&'static str> {
+    let health = model.health.of(node);
     let timeout = health.millis("initial.broker.registration.timeout.ms", 60_000);
     // A corrupt file of a topic only takes its replica offline, and a metadata log that a quorum can replace is fetched again.
     let is_fatal = |path: &String| {
@@ -140,9 +140,9 @@ fn exit_cause(ghost: &Ghost, node: usize, verdict: &Verdict<'_>) -> Option<&'sta
     };
     if health.has_io_error(None, verdict.at()) {
         Some("exit after an injected I/O error")
-    } else if ghost.has_lied(node) || corrupted(ghost, node).any(is_fatal) {
+    } else if model.has_lied(node) || corrupted(model, node).any(is_fatal) {
         Some("exit after injected corruption")
-    } else if (0..ghost.nodes()).any(|node| ghost.is_double(node)) {
+    } else if (0..model.nodes()).any(|node| model.is_double(node)) {
         Some("exit over a duplicate node id")
     } else {
         // Its clock may run 10 % fast.
@@ -150,7 +150,7 @@ fn exit_cause(ghost: &Ghost, node: usize, verdict: &Verdict<'_>) -> Option<&'sta
             .starting_since
             .is_some_and(|since| since.plus_millis(timeout * 9 / 10) < verdict.at());
         let was_hindered =
-            verdict.at() < can_register_since(ghost, node).plus_millis(REGISTRATION_MS);
+            verdict.at() < can_register_since(model, node).plus_millis(REGISTRATION_MS);
         (is_overdue && was_hindered).then_some("exit after the registration timeout")
     }
 }
@@ -159,13 +159,13 @@ fn exit_cause(ghost: &Ghost, node: usize, verdict: &Verdict<'_>) -> Option<&'sta
 const REGISTRATION_MS: u64 = 30_000;
 
 /// Returns since when a majority of the voters runs, and no fault has hit a voter or the node.
-fn can_register_since(ghost: &Ghost, node: usize) -> SimTime {
-    let health = |node| ghost.health.of(node);
-    let voters = || (0..ghost.nodes()).filter(|voter| ghost.is_voter(*voter));
+fn can_register_since(model: &ReferenceModel, node: usize) -> SimTime {
+    let health = |node| model.health.of(node);
+    let voters = || (0..model.nodes()).filter(|voter| model.is_voter(*voter));
     let running = voters().filter(|voter| {
-        (*voter == node || health(*voter).down_since.is_none()) && !ghost.is_beyond(*voter)
+        (*voter == node || health(*voter).down_since.is_none()) && !model.is_beyond(*voter)
     });
-    if running.count() < ghost.majority() {
+    if running.count() < model.majority() {
         return SimTime::NEVER;
     }
     voters()
@@ -181,18 +181,18 @@ fn can_register_since(ghost: &Ghost, node: usize) -> SimTime {
 
 /// Fails the run with an audit's wrong result, unless an injected fault hit the data behind it.
 pub(super) fn judge_mismatch(
-    ghost: &Ghost,
+    model: &ReferenceModel,
     mismatch: &Mismatch,
     cause: Option<&Cause<'_>>,
     verdict: &mut Verdict<'_>,
 ) {
-    let places = ghost.places();
+    let places = model.places();
     let was_hit = |place| {
-        ghost.is_corrupt_everywhere(place)
-            || !ghost.is_strict()
-                && cause.is_some_and(|cause| ghost.is_corrupt_on(cause.node, place))
+        model.is_corrupt_everywhere(place)
+            || !model.is_strict()
+                && cause.is_some_and(|cause| model.is_corrupt_on(cause.node, place))
             || places.is_gone(place)
-            || ghost.lost_since(place, mismatch.since).is_some()
+            || model.lost_since(place, mismatch.since).is_some()
     };
 
     match mismatch.basis {
@@ -213,7 +213,7 @@ pub(super) fn judge_mismatch(
         ),
 
         // These topics have min ISR 2, or one replica.
-        Basis::Compacted if ghost.has_exceeded_one_disk() => {
+        Basis::Compacted if model.has_exceeded_one_disk() => {
             verdict.allow("audit of a log that lost records meanwhile")
         }
         Basis::Nothing | Basis::OffsetsTopic | Basis::Compacted => {
@@ -232,7 +232,7 @@ mod tests {
             Findings, Moment,
             bench::{Bench, partition},
         },
-        disk::DamageDone,
+        disk::CorruptionSite,
         history::Places,
         plan::{Fault, OpKind},
     };
@@ -245,7 +245,7 @@ mod tests {
             ("t-0/0.index", false),
         ] {
             let mut bench = Bench::new(Exemptions, true);
-            bench.node(NodeChange::Damaged(&DamageDone {
+            bench.node(NodeChange::Damaged(&CorruptionSite {
                 path: path.to_owned(),
                 at: 0,
             }));
@@ -261,8 +261,8 @@ mod tests {
 
     #[test]
     fn a_write_error_excuses_only_its_partition_and_not_for_long() {
-        let mut ghost = Ghost::new(Places::default(), &[]);
-        let health = ghost.health.of_mut(0);
+        let mut model = ReferenceModel::new(Places::default(), &[]);
+        let health = model.health.of_mut(0);
         health.see_io_error(SimTime::START, OpKind::Write, "t-0/0.log");
         for (directory, millis, expected) in [
             (Some("t-0"), 1, true),
@@ -299,9 +299,9 @@ mod tests {
     #[test]
     fn a_registration_timeout_needs_a_recent_fault() {
         for (for_ms, is_excused) in [(1_000, false), (50_000, true)] {
-            let mut ghost = Ghost::new(Places::default(), &[]);
-            ghost.health.of_mut(0).starting_since = Some(SimTime::START);
-            ghost
+            let mut model = ReferenceModel::new(Places::default(), &[]);
+            model.health.of_mut(0).starting_since = Some(SimTime::START);
+            model
                 .health
                 .see_fault(SimTime::START, &Fault::Pause { node: 0, for_ms });
             let moment = Moment {
@@ -309,7 +309,7 @@ mod tests {
                 step: 0,
             };
             let cause = exit_cause(
-                &ghost,
+                &model,
                 0,
                 &Verdict::new("", moment, &mut Findings::default()),
             );

@@ -6,8 +6,8 @@ use seedlog_core::event::Event;
 
 use super::{Checker, Seen, Verdict};
 use crate::{
-    ghost::{Ghost, METADATA_FOLDER},
     history::Place,
+    model::{METADATA_FOLDER, ReferenceModel},
     time::SimTime,
 };
 
@@ -29,14 +29,14 @@ impl Checker for FailedDisk {
         "FailedDisk"
     }
 
-    fn see(&mut self, ghost: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
+    fn see(&mut self, model: &ReferenceModel, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
         let now = verdict.at();
         match *seen {
             Seen::Event {
                 node,
                 event: Event::DiskStalled { .. },
             } => {
-                let health = ghost.health.of(node);
+                let health = model.health.of(node);
                 let until = health.disk.last_hung_until();
                 if until
                     .is_none_or(|until| until.max(health.paused_until).plus_millis(LATE_MS) < now)
@@ -48,8 +48,8 @@ impl Checker for FailedDisk {
                 }
             }
             Seen::Probe { node, probe, .. } => {
-                let leads = probe.quorum.leader.and_then(|id| ghost.node(id)) == Some(node);
-                if leads && let Some(since) = overdue_since(ghost, node, METADATA_FOLDER, now) {
+                let leads = probe.quorum.leader.and_then(|id| model.node(id)) == Some(node);
+                if leads && let Some(since) = overdue_since(model, node, METADATA_FOLDER, now) {
                     verdict.fail(
                         "a node whose disk has failed gives up the lead of the quorum",
                         format!("broker {} leads; its disk fails since {since}", node + 1),
@@ -57,7 +57,7 @@ impl Checker for FailedDisk {
                 }
                 if now >= self.next_sample {
                     self.next_sample = now.plus_millis(SAMPLE_MS);
-                    self.sample(ghost, verdict);
+                    self.sample(model, verdict);
                 }
             }
             _ => {}
@@ -66,22 +66,22 @@ impl Checker for FailedDisk {
 }
 
 impl FailedDisk {
-    fn sample(&mut self, ghost: &Ghost, verdict: &mut Verdict<'_>) {
+    fn sample(&mut self, model: &ReferenceModel, verdict: &mut Verdict<'_>) {
         let (now, before) = (verdict.at(), std::mem::take(&mut self.relied_on));
-        for place in ghost
+        for place in model
             .places()
             .all()
-            .filter(|it| !ghost.places().is_gone(*it))
+            .filter(|it| !model.places().is_gone(*it))
         {
-            let Some(state) = ghost.committed_state(place).filter(|it| it.isr.len() > 1) else {
+            let Some(state) = model.committed_state(place).filter(|it| it.isr.len() > 1) else {
                 continue;
             };
-            let directory = ghost.places().folder(place);
-            for node in state.isr.iter().filter_map(|id| ghost.node(*id)) {
+            let directory = model.places().folder(place);
+            for node in state.isr.iter().filter_map(|id| model.node(*id)) {
                 let shared = before.get(&(node, place)).copied().unwrap_or(now);
                 self.relied_on.insert((node, place), shared);
                 if shared.plus_millis(BOUND_MS) < now
-                    && let Some(since) = overdue_since(ghost, node, &directory, now)
+                    && let Some(since) = overdue_since(model, node, &directory, now)
                 {
                     verdict.fail(
                         "a replica whose disk has failed leaves the ISR to the others",
@@ -97,12 +97,17 @@ impl FailedDisk {
 }
 
 /// Returns since when a node's disk has been failing a log, if the other nodes, with a majority, have had the time to take over.
-fn overdue_since(ghost: &Ghost, node: usize, directory: &str, now: SimTime) -> Option<SimTime> {
-    let health = ghost.health.of(node);
+fn overdue_since(
+    model: &ReferenceModel,
+    node: usize,
+    directory: &str,
+    now: SimTime,
+) -> Option<SimTime> {
+    let health = model.health.of(node);
     let failing = health.disk.failing_since(directory, now)?;
-    let others = (0..ghost.nodes()).filter(|other| *other != node);
+    let others = (0..model.nodes()).filter(|other| *other != node);
     let since = others
-        .map(|other| ghost.health.of(other).healthy_since())
+        .map(|other| model.health.of(other).healthy_since())
         .fold(failing.max(health.responsive_since()), SimTime::max);
-    (since.plus_millis(BOUND_MS) < now && ghost.has_quorum_without(node)).then_some(failing)
+    (since.plus_millis(BOUND_MS) < now && model.has_quorum_without(node)).then_some(failing)
 }

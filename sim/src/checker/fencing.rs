@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use seedlog_core::{event::Event, ids::Epoch, protocol::ErrorCode};
 
 use super::{Check, Checker, Seen, Verdict};
-use crate::{ghost::Ghost, history::Place};
+use crate::{history::Place, model::ReferenceModel};
 
 #[derive(Debug, Default)]
 pub(super) struct Fencing {
@@ -19,7 +19,7 @@ impl Checker for Fencing {
         "ElectionSafety"
     }
 
-    fn see(&mut self, model: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
+    fn see(&mut self, model: &ReferenceModel, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
         if let Seen::Event { node, event } = *seen
             && let Event::BecameLeader {
                 partition, epoch, ..
@@ -49,7 +49,7 @@ impl Checker for Fencing {
 impl Fencing {
     fn check(
         &mut self,
-        model: &Ghost,
+        model: &ReferenceModel,
         (node, place, epoch): (usize, Place, Epoch),
         event: &Event,
     ) -> Check {

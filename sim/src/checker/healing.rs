@@ -4,7 +4,7 @@
 use seedlog_core::{event::Event, ids::NodeId};
 
 use super::{Checker, Seen, Verdict};
-use crate::{ghost::Ghost, history::Place, time::SimTime};
+use crate::{history::Place, model::ReferenceModel, time::SimTime};
 
 /// Covers a refusal that is still on its way when its fault ends.
 const REFUSAL_DELAY_MS: u64 = 10_000;
@@ -24,14 +24,14 @@ impl Checker for Healing {
         true
     }
 
-    fn see(&mut self, ghost: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
+    fn see(&mut self, model: &ReferenceModel, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
         match *seen {
             Seen::Event {
                 node,
                 event: Event::NodeDown { node: id },
-            } if ghost
+            } if model
                 .node(*id)
-                .is_some_and(|peer| !may_look_dead(ghost, node, peer, verdict.at())) =>
+                .is_some_and(|peer| !may_look_dead(model, node, peer, verdict.at())) =>
             {
                 verdict.fail(
                     "a node that accepts connections is not declared dead",
@@ -43,14 +43,14 @@ impl Checker for Healing {
                 event: Event::ReplicaSetAside { partition, .. },
             } => {
                 self.set_aside
-                    .extend(ghost.places().place(partition).map(|place| (node, place)));
+                    .extend(model.places().place(partition).map(|place| (node, place)));
             }
             Seen::Probe { node, probe, .. } => {
-                let has = |ids: &[NodeId]| ids.iter().any(|id| ghost.node(*id) == Some(node));
+                let has = |ids: &[NodeId]| ids.iter().any(|id| model.node(*id) == Some(node));
                 let mut fail = |guarantee, place| {
                     let (name, state) = (
-                        ghost.places().partition(place),
-                        ghost.committed_state(place),
+                        model.places().partition(place),
+                        model.committed_state(place),
                     );
                     verdict.fail(
                         guarantee,
@@ -58,7 +58,7 @@ impl Checker for Healing {
                     );
                 };
                 for (_, place) in self.set_aside.extract_if(.., |(by, _)| *by == node) {
-                    if ghost
+                    if model
                         .committed_state(place)
                         .is_some_and(|it| has(&it.isr) || has(&it.elr) || has(&it.last_known_elr))
                     {
@@ -73,8 +73,8 @@ impl Checker for Healing {
                     .iter()
                     .filter_map(|replica| replica.place.filter(|_| replica.offline))
                 {
-                    if ghost.is_listed_offline(node, place)
-                        && ghost
+                    if model.is_listed_offline(node, place)
+                        && model
                             .committed_state(place)
                             .is_some_and(|it| has(&it.isr) || has(&it.elr))
                     {
@@ -91,8 +91,8 @@ impl Checker for Healing {
 }
 
 /// A second reset may hit the reconnect, which then looks refused.
-fn may_look_dead(ghost: &Ghost, observer: usize, peer: usize, now: SimTime) -> bool {
-    let (observer, peer) = (ghost.health.of(observer), ghost.health.of(peer));
+fn may_look_dead(model: &ReferenceModel, observer: usize, peer: usize, now: SimTime) -> bool {
+    let (observer, peer) = (model.health.of(observer), model.health.of(peer));
     let healed = peer.healthy_since().max(observer.undisturbed_since());
     (peer.has_refused || peer.resets + observer.resets > 1)
         && now <= healed.plus_millis(REFUSAL_DELAY_MS)

@@ -7,8 +7,8 @@ use seedlog_core::ids::Epoch;
 use super::{Checker, NodeChange, Seen, Verdict};
 use crate::{
     batch::{SeenRecord, ValueId},
-    ghost::Ghost,
     history::{Acks, Note, Outcome, Place},
+    model::ReferenceModel,
     time::SimTime,
 };
 
@@ -21,12 +21,12 @@ pub(super) struct InconsistentOffsets {
 struct Binding {
     value: ValueId,
     since: SimTime,
-    voucher: Voucher,
+    evidence: Evidence,
 }
 
 /// The evidence that binds an offset to a value.
 #[derive(Clone, Copy, Debug)]
-enum Voucher {
+enum Evidence {
     /// An `acks=all` acknowledgement.
     All,
     /// An `acks=1` acknowledgement from the leader of this epoch.
@@ -36,11 +36,11 @@ enum Voucher {
 }
 
 impl Binding {
-    fn may_go(&self, ghost: &Ghost, (place, offset): (Place, i64)) -> bool {
-        let excuse = match self.voucher {
-            Voucher::All => ghost.excuse(place, offset, self.since),
-            Voucher::Leader(epoch) => ghost.excuse_of_leader(place, offset, self.since, epoch),
-            Voucher::Record(record) => ghost.excuse_of_record(place, &record, self.since),
+    fn may_go(&self, model: &ReferenceModel, (place, offset): (Place, i64)) -> bool {
+        let excuse = match self.evidence {
+            Evidence::All => model.excuse(place, offset, self.since),
+            Evidence::Leader(epoch) => model.excuse_of_leader(place, offset, self.since, epoch),
+            Evidence::Record(record) => model.excuse_of_record(place, &record, self.since),
         };
         excuse.is_some()
     }
@@ -49,7 +49,7 @@ impl Binding {
 impl InconsistentOffsets {
     fn bind(
         &mut self,
-        ghost: &Ghost,
+        model: &ReferenceModel,
         (place, offset): (Place, i64),
         now: Binding,
         verdict: &mut Verdict<'_>,
@@ -59,33 +59,34 @@ impl InconsistentOffsets {
             return;
         };
         if before.value == now.value {
-            if let (Voucher::Record(first), Voucher::Record(again)) = (before.voucher, now.voucher)
+            if let (Evidence::Record(first), Evidence::Record(again)) =
+                (before.evidence, now.evidence)
             {
                 if first != again
-                    && !before.may_go(ghost, (place, offset))
-                    && !now.may_go(ghost, (place, offset))
+                    && !before.may_go(model, (place, offset))
+                    && !now.may_go(model, (place, offset))
                 {
                     let seen = format!(
                         "{}: {again:?} after {first:?}",
-                        ghost.places().partition(place)
+                        model.places().partition(place)
                     );
                     verdict
                         .named("ReadRepeat")
                         .fail("a record keeps its timestamp and leader epoch", seen);
                 }
-            } else if !matches!(now.voucher, Voucher::Record(_))
-                && !matches!(before.voucher, Voucher::Leader(_))
+            } else if !matches!(now.evidence, Evidence::Record(_))
+                && !matches!(before.evidence, Evidence::Leader(_))
             {
                 // A late acknowledgement must not weaken what a read has established.
                 self.bound.insert((place, offset), before);
             }
             return;
         }
-        if before.may_go(ghost, (place, offset)) {
+        if before.may_go(model, (place, offset)) {
             verdict.allow("offset used again after an allowed loss");
             return;
         }
-        if now.may_go(ghost, (place, offset)) {
+        if now.may_go(model, (place, offset)) {
             verdict.allow("offset of a deposed leader that was used before");
             self.bound.insert((place, offset), before);
             return;
@@ -94,7 +95,7 @@ impl InconsistentOffsets {
         verdict.fail(
             format!(
                 "offset {offset} of {} holds {} (seen at {})",
-                ghost.places().partition(place),
+                model.places().partition(place),
                 before.value,
                 before.since
             ),
@@ -106,7 +107,7 @@ impl InconsistentOffsets {
 impl InconsistentOffsets {
     fn read(
         &mut self,
-        ghost: &Ghost,
+        model: &ReferenceModel,
         place: Place,
         records: &[SeenRecord],
         (left, node): (SimTime, Option<usize>),
@@ -118,12 +119,12 @@ impl InconsistentOffsets {
                     let now = Binding {
                         value,
                         since: left,
-                        voucher: Voucher::Record(*record),
+                        evidence: Evidence::Record(*record),
                     };
-                    self.bind(ghost, (place, record.offset), now, verdict);
+                    self.bind(model, (place, record.offset), now, verdict);
                 }
-                None if !ghost.is_strict()
-                    && node.is_some_and(|node| ghost.is_corrupt_on(node, place)) =>
+                None if !model.is_strict()
+                    && node.is_some_and(|node| model.is_corrupt_on(node, place)) =>
                 {
                     verdict.allow("damaged bytes, which a reader's checksum finds");
                 }
@@ -132,7 +133,7 @@ impl InconsistentOffsets {
                     format!(
                         "unreadable record at offset {} of {}",
                         record.offset,
-                        ghost.places().partition(place)
+                        model.places().partition(place)
                     ),
                 ),
             }
@@ -145,7 +146,7 @@ impl Checker for InconsistentOffsets {
         "inconsistent-offsets"
     }
 
-    fn see(&mut self, ghost: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
+    fn see(&mut self, model: &ReferenceModel, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
         match seen {
             Seen::Note {
                 note:
@@ -157,21 +158,21 @@ impl Checker for InconsistentOffsets {
                 ..
             } => {
                 let left = cause.map_or(verdict.at(), |cause| cause.left);
-                if let Some(write) = ghost.write(*write) {
+                if let Some(write) = model.write(*write) {
                     let is_leaders =
-                        write.acks == Acks::Leader && ghost.promise(write.place).copies > 1;
-                    let voucher = if is_leaders {
-                        Voucher::Leader(write.acked_in)
+                        write.acks == Acks::Leader && model.promise(write.place).copies > 1;
+                    let evidence = if is_leaders {
+                        Evidence::Leader(write.acked_in)
                     } else {
-                        Voucher::All
+                        Evidence::All
                     };
                     for (offset, value) in (acked.base..).zip(write.values.iter()) {
                         let now = Binding {
                             value,
                             since: left,
-                            voucher,
+                            evidence,
                         };
-                        self.bind(ghost, (write.place, offset), now, verdict);
+                        self.bind(model, (write.place, offset), now, verdict);
                     }
                 }
             }
@@ -182,7 +183,7 @@ impl Checker for InconsistentOffsets {
             } => {
                 let left = cause.map_or(verdict.at(), |cause| cause.left);
                 self.read(
-                    ghost,
+                    model,
                     *place,
                     records,
                     (left, cause.map(|it| it.node)),
@@ -202,8 +203,8 @@ impl Checker for InconsistentOffsets {
                 ..
             } => {
                 self.bound.retain(|(place, offset), _| {
-                    let lost = ghost.lost_unsynced(*place);
-                    ghost.is_durable(*place) || lost.is_none_or(|lost| lost > *offset)
+                    let lost = model.lost_unsynced(*place);
+                    model.is_durable(*place) || lost.is_none_or(|lost| lost > *offset)
                 });
             }
             _ => {}

@@ -8,15 +8,15 @@ use seedlog_core::ids::Epoch;
 
 use super::{Cause, Check, Checker, Seen, Verdict};
 use crate::{
-    ghost::Ghost,
     history::{Acks, Note, Outcome, Place, WriteId},
+    model::ReferenceModel,
     time::SimTime,
 };
 
 #[derive(Debug, Default)]
 pub(super) struct LogBounds {
     /// When a client first saw each higher offset.
-    heard: BTreeMap<(Place, Bound, Epoch), Vec<(SimTime, i64)>>,
+    observed: BTreeMap<(Place, Bound, Epoch), Vec<(SimTime, i64)>>,
     /// When the losses of a sole broker were last applied to these offsets.
     losses_read: BTreeMap<Place, SimTime>,
 }
@@ -33,7 +33,7 @@ impl Checker for LogBounds {
         "HWMonotonicView"
     }
 
-    fn see(&mut self, model: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
+    fn see(&mut self, model: &ReferenceModel, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
         if let Seen::Note { note, cause, .. } = seen {
             let result = self.check(model, note, cause.as_ref(), verdict.at());
             verdict.check(result);
@@ -44,7 +44,7 @@ impl Checker for LogBounds {
 impl LogBounds {
     fn check(
         &mut self,
-        model: &Ghost,
+        model: &ReferenceModel,
         note: &Note,
         cause: Option<&Cause<'_>>,
         now: SimTime,
@@ -79,7 +79,7 @@ impl LogBounds {
                 write,
                 outcome: Outcome::Ok(_),
             } => {
-                self.hear_acknowledgement(model, write, cause, now);
+                self.record_acknowledgement(model, write, cause, now);
                 return Ok(());
             }
             _ => return Ok(()),
@@ -107,23 +107,28 @@ impl LogBounds {
             } else {
                 "HWMonotonicView"
             };
-            for (_, heard) in self
-                .heard
+            for (_, observed) in self
+                .observed
                 .range((place, bound, first)..=(place, bound, epoch))
             {
-                let before = heard.partition_point(|(at, _)| at.as_nanos() < sent);
-                let (at, known) = heard[..before].last().copied().unwrap_or_default();
+                let before = observed.partition_point(|(at, _)| at.as_nanos() < sent);
+                let (at, known) = observed[..before].last().copied().unwrap_or_default();
                 ensure!(offset >= known, name: "the start and the end of a log do not go back",
                     "{}: {offset} in epoch {epoch}, but {bound:?} was {known} at {at}", model.places().partition(place));
             }
-            self.hear((place, bound, epoch), now, offset);
+            self.record((place, bound, epoch), now, offset);
         }
         Ok(())
     }
 
     /// A sole broker need not start an epoch after an allowed loss, so its known ends fall to the first lost offset. Returns
     /// whether the response is newer than every loss.
-    fn forget_lost(&mut self, model: &Ghost, place: Place, cause: Option<&Cause<'_>>) -> bool {
+    fn forget_lost(
+        &mut self,
+        model: &ReferenceModel,
+        place: Place,
+        cause: Option<&Cause<'_>>,
+    ) -> bool {
         let Some(left) = cause
             .map(|it| it.left)
             .filter(|it| model.lost_since(place, *it).is_none())
@@ -133,18 +138,18 @@ impl LogBounds {
         let since = self.losses_read.insert(place, left).unwrap_or_default();
         if let Some(lost) = model.lost_since(place, since) {
             let ends = self
-                .heard
+                .observed
                 .iter_mut()
                 .filter(|(key, _)| key.0 == place && key.1 != Bound::Start);
-            ends.flat_map(|(_, heard)| heard)
+            ends.flat_map(|(_, observed)| observed)
                 .for_each(|(_, end)| *end = lost.min(*end));
         }
         true
     }
 
-    fn hear_acknowledgement(
+    fn record_acknowledgement(
         &mut self,
-        model: &Ghost,
+        model: &ReferenceModel,
         id: WriteId,
         cause: Option<&Cause<'_>>,
         now: SimTime,
@@ -155,24 +160,24 @@ impl LogBounds {
             && (model.nodes() > 1 || self.forget_lost(model, write.place, cause))
         {
             let end = acked.base + i64::from(write.values.count);
-            self.hear((write.place, Bound::Acknowledged, epoch), now, end);
+            self.record((write.place, Bound::Acknowledged, epoch), now, end);
         }
     }
 
-    fn hear(&mut self, key: (Place, Bound, Epoch), at: SimTime, offset: i64) {
-        let heard = self.heard.entry(key).or_default();
-        if heard.last().is_none_or(|(_, highest)| offset > *highest) {
-            heard.push((at, offset));
+    fn record(&mut self, key: (Place, Bound, Epoch), at: SimTime, offset: i64) {
+        let observed = self.observed.entry(key).or_default();
+        if observed.last().is_none_or(|(_, highest)| offset > *highest) {
+            observed.push((at, offset));
         }
     }
 }
 
-fn leader_epoch(model: &Ghost, place: Place, cause: Option<&Cause<'_>>) -> Option<Epoch> {
+fn leader_epoch(model: &ReferenceModel, place: Place, cause: Option<&Cause<'_>>) -> Option<Epoch> {
     model.leadership(cause?.node, place, cause?.left)
 }
 
 /// Whether a node that responded as a leader has a successor by now.
-pub(super) fn is_deposed(model: &Ghost, place: Place, cause: &Cause<'_>) -> bool {
+pub(super) fn is_deposed(model: &ReferenceModel, place: Place, cause: &Cause<'_>) -> bool {
     let mut replicas = model.copies(place).values();
     leader_epoch(model, place, Some(cause)).is_some_and(|epoch| replicas.any(|it| it.epoch > epoch))
 }

@@ -1,7 +1,7 @@
 //! LogStart: no replica deletes more than retention or a DeleteRecords request allows.
 
 use super::{Checker, Seen, Verdict};
-use crate::ghost::Ghost;
+use crate::model::ReferenceModel;
 
 #[derive(Debug)]
 pub(super) struct LogStart;
@@ -15,14 +15,14 @@ impl Checker for LogStart {
         true
     }
 
-    fn see(&mut self, ghost: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
+    fn see(&mut self, model: &ReferenceModel, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
         let Seen::Probe { node, probe, .. } = seen else {
             return;
         };
         for replica in probe.partitions.iter().filter(|replica| !replica.offline) {
             if let Some(place) = replica.place
-                && replica.start > ghost.deletable(place)
-                && !ghost.is_beyond_any()
+                && replica.start > model.deletable(place)
+                && !model.is_beyond_any()
             {
                 verdict.fail(
                     "records are deleted only by retention or DeleteRecords",
@@ -31,7 +31,7 @@ impl Checker for LogStart {
                         replica.partition,
                         replica.start,
                         node + 1,
-                        ghost.deletable(place)
+                        model.deletable(place)
                     ),
                 );
             }

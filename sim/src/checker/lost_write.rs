@@ -2,13 +2,13 @@
 
 use super::{Checker, Seen, Verdict};
 use crate::{
-    ghost::{Copy, Excuse, Ghost, Write},
     history::{Acks, Place, WriteId},
+    model::{Excuse, ReferenceModel, ReplicaState, Write},
 };
 
 /// Returns the exemption for corruption above the checkpointed flushed offset. `replicated` guarantees no fsync.
-pub(super) fn past_mark(ghost: &Ghost, place: Place) -> &'static str {
-    if ghost.is_durable(place) {
+pub(super) fn past_checkpoint(model: &ReferenceModel, place: Place) -> &'static str {
+    if model.is_durable(place) {
         "durable record gone bad past the synced mark"
     } else {
         "unsynced record gone bad"
@@ -23,44 +23,44 @@ impl Checker for LostWrite {
         "lost-write"
     }
 
-    fn see(&mut self, _ghost: &Ghost, _seen: &Seen<'_>, _verdict: &mut Verdict<'_>) {}
+    fn see(&mut self, _model: &ReferenceModel, _seen: &Seen<'_>, _verdict: &mut Verdict<'_>) {}
 
-    fn judge(&mut self, ghost: &Ghost, verdict: &mut Verdict<'_>) {
-        for (id, write) in ghost.writes() {
+    fn judge(&mut self, model: &ReferenceModel, verdict: &mut Verdict<'_>) {
+        for (id, write) in model.writes() {
             let name = if write.acks == Acks::All {
                 "lost-write"
             } else {
                 "loss-budget"
             };
-            find(ghost, id, write, &mut verdict.named(name));
+            find(model, id, write, &mut verdict.named(name));
         }
     }
 }
 
 /// Whether a leader still has a record that it cannot commit because too few replicas remain.
-fn waits(ghost: &Ghost, place: Place, offset: i64) -> bool {
-    let bounds = ghost.drained_bounds(place);
-    let has = |copy: &Copy| copy.runs && copy.leads && copy.end > offset;
-    !ghost.can_go_on(place)
+fn waits(model: &ReferenceModel, place: Place, offset: i64) -> bool {
+    let bounds = model.drained_bounds(place);
+    let has = |replica: &ReplicaState| replica.runs && replica.leads && replica.end > offset;
+    !model.can_go_on(place)
         && bounds.is_none_or(|(_, end)| offset >= end)
-        && ghost.copies(place).values().any(has)
+        && model.copies(place).values().any(has)
 }
 
 /// Whether a fault that outlasts the run kept the drain from a record. A replicated one must still be on a disk.
-fn is_unreadable(ghost: &Ghost, write: &Write, offset: i64) -> bool {
+fn is_unreadable(model: &ReferenceModel, write: &Write, offset: i64) -> bool {
     let place = write.place;
-    let is_replicated = write.acks == Acks::All && ghost.promise(place).copies > 1;
-    ghost.drained_bounds(place).is_none()
-        && (!ghost.can_go_on(place) || ghost.is_offline(place))
+    let is_replicated = write.acks == Acks::All && model.promise(place).copies > 1;
+    model.drained_bounds(place).is_none()
+        && (!model.can_go_on(place) || model.is_offline(place))
         && (!is_replicated
-            || ghost
+            || model
                 .copies(place)
                 .values()
-                .any(|copy| copy.safe.written > offset))
+                .any(|replica| replica.safe.written > offset))
 }
 
 /// Reports the values of an acknowledged write that are missing from the drain without an exemption.
-fn find(model: &Ghost, id: WriteId, write: &Write, verdict: &mut Verdict<'_>) {
+fn find(model: &ReferenceModel, id: WriteId, write: &Write, verdict: &mut Verdict<'_>) {
     let Some((acked, at)) = write.acked else {
         return;
     };
@@ -78,7 +78,7 @@ fn find(model: &Ghost, id: WriteId, write: &Write, verdict: &mut Verdict<'_>) {
             Some(Excuse::Unsynced) => verdict.allow("unsynced record lost by power loss"),
             Some(Excuse::Trimmed) => verdict.allow("record deleted by retention or DeleteRecords"),
             Some(Excuse::Damaged) => verdict.allow("record of a damaged partition"),
-            Some(Excuse::PastMark) => verdict.allow(past_mark(model, place)),
+            Some(Excuse::PastMark) => verdict.allow(past_checkpoint(model, place)),
             Some(Excuse::Beyond) => verdict.allow("record on a disk that broke every promise"),
             Some(Excuse::Failover) => {
                 verdict.allow("record of a deposed leader that nobody else had")
@@ -93,7 +93,7 @@ fn find(model: &Ghost, id: WriteId, write: &Write, verdict: &mut Verdict<'_>) {
             None if model.drained_bounds(place).is_none() => {
                 let copies = model.copies(place).iter();
                 let ends: Vec<_> = copies
-                    .map(|(node, copy)| (node + 1, copy.safe.written))
+                    .map(|(node, replica)| (node + 1, replica.safe.written))
                     .collect();
                 verdict.unknown(
                     "acknowledged values are found by the drain",
@@ -131,9 +131,9 @@ mod tests {
     use super::*;
     use crate::{
         checker::bench::{Bench, REPLICATED, log_of_epochs, sound},
-        disk::BatchMark,
-        ghost::Promise,
+        disk::StoredBatch,
         history::Place,
+        model::Guarantee,
         node::PartitionProbe,
     };
 
@@ -162,7 +162,7 @@ mod tests {
             let mut bench = Bench::new(LostWrite, durable);
             bench.write(1, Acks::All, 1);
             bench.ack(1, 0);
-            let lost = BatchMark {
+            let lost = StoredBatch {
                 base: 0,
                 last: 0,
                 leader_epoch: 0,
@@ -179,14 +179,14 @@ mod tests {
         }
     }
     #[test]
-    fn unclean_election_excuses_what_the_elected_copy_lacked_and_nothing_else() {
+    fn unclean_election_may_lose_only_records_that_the_new_leader_lacked() {
         for left in [5, 4] {
             let unclean = true;
-            let promise = Promise {
+            let guarantee = Guarantee {
                 unclean,
                 ..REPLICATED
             };
-            let mut bench = Bench::of(LostWrite, promise);
+            let mut bench = Bench::of(LostWrite, guarantee);
             bench.write(1, Acks::All, 10);
             log_of_epochs(&mut bench.disk, &[(0, 5, 0), (5, 10, 0)]);
             bench.probe(sound());

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use super::NodeChange;
 use crate::{
-    disk::{BatchMark, Disk},
-    ghost::{METADATA_FOLDER, marks_from},
+    disk::{Disk, StoredBatch},
+    model::{METADATA_FOLDER, marks_from},
     node::Probe,
 };
 
@@ -20,13 +20,13 @@ pub(super) struct Held {
 }
 
 impl Held {
-    const fn of(mark: &BatchMark) -> Self {
+    const fn of(batch: &StoredBatch) -> Self {
         Self {
-            base: mark.base,
-            last: mark.last,
-            epoch: mark.leader_epoch,
-            is_durable: mark.durable.is_some(),
-            digest: mark.digest,
+            base: batch.base,
+            last: batch.last,
+            epoch: batch.leader_epoch,
+            is_durable: batch.durable.is_some(),
+            digest: batch.digest,
         }
     }
 
@@ -53,14 +53,14 @@ impl Log {
         self.batches.truncate(durable.count());
         loop {
             let last = self.batches.last().copied();
-            let marks = marks_from(disk, METADATA_FOLDER, last.map_or(0, |held| held.base));
-            let mut marks = marks.iter().map(Held::of);
+            let batches = marks_from(disk, METADATA_FOLDER, last.map_or(0, |held| held.base));
+            let mut batches = batches.iter().map(Held::of);
             match last {
-                Some(last) if !marks.next().is_some_and(|mark| mark.is(&last)) => {
+                Some(last) if !batches.next().is_some_and(|batch| batch.is(&last)) => {
                     self.batches.pop();
                 }
                 _ => {
-                    self.batches.extend(marks);
+                    self.batches.extend(batches);
                     return;
                 }
             }

@@ -1,13 +1,13 @@
 //! Checks invariants against a reference model that the system under test never sees.
 //!
-//! Each checker consumes the event stream and has its own small state; [`Ghost`] holds the shared state. An outcome is ok, failed,
+//! Each checker consumes the event stream and has its own small state; [`ReferenceModel`] holds the shared state. An outcome is ok, failed,
 //! or unknown, which also fails the run. Exemptions are counted in [`Findings::allowed`].
 
 use std::{collections::BTreeMap, fmt};
 
 use seedlog_core::event::Event;
 
-pub use self::jury::Jury;
+pub use self::dispatch::Checkers;
 pub(crate) use self::{
     application::ApplicationCheckers,
     convergence::check_converged,
@@ -15,9 +15,9 @@ pub(crate) use self::{
     violation::{Check, Violation},
 };
 use crate::{
-    disk::{DamageDone, Disk, Loss},
-    ghost::{Ghost, LogView},
+    disk::{CorruptionSite, Disk, Loss},
     history::Note,
+    model::{LogView, ReferenceModel},
     node::Probe,
     time::SimTime,
 };
@@ -34,15 +34,14 @@ mod bounded_progress;
 mod commit_durable;
 mod config_safety;
 mod convergence;
+mod dispatch;
 mod duplicate;
 mod durability;
 mod exemptions;
 mod failed_disk;
 mod fencing;
 mod healing;
-mod identity_rule;
 mod inconsistent_offsets;
-mod jury;
 mod log_bounds;
 mod log_start;
 mod lost_write;
@@ -50,16 +49,21 @@ mod metadata_log;
 mod no_panic;
 mod poll_order;
 mod probe_diff;
-mod produce_answered;
 mod raft;
 mod recovery_oracle;
 mod rejoin;
 mod replicas;
+mod request_liveness;
 mod snapshot_content;
 mod snapshot_log;
 #[cfg(test)]
 mod tests;
+mod topic_identity;
 mod vote_once;
+
+// Released names.
+#[doc(hidden)]
+pub use self::Checkers as Jury;
 
 /// A phase of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -160,7 +164,7 @@ pub enum NodeChange<'a> {
     /// It panicked or looped forever.
     Panicked(&'a str),
     /// One of its files was corrupted.
-    Damaged(&'a DamageDone),
+    Damaged(&'a CorruptionSite),
     /// Its disk was replaced by an empty one.
     Wiped,
     /// Its disk acknowledged something that it did not do.
@@ -178,7 +182,7 @@ impl NodeChange<'_> {
     /// Whether the node returns with an empty metadata log and a new directory id.
     pub(crate) fn resets_voter(&self) -> bool {
         matches!(self, Self::Wiped)
-            || matches!(self, Self::Damaged(done) if done.path == crate::ghost::METADATA_FOLDER)
+            || matches!(self, Self::Damaged(done) if done.path == crate::model::METADATA_FOLDER)
     }
 
     const fn destroys_data(&self) -> bool {
@@ -234,14 +238,14 @@ pub trait Checker: fmt::Debug {
         false
     }
     /// Observes an event that the reference model has already applied.
-    fn see(&mut self, ghost: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>);
+    fn see(&mut self, model: &ReferenceModel, seen: &Seen<'_>, verdict: &mut Verdict<'_>);
     /// Looks at the disks of all nodes: after each [`Seen::Node`], after new metadata, and once per second.
-    fn see_disks(&mut self, ghost: &Ghost, disks: &[&Disk], verdict: &mut Verdict<'_>) {
-        let _ = (ghost, disks, verdict);
+    fn see_disks(&mut self, model: &ReferenceModel, disks: &[&Disk], verdict: &mut Verdict<'_>) {
+        let _ = (model, disks, verdict);
     }
     /// Judges the whole run, after the drain.
-    fn judge(&mut self, ghost: &Ghost, verdict: &mut Verdict<'_>) {
-        let _ = (ghost, verdict);
+    fn judge(&mut self, model: &ReferenceModel, verdict: &mut Verdict<'_>) {
+        let _ = (model, verdict);
     }
 }
 
@@ -317,7 +321,7 @@ impl<'a> Verdict<'a> {
     /// The guarantee could not be checked and no fault explains why. This fails the run.
     pub fn unknown(&mut self, promised: impl Into<String>, seen: impl Into<String>) {
         let finding = self.finding(promised.into(), seen.into());
-        if self.findings.unknown.len() < UNKNOWN_KEPT
+        if self.findings.unknown.len() < UNKNOWN_MAX
             && self.findings.unknown.last() != Some(&finding)
         {
             self.findings.failed.push(Finding {
@@ -356,7 +360,7 @@ pub fn all() -> Vec<Box<dyn Checker>> {
     vec![
         Box::new(no_panic::NoPanic),
         // First, because the other checkers depend on which topic the data belongs to.
-        Box::<identity_rule::IdentityRule>::default(),
+        Box::<topic_identity::TopicIdentity>::default(),
         Box::<commit_durable::CommitDurable>::default(),
         Box::<recovery_oracle::RecoveryOracle>::default(),
         Box::new(log_start::LogStart),
@@ -380,10 +384,10 @@ pub fn all() -> Vec<Box<dyn Checker>> {
         // A node that is down also fails ProduceAnswered, so the root cause is reported first.
         Box::<rejoin::Rejoin>::default(),
         Box::<convergence::Convergence>::default(),
-        Box::<produce_answered::ProduceAnswered>::default(),
+        Box::<request_liveness::RequestLiveness>::default(),
         Box::new(lost_write::LostWrite),
         Box::new(duplicate::Duplicate),
     ]
 }
 
-const UNKNOWN_KEPT: usize = 20;
+const UNKNOWN_MAX: usize = 20;

@@ -1,7 +1,7 @@
 //! NoPanic: no failed assertion, overflow or endless loop in a broker, and every response conforms to the protocol.
 
 use super::{Checker, NodeChange, Seen, Verdict};
-use crate::{ghost::Ghost, history::Note};
+use crate::{history::Note, model::ReferenceModel};
 
 #[derive(Debug)]
 pub(super) struct NoPanic;
@@ -11,7 +11,7 @@ impl Checker for NoPanic {
         "NoPanic"
     }
 
-    fn see(&mut self, _ghost: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
+    fn see(&mut self, _model: &ReferenceModel, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
         match seen {
             Seen::Node {
                 node,
@@ -49,7 +49,7 @@ mod tests {
     use crate::checker::bench::Bench;
 
     #[test]
-    fn panic_and_garbled_answer_are_rejected() {
+    fn panic_and_malformed_response_are_rejected() {
         let mut bench = Bench::new(NoPanic, true);
         bench.node(NodeChange::Started);
         bench.node(NodeChange::Crashed);

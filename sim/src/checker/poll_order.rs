@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use super::{Check, Checker, Phase, Seen, Verdict, log_bounds::is_deposed};
 use crate::{
     batch::SeenRecord,
-    ghost::Ghost,
     history::{Note, Place},
+    model::ReferenceModel,
 };
 
 #[derive(Debug, Default)]
@@ -24,7 +24,7 @@ impl Checker for PollOrder {
         "poll-skip"
     }
 
-    fn see(&mut self, model: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
+    fn see(&mut self, model: &ReferenceModel, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
         let Seen::Note {
             client,
             note,
@@ -70,7 +70,7 @@ impl Checker for PollOrder {
 impl PollOrder {
     fn check(
         &mut self,
-        model: &Ghost,
+        model: &ReferenceModel,
         (client, place): (usize, Place),
         from: i64,
         records: &[SeenRecord],

@@ -9,7 +9,7 @@ use seedlog_core::event::Event;
 
 use super::Seen;
 use crate::{
-    ghost::Ghost,
+    model::ReferenceModel,
     node::{PartitionProbe, Probe},
 };
 
@@ -44,7 +44,7 @@ impl ProbeDiff {
     /// Returns `probe` without the replicas that are not due, or `None` if nothing is.
     pub(super) fn changes<'a>(
         &'a mut self,
-        ghost: &Ghost,
+        model: &ReferenceModel,
         node: usize,
         probe: &'a Probe,
     ) -> Option<&'a Probe> {
@@ -53,7 +53,7 @@ impl ProbeDiff {
             self.checked.clear();
         }
         let committed_end =
-            |replica: &PartitionProbe| replica.place.map(|place| ghost.committed_end(place));
+            |replica: &PartitionProbe| replica.place.map(|place| model.committed_end(place));
         let checked = self.checked.get_mut(&node).filter(|checked| {
             checked.probe.committed_metadata == probe.committed_metadata
                 && checked.probe.quorum == probe.quorum

@@ -8,7 +8,7 @@ use super::{
     Check, Checker, Seen, Verdict,
     metadata_log::{Committed, MetadataLogs},
 };
-use crate::{ghost::Ghost, node::Probe};
+use crate::{model::ReferenceModel, node::Probe};
 
 #[derive(Debug, Default)]
 pub(super) struct RaftSafety {
@@ -31,7 +31,7 @@ impl Checker for RaftSafety {
         true
     }
 
-    fn see(&mut self, model: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
+    fn see(&mut self, model: &ReferenceModel, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
         match *seen {
             Seen::Node { node, change, disk } => {
                 self.logs.change(node, &change, disk);
@@ -60,7 +60,7 @@ impl Checker for RaftSafety {
 }
 
 impl RaftSafety {
-    fn check_leader(&mut self, model: &Ghost, node: usize, probe: &Probe) -> Check {
+    fn check_leader(&mut self, model: &ReferenceModel, node: usize, probe: &Probe) -> Check {
         let (epoch, Some(leader)) = (probe.quorum.epoch, probe.quorum.leader) else {
             return Ok(());
         };
@@ -78,7 +78,13 @@ impl RaftSafety {
         Ok(())
     }
 
-    fn check_commit(&mut self, model: &Ghost, node: usize, probe: &Probe, from: i64) -> Check {
+    fn check_commit(
+        &mut self,
+        model: &ReferenceModel,
+        node: usize,
+        probe: &Probe,
+        from: i64,
+    ) -> Check {
         let (quorum, end) = (probe.quorum, probe.committed_metadata);
         let applied = self.logs.between(node, from.max(quorum.log_start), end);
         let conflict = self.committed.add(applied);

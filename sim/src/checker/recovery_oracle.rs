@@ -7,16 +7,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use seedlog_core::event::Event;
 
-use super::{Checker, NodeChange, Seen, Verdict, lost_write::past_mark};
+use super::{Checker, NodeChange, Seen, Verdict, lost_write::past_checkpoint};
 use crate::{
-    disk::{BatchMark, Disk},
-    ghost::{self, Ghost, LogView},
+    disk::{Disk, StoredBatch},
     history::Place,
+    model::{self, LogView, ReferenceModel},
 };
 
 #[derive(Debug, Default)]
 pub(super) struct RecoveryOracle {
-    left: BTreeMap<usize, Left>,
+    left: BTreeMap<usize, LogsAtExit>,
     /// Logs that a fault changed since they last opened. The exemption of a repaired log can end in the step in which it opens.
     corrupted: BTreeSet<(usize, Place)>,
     /// Logs that opened in this step: start and end.
@@ -25,7 +25,7 @@ pub(super) struct RecoveryOracle {
 
 /// A node's logs when its process ended.
 #[derive(Debug)]
-struct Left {
+struct LogsAtExit {
     logs: LogView,
     /// The page cache was lost too.
     by_power: bool,
@@ -36,7 +36,7 @@ impl Checker for RecoveryOracle {
         "RecoveryOracle"
     }
 
-    fn see(&mut self, model: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
+    fn see(&mut self, model: &ReferenceModel, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
         match seen {
             Seen::Node { node, change, disk } => self.node(model, *node, change, disk),
             Seen::Event {
@@ -83,10 +83,10 @@ impl Checker for RecoveryOracle {
 }
 
 impl RecoveryOracle {
-    fn node(&mut self, model: &Ghost, node: usize, change: &NodeChange<'_>, disk: &Disk) {
+    fn node(&mut self, model: &ReferenceModel, node: usize, change: &NodeChange<'_>, disk: &Disk) {
         match change {
             NodeChange::LostPower { before, .. } => {
-                let left = Left {
+                let left = LogsAtExit {
                     logs: (*before).clone(),
                     by_power: true,
                 };
@@ -97,17 +97,17 @@ impl RecoveryOracle {
             | NodeChange::StopOverdue
             | NodeChange::GaveUp(_)
             | NodeChange::Panicked(_) => {
-                let left = Left {
-                    logs: ghost::view(model.places(), disk),
+                let left = LogsAtExit {
+                    logs: model::view(model.places(), disk),
                     by_power: false,
                 };
                 self.left.insert(node, left);
             }
             NodeChange::Restored { .. } => {
-                let logs = ghost::view(model.places(), disk);
+                let logs = model::view(model.places(), disk);
                 self.left.insert(
                     node,
-                    Left {
+                    LogsAtExit {
                         logs,
                         by_power: true,
                     },
@@ -133,14 +133,14 @@ impl RecoveryOracle {
 
     fn compare(
         &mut self,
-        model: &Ghost,
+        model: &ReferenceModel,
         node: usize,
         (place, start, end): (Place, i64, i64),
         disk: &Disk,
         verdict: &mut Verdict<'_>,
     ) {
         let is_corrupt = self.corrupted.remove(&(node, place)) || model.is_corrupt_on(node, place);
-        let Some(Left { logs, by_power }) = self.left.get_mut(&node) else {
+        let Some(LogsAtExit { logs, by_power }) = self.left.get_mut(&node) else {
             return;
         };
         let by_power = *by_power;
@@ -151,29 +151,32 @@ impl RecoveryOracle {
         let name = model.places().partition(place);
         // Unsynced records after a corruption are not guaranteed.
         let only_synced = by_power || is_corrupt;
-        let kept = kept(left, model.start(place), only_synced);
-        let mut now = ghost::view(model.places(), disk)
+        let contiguous_prefix = contiguous_prefix(left, model.start(place), only_synced);
+        let mut now = model::view(model.places(), disk)
             .remove(&place)
             .unwrap_or_default();
-        let there: BTreeSet<u64> = now.iter().map(|mark| mark.digest).collect();
+        let there: BTreeSet<u64> = now.iter().map(|batch| batch.digest).collect();
         // A follower may have crashed while it dropped records that retention had deleted on its leader.
         let deleted = start.max(model.start(place));
-        for mark in kept.iter().filter(|mark| mark.last >= deleted) {
-            let cut = mark.last >= end;
+        for batch in contiguous_prefix
+            .iter()
+            .filter(|batch| batch.last >= deleted)
+        {
+            let truncated = batch.last >= end;
             // If a fault undid a truncation, the log may end inside the range of the batch that it lost.
-            if cut
+            if truncated
                 && model
                     .opened_past(node, place)
-                    .is_some_and(|from| mark.last >= from)
+                    .is_some_and(|from| batch.last >= from)
             {
                 // With other replicas the record is fetched again, and lost-write demands it.
                 if model.promise(place).copies == 1 {
-                    verdict.allow(past_mark(model, place));
+                    verdict.allow(past_checkpoint(model, place));
                 }
                 return;
             }
-            if cut || (!there.contains(&mark.digest) && !is_corrupt) {
-                let was = if mark.durable.is_some() {
+            if truncated || (!there.contains(&batch.digest) && !is_corrupt) {
+                let was = if batch.durable.is_some() {
                     "synced"
                 } else {
                     "written"
@@ -182,18 +185,18 @@ impl RecoveryOracle {
                     format!("a log opens with every record that was {was}, or says that it cannot"),
                     format!(
                         "node {node} {name} opened with {start}..{end}; offsets {}..={} were {was} and are {}",
-                        mark.base,
-                        mark.last,
-                        if cut { "cut" } else { "not what they were" }
+                        batch.base,
+                        batch.last,
+                        if truncated { "cut" } else { "not what they were" }
                     ),
                 );
                 return;
             }
         }
-        let first = left.first().map_or(start, |mark| mark.base);
+        let first = left.first().map_or(start, |batch| batch.base);
         if start > first.max(model.start(place)) {
-            let mut trimmed = left.iter().filter(|mark| mark.last < start);
-            if trimmed.any(|mark| mark.durable.is_some() && mark.base >= model.start(place)) {
+            let mut trimmed = left.iter().filter(|batch| batch.last < start);
+            if trimmed.any(|batch| batch.durable.is_some() && batch.base >= model.start(place)) {
                 verdict.unknown(
                     "a log starts where retention or DeleteRecords left it",
                     format!("node {node} {name} starts at {start}"),
@@ -205,15 +208,15 @@ impl RecoveryOracle {
             return;
         }
         // A truncation that was not synced may be undone.
-        now.retain(|mark| !model.was_written(place, mark.digest));
+        now.retain(|batch| !model.was_written(place, batch.digest));
         // The journal may restore a batch that its segment never kept.
-        now.retain(|mark| !model.was_appended(node, place, mark.digest));
-        invented(left, &now, (start, end), |mark| {
+        now.retain(|batch| !model.was_appended(node, place, batch.digest));
+        invented(left, &now, (start, end), |batch| {
             verdict.fail(
                 "a log opens with nothing that was not written",
                 format!(
                     "node {node} {name}: offsets {}..={} were never there",
-                    mark.base, mark.last
+                    batch.base, batch.last
                 ),
             );
         });
@@ -222,14 +225,14 @@ impl RecoveryOracle {
 
 /// Returns the fsynced or written batches that are contiguous from the log start offset. Batches after a hole are unreachable,
 /// even if the hole is at the start.
-fn kept(left: &[BatchMark], start: i64, only_synced: bool) -> &[BatchMark] {
+fn contiguous_prefix(left: &[StoredBatch], start: i64, only_synced: bool) -> &[StoredBatch] {
     let Some(first) = left.first().filter(|first| first.base <= start) else {
         return &[];
     };
     let mut next = first.base;
-    let reached = left.iter().take_while(|mark| {
-        let reached = mark.base == next && (mark.durable.is_some() || !only_synced);
-        next = mark.last + 1;
+    let reached = left.iter().take_while(|batch| {
+        let reached = batch.base == next && (batch.durable.is_some() || !only_synced);
+        next = batch.last + 1;
         reached
     });
     &left[..reached.count()]
@@ -237,15 +240,15 @@ fn kept(left: &[BatchMark], start: i64, only_synced: bool) -> &[BatchMark] {
 
 /// Reports the first batch within bounds that was not on the disk when the process ended.
 fn invented(
-    left: &[BatchMark],
-    now: &[BatchMark],
+    left: &[StoredBatch],
+    now: &[StoredBatch],
     (start, end): (i64, i64),
-    report: impl FnOnce(&BatchMark),
+    report: impl FnOnce(&StoredBatch),
 ) {
-    let known: BTreeSet<u64> = left.iter().map(|mark| mark.digest).collect();
+    let known: BTreeSet<u64> = left.iter().map(|batch| batch.digest).collect();
     let strange = now
         .iter()
-        .find(|mark| mark.base >= start && mark.last < end && !known.contains(&mark.digest));
+        .find(|batch| batch.base >= start && batch.last < end && !known.contains(&batch.digest));
     if let Some(strange) = strange {
         report(strange);
     }
@@ -257,7 +260,7 @@ mod tests {
     use crate::{
         checker::bench::{Bench, REPLICATED, log, partition, sound},
         disk::Survival,
-        ghost::Promise,
+        model::Guarantee,
         node::PartitionProbe,
         random::Streams,
     };
@@ -307,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn all_that_the_page_cache_kept_is_accepted_after_a_crash_and_nothing_less() {
+    fn crash_recovery_must_retain_the_whole_page_cache() {
         let mut bench = crashed();
         bench.event(opened(0, 12));
         bench.probe(sound());
@@ -319,9 +322,9 @@ mod tests {
     }
 
     #[test]
-    fn unsynced_record_of_a_damaged_log_may_be_cut_after_a_crash() {
+    fn unsynced_record_of_a_corrupt_log_may_be_truncated_after_a_crash() {
         let mut bench = crashed();
-        let done = crate::disk::DamageDone {
+        let done = crate::disk::CorruptionSite {
             path: format!("{}/00000000000000000000.log", partition()),
             at: 3,
         };
@@ -335,7 +338,7 @@ mod tests {
     #[test]
     fn only_a_batch_that_the_broker_appended_may_return() {
         for (appender, end, is_ok) in [(0, 12, true), (0, 13, false), (1, 12, false)] {
-            let mut bench = Bench::among(RecoveryOracle::default(), Promise::single(true), 2);
+            let mut bench = Bench::among(RecoveryOracle::default(), Guarantee::single(true), 2);
             bench.on(appender);
             log(&mut bench.disk, &[(0, 5), (5, 10), (10, 12)]);
             bench.submit(2);
@@ -362,7 +365,7 @@ mod tests {
             bench.lose_power(&before);
             if is_fault {
                 let path = format!("{}/00000000000000000000.log", partition());
-                bench.node(NodeChange::Damaged(&crate::disk::DamageDone {
+                bench.node(NodeChange::Damaged(&crate::disk::CorruptionSite {
                     path,
                     at: 0,
                 }));
@@ -375,7 +378,7 @@ mod tests {
     }
 
     #[test]
-    fn cut_synced_record_is_rejected() {
+    fn truncation_of_a_synced_record_is_rejected() {
         for mut bench in [crashed(), out_of_power()] {
             bench.event(opened(0, 5));
             bench.probe(sound());
@@ -395,7 +398,7 @@ mod tests {
 
     /// The write was still in flight when the model first read the log at these offsets.
     #[test]
-    fn record_that_was_cut_and_not_synced_may_be_there_again_after_a_power_loss() {
+    fn power_loss_may_undo_an_unsynced_truncation() {
         let mut bench = Bench::of(RecoveryOracle::default(), REPLICATED);
         log(&mut bench.disk, &[(0, 5)]);
         let probe = |end, written| PartitionProbe {
@@ -406,10 +409,10 @@ mod tests {
             ..sound()
         };
         bench.probe(probe(10, 5));
-        let cut = bench.disk.clone();
+        let truncated = bench.disk.clone();
         log(&mut bench.disk, &[(5, 10)]);
         bench.probe(probe(10, 10));
-        let whole = std::mem::replace(&mut bench.disk, cut);
+        let whole = std::mem::replace(&mut bench.disk, truncated);
         bench.probe(probe(5, 5));
         let before = bench.view();
         bench.disk = whole;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{Checker, NodeChange, Phase, Seen, Verdict, exemptions::is_rebuilt};
-use crate::ghost::Ghost;
+use crate::model::ReferenceModel;
 
 #[derive(Debug, Default)]
 pub(super) struct Rejoin {
@@ -24,7 +24,7 @@ impl Checker for Rejoin {
         "Rejoin"
     }
 
-    fn see(&mut self, ghost: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
+    fn see(&mut self, model: &ReferenceModel, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
         let Seen::Node { node, change, .. } = seen else {
             return;
         };
@@ -36,7 +36,7 @@ impl Checker for Rejoin {
                 state.words = None;
             }
             NodeChange::Damaged(done) => state.damaged |= !is_rebuilt(&done.path),
-            NodeChange::Wiped => state.damaged |= ghost.is_quorum_exempt(*node),
+            NodeChange::Wiped => state.damaged |= model.is_quorum_exempt(*node),
             NodeChange::Lied => state.damaged = true,
             NodeChange::GaveUp(words) => {
                 state.ready = false;
@@ -47,12 +47,12 @@ impl Checker for Rejoin {
                         format!("node {node} stopped without a word"),
                     );
                 }
-                let (phase, _) = ghost.phase();
+                let (phase, _) = model.phase();
                 if phase >= Phase::Settle {
                     state.failed_starts += 1;
                 }
                 let is_well =
-                    !state.damaged && !ghost.is_double(*node) && !ghost.has_lost_majority();
+                    !state.damaged && !model.is_double(*node) && !model.has_lost_majority();
                 if state.failed_starts > STARTS_MAX && is_well {
                     verdict.fail(
                         "a node whose disk is well starts once the faults are over",
@@ -67,8 +67,8 @@ impl Checker for Rejoin {
             }
             NodeChange::StopOverdue => {
                 state.ready = false;
-                let (phase, _) = ghost.phase();
-                if ghost.majority() > 1 && phase < Phase::Settle {
+                let (phase, _) = model.phase();
+                if model.majority() > 1 && phase < Phase::Settle {
                     // Controlled shutdown needs a controller, and there may be none.
                     verdict.allow("orderly stop that waited for the controller too long");
                     return;
@@ -87,10 +87,10 @@ impl Checker for Rejoin {
         }
     }
 
-    fn judge(&mut self, ghost: &Ghost, verdict: &mut Verdict<'_>) {
+    fn judge(&mut self, model: &ReferenceModel, verdict: &mut Verdict<'_>) {
         for (node, state) in &self.nodes {
-            let reported = (state.damaged || ghost.is_double(*node)) && state.words.is_some();
-            if state.ready || reported || ghost.is_left_behind(*node) {
+            let reported = (state.damaged || model.is_double(*node)) && state.words.is_some();
+            if state.ready || reported || model.is_left_behind(*node) {
                 continue;
             }
             verdict.fail(
@@ -106,7 +106,7 @@ const STARTS_MAX: u32 = 3;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{checker::bench::Bench, disk::DamageDone};
+    use crate::{checker::bench::Bench, disk::CorruptionSite};
 
     #[test]
     fn crash_loop_is_rejected() {
@@ -143,9 +143,9 @@ mod tests {
     }
 
     #[test]
-    fn named_unrecoverable_state_is_accepted_when_the_disk_was_damaged() {
+    fn named_fatal_error_is_accepted_after_corruption() {
         let mut bench = Bench::new(Rejoin::default(), true);
-        let done = DamageDone {
+        let done = CorruptionSite {
             path: "meta.properties".to_owned(),
             at: 3,
         };
@@ -157,9 +157,9 @@ mod tests {
     }
 
     #[test]
-    fn damaged_index_excuses_no_node_that_never_comes_back() {
+    fn corrupt_index_does_not_excuse_a_failed_restart() {
         let mut bench = Bench::new(Rejoin::default(), true);
-        let done = DamageDone {
+        let done = CorruptionSite {
             path: "t-0/00000000000000000000.timeindex".to_owned(),
             at: 3,
         };

@@ -8,9 +8,9 @@ use seedlog_core::ids::Epoch;
 
 use super::{Check, Checker, NodeChange, Seen, Verdict};
 use crate::{
-    disk::{BatchMark, Disk},
-    ghost::{Ghost, marks_from},
+    disk::{Disk, StoredBatch},
     history::Place,
+    model::{ReferenceModel, marks_from},
     node::PartitionProbe,
 };
 
@@ -41,7 +41,7 @@ impl Checker for Replicas {
         true
     }
 
-    fn see(&mut self, model: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
+    fn see(&mut self, model: &ReferenceModel, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
         match *seen {
             Seen::Probe { node, probe, disk } => {
                 verdict.check(model.replica_sets.violation.clone().map_or(Ok(()), Err));
@@ -81,7 +81,7 @@ impl Checker for Replicas {
 }
 
 struct Replica<'a> {
-    model: &'a Ghost,
+    model: &'a ReferenceModel,
     node: usize,
     place: Place,
     probe: &'a PartitionProbe,
@@ -133,7 +133,7 @@ impl Replica<'_> {
         report(self.check_matching());
     }
 
-    fn batches(&self, from: i64) -> Vec<BatchMark> {
+    fn batches(&self, from: i64) -> Vec<StoredBatch> {
         marks_from(
             self.disk,
             &self.model.places().folder(self.place),

@@ -11,7 +11,7 @@ use seedlog_core::{
 use super::{Checker, Seen, Verdict};
 use crate::{
     disk::Disk,
-    ghost::{Ghost, METADATA_FOLDER, metadata_records},
+    model::{METADATA_FOLDER, ReferenceModel, metadata_records},
 };
 
 #[derive(Debug, Default)]
@@ -34,11 +34,11 @@ impl Checker for SnapshotContent {
         true
     }
 
-    fn see(&mut self, ghost: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
+    fn see(&mut self, model: &ReferenceModel, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
         let Seen::Probe { node, probe, disk } = *seen else {
             return;
         };
-        if ghost.is_quorum_exempt(node) {
+        if model.is_quorum_exempt(node) {
             return;
         }
         if probe.committed_metadata > self.end {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{Checker, Seen, Verdict};
 use crate::{
-    ghost::{Ghost, METADATA_FOLDER, marks_from},
+    model::{METADATA_FOLDER, ReferenceModel, marks_from},
     node::QuorumProbe,
 };
 
@@ -23,7 +23,7 @@ impl Checker for SnapshotLog {
         true
     }
 
-    fn see(&mut self, ghost: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
+    fn see(&mut self, model: &ReferenceModel, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
         let Seen::Probe { node, probe, disk } = seen else {
             return;
         };
@@ -39,7 +39,7 @@ impl Checker for SnapshotLog {
         let is_loading = epoch.0 == 0 && probe.committed_metadata == 0;
         if is_loading && log_start > 0
             || log_end == 0
-            || ghost.is_quorum_exempt(*node)
+            || model.is_quorum_exempt(*node)
             || self.looked.insert(*node, now) == Some(now)
         {
             return;
@@ -53,7 +53,7 @@ impl Checker for SnapshotLog {
             return;
         }
         // A fetched snapshot is durable before the node adopts its offset.
-        if held > ghost.metadata_committed_end() {
+        if held > model.metadata_committed_end() {
             verdict.fail(
                 "a snapshot of the metadata holds only what is committed",
                 format!(
@@ -62,8 +62,8 @@ impl Checker for SnapshotLog {
                 ),
             );
         }
-        let marks = marks_from(disk, METADATA_FOLDER, log_start);
-        let hole = marks
+        let batches = marks_from(disk, METADATA_FOLDER, log_start);
+        let hole = batches
             .windows(2)
             .find(|pair| pair[0].last + 1 != pair[1].base);
         if let Some(hole) = hole {

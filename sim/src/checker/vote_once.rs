@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use seedlog_core::ids::{Epoch, NodeId};
 
 use super::{Checker, NodeChange, Seen, Verdict};
-use crate::ghost::{Ghost, Voters};
+use crate::model::{ReferenceModel, Voters};
 
 #[derive(Debug, Default)]
 pub(super) struct VoteOnce {
@@ -36,11 +36,11 @@ impl Checker for VoteOnce {
         true
     }
 
-    fn see(&mut self, ghost: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
+    fn see(&mut self, model: &ReferenceModel, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
         match seen {
             // A starting node has not loaded its vote yet.
             Seen::Probe { node, probe, .. }
-                if probe.quorum.voted_epoch > Epoch(0) && !ghost.is_quorum_exempt(*node) =>
+                if probe.quorum.voted_epoch > Epoch(0) && !model.is_quorum_exempt(*node) =>
             {
                 let now = Ballot {
                     epoch: probe.quorum.voted_epoch,
@@ -51,22 +51,22 @@ impl Checker for VoteOnce {
                 }
                 if self.unseen.remove(node) {
                     for (leader, epoch, voters) in std::mem::take(&mut self.open) {
-                        self.count(ghost, leader, epoch, voters, verdict);
+                        self.count(model, leader, epoch, voters, verdict);
                     }
                 }
                 let epoch = probe.quorum.epoch;
                 let leader = probe
                     .quorum
                     .leader
-                    .filter(|id| ghost.node(*id) == Some(*node));
+                    .filter(|id| model.node(*id) == Some(*node));
                 if let Some(leader) = leader
                     && self.led.insert(*node, epoch) != Some(epoch)
                 {
                     self.count(
-                        ghost,
+                        model,
                         leader,
                         epoch,
-                        ghost.reported_voters(*node).cloned(),
+                        model.reported_voters(*node).cloned(),
                         verdict,
                     );
                 }
@@ -89,7 +89,7 @@ impl VoteOnce {
     /// Counts a new leader's durable votes. The vote of a node in a later epoch can no longer be observed.
     fn count(
         &mut self,
-        ghost: &Ghost,
+        model: &ReferenceModel,
         leader: NodeId,
         epoch: Epoch,
         voters: Option<Voters>,
@@ -100,10 +100,10 @@ impl VoteOnce {
                 ballot.epoch > epoch || (ballot.epoch == epoch && ballot.voted == Some(leader))
             })
         };
-        if ghost.is_elected_by(voters.as_ref(), epoch, voted) || ghost.is_beyond_any() {
+        if model.is_elected_by(voters.as_ref(), epoch, voted) || model.is_beyond_any() {
             return;
         }
-        if ghost.is_elected_by(voters.as_ref(), epoch, |node| {
+        if model.is_elected_by(voters.as_ref(), epoch, |node| {
             voted(node) || self.unseen.contains(&node)
         }) {
             self.open.push((leader, epoch, voters));

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Cluster, Happening, client_side::Machine, inject::Effect};
+use super::{Cluster, ClusterEvent, client_side::Machine, inject::Effect};
 use crate::{
     application::{Application, Observation},
     checker::Cause,
@@ -70,7 +70,7 @@ impl Cluster {
         if !application.inject(visitor.clock.read(self.engine.now()), fault) {
             return Effect::None;
         }
-        self.tell(client, ClientInput::Timeout);
+        self.feed_client(client, ClientInput::Timeout);
         Effect::Now
     }
 
@@ -100,13 +100,13 @@ impl Cluster {
                     .extract_if(.., |armed| armed.0 == step)
                 {
                     self.engine
-                        .schedule_in(micros.saturating_mul(1_000), Happening::Fault { index });
+                        .schedule_in(micros.saturating_mul(1_000), ClusterEvent::Fault { index });
                 }
             }
             if let Observation::Activity(name) = observation {
                 *self.applications.activity.entry(name).or_default() += 1;
             } else {
-                self.jury
+                self.checkers
                     .observe(moment, client, &observation, cause.as_ref());
                 self.trace.push_observation(moment, client, observation);
             }

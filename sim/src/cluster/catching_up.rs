@@ -32,11 +32,11 @@ impl Cluster {
         let mut rounds: Option<u64> = None;
         for (node, partitions) in &probes {
             let id = self.hosts[*node].seat.id;
-            for copy in partitions.iter().filter(|partition| !partition.offline) {
-                if let Some((leader, led)) = leaders.get(&copy.partition)
-                    && (!led.isr.contains(&id) || copy.end < led.end)
+            for replica in partitions.iter().filter(|partition| !partition.offline) {
+                if let Some((leader, led)) = leaders.get(&replica.partition)
+                    && (!led.isr.contains(&id) || replica.end < led.end)
                 {
-                    let lag = self.rounds_from(*leader, &copy.partition, copy.end);
+                    let lag = self.rounds_from(*leader, &replica.partition, replica.end);
                     rounds = Some(rounds.unwrap_or_default() + lag);
                 }
             }
@@ -52,13 +52,13 @@ impl Cluster {
         let asked: usize = asked.unwrap_or(FETCH_BYTES);
         let mut rounds = 1;
         for segment in disk.segments(&partition.to_string()).into_iter().rev() {
-            let marks = disk.batches(segment);
-            if marks.last().is_none_or(|mark| mark.last < from) {
+            let batches = disk.batches(segment);
+            if batches.last().is_none_or(|batch| batch.last < from) {
                 continue;
             }
             let mut room = 0;
-            for mark in marks.iter().filter(|mark| mark.last >= from) {
-                let size = mark.end - mark.at;
+            for batch in batches.iter().filter(|batch| batch.last >= from) {
+                let size = batch.end - batch.at;
                 if size > room {
                     // A response includes its first batch regardless of size.
                     rounds += 1;

@@ -5,14 +5,14 @@ use std::{
     ops::{Deref, DerefMut},
 };
 
-use super::{Cluster, Happening};
+use super::{Cluster, ClusterEvent};
 use crate::{
     application::Application,
     checker::{Cause, Seen},
     client::{Client, ClientInput, ClientLink, ClientOutput},
     clock::Clock,
     history::{Note, Outcome},
-    network::{End, LinkId, Parcel, Side, Stamp},
+    network::{End, LinkId, Packet, Side, Stamp},
     plan::RECREATION,
     time::SimTime,
     trace::What,
@@ -49,7 +49,7 @@ impl DerefMut for Machine {
 }
 
 #[derive(Debug)]
-pub(super) struct Visitor {
+pub(super) struct HostedClient {
     pub(super) machine: Machine,
     pub(super) clock: Clock,
     links: BTreeMap<ClientLink, LinkId>,
@@ -66,21 +66,21 @@ impl Cluster {
 
     pub(super) fn add_machine(&mut self, machine: Machine) -> ClientId {
         let client = self.visitors.len();
-        self.visitors.push(Visitor {
+        self.visitors.push(HostedClient {
             machine,
             clock: Clock::new(0),
             links: BTreeMap::new(),
             armed: None,
             cause: None,
         });
-        self.tell(client, ClientInput::Start);
+        self.feed_client(client, ClientInput::Start);
         ClientId(client)
     }
 
     /// Makes all clients finish their pending work and start no more.
     pub fn wind_down(&mut self) {
         for client in 0..self.visitors.len() {
-            self.tell(client, ClientInput::WindDown);
+            self.feed_client(client, ClientInput::WindDown);
         }
     }
 
@@ -120,39 +120,39 @@ impl Cluster {
             .deadline()
             .is_some_and(|deadline| deadline <= visitor.clock.read(now).instant);
         if due {
-            self.tell(client, ClientInput::Timeout);
+            self.feed_client(client, ClientInput::Timeout);
         } else {
             self.arm_client(client);
         }
     }
 
-    pub(super) fn visit(&mut self, client: usize, link: LinkId, parcel: Parcel) {
+    pub(super) fn visit(&mut self, client: usize, link: LinkId, packet: Packet) {
         let Some((_, own)) = self.links_of_clients.get(&link).copied() else {
             return;
         };
-        let input = match parcel {
-            Parcel::Opened => ClientInput::Opened(own),
-            Parcel::Frame(bytes, stamp) => {
+        let input = match packet {
+            Packet::Opened => ClientInput::Opened(own),
+            Packet::Frame(bytes, stamp) => {
                 if let Some([_, End::Node(node)]) = self.network.ends(link) {
                     self.visitors[client].cause = Some((node, stamp));
                 }
                 ClientInput::Frame(own, bytes)
             }
-            Parcel::Closed => {
+            Packet::Closed => {
                 self.links_of_clients.remove(&link);
                 self.visitors[client].links.remove(&own);
                 ClientInput::Closed(own)
             }
-            Parcel::Knock(_) => return,
+            Packet::Knock(_) => return,
         };
-        self.tell(client, input);
+        self.feed_client(client, input);
         self.visitors[client].cause = None;
     }
 
-    pub(super) fn tell(&mut self, client: usize, input: ClientInput) {
+    pub(super) fn feed_client(&mut self, client: usize, input: ClientInput) {
         let now = self.engine.now();
         self.engine
-            .fold(u64::try_from(client).unwrap_or(u64::MAX) | CLIENT_MARK);
+            .fold(u64::try_from(client).unwrap_or(u64::MAX) | CLIENT_TAG);
         let visitor = &mut self.visitors[client];
         let local = visitor.clock.read(now);
         visitor.machine.handle(local, input);
@@ -189,9 +189,9 @@ impl Cluster {
                     return;
                 };
                 self.engine.fold_bytes(&frame);
-                let parcel = Parcel::Frame(frame.slice(4.min(frame.len())..), Stamp::default());
+                let packet = Packet::Frame(frame.slice(4.min(frame.len())..), Stamp::default());
                 if let Some((_, Some((at, arrival)))) =
-                    self.network.send(now, link, Side::Acceptor, parcel)
+                    self.network.send(now, link, Side::Acceptor, packet)
                 {
                     self.schedule_arrival(at, arrival);
                 }
@@ -207,7 +207,7 @@ impl Cluster {
             }
             ClientOutput::Note(note) => self.note(client, &note),
             ClientOutput::NoteOn(topic_id, mut note) => {
-                self.place_note(topic_id, &mut note);
+                self.attribute_note(topic_id, &mut note);
                 self.note(client, &note);
             }
         }
@@ -252,7 +252,7 @@ impl Cluster {
             note,
             cause,
         };
-        self.jury.see(moment, &seen);
+        self.checkers.see(moment, &seen);
     }
 
     fn arm_client(&mut self, client: usize) {
@@ -264,9 +264,10 @@ impl Cluster {
         let at = visitor.clock.when(deadline).max(now.plus_nanos(1));
         if visitor.armed.is_none_or(|armed| at < armed || armed < now) {
             visitor.armed = Some(at);
-            self.engine.schedule(at, Happening::ClientTimer { client });
+            self.engine
+                .schedule(at, ClusterEvent::ClientTimer { client });
         }
     }
 }
 
-const CLIENT_MARK: u64 = 1 << 40;
+const CLIENT_TAG: u64 = 1 << 40;

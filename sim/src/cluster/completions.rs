@@ -2,7 +2,7 @@
 
 use seedlog_core::{broker::Input, storage::Completion};
 
-use super::{Cluster, Happening, inject::Effect};
+use super::{Cluster, ClusterEvent, inject::Effect};
 
 impl Cluster {
     pub(super) const fn batch_completions(&mut self, within_us: u64) -> Effect {
@@ -19,7 +19,7 @@ impl Cluster {
         if completed.len() == 1 {
             let delay = self.chance.within(0..=self.batch_nanos);
             self.engine
-                .schedule_in(delay, Happening::Completions { node });
+                .schedule_in(delay, ClusterEvent::Completions { node });
         }
     }
 

@@ -24,7 +24,7 @@ impl Cluster {
     /// Takes the outputs and the deadline of a client that changed outside an input.
     #[doc(hidden)]
     pub fn poll_client(&mut self, client: ClientId) {
-        self.tell(client.0, ClientInput::Rest(0));
+        self.feed_client(client.0, ClientInput::Rest(0));
     }
 
     pub(crate) fn record_step(&mut self, kind: StepKind, actor: &str, text: String) {
@@ -37,7 +37,9 @@ impl Cluster {
 
     pub(crate) fn fail(&mut self, checker: &'static str, guarantee: &str, observed: String) {
         let moment = self.moment();
-        self.jury.verdict(checker, moment).fail(guarantee, observed);
+        self.checkers
+            .verdict(checker, moment)
+            .fail(guarantee, observed);
     }
 
     /// Injects a fault. A node that it stops stays down until [`Self::start_node`].
@@ -74,12 +76,15 @@ impl Cluster {
             }
         }
         self.heal();
-        self.jury.ghost_mut().health.end_faults(self.engine.now());
+        self.checkers
+            .model_mut()
+            .health
+            .end_faults(self.engine.now());
     }
 
     /// Returns the partitions of the scenario and those that a running broker knows.
     pub(crate) fn known_partitions(&self) -> BTreeSet<TopicPartition> {
-        let places = self.jury.ghost().places();
+        let places = self.checkers.ghost().places();
         let probes = (0..self.hosts.len()).filter_map(|node| self.probe_of(node));
         let assigned = probes
             .flat_map(|probe| probe.assigned)
@@ -102,6 +107,6 @@ impl Scenario {
             trace_lines: 0,
             ..Watch::default()
         };
-        run::stand(self, seed, release, &watch)
+        run::start_cluster(self, seed, release, &watch)
     }
 }

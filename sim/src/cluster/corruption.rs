@@ -3,7 +3,7 @@
 use super::{Cluster, fault_budget::may_corrupt};
 use crate::{
     checker::{NodeChange, is_rebuilt},
-    disk::{Damage, DamageDone, Disk},
+    disk::{CorruptionSite, Damage, Disk},
     glob::Glob,
 };
 
@@ -39,7 +39,7 @@ pub(super) fn corrupt(cluster: &mut Cluster, node: usize, damage: Damage, file: 
     if !is_rebuilt(&file.to_string()) && !may_corrupt(cluster, node) {
         return false;
     }
-    let model = cluster.jury.ghost();
+    let model = cluster.checkers.ghost();
     let disk = &mut cluster.hosts[node].device.disk;
     let is_field = damage == Damage::FlipField;
     // The node gives up its directory id with its metadata log, so this counts as the loss of a voter's disk.
@@ -61,19 +61,19 @@ pub(super) fn corrupt(cluster: &mut Cluster, node: usize, damage: Damage, file: 
     if done.path == "journal" {
         disk.on_journal_written(0);
         for (path, _) in &journaled - &disk.journaled() {
-            cluster.node_changed(node, NodeChange::Damaged(&DamageDone { path, at: 0 }));
+            cluster.node_changed(node, NodeChange::Damaged(&CorruptionSite { path, at: 0 }));
         }
     }
     if resets_voter {
         cluster.disasters.drop_snapshot(node);
         let path = METADATA.to_owned();
-        cluster.node_changed(node, NodeChange::Damaged(&DamageDone { path, at: 0 }));
+        cluster.node_changed(node, NodeChange::Damaged(&CorruptionSite { path, at: 0 }));
     }
     cluster.node_changed(node, NodeChange::Damaged(&done));
     if resets_voter || is_field && !done.path.contains('/') {
         cluster
-            .jury
-            .ghost_mut()
+            .checkers
+            .model_mut()
             .health
             .expect_repair(node, &done.path);
     }

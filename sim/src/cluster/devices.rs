@@ -1,8 +1,8 @@
 //! Injects faults into a node's disk, clock and connections.
 
 use super::{
-    Cluster, Happening,
-    host::Door,
+    Cluster, ClusterEvent,
+    host::ConnectionGate,
     inject::{Effect, millis},
 };
 use crate::{
@@ -58,7 +58,7 @@ impl Cluster {
             PlannedDiskFault::Full { room, for_ms } => {
                 device.limit_room(Some(*room));
                 self.engine
-                    .schedule_in(millis(*for_ms), Happening::RoomAgain { node });
+                    .schedule_in(millis(*for_ms), ClusterEvent::RoomAgain { node });
                 return Effect::Later;
             }
         };
@@ -68,12 +68,16 @@ impl Cluster {
 
     /// The cluster must go on without this node, so the other voters must be a majority.
     fn hang_disk(&mut self, node: usize, syncs_only: bool) -> Effect {
-        if self.hosts[node].is_left_behind || !self.jury.ghost().has_quorum_without(node) {
+        if self.hosts[node].is_left_behind || !self.checkers.ghost().has_quorum_without(node) {
             return Effect::None;
         }
         self.hosts[node].device.outage.hang(syncs_only);
         self.hosts[node].is_left_behind = true;
-        self.jury.ghost_mut().health.of_mut(node).slow_for_good();
+        self.checkers
+            .model_mut()
+            .health
+            .of_mut(node)
+            .slow_for_good();
         self.node_changed(node, NodeChange::LeftBehind);
         Effect::Now
     }
@@ -105,13 +109,13 @@ impl Cluster {
         let until = |for_ms: u64| -> SimTime { now.plus_millis(for_ms) };
         match fault {
             LinkFault::Reset => {
-                let news = self.network.reset(now, end);
-                let effect = if news.is_empty() {
+                let notifications = self.network.reset(now, end);
+                let effect = if notifications.is_empty() {
                     Effect::None
                 } else {
                     Effect::Now
                 };
-                for (at, arrival) in news {
+                for (at, arrival) in notifications {
                     self.schedule_arrival(at, arrival);
                 }
                 return effect;
@@ -125,14 +129,14 @@ impl Cluster {
                 if self.network.stall(end, until(for_ms)) == 0 {
                     return Effect::None;
                 }
-                self.engine.schedule(until(for_ms), Happening::CutOver);
+                self.engine.schedule(until(for_ms), ClusterEvent::CutOver);
             }
             LinkFault::Refuse { for_ms } => {
-                self.hosts[node].refusing = Door::shut_until(until(for_ms));
+                self.hosts[node].refusing = ConnectionGate::shut_until(until(for_ms));
                 return Effect::Later;
             }
             LinkFault::Hang { for_ms } => {
-                self.hosts[node].hanging = Door::shut_until(until(for_ms));
+                self.hosts[node].hanging = ConnectionGate::shut_until(until(for_ms));
                 return Effect::Later;
             }
             LinkFault::Slow { by_ms, for_ms } => {

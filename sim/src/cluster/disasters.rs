@@ -10,9 +10,9 @@ use super::{
     inject::{Effect, millis},
 };
 use crate::{
-    checker::{Jury, NodeChange},
+    checker::{Checkers, NodeChange},
     disk::Disk,
-    ghost::{LogView, view},
+    model::{LogView, view},
     node::QuorumProbe,
     plan::{Glob, Trigger},
 };
@@ -43,7 +43,7 @@ impl Disasters {
 impl Cluster {
     pub(super) fn take_snapshot(&mut self, node: usize) -> Effect {
         // A restore would bring back corruption after its exemption has ended.
-        let mut corrupted = self.jury.ghost().health.of(node).corrupted.iter();
+        let mut corrupted = self.checkers.ghost().health.of(node).corrupted.iter();
         if corrupted.any(|path| path.ends_with(".log")) || self.hosts[node].is_absent {
             return Effect::None;
         }
@@ -60,7 +60,7 @@ impl Cluster {
         directory: Option<&Glob>,
         down_nanos: u64,
     ) -> Effect {
-        let is_safe = directory.is_some() || self.jury.ghost().has_quorum_without(node);
+        let is_safe = directory.is_some() || self.checkers.ghost().has_quorum_without(node);
         if !is_safe
             || !may_destroy(self, node)
             || self.hosts[node].is_left_behind
@@ -75,7 +75,7 @@ impl Cluster {
             &self.disasters.snapshots[&node],
         );
         if let Some(directory) = directory {
-            if has_reused_offsets(&self.jury, before, snapshot) {
+            if has_reused_offsets(&self.checkers, before, snapshot) {
                 return Effect::None;
             }
             let Some(done) = disk.restore_directory(snapshot, directory, &mut self.chance) else {
@@ -84,11 +84,11 @@ impl Cluster {
             self.node_changed(node, NodeChange::Damaged(&done));
         } else {
             disk.restore(snapshot);
-            let ghost = self.jury.ghost();
-            if ghost.is_voter(node) {
+            let model = self.checkers.ghost();
+            if model.is_voter(node) {
                 self.disasters
                     .waiting
-                    .insert(node, ghost.quorum_epoch(node));
+                    .insert(node, model.quorum_epoch(node));
             }
             self.node_changed(node, NodeChange::Restored { before });
         }
@@ -97,7 +97,7 @@ impl Cluster {
     }
 
     /// Whether a node that is due to start must stay down. If that is temporary, its start is scheduled again.
-    pub(super) fn is_kept_down(&mut self, node: usize) -> bool {
+    pub(super) fn must_stay_down(&mut self, node: usize) -> bool {
         if self.disasters.lost.contains(&node) {
             return true;
         }
@@ -115,7 +115,7 @@ impl Cluster {
     /// Whether a majority of the voters has fsynced the whole log of a leader of `epoch` or later. From then on, the votes and
     /// entries that a restored voter has forgotten decide nothing.
     fn has_current_majority(&self, epoch: Epoch) -> bool {
-        let ghost = self.jury.ghost();
+        let model = self.checkers.ghost();
         let probes: Vec<_> = (0..self.hosts.len())
             .map(|node| self.probe_of(node))
             .collect();
@@ -130,19 +130,19 @@ impl Cluster {
                 probes[node].as_ref().is_some_and(|probe| {
                     let quorum = probe.quorum;
                     quorum.epoch == current
-                        && quorum.leader.and_then(|id| ghost.node(id)) == Some(leader)
+                        && quorum.leader.and_then(|id| model.node(id)) == Some(leader)
                         && quorum.flushed >= log_end
                 })
             };
             current >= epoch
                 && probe.committed_metadata == log_end
                 && follows(leader)
-                && ghost.is_quorum(follows)
+                && model.is_quorum(follows)
         })
     }
 
     pub(super) fn never_return(&mut self, node: usize) -> Effect {
-        if self.hosts[node].is_left_behind || !self.jury.ghost().has_quorum_without(node) {
+        if self.hosts[node].is_left_behind || !self.checkers.ghost().has_quorum_without(node) {
             return Effect::None;
         }
         self.crash(node, 0);
@@ -153,15 +153,15 @@ impl Cluster {
     }
 
     pub(super) fn lose_majority(&mut self, first: usize) -> Effect {
-        let ghost = self.jury.ghost();
+        let model = self.checkers.ghost();
         let voters: Vec<usize> = (0..self.hosts.len())
-            .filter(|node| ghost.is_voter(*node))
+            .filter(|node| model.is_voter(*node))
             .collect();
-        let majority = ghost.majority();
+        let majority = model.majority();
         if majority == voters.len() {
             return Effect::None;
         }
-        self.jury.ghost_mut().lose_majority();
+        self.checkers.model_mut().lose_majority();
         for node in 0..self.hosts.len() {
             let down_ms = self.chance.magnitude(1..=5_000);
             self.crash(node, millis(down_ms));
@@ -189,8 +189,8 @@ impl Cluster {
 
 /// Whether a snapshot has other records than the disk at the same offsets of a partition's only replica. No broker can detect
 /// a restore of that directory.
-fn has_reused_offsets(jury: &Jury, now: &LogView, snapshot: &Disk) -> bool {
-    let model = jury.ghost();
+fn has_reused_offsets(checkers: &Checkers, now: &LogView, snapshot: &Disk) -> bool {
+    let model = checkers.ghost();
     view(model.places(), snapshot).iter().any(|(place, old)| {
         let is_replaced = old.last().is_some_and(|last| {
             now[place]

@@ -10,13 +10,13 @@ use crate::{
 pub(crate) const STRICT_RUN: &str = "strict-run";
 
 pub(crate) fn enforce(cluster: &mut Cluster) {
-    cluster.jury.ghost_mut().make_strict();
+    cluster.checkers.model_mut().make_strict();
     cluster.tally.events.insert(STRICT_RUN, 1);
 }
 
 /// Whether a fault may destroy any of a node's logs now: every committed batch must stay intact on another replica that is in sync.
 pub(super) fn may_destroy(cluster: &Cluster, node: usize) -> bool {
-    let model = cluster.jury.ghost();
+    let model = cluster.checkers.ghost();
     let is_complete = |other: usize, place: Place| {
         let (disk, directory) = (cluster.disk(other), model.places().folder(place));
         intact_end(
@@ -45,7 +45,7 @@ pub(super) fn may_corrupt(cluster: &Cluster, node: usize) -> bool {
         Fault::Audit { audit, .. } => *audit == Audit::Reassignment,
         _ => false,
     });
-    !(cluster.jury.ghost().is_strict() && may_leave_one) && may_destroy(cluster, node)
+    !(cluster.checkers.ghost().is_strict() && may_leave_one) && may_destroy(cluster, node)
 }
 
 /// Consumers get a broker's writes of this age unverified, so their corruption is beyond the budget.
@@ -53,7 +53,7 @@ const UNVERIFIED_MS: u64 = 2_500;
 
 /// Pauses a node that was corrupted while it runs, in place of any pause that it is in.
 pub(super) fn age_recent_writes(cluster: &mut Cluster, node: usize) {
-    if cluster.jury.ghost().is_strict() && cluster.hosts[node].is_running() {
+    if cluster.checkers.ghost().is_strict() && cluster.hosts[node].is_running() {
         cluster.hosts[node].paused_until = None;
         let for_ms = UNVERIFIED_MS;
         cluster.inject(&Fault::Pause { node, for_ms });
@@ -62,14 +62,14 @@ pub(super) fn age_recent_writes(cluster: &mut Cluster, node: usize) {
 
 /// Lets such a pause end before healing does.
 pub(crate) fn finish_aging(cluster: &mut Cluster) {
-    if cluster.jury.ghost().is_strict() && cluster.plan.lossy > 0 {
+    if cluster.checkers.ghost().is_strict() && cluster.plan.lossy > 0 {
         cluster.run(cluster.now().plus_millis(UNVERIFIED_MS), |_| false);
     }
 }
 
 /// Whether a permanent fault of a strict run has hit a node that some partition cannot do without.
 pub(crate) fn needs_lost_node(cluster: &Cluster) -> bool {
-    let model = cluster.jury.ghost();
+    let model = cluster.checkers.ghost();
     model.is_strict()
         && cluster.hosts.iter().any(|host| host.is_left_behind)
         && !model.places().all().all(|it| model.can_go_on(it))
@@ -79,7 +79,7 @@ pub(crate) fn needs_lost_node(cluster: &Cluster) -> bool {
 pub(crate) fn return_lost_nodes(cluster: &mut Cluster) {
     let now = cluster.now();
     cluster.network.heal();
-    cluster.release_cuts();
+    cluster.release_blocked_packets();
     for node in 0..cluster.hosts.len() {
         if std::mem::take(&mut cluster.hosts[node].is_left_behind) {
             cluster.crash(node, 0);
@@ -87,7 +87,7 @@ pub(crate) fn return_lost_nodes(cluster: &mut Cluster) {
             (host.device.outage, host.returning, host.status) =
                 (Default::default(), false, Status::Down);
             cluster.disasters.allow_start(node);
-            cluster.jury.ghost_mut().see_return(now, node);
+            cluster.checkers.model_mut().see_return(now, node);
             cluster.return_after(node, 0);
             *cluster
                 .tally

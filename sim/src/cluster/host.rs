@@ -34,19 +34,19 @@ pub(super) enum Status {
 
 /// The restart that follows a clean shutdown.
 #[derive(Clone, Debug)]
-pub(super) struct Return {
+pub(super) struct PendingRestart {
     pub(super) down_nanos: u64,
     pub(super) damage: Option<(Damage, Glob)>,
 }
 
 /// Blocks new connections temporarily.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Door {
+pub(super) struct ConnectionGate {
     until: SimTime,
     knocked: bool,
 }
 
-impl Door {
+impl ConnectionGate {
     pub(super) const fn shut_until(until: SimTime) -> Self {
         Self {
             until,
@@ -80,10 +80,10 @@ pub(super) struct Host {
     /// Storage completions that wait for their batch.
     pub(super) completed: Vec<Completion>,
     /// New connections are refused.
-    pub(super) refusing: Door,
+    pub(super) refusing: ConnectionGate,
     /// New connections hang.
-    pub(super) hanging: Door,
-    pub(super) stopping: Option<Return>,
+    pub(super) hanging: ConnectionGate,
+    pub(super) stopping: Option<PendingRestart>,
     /// A start is scheduled.
     pub(super) returning: bool,
     /// It was never started.
@@ -146,7 +146,7 @@ impl std::fmt::Debug for Host {
 
 /// An entry in the cluster's event queue.
 #[derive(Clone, Debug)]
-pub(super) enum Happening {
+pub(super) enum ClusterEvent {
     NodeTimer {
         node: usize,
     },

@@ -1,15 +1,15 @@
 //! Injects the faults of a plan, and heals them.
 
 use super::{
-    Cluster, Happening, Status,
+    Cluster, ClusterEvent, Status,
     applications::Awaited,
     corruption::corrupt,
     fault_budget::{age_recent_writes, may_destroy},
-    host::{Door, Return},
+    host::{ConnectionGate, PendingRestart},
+    permanent_faults,
+    plan_runner::ends_process,
     rare::{Operation, arm},
-    standing,
     tally::{CRASH_AT_OPERATION, ENTRY_LOST, UNSYNCED_LOSS},
-    waiting::ends_process,
 };
 use crate::{
     budget::Budget,
@@ -41,7 +41,7 @@ impl Cluster {
             if after_ms == 0 {
                 self.fire(index);
             } else {
-                let later = Happening::Fault { index };
+                let later = ClusterEvent::Fault { index };
                 self.engine.schedule_in(millis(after_ms), later);
             }
         }
@@ -51,8 +51,8 @@ impl Cluster {
         let Some(waiting) = self.plan.faults.get_mut(index) else {
             return;
         };
-        let is_standing = waiting.planned.when == Trigger::Heal;
-        let is_late = is_standing || waiting.planned.when == Trigger::End;
+        let is_permanent = waiting.planned.when == Trigger::Heal;
+        let is_late = is_permanent || waiting.planned.when == Trigger::End;
         if waiting.done || is_late == (self.phase == Phase::Safety) {
             return;
         }
@@ -61,21 +61,21 @@ impl Cluster {
             when: waiting_for,
             what: fault,
         } = waiting.planned.clone();
-        let kind = if is_standing {
-            standing::kind(&fault)
+        let kind = if is_permanent {
+            permanent_faults::kind(&fault)
         } else {
             fault.kind()
         };
         self.tally.fault(kind).fired += 1;
-        self.trace.push_fault(self.moment(), &fault, is_standing);
+        self.trace.push_fault(self.moment(), &fault, is_permanent);
         if !self.allows(&fault) {
             self.tally.fault(kind).refused += 1;
             return self.trace.skip_fault();
         }
-        self.engine.fold(FAULT_MARK);
+        self.engine.fold(FAULT_TAG);
         self.engine.fold(u64::try_from(index).unwrap_or(u64::MAX));
         let at_operation = matches!(waiting_for, Trigger::Storage { .. }) && ends_process(&fault);
-        let effect = if is_standing {
+        let effect = if is_permanent {
             self.leave(&fault)
         } else {
             self.inject(&fault)
@@ -113,13 +113,13 @@ impl Cluster {
         let now = self.engine.now();
         self.network.heal();
         self.request_faults.heal();
-        self.release_cuts();
+        self.release_blocked_packets();
         for node in 0..self.hosts.len() {
             let host = &mut self.hosts[node];
             host.device.heal();
             host.clock.heal(now);
-            host.refusing = Door::default();
-            host.hanging = Door::default();
+            host.refusing = ConnectionGate::default();
+            host.hanging = ConnectionGate::default();
             host.armed = None;
             if host.status == Status::Off {
                 host.status = Status::Down;
@@ -135,7 +135,7 @@ impl Cluster {
                 if self.hosts[node].status == Status::Starting {
                     self.crash(node, down_nanos);
                 } else {
-                    self.stop(node, Return { down_nanos, damage });
+                    self.stop(node, PendingRestart { down_nanos, damage });
                 }
             }
             if !self.hosts[node].is_running() && !self.hosts[node].is_absent {
@@ -149,7 +149,7 @@ impl Cluster {
     }
 
     pub(super) fn inject(&mut self, fault: &Fault) -> Effect {
-        let health = &mut self.jury.ghost_mut().health;
+        let health = &mut self.checkers.model_mut().health;
         health.see_fault(self.engine.now(), fault);
         match fault {
             Fault::Aimed { at, fault } => self.inject_at(*at, fault),
@@ -187,7 +187,7 @@ impl Cluster {
                 file,
                 down_ms,
                 clean,
-            } => self.stop_and_damage(*node, *damage, file, millis(*down_ms), *clean),
+            } => self.stop_and_corrupt(*node, *damage, file, millis(*down_ms), *clean),
             Fault::Corrupt { node, damage, file } => self.corrupt(*node, *damage, file),
             Fault::Disk { node, fault } => self.arm_disk(*node, fault),
             Fault::Clock { node, fault } => self.upset_clock(*node, *fault),
@@ -237,12 +237,12 @@ impl Cluster {
     fn partition_network(&mut self, cut: Cut, for_ms: u64) -> Effect {
         let until = self.engine.now().plus_millis(for_ms);
         self.network.cut(cut, until);
-        self.engine.schedule(until, Happening::CutOver);
+        self.engine.schedule(until, ClusterEvent::CutOver);
         Effect::Now
     }
 
     /// Delivers the packets held by network partitions that have ended.
-    pub(super) fn release_cuts(&mut self) {
+    pub(super) fn release_blocked_packets(&mut self) {
         for (at, arrival) in self.network.release(self.engine.now()) {
             self.schedule_arrival(at, arrival);
         }
@@ -270,7 +270,7 @@ impl Cluster {
         let device = &mut self.hosts[node].device;
         let logs = device
             .disk
-            .with_unwritten_offsets(self.jury.ghost().places());
+            .with_unwritten_offsets(self.checkers.ghost().places());
         let mut unwritten = device.disk.take_unwritten();
         let loss = device.lose_power(now, survival);
         unwritten.extend(device.disk.short_logs(&logs));
@@ -303,9 +303,9 @@ impl Cluster {
     }
 
     fn wipe(&mut self, node: usize, down_nanos: u64) -> Effect {
-        let ghost = self.jury.ghost();
+        let model = self.checkers.ghost();
         let has_budget = self.plan.budget.is_some_and(|budget| !budget.beyond);
-        if has_budget && ghost.majority() > 1 && !ghost.has_quorum_without(node)
+        if has_budget && model.majority() > 1 && !model.has_quorum_without(node)
             || !may_destroy(self, node)
         {
             return Effect::None;
@@ -331,7 +331,8 @@ impl Cluster {
             return Effect::None;
         }
         host.paused_until = Some(now.plus_nanos(nanos));
-        self.engine.schedule_in(nanos, Happening::Resume { node });
+        self.engine
+            .schedule_in(nanos, ClusterEvent::Resume { node });
         Effect::Now
     }
 
@@ -354,7 +355,7 @@ impl Cluster {
         }
     }
 
-    fn stop(&mut self, node: usize, back: Return) -> Effect {
+    fn stop(&mut self, node: usize, back: PendingRestart) -> Effect {
         let host = &mut self.hosts[node];
         if host.status != Status::Ready {
             return Effect::None;
@@ -362,22 +363,22 @@ impl Cluster {
         host.status = Status::Stopping;
         host.stopping = Some(back);
         let incarnation = host.incarnation;
-        let too_long = Happening::StopTooLong { node, incarnation };
-        self.engine.schedule_in(STOP_PATIENCE_NANOS, too_long);
+        let too_long = ClusterEvent::StopTooLong { node, incarnation };
+        self.engine.schedule_in(STOP_TIMEOUT_NANOS, too_long);
         self.node_changed(node, NodeChange::StopAsked);
         // A fault may fire between two outputs of one step, so the shutdown request is queued after them.
-        let asked = Happening::StopAsked { node, incarnation };
+        let asked = ClusterEvent::StopAsked { node, incarnation };
         self.engine.schedule_in(0, asked);
         Effect::Now
     }
 
-    pub(super) fn stop_asked(&mut self, node: usize, incarnation: u64) {
+    pub(super) fn stop_requested(&mut self, node: usize, incarnation: u64) {
         if self.hosts[node].incarnation == incarnation {
             self.feed(node, seedlog_core::broker::Input::Stop);
         }
     }
 
-    fn stop_and_damage(
+    fn stop_and_corrupt(
         &mut self,
         node: usize,
         damage: Damage,
@@ -387,7 +388,7 @@ impl Cluster {
     ) -> Effect {
         if clean {
             let damage = Some((damage, file.clone()));
-            return match self.stop(node, Return { down_nanos, damage }) {
+            return match self.stop(node, PendingRestart { down_nanos, damage }) {
                 Effect::Now | Effect::Later => Effect::Later,
                 Effect::None => Effect::None,
             };
@@ -419,13 +420,13 @@ pub(super) const fn millis(millis: u64) -> u64 {
     millis.saturating_mul(1_000_000)
 }
 
-const fn intact_after(down_ms: u64) -> Return {
-    Return {
+const fn intact_after(down_ms: u64) -> PendingRestart {
+    PendingRestart {
         down_nanos: millis(down_ms),
         damage: None,
     }
 }
 
-const FAULT_MARK: u64 = 0x6661_756c_7400;
+const FAULT_TAG: u64 = 0x6661_756c_7400;
 /// How long a supervisor waits for a clean shutdown before it kills the process.
-const STOP_PATIENCE_NANOS: u64 = 60_000_000_000;
+const STOP_TIMEOUT_NANOS: u64 = 60_000_000_000;

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use seedlog_core::ids::{ConnectionId, Offset, TopicPartition};
 
 use crate::{
-    checker::{Jury, Moment, Phase, Seen},
+    checker::{Checkers, Moment, Phase, Seen},
     clock::Clock,
     disk::{Device, Latency},
     engine::Engine,
@@ -20,7 +20,7 @@ use crate::{
     workload::TopicPlan,
 };
 
-mod aiming;
+mod admin_operations;
 mod applications;
 mod catching_up;
 mod client_side;
@@ -30,27 +30,27 @@ mod corruption;
 mod devices;
 mod disasters;
 pub(crate) mod fault_budget;
+mod fault_targets;
 mod host;
 mod inject;
 mod naming;
 mod node_side;
-mod ordering;
 mod peer_side;
+mod permanent_faults;
+mod plan_runner;
 mod rare;
 mod requests;
-mod standing;
 mod tally;
 mod taps;
-mod telling;
-mod waiting;
+mod topic_incarnations;
 
 pub use client_side::ClientId;
 pub use tally::{CONSEQUENCES, FaultTally, Tally};
 
 use applications::Applications;
-use client_side::Visitor;
-use host::{Door, Happening, Host, Status};
-use waiting::PlanRunner;
+use client_side::HostedClient;
+use host::{ClusterEvent, ConnectionGate, Host, Status};
+use plan_runner::PlanRunner;
 
 /// The simulated environment: network latency, disk latency and clock skew.
 #[derive(Clone, Debug, Default)]
@@ -66,15 +66,15 @@ pub struct Surroundings {
 /// The simulated nodes, clients and network.
 #[derive(Debug)]
 pub struct Cluster {
-    engine: Engine<Happening>,
+    engine: Engine<ClusterEvent>,
     network: Network,
     hosts: Vec<Host>,
-    visitors: Vec<Visitor>,
+    visitors: Vec<HostedClient>,
     applications: Applications,
     links_of_clients: BTreeMap<LinkId, (usize, crate::client::ClientLink)>,
     /// The dialling node's connection id for each inter-node link.
     links_of_nodes: BTreeMap<LinkId, ConnectionId>,
-    jury: Jury,
+    checkers: Checkers,
     trace: Trace,
     plan: PlanRunner,
     probe: Probe,
@@ -108,7 +108,7 @@ impl Cluster {
         streams: Streams,
         seats: Vec<(Seat, Release)>,
         surroundings: &Surroundings,
-        jury: Jury,
+        checkers: Checkers,
         trace: Trace,
     ) -> Self {
         let hosts = seats
@@ -133,8 +133,8 @@ impl Cluster {
                     busy_until: SimTime::START,
                     backlog: VecDeque::new(),
                     completed: Vec::new(),
-                    refusing: Door::default(),
-                    hanging: Door::default(),
+                    refusing: ConnectionGate::default(),
+                    hanging: ConnectionGate::default(),
                     stopping: None,
                     returning: false,
                     is_absent: true,
@@ -161,7 +161,7 @@ impl Cluster {
             applications: Applications::default(),
             links_of_clients: BTreeMap::new(),
             links_of_nodes: BTreeMap::new(),
-            jury,
+            checkers,
             trace,
             plan: PlanRunner::default(),
             probe: Probe::default(),
@@ -184,7 +184,7 @@ impl Cluster {
 
     fn start_nodes(&mut self) {
         for node in 0..self.hosts.len() {
-            let health = &mut self.jury.ghost_mut().health;
+            let health = &mut self.checkers.model_mut().health;
             health.round_nanos = self.fetch_round_nanos;
             health.of_mut(node).properties = self.hosts[node].seat.config.properties.clone();
             let id = self.hosts[node].seat.id;
@@ -207,24 +207,24 @@ impl Cluster {
         let at_times = self.plan.load(plan);
         for (index, at_ms) in at_times {
             let at = self.engine.now().plus_millis(at_ms);
-            self.engine.schedule(at, Happening::Fault { index });
+            self.engine.schedule(at, ClusterEvent::Fault { index });
         }
     }
 
     /// Begins a phase.
     pub fn enter(&mut self, phase: Phase) {
         self.phase = phase;
-        self.engine.fold(PHASE_MARK);
+        self.engine.fold(PHASE_TAG);
         self.trace_line(|| What::Phase(phase));
         let moment = self.moment();
-        self.jury.see(moment, &Seen::Phase(phase));
+        self.checkers.see(moment, &Seen::Phase(phase));
     }
 
     /// Runs until `limit`, until `done` returns true, or until a checker fails. Returns whether `done` ended the run.
     pub fn run(&mut self, limit: SimTime, mut done: impl FnMut(&Self) -> bool) -> bool {
         let mut asked = self.engine.steps();
         loop {
-            if !self.jury.findings().failed.is_empty() {
+            if !self.checkers.findings().failed.is_empty() {
                 return false;
             }
             // `done` may scan every node and client, so it is not called after each event.
@@ -232,7 +232,7 @@ impl Cluster {
                 if done(self) {
                     return true;
                 }
-                asked = self.engine.steps() + ASK_EVERY;
+                asked = self.engine.steps() + POLL_EVERY;
             }
             let Some(happening) = self.engine.next(limit) else {
                 if done(self) {
@@ -275,20 +275,20 @@ impl Cluster {
 
     /// Returns the checkers.
     #[must_use]
-    pub const fn jury(&self) -> &Jury {
-        &self.jury
+    pub const fn jury(&self) -> &Checkers {
+        &self.checkers
     }
 
     /// Runs the end-of-run checks.
     pub fn judge(&mut self) {
         let moment = self.moment();
         self.show_disks();
-        self.jury.judge(moment);
+        self.checkers.judge(moment);
     }
 
     fn show_disks(&mut self) {
         let disks: Vec<_> = self.hosts.iter().map(|host| &host.device.disk).collect();
-        self.jury.see_disks(self.moment(), &disks);
+        self.checkers.see_disks(self.moment(), &disks);
     }
 
     /// Returns the trace of recent events.
@@ -359,40 +359,42 @@ impl Cluster {
         self.described.take().map(|(_, words)| words)
     }
 
-    fn happen(&mut self, happening: Happening) {
+    fn happen(&mut self, happening: ClusterEvent) {
         if let Some((step, words)) = &mut self.described
             && *step + 1 == self.engine.steps()
         {
             *words = format!("at {}: {happening:?}", self.engine.now());
         }
         match happening {
-            Happening::NodeTimer { node } => self.node_timer(node),
-            Happening::ClientTimer { client } => self.client_timer(client),
-            Happening::Arrival(arrival) => self.arrive(arrival),
-            Happening::Device { node, ticket } => self.device(node, ticket),
-            Happening::Sent {
+            ClusterEvent::NodeTimer { node } => self.node_timer(node),
+            ClusterEvent::ClientTimer { client } => self.client_timer(client),
+            ClusterEvent::Arrival(arrival) => self.arrive(arrival),
+            ClusterEvent::Device { node, ticket } => self.device(node, ticket),
+            ClusterEvent::Sent {
                 node,
                 incarnation,
                 connection,
             } => self.sent(node, incarnation, connection),
-            Happening::Unreachable {
+            ClusterEvent::Unreachable {
                 node,
                 incarnation,
                 connection,
             } => self.unreachable(node, incarnation, connection),
-            Happening::Completions { node } => self.feed_completions(node),
-            Happening::CutOver => self.release_cuts(),
-            Happening::Start { node } => self.start(node),
-            Happening::Resume { node } => self.resume(node),
-            Happening::Fault { index } => self.fire(index),
-            Happening::RoomAgain { node } => self.hosts[node].device.limit_room(None),
-            Happening::StopAsked { node, incarnation } => self.stop_asked(node, incarnation),
-            Happening::StopTooLong { node, incarnation } => self.stop_too_long(node, incarnation),
+            ClusterEvent::Completions { node } => self.feed_completions(node),
+            ClusterEvent::CutOver => self.release_blocked_packets(),
+            ClusterEvent::Start { node } => self.start(node),
+            ClusterEvent::Resume { node } => self.resume(node),
+            ClusterEvent::Fault { index } => self.fire(index),
+            ClusterEvent::RoomAgain { node } => self.hosts[node].device.limit_room(None),
+            ClusterEvent::StopAsked { node, incarnation } => self.stop_requested(node, incarnation),
+            ClusterEvent::StopTooLong { node, incarnation } => {
+                self.stop_too_long(node, incarnation)
+            }
         }
     }
 
     fn schedule_arrival(&mut self, at: SimTime, arrival: Arrival) {
-        self.engine.schedule(at, Happening::Arrival(arrival));
+        self.engine.schedule(at, ClusterEvent::Arrival(arrival));
     }
 
     const fn moment(&self) -> Moment {
@@ -408,5 +410,5 @@ impl Cluster {
     }
 }
 
-const PHASE_MARK: u64 = 0x7068_6173_6500;
-const ASK_EVERY: u64 = 64;
+const PHASE_TAG: u64 = 0x7068_6173_6500;
+const POLL_EVERY: u64 = 64;

@@ -6,10 +6,10 @@ use seedlog_core::{
     storage::{FileOp, StorageOp},
 };
 
-use super::{Engine, Happening};
+use super::{ClusterEvent, Engine};
 use crate::plan::Decisive;
 
-pub(super) fn fold_input(engine: &mut Engine<Happening>, node: usize, input: &Input) {
+pub(super) fn fold_input(engine: &mut Engine<ClusterEvent>, node: usize, input: &Input) {
     let (kind, detail) = match input {
         Input::Connected { connection, .. } => (1, connection.0),
         Input::Frame { connection, .. } => (2, connection.0),
@@ -31,7 +31,7 @@ pub(super) fn fold_input(engine: &mut Engine<Happening>, node: usize, input: &In
     engine.fold(detail);
 }
 
-pub(super) fn fold_op(engine: &mut Engine<Happening>, node: usize, op: &StorageOp) {
+pub(super) fn fold_op(engine: &mut Engine<ClusterEvent>, node: usize, op: &StorageOp) {
     engine.fold(u64::try_from(node).unwrap_or(u64::MAX));
     engine.fold(op.id.seq);
     if let FileOp::Write { at, data, .. } = &op.op {

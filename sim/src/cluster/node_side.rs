@@ -11,17 +11,17 @@ use seedlog_core::{
 };
 
 use super::{
-    Cluster, Happening, Status,
+    Cluster, ClusterEvent, Status,
     corruption::corrupt,
     naming::{decisive_of, fold_input, fold_op, name_of},
-    waiting::Strike,
+    plan_runner::Strike,
 };
 use crate::{
     checker::{NodeChange, Seen},
     disk::DeviceEvent,
-    ghost,
     guard::guard,
-    network::{Arrival, End, LinkId, Outcome, Parcel, Side, Stamp},
+    model,
+    network::{Arrival, End, LinkId, Outcome, Packet, Side, Stamp},
     plan::{Decisive, Moment},
     time::SimTime,
     trace::What,
@@ -31,7 +31,7 @@ impl Cluster {
     pub(super) fn start(&mut self, node: usize) {
         let now = self.engine.now();
         self.hosts[node].returning = false;
-        if self.hosts[node].is_running() || self.is_kept_down(node) {
+        if self.hosts[node].is_running() || self.must_stay_down(node) {
             return;
         }
         let host = &mut self.hosts[node];
@@ -76,7 +76,8 @@ impl Cluster {
         let local = host.clock.read(now);
         if let Some(nanos) = effort {
             host.busy_until = now.plus_nanos(nanos);
-            self.engine.schedule_in(nanos, Happening::Resume { node });
+            self.engine
+                .schedule_in(nanos, ClusterEvent::Resume { node });
         }
         self.tally.inputs += 1;
         fold_input(&mut self.engine, node, &input);
@@ -148,7 +149,9 @@ impl Cluster {
         notice_lies(self, node);
         match event {
             DeviceEvent::Complete(completion) => self.complete(node, completion),
-            DeviceEvent::Later(at) => self.engine.schedule(at, Happening::Device { node, ticket }),
+            DeviceEvent::Later(at) => self
+                .engine
+                .schedule(at, ClusterEvent::Device { node, ticket }),
             DeviceEvent::Gone => {}
         }
     }
@@ -156,15 +159,15 @@ impl Cluster {
     pub(super) fn arrive(&mut self, arrival: Arrival) {
         let (link, to) = (arrival.link, arrival.to);
         match self.network.arrive(arrival) {
-            Outcome::Deliver(End::Node(node), parcel) => self.deliver(node, link, to, parcel),
-            Outcome::Deliver(End::Client(client), parcel) => self.visit(client, link, parcel),
+            Outcome::Deliver(End::Node(node), packet) => self.deliver(node, link, to, packet),
+            Outcome::Deliver(End::Client(client), packet) => self.visit(client, link, packet),
             Outcome::Nothing => {}
             Outcome::NobodyThere(End::Node(node)) => {
                 if self.hosts[node].status != Status::Off {
-                    self.answer_reset(link, to);
+                    self.send_reset(link, to);
                 }
             }
-            Outcome::NobodyThere(End::Client(_)) => self.answer_reset(link, to),
+            Outcome::NobodyThere(End::Client(_)) => self.send_reset(link, to),
         }
     }
 
@@ -189,7 +192,7 @@ impl Cluster {
     fn expect_sent(&mut self, node: usize, connection: ConnectionId, at: SimTime) {
         if self.sent_pending.insert((node, connection)) {
             let incarnation = self.hosts[node].incarnation;
-            let sent = Happening::Sent {
+            let sent = ClusterEvent::Sent {
                 node,
                 incarnation,
                 connection,
@@ -220,7 +223,7 @@ impl Cluster {
     pub(super) fn return_after(&mut self, node: usize, nanos: u64) {
         if !self.hosts[node].returning {
             self.hosts[node].returning = true;
-            self.engine.schedule_in(nanos, Happening::Start { node });
+            self.engine.schedule_in(nanos, ClusterEvent::Start { node });
         }
     }
 
@@ -228,7 +231,8 @@ impl Cluster {
         self.trace.push_change(self.moment(), node, &change);
         let moment = self.moment();
         let disk = &self.hosts[node].device.disk;
-        self.jury.see(moment, &Seen::Node { node, change, disk });
+        self.checkers
+            .see(moment, &Seen::Node { node, change, disk });
         self.show_disks();
     }
 
@@ -272,20 +276,20 @@ impl Cluster {
         self.come_back(node, back);
     }
 
-    fn deliver(&mut self, node: usize, link: LinkId, side: Side, parcel: Parcel) {
+    fn deliver(&mut self, node: usize, link: LinkId, side: Side, packet: Packet) {
         let now = self.engine.now();
         if side == Side::Dialer {
-            self.deliver_dialled(node, link, parcel);
+            self.deliver_dialled(node, link, packet);
         } else {
             let connection = ConnectionId(link.0);
-            match parcel {
-                Parcel::Knock(listener) => self.knock(node, link, listener),
-                Parcel::Frame(bytes, _) => {
+            match packet {
+                Packet::Knock(listener) => self.knock(node, link, listener),
+                Packet::Frame(bytes, _) => {
                     self.tap_request(node, &bytes);
                     self.feed(node, Input::Frame { connection, bytes });
                 }
-                Parcel::Closed => self.feed(node, Input::Closed { connection }),
-                Parcel::Opened => {}
+                Packet::Closed => self.feed(node, Input::Closed { connection }),
+                Packet::Opened => {}
             }
         }
         debug_assert!(self.engine.now() == now, "handling takes no simulated time");
@@ -302,16 +306,16 @@ impl Cluster {
             return;
         }
         if !host.is_running() {
-            self.answer_reset(link, Side::Acceptor);
+            self.send_reset(link, Side::Acceptor);
             return;
         }
         if let Some(first) = host.refusing.knock(now) {
             self.tally.fault("link-refused").effective += u64::from(first);
-            self.answer_reset(link, Side::Acceptor);
+            self.send_reset(link, Side::Acceptor);
             return;
         }
         if let Some((_, Some((at, arrival)))) =
-            self.network.send(now, link, Side::Dialer, Parcel::Opened)
+            self.network.send(now, link, Side::Dialer, Packet::Opened)
         {
             self.schedule_arrival(at, arrival);
         }
@@ -328,7 +332,7 @@ impl Cluster {
     }
 
     /// Sends a reset to the peer, because no process is receiving at `at`.
-    fn answer_reset(&mut self, link: LinkId, at: Side) {
+    fn send_reset(&mut self, link: LinkId, at: Side) {
         let now = self.engine.now();
         if let Some((at, arrival)) = self.network.close(now, link, at) {
             self.schedule_arrival(at, arrival);
@@ -337,7 +341,7 @@ impl Cluster {
             let arrival = Arrival {
                 link,
                 to: at.other(),
-                what: Parcel::Closed,
+                what: Packet::Closed,
             };
             self.schedule_arrival(now.plus_nanos(delay), arrival);
         }
@@ -377,12 +381,12 @@ impl Cluster {
             return;
         };
         machine.probe(&mut self.probe);
-        self.place_probe(node);
+        self.attribute_probe(node);
         self.trace.sample(self.moment(), node, &self.probe);
         let moment = self.moment();
-        self.jury
+        self.checkers
             .see_step(moment, node, &self.probe, &self.hosts[node].device.disk);
-        if self.jury.wants_disks(moment.at) {
+        if self.checkers.wants_disks(moment.at) {
             self.show_disks();
         }
     }
@@ -395,7 +399,7 @@ impl Cluster {
         };
         if host.armed.is_none_or(|armed| at < armed) {
             host.armed = Some(at);
-            self.engine.schedule(at, Happening::NodeTimer { node });
+            self.engine.schedule(at, ClusterEvent::NodeTimer { node });
         }
     }
 
@@ -457,11 +461,11 @@ impl Cluster {
         self.engine.fold(link.0);
         self.engine.fold_bytes(&bytes);
         let step = self.hosts[node].device.disk.step();
-        let parcel = Parcel::Frame(
+        let packet = Packet::Frame(
             bytes.slice(PREFIX.min(bytes.len())..),
             Stamp { at: now, step },
         );
-        let Some((left, arrival)) = self.network.send(now, link, side.other(), parcel) else {
+        let Some((left, arrival)) = self.network.send(now, link, side.other(), packet) else {
             return;
         };
         if let Some((at, arrival)) = arrival {
@@ -518,14 +522,15 @@ impl Cluster {
             }
         }
         let (ticket, at) = self.hosts[node].device.submit(now, op);
-        let health = self.jury.ghost_mut().health.of_mut(node);
+        let health = self.checkers.model_mut().health.of_mut(node);
         health.disk.see_operation(now, at);
         if let Some(strike) = strike
             && strike.moment != Moment::Before
         {
             self.plan.expect(node, ticket, strike);
         }
-        self.engine.schedule(at, Happening::Device { node, ticket });
+        self.engine
+            .schedule(at, ClusterEvent::Device { node, ticket });
     }
 
     fn event(&mut self, node: usize, event: Event) {
@@ -552,7 +557,7 @@ impl Cluster {
             _ => {}
         }
         self.trace_line(|| What::Event(node, event.clone()));
-        self.tell_event(node, &event);
+        self.emit_event(node, &event);
         if matches!(event, Event::Ready) {
             self.hosts[node].status = Status::Ready;
             self.hosts[node].starts = 0;
@@ -606,7 +611,7 @@ impl Cluster {
         self.come_back(node, None);
     }
 
-    fn come_back(&mut self, node: usize, back: Option<super::host::Return>) {
+    fn come_back(&mut self, node: usize, back: Option<super::host::PendingRestart>) {
         let nanos = match back {
             Some(back) => {
                 if let Some((damage, file)) = back.damage
@@ -625,8 +630,11 @@ impl Cluster {
         self.return_after(node, nanos);
     }
 
-    pub(super) fn log_view(&self, node: usize) -> ghost::LogView {
-        ghost::view(self.jury.ghost().places(), &self.hosts[node].device.disk)
+    pub(super) fn log_view(&self, node: usize) -> model::LogView {
+        model::view(
+            self.checkers.ghost().places(),
+            &self.hosts[node].device.disk,
+        )
     }
 }
 

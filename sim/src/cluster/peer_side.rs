@@ -2,8 +2,8 @@
 
 use seedlog_core::{broker::Input, ids::ConnectionId};
 
-use super::{Cluster, Happening};
-use crate::network::{End, LinkId, Parcel, Side};
+use super::{Cluster, ClusterEvent};
+use crate::network::{End, LinkId, Packet, Side};
 
 impl Cluster {
     /// Connects to the node that listens on this address.
@@ -18,7 +18,7 @@ impl Cluster {
         let Some((to, listener)) = self.who_listens(host, port) else {
             let delay = self.chance.magnitude(50_000..=2_000_000);
             let incarnation = self.hosts[node].incarnation;
-            let unreachable = Happening::Unreachable {
+            let unreachable = ClusterEvent::Unreachable {
                 node,
                 incarnation,
                 connection,
@@ -53,13 +53,13 @@ impl Cluster {
     }
 
     /// Delivers a packet to the node that opened the connection.
-    pub(super) fn deliver_dialled(&mut self, node: usize, link: LinkId, parcel: Parcel) {
+    pub(super) fn deliver_dialled(&mut self, node: usize, link: LinkId, packet: Packet) {
         let Some(connection) = self.links_of_nodes.get(&link).copied() else {
             return;
         };
-        match parcel {
-            Parcel::Opened => self.feed(node, Input::Dialled { connection }),
-            Parcel::Frame(bytes, _) => {
+        match packet {
+            Packet::Opened => self.feed(node, Input::Dialled { connection }),
+            Packet::Frame(bytes, _) => {
                 let dialled = self.hosts[node].dialled.get(&connection);
                 if dialled.is_some_and(|(_, max)| bytes.len() > *max) {
                     self.hang_up(node, connection);
@@ -68,12 +68,12 @@ impl Cluster {
                     self.deliver_response(node, link, bytes);
                 }
             }
-            Parcel::Closed => {
+            Packet::Closed => {
                 self.links_of_nodes.remove(&link);
                 self.hosts[node].dialled.remove(&connection);
                 self.feed(node, Input::Closed { connection });
             }
-            Parcel::Knock(_) => {}
+            Packet::Knock(_) => {}
         }
     }
 
@@ -124,10 +124,10 @@ mod tests {
 
     use super::*;
     use crate::{
-        checker::{Jury, Phase},
+        checker::{Checkers, Phase},
         cluster::Surroundings,
-        ghost::Ghost,
         history::Places,
+        model::ReferenceModel,
         network::{Cut, Ends},
         node::{Node, Probe, Release, Seat},
         plan::{Fault, LinkFault, Plan, PlannedFault, Trigger},
@@ -138,7 +138,7 @@ mod tests {
     /// The test nodes' observations, in order.
     #[derive(Debug, Default)]
     struct Seen {
-        answers: u64,
+        responses: u64,
         lost: u64,
         refused: u64,
     }
@@ -152,7 +152,7 @@ mod tests {
         /// The current connection, whether it is established, and the last number sent.
         current: Option<(ConnectionId, bool, u64)>,
         again: Option<Instant>,
-        answer_bytes: usize,
+        response_bytes: usize,
         seen: Rc<RefCell<Seen>>,
     }
 
@@ -165,11 +165,11 @@ mod tests {
                 connection,
                 host: self.other.clone(),
                 port: 9092,
-                frame_bytes_max: ANSWER_BYTES_MAX,
+                frame_bytes_max: RESPONSE_BYTES_MAX,
             });
         }
 
-        fn ask(&mut self) {
+        fn send_request(&mut self) {
             let (connection, is_up, number) = self.current.as_mut().expect("there is a connection");
             assert!(*is_up, "nothing can be sent before it is there");
             *number += 1;
@@ -186,7 +186,7 @@ mod tests {
                     let current = self.current.as_mut().expect("it was requested");
                     assert_eq!((current.0, current.1), (connection, false));
                     current.1 = true;
-                    self.ask();
+                    self.send_request();
                 }
                 Input::Frame { connection, bytes } if connection.is_dialled() => {
                     let (current, _, number) = self.current.expect("it was requested");
@@ -196,13 +196,13 @@ mod tests {
                         number.to_be_bytes(),
                         "responses keep their order"
                     );
-                    self.seen.borrow_mut().answers += 1;
-                    self.ask();
+                    self.seen.borrow_mut().responses += 1;
+                    self.send_request();
                 }
                 Input::Frame { connection, bytes } => {
-                    let mut answer = bytes.to_vec();
-                    answer.resize(self.answer_bytes.max(8), 0);
-                    let frame = Frame::Whole(frame(&answer));
+                    let mut response = bytes.to_vec();
+                    response.resize(self.response_bytes.max(8), 0);
+                    let frame = Frame::Whole(frame(&response));
                     self.outputs.push_back(Output::Send { connection, frame });
                 }
                 Input::Closed { connection } if connection.is_dialled() => {
@@ -236,7 +236,7 @@ mod tests {
         }
     }
 
-    const ANSWER_BYTES_MAX: usize = 1000;
+    const RESPONSE_BYTES_MAX: usize = 1000;
 
     fn frame(body: &[u8]) -> Bytes {
         let mut frame = BytesMut::new();
@@ -253,7 +253,7 @@ mod tests {
     fn pair(
         seed: u64,
         elsewhere: Option<&str>,
-        answer_bytes: usize,
+        response_bytes: usize,
     ) -> (Cluster, Rc<RefCell<Seen>>) {
         let seen = Rc::new(RefCell::new(Seen::default()));
         let elsewhere = elsewhere.map(str::to_owned);
@@ -269,7 +269,7 @@ mod tests {
                 dials: 0,
                 current: None,
                 again: None,
-                answer_bytes,
+                response_bytes,
                 seen: Rc::clone(&shared),
             };
             caller.handle(now, Input::Timeout);
@@ -295,10 +295,13 @@ mod tests {
             is_late: false,
         };
         let seats = vec![(seat(0), release.clone()), (seat(1), release)];
-        let jury = Jury::new(Ghost::new(Places::new(Vec::new()), &[]), Vec::new());
+        let checkers = Checkers::new(
+            ReferenceModel::new(Places::new(Vec::new()), &[]),
+            Vec::new(),
+        );
         let surroundings = Surroundings::default();
         let streams = Streams::new(seed);
-        let cluster = Cluster::new(streams, seats, &surroundings, jury, Trace::new(0));
+        let cluster = Cluster::new(streams, seats, &surroundings, checkers, Trace::new(0));
         (cluster, seen)
     }
 
@@ -308,16 +311,16 @@ mod tests {
     }
 
     #[test]
-    fn nodes_that_call_each_other_are_answered_in_order() {
+    fn peer_responses_arrive_in_order() {
         let (mut cluster, seen) = pair(1, None, 8);
         run_ms(&mut cluster, 1000);
         let seen = seen.borrow();
-        assert!(seen.answers > 1000, "{seen:?}");
+        assert!(seen.responses > 1000, "{seen:?}");
         assert_eq!((seen.lost, seen.refused), (0, 0));
     }
 
     #[test]
-    fn connections_end_with_their_process_and_are_made_anew() {
+    fn connections_end_with_their_process_and_reconnect() {
         for seed in 0..20 {
             let (mut cluster, seen) = pair(seed, None, 8);
             let faults = (1..=8).map(|time| {
@@ -340,15 +343,19 @@ mod tests {
             cluster.enter(Phase::Safety);
             cluster.set_plan(plan);
             run_ms(&mut cluster, 1500);
-            let before = seen.borrow().answers;
+            let before = seen.borrow().responses;
             assert!(seen.borrow().lost >= 4, "{:?}", seen.borrow());
             run_ms(&mut cluster, 500);
-            assert!(seen.borrow().answers > before + 200, "{:?}", seen.borrow());
+            assert!(
+                seen.borrow().responses > before + 200,
+                "{:?}",
+                seen.borrow()
+            );
         }
     }
 
     #[test]
-    fn cut_holds_up_answers_and_loses_none() {
+    fn partition_delays_responses_and_loses_none() {
         for seed in 0..20 {
             let (mut cluster, seen) = pair(seed, None, 8);
             run_ms(&mut cluster, 100);
@@ -364,18 +371,18 @@ mod tests {
             }];
             cluster.set_plan(Plan { faults });
             run_ms(&mut cluster, 100);
-            let before = seen.borrow().answers;
+            let before = seen.borrow().responses;
             run_ms(&mut cluster, 400);
-            assert_eq!(seen.borrow().answers, before, "seed {seed}");
+            assert_eq!(seen.borrow().responses, before, "seed {seed}");
             run_ms(&mut cluster, 1_500);
             let seen = seen.borrow();
-            assert!(seen.answers > before + 200, "seed {seed}: {seen:?}");
+            assert!(seen.responses > before + 200, "seed {seed}: {seen:?}");
             assert_eq!((seen.lost, seen.refused), (0, 0), "seed {seed}");
         }
     }
 
     #[test]
-    fn address_of_nobody_is_told_as_closed() {
+    fn unknown_address_is_reported_as_closed() {
         let (mut cluster, seen) = pair(1, Some("nowhere"), 8);
         run_ms(&mut cluster, 200);
         assert!(seen.borrow().refused > 10, "{:?}", seen.borrow());
@@ -385,18 +392,18 @@ mod tests {
     fn node_may_dial_itself() {
         let (mut cluster, seen) = pair(1, Some("node-0"), 8);
         run_ms(&mut cluster, 300);
-        assert!(seen.borrow().answers > 300, "{:?}", seen.borrow());
+        assert!(seen.borrow().responses > 300, "{:?}", seen.borrow());
         assert_eq!(seen.borrow().refused, 0);
     }
 
     #[test]
-    fn answer_beyond_its_limit_ends_the_connection() {
-        let (mut cluster, seen) = pair(1, None, ANSWER_BYTES_MAX);
+    fn oversized_response_closes_the_connection() {
+        let (mut cluster, seen) = pair(1, None, RESPONSE_BYTES_MAX);
         run_ms(&mut cluster, 100);
-        assert!(seen.borrow().answers > 10);
-        let (mut cluster, seen) = pair(1, None, ANSWER_BYTES_MAX + 1);
+        assert!(seen.borrow().responses > 10);
+        let (mut cluster, seen) = pair(1, None, RESPONSE_BYTES_MAX + 1);
         run_ms(&mut cluster, 100);
-        assert_eq!(seen.borrow().answers, 0);
+        assert_eq!(seen.borrow().responses, 0);
         assert!(seen.borrow().lost > 3, "{:?}", seen.borrow());
     }
 

@@ -1,6 +1,6 @@
 //! Faults that wait for a request, event or job, and strike the node in the middle of it.
 
-use super::{Cluster, Happening, inject::Effect};
+use super::{Cluster, ClusterEvent, inject::Effect};
 use crate::plan::Fault;
 
 #[derive(Debug, Default)]
@@ -53,7 +53,9 @@ impl Cluster {
         } = self.rare.0.remove(at);
         let fault = &mut self.plan.faults[index].planned.what;
         *fault = fault.clone().moved_to((node, self.hosts.len()));
-        self.engine
-            .schedule_in(after_us.saturating_mul(1_000), Happening::Fault { index });
+        self.engine.schedule_in(
+            after_us.saturating_mul(1_000),
+            ClusterEvent::Fault { index },
+        );
     }
 }

@@ -19,7 +19,7 @@ use seedlog_core::{
     },
 };
 
-use super::{Cluster, Happening, inject::Effect};
+use super::{Cluster, ClusterEvent, inject::Effect};
 use crate::{network::LinkId, plan::REQUEST_FAILURE, time::SimTime, trace::What};
 
 /// How many requests of one API a fault hits at most.
@@ -100,7 +100,7 @@ impl Cluster {
             (1 | 4, _) => {
                 let late = now.plus_millis(self.chance.magnitude(10..=10_000));
                 self.network.stall_link(link, late.min(until));
-                self.engine.schedule(late.min(until), Happening::CutOver);
+                self.engine.schedule(late.min(until), ClusterEvent::CutOver);
                 ("is delayed", Some(frame))
             }
             _ => ("is lost", None),
@@ -114,7 +114,7 @@ impl Cluster {
     pub(super) fn break_connection(&mut self, node: usize, connection: ConnectionId) {
         self.hang_up(node, connection);
         let incarnation = self.hosts[node].incarnation;
-        let closed = Happening::Unreachable {
+        let closed = ClusterEvent::Unreachable {
             node,
             incarnation,
             connection,

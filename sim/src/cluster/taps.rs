@@ -12,7 +12,7 @@ use seedlog_core::{
 };
 
 use super::{Cluster, host::Status};
-use crate::{batch::HEADER, ghost::METADATA_FOLDER, history::Place};
+use crate::{batch::HEADER, history::Place, model::METADATA_FOLDER};
 
 #[derive(Debug, Default)]
 pub(super) struct Taps {
@@ -41,7 +41,7 @@ impl Cluster {
         match input {
             Input::Timeout => {
                 let wall_ms = self.wall_ms(node);
-                self.jury.ghost_mut().see_clock(node, wall_ms);
+                self.checkers.model_mut().see_clock(node, wall_ms);
             }
             Input::Storage(completion) => self.tap_completion(node, completion),
             Input::StorageMany(completions) => {
@@ -56,7 +56,7 @@ impl Cluster {
     fn tap_completion(&mut self, node: usize, completion: &Completion) {
         if let Some((kind, path)) = self.hosts[node].device.take_injected(completion.id) {
             let now = self.now();
-            let health = self.jury.ghost_mut().health.of_mut(node);
+            let health = self.checkers.model_mut().health.of_mut(node);
             health.see_io_error(now, kind, &path);
         }
     }
@@ -72,8 +72,8 @@ impl Cluster {
         for topic in delete_records(frame).unwrap_or_default().topics {
             for wanted in topic.partitions {
                 if let Some(place) = self.place_named(topic.name.as_str(), wanted.partition_index) {
-                    self.jury
-                        .ghost_mut()
+                    self.checkers
+                        .model_mut()
                         .see_delete_records(place, wanted.offset);
                 }
             }
@@ -81,7 +81,7 @@ impl Cluster {
     }
 
     fn place_named(&self, topic: &str, partition: i32) -> Option<Place> {
-        let places = self.jury.ghost().places();
+        let places = self.checkers.ghost().places();
         Some(places.newest(places.place(&TopicPartition {
             topic: TopicName::new(topic),
             partition,
@@ -114,7 +114,7 @@ impl Cluster {
                     && let Some(place) = self.taps.segments.get(&(node, *file))
                 {
                     let wall_ms = self.wall_ms(node);
-                    let ghost = self.jury.ghost_mut();
+                    let model = self.checkers.model_mut();
                     let base = data
                         .head
                         .as_slice()
@@ -122,9 +122,9 @@ impl Cluster {
                         .copied()
                         .map_or(0, i64::from_be_bytes);
                     let disk = &self.hosts[node].device.disk;
-                    let is_repaired = ghost.see_repair(node, *place, base, disk);
+                    let is_repaired = model.see_repair(node, *place, base, disk);
                     let batch = [data.head.as_slice(), &data.body].concat();
-                    ghost.see_append(node, *place, &batch, wall_ms);
+                    model.see_append(node, *place, &batch, wall_ms);
                     if is_repaired {
                         self.count("replica-repaired");
                     }
@@ -188,11 +188,11 @@ impl Cluster {
     }
 
     fn is_new_epoch(&self, partition: &TopicPartition, epoch: Epoch) -> bool {
-        let ghost = self.jury.ghost();
-        ghost
+        let model = self.checkers.ghost();
+        model
             .places()
             .place(partition)
-            .is_some_and(|place| ghost.agreed_epoch(place) < Some(epoch))
+            .is_some_and(|place| model.agreed_epoch(place) < Some(epoch))
     }
 
     /// The controller's timers show only in why a leader is replaced.

@@ -201,7 +201,7 @@ impl Device {
         }
         if let Some(file) = op.file() {
             let lane = self.lanes.entry(file).or_default();
-            (effect, done) = lane.place(&op, effect, done);
+            (effect, done) = lane.schedule(&op, effect, done);
         }
         if let FileOp::Open { file, path, .. } = &op {
             self.names.insert(*file, path.clone());

@@ -31,7 +31,7 @@ struct Length {
     seq: u64,
     before: usize,
     /// A truncation. Whether it reached the disk affects all sectors beyond it.
-    cut: bool,
+    is_truncation: bool,
     dropped: bool,
 }
 
@@ -101,8 +101,8 @@ impl Content {
     }
 
     /// Makes the changes up to a sequence number durable, except those that a failed fsync dropped.
-    pub(super) fn sync(&mut self, mark: u64) {
-        let all = self.last_seq() <= mark;
+    pub(super) fn sync(&mut self, up_to: u64) {
+        let all = self.last_seq() <= up_to;
         if all && !self.has_dropped() {
             self.versions.clear();
             self.lengths.clear();
@@ -114,7 +114,7 @@ impl Content {
             // A sector is written back as it is now: the last covered change takes all earlier ones with it.
             let covered = versions
                 .iter()
-                .rposition(|version| version.seq <= mark && !version.dropped);
+                .rposition(|version| version.seq <= up_to && !version.dropped);
             if let Some(last) = covered {
                 versions.drain(..=last);
                 written = written.max(((sector + 1) * SECTOR).min(len));
@@ -124,7 +124,7 @@ impl Content {
         let after = |rank: usize| self.lengths.get(rank + 1).map_or(len, |next| next.before);
         let covered = self.lengths.iter().enumerate().rposition(|(rank, length)| {
             // Writing back a sector beyond the old end takes the new length with it, even after a failed sync.
-            length.seq <= mark && (!length.dropped || after(rank) <= written)
+            length.seq <= up_to && (!length.dropped || after(rank) <= written)
         });
         if let Some(last) = covered {
             self.lengths.drain(..=last);
@@ -157,7 +157,7 @@ impl Content {
         if let Some(first) = self.lengths.first() {
             prefix = prefix.min(first.before);
         }
-        for length in self.lengths.iter().filter(|length| length.cut) {
+        for length in self.lengths.iter().filter(|length| length.is_truncation) {
             prefix = prefix.min(length.before);
         }
         if let Some((sector, versions)) = self.versions.first_key_value() {
@@ -195,9 +195,12 @@ impl Content {
             Survival::Everything | Survival::Scattered | Survival::Mixed => u64::MAX,
         };
         let scattered = survival == Survival::Scattered;
-        let kept_length = self.kept_length(until, scattered, stream);
-        self.revert_sectors(until, scattered, kept_length, stream);
-        let len = self.lengths.get(kept_length).map(|length| length.before);
+        let surviving_length = self.surviving_length(until, scattered, stream);
+        self.revert_sectors(until, scattered, surviving_length, stream);
+        let len = self
+            .lengths
+            .get(surviving_length)
+            .map(|length| length.before);
         if let Some(len) = len {
             self.cache.resize(len, 0);
         }
@@ -214,7 +217,7 @@ impl Content {
     }
 
     /// Truncates or zeroes data at rest.
-    pub(super) fn damage(&mut self, at: usize, zero: bool) {
+    pub(super) fn corrupt(&mut self, at: usize, zero: bool) {
         self.versions.clear();
         self.lengths.clear();
         if zero {
@@ -242,11 +245,11 @@ impl Content {
         }
     }
 
-    fn note_length(&mut self, seq: u64, cut: bool) {
+    fn note_length(&mut self, seq: u64, is_truncation: bool) {
         self.lengths.push(Length {
             seq,
             before: self.cache.len(),
-            cut,
+            is_truncation,
             dropped: false,
         });
     }
@@ -283,7 +286,7 @@ impl Content {
     }
 
     /// How many of the length changes are on disk.
-    fn kept_length(&self, until: u64, scattered: bool, stream: &mut Stream) -> usize {
+    fn surviving_length(&self, until: u64, scattered: bool, stream: &mut Stream) -> usize {
         let fixed = self
             .lengths
             .iter()
@@ -300,7 +303,7 @@ impl Content {
         &mut self,
         until: u64,
         scattered: bool,
-        kept_length: usize,
+        surviving_length: usize,
         stream: &mut Stream,
     ) {
         let versions = std::mem::take(&mut self.versions);
@@ -312,11 +315,16 @@ impl Content {
                 .iter()
                 .position(|version| version.dropped || version.seq > until)
                 .unwrap_or(versions.len());
-            for (index, length) in self.lengths.iter().enumerate().filter(|(_, l)| l.cut) {
+            for (index, length) in self
+                .lengths
+                .iter()
+                .enumerate()
+                .filter(|(_, l)| l.is_truncation)
+            {
                 let Some(rank) = versions.iter().position(|v| v.seq == length.seq) else {
                     continue;
                 };
-                if index < kept_length {
+                if index < surviving_length {
                     floor = floor.max(rank + 1);
                 } else {
                     ceiling = ceiling.min(rank);
@@ -445,7 +453,7 @@ mod tests {
     }
 
     #[test]
-    fn unsynced_cut_is_done_whole_or_not_at_all() {
+    fn unsynced_truncation_is_atomic() {
         let mut stream = stream();
         let (mut undone, mut done) = (false, false);
         for _ in 0..100 {

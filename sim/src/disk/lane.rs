@@ -16,7 +16,7 @@ pub(super) struct Lane {
 
 impl Lane {
     /// Schedules the next operation; returns when it takes effect and when it completes.
-    pub(super) fn place(
+    pub(super) fn schedule(
         &mut self,
         op: &FileOp,
         effect: SimTime,

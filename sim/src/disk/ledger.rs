@@ -12,7 +12,7 @@ use crate::{batch::BatchHeader, digest::Digest};
 
 /// One batch in a log file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct BatchMark {
+pub struct StoredBatch {
     /// Offset of its first record.
     pub base: i64,
     /// Offset of its last record.
@@ -34,7 +34,7 @@ pub struct BatchMark {
 /// Batches of all log files, by file.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Ledger {
-    files: BTreeMap<InodeId, Vec<BatchMark>>,
+    files: BTreeMap<InodeId, Vec<StoredBatch>>,
     unsynced: BTreeSet<InodeId>,
     /// Files that were corrupted at rest.
     corrupt: BTreeSet<InodeId>,
@@ -60,32 +60,32 @@ impl Ledger {
         }
         let bytes = &*replayed(tree, &self.patches, id);
         self.unsynced.insert(id);
-        let marks = self.files.entry(id).or_default();
-        let kept = marks.partition_point(|mark| mark.end <= from && mark.end <= bytes.len());
-        let before = marks.split_off(kept);
+        let batches = self.files.entry(id).or_default();
+        let kept = batches.partition_point(|batch| batch.end <= from && batch.end <= bytes.len());
+        let before = batches.split_off(kept);
         let is_altered = |digest| self.altered.contains(&(id, digest));
-        extend(marks, bytes, 0, step, &is_altered);
+        extend(batches, bytes, 0, step, &is_altered);
         if self.corrupt.contains(&id) {
             // A broker that has not read the corrupt batch appends behind it.
-            extend(marks, bytes, from, step, &is_altered);
+            extend(batches, bytes, from, step, &is_altered);
         }
-        for mark in &mut marks[kept..] {
-            let old = before.binary_search_by_key(&mark.at, |old| old.at);
+        for batch in &mut batches[kept..] {
+            let old = before.binary_search_by_key(&batch.at, |old| old.at);
             if let Ok(old) = old.map(|at| before[at])
-                && (old.end, old.digest) == (mark.end, mark.digest)
+                && (old.end, old.digest) == (batch.end, batch.digest)
             {
-                (mark.written, mark.durable) = (old.written, old.durable);
+                (batch.written, batch.durable) = (old.written, old.durable);
             }
         }
     }
 
     /// Stamps the batches made durable by an fsync of the file or of an ancestor directory.
     pub(super) fn synced(&mut self, tree: &Tree, id: InodeId, step: u64) {
-        let marks = self
+        let batches = self
             .files
             .get_mut(&id)
-            .filter(|marks| marks.last().is_some_and(|mark| mark.durable.is_none()));
-        let Some(marks) = marks.filter(|_| tree.inode(id).is_some()) else {
+            .filter(|batches| batches.last().is_some_and(|batch| batch.durable.is_none()));
+        let Some(batches) = batches.filter(|_| tree.inode(id).is_some()) else {
             self.unsynced.remove(&id);
             return;
         };
@@ -93,12 +93,12 @@ impl Ledger {
             return;
         }
         let prefix = tree.file(id).map_or(0, |content| content.synced_prefix());
-        for mark in marks.iter_mut().rev() {
-            if mark.durable.is_some() {
+        for batch in batches.iter_mut().rev() {
+            if batch.durable.is_some() {
                 break;
             }
-            if mark.end <= prefix {
-                mark.durable = Some(step);
+            if batch.end <= prefix {
+                batch.durable = Some(step);
             }
         }
     }
@@ -111,23 +111,23 @@ impl Ledger {
         (at, batches): (usize, &[u8]),
         step: u64,
     ) {
-        let Some(marks) = self
+        let Some(stored_batches) = self
             .files
             .get_mut(&id)
             .filter(|_| tree.is_linked_durably(id))
         else {
             return;
         };
-        let first = marks.partition_point(|mark| mark.durable.is_some());
-        for mark in &mut marks[first..] {
-            let copy = mark
+        let first = stored_batches.partition_point(|batch| batch.durable.is_some());
+        for batch in &mut stored_batches[first..] {
+            let copy = batch
                 .at
                 .checked_sub(at)
-                .and_then(|from| batches.get(from..mark.end - at));
-            if copy.is_none_or(|copy| Digest::of(copy) != mark.digest) {
+                .and_then(|from| batches.get(from..batch.end - at));
+            if copy.is_none_or(|copy| Digest::of(copy) != batch.digest) {
                 break;
             }
-            mark.durable = Some(step);
+            batch.durable = Some(step);
         }
     }
 
@@ -144,45 +144,45 @@ impl Ledger {
 
     /// Stamps a file's batches after an fsync that lied: the broker may rely on them like on any others.
     pub(super) fn claim_synced(&mut self, id: InodeId, step: u64) {
-        let marks = self.files.get_mut(&id).into_iter().flatten().rev();
-        for mark in marks.take_while(|mark| mark.durable.is_none()) {
-            mark.durable = Some(step);
+        let batches = self.files.get_mut(&id).into_iter().flatten().rev();
+        for batch in batches.take_while(|batch| batch.durable.is_none()) {
+            batch.durable = Some(step);
         }
     }
 
     /// Stamps the batches that survived a power loss as durable.
     pub(super) fn settle(&mut self, tree: &Tree, step: u64) {
         self.files.retain(|id, _| tree.inode(*id).is_some());
-        for (id, marks) in &mut self.files {
+        for (id, batches) in &mut self.files {
             let bytes = &*replayed(tree, &self.patches, *id);
-            keep_intact(marks, bytes);
-            extend(marks, bytes, 0, step, &|digest| {
+            keep_intact(batches, bytes);
+            extend(batches, bytes, 0, step, &|digest| {
                 self.altered.contains(&(*id, digest))
             });
-            for mark in marks {
-                mark.durable.get_or_insert(step);
+            for batch in batches {
+                batch.durable.get_or_insert(step);
             }
         }
     }
 
     /// Drops the batches that corruption destroyed.
-    pub(super) fn settle_damage(&mut self, tree: &Tree, id: InodeId) {
+    pub(super) fn drop_corrupted(&mut self, tree: &Tree, id: InodeId) {
         if tree.inode(id).is_none() {
             self.files.remove(&id);
-        } else if let Some(marks) = self.files.get_mut(&id) {
+        } else if let Some(batches) = self.files.get_mut(&id) {
             self.corrupt.insert(id);
             let bytes = &*replayed(tree, &self.patches, id);
-            let altered = |mark: &BatchMark| {
-                Some(Digest::of(bytes.get(mark.at..mark.end)?))
-                    .filter(|digest| *digest != mark.digest)
+            let altered = |batch: &StoredBatch| {
+                Some(Digest::of(bytes.get(batch.at..batch.end)?))
+                    .filter(|digest| *digest != batch.digest)
             };
             self.altered
-                .extend(marks.iter().find_map(altered).map(|digest| (id, digest)));
-            keep_intact(marks, bytes);
+                .extend(batches.iter().find_map(altered).map(|digest| (id, digest)));
+            keep_intact(batches, bytes);
         }
     }
 
-    pub(super) fn marks(&self, id: InodeId) -> &[BatchMark] {
+    pub(super) fn batches(&self, id: InodeId) -> &[StoredBatch] {
         self.files.get(&id).map_or(&[], Vec::as_slice)
     }
 
@@ -206,13 +206,13 @@ fn replayed<'a>(tree: &'a Tree, patches: &Patches, id: InodeId) -> Cow<'a, [u8]>
 
 /// Reads whole batches after the last known one, but not before position `from`.
 fn extend(
-    marks: &mut Vec<BatchMark>,
+    batches: &mut Vec<StoredBatch>,
     bytes: &[u8],
     from: usize,
     step: u64,
     is_altered: &dyn Fn(u64) -> bool,
 ) {
-    let mut at = marks.last().map_or(0, |mark| mark.end).max(from);
+    let mut at = batches.last().map_or(0, |batch| batch.end).max(from);
     while let Some(header) = BatchHeader::read(&bytes[at.min(bytes.len())..]) {
         let end = at + header.size;
         let digest = Digest::of(&bytes[at..end]);
@@ -220,7 +220,7 @@ fn extend(
         if !BatchHeader::is_intact(&bytes[at..end]) || is_altered(digest) {
             break;
         }
-        marks.push(BatchMark {
+        batches.push(StoredBatch {
             base: header.base,
             last: header.last,
             leader_epoch: header.leader_epoch,
@@ -234,11 +234,11 @@ fn extend(
     }
 }
 
-fn keep_intact(marks: &mut Vec<BatchMark>, bytes: &[u8]) {
-    let intact = marks.iter().position(|mark| {
+fn keep_intact(batches: &mut Vec<StoredBatch>, bytes: &[u8]) {
+    let intact = batches.iter().position(|stored| {
         bytes
-            .get(mark.at..mark.end)
-            .is_none_or(|batch| Digest::of(batch) != mark.digest)
+            .get(stored.at..stored.end)
+            .is_none_or(|batch| Digest::of(batch) != stored.digest)
     });
-    marks.truncate(intact.unwrap_or(marks.len()));
+    batches.truncate(intact.unwrap_or(batches.len()));
 }

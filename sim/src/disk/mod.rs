@@ -13,7 +13,7 @@ use seedlog_core::storage::{
 
 use crate::random::Stream;
 
-mod damage;
+mod corruption;
 mod device;
 mod errors;
 mod fields;
@@ -29,11 +29,11 @@ mod rollback;
 mod tests;
 mod tree;
 
-pub use damage::{Damage, DamageDone};
+pub use corruption::{CorruptionSite, Damage};
 pub use device::{Device, DeviceEvent, DiskFault, DiskTally, InFlight, Latency};
 pub use fields::field_bits;
 pub use file::Survival;
-pub use ledger::BatchMark;
+pub use ledger::StoredBatch;
 pub use loss::Loss;
 pub use tree::InodeId;
 
@@ -41,6 +41,10 @@ use errors::{EXISTS, IS_A_DIR, NO_SPACE, NOT_A_DIR, NOT_EMPTY, NOT_FOUND};
 use file::Content;
 use ledger::Ledger;
 use tree::{Body, Tree};
+
+// Released names.
+#[doc(hidden)]
+pub use self::{CorruptionSite as DamageDone, StoredBatch as BatchMark};
 
 /// One node's files and directories, in the page cache and on disk.
 #[derive(Clone, Debug)]
@@ -111,7 +115,7 @@ impl Disk {
         let (directory, name) = path.rsplit_once('/').unwrap_or(("", path));
         let id = *self
             .tree
-            .folders(directory)
+            .directories(directory)
             .find_map(|entries| entries.get(name))?;
         self.tree.file(id).map(|content| content.bytes())
     }
@@ -136,8 +140,8 @@ impl Disk {
 
     /// Returns the batches of a log file.
     #[must_use]
-    pub fn batches(&self, id: InodeId) -> &[BatchMark] {
-        self.ledger.marks(id)
+    pub fn batches(&self, id: InodeId) -> &[StoredBatch] {
+        self.ledger.batches(id)
     }
 
     /// The process died: open files are forgotten, the cache stays.
@@ -207,10 +211,10 @@ impl Disk {
     pub(super) fn sync(&mut self, scope: &SyncScope, everything: bool) {
         self.step += 1;
         let mut touched: Vec<InodeId> = scope.files.iter().map(|(id, _)| *id).collect();
-        for (id, mark) in &scope.files {
-            let mark = if everything { u64::MAX } else { *mark };
+        for (id, up_to) in &scope.files {
+            let up_to = if everything { u64::MAX } else { *up_to };
             if let Some(content) = self.tree.file_mut(*id) {
-                content.sync(mark);
+                content.sync(up_to);
             }
         }
         for dir in &scope.dirs {

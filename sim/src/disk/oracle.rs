@@ -2,17 +2,17 @@
 
 use std::ops::Range;
 
-use super::{BatchMark, Disk, InodeId, ledger::Ledger};
+use super::{Disk, InodeId, StoredBatch, ledger::Ledger};
 
 impl Disk {
     /// Returns the log segments in a directory, in order of their names.
     #[must_use]
-    pub fn segments(&self, folder: &str) -> Vec<InodeId> {
-        self.segments_in(folder).collect()
+    pub fn segments(&self, directory: &str) -> Vec<InodeId> {
+        self.segments_in(directory).collect()
     }
 
     pub(crate) fn segments_in(&self, directory: &str) -> impl DoubleEndedIterator<Item = InodeId> {
-        let entries = self.tree.folders(directory).flatten();
+        let entries = self.tree.directories(directory).flatten();
         entries
             .filter(|(name, _)| Ledger::is_log(name))
             .map(|(_, id)| *id)
@@ -20,14 +20,14 @@ impl Disk {
 
     pub(crate) fn names_in(&self, directory: &str) -> impl DoubleEndedIterator<Item = &String> {
         self.tree
-            .folders(directory)
+            .directories(directory)
             .flat_map(|entries| entries.keys())
     }
 
     /// Returns the segments from the last non-empty one up to which all batches are known to be durable.
     pub(crate) fn tail_segments(&self, directory: &str) -> Vec<InodeId> {
         let mut tail = Vec::new();
-        for entries in self.tree.folders(directory).rev() {
+        for entries in self.tree.directories(directory).rev() {
             let own_name = |id: InodeId| {
                 let (parent, name) = self.tree.inode(id)?.parent.as_ref()?;
                 (std::ptr::eq(self.tree.entries(*parent)?, entries) && Ledger::is_log(name))
@@ -54,12 +54,12 @@ impl Disk {
 
 /// Returns the batches of a directory that end at or after an offset, in order.
 #[must_use]
-pub fn marks_from(disk: &Disk, folder: &str, from: i64) -> Vec<BatchMark> {
+pub fn marks_from(disk: &Disk, directory: &str, from: i64) -> Vec<StoredBatch> {
     let mut found = Vec::new();
-    for segment in disk.segments_in(folder).rev() {
-        let marks = disk.batches(segment);
-        let first = marks.partition_point(|mark| mark.last < from);
-        found.extend(marks[first..].iter().rev().copied());
+    for segment in disk.segments_in(directory).rev() {
+        let batches = disk.batches(segment);
+        let first = batches.partition_point(|batch| batch.last < from);
+        found.extend(batches[first..].iter().rev().copied());
         if first > 0 {
             break;
         }
@@ -69,12 +69,12 @@ pub fn marks_from(disk: &Disk, folder: &str, from: i64) -> Vec<BatchMark> {
 }
 
 /// Returns the batches of a directory up to the first hole at or above `start`.
-pub(crate) fn intact_prefix(disk: &Disk, directory: &str, start: i64) -> Vec<BatchMark> {
+pub(crate) fn intact_prefix(disk: &Disk, directory: &str, start: i64) -> Vec<StoredBatch> {
     let mut next = start;
-    let marks = disk.segments_in(directory).flat_map(|id| disk.batches(id));
-    let prefix = marks.take_while(|mark| {
-        let follows = mark.base <= next;
-        next = next.max(mark.last + 1);
+    let batches = disk.segments_in(directory).flat_map(|id| disk.batches(id));
+    let prefix = batches.take_while(|batch| {
+        let follows = batch.base <= next;
+        next = next.max(batch.last + 1);
         follows
     });
     prefix.copied().collect()
@@ -90,7 +90,7 @@ pub(crate) fn intact_end(disk: &Disk, directory: &str, start: i64, only_durable:
 }
 
 /// Returns the batches before the first hole. A hole among records that may be deleted, but are not yet, also ends the log.
-pub(crate) fn recoverable(disk: &Disk, directory: &str, deletable: Range<i64>) -> Vec<BatchMark> {
+pub(crate) fn recoverable(disk: &Disk, directory: &str, deletable: Range<i64>) -> Vec<StoredBatch> {
     // Deletion removes whole segments, so an oldest one that lacks its first batch begins with a hole.
     let oldest = disk.segments_in(directory).next();
     let first = oldest
@@ -127,10 +127,10 @@ pub fn safe_ends(disk: &Disk, directory: &str) -> SafeEnds {
     let mut ends = SafeEnds::default();
     let mut is_durable = true;
     for segment in disk.tail_segments(directory) {
-        let marks = disk.batches(segment);
-        let Some(last) = marks.last() else { continue };
+        let batches = disk.batches(segment);
+        let Some(last) = batches.last() else { continue };
         // A torn write can zero the last batch's base offset, which no checksum covers.
-        let latest = marks.iter().rev().take(2).map(|mark| mark.last + 1);
+        let latest = batches.iter().rev().take(2).map(|batch| batch.last + 1);
         ends.written = latest.fold(ends.written, i64::max);
         if !is_durable {
             continue;
@@ -138,12 +138,12 @@ pub fn safe_ends(disk: &Disk, directory: &str) -> SafeEnds {
         // A file's durable batches are a prefix.
         is_durable = last.durable.is_some();
         let durable = if is_durable {
-            marks.len()
+            batches.len()
         } else {
-            marks.partition_point(|mark| mark.durable.is_some())
+            batches.partition_point(|batch| batch.durable.is_some())
         };
-        if let Some(mark) = durable.checked_sub(1).and_then(|last| marks.get(last)) {
-            ends.durable = mark.last + 1;
+        if let Some(batch) = durable.checked_sub(1).and_then(|last| batches.get(last)) {
+            ends.durable = batch.last + 1;
         }
     }
     ends

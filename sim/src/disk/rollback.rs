@@ -8,8 +8,8 @@ use seedlog_core::{
     storage::{FileId, FileOp, FilePath, LogDirId, StorageFault, WriteData},
 };
 
-use super::{DamageDone, Disk, InodeId, Survival, SyncScope, ledger::Ledger};
-use crate::{ghost::METADATA_FOLDER, plan::Glob, random::Stream};
+use super::{CorruptionSite, Disk, InodeId, Survival, SyncScope, ledger::Ledger};
+use crate::{model::METADATA_FOLDER, plan::Glob, random::Stream};
 
 impl Disk {
     /// Returns an atomic copy in which everything is durable; `None` while the cache holds data whose fsync lied.
@@ -36,7 +36,7 @@ impl Disk {
         snapshot: &Self,
         directory: &Glob,
         stream: &mut Stream,
-    ) -> Option<DamageDone> {
+    ) -> Option<CorruptionSite> {
         let candidates: Vec<&String> = snapshot
             .names_in("")
             .filter(|name| directory.matches(name) && is_partition(name))
@@ -55,7 +55,7 @@ impl Disk {
             .expect("an unlimited disk accepts the copy");
         self.capacity = capacity;
         let last = self.names_in(name).rfind(|file| Ledger::is_log(file))?;
-        Some(DamageDone {
+        Some(CorruptionSite {
             path: format!("{name}/{last}"),
             at: 0,
         })
@@ -114,14 +114,14 @@ impl Disk {
     }
 
     /// Call before a power loss. Returns one segment of each partition in which it can destroy fsynced data.
-    pub(crate) fn take_unwritten(&mut self) -> Vec<DamageDone> {
+    pub(crate) fn take_unwritten(&mut self) -> Vec<CorruptionSite> {
         let unwritten = std::mem::take(&mut self.unwritten);
         let segments: BTreeMap<&str, &str> = unwritten
             .iter()
             .filter_map(|id| self.directory_and_name(*id))
             .filter(|(_, name)| Ledger::is_log(name))
             .collect();
-        let done = |(directory, name)| DamageDone {
+        let done = |(directory, name)| CorruptionSite {
             path: format!("{directory}/{name}"),
             at: 0,
         };
@@ -146,7 +146,7 @@ impl Disk {
                 topic: TopicName::new(topic),
                 partition: index.parse().ok()?,
             };
-            let topic_id = crate::marks::topic_of(self, &partition)?.to_owned();
+            let topic_id = crate::flushed_offsets::topic_of(self, &partition)?.to_owned();
             Some((partition, topic_id))
         };
         let directories = self
@@ -164,20 +164,20 @@ impl Disk {
     }
 
     /// Returns the last segment of each of these logs that ends below its flushed offset.
-    pub(crate) fn short_logs(&self, logs: &[(TopicPartition, String)]) -> Vec<DamageDone> {
+    pub(crate) fn short_logs(&self, logs: &[(TopicPartition, String)]) -> Vec<CorruptionSite> {
         let short = |(partition, topic_id): &(TopicPartition, String)| {
-            let flushed = crate::marks::of_topic(self, topic_id, partition.partition)?;
+            let flushed = crate::flushed_offsets::of_topic(self, topic_id, partition.partition)?;
             let directory = partition.to_string();
             if self.names_in("").all(|name| *name != directory) {
                 let path = format!("{directory}/{:020}.log", 0);
-                return (flushed > 0).then_some(DamageDone { path, at: 0 });
+                return (flushed > 0).then_some(CorruptionSite { path, at: 0 });
             }
             let name = self
                 .names_in(&directory)
                 .rfind(|file| Ledger::is_log(file))?;
             let last = self.batches(*self.segments(&directory).last()?).last();
             let base = name.strip_suffix(".log")?.parse().ok()?;
-            (last.map_or(base, |batch| batch.last + 1) < flushed).then(|| DamageDone {
+            (last.map_or(base, |batch| batch.last + 1) < flushed).then(|| CorruptionSite {
                 path: format!("{directory}/{name}"),
                 at: 0,
             })

@@ -170,15 +170,15 @@ fn synced_file_without_its_entry_is_gone_after_power_loss() {
 fn synced_entry_and_bytes_survive_any_power_loss() {
     for seed in 0..50 {
         let mut bench = Bench::new(seed);
-        let folder = root().join("t-0");
+        let directory = root().join("t-0");
         bench
             .run(FileOp::CreateDir {
-                dir: folder.clone(),
+                dir: directory.clone(),
             })
             .unwrap();
-        bench.open(1, &folder.join("a")).unwrap();
+        bench.open(1, &directory.join("a")).unwrap();
         bench.write(1, 0, &[7; 900]).unwrap();
-        bench.sync(&[1], &[root(), folder]).unwrap();
+        bench.sync(&[1], &[root(), directory]).unwrap();
         bench.write(1, 900, &[8; 900]).unwrap();
         bench.device.lose_power(bench.now, Survival::Scattered);
         let bytes = bench.device.disk.read_file("t-0/a").unwrap();
@@ -187,7 +187,7 @@ fn synced_entry_and_bytes_survive_any_power_loss() {
 }
 
 #[test]
-fn rename_is_old_or_new_and_durable_once_its_folder_is_synced() {
+fn rename_is_atomic_and_durable_once_its_directory_is_synced() {
     let (mut old, mut new) = (false, false);
     for seed in 0..50 {
         let mut bench = Bench::new(seed);
@@ -266,7 +266,7 @@ fn failed_sync_loses_its_writes_though_the_next_one_succeeds() {
 }
 
 #[test]
-fn full_disk_refuses_growth_but_not_overwriting() {
+fn full_disk_rejects_growth_but_not_overwriting() {
     let mut bench = Bench::new(1);
     bench.open(1, &root().join("a")).unwrap();
     bench.write(1, 0, &[1; 100]).unwrap();
@@ -318,14 +318,14 @@ fn lying_sync_is_found_out_by_power_loss() {
 #[test]
 fn ledger_knows_since_when_a_batch_is_durable() {
     let mut bench = Bench::new(1);
-    let folder = root().join("t-0");
+    let directory = root().join("t-0");
     bench
         .run(FileOp::CreateDir {
-            dir: folder.clone(),
+            dir: directory.clone(),
         })
         .unwrap();
     bench
-        .open(1, &folder.join("00000000000000000000.log"))
+        .open(1, &directory.join("00000000000000000000.log"))
         .unwrap();
     let batch = batch::encode(&[ValueId(1)], 8, 5);
     bench.write(1, 0, &batch).unwrap();
@@ -335,8 +335,12 @@ fn ledger_knows_since_when_a_batch_is_durable() {
     };
     bench.sync(&[1], &[]).unwrap();
     assert_eq!(durable(&bench), None, "its directory's entry is missing");
-    bench.sync(&[], &[folder]).unwrap();
-    assert_eq!(durable(&bench), None, "the directory's own entry is missing");
+    bench.sync(&[], &[directory]).unwrap();
+    assert_eq!(
+        durable(&bench),
+        None,
+        "the directory's own entry is missing"
+    );
     bench.sync(&[], &[root()]).unwrap();
     assert!(durable(&bench).is_some());
     let damaged = bench.device.disk.damage(
@@ -360,15 +364,15 @@ fn ledger_knows_since_when_a_batch_is_durable() {
 #[test]
 fn batch_that_is_written_again_stays_durable_and_a_changed_one_does_not() {
     let mut bench = Bench::new(1);
-    let folder = root().join("t-0");
-    let dir = folder.clone();
+    let directory = root().join("t-0");
+    let dir = directory.clone();
     bench.run(FileOp::CreateDir { dir }).unwrap();
     bench
-        .open(1, &folder.join("00000000000000000000.log"))
+        .open(1, &directory.join("00000000000000000000.log"))
         .unwrap();
     let bytes = batch::encode(&[ValueId(7)], 10, 1);
     bench.write(1, 0, &bytes).unwrap();
-    bench.sync(&[1], &[folder, root()]).unwrap();
+    bench.sync(&[1], &[directory, root()]).unwrap();
     let id = bench.device.disk.segments("t-0")[0];
     let before = bench.device.disk.batches(id).to_vec();
     assert!(before[0].durable.is_some());
@@ -384,15 +388,15 @@ fn batch_that_is_written_again_stays_durable_and_a_changed_one_does_not() {
 fn failed_sync_that_reverts_leaves_durable_batches_their_stamps() {
     let mut bench = Bench::new(1);
     bench.device.disk.revert_on_failed_sync(true);
-    let folder = root().join("t-0");
-    let dir = folder.clone();
+    let directory = root().join("t-0");
+    let dir = directory.clone();
     bench.run(FileOp::CreateDir { dir }).unwrap();
     bench
-        .open(1, &folder.join("00000000000000000000.log"))
+        .open(1, &directory.join("00000000000000000000.log"))
         .unwrap();
     let first = batch::encode(&[ValueId(7)], 10, 1);
     bench.write(1, 0, &first).unwrap();
-    bench.sync(&[1], &[folder, root()]).unwrap();
+    bench.sync(&[1], &[directory, root()]).unwrap();
     let id = bench.device.disk.segments("t-0")[0];
     let before = bench.device.disk.batches(id).to_vec();
     let second = batch::encode(&[ValueId(8)], 10, 1);
@@ -460,20 +464,20 @@ fn full_disk_and_stall_count_once_however_many_operations_they_hit() {
 }
 
 #[test]
-fn removed_folder_comes_back_or_goes_but_never_half_named() {
+fn directory_removal_is_atomic() {
     let mut back = false;
     for seed in 0..50 {
         let mut bench = Bench::new(seed);
-        let folder = root().join("t-0");
+        let directory = root().join("t-0");
         bench
             .run(FileOp::CreateDir {
-                dir: folder.clone(),
+                dir: directory.clone(),
             })
             .unwrap();
-        bench.open(1, &folder.join("a")).unwrap();
+        bench.open(1, &directory.join("a")).unwrap();
         bench.write(1, 0, b"1").unwrap();
-        bench.sync(&[1], &[root(), folder.clone()]).unwrap();
-        bench.run(FileOp::RemoveDir { dir: folder }).unwrap();
+        bench.sync(&[1], &[root(), directory.clone()]).unwrap();
+        bench.run(FileOp::RemoveDir { dir: directory }).unwrap();
         assert_eq!(bench.read(1), b"1", "an open file outlives its name");
         bench.device.lose_power(bench.now, Survival::Scattered);
         back |= bench.device.disk.read_file("t-0/a") == Some(b"1");

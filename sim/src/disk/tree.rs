@@ -109,7 +109,7 @@ impl Tree {
     }
 
     /// Resolves a directory path in each log directory that has it.
-    pub(super) fn folders(
+    pub(super) fn directories(
         &self,
         path: &str,
     ) -> impl DoubleEndedIterator<Item = &BTreeMap<String, InodeId>> {

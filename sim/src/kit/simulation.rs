@@ -8,7 +8,7 @@ use crate::{
     group::{OFFSETS_PARTITIONS, OFFSETS_TOPIC},
     history::Acks,
     report::Report,
-    scenario::{Producers, Rule, Scenario},
+    scenario::{FlushPolicy, Producers, Scenario},
     transaction::STATE_TOPIC,
     workload::TopicPlan,
 };
@@ -151,7 +151,7 @@ impl Simulation {
         let (replicas, min_isr) = (self.brokers.min(3), if self.brokers < 3 { 1 } else { 2 });
         let mut scenario = Scenario::new("", "")
             .brokers(self.brokers.into())
-            .topic(CANARY_TOPIC, 1, Rule::Durable)
+            .topic(CANARY_TOPIC, 1, FlushPolicy::Durable)
             .replication(replicas, min_isr)
             .idempotent_producers(Producers {
                 pause_ms: (200, 1_000),
@@ -201,7 +201,7 @@ fn config<'a>(topic: &'a Topic, name: &str) -> Option<&'a String> {
 }
 
 /// Spells out the configs that the reference model must know.
-fn plan(topic: &Topic, scenario: &Scenario) -> (TopicPlan, Rule) {
+fn plan(topic: &Topic, scenario: &Scenario) -> (TopicPlan, FlushPolicy) {
     let mut topic = topic.clone();
     let [flush, min_isr, _] = [
         ("flush.messages", "log.flush.interval.messages", "1"),
@@ -243,9 +243,9 @@ fn plan(topic: &Topic, scenario: &Scenario) -> (TopicPlan, Rule) {
     (
         plan,
         if flush == "1" {
-            Rule::Durable
+            FlushPolicy::Durable
         } else {
-            Rule::Replicated
+            FlushPolicy::Replicated
         },
     )
 }

@@ -7,7 +7,7 @@ use crate::{
     history::Acks,
     plan::{Aim, ClockFault, Fault, Glob},
     random::{Stream, Streams},
-    scenario::{Producers, Rule, Scenario},
+    scenario::{FlushPolicy, Producers, Scenario},
 };
 
 /// Adds idempotent producers and consumer groups to two in three swarm scenarios that recreate no topic.
@@ -41,7 +41,7 @@ pub fn with_applications(mut scenario: Scenario, seed: u64) -> Scenario {
         scenario = scenario.group(Group::new("manual").members(1, Protocol::Manual));
     }
     if stream.one_in(4) {
-        scenario = scenario.offsets_rule(Rule::Replicated);
+        scenario = scenario.offsets_rule(FlushPolicy::Replicated);
     }
     let (lasting_ms, coordinator) = (scenario.safety_ms, scenario.coordinator(GROUP));
     for _ in 0..stream.within(6..=16) {

@@ -7,7 +7,7 @@ use crate::{
     network::{Cut, Ends},
     plan::{Aim, Decisive, Fault, Plan, PlannedFault, Trigger},
     random::{Stream, Streams},
-    scenario::{CONTROL_PLANE, Rule, Scenario},
+    scenario::{CONTROL_PLANE, FlushPolicy, Scenario},
 };
 
 /// A kind of fault that a seed of the cluster swarm may have or leave out.
@@ -92,17 +92,17 @@ pub fn cluster_swarm(file: &str, name: &str, seed: u64) -> Scenario {
     let batch = super::largest_batch(&clients);
     let rules = stream.below(3);
     for topic in 0..stream.within(1..=2) {
-        let rule = match rules {
-            0 => Rule::Durable,
-            1 => Rule::Replicated,
-            _ if topic % 2 == 0 => Rule::Durable,
-            _ => Rule::Replicated,
+        let policy = match rules {
+            0 => FlushPolicy::Durable,
+            1 => FlushPolicy::Replicated,
+            _ if topic % 2 == 0 => FlushPolicy::Durable,
+            _ => FlushPolicy::Replicated,
         };
-        scenario = super::with_topic(scenario, &format!("t{topic}"), rule, batch, stream);
+        scenario = super::with_topic(scenario, &format!("t{topic}"), policy, batch, stream);
         let (factor, min_isr) =
             *stream.pick(&[(3, 2), (3, 2), (3, 2), (3, 1), (2, 1), (2, 2), (3, 3)]);
         scenario = scenario.replication(factor, min_isr);
-        scenario = super::beside::allow_unclean(scenario, seed);
+        scenario = super::extra_faults::allow_unclean(scenario, seed);
     }
     for producers in clients {
         scenario = scenario.producers(producers);
@@ -126,12 +126,12 @@ pub fn cluster_swarm(file: &str, name: &str, seed: u64) -> Scenario {
     scenario = with_timeouts(scenario, stream);
     let mut plan = draw(brokers, lasting_ms, stream);
     let writes = (batch, scenario.targets().len());
-    super::beside::add(seed, (brokers, lasting_ms), writes, &mut plan);
-    super::beside::wipe(seed, (brokers, lasting_ms), &mut plan);
+    super::extra_faults::add(seed, (brokers, lasting_ms), writes, &mut plan);
+    super::extra_faults::wipe(seed, (brokers, lasting_ms), &mut plan);
     super::recreation::add(seed, brokers, lasting_ms, &mut plan);
-    super::beside::lag(seed, (brokers, lasting_ms), &mut plan);
-    scenario = super::beside::depose(scenario, seed, (brokers, lasting_ms), &mut plan);
-    super::beside::leave_behind(seed, brokers, &mut plan);
+    super::extra_faults::lag(seed, (brokers, lasting_ms), &mut plan);
+    scenario = super::extra_faults::depose(scenario, seed, (brokers, lasting_ms), &mut plan);
+    super::extra_faults::leave_behind(seed, brokers, &mut plan);
     scenario.plan(plan)
 }
 

@@ -2,7 +2,7 @@
 
 use crate::{
     random::Streams,
-    scenario::{Rule, Scenario},
+    scenario::{FlushPolicy, Scenario},
 };
 
 pub(super) fn with_flush_intervals(mut scenario: Scenario, seed: u64) -> Scenario {
@@ -10,7 +10,7 @@ pub(super) fn with_flush_intervals(mut scenario: Scenario, seed: u64) -> Scenari
     for (topic, _) in scenario
         .topics
         .iter_mut()
-        .filter(|(_, rule)| *rule == Rule::Replicated)
+        .filter(|(_, policy)| *policy == FlushPolicy::Replicated)
     {
         for (name, range) in [("flush.messages", 2..=500), ("flush.ms", 1..=2_000)] {
             if stream.one_in(2) {

@@ -14,16 +14,16 @@ use crate::{
         PlannedFault, Trigger,
     },
     random::{Stream, Streams},
-    scenario::{Producers, Rule, Scenario},
+    scenario::{FlushPolicy, Producers, Scenario},
 };
 
 mod ambush;
 mod applications;
 mod audits;
-mod beside;
 mod cluster;
 mod compaction;
 mod disasters;
+mod extra_faults;
 mod failed_disks;
 mod flush_intervals;
 mod follow_ups;
@@ -153,13 +153,13 @@ pub fn swarm(file: &str, name: &str, seed: u64) -> Scenario {
     let batch = largest_batch(&clients);
     let durable = stream.below(3);
     for topic in 0..stream.within(1..=3) {
-        let rule = match durable {
-            0 => Rule::Durable,
-            1 => Rule::Replicated,
-            _ if topic % 2 == 0 => Rule::Durable,
-            _ => Rule::Replicated,
+        let policy = match durable {
+            0 => FlushPolicy::Durable,
+            1 => FlushPolicy::Replicated,
+            _ if topic % 2 == 0 => FlushPolicy::Durable,
+            _ => FlushPolicy::Replicated,
         };
-        scenario = with_topic(scenario, &format!("t{topic}"), rule, batch, stream);
+        scenario = with_topic(scenario, &format!("t{topic}"), policy, batch, stream);
     }
     for producers in clients {
         scenario = scenario.producers(producers);
@@ -187,12 +187,12 @@ pub fn swarm(file: &str, name: &str, seed: u64) -> Scenario {
 fn with_topic(
     scenario: Scenario,
     name: &str,
-    rule: Rule,
+    policy: FlushPolicy,
     batch: u64,
     stream: &mut Stream,
 ) -> Scenario {
     let partitions = i32::try_from(stream.within(1..=3)).unwrap_or(1);
-    let mut scenario = scenario.topic(name, partitions, rule);
+    let mut scenario = scenario.topic(name, partitions, policy);
     if !stream.one_in(8) || name == "t0" {
         // Clocks jump by days. The first topic accepts any timestamp, so that not all writes are rejected.
         let name = "message.timestamp.after.max.ms";
@@ -536,7 +536,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_drawn_within_the_budget_is_refused_by_it() {
+    fn budget_allows_every_fault_drawn_within_it() {
         for seed in 0..200 {
             for fault in &swarm("swarm", "swarm", seed).planned().faults {
                 assert!(Budget::single(true).allows(&fault.what, 0), "{fault:?}");

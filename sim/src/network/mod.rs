@@ -10,13 +10,13 @@ use std::collections::{BTreeMap, VecDeque};
 
 use crate::{random::Stream, time::SimTime};
 
-mod cuts;
-mod parcel;
+mod packet;
+mod partitions;
 
-pub use cuts::{Cut, Ends, Jam};
-pub use parcel::{Arrival, End, LinkId, LinkProfile, Parcel, Side, Stamp};
+pub use packet::{Arrival, End, LinkId, LinkProfile, Packet, Side, Stamp};
+pub use partitions::{Cut, Ends, Jam};
 
-use cuts::Between;
+use partitions::PathFaults;
 
 #[derive(Clone, Debug, Default)]
 struct Lane {
@@ -26,9 +26,9 @@ struct Lane {
     muted: bool,
     /// The receiver is not reading, so packets queue.
     paused: bool,
-    held: VecDeque<Parcel>,
+    held: VecDeque<Packet>,
     /// Packets sent during a network partition, which TCP keeps retransmitting.
-    blocked: VecDeque<Parcel>,
+    blocked: VecDeque<Packet>,
     blocked_since: SimTime,
     /// All packets and retransmissions are lost until then.
     stalled_until: SimTime,
@@ -55,15 +55,15 @@ pub struct Network {
     links: BTreeMap<LinkId, Link>,
     next: u64,
     slow_until: BTreeMap<End, (SimTime, u64)>,
-    cuts: Between<()>,
-    jams: Between<Jam>,
+    partitions: PathFaults<()>,
+    jams: PathFaults<Jam>,
 }
 
 /// The result of a packet's arrival.
 #[derive(Debug)]
 pub enum Outcome {
     /// Hand it to this end.
-    Deliver(End, Parcel),
+    Deliver(End, Packet),
     /// It is queued until the receiver resumes, or dropped because there is no receiver.
     Nothing,
     /// The receiving process is gone. Its host, if it is up, responds with a reset.
@@ -80,8 +80,8 @@ impl Network {
             links: BTreeMap::new(),
             next: 0,
             slow_until: BTreeMap::new(),
-            cuts: Between::new(),
-            jams: Between::new(),
+            partitions: PathFaults::new(),
+            jams: PathFaults::new(),
         }
     }
 
@@ -105,7 +105,7 @@ impl Network {
                 broken: false,
             },
         );
-        let sent = self.send(now, link, Side::Acceptor, Parcel::Knock(listener));
+        let sent = self.send(now, link, Side::Acceptor, Packet::Knock(listener));
         (link, sent.and_then(|(_, arrival)| arrival))
     }
 
@@ -115,7 +115,7 @@ impl Network {
         now: SimTime,
         link: LinkId,
         to: Side,
-        what: Parcel,
+        what: Packet,
     ) -> Option<(SimTime, Option<(SimTime, Arrival)>)> {
         if self.links.get(&link)?.gone[to.other().index()] {
             return None;
@@ -132,12 +132,12 @@ impl Network {
         now: SimTime,
         link: LinkId,
         to: Side,
-        what: Parcel,
+        what: Packet,
     ) -> Option<(SimTime, Option<(SimTime, Arrival)>)> {
         let muted = self.links.get(&link)?.lanes[to.index()].muted;
         let size = match &what {
-            Parcel::Frame(bytes, _) => bytes.len(),
-            Parcel::Knock(_) | Parcel::Opened | Parcel::Closed => 0,
+            Packet::Frame(bytes, _) => bytes.len(),
+            Packet::Knock(_) | Packet::Opened | Packet::Closed => 0,
         };
         let at = self.travel(now, link, to, size);
         let left = self.links.get(&link)?.lanes[to.index()].free_at.max(now);
@@ -152,13 +152,13 @@ impl Network {
             return Outcome::Nothing;
         };
         let end = known.ends[to.index()];
-        if known.broken && !matches!(what, Parcel::Closed) {
+        if known.broken && !matches!(what, Packet::Closed) {
             return Outcome::Nothing;
         }
         if known.gone[to.index()] {
             return match what {
-                Parcel::Closed => Outcome::Nothing,
-                Parcel::Knock(_) | Parcel::Opened | Parcel::Frame(..) => Outcome::NobodyThere(end),
+                Packet::Closed => Outcome::Nothing,
+                Packet::Knock(_) | Packet::Opened | Packet::Frame(..) => Outcome::NobodyThere(end),
             };
         }
         let lane = &mut known.lanes[to.index()];
@@ -166,7 +166,7 @@ impl Network {
             lane.held.push_back(what);
             return Outcome::Nothing;
         }
-        if matches!(what, Parcel::Closed) {
+        if matches!(what, Packet::Closed) {
             self.forget(link, to);
         }
         Outcome::Deliver(end, what)
@@ -198,7 +198,7 @@ impl Network {
 
     /// Closes one end of a connection; returns the notification for the peer.
     pub fn close(&mut self, now: SimTime, link: LinkId, by: Side) -> Option<(SimTime, Arrival)> {
-        let sent = self.send(now, link, by.other(), Parcel::Closed);
+        let sent = self.send(now, link, by.other(), Packet::Closed);
         self.forget(link, by);
         sent.and_then(|(_, arrival)| arrival)
     }
@@ -208,7 +208,7 @@ impl Network {
     /// Peers notice a dead process at once, by a reset that may overtake its data. They notice a dead host much later, or when it
     /// returns and responds with a reset.
     pub fn lose(&mut self, now: SimTime, end: End, machine: bool) -> Vec<(SimTime, Arrival)> {
-        let mut news = Vec::new();
+        let mut notifications = Vec::new();
         for (link, side) in self.sides_of(end) {
             let delay = if machine {
                 self.stream.magnitude(1_000_000_000..=60_000_000_000)
@@ -220,20 +220,20 @@ impl Network {
             let arrival = Arrival {
                 link,
                 to,
-                what: Parcel::Closed,
+                what: Packet::Closed,
             };
             if self.is_blocked(now, link, to) {
                 self.block(now, link, to, arrival.what);
             } else {
-                news.push((now.plus_nanos(delay), arrival));
+                notifications.push((now.plus_nanos(delay), arrival));
             }
         }
-        news
+        notifications
     }
 
     /// Resets all connections of an endpoint. Both sides are notified soon, and in-flight data is lost.
     pub fn reset(&mut self, now: SimTime, end: End) -> Vec<(SimTime, Arrival)> {
-        let mut news = Vec::new();
+        let mut notifications = Vec::new();
         for id in self.links_of(end) {
             let Some(link) = self.links.get_mut(&id) else {
                 continue;
@@ -248,12 +248,12 @@ impl Network {
                 let arrival = Arrival {
                     link: id,
                     to: side,
-                    what: Parcel::Closed,
+                    what: Packet::Closed,
                 };
-                news.push((now.plus_nanos(delay), arrival));
+                notifications.push((now.plus_nanos(delay), arrival));
             }
         }
-        news
+        notifications
     }
 
     /// Silently drops an endpoint's future output on its open connections. Returns their number.
@@ -274,7 +274,7 @@ impl Network {
 
     /// Partitions the network until `until`.
     pub fn cut(&mut self, cut: Cut, until: SimTime) {
-        self.cuts.add(cut, until, ());
+        self.partitions.add(cut, until, ());
     }
 
     /// Throttles and delays a path until `until`.
@@ -307,7 +307,7 @@ impl Network {
     ///
     /// As with TCP's backoff, the retransmission may be delayed by up to the duration of the fault.
     pub fn release(&mut self, now: SimTime) -> Vec<(SimTime, Arrival)> {
-        self.cuts.expire(now);
+        self.partitions.expire(now);
         let sides = [Side::Dialer, Side::Acceptor];
         let ids: Vec<LinkId> = self.links.keys().copied().collect();
         let mut arrivals = Vec::new();
@@ -342,8 +342,8 @@ impl Network {
     pub fn is_cut(&self, now: SimTime, link: LinkId, to: Side) -> bool {
         self.links.get(&link).is_some_and(|link| {
             let (from, to) = (link.ends[to.other().index()], link.ends[to.index()]);
-            let mut cuts = self.cuts.on_way(now, (from, to), link.listener);
-            cuts.next().is_some()
+            let mut partitions = self.partitions.on_way(now, (from, to), link.listener);
+            partitions.next().is_some()
         })
     }
 
@@ -358,7 +358,7 @@ impl Network {
         self.links.get(&link).is_some_and(waits) || self.is_stopped(now, link, to)
     }
 
-    fn block(&mut self, now: SimTime, link: LinkId, to: Side, what: Parcel) {
+    fn block(&mut self, now: SimTime, link: LinkId, to: Side, what: Packet) {
         if let Some(lane) = self.lane(link, to) {
             if lane.blocked.is_empty() {
                 lane.blocked_since = now;
@@ -374,7 +374,7 @@ impl Network {
     /// Ends all temporary faults and random slow packets.
     pub fn heal(&mut self) {
         self.slow_until.clear();
-        self.cuts.clear();
+        self.partitions.clear();
         self.jams.clear();
         for lane in self.links.values_mut().flat_map(|link| &mut link.lanes) {
             lane.stalled_until = SimTime::START;
@@ -485,3 +485,7 @@ const RETRY_NANOS_MAX: u64 = 120_000_000_000;
 
 #[cfg(test)]
 mod tests;
+
+// Released names.
+#[doc(hidden)]
+pub use self::Packet as Parcel;

@@ -12,8 +12,8 @@ fn network(seed: u64) -> Network {
     Network::new(LinkProfile::default(), Streams::new(seed).stream("network"))
 }
 
-fn frame(byte: u8) -> Parcel {
-    Parcel::Frame(Bytes::from(vec![byte; 10]), Stamp::default())
+fn frame(byte: u8) -> Packet {
+    Packet::Frame(Bytes::from(vec![byte; 10]), Stamp::default())
 }
 
 #[test]
@@ -48,7 +48,7 @@ fn paused_receiver_gets_everything_later_and_in_order() {
     let bytes: Vec<u8> = held
         .iter()
         .filter_map(|arrival| match &arrival.what {
-            Parcel::Frame(bytes, _) => bytes.first().copied(),
+            Packet::Frame(bytes, _) => bytes.first().copied(),
             _ => None,
         })
         .collect();
@@ -60,10 +60,10 @@ fn half_open_connection_swallows_what_its_end_sends() {
     let mut network = network(1);
     let (link, _) = network.dial(SimTime::START, CLIENT, BROKER, 0);
     assert_eq!(network.mute(BROKER), 1);
-    let (_, answer) = network
+    let (_, response) = network
         .send(SimTime::START, link, Side::Dialer, frame(1))
         .unwrap();
-    assert!(answer.is_none());
+    assert!(response.is_none());
     let (_, request) = network
         .send(SimTime::START, link, Side::Acceptor, frame(1))
         .unwrap();
@@ -92,11 +92,11 @@ fn dead_process_is_noticed_soon_and_dead_machine_late() {
 }
 
 #[test]
-fn reset_loses_what_is_in_flight_and_tells_both_ends() {
+fn reset_drops_in_flight_data_and_notifies_both_ends() {
     let mut network = network(1);
     let (link, _) = network.dial(SimTime::START, CLIENT, BROKER, 0);
-    let news = network.reset(SimTime::START, BROKER);
-    assert_eq!(news.len(), 2);
+    let notifications = network.reset(SimTime::START, BROKER);
+    assert_eq!(notifications.len(), 2);
     let arrival = Arrival {
         link,
         to: Side::Acceptor,
@@ -117,7 +117,7 @@ fn goes_through(network: &mut Network, now: SimTime, link: LinkId, to: Side) -> 
 }
 
 #[test]
-fn cut_blocks_one_direction_and_sends_on_in_order_when_it_is_over() {
+fn partition_blocks_one_direction_and_then_delivers_in_order() {
     let mut network = network(1);
     let start = SimTime::START;
     let (link, _) = network.dial(start, BROKER, OTHER, 0);
@@ -133,7 +133,7 @@ fn cut_blocks_one_direction_and_sends_on_in_order_when_it_is_over() {
     let bytes: Vec<u8> = arrivals
         .iter()
         .filter_map(|(_, arrival)| match &arrival.what {
-            Parcel::Frame(bytes, _) => bytes.first().copied(),
+            Packet::Frame(bytes, _) => bytes.first().copied(),
             _ => None,
         })
         .collect();
@@ -144,7 +144,7 @@ fn cut_blocks_one_direction_and_sends_on_in_order_when_it_is_over() {
 }
 
 #[test]
-fn knock_waits_for_the_end_of_a_cut() {
+fn connect_waits_for_the_end_of_a_partition() {
     let mut network = network(1);
     let until = SimTime::from_millis(500);
     network.cut(cut(Ends::All, Ends::Node(1), None), until);
@@ -153,12 +153,12 @@ fn knock_waits_for_the_end_of_a_cut() {
     let arrivals = network.release(until);
     assert!(matches!(
         &arrivals[..],
-        [(_, Arrival { link: knocked, what: Parcel::Knock(0), .. })] if *knocked == link
+        [(_, Arrival { link: knocked, what: Packet::Knock(0), .. })] if *knocked == link
     ));
 }
 
 #[test]
-fn cut_of_one_listener_leaves_the_others_alone() {
+fn partition_of_one_listener_spares_the_others() {
     let mut network = network(1);
     let start = SimTime::START;
     let data = network.dial(start, BROKER, OTHER, 0).0;
@@ -171,7 +171,7 @@ fn cut_of_one_listener_leaves_the_others_alone() {
 }
 
 #[test]
-fn cut_from_clients_spares_the_nodes() {
+fn partition_from_clients_spares_the_nodes() {
     let mut network = network(1);
     let start = SimTime::START;
     let client = network.dial(start, CLIENT, BROKER, 0).0;
@@ -183,7 +183,7 @@ fn cut_from_clients_spares_the_nodes() {
 }
 
 #[test]
-fn death_behind_a_cut_is_not_noticed_before_its_end() {
+fn crash_is_unnoticed_until_the_partition_ends() {
     let mut network = network(1);
     let start = SimTime::START;
     network.dial(start, CLIENT, BROKER, 0);
@@ -197,7 +197,7 @@ fn death_behind_a_cut_is_not_noticed_before_its_end() {
             _,
             Arrival {
                 to: Side::Dialer,
-                what: Parcel::Closed,
+                what: Packet::Closed,
                 ..
             }
         )]
@@ -205,7 +205,7 @@ fn death_behind_a_cut_is_not_noticed_before_its_end() {
 }
 
 #[test]
-fn heal_ends_cuts() {
+fn heal_ends_partitions() {
     let mut network = network(1);
     let start = SimTime::START;
     let (link, _) = network.dial(start, BROKER, OTHER, 0);
@@ -238,7 +238,7 @@ fn stalled_connection_delivers_late_what_a_new_one_has_overtaken() {
         .iter()
         .map(|(at, arrival)| {
             assert!(*at > over && arrival.link == old);
-            matches!(arrival.what, Parcel::Frame(..))
+            matches!(arrival.what, Packet::Frame(..))
         })
         .collect();
     assert_eq!(

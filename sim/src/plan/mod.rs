@@ -6,10 +6,10 @@ use serde::{Deserialize, Serialize};
 
 pub use self::devices::{ClockFault, LinkFault, PlannedDiskFault};
 pub use crate::{
+    admin_operation::Order,
     aim::Aim,
     audit::Audit,
     glob::Glob,
-    order::Order,
     trigger::{Decisive, Moment, OpKind, Trigger},
 };
 use crate::{

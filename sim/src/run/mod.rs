@@ -8,12 +8,12 @@ use std::collections::BTreeMap;
 pub use self::compare::{Difference, compare};
 use self::healing::{converge, settle, settle_groups};
 use crate::{
-    checker::{self, Findings, Jury, Moment, Phase, Verdict},
+    checker::{self, Checkers, Findings, Moment, Phase, Verdict},
     cluster::{Cluster, fault_budget},
     digest::Digest,
-    ghost::Ghost,
     group::Protocol,
     history::Acks,
+    model::ReferenceModel,
     node::Release,
     random::Streams,
     report::Report,
@@ -149,7 +149,12 @@ fn audit(cluster: &mut Cluster, scenario: &Scenario) {
 }
 
 /// Makes a cluster with its topics, in the safety phase, without clients.
-pub(crate) fn stand(scenario: &Scenario, seed: u64, release: &Release, watch: &Watch) -> Cluster {
+pub(crate) fn start_cluster(
+    scenario: &Scenario,
+    seed: u64,
+    release: &Release,
+    watch: &Watch,
+) -> Cluster {
     let streams = Scenario::streams(seed);
     let mut cluster = build(scenario, streams, release, watch);
     let ready = set_up(&mut cluster, scenario, streams);
@@ -161,8 +166,8 @@ pub(crate) fn stand(scenario: &Scenario, seed: u64, release: &Release, watch: &W
 fn build(scenario: &Scenario, streams: Streams, release: &Release, watch: &Watch) -> Cluster {
     let seats = scenario.seats(release);
     let nodes = seats.iter().map(|(seat, _)| seat.id).collect();
-    let model =
-        Ghost::new(scenario.places(), &scenario.promises()).of_nodes(nodes, scenario.voters());
+    let model = ReferenceModel::new(scenario.places(), &scenario.guarantees())
+        .of_nodes(nodes, scenario.voters());
     let checkers = if watch.checkers {
         checker::all()
     } else {
@@ -172,7 +177,7 @@ fn build(scenario: &Scenario, streams: Streams, release: &Release, watch: &Watch
         streams,
         seats,
         &scenario.surroundings,
-        Jury::new(model, checkers).with_applications(scenario.application_checkers()),
+        Checkers::new(model, checkers).with_applications(scenario.application_checkers()),
         Trace::new(watch.trace_lines),
     );
     if let Some(step) = watch.describe {
@@ -335,7 +340,7 @@ fn drain(
 ) -> Option<String> {
     cluster.enter(Phase::Drain);
     scenario.start_final_scripts(cluster, streams);
-    let (places, promises) = (scenario.places(), scenario.promises());
+    let (places, guarantees) = (scenario.places(), scenario.guarantees());
     let mut readers = Vec::new();
     for target in targets {
         let number = u64::try_from(target.place.0).unwrap_or(u64::MAX);
@@ -347,10 +352,10 @@ fn drain(
     let drained = cluster.run(limit, |cluster| {
         readers.iter().all(|(place, reader)| {
             let offline = cluster.offline_copies(places.partition(*place));
-            let promise = promises[place.0];
-            let ghost = cluster.jury().ghost();
-            let can_go_on = ghost.can_go_on(ghost.places().newest(*place));
-            let is_lost = offline + promise.min_isr > promise.copies || !can_go_on;
+            let guarantee = guarantees[place.0];
+            let model = cluster.jury().ghost();
+            let can_go_on = model.can_go_on(model.places().newest(*place));
+            let is_lost = offline + guarantee.min_isr > guarantee.copies || !can_go_on;
             cluster.is_idle(*reader) || is_lost
         })
     });

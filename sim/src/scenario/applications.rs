@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use seedlog_core::client::Address;
 
-use super::{CLIENT_PORT, Producers, Rule, Scenario, host_name};
+use super::{CLIENT_PORT, FlushPolicy, Producers, Scenario, host_name};
 use crate::{
     checker::ApplicationCheckers,
     cluster::Cluster,
@@ -26,8 +26,8 @@ pub(crate) struct Applications {
     /// The members of the share group, and its delivery limit.
     pub(super) share_group: Option<(usize, i16)>,
     /// The topics of applications under test. Their replicas are checked; their values mean nothing to the simulator.
-    pub(crate) foreign_topics: Vec<(TopicPlan, Rule)>,
-    offsets_rule: Option<Rule>,
+    pub(crate) foreign_topics: Vec<(TopicPlan, FlushPolicy)>,
+    offsets_rule: Option<FlushPolicy>,
 }
 
 impl Applications {
@@ -124,8 +124,8 @@ impl Scenario {
 
     /// Sets the flush policy of `__consumer_offsets`; the default is durable.
     #[must_use]
-    pub const fn offsets_rule(mut self, rule: Rule) -> Self {
-        self.applications.offsets_rule = Some(rule);
+    pub const fn offsets_rule(mut self, policy: FlushPolicy) -> Self {
+        self.applications.offsets_rule = Some(policy);
         self
     }
 
@@ -142,7 +142,7 @@ impl Scenario {
     }
 
     /// Returns the topics to create. The internal topics and those of transactions are last; the reference model tracks them like any other.
-    pub(crate) fn all_topics(&self) -> Vec<(TopicPlan, Rule)> {
+    pub(crate) fn all_topics(&self) -> Vec<(TopicPlan, FlushPolicy)> {
         let mut topics = self.workload_topics();
         for foreign in &self.applications.foreign_topics {
             if topics.iter().all(|(topic, _)| topic.name != foreign.0.name) {
@@ -152,14 +152,17 @@ impl Scenario {
         topics
     }
 
-    fn workload_topics(&self) -> Vec<(TopicPlan, Rule)> {
+    fn workload_topics(&self) -> Vec<(TopicPlan, FlushPolicy)> {
         if !self.applications.commits_offsets() {
             return self.topics.clone();
         }
         let factor = u8::try_from(self.brokers).unwrap_or(u8::MAX).min(3);
-        let rule = self.applications.offsets_rule.unwrap_or(Rule::Durable);
+        let policy = self
+            .applications
+            .offsets_rule
+            .unwrap_or(FlushPolicy::Durable);
         self.clone()
-            .topic(OFFSETS_TOPIC, OFFSETS_PARTITIONS.into(), rule)
+            .topic(OFFSETS_TOPIC, OFFSETS_PARTITIONS.into(), policy)
             .replication(factor, factor.min(2))
             .config("retention.ms", "-1")
             .config("internal.segment.bytes", "8192")

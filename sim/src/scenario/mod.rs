@@ -22,8 +22,8 @@ pub(crate) use self::quorum::BOOTSTRAP_SERVERS;
 use crate::{
     budget::Budget,
     cluster::{Cluster, Surroundings},
-    ghost::Promise,
     history::{Acks, Places},
+    model::Guarantee,
     node::{Release, Seat},
     plan::{Fault, Plan, PlannedFault, Trigger},
     random::Streams,
@@ -32,9 +32,13 @@ use crate::{
     workload::{Target, TopicPlan},
 };
 
+// Released names.
+#[doc(hidden)]
+pub use self::FlushPolicy as Rule;
+
 /// A topic's flush policy: when a replica may acknowledge a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Rule {
+pub enum FlushPolicy {
     /// `flush.messages=1`: after the fsync.
     Durable,
     /// Any other value: after the write to the page cache.
@@ -90,7 +94,7 @@ pub struct Scenario {
     pub(crate) properties: BTreeMap<String, String>,
     /// Properties of single brokers.
     own_properties: BTreeMap<usize, BTreeMap<String, String>>,
-    pub(crate) topics: Vec<(TopicPlan, Rule)>,
+    pub(crate) topics: Vec<(TopicPlan, FlushPolicy)>,
     pub(crate) producers: Vec<Producers>,
     pub(crate) applications: Applications,
     pub(crate) readers: usize,
@@ -210,16 +214,16 @@ impl Scenario {
         let (name, value) = ("min.insync.replicas".to_owned(), min_isr.to_string());
         topic.configs.retain(|(known, _)| *known != name);
         topic.configs.push((name, value));
-        self.weigh();
+        self.update_budget();
         self
     }
 
     /// Adds a topic.
     #[must_use]
-    pub fn topic(mut self, name: &str, partitions: i32, rule: Rule) -> Self {
-        let flush = match rule {
-            Rule::Durable => "1",
-            Rule::Replicated => "9223372036854775807",
+    pub fn topic(mut self, name: &str, partitions: i32, policy: FlushPolicy) -> Self {
+        let flush = match policy {
+            FlushPolicy::Durable => "1",
+            FlushPolicy::Replicated => "9223372036854775807",
         };
         let topic = TopicPlan {
             name: name.to_owned(),
@@ -228,15 +232,17 @@ impl Scenario {
             min_isr: 1,
             configs: vec![("flush.messages".to_owned(), flush.to_owned())],
         };
-        self.topics.push((topic, rule));
-        self.weigh();
+        self.topics.push((topic, policy));
+        self.update_budget();
         self
     }
 
     /// Derives the fault budget from the topic with the weakest guarantee.
-    fn weigh(&mut self) {
+    fn update_budget(&mut self) {
         let topics = self.topics.iter();
-        self.budget.durable = topics.clone().all(|(_, rule)| *rule == Rule::Durable);
+        self.budget.durable = topics
+            .clone()
+            .all(|(_, policy)| *policy == FlushPolicy::Durable);
         let factors = topics
             .clone()
             .map(|(topic, _)| usize::try_from(topic.replication_factor).unwrap_or(1));
@@ -360,7 +366,7 @@ impl Scenario {
     /// Panics if the cluster does not become ready.
     #[must_use]
     pub fn cluster(&self, seed: u64, release: &Release) -> Cluster {
-        run::stand(self, seed, release, &run::Watch::default())
+        run::start_cluster(self, seed, release, &run::Watch::default())
     }
 
     /// Returns the partitions, as clients name them.
@@ -390,17 +396,17 @@ impl Scenario {
             .mark_foreign(Places::new(partitions.collect()))
     }
 
-    pub(crate) fn promises(&self) -> Vec<Promise> {
-        let of_topic = |(topic, rule): &(TopicPlan, Rule)| {
-            let promise = Promise {
-                durable: *rule == Rule::Durable,
+    pub(crate) fn guarantees(&self) -> Vec<Guarantee> {
+        let of_topic = |(topic, policy): &(TopicPlan, FlushPolicy)| {
+            let guarantee = Guarantee {
+                durable: *policy == FlushPolicy::Durable,
                 copies: usize::try_from(topic.replication_factor).unwrap_or(1),
                 min_isr: topic.min_isr,
                 unclean: topic.configs.iter().any(|(name, value)| {
                     name == "unclean.leader.election.enable" && value == "true"
                 }),
             };
-            (0..topic.partitions).map(move |_| promise)
+            (0..topic.partitions).map(move |_| guarantee)
         };
         self.all_topics().iter().flat_map(of_topic).collect()
     }

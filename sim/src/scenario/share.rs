@@ -1,6 +1,6 @@
 //! The share group of a scenario.
 
-use super::{Rule, Scenario};
+use super::{FlushPolicy, Scenario};
 use crate::{
     cluster::Cluster,
     group::{OFFSETS_TOPIC, offsets_partition},
@@ -59,7 +59,7 @@ impl Scenario {
         if self.applications.share_group.is_none() {
             return self;
         }
-        self.topic(STATE_TOPIC, 1, Rule::Durable)
+        self.topic(STATE_TOPIC, 1, FlushPolicy::Durable)
             .replication(factor, factor.min(2))
             .config("retention.ms", "-1")
             .config("internal.segment.bytes", "65536")

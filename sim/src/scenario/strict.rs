@@ -29,6 +29,6 @@ impl Scenario {
         self.wants_strict
             && !self.budget.beyond
             && !has_lossy_fault
-            && !self.promises().iter().any(|it| it.unclean)
+            && !self.guarantees().iter().any(|it| it.unclean)
     }
 }

@@ -1,6 +1,6 @@
 //! The read-process-write loops of a scenario.
 
-use super::{Rule, Scenario};
+use super::{FlushPolicy, Scenario};
 use crate::{
     cluster::Cluster,
     group::{OFFSETS_TOPIC, offsets_partition},
@@ -42,7 +42,7 @@ impl Scenario {
         if !self.applications.loops.is_empty() {
             for (name, partitions) in TOPICS {
                 self = self
-                    .topic(name, partitions, Rule::Durable)
+                    .topic(name, partitions, FlushPolicy::Durable)
                     .replication(factor, factor.min(2))
                     .config("retention.ms", "-1")
                     .config(

@@ -30,11 +30,11 @@ impl Versions {
 
     /// Returns the error code of the election of one partition.
     pub(super) fn elected(self, bytes: &Bytes) -> Result<i16, String> {
-        let answer = decode::<ElectLeadersRequestData>(ELECT_LEADERS, bytes)?;
-        if answer.error_code != 0 {
-            return Ok(answer.error_code);
+        let response = decode::<ElectLeadersRequestData>(ELECT_LEADERS, bytes)?;
+        if response.error_code != 0 {
+            return Ok(response.error_code);
         }
-        let mut topics = answer.replica_election_results.iter();
+        let mut topics = response.replica_election_results.iter();
         let partition = topics.find_map(|topic| topic.partition_result.first());
         let partition = partition.ok_or("ElectLeaders answer without the partition")?;
         Ok(partition.error_code)
@@ -54,8 +54,8 @@ impl Versions {
 
     /// Returns the error code of the deletion of one topic.
     pub(super) fn deleted(self, bytes: &Bytes) -> Result<i16, String> {
-        let answer = decode::<DeleteTopicsRequestData>(DELETE_TOPICS, bytes)?;
-        let topic = answer.responses.first();
+        let response = decode::<DeleteTopicsRequestData>(DELETE_TOPICS, bytes)?;
+        let topic = response.responses.first();
         let topic = topic.ok_or("DeleteTopics answer without the topic")?;
         Ok(topic.error_code)
     }
@@ -87,8 +87,8 @@ impl Versions {
 
     /// Returns the error code of the change of one topic's settings.
     pub(super) fn configured(self, bytes: &Bytes) -> Result<i16, String> {
-        let answer = decode::<IncrementalAlterConfigsRequestData>(ALTER_CONFIGS, bytes)?;
-        let resource = answer.responses.first();
+        let response = decode::<IncrementalAlterConfigsRequestData>(ALTER_CONFIGS, bytes)?;
+        let resource = response.responses.first();
         let resource = resource.ok_or("IncrementalAlterConfigs answer without the topic")?;
         Ok(resource.error_code)
     }

@@ -4,8 +4,8 @@ use seedlog_core::time::{Instant, Now};
 
 use super::{
     reader::{EARLIEST, LATEST, next_position},
-    router::{News, Router},
-    wire::{FetchOptions, Target, Versions, is_misled},
+    router::{Router, RouterEvent},
+    wire::{FetchOptions, Target, Versions, is_stale_metadata},
 };
 use crate::{
     batch,
@@ -24,7 +24,7 @@ pub struct Drain {
     end: Option<i64>,
     position: i64,
     next_at: Instant,
-    refusals: u32,
+    rejections: u32,
     done: bool,
 }
 
@@ -49,12 +49,12 @@ impl Drain {
             end: None,
             position: 0,
             next_at: Instant::ORIGIN,
-            refusals: 0,
+            rejections: 0,
             done: false,
         }
     }
 
-    fn on_answer(&mut self, now: Now, job: Job, bytes: &bytes::Bytes) -> Result<(), String> {
+    fn on_response(&mut self, now: Now, job: Job, bytes: &bytes::Bytes) -> Result<(), String> {
         match job {
             Job::Start { asked } => match self.versions.listed(bytes, &self.target)? {
                 Ok(start) => {
@@ -62,21 +62,21 @@ impl Drain {
                     self.position = start;
                     self.bounds(asked);
                 }
-                Err(code) => self.refused(now, code),
+                Err(code) => self.rejected(now, code),
             },
             Job::End { asked } => match self.versions.listed(bytes, &self.target)? {
                 Ok(end) => {
                     self.end = Some(end);
                     self.bounds(asked);
                 }
-                Err(code) => self.refused(now, code),
+                Err(code) => self.rejected(now, code),
             },
             Job::Fetch { asked } => {
                 let read = self.versions.fetched(bytes, &self.target)?;
                 if read.code != 0 {
                     self.start = None;
                     self.end = None;
-                    self.refused(now, read.code);
+                    self.rejected(now, read.code);
                     return Ok(());
                 }
                 let from = self.position;
@@ -111,16 +111,16 @@ impl Drain {
         });
     }
 
-    fn refused(&mut self, now: Now, code: i16) {
-        self.refusals += 1;
-        if self.refusals.is_multiple_of(REFUSALS_NOTED) {
+    fn rejected(&mut self, now: Now, code: i16) {
+        self.rejections += 1;
+        if self.rejections.is_multiple_of(REJECTIONS_NOTED) {
             self.note(Note::Unreadable {
                 place: self.target.place,
                 code,
             });
         }
-        if is_misled(code) {
-            self.router.misled(now);
+        if is_stale_metadata(code) {
+            self.router.invalidate_metadata(now);
         }
         self.next_at = now.instant.plus_millis(100);
     }
@@ -169,9 +169,9 @@ impl Drain {
 
 impl Client for Drain {
     fn handle(&mut self, now: Now, input: ClientInput) {
-        for news in self.router.handle(now, input) {
-            if let News::Answer(job, bytes) = news
-                && let Err(what) = self.on_answer(now, job, &bytes)
+        for event in self.router.handle(now, input) {
+            if let RouterEvent::Response(job, bytes) = event
+                && let Err(what) = self.on_response(now, job, &bytes)
             {
                 self.router.note(Note::Garbled { what });
             }
@@ -204,10 +204,10 @@ impl Client for Drain {
             self.position,
             self.start,
             self.end,
-            self.refusals
+            self.rejections
         )
     }
 }
 
 const LIMIT_MS: u64 = 5_000;
-const REFUSALS_NOTED: u32 = 10;
+const REJECTIONS_NOTED: u32 = 10;

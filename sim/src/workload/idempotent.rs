@@ -12,7 +12,7 @@ use seedlog_core::{
 
 use super::{
     ProducerProfile,
-    router::{News, Router},
+    router::{Router, RouterEvent},
     wire::{self, Versions},
 };
 use crate::{
@@ -105,20 +105,20 @@ impl IdempotentProducer {
         self.is_near_limits = is_near_limits;
     }
 
-    fn on_news(&mut self, now: Now, news: News<Request>) -> Result<(), String> {
-        match news {
-            News::Lost(Request::InitProducerId { .. }) => self.init_at = Some(now.instant),
-            News::Answer(Request::InitProducerId { version }, bytes) => {
+    fn on_event(&mut self, now: Now, event: RouterEvent<Request>) -> Result<(), String> {
+        match event {
+            RouterEvent::Lost(Request::InitProducerId { .. }) => self.init_at = Some(now.instant),
+            RouterEvent::Response(Request::InitProducerId { version }, bytes) => {
                 self.init_at = Some(now.instant.plus_millis(200));
                 let response = wire::decode::<InitProducerIdRequestData>(version, &bytes)?;
                 if response.error_code == 0 {
                     self.on_producer_id(now, response.producer_id, response.producer_epoch);
                 }
             }
-            News::Lost(Request::Produce { target, write }) => {
+            RouterEvent::Lost(Request::Produce { target, write }) => {
                 self.on_outcome(now, target, write, LOST)
             }
-            News::Answer(Request::Produce { target, write }, bytes) => {
+            RouterEvent::Response(Request::Produce { target, write }, bytes) => {
                 let outcome = self.versions.produced(&bytes, self.router.target(target))?;
                 let outcome = if self.drops() { LOST } else { outcome };
                 self.on_outcome(now, target, write, outcome);
@@ -197,8 +197,8 @@ impl IdempotentProducer {
                 .plus_millis(self.router.stream().within(50..=300)),
         );
         let is_out_of_order = code == ErrorCode::OutOfOrderSequenceNumber.code();
-        if wire::is_misled(code) {
-            self.router.misled(now);
+        if wire::is_stale_metadata(code) {
+            self.router.invalidate_metadata(now);
         } else if is_out_of_order && !was_oldest {
             self.observations
                 .push(Observation::Activity("sequence-gap"));
@@ -339,7 +339,7 @@ impl IdempotentProducer {
 
     fn init_due(&self) -> Option<Instant> {
         self.init_at
-            .filter(|_| !self.winding_down && self.router.anyone().is_some())
+            .filter(|_| !self.winding_down && self.router.any_node().is_some())
     }
 
     fn advance(&mut self, now: Now) {
@@ -378,8 +378,8 @@ impl Client for IdempotentProducer {
             ClientInput::WindDown => self.winding_down = true,
             _ => {}
         }
-        for news in self.router.handle(now, input) {
-            if let Err(what) = self.on_news(now, news) {
+        for event in self.router.handle(now, input) {
+            if let Err(what) = self.on_event(now, event) {
                 self.router.note(Note::Garbled { what });
             }
         }

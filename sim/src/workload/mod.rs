@@ -4,9 +4,9 @@
 //! `shipped`, which tests Seedlog's own client state machines.
 
 mod admin;
+mod admin_command;
 mod audit;
 mod drain;
-mod errand;
 mod idempotent;
 mod member;
 mod operator;
@@ -19,11 +19,11 @@ mod setup;
 mod shipped;
 mod wire;
 
+pub use admin_command::AdminCommand;
 pub(crate) use audit::AuditPlan;
 pub(crate) use audit::share;
 pub(crate) use audit::transactions::{final_read, processor};
 pub use drain::Drain;
-pub use errand::Errand;
 pub(crate) use idempotent::IdempotentProducer;
 pub(crate) use member::Member;
 pub use operator::Operator;
@@ -35,3 +35,7 @@ pub use setup::{SetUp, TopicPlan};
 pub(crate) use shipped::bridge::{Bridge, Condition};
 pub(crate) use shipped::{ShippedConsumer, ShippedProcessor, ShippedProducer};
 pub use wire::Target;
+
+// Released names.
+#[doc(hidden)]
+pub use self::AdminCommand as Errand;

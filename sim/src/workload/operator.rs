@@ -3,7 +3,7 @@
 use seedlog_core::time::{Instant, Now};
 
 use super::{
-    router::{News, Router},
+    router::{Router, RouterEvent},
     wire::{Target, Versions},
 };
 use crate::{
@@ -40,8 +40,8 @@ impl Operator {
         }
     }
 
-    fn on_news(&mut self, news: News<Job>) {
-        let News::Answer(job, bytes) = news else {
+    fn on_event(&mut self, event: RouterEvent<Job>) {
+        let RouterEvent::Response(job, bytes) = event else {
             return;
         };
         // The effect shows in the leaders' behaviour. Here the response only has to decode.
@@ -55,8 +55,8 @@ impl Operator {
     }
 
     fn next_node(&self) -> Option<usize> {
-        let may_ask = !self.winding_down && self.router.working() == 0;
-        self.router.anyone().filter(|_| may_ask)
+        let may_send = !self.winding_down && self.router.working() == 0;
+        self.router.any_node().filter(|_| may_send)
     }
 
     fn go_on(&mut self, now: Now) {
@@ -89,8 +89,8 @@ impl Client for Operator {
         if matches!(input, ClientInput::WindDown) {
             self.winding_down = true;
         }
-        for news in self.router.handle(now, input) {
-            self.on_news(news);
+        for event in self.router.handle(now, input) {
+            self.on_event(event);
         }
         self.go_on(now);
         self.router.refresh(now);

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use seedlog_core::time::{Instant, Now};
 
 use super::{
-    router::{News, Router},
+    router::{Router, RouterEvent},
     wire::{self, Target, Versions},
 };
 use crate::{
@@ -92,9 +92,9 @@ impl Producer {
         }
     }
 
-    fn on_news(&mut self, now: Now, news: News<Job>) {
-        match news {
-            News::Answer(job, bytes) => {
+    fn on_event(&mut self, now: Now, event: RouterEvent<Job>) {
+        match event {
+            RouterEvent::Response(job, bytes) => {
                 let outcome = match self.versions.produced(&bytes, &job.named) {
                     Ok(outcome) => outcome,
                     Err(what) => {
@@ -103,13 +103,13 @@ impl Producer {
                     }
                 };
                 if let Outcome::Failed(code) | Outcome::Unknown(code) = outcome
-                    && wire::is_misled(code)
+                    && wire::is_stale_metadata(code)
                 {
-                    self.router.misled(now);
+                    self.router.invalidate_metadata(now);
                 }
                 self.ended(now, job, outcome);
             }
-            News::Lost(job) => self.ended(now, job, Outcome::Unknown(DISCONNECTED)),
+            RouterEvent::Lost(job) => self.ended(now, job, Outcome::Unknown(DISCONNECTED)),
         }
     }
 
@@ -117,9 +117,9 @@ impl Producer {
         let write = job.write;
         self.router.note(Note::Answered { write, outcome });
         let acknowledged = matches!(outcome, Outcome::Ok(_));
-        let refused = matches!(outcome, Outcome::Failed(code) if !wire::is_retriable(code));
+        let rejected = matches!(outcome, Outcome::Failed(code) if !wire::is_retriable(code));
         let expired = job.expires <= now.instant;
-        if acknowledged || refused || expired || !self.profile.retries {
+        if acknowledged || rejected || expired || !self.profile.retries {
             self.router.note(Note::Settled {
                 write,
                 acknowledged,
@@ -239,15 +239,15 @@ impl Producer {
         let records = job.records.clone();
         let limit = self.profile.request_timeout_ms;
         let timeout_ms = i32::try_from(limit).unwrap_or(i32::MAX);
-        let answered = acks != Acks::None;
+        let expects_response = acks != Acks::None;
         let node = self.router.leader(job.target).unwrap_or_default();
         // The broker must respond by its timeout; the slack covers network delay.
-        let purpose = answered.then_some(job);
+        let purpose = expects_response.then_some(job);
         self.router
             .send(now, node, limit + SLACK_MS, purpose, |id| {
                 versions.produce(id, &target, acks, timeout_ms, records)
             });
-        if !answered {
+        if !expects_response {
             let outcome = Outcome::Unknown(0);
             self.router.note(Note::Answered { write, outcome });
             self.router.note(Note::Settled {
@@ -268,8 +268,8 @@ impl Client for Producer {
             }
             _ => {}
         }
-        for news in self.router.handle(now, input) {
-            self.on_news(now, news);
+        for event in self.router.handle(now, input) {
+            self.on_event(now, event);
         }
         self.go_on(now);
         self.router.refresh(now);

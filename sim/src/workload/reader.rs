@@ -8,8 +8,8 @@ use seedlog_core::{
 };
 
 use super::{
-    router::{News, Router},
-    wire::{FetchOptions, OUT_OF_RANGE, Target, Versions, is_misled},
+    router::{Router, RouterEvent},
+    wire::{FetchOptions, OUT_OF_RANGE, Target, Versions, is_stale_metadata},
 };
 use crate::{
     batch::{self, BatchHeader},
@@ -98,11 +98,11 @@ impl Reader {
         }
     }
 
-    fn on_news(&mut self, now: Now, news: News<Job>) {
-        match news {
-            News::Lost(Job::Fetch { target, .. }) => self.replicas[target] = None,
-            News::Lost(_) => {}
-            News::Answer(
+    fn on_event(&mut self, now: Now, event: RouterEvent<Job>) {
+        match event {
+            RouterEvent::Lost(Job::Fetch { target, .. }) => self.replicas[target] = None,
+            RouterEvent::Lost(_) => {}
+            RouterEvent::Response(
                 Job::Fetch {
                     target,
                     node,
@@ -117,11 +117,11 @@ impl Reader {
                     Ok(read) if read.code == 0 => {
                         self.polled(now, target, from, asked, &read);
                     }
-                    Ok(read) => self.refused(now, target, node, read.code),
+                    Ok(read) => self.rejected(now, target, node, read.code),
                     Err(what) => self.router.note(Note::Garbled { what }),
                 }
             }
-            News::Answer(Job::Start { target, asked }, bytes) => {
+            RouterEvent::Response(Job::Start { target, asked }, bytes) => {
                 let place = self.profile.targets[target].place;
                 match self.versions.listed(&bytes, &self.profile.targets[target]) {
                     Ok(Ok(start)) => {
@@ -139,7 +139,7 @@ impl Reader {
                     Err(what) => self.router.note(Note::Garbled { what }),
                 }
             }
-            News::Answer(Job::End { target, asked }, bytes) => {
+            RouterEvent::Response(Job::End { target, asked }, bytes) => {
                 let place = self.profile.targets[target].place;
                 match self.versions.listed(&bytes, &self.profile.targets[target]) {
                     Ok(Ok(end)) => self.router.note(Note::Bounds {
@@ -205,7 +205,7 @@ impl Reader {
         }
     }
 
-    fn refused(&mut self, now: Now, target: usize, node: usize, code: i16) {
+    fn rejected(&mut self, now: Now, target: usize, node: usize, code: i16) {
         let was_leader = self.router.leader(target) == Some(node);
         self.replicas[target] = None;
         if code == OUT_OF_RANGE && (was_leader || self.profile.believes_followers) {
@@ -215,14 +215,14 @@ impl Reader {
             self.router
                 .note_on(self.topic_ids[target], Note::Reset { place, at });
             let asked = now.instant.as_nanos();
-            self.ask(now, Job::Start { target, asked });
+            self.send_request(now, Job::Start { target, asked });
         }
         self.put_off(now, code);
     }
 
     fn put_off(&mut self, now: Now, code: i16) {
-        if is_misled(code) {
-            self.router.misled(now);
+        if is_stale_metadata(code) {
+            self.router.invalidate_metadata(now);
         }
         self.wait(now, 50, 200);
     }
@@ -250,8 +250,8 @@ impl Reader {
         self.follow_name(target);
         let asked = now.instant.as_nanos();
         if self.router.stream().permille(self.profile.bounds_permille) {
-            self.ask(now, Job::Start { target, asked });
-            self.ask(now, Job::End { target, asked });
+            self.send_request(now, Job::Start { target, asked });
+            self.send_request(now, Job::End { target, asked });
         }
         let leader = self.router.leader(target).unwrap_or_default();
         let replica = self.replicas[target].filter(|node| self.router.is_open(*node));
@@ -261,10 +261,10 @@ impl Reader {
             from: self.positions[target],
             asked,
         };
-        self.ask(now, job);
+        self.send_request(now, job);
     }
 
-    fn ask(&mut self, now: Now, job: Job) {
+    fn send_request(&mut self, now: Now, job: Job) {
         let versions = self.versions;
         let (target, node) = match job {
             Job::Fetch { target, node, .. } => (target, Some(node)),
@@ -309,8 +309,8 @@ impl Client for Reader {
         if matches!(input, ClientInput::WindDown) {
             self.winding_down = true;
         }
-        for news in self.router.handle(now, input) {
-            self.on_news(now, news);
+        for event in self.router.handle(now, input) {
+            self.on_event(now, event);
         }
         self.go_on(now);
         self.router.refresh(now);
@@ -321,8 +321,8 @@ impl Client for Reader {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        let may_ask = self.router.working() == 0 && !self.winding_down;
-        let next = (may_ask && self.next_target().is_some()).then_some(self.next_at);
+        let may_send = self.router.working() == 0 && !self.winding_down;
+        let next = (may_send && self.next_target().is_some()).then_some(self.next_at);
         self.router.deadline().into_iter().chain(next).min()
     }
 

@@ -8,7 +8,7 @@ use seedlog_core::{
 
 use super::{
     TopicPlan,
-    router::{News, Router},
+    router::{Router, RouterEvent},
     wire::{Target, Versions, is_retriable},
 };
 use crate::{
@@ -64,7 +64,7 @@ impl Recreation {
         }
     }
 
-    fn on_answer(&mut self, now: Now, job: Job, bytes: &Bytes) {
+    fn on_response(&mut self, now: Now, job: Job, bytes: &Bytes) {
         let code = match job {
             Job::Delete => self.versions.deleted(bytes),
             Job::Create => self.versions.created(bytes).map(Option::unwrap_or_default),
@@ -96,11 +96,11 @@ impl Recreation {
     }
 
     fn next_node(&self) -> Option<usize> {
-        let may_ask = self.router.working() == 0 && self.step != Step::Done;
-        self.router.anyone().filter(|_| may_ask)
+        let may_send = self.router.working() == 0 && self.step != Step::Done;
+        self.router.any_node().filter(|_| may_send)
     }
 
-    fn ask(&mut self, now: Now) {
+    fn send_request(&mut self, now: Now) {
         if self.step == Step::Finding
             && let Some(found) = self.router.found(0)
         {
@@ -137,10 +137,10 @@ impl Client for Recreation {
             return;
         }
         let is_over = matches!(input, ClientInput::WindDown);
-        for news in self.router.handle(now, input) {
-            match news {
-                News::Answer(job, bytes) => self.on_answer(now, job, &bytes),
-                News::Lost(_) => self.put_off(now),
+        for event in self.router.handle(now, input) {
+            match event {
+                RouterEvent::Response(job, bytes) => self.on_response(now, job, &bytes),
+                RouterEvent::Lost(_) => self.put_off(now),
             }
         }
         if is_over && self.step == Step::Finding {
@@ -150,7 +150,7 @@ impl Client for Recreation {
             self.router.leave();
             return;
         }
-        self.ask(now);
+        self.send_request(now);
         self.router.refresh(now);
     }
 

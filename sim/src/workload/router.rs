@@ -11,8 +11,8 @@ use seedlog_core::{
 };
 
 use super::{
-    session::{News as SessionNews, Session},
-    wire::{Described, Found, Target, Versions},
+    session::{SessionEvent, Session},
+    wire::{Described, PartitionMetadata, Target, Versions},
 };
 use crate::{
     client::{ClientInput, ClientLink, ClientOutput},
@@ -25,26 +25,26 @@ pub(super) struct Router<T> {
     targets: Vec<Target>,
     versions: Versions,
     /// By node index. Each connects on first use.
-    sessions: Vec<Session<Ask<T>>>,
+    sessions: Vec<Session<Purpose<T>>>,
     home: usize,
-    known: Vec<Option<Found>>,
+    known: Vec<Option<PartitionMetadata>>,
     brokers: usize,
     /// The cached metadata needs a refresh.
     is_stale: bool,
-    is_asking: bool,
-    ask_at: Instant,
+    is_refreshing: bool,
+    refresh_at: Instant,
     /// The number of in-flight workload requests.
     working: usize,
     out: VecDeque<ClientOutput>,
     stream: Stream,
 }
 
-enum Ask<T> {
+enum Purpose<T> {
     Metadata,
     Work(T),
 }
 
-impl<T: fmt::Debug> fmt::Debug for Ask<T> {
+impl<T: fmt::Debug> fmt::Debug for Purpose<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Metadata => f.write_str("Metadata"),
@@ -55,8 +55,8 @@ impl<T: fmt::Debug> fmt::Debug for Ask<T> {
 
 /// The outcome of a workload request.
 #[derive(Debug)]
-pub(super) enum News<T> {
-    Answer(T, Bytes),
+pub(super) enum RouterEvent<T> {
+    Response(T, Bytes),
     /// The connection was lost, so the request may or may not have been executed.
     Lost(T),
 }
@@ -69,7 +69,7 @@ impl<T: fmt::Debug> Router<T> {
         versions: Versions,
         stream: Stream,
     ) -> Self {
-        let alone = (nodes == 1).then_some(Found::ALONE);
+        let alone = (nodes == 1).then_some(PartitionMetadata::ALONE);
         Self {
             known: vec![alone; targets.len()],
             targets,
@@ -78,8 +78,8 @@ impl<T: fmt::Debug> Router<T> {
             home: home % nodes.max(1),
             brokers: usize::from(nodes == 1),
             is_stale: nodes > 1,
-            is_asking: false,
-            ask_at: Instant::ORIGIN,
+            is_refreshing: false,
+            refresh_at: Instant::ORIGIN,
             working: 0,
             out: VecDeque::new(),
             stream,
@@ -146,7 +146,7 @@ impl<T: fmt::Debug> Router<T> {
         self.brokers
     }
 
-    pub(super) fn found(&self, target: usize) -> Option<Found> {
+    pub(super) fn found(&self, target: usize) -> Option<PartitionMetadata> {
         self.known[target]
     }
 
@@ -167,7 +167,7 @@ impl<T: fmt::Debug> Router<T> {
     }
 
     /// Returns a node for a request that any broker can serve.
-    pub(super) fn anyone(&self) -> Option<usize> {
+    pub(super) fn any_node(&self) -> Option<usize> {
         let from_home = (self.home..self.nodes()).chain(0..self.home);
         from_home.into_iter().find(|node| self.is_open(*node))
     }
@@ -194,11 +194,11 @@ impl<T: fmt::Debug> Router<T> {
     }
 
     /// Schedules a metadata refresh after an error that indicates stale metadata.
-    pub(super) fn misled(&mut self, now: Now) {
+    pub(super) fn invalidate_metadata(&mut self, now: Now) {
         if self.nodes() > 1 && !self.is_stale {
             self.is_stale = true;
             let pause = self.stream.within(10..=100);
-            self.ask_at = self.ask_at.max(now.instant.plus_millis(pause));
+            self.refresh_at = self.refresh_at.max(now.instant.plus_millis(pause));
         }
     }
 
@@ -233,69 +233,69 @@ impl<T: fmt::Debug> Router<T> {
             return;
         }
         self.working += usize::from(purpose.is_some());
-        let purpose = purpose.map(Ask::Work);
+        let purpose = purpose.map(Purpose::Work);
         self.sessions[node].send(now, limit_ms, purpose, frame);
         self.collect(node);
     }
 
-    pub(super) fn handle(&mut self, now: Now, input: ClientInput) -> Vec<News<T>> {
-        let mut news = Vec::new();
+    pub(super) fn handle(&mut self, now: Now, input: ClientInput) -> Vec<RouterEvent<T>> {
+        let mut events = Vec::new();
         match &input {
             ClientInput::Start => self.begin(now, self.home),
             ClientInput::Opened(link) | ClientInput::Frame(link, _) | ClientInput::Closed(link) => {
                 let node = node_of(*link);
                 if node < self.nodes() {
-                    self.step(now, node, input, &mut news);
+                    self.step(now, node, input, &mut events);
                 }
             }
             ClientInput::Timeout => {
                 for node in 0..self.nodes() {
                     let due = self.sessions[node].deadline();
                     if due.is_some_and(|due| due <= now.instant) {
-                        self.step(now, node, ClientInput::Timeout, &mut news);
+                        self.step(now, node, ClientInput::Timeout, &mut events);
                     }
                 }
             }
             ClientInput::Rest(_) | ClientInput::WindDown => {}
         }
         self.refresh(now);
-        news
+        events
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
         let sessions = self.sessions.iter().filter_map(Session::deadline);
-        let ask =
-            (self.is_stale && !self.is_asking && self.anyone().is_some()).then_some(self.ask_at);
-        sessions.chain(ask).min()
+        let send_request = (self.is_stale && !self.is_refreshing && self.any_node().is_some())
+            .then_some(self.refresh_at);
+        sessions.chain(send_request).min()
     }
 
-    fn step(&mut self, now: Now, node: usize, input: ClientInput, news: &mut Vec<News<T>>) {
+    fn step(&mut self, now: Now, node: usize, input: ClientInput, events: &mut Vec<RouterEvent<T>>) {
         let failures = self.sessions[node].losses();
         let all = self.sessions[node].handle(now, input, &mut self.stream);
         self.collect(node);
         for one in all {
             match one {
-                SessionNews::Open => {}
-                SessionNews::Answer(Ask::Metadata, bytes) => self.learn(now, &bytes),
-                SessionNews::Lost(Ask::Metadata) => self.is_asking = false,
-                SessionNews::Answer(Ask::Work(work), bytes) => {
+                SessionEvent::Open => {}
+                SessionEvent::Response(Purpose::Metadata, bytes) => self.learn(now, &bytes),
+                SessionEvent::Lost(Purpose::Metadata) => self.is_refreshing = false,
+                SessionEvent::Response(Purpose::Work(work), bytes) => {
                     self.working -= 1;
-                    news.push(News::Answer(work, bytes));
+                    events.push(RouterEvent::Response(work, bytes));
                 }
-                SessionNews::Lost(Ask::Work(work)) => {
+                SessionEvent::Lost(Purpose::Work(work)) => {
                     self.working -= 1;
-                    news.push(News::Lost(work));
+                    events.push(RouterEvent::Lost(work));
                 }
             }
         }
         if self.sessions[node].losses() > failures {
-            self.misled(now);
+            self.invalidate_metadata(now);
         }
     }
 
     /// Sends a Metadata request if one is due.
     pub(super) fn refresh(&mut self, now: Now) {
-        if !self.is_stale || self.is_asking || self.ask_at > now.instant {
+        if !self.is_stale || self.is_refreshing || self.refresh_at > now.instant {
             return;
         }
         let Some(node) = self.pick_open() else {
@@ -305,17 +305,17 @@ impl<T: fmt::Debug> Router<T> {
             return;
         };
         let (versions, targets) = (self.versions, &self.targets);
-        self.is_asking = true;
-        self.sessions[node].send(now, METADATA_LIMIT_MS, Some(Ask::Metadata), |id| {
+        self.is_refreshing = true;
+        self.sessions[node].send(now, METADATA_LIMIT_MS, Some(Purpose::Metadata), |id| {
             versions.metadata(id, targets)
         });
         self.collect(node);
     }
 
     fn learn(&mut self, now: Now, bytes: &Bytes) {
-        self.is_asking = false;
+        self.is_refreshing = false;
         let pause = self.stream.within(50..=150);
-        self.ask_at = now.instant.plus_millis(pause);
+        self.refresh_at = now.instant.plus_millis(pause);
         let Described { brokers, found } = match self.versions.described(bytes, &self.targets) {
             Ok(described) => described,
             Err(what) => {

@@ -36,15 +36,15 @@ pub(super) struct Session<T> {
 struct Request<T> {
     correlation: i32,
     purpose: T,
-    asked: Instant,
+    sent: Instant,
     deadline: Instant,
 }
 
 #[derive(Debug)]
-pub(super) enum News<T> {
+pub(super) enum SessionEvent<T> {
     /// Requests can be sent.
     Open,
-    Answer(T, Bytes),
+    Response(T, Bytes),
     /// The connection was lost, so the request may or may not have been executed.
     Lost(T),
 }
@@ -131,7 +131,7 @@ impl<T: std::fmt::Debug> Session<T> {
             self.in_flight.push_back(Request {
                 correlation: self.next_correlation,
                 purpose,
-                asked: now.instant,
+                sent: now.instant,
                 deadline: now.instant.plus_millis(limit_ms),
             });
         }
@@ -143,16 +143,16 @@ impl<T: std::fmt::Debug> Session<T> {
         now: Now,
         input: ClientInput,
         stream: &mut Stream,
-    ) -> Vec<News<T>> {
+    ) -> Vec<SessionEvent<T>> {
         match input {
             ClientInput::Opened(link) if Some(link) == self.link => {
                 self.open = true;
                 self.connected = now.instant;
                 self.failures = 0;
-                vec![News::Open]
+                vec![SessionEvent::Open]
             }
             ClientInput::Frame(link, bytes) if Some(link) == self.link => {
-                self.answer(now, bytes, stream)
+                self.response(now, bytes, stream)
             }
             ClientInput::Closed(link) if Some(link) == self.link => self.lose(now, stream),
             ClientInput::Timeout => self.time_out(now, stream),
@@ -172,7 +172,7 @@ impl<T: std::fmt::Debug> Session<T> {
     }
 
     /// Closes the connection and dials again after a while.
-    fn lose(&mut self, now: Now, stream: &mut Stream) -> Vec<News<T>> {
+    fn lose(&mut self, now: Now, stream: &mut Stream) -> Vec<SessionEvent<T>> {
         if let Some(link) = self.link.take() {
             self.out.push_back(ClientOutput::Close(link));
         }
@@ -183,7 +183,7 @@ impl<T: std::fmt::Debug> Session<T> {
         self.turn = now.instant.plus_millis(backoff);
         let lost = std::mem::take(&mut self.in_flight);
         lost.into_iter()
-            .map(|request| News::Lost(request.purpose))
+            .map(|request| SessionEvent::Lost(request.purpose))
             .collect()
     }
 
@@ -196,7 +196,7 @@ impl<T: std::fmt::Debug> Session<T> {
         self.out.push_back(ClientOutput::Dial(link, self.node));
     }
 
-    fn answer(&mut self, now: Now, bytes: Bytes, stream: &mut Stream) -> Vec<News<T>> {
+    fn response(&mut self, now: Now, bytes: Bytes, stream: &mut Stream) -> Vec<SessionEvent<T>> {
         let correlation = bytes.first_chunk().map(|id| i32::from_be_bytes(*id));
         let expected = self.in_flight.front().map(|request| request.correlation);
         if correlation.is_none() || correlation != expected {
@@ -207,12 +207,12 @@ impl<T: std::fmt::Debug> Session<T> {
         self.last_response = now.instant;
         let request = self.in_flight.pop_front();
         request
-            .map(|request| News::Answer(request.purpose, bytes))
+            .map(|request| SessionEvent::Response(request.purpose, bytes))
             .into_iter()
             .collect()
     }
 
-    fn time_out(&mut self, now: Now, stream: &mut Stream) -> Vec<News<T>> {
+    fn time_out(&mut self, now: Now, stream: &mut Stream) -> Vec<SessionEvent<T>> {
         if !self.open {
             if self.turn > now.instant {
                 return Vec::new();
@@ -231,18 +231,18 @@ impl<T: std::fmt::Debug> Session<T> {
             return Vec::new();
         };
         // A broker may handle a connection's requests one at a time, so a request that was queued has not had its time.
-        if self.last_response > overdue.asked.plus_millis(QUEUE_SLACK_MS) {
+        if self.last_response > overdue.sent.plus_millis(QUEUE_SLACK_MS) {
             return self.lose(now, stream);
         }
         let what = format!("no answer to {:?}", overdue.purpose);
-        let asked = overdue.asked.as_nanos();
+        let sent = overdue.sent.as_nanos();
         let connected = self.connected.as_nanos();
         let node = self.node;
         self.note(Note::Overdue {
             what,
             node,
             connected,
-            asked,
+            asked: sent,
         });
         self.lose(now, stream)
     }
@@ -277,8 +277,8 @@ mod tests {
             }
             let response = ClientInput::Frame(link, Bytes::from_static(&[0, 0, 0, 1]));
             session.handle(at(responded_ms), response, stream);
-            let news = session.handle(at(5_000), ClientInput::Timeout, stream);
-            assert!(matches!(news[..], [News::Lost("second")]));
+            let event = session.handle(at(5_000), ClientInput::Timeout, stream);
+            assert!(matches!(event[..], [SessionEvent::Lost("second")]));
             let is_note = |out: &_| matches!(out, ClientOutput::Note(Note::Overdue { .. }));
             assert_eq!(session.out.iter().any(is_note), is_overdue);
         }

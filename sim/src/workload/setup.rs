@@ -4,8 +4,8 @@ use seedlog_core::time::{Instant, Now};
 
 use super::{
     reader::LATEST,
-    router::{News, Router},
-    wire::{Target, Versions, is_misled},
+    router::{Router, RouterEvent},
+    wire::{Target, Versions, is_stale_metadata},
 };
 use crate::{
     client::{Client, ClientInput, ClientOutput},
@@ -36,7 +36,7 @@ pub struct SetUp {
     versions: Versions,
     router: Router<Job>,
     /// The number of partitions that have responded; `None` until the topics exist.
-    answered: Option<usize>,
+    responded: Option<usize>,
     next_at: Instant,
 }
 
@@ -61,25 +61,25 @@ impl SetUp {
             router: Router::new(nodes, 0, targets.clone(), versions, stream),
             topics,
             targets,
-            answered: None,
+            responded: None,
             next_at: Instant::ORIGIN,
         }
     }
 
-    fn on_answer(&mut self, now: Now, job: Job, bytes: &bytes::Bytes) -> Result<(), String> {
-        let refused = match (job, self.answered) {
+    fn on_response(&mut self, now: Now, job: Job, bytes: &bytes::Bytes) -> Result<(), String> {
+        let rejected = match (job, self.responded) {
             (Job::Create, _) => {
                 let code = self.versions.created(bytes)?;
                 if code.is_none() {
-                    self.answered = Some(0);
+                    self.responded = Some(0);
                 }
                 code
             }
-            (Job::Probe, Some(answered)) => {
-                match self.versions.listed(bytes, &self.targets[answered])? {
+            (Job::Probe, Some(responded)) => {
+                match self.versions.listed(bytes, &self.targets[responded])? {
                     Ok(_) => {
-                        self.answered = Some(answered + 1);
-                        if answered + 1 == self.targets.len() {
+                        self.responded = Some(responded + 1);
+                        if responded + 1 == self.targets.len() {
                             self.router.note(Note::TopicsReady);
                         }
                         None
@@ -89,10 +89,10 @@ impl SetUp {
             }
             (Job::Probe, None) => None,
         };
-        if let Some(code) = refused {
+        if let Some(code) = rejected {
             self.next_at = now.instant.plus_millis(50);
-            if is_misled(code) {
-                self.router.misled(now);
+            if is_stale_metadata(code) {
+                self.router.invalidate_metadata(now);
             }
         }
         Ok(())
@@ -103,38 +103,38 @@ impl SetUp {
         if self.router.working() > 0 || self.is_idle() {
             return None;
         }
-        let node = match self.answered {
+        let node = match self.responded {
             // The replication factor may need every broker, so wait until all are registered.
             None if self.router.brokers() < self.router.nodes() => None,
-            None => self.router.anyone(),
-            Some(answered) => {
-                let found = self.router.found(answered);
+            None => self.router.any_node(),
+            Some(responded) => {
+                let found = self.router.found(responded);
                 let is_whole = found.is_some_and(|found| found.in_sync == found.replicas);
-                self.router.leader(answered).filter(|_| is_whole)
+                self.router.leader(responded).filter(|_| is_whole)
             }
         };
         node.filter(|node| self.router.is_open(*node))
     }
 
     /// Whether progress needs a metadata refresh.
-    fn waits_for_news(&self) -> bool {
+    fn needs_metadata(&self) -> bool {
         let is_short = self.router.brokers() < self.router.nodes();
         let is_lagging = |target| {
             let found = self.router.found(target);
             found.is_none_or(|found| found.in_sync < found.replicas)
         };
-        !self.is_idle() && (is_short || self.answered.is_some_and(is_lagging))
+        !self.is_idle() && (is_short || self.responded.is_some_and(is_lagging))
     }
 
     fn go_on(&mut self, now: Now) {
-        if self.waits_for_news() {
-            self.router.misled(now);
+        if self.needs_metadata() {
+            self.router.invalidate_metadata(now);
         }
         let Some(node) = self.next_node().filter(|_| self.next_at <= now.instant) else {
             return;
         };
         let versions = self.versions;
-        match self.answered {
+        match self.responded {
             None => {
                 let topics = self.topics.clone();
                 self.router
@@ -142,9 +142,9 @@ impl SetUp {
                         versions.create_topics(id, &topics, 5_000)
                     });
             }
-            Some(answered) => {
-                let target = self.targets[answered].clone();
-                let found = self.router.found(answered);
+            Some(responded) => {
+                let target = self.targets[responded].clone();
+                let found = self.router.found(responded);
                 self.router
                     .send(now, node, LIMIT_MS, Some(Job::Probe), |id| {
                         versions.list_offsets(id, &target, found, LATEST)
@@ -156,9 +156,9 @@ impl SetUp {
 
 impl Client for SetUp {
     fn handle(&mut self, now: Now, input: ClientInput) {
-        for news in self.router.handle(now, input) {
-            if let News::Answer(job, bytes) = news
-                && let Err(what) = self.on_answer(now, job, &bytes)
+        for event in self.router.handle(now, input) {
+            if let RouterEvent::Response(job, bytes) = event
+                && let Err(what) = self.on_response(now, job, &bytes)
             {
                 self.router.note(Note::Garbled { what });
             }
@@ -180,17 +180,17 @@ impl Client for SetUp {
     }
 
     fn is_idle(&self) -> bool {
-        self.answered == Some(self.targets.len())
+        self.responded == Some(self.targets.len())
     }
 
     fn status(&self) -> String {
-        match self.answered {
+        match self.responded {
             None => format!(
                 "topics not made yet, {} of {} brokers known",
                 self.router.brokers(),
                 self.router.nodes()
             ),
-            Some(answered) => format!("{answered} of {} partitions answer", self.targets.len()),
+            Some(responded) => format!("{responded} of {} partitions answer", self.targets.len()),
         }
     }
 }

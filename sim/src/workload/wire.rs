@@ -86,7 +86,7 @@ pub(super) struct Versions {
 
 /// The cached metadata of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Found {
+pub(super) struct PartitionMetadata {
     pub(super) leader: Option<usize>,
     pub(super) epoch: i32,
     pub(super) topic_id: Uuid,
@@ -94,7 +94,7 @@ pub(super) struct Found {
     pub(super) in_sync: usize,
 }
 
-impl Found {
+impl PartitionMetadata {
     /// The only node leads everything.
     pub(super) const ALONE: Self = Self {
         leader: Some(0),
@@ -120,14 +120,14 @@ impl Found {
 pub(super) struct Described {
     pub(super) brokers: Vec<usize>,
     /// For each target.
-    pub(super) found: Vec<Option<Found>>,
+    pub(super) found: Vec<Option<PartitionMetadata>>,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct FetchOptions<'a> {
     pub(super) max_wait_ms: i32,
     pub(super) max_bytes: i32,
-    pub(super) found: Option<Found>,
+    pub(super) found: Option<PartitionMetadata>,
     pub(super) rack: Option<&'a str>,
 }
 
@@ -197,9 +197,9 @@ impl Versions {
     }
 
     pub(super) fn described(self, bytes: &Bytes, targets: &[Target]) -> Result<Described, String> {
-        let answer = decode::<MetadataRequestData>(self.metadata, bytes)?;
+        let response = decode::<MetadataRequestData>(self.metadata, bytes)?;
         let find = |target: &Target| {
-            let topic = answer.topics.iter().find(|topic| {
+            let topic = response.topics.iter().find(|topic| {
                 topic.error_code == 0
                     && topic
                         .name
@@ -208,9 +208,9 @@ impl Versions {
             })?;
             let mut parts = topic.partitions.iter();
             let part = parts.find(|part| part.partition_index == target.partition)?;
-            Some(Found::of(Uuid::from(topic.topic_id), part))
+            Some(PartitionMetadata::of(Uuid::from(topic.topic_id), part))
         };
-        let brokers = answer.brokers.iter();
+        let brokers = response.brokers.iter();
         Ok(Described {
             brokers: brokers.filter_map(|broker| node(broker.node_id)).collect(),
             found: targets.iter().map(find).collect(),
@@ -218,7 +218,7 @@ impl Versions {
     }
 
     /// Returns the epoch that a request names, if it names one.
-    fn epoch(self, version: i16, since: i16, found: Option<Found>) -> i32 {
+    fn epoch(self, version: i16, since: i16, found: Option<PartitionMetadata>) -> i32 {
         let named = self.is_fenced && version >= since;
         found.filter(|_| named).map_or(-1, |found| found.epoch)
     }
@@ -251,8 +251,8 @@ impl Versions {
 
     /// Decodes a Produce response; `Err` describes a protocol violation.
     pub(super) fn produced(self, bytes: &Bytes, target: &Target) -> Result<Outcome, String> {
-        let answer = decode::<ProduceRequestData>(self.produce_of(target), bytes)?;
-        let mut topics = answer.responses.iter();
+        let response = decode::<ProduceRequestData>(self.produce_of(target), bytes)?;
+        let mut topics = response.responses.iter();
         let topic = topics.find(|topic| target.is(&topic.name, topic.topic_id));
         let part = topic.and_then(|topic| {
             let mut parts = topic.partition_responses.iter();
@@ -311,17 +311,17 @@ impl Versions {
     }
 
     pub(super) fn fetched(self, bytes: &Bytes, target: &Target) -> Result<Fetched, String> {
-        let answer = decode::<FetchRequestData>(self.fetch_of(target), bytes)?;
-        if answer.error_code != 0 {
+        let response = decode::<FetchRequestData>(self.fetch_of(target), bytes)?;
+        if response.error_code != 0 {
             return Ok(Fetched {
-                code: answer.error_code,
+                code: response.error_code,
                 high_watermark: -1,
                 log_start: -1,
                 records: Bytes::new(),
                 read_replica: None,
             });
         }
-        let mut topics = answer.responses.iter();
+        let mut topics = response.responses.iter();
         let topic = topics.find(|topic| target.is(&topic.topic, topic.topic_id));
         let part = topic.and_then(|topic| {
             let mut parts = topic.partitions.iter();
@@ -346,7 +346,7 @@ impl Versions {
         self,
         correlation: i32,
         target: &Target,
-        found: Option<Found>,
+        found: Option<PartitionMetadata>,
         timestamp: i64,
     ) -> Bytes {
         let request = ListOffsetsRequestData {
@@ -368,8 +368,8 @@ impl Versions {
 
     /// Decodes a ListOffsets response into the offset or the error code.
     pub(super) fn listed(self, bytes: &Bytes, target: &Target) -> Result<Result<i64, i16>, String> {
-        let answer = decode::<ListOffsetsRequestData>(self.list_offsets, bytes)?;
-        let topic = answer
+        let response = decode::<ListOffsetsRequestData>(self.list_offsets, bytes)?;
+        let topic = response
             .topics
             .iter()
             .find(|topic| topic.name.as_str() == target.topic);
@@ -415,8 +415,8 @@ impl Versions {
 
     /// Returns the first error other than TOPIC_ALREADY_EXISTS in a CreateTopics response.
     pub(super) fn created(self, bytes: &Bytes) -> Result<Option<i16>, String> {
-        let answer = decode::<CreateTopicsRequestData>(self.create_topics, bytes)?;
-        let mut codes = answer.topics.iter().map(|topic| topic.error_code);
+        let response = decode::<CreateTopicsRequestData>(self.create_topics, bytes)?;
+        let mut codes = response.topics.iter().map(|topic| topic.error_code);
         Ok(codes.find(|code| *code != 0 && *code != TOPIC_ALREADY_EXISTS))
     }
 }
@@ -433,7 +433,7 @@ pub(super) fn frame<R: ClientRequest>(version: i16, correlation: i32, request: &
 
 pub(super) fn decode<R: ClientRequest>(version: i16, bytes: &Bytes) -> Result<R::Response, String> {
     decode_response::<R>(version, bytes)
-        .map(|(_, answer)| answer)
+        .map(|(_, response)| response)
         .map_err(|error| error.to_string())
 }
 
@@ -452,7 +452,7 @@ pub(super) fn is_retriable(code: i16) -> bool {
 
 /// Whether an error indicates stale metadata: UNKNOWN_TOPIC_OR_PARTITION, LEADER_NOT_AVAILABLE, NOT_LEADER_OR_FOLLOWER,
 /// REPLICA_NOT_AVAILABLE, KAFKA_STORAGE_ERROR, FENCED_LEADER_EPOCH, UNKNOWN_LEADER_EPOCH, UNKNOWN_TOPIC_ID, INCONSISTENT_TOPIC_ID.
-pub(super) fn is_misled(code: i16) -> bool {
+pub(super) fn is_stale_metadata(code: i16) -> bool {
     matches!(code, 3 | 5 | 6 | 9 | 56 | 74 | 75 | 100 | 103)
 }
 

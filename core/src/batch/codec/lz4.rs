@@ -91,12 +91,12 @@ pub(super) async fn decompress(
             }
             out.extend_from_slice(data);
         } else {
-            let unpacked = frame.unpack(data, out, scratch)?;
-            if unpacked > room {
+            let decompressed = frame.decompress_block(data, out, scratch)?;
+            if decompressed > room {
                 return Err(CodecError::OutputLimit { limit });
             }
-            out.extend_from_slice(&scratch[..unpacked]);
-            if pace.is_due(unpacked) {
+            out.extend_from_slice(&scratch[..decompressed]);
+            if pace.is_due(decompressed) {
                 pause().await;
             }
         }
@@ -162,7 +162,7 @@ impl FrameHeader {
     }
 
     /// Decompresses one block into `scratch` and returns its size.
-    fn unpack(
+    fn decompress_block(
         &self,
         data: &[u8],
         before: &[u8],
@@ -174,13 +174,13 @@ impl FrameHeader {
             scratch.resize(space, 0);
         }
         let scratch = &mut scratch[..space];
-        let unpacked = if self.linked {
+        let decompressed = if self.linked {
             let window = &before[before.len().saturating_sub(WINDOW)..];
             decompress_into_with_dict(data, scratch, window)
         } else {
             decompress_into(data, scratch)
         };
-        unpacked.map_err(|_| CORRUPT)
+        decompressed.map_err(|_| CORRUPT)
     }
 }
 

@@ -12,7 +12,7 @@ use crate::batch::{
 
 const CODEC: CompressionType = CompressionType::Snappy;
 const CORRUPT: CodecError = CodecError::Corrupt { codec: CODEC };
-const REFUSED: CodecError = CodecError::Compress { codec: CODEC };
+const COMPRESS_FAILED: CodecError = CodecError::Compress { codec: CODEC };
 
 const MAGIC: [u8; 8] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0];
 const VERSIONS: [u8; 8] = [0, 0, 0, 1, 0, 0, 0, 1];
@@ -35,8 +35,10 @@ pub(super) async fn compress(input: &[u8]) -> Result<Vec<u8>, CodecError> {
             pause().await;
         }
 
-        let size = encoder.compress(block, &mut scratch).map_err(|_| REFUSED)?;
-        let length = i32::try_from(size).map_err(|_| REFUSED)?;
+        let size = encoder
+            .compress(block, &mut scratch)
+            .map_err(|_| COMPRESS_FAILED)?;
+        let length = i32::try_from(size).map_err(|_| COMPRESS_FAILED)?;
         out.extend_from_slice(&length.to_be_bytes());
         out.extend_from_slice(&scratch[..size]);
     }

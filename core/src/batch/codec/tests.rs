@@ -31,8 +31,8 @@ fn all_sizes_around_block_borders_come_back() {
         for len in sizes {
             let plain = sample(len);
             let packed = compress(Compression::of(codec), &plain).unwrap();
-            let unpacked = decompress(codec, &packed, len).unwrap();
-            assert!(unpacked == plain, "{} {len}", codec.name());
+            let decompressed = decompress(codec, &packed, len).unwrap();
+            assert!(decompressed == plain, "{} {len}", codec.name());
             if len > 0 {
                 let limit = len - 1;
                 assert_eq!(
@@ -45,16 +45,20 @@ fn all_sizes_around_block_borders_come_back() {
 }
 
 #[test]
-fn cut_streams_are_refused() {
+fn truncated_streams_are_rejected() {
     let plain = sample(3_000);
     for codec in CODECS {
         let packed = compress(Compression::of(codec), &plain).unwrap();
-        for cut in (1..packed.len()).filter(|cut| {
+        for prefix_len in (1..packed.len()).filter(|prefix_len| {
             // A xerial stream that ends right after its 16-byte header is valid.
-            codec != CompressionType::Snappy || *cut != 16
+            codec != CompressionType::Snappy || *prefix_len != 16
         }) {
-            let result = decompress(codec, &packed[..cut], 1 << 20);
-            assert!(result.is_err(), "{} truncated at {cut}", codec.name());
+            let result = decompress(codec, &packed[..prefix_len], 1 << 20);
+            assert!(
+                result.is_err(),
+                "{} truncated at {prefix_len}",
+                codec.name()
+            );
         }
     }
 }
@@ -119,15 +123,15 @@ fn lz4_frames_of_other_writers_are_read() {
                 let mut encoder = FrameEncoder::with_frame_info(info, Vec::new());
                 encoder.write_all(&plain).unwrap();
                 let packed = encoder.finish().unwrap();
-                let unpacked = decompress(CompressionType::Lz4, &packed, 300_000).unwrap();
-                assert!(unpacked == plain, "{mode:?} {size:?} {checksums}");
+                let decompressed = decompress(CompressionType::Lz4, &packed, 300_000).unwrap();
+                assert!(decompressed == plain, "{mode:?} {size:?} {checksums}");
             }
         }
     }
 }
 
 #[test]
-fn lz4_frame_with_a_wrong_descriptor_or_checksum_is_refused() {
+fn lz4_frame_with_a_wrong_descriptor_or_checksum_is_rejected() {
     let good = compress(Compression::of(CompressionType::Lz4), b"abcabcabcabcabcabc").unwrap();
     for at in 0..7 {
         let mut bad = good.clone();

@@ -59,7 +59,7 @@ fn every_flip_behind_the_magic_is_caught_by_the_checksum() {
 }
 
 #[test]
-fn damage_with_a_valid_checksum_never_panics() {
+fn corruption_with_a_valid_checksum_never_panics() {
     let mut random = ChaCha8Rng::seed_from_u64(2);
     for codec in CODECS {
         let good = fixture_builder(Compression::of(codec)).build().unwrap();
@@ -72,7 +72,7 @@ fn damage_with_a_valid_checksum_never_panics() {
 }
 
 #[test]
-fn several_damages_at_once_never_panic() {
+fn multiple_corruptions_never_panic() {
     let mut random = ChaCha8Rng::seed_from_u64(3);
     for round in 0..4_000 {
         let codec = CODECS[round % CODECS.len()];
@@ -126,13 +126,13 @@ fn bomb_stops_at_the_limit() {
             deep_check: true,
             ..ProduceRules::default()
         };
-        let refused = validate_produce(Some(&batch), &rules, NOW_MS, &mut 0).unwrap_err();
-        assert_eq!(refused.kafka_code(), MESSAGE_TOO_LARGE);
+        let rejected = validate_produce(Some(&batch), &rules, NOW_MS, &mut 0).unwrap_err();
+        assert_eq!(rejected.kafka_code(), MESSAGE_TOO_LARGE);
     }
 }
 
 #[test]
-fn batches_of_one_request_are_unpacked_to_twice_what_one_may_be() {
+fn request_decompression_is_limited_to_twice_the_batch_limit() {
     let mut builder = BatchBuilder::new(Compression::of(CODECS[1]));
     let value = vec![0; 900];
     let record = NewRecord {
@@ -147,8 +147,8 @@ fn batches_of_one_request_are_unpacked_to_twice_what_one_may_be() {
         deep_check: true,
         ..ProduceRules::default()
     };
-    let mut unpacked = 0;
-    let mut produce = || validate_produce(Some(&batch), &rules, NOW_MS, &mut unpacked);
+    let mut decompressed = 0;
+    let mut produce = || validate_produce(Some(&batch), &rules, NOW_MS, &mut decompressed);
     assert!(produce().is_ok());
     assert!(produce().is_ok());
     assert_eq!(produce().unwrap_err().kafka_code(), MESSAGE_TOO_LARGE);

@@ -115,9 +115,9 @@ fn batch_with_log_append_time_is_stored_as_kafka_stores_it() {
 }
 
 #[test]
-fn batch_unpacked_for_its_topic_is_stored_as_kafka_stores_it() {
+fn batch_decompressed_for_its_topic_is_stored_as_kafka_stores_it() {
     let all = fixtures();
-    let unpacked = ProduceRules {
+    let decompressed = ProduceRules {
         compression: Some(Compression::None),
         ..ProduceRules::default()
     };
@@ -125,12 +125,12 @@ fn batch_unpacked_for_its_topic_is_stored_as_kafka_stores_it() {
         .producer(PRODUCER)
         .transactional(true);
     assert_eq!(
-        stored(&source.build().unwrap(), &unpacked),
+        stored(&source.build().unwrap(), &decompressed),
         all["stored.uncompressed-from-zstd"]
     );
     let stamped = ProduceRules {
         timestamp_type: TimestampType::LogAppendTime,
-        ..unpacked
+        ..decompressed
     };
     let source = fixture_builder(Compression::of(CompressionType::Lz4)).producer(PRODUCER);
     assert_eq!(

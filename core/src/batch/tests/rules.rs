@@ -48,8 +48,8 @@ fn missing_records_are_invalid() {
     let nothing = validate_produce(None, &ProduceRules::default(), NOW_MS, &mut 0);
     assert_eq!(nothing, Err(BatchError::NoBatch));
     assert_eq!(default_code(&[]), INVALID_RECORD);
-    for cut in 1..good().len() {
-        assert_eq!(default_code(&good()[..cut]), INVALID_RECORD);
+    for prefix_len in 1..good().len() {
+        assert_eq!(default_code(&good()[..prefix_len]), INVALID_RECORD);
     }
 }
 
@@ -79,11 +79,11 @@ fn old_formats_are_invalid() {
 }
 
 #[test]
-fn second_batch_is_refused_but_a_cut_one_is_dropped() {
+fn second_batch_is_rejected_but_a_truncated_one_is_dropped() {
     let twice = [good(), good()].concat();
     assert_eq!(default_code(&twice), INVALID_RECORD);
-    for cut in good().len()..twice.len() {
-        let batch = check(&twice[..cut], &ProduceRules::default()).unwrap();
+    for prefix_len in good().len()..twice.len() {
+        let batch = check(&twice[..prefix_len], &ProduceRules::default()).unwrap();
         assert_eq!(batch.to_bytes(), good());
     }
     let garbage = [&good()[..], &[0; 12]].concat();
@@ -120,12 +120,12 @@ fn size_is_checked_again_after_recompression() {
         })
         .unwrap();
     let packed = builder.build().unwrap();
-    let unpacked = rules(|r| {
+    let decompressed = rules(|r| {
         r.compression = Some(Compression::None);
         r.max_message_bytes = packed.len();
     });
     assert!(check(&packed, &ProduceRules::default()).is_ok());
-    assert_eq!(code(&packed, &unpacked), MESSAGE_TOO_LARGE);
+    assert_eq!(code(&packed, &decompressed), MESSAGE_TOO_LARGE);
 }
 
 #[test]
@@ -136,7 +136,7 @@ fn wrong_checksum_is_corrupt() {
 }
 
 #[test]
-fn unknown_codecs_are_refused() {
+fn unknown_codecs_are_rejected() {
     for id in 5..=7 {
         assert_eq!(
             default_code(&forged(&good(), 22, &[id])),
@@ -221,7 +221,7 @@ fn timestamp_bounds_are_inclusive_and_look_at_each_record() {
 }
 
 #[test]
-fn log_append_time_asks_nothing_of_the_producers_clock() {
+fn log_append_time_ignores_the_producers_clock() {
     let stamped = rules(|r| {
         r.timestamp_type = TimestampType::LogAppendTime;
         r.timestamp_before_max_ms = 0;
@@ -291,7 +291,7 @@ fn understated_max_timestamp_is_corrected() {
 }
 
 #[test]
-fn deep_check_refuses_offsets_that_do_not_count_up() {
+fn deep_check_rejects_offsets_that_do_not_count_up() {
     let mut gap = BatchBuilder::new(Compression::None);
     gap.append_at(1, &NewRecord::default()).unwrap();
     // Claim that the record at delta 1 is the only one and stands at delta 0.
@@ -312,7 +312,7 @@ fn deep_check_refuses_offsets_that_do_not_count_up() {
 }
 
 #[test]
-fn deep_check_refuses_what_does_not_parse() {
+fn deep_check_rejects_what_does_not_parse() {
     let deep = rules(|r| r.deep_check = true);
     let stray = forged(&good(), 61, &[0x7f]);
     assert_eq!(default_code(&stray), INVALID_RECORD);
@@ -330,7 +330,7 @@ fn deep_check_refuses_what_does_not_parse() {
 }
 
 #[test]
-fn negative_timestamps_are_refused_where_the_batch_is_written_anew() {
+fn negative_timestamps_are_rejected_when_the_batch_is_rewritten() {
     let odd = forged(&good(), 27, &i64::to_be_bytes(-5_000));
     let odd = forged(&odd, 35, &i64::to_be_bytes(-4_500));
     assert!(check(&odd, &ProduceRules::default()).is_ok());

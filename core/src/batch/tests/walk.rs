@@ -37,15 +37,19 @@ fn nothing_to_walk_is_a_clean_end() {
 }
 
 #[test]
-fn every_cut_is_an_incomplete_tail_at_the_end_of_the_good_bytes() {
+fn every_truncation_is_an_incomplete_tail_after_the_valid_bytes() {
     let log = log();
     let mut ends = vec![0];
     ends.extend(BatchIter::new(&log, 0).map(|b| b.unwrap().end_position()));
-    for cut in 1..log.len() {
-        let mut walk = BatchIter::new(&log[..cut], 0).with_crc();
+    for prefix_len in 1..log.len() {
+        let mut walk = BatchIter::new(&log[..prefix_len], 0).with_crc();
         let last = walk.by_ref().last().unwrap();
-        let good = ends.iter().rev().find(|end| **end <= cut as u64).unwrap();
-        if *good == cut as u64 {
+        let good = ends
+            .iter()
+            .rev()
+            .find(|end| **end <= prefix_len as u64)
+            .unwrap();
+        if *good == prefix_len as u64 {
             assert!(last.is_ok());
         } else {
             let fault = last.unwrap_err();
@@ -58,7 +62,7 @@ fn every_cut_is_an_incomplete_tail_at_the_end_of_the_good_bytes() {
 }
 
 #[test]
-fn zeroes_after_the_last_batch_are_damage_and_not_a_tail() {
+fn zeroes_after_the_last_batch_are_corruption_and_not_a_tail() {
     for zeroes in [12, 61, 4096] {
         let mut log = log();
         let end = u64::try_from(log.len()).unwrap();
@@ -75,7 +79,7 @@ fn zeroes_after_the_last_batch_are_damage_and_not_a_tail() {
 }
 
 #[test]
-fn old_magic_is_damage_even_in_a_cut_batch() {
+fn old_magic_is_corruption_even_in_a_truncated_batch() {
     let mut batch = plain_batch(0, 1).to_vec();
     batch[16] = 1;
     for bytes in [&batch[..], &batch[..17]] {
@@ -85,7 +89,7 @@ fn old_magic_is_damage_even_in_a_cut_batch() {
 }
 
 #[test]
-fn wild_length_is_damage_when_a_limit_is_known() {
+fn wild_length_is_corruption_when_a_limit_is_known() {
     let mut batch = plain_batch(0, 1).to_vec();
     batch[8..12].copy_from_slice(&i32::MAX.to_be_bytes());
     let unlimited = BatchIter::new(&batch, 0).next().unwrap().unwrap_err();

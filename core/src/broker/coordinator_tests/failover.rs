@@ -23,27 +23,27 @@ fn cluster() -> (Net, usize) {
 
 impl Net {
     fn coordinator(&mut self, via: usize) -> usize {
-        let response = self.ask(via, 3, &find("g"));
+        let response = self.round_trip(via, 3, &find("g"));
         assert_eq!(response.error_code, 0, "{response:?}");
         usize::try_from(response.node_id - 1).unwrap()
     }
 
     fn commit(&mut self, at: usize, offset: i64) -> i16 {
-        commit_error(&self.ask(at, 7, &commit("g", offset, 0)))
+        commit_error(&self.round_trip(at, 7, &commit("g", offset, 0)))
     }
 
     fn committed(&mut self, at: usize) -> Result<i64, i16> {
-        fetched(&self.ask(at, 7, &fetch("g")))
+        fetched(&self.round_trip(at, 7, &fetch("g")))
     }
 
     /// Makes `g` stable with one member, and returns that member's heartbeat.
     fn stable_member(&mut self, at: usize) -> HeartbeatRequestData {
-        let joined = self.ask(at, 3, &join("g"));
+        let joined = self.round_trip(at, 3, &join("g"));
         let sync = SyncGroupRequestData::default()
             .with_group_id(text("g"))
             .with_generation_id(joined.generation_id)
             .with_member_id(joined.member_id.clone());
-        assert_eq!(self.ask(at, 3, &sync).error_code, 0);
+        assert_eq!(self.round_trip(at, 3, &sync).error_code, 0);
         HeartbeatRequestData::default()
             .with_group_id(text("g"))
             .with_generation_id(joined.generation_id)
@@ -64,7 +64,7 @@ fn offsets_and_members_survive_a_killed_or_stopped_coordinator() {
         let new = net.coordinator(other);
         assert_ne!(new, old);
         assert_eq!(net.committed(new), Ok(5));
-        assert_eq!(net.ask(new, 3, &heartbeat).error_code, 0);
+        assert_eq!(net.round_trip(new, 3, &heartbeat).error_code, 0);
     }
 }
 
@@ -91,7 +91,10 @@ fn shard_stops_appending_when_too_much_is_uncommitted() {
     request.topics = vec![request.topics[0].clone(); 250];
     let accepted = (0..20).position(|_| {
         let before = net.now.instant;
-        assert_eq!(commit_error(&net.ask(at, 7, &request)), NOT_AVAILABLE);
+        assert_eq!(
+            commit_error(&net.round_trip(at, 7, &request)),
+            NOT_AVAILABLE
+        );
         net.now.instant == before
     });
     assert_eq!(
@@ -113,12 +116,12 @@ fn small_isr_rejects_writes_and_keeps_serving_heartbeats_and_reads() {
         .with_resource_name(text(OFFSETS))
         .with_configs(vec![config]);
     let request = IncrementalAlterConfigsRequestData::default().with_resources(vec![resource]);
-    assert_eq!(net.ask(at, 1, &request).responses[0].error_code, 0);
+    assert_eq!(net.round_trip(at, 1, &request).responses[0].error_code, 0);
     net.kill((at + 1) % 3);
     net.run(20_000, |_| false);
     assert_eq!(net.commit(at, 6), NOT_AVAILABLE);
     assert_eq!(net.committed(at), Ok(5));
-    assert_eq!(net.ask(at, 3, &heartbeat).error_code, 0);
+    assert_eq!(net.round_trip(at, 3, &heartbeat).error_code, 0);
     // The session expires, and the timer's record waits in the log.
     net.run(101_000, |_| false);
     net.start((at + 1) % 3);
@@ -136,9 +139,9 @@ fn every_broker_creates_the_offsets_topic_with_its_own_settings() {
         let request = MetadataRequestData::default()
             .with_topics(Some(vec![topic]))
             .with_allow_auto_topic_creation(true);
-        net.ask(via, 12, &request);
+        net.round_trip(via, 12, &request);
         net.run(1_000, |_| false);
-        let topic = net.ask(via, 12, &request).topics.remove(0);
+        let topic = net.round_trip(via, 12, &request).topics.remove(0);
         assert_eq!((topic.is_internal, topic.partitions.len()), (true, 50));
     }
 }

@@ -31,7 +31,9 @@ fn unused_partitions_get_no_files() {
         host = start(end(host), seed);
         host.wait(3_600_000);
         assert_eq!(
-            host.ask(4, &ListGroupsRequestData::default()).groups.len(),
+            host.round_trip(4, &ListGroupsRequestData::default())
+                .groups
+                .len(),
             1
         );
         for path in host
@@ -49,10 +51,13 @@ fn unused_partitions_get_no_files() {
 fn long_log_loads_over_several_turns_while_the_request_waits() {
     let mut host = coordinator();
     for offset in 0..500 {
-        assert_eq!(commit_error(&host.ask(7, &commit("g", offset, 4_000))), 0);
+        assert_eq!(
+            commit_error(&host.round_trip(7, &commit("g", offset, 4_000))),
+            0
+        );
     }
     let mut host = start(host.stop(), 2);
-    assert!(host.ask_on(OTHER, 7, &fetch("g")).is_none());
+    assert!(host.round_trip_on(OTHER, 7, &fetch("g")).is_none());
     assert_eq!(host.produce("orders", -1, &["meanwhile"]), (0, 0));
     let turns = (1..100).find(|_| {
         host.wait(1);
@@ -71,11 +76,12 @@ fn slow_load_rejects_requests_but_not_heartbeats() {
     assert_eq!(host.committed("g"), Err(LOADING));
     assert_eq!(host.commit("g", 6), LOADING);
     assert_eq!(
-        host.ask(4, &ListGroupsRequestData::default()).error_code,
+        host.round_trip(4, &ListGroupsRequestData::default())
+            .error_code,
         LOADING
     );
     let heartbeat = HeartbeatRequestData::default().with_group_id(text("g"));
-    assert_eq!(host.ask(3, &heartbeat).error_code, 0);
+    assert_eq!(host.round_trip(3, &heartbeat).error_code, 0);
     assert!(host.release_reads() > 0);
     assert_eq!(host.committed("g"), Ok(5));
 }
@@ -85,7 +91,7 @@ fn read_of_an_abandoned_load_does_not_reach_the_next_shard() {
     let mut host = stuck_in_a_load();
     host.delete_topic(OFFSETS);
     assert_eq!(host.committed("g"), Err(NOT_COORDINATOR));
-    assert_eq!(host.ask(3, &find("g")).error_code, 0);
+    assert_eq!(host.round_trip(3, &find("g")).error_code, 0);
     assert!(host.release_reads() > 0);
     assert_eq!(host.committed("g"), Ok(-1));
     assert_eq!(host.commit("g", 1), 0);
@@ -109,7 +115,7 @@ fn corrupt_log_is_never_served_in_part() {
 #[test]
 fn parked_join_does_not_delay_shutdown() {
     let mut host = coordinator();
-    assert!(host.ask_on(CLIENT, 3, &join("g")).is_none());
+    assert!(host.round_trip_on(CLIENT, 3, &join("g")).is_none());
     host.handle(Input::Stop);
     assert_eq!(
         host.late_response::<JoinGroupRequestData>(3).error_code,

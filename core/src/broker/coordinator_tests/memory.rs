@@ -11,7 +11,7 @@ fn limited_to_one_mib(setting: &str) -> Host {
     ];
     let mut host = Host::start(Disk::default(), 1, &settings);
     host.create("orders");
-    assert_eq!(host.ask(3, &find("g")).error_code, 0);
+    assert_eq!(host.round_trip(3, &find("g")).error_code, 0);
     host
 }
 
@@ -19,16 +19,19 @@ fn limited_to_one_mib(setting: &str) -> Host {
 fn state_limit_covers_all_shards_of_a_broker() {
     let mut host = limited_to_one_mib("seedlog.group.state.max.bytes");
     let mut store =
-        |group: &usize| commit_error(&host.ask(7, &commit(&group.to_string(), 1, 4_096)));
+        |group: &usize| commit_error(&host.round_trip(7, &commit(&group.to_string(), 1, 4_096)));
     let rejected = (0..256).find(|group| store(group) != 0).unwrap();
     assert!(rejected > 128);
     assert_eq!(store(&rejected), ErrorCode::InvalidCommitOffsetSize.code());
     assert_eq!(store(&0), 0);
-    host.ask(
+    host.round_trip(
         2,
         &DeleteGroupsRequestData::default().with_groups_names(vec![text("0"), text("1")]),
     );
-    assert_eq!(commit_error(&host.ask(7, &commit("new", 1, 4_096))), 0);
+    assert_eq!(
+        commit_error(&host.round_trip(7, &commit("new", 1, 4_096))),
+        0
+    );
 }
 
 #[test]
@@ -48,7 +51,7 @@ fn eviction_frees_a_request_that_the_coordinator_holds() {
         bytes: frame.slice(4..),
     });
     assert!(!frame.is_unique());
-    assert!(host.ask_on(CLIENT, 3, &request).is_none());
+    assert!(host.round_trip_on(CLIENT, 3, &request).is_none());
     assert!(frame.is_unique());
     host.wait(3_000);
     host.wait(3_000);

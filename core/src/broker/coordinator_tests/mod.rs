@@ -99,17 +99,17 @@ fn start(disk: Disk, seed: u8) -> Host {
 fn coordinator() -> Host {
     let mut host = start(Disk::default(), 1);
     host.create("orders");
-    assert_eq!(host.ask(3, &find("g")).error_code, 0);
+    assert_eq!(host.round_trip(3, &find("g")).error_code, 0);
     host
 }
 
 impl Host {
     fn commit(&mut self, group: &str, offset: i64) -> i16 {
-        commit_error(&self.ask(7, &commit(group, offset, 0)))
+        commit_error(&self.round_trip(7, &commit(group, offset, 0)))
     }
 
     fn committed(&mut self, group: &str) -> Result<i64, i16> {
-        fetched(&self.ask(7, &fetch(group)))
+        fetched(&self.round_trip(7, &fetch(group)))
     }
 
     /// Takes the response to a request that had to wait.
@@ -122,7 +122,7 @@ impl Host {
         let request = DeleteTopicsRequestData::default()
             .with_topic_names(vec![text(topic)])
             .with_timeout_ms(1000);
-        assert_eq!(self.ask(5, &request).responses[0].error_code, 0);
+        assert_eq!(self.round_trip(5, &request).responses[0].error_code, 0);
     }
 
     /// Fails one write, so that the shard of `g` reloads a second later.

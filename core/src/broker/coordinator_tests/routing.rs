@@ -10,7 +10,7 @@ use crate::protocol::messages::{
 fn too_few_brokers_for_the_offsets_topic_is_reported_with_the_setting() {
     let mut host = Host::start(Disk::default(), 1, &[]);
     for _ in 0..2 {
-        let response = host.ask(3, &find("g"));
+        let response = host.round_trip(3, &find("g"));
         assert_eq!(response.error_code, NOT_AVAILABLE);
         assert!(
             response
@@ -23,7 +23,11 @@ fn too_few_brokers_for_the_offsets_topic_is_reported_with_the_setting() {
     let is_warning = |event: &&Event| matches!(event, Event::CoordinatorUnavailable { .. });
     assert_eq!(host.events.iter().filter(is_warning).count(), 1);
     assert_eq!(host.committed("g"), Err(NOT_COORDINATOR));
-    assert_eq!(host.ask(4, &ListGroupsRequestData::default()).error_code, 0);
+    assert_eq!(
+        host.round_trip(4, &ListGroupsRequestData::default())
+            .error_code,
+        0
+    );
 }
 
 #[test]
@@ -37,7 +41,7 @@ fn clients_cannot_write_to_the_offsets_topic_or_resize_it() {
     let request = CreatePartitionsRequestData::default()
         .with_topics(vec![topic])
         .with_timeout_ms(1000);
-    assert_eq!(host.ask(3, &request).results[0].error_code, 37);
+    assert_eq!(host.round_trip(3, &request).results[0].error_code, 37);
 }
 
 #[test]
@@ -48,7 +52,9 @@ fn groups_of_several_shards_come_back_in_request_order_with_their_own_errors() {
         assert_eq!(host.commit(name, 1), 0);
     }
     assert_eq!(
-        host.ask(4, &ListGroupsRequestData::default()).groups.len(),
+        host.round_trip(4, &ListGroupsRequestData::default())
+            .groups
+            .len(),
         4
     );
     host.fail_a_commit();
@@ -56,7 +62,7 @@ fn groups_of_several_shards_come_back_in_request_order_with_their_own_errors() {
     let expected = |error| [("z", 0), ("g", error), ("a", 0), ("m", 0)];
 
     let groups = names.map(|name| OffsetFetchRequestGroup::default().with_group_id(text(name)));
-    let response = host.ask(
+    let response = host.round_trip(
         8,
         &OffsetFetchRequestData::default().with_groups(groups.to_vec()),
     );
@@ -66,7 +72,7 @@ fn groups_of_several_shards_come_back_in_request_order_with_their_own_errors() {
         .map(|it| (it.group_id.as_str(), it.error_code));
     assert!(results.eq(expected(NOT_COORDINATOR)), "{response:?}");
 
-    let response = host.ask(
+    let response = host.round_trip(
         5,
         &DescribeGroupsRequestData::default().with_groups(ids.clone()),
     );
@@ -76,7 +82,7 @@ fn groups_of_several_shards_come_back_in_request_order_with_their_own_errors() {
         .map(|it| (it.group_id.as_str(), it.error_code));
     assert!(results.eq(expected(NOT_AVAILABLE)), "{response:?}");
 
-    let response = host.ask(
+    let response = host.round_trip(
         2,
         &DeleteGroupsRequestData::default().with_groups_names(ids),
     );
@@ -91,17 +97,17 @@ fn groups_of_several_shards_come_back_in_request_order_with_their_own_errors() {
 fn requests_without_groups_get_empty_responses() {
     let mut host = coordinator();
     assert!(
-        host.ask(5, &DescribeGroupsRequestData::default())
+        host.round_trip(5, &DescribeGroupsRequestData::default())
             .groups
             .is_empty()
     );
     assert!(
-        host.ask(8, &OffsetFetchRequestData::default())
+        host.round_trip(8, &OffsetFetchRequestData::default())
             .groups
             .is_empty()
     );
     assert!(
-        host.ask(4, &FindCoordinatorRequestData::default())
+        host.round_trip(4, &FindCoordinatorRequestData::default())
             .coordinators
             .is_empty()
     );
@@ -110,12 +116,12 @@ fn requests_without_groups_get_empty_responses() {
 #[test]
 fn rebalance_completes_after_a_parked_member_disconnects() {
     let mut host = coordinator();
-    assert!(host.ask_on(CLIENT, 3, &join("g")).is_none());
-    assert!(host.ask_on(OTHER, 3, &join("g")).is_none());
+    assert!(host.round_trip_on(CLIENT, 3, &join("g")).is_none());
+    assert!(host.round_trip_on(OTHER, 3, &join("g")).is_none());
     host.handle(Input::Closed { connection: OTHER });
     host.wait(3_000);
     host.wait(3_000);
     let response = host.late_response::<JoinGroupRequestData>(3);
     assert_eq!((response.error_code, response.members.len()), (0, 2));
-    assert_eq!((host.sent.len(), host.unanswered()), (0, 0));
+    assert_eq!((host.sent.len(), host.pending_requests()), (0, 0));
 }

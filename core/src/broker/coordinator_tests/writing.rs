@@ -22,7 +22,10 @@ fn step_larger_than_a_batch_is_split_and_an_oversized_record_is_rejected() {
     let mut host = start(Disk::default(), 1);
     host.create("orders");
     host.create_with(OFFSETS, &[("max.message.bytes", "1000")]);
-    assert_eq!(commit_error(&host.ask(7, &commit("g", 6, 2_000))), 28);
+    assert_eq!(
+        commit_error(&host.round_trip(7, &commit("g", 6, 2_000))),
+        28
+    );
     let groups = ["a", "b", "c", "d"].map(|name| name.repeat(400));
     for group in &groups {
         assert_eq!(host.commit(group, 5), 0);
@@ -30,13 +33,13 @@ fn step_larger_than_a_batch_is_split_and_an_oversized_record_is_rejected() {
     let request = DeleteGroupsRequestData::default()
         .with_groups_names(groups.map(KafkaString::from).to_vec());
     assert!(
-        host.ask(2, &request)
+        host.round_trip(2, &request)
             .results
             .iter()
             .all(|it| it.error_code == 0)
     );
     assert!(failures(&host.events).is_empty());
-    let listed = start(host.kill(), 2).ask(4, &ListGroupsRequestData::default());
+    let listed = start(host.kill(), 2).round_trip(4, &ListGroupsRequestData::default());
     assert_eq!((listed.error_code, listed.groups.len()), (0, 0));
 }
 

@@ -49,7 +49,7 @@ impl Worker {
         let mut request = self.member.request(None).with_max_records(max_records);
         request.topics[0].partitions = vec![partition(0), partition(1)];
         let response = host
-            .ask_on(self.connection, 2, &request)
+            .round_trip_on(self.connection, 2, &request)
             .unwrap_or_else(|| {
                 host.wait(0);
                 let frame = host.sent.pop_front().unwrap().slice(4..);
@@ -79,7 +79,7 @@ impl Worker {
 fn produce_to(host: &mut Host, index: i32, values: &[&str]) {
     let mut request = produce_request("orders", -1, values);
     request.topic_data[0].partition_data[0].index = index;
-    let response = host.ask(9, &request);
+    let response = host.round_trip(9, &request);
     assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
 }
 
@@ -104,7 +104,7 @@ fn add_partition(host: &mut Host) {
     let request = CreatePartitionsRequestData::default()
         .with_topics(vec![topic])
         .with_timeout_ms(1_000);
-    assert_eq!(host.ask(3, &request).results[0].error_code, 0);
+    assert_eq!(host.round_trip(3, &request).results[0].error_code, 0);
 }
 
 #[test]

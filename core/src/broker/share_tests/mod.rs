@@ -44,7 +44,7 @@ type Acquired = (i64, i64, i16);
 
 impl Member {
     fn join(host: &mut Host, id: &'static str) -> Self {
-        host.ask(
+        host.round_trip(
             3,
             &FindCoordinatorRequestData::default().with_key(text("jobs")),
         );
@@ -53,7 +53,7 @@ impl Member {
             .with_member_id(text(id))
             .with_subscribed_topic_names(Some(vec![text("orders")]));
         for _ in 0..20 {
-            let response = host.ask(1, &request);
+            let response = host.round_trip(1, &request);
             assert_eq!(response.error_code, 0, "{response:?}");
             if let Some(topic) = response
                 .assignment
@@ -200,7 +200,7 @@ fn write_of_an_earlier_leader_moves_nothing() {
     let request = WriteShareGroupStateRequestData::default()
         .with_group_id(text("jobs"))
         .with_topics(vec![topic]);
-    let response = host.ask(1, &request);
+    let response = host.round_trip(1, &request);
     assert_eq!(
         response.results[0].partitions[0].error_code,
         ErrorCode::FencedLeaderEpoch.code()
@@ -229,10 +229,10 @@ fn delayed_requests_of_a_deleted_group_leave_its_successor_alone() {
         .with_group_id(text("jobs"))
         .with_member_id(text("a"))
         .with_member_epoch(-1);
-    assert_eq!(host.ask(1, &leave).error_code, 0);
+    assert_eq!(host.round_trip(1, &leave).error_code, 0);
     let deletion = DeleteGroupsRequestData::default().with_groups_names(vec![text("jobs")]);
     assert_eq!(host.poll(2, &deletion).results[0].error_code, 0);
-    let metadata = host.ask(12, &MetadataRequestData::default().with_topics(None));
+    let metadata = host.round_trip(12, &MetadataRequestData::default().with_topics(None));
     let mut topics = metadata.topics.iter();
     let log = topics
         .find(|topic| topic.name == Some(text("__consumer_offsets")))
@@ -272,9 +272,9 @@ fn delayed_requests_of_a_deleted_group_leave_its_successor_alone() {
         let request = InitializeShareGroupStateRequestData::default()
             .with_group_id(text("jobs"))
             .with_topics(vec![topic]);
-        let response = host.ask(0, &request);
+        let response = host.round_trip(0, &request);
         assert_eq!(response.results[0].partitions[0].error_code, code);
-        let response = host.ask(0, &deletion);
+        let response = host.round_trip(0, &deletion);
         assert_eq!(response.results[0].partitions[0].error_code, fenced);
     }
     assert_eq!(member.fetch(&mut host, None), [(7, 8, 1)]);
@@ -294,7 +294,7 @@ fn share_coordinator_is_found_only_for_a_well_formed_key() {
     let request = FindCoordinatorRequestData::default()
         .with_key_type(2)
         .with_coordinator_keys(keys.map(KafkaString::from).into());
-    let found = host.ask(6, &request).coordinators;
+    let found = host.round_trip(6, &request).coordinators;
     let codes: Vec<_> = found.iter().map(|it| it.error_code).collect();
     let invalid = ErrorCode::InvalidRequest.code();
     assert_eq!(codes, [0, invalid, invalid, invalid, invalid]);

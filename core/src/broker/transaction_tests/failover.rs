@@ -66,7 +66,7 @@ fn deposed_coordinator_does_not_verify_a_transaction_that_its_successor_ended() 
             ..Default::default()
         };
         let request = AddPartitionsToTxnRequestData::default().with_transactions(vec![transaction]);
-        let response = net.ask(deposed, 4, &request);
+        let response = net.round_trip(deposed, 4, &request);
         result(
             response.results_by_transaction[0].topic_results[0].results_by_partition[0]
                 .partition_error_code,

@@ -192,13 +192,13 @@ trait Client {
 
 impl Client for Host {
     fn call<R: ClientRequest>(&mut self, version: i16, request: &R) -> R::Response {
-        self.ask(version, request)
+        self.round_trip(version, request)
     }
 }
 
 impl Client for (&mut Net, usize) {
     fn call<R: ClientRequest>(&mut self, version: i16, request: &R) -> R::Response {
-        self.0.ask(self.1, version, request)
+        self.0.round_trip(self.1, version, request)
     }
 }
 

@@ -25,7 +25,7 @@ fn commit(
         topics: vec![topic],
         ..Default::default()
     };
-    result(host.ask(version, &request).topics[0].partitions[0].error_code)
+    result(host.round_trip(version, &request).topics[0].partitions[0].error_code)
 }
 
 fn fetch(host: &mut Host, topic: &str, require_stable: bool) -> Result<i64, ErrorCode> {
@@ -36,7 +36,7 @@ fn fetch(host: &mut Host, topic: &str, require_stable: bool) -> Result<i64, Erro
         .with_group_id(text("g"))
         .with_require_stable(require_stable)
         .with_topics(Some(vec![topic]));
-    let partition = &host.ask(7, &request).topics[0].partitions[0];
+    let partition = &host.round_trip(7, &request).topics[0].partitions[0];
     result(partition.error_code).map(|()| partition.committed_offset)
 }
 
@@ -82,7 +82,7 @@ fn deleting_the_group_drops_its_pending_offsets() {
     let mut host = broker();
     let a = host.init("a");
     commit(&mut host, 5, a, "orders", 1).unwrap();
-    host.ask(
+    host.round_trip(
         2,
         &DeleteGroupsRequestData::default().with_groups_names(vec![text("g")]),
     );
@@ -154,14 +154,14 @@ fn marker_resolves_pending_offsets_during_a_rebalance() {
             protocols: vec![protocol],
             ..Default::default()
         };
-        assert_eq!(host.ask(3, &join).error_code, 0);
+        assert_eq!(host.round_trip(3, &join).error_code, 0);
         assert_eq!(
             fetch(&mut host, "orders", true),
             Err(ErrorCode::UnstableOffsetCommit)
         );
         host.end(V2, a, is_commit).unwrap();
         assert_eq!(fetch(&mut host, "orders", true), Ok(expected));
-        let described = host.ask(
+        let described = host.round_trip(
             5,
             &DescribeGroupsRequestData::default().with_groups(vec![text("g")]),
         );

@@ -14,7 +14,7 @@ fn committed_offset_at(host: &mut Host, timestamp: i64) -> i64 {
         .with_replica_id(-1)
         .with_isolation_level(1)
         .with_topics(vec![topic]);
-    host.ask(7, &request).topics[0].partitions[0].offset
+    host.round_trip(7, &request).topics[0].partitions[0].offset
 }
 
 fn abort_marker(
@@ -34,7 +34,7 @@ fn abort_marker(
         topics: vec![topic],
         ..Default::default()
     };
-    let response = host.ask(
+    let response = host.round_trip(
         2,
         &WriteTxnMarkersRequestData::default().with_markers(vec![marker]),
     );
@@ -171,7 +171,7 @@ fn emptied_or_deleted_topic_holds_nothing_up() {
     let topic = DeleteRecordsTopic::default()
         .with_name(text("orders"))
         .with_partitions(vec![DeleteRecordsPartition::default().with_offset(2)]);
-    let deleted = host.ask(
+    let deleted = host.round_trip(
         2,
         &DeleteRecordsRequestData::default()
             .with_topics(vec![topic])
@@ -181,7 +181,7 @@ fn emptied_or_deleted_topic_holds_nothing_up() {
     let mut host = start(host.kill());
     assert_eq!(host.read(2), (vec![], 2, vec![]));
     assert_eq!(host.write(V2, a, 0), Ok(2));
-    host.ask(
+    host.round_trip(
         5,
         &DeleteTopicsRequestData::default()
             .with_topic_names(vec![text("orders")])
@@ -218,14 +218,14 @@ fn list_applies_its_filters() {
         (pattern("a"), a),
         (pattern("app:.*"), b),
     ] {
-        let listed = host.ask(2, &request).transaction_states;
+        let listed = host.round_trip(2, &request).transaction_states;
         assert_eq!(
             listed.iter().map(|txn| txn.producer_id).collect::<Vec<_>>(),
             [producer.id]
         );
     }
     assert_eq!(
-        result(host.ask(2, &pattern("(")).error_code),
+        result(host.round_trip(2, &pattern("(")).error_code),
         Err(ErrorCode::InvalidRegularExpression)
     );
 }

@@ -174,7 +174,7 @@ impl ConfigEntry {
 
 /// The result of an admin call.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum AdminAnswer {
+pub enum AdminResult {
     /// The result of `CreateTopics`.
     Created(BTreeMap<TopicName, Result<CreatedTopic, ApiError>>),
     /// The result of `DeleteTopics`.
@@ -221,7 +221,7 @@ pub struct AdminEvent {
     /// The completed call.
     pub id: CallId,
     /// The call's result.
-    pub result: Result<AdminAnswer, AdminError>,
+    pub result: Result<AdminResult, AdminError>,
     /// The number of retries of requests that may already have been applied. If nonzero, "already exists" or "does not exist" may
     /// stem from an earlier attempt.
     pub repeats: u32,

@@ -1,6 +1,6 @@
 //! DescribeQuorum and DescribeCluster: quorum status and registered brokers.
 
-use super::{AdminAnswer, ApiError, Unit, answer::Told};
+use super::{AdminResult, ApiError, Unit, responses::UnitResults};
 use crate::{
     client::Address,
     ids::{Epoch, NodeId, Offset, Uuid},
@@ -9,7 +9,9 @@ use crate::{
         messages::{
             DescribeClusterRequestData, DescribeClusterResponseData, DescribeQuorumRequestData,
             DescribeQuorumResponseData,
-            quorum::{describe_quorum_request as question, describe_quorum_response as told},
+            quorum::{
+                describe_quorum_request as wire_request, describe_quorum_response as wire_response,
+            },
         },
     },
     time::Timestamp,
@@ -74,7 +76,7 @@ pub struct BrokersStatus {
 /// The first version of DescribeCluster that can list fenced brokers.
 const FENCED_FROM: i16 = 2;
 
-pub(super) fn ask_brokers(version: i16) -> DescribeClusterRequestData {
+pub(super) fn brokers_request(version: i16) -> DescribeClusterRequestData {
     DescribeClusterRequestData {
         // Brokers, not controllers.
         endpoint_type: 1,
@@ -83,12 +85,12 @@ pub(super) fn ask_brokers(version: i16) -> DescribeClusterRequestData {
     }
 }
 
-pub(super) fn brokers(answer: DescribeClusterResponseData, version: i16) -> Told {
-    let error = answer.error_code;
-    let message = answer.error_message.as_ref().map(|text| text.as_str());
-    let refused = ApiError::of(error, message);
-    let status = refused.map(|()| {
-        let brokers = answer.brokers.iter().filter_map(|broker| {
+pub(super) fn brokers(response: DescribeClusterResponseData, version: i16) -> UnitResults {
+    let error = response.error_code;
+    let message = response.error_message.as_ref().map(|text| text.as_str());
+    let checked = ApiError::of(error, message);
+    let status = checked.map(|()| {
+        let brokers = response.brokers.iter().filter_map(|broker| {
             let port = u16::try_from(broker.port).ok()?;
             Some(BrokerStatus {
                 id: NodeId(broker.broker_id),
@@ -100,48 +102,48 @@ pub(super) fn brokers(answer: DescribeClusterResponseData, version: i16) -> Told
         let mut brokers: Vec<_> = brokers.collect();
         brokers.sort_by_key(|broker| broker.id);
         BrokersStatus {
-            cluster_id: answer.cluster_id.to_string(),
+            cluster_id: response.cluster_id.to_string(),
             brokers,
             lists_fenced: version >= FENCED_FROM,
         }
     });
-    let write = |answer: &mut AdminAnswer| *answer = AdminAnswer::Brokers(Some(status));
+    let write = |response: &mut AdminResult| *response = AdminResult::Brokers(Some(status));
     vec![(Unit::Whole, code(error), Box::new(write))]
 }
 
-pub(super) fn ask_quorum() -> DescribeQuorumRequestData {
-    let partition = question::PartitionData::default().with_partition_index(0);
-    let topic = question::TopicData::default()
+pub(super) fn quorum_request() -> DescribeQuorumRequestData {
+    let partition = wire_request::PartitionData::default().with_partition_index(0);
+    let topic = wire_request::TopicData::default()
         .with_topic_name(KafkaString::from(METADATA_TOPIC.to_owned()))
         .with_partitions(vec![partition]);
     DescribeQuorumRequestData::default().with_topics(vec![topic])
 }
 
-pub(super) fn quorum(answer: DescribeQuorumResponseData) -> Told {
+pub(super) fn quorum(response: DescribeQuorumResponseData) -> UnitResults {
     let message = |text: &Option<KafkaString>| text.as_ref().map(ToString::to_string);
-    let partition = answer
+    let partition = response
         .topics
         .first()
         .and_then(|topic| topic.partitions.first());
-    let (error, said) = match partition {
-        Some(partition) if answer.error_code == 0 => {
+    let (error, error_message) = match partition {
+        Some(partition) if response.error_code == 0 => {
             (partition.error_code, message(&partition.error_message))
         }
-        None if answer.error_code == 0 => (ErrorCode::UnknownServerError.code(), None),
-        _ => (answer.error_code, message(&answer.error_message)),
+        None if response.error_code == 0 => (ErrorCode::UnknownServerError.code(), None),
+        _ => (response.error_code, message(&response.error_message)),
     };
-    let described = match (ApiError::of(error, said.as_deref()), partition) {
+    let described = match (ApiError::of(error, error_message.as_deref()), partition) {
         (Ok(()), Some(partition)) => Ok(status(partition)),
-        (Err(refusal), _) => Err(refusal),
+        (Err(rejection), _) => Err(rejection),
         // Without a partition there is an error, so this is never seen.
         (Ok(()), None) => return Vec::new(),
     };
-    let write = |answer: &mut AdminAnswer| *answer = AdminAnswer::Quorum(Some(described));
+    let write = |response: &mut AdminResult| *response = AdminResult::Quorum(Some(described));
     vec![(Unit::Whole, code(error), Box::new(write))]
 }
 
-fn status(partition: &told::PartitionData) -> QuorumStatus {
-    let replicas = |states: &[told::ReplicaState]| states.iter().map(replica).collect();
+fn status(partition: &wire_response::PartitionData) -> QuorumStatus {
+    let replicas = |states: &[wire_response::ReplicaState]| states.iter().map(replica).collect();
     QuorumStatus {
         leader: NodeId(partition.leader_id),
         leader_epoch: Epoch(partition.leader_epoch),
@@ -151,7 +153,7 @@ fn status(partition: &told::PartitionData) -> QuorumStatus {
     }
 }
 
-fn replica(state: &told::ReplicaState) -> QuorumReplica {
+fn replica(state: &wire_response::ReplicaState) -> QuorumReplica {
     let time = |millis: i64| (millis >= 0).then(|| Timestamp::from_millis(millis));
     QuorumReplica {
         id: NodeId(state.replica_id),

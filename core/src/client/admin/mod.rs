@@ -5,15 +5,15 @@
 //!
 //! A read that any broker can serve is hedged to another broker if the first is slow. A mutation is never hedged.
 
-mod answer;
-mod ask;
 mod call;
 mod describe;
+mod requests;
+mod responses;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 pub use self::call::{
-    AdminAnswer, AdminCall, AdminError, AdminEvent, ApiError, CallId, ConfigChange, ConfigEntry,
+    AdminCall, AdminError, AdminEvent, AdminResult, ApiError, CallId, ConfigChange, ConfigEntry,
     ConfigResource, CreatedTopic, NewTopic,
 };
 pub use self::describe::{BrokerStatus, BrokersStatus, QuorumReplica, QuorumStatus};
@@ -26,6 +26,10 @@ use crate::{
     protocol::{ApiKey, ErrorCode, health::HealthReport},
     time::{Instant, Now},
 };
+
+// Released names.
+#[doc(hidden)]
+pub use self::AdminResult as AdminAnswer;
 
 /// The part of a call that is routed and retried independently.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -46,7 +50,7 @@ enum Route {
 
 /// The context of an in-flight request.
 #[derive(Debug)]
-struct Asked {
+struct InFlightRequest {
     call: CallId,
     api: ApiKey,
     units: BTreeSet<Unit>,
@@ -54,15 +58,15 @@ struct Asked {
 
 /// A call in progress.
 #[derive(Debug)]
-struct Open {
+struct PendingCall {
     call: AdminCall,
     left: BTreeSet<Unit>,
     in_flight: BTreeSet<Unit>,
     /// The brokers tried so far; cleared once all have been.
-    asked: BTreeSet<Peer>,
+    tried: BTreeSet<Peer>,
     /// When to send a hedged request to another broker.
-    beside_at: Instant,
-    answer: AdminAnswer,
+    hedge_at: Instant,
+    result: AdminResult,
     deadline: Instant,
     not_before: Instant,
     failures: u32,
@@ -73,12 +77,12 @@ struct Open {
 /// An admin client.
 #[derive(Debug)]
 pub struct Admin {
-    network: Network<Asked>,
+    network: Network<InFlightRequest>,
     timeout_ms: u64,
-    calls: BTreeMap<CallId, Open>,
+    calls: BTreeMap<CallId, PendingCall>,
     events: VecDeque<AdminEvent>,
     next_call: u64,
-    kicked: bool,
+    needs_pump: bool,
     health: HealthReport,
     now: Instant,
 }
@@ -98,7 +102,7 @@ impl Admin {
             events: VecDeque::new(),
             health: HealthReport::default(),
             next_call: 0,
-            kicked: false,
+            needs_pump: false,
             now: Instant::ORIGIN,
         }
     }
@@ -114,13 +118,13 @@ impl Admin {
                 self.network.refresh.want(&partition.topic);
             }
         }
-        let open = Open {
-            answer: empty_answer(&call),
+        let open = PendingCall {
+            result: empty_result(&call),
             call,
             left,
             in_flight: BTreeSet::new(),
-            asked: BTreeSet::new(),
-            beside_at: Instant::NEVER,
+            tried: BTreeSet::new(),
+            hedge_at: Instant::NEVER,
             deadline: self.now.plus_millis(self.timeout_ms),
             not_before: Instant::ORIGIN,
             failures: 0,
@@ -128,7 +132,7 @@ impl Admin {
             last_error: ErrorCode::None,
         };
         self.calls.insert(id, open);
-        self.kicked = true;
+        self.needs_pump = true;
         id
     }
 
@@ -146,7 +150,7 @@ impl Admin {
 
     fn pump(&mut self) {
         let now = self.now;
-        self.kicked = false;
+        self.needs_pump = false;
         let ids: Vec<CallId> = self.calls.keys().copied().collect();
         for id in ids {
             self.advance(now, id);
@@ -171,13 +175,13 @@ impl Admin {
             self.finish(id, Some(error));
             return;
         }
-        if now >= open.beside_at {
-            self.ask_beside(now, id);
+        if now >= open.hedge_at {
+            self.send_hedged(now, id);
         }
-        self.ask_what_is_left(now, id);
+        self.send_remaining(now, id);
     }
 
-    fn ask_what_is_left(&mut self, now: Instant, id: CallId) {
+    fn send_remaining(&mut self, now: Instant, id: CallId) {
         let open = self.calls.get(&id);
         let Some(open) = open.filter(|open| now >= open.not_before) else {
             return;
@@ -197,13 +201,13 @@ impl Admin {
         }
         for (route, units) in by_route {
             if let Some(peer) = self.peer(now, id, route) {
-                self.ask(now, id, peer, units);
+                self.send_units(now, id, peer, units);
             }
         }
     }
 
     /// Sends overdue reads to another broker as well.
-    fn ask_beside(&mut self, now: Instant, id: CallId) {
+    fn send_hedged(&mut self, now: Instant, id: CallId) {
         let Some(open) = self.calls.get(&id) else {
             return;
         };
@@ -213,27 +217,27 @@ impl Admin {
         if units.is_empty() {
             return;
         }
-        let peer = self.network.any_peer(now, &open.asked);
-        if let Some(peer) = peer.filter(|peer| !open.asked.contains(peer)) {
-            self.ask(now, id, peer, units);
+        let peer = self.network.any_peer(now, &open.tried);
+        if let Some(peer) = peer.filter(|peer| !open.tried.contains(peer)) {
+            self.send_units(now, id, peer, units);
         }
     }
 
     fn peer(&mut self, now: Instant, call: CallId, route: Route) -> Option<Peer> {
         match route {
-            Route::Any => self.anyone(now, call),
+            Route::Any => self.any_broker(now, call),
             Route::Controller => {
                 let Some(controller) = self.network.cluster.controller else {
-                    return self.anyone(now, call);
+                    return self.any_broker(now, call);
                 };
                 let peer = Peer::Broker(controller);
                 let is_ready = self.network.ensure(now, peer);
-                if self.network.is_hopeful(now, peer) {
+                if self.network.is_responsive(now, peer) {
                     return is_ready.then_some(peer);
                 }
                 // Any broker forwards a mutation to the current controller.
                 self.network.refresh.request();
-                self.anyone(now, call)
+                self.any_broker(now, call)
             }
             Route::Broker(id) => {
                 if !self.network.cluster.brokers.contains_key(&id) {
@@ -247,17 +251,17 @@ impl Admin {
     }
 
     /// Picks a broker, preferring an untried one, so that retries do not stick to a non-leader that does not forward.
-    fn anyone(&mut self, now: Instant, call: CallId) -> Option<Peer> {
+    fn any_broker(&mut self, now: Instant, call: CallId) -> Option<Peer> {
         let open = self.calls.get_mut(&call)?;
-        let peer = self.network.any_peer(now, &open.asked)?;
-        if open.asked.contains(&peer) {
-            open.asked.clear();
+        let peer = self.network.any_peer(now, &open.tried)?;
+        if open.tried.contains(&peer) {
+            open.tried.clear();
         }
         Some(peer)
     }
 
     /// Requeues units for a retry after a backoff.
-    fn again(&mut self, id: CallId, units: impl IntoIterator<Item = Unit>) {
+    fn retry(&mut self, id: CallId, units: impl IntoIterator<Item = Unit>) {
         let Some(open) = self.calls.get_mut(&id) else {
             return;
         };
@@ -273,12 +277,12 @@ impl Admin {
         self.network.refresh.request();
     }
 
-    fn on_lost(&mut self, asked: Asked) {
-        if let Some(open) = self.calls.get_mut(&asked.call) {
+    fn on_lost(&mut self, tried: InFlightRequest) {
+        if let Some(open) = self.calls.get_mut(&tried.call) {
             open.repeats = open.repeats.saturating_add(1);
             open.last_error = ErrorCode::NetworkException;
         }
-        self.again(asked.call, asked.units);
+        self.retry(tried.call, tried.units);
     }
 
     fn finish(&mut self, id: CallId, error: Option<AdminError>) {
@@ -300,7 +304,7 @@ impl Admin {
         }
         self.events.push_back(AdminEvent {
             id,
-            result: error.map_or(Ok(open.answer), Err),
+            result: error.map_or(Ok(open.result), Err),
             repeats: open.repeats,
         });
     }
@@ -308,12 +312,12 @@ impl Admin {
     fn take_replies(&mut self) {
         while let Some(reply) = self.network.poll_reply() {
             match reply {
-                Reply::Answer {
+                Reply::Response {
                     peer,
                     tag,
                     version,
                     frame,
-                } => self.on_answer(peer, tag, version, &frame),
+                } => self.on_response(peer, tag, version, &frame),
                 Reply::Lost { tag, .. } => self.on_lost(tag),
             }
         }
@@ -338,12 +342,12 @@ impl ClientMachine for Admin {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        if self.kicked {
+        if self.needs_pump {
             return Some(self.now);
         }
         let calls = self.calls.values();
         calls
-            .flat_map(|open| [open.deadline, open.not_before, open.beside_at])
+            .flat_map(|open| [open.deadline, open.not_before, open.hedge_at])
             .filter(|at| *at > self.now)
             .chain(self.network.deadline(self.now))
             .min()
@@ -377,20 +381,20 @@ fn units(call: &AdminCall) -> BTreeSet<Unit> {
     }
 }
 
-fn empty_answer(call: &AdminCall) -> AdminAnswer {
+fn empty_result(call: &AdminCall) -> AdminResult {
     match call {
-        AdminCall::CreateTopics { .. } => AdminAnswer::Created(BTreeMap::new()),
-        AdminCall::DeleteTopics { .. } => AdminAnswer::Deleted(BTreeMap::new()),
+        AdminCall::CreateTopics { .. } => AdminResult::Created(BTreeMap::new()),
+        AdminCall::DeleteTopics { .. } => AdminResult::Deleted(BTreeMap::new()),
         AdminCall::DescribeTopics { .. } | AdminCall::DescribeCluster => {
-            AdminAnswer::Cluster(Cluster::default())
+            AdminResult::Cluster(Cluster::default())
         }
-        AdminCall::DescribeBrokers => AdminAnswer::Brokers(None),
-        AdminCall::DescribeQuorum => AdminAnswer::Quorum(None),
-        AdminCall::CreatePartitions { .. } => AdminAnswer::Grown(BTreeMap::new()),
-        AdminCall::DescribeConfigs { .. } => AdminAnswer::Configs(BTreeMap::new()),
-        AdminCall::AlterConfigs { .. } => AdminAnswer::Altered(BTreeMap::new()),
-        AdminCall::DeleteRecords { .. } => AdminAnswer::RecordsDeleted(BTreeMap::new()),
-        AdminCall::ListOffsets { .. } => AdminAnswer::Offsets(BTreeMap::new()),
+        AdminCall::DescribeBrokers => AdminResult::Brokers(None),
+        AdminCall::DescribeQuorum => AdminResult::Quorum(None),
+        AdminCall::CreatePartitions { .. } => AdminResult::Grown(BTreeMap::new()),
+        AdminCall::DescribeConfigs { .. } => AdminResult::Configs(BTreeMap::new()),
+        AdminCall::AlterConfigs { .. } => AdminResult::Altered(BTreeMap::new()),
+        AdminCall::DeleteRecords { .. } => AdminResult::RecordsDeleted(BTreeMap::new()),
+        AdminCall::ListOffsets { .. } => AdminResult::Offsets(BTreeMap::new()),
     }
 }
 

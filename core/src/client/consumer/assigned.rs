@@ -19,7 +19,7 @@ pub(super) struct Assigned {
     /// Identifies stale responses to requests sent before the last position change.
     pub(super) generation: u64,
     /// A request for this partition is in flight.
-    pub(super) asked: bool,
+    pub(super) in_flight: bool,
     /// Fetched records await delivery.
     pub(super) buffered: bool,
     pub(super) paused: bool,
@@ -28,7 +28,7 @@ pub(super) struct Assigned {
     /// Orders fetches for fairness: the partition that returned records most recently goes last.
     pub(super) served: u64,
     /// The end offset last reported to the application.
-    pub(super) end_told: Option<Offset>,
+    pub(super) reported_end: Option<Offset>,
 }
 
 impl Assigned {
@@ -36,18 +36,18 @@ impl Assigned {
         Self {
             position,
             generation,
-            asked: false,
+            in_flight: false,
             buffered: false,
             paused: false,
             not_before: Instant::ORIGIN,
             failures: 0,
             served: 0,
-            end_told: None,
+            reported_end: None,
         }
     }
 
     /// Returns whether a request for this partition may be sent now.
     pub(super) fn is_idle(&self, now: Instant) -> bool {
-        !self.asked && !self.buffered && !self.paused && self.not_before <= now
+        !self.in_flight && !self.buffered && !self.paused && self.not_before <= now
     }
 }

@@ -35,7 +35,7 @@ enum Step {
     /// The batch has no records for the application.
     Skipped(Offset, usize),
     /// The size limit of the response truncated the batch.
-    Cut,
+    Truncated,
 }
 
 impl Consumer {
@@ -67,7 +67,7 @@ impl Consumer {
                 fetched.bytes = fetched.bytes.slice(size..);
                 self.fetched.push_front(fetched);
             }
-            Ok(Step::Cut) => self.drained(&fetched, position),
+            Ok(Step::Truncated) => self.drained(&fetched, position),
             Err(fault) => self.stop(&fetched.partition, Some(position), fault),
         }
         true
@@ -95,8 +95,8 @@ impl Consumer {
             return;
         }
         let at_end = position >= fetched.end;
-        if at_end && assigned.end_told != Some(position) {
-            assigned.end_told = Some(position);
+        if at_end && assigned.reported_end != Some(position) {
+            assigned.reported_end = Some(position);
             self.events.push_back(ConsumerEvent::EndOfPartition {
                 partition: fetched.partition.clone(),
                 offset: position,
@@ -114,7 +114,7 @@ impl Consumer {
             Some(Err(fault)) if !fault.kind.is_incomplete() => {
                 return Err(ConsumeFault::Damaged(fault.kind));
             }
-            Some(Err(_)) | None => return Ok(Step::Cut),
+            Some(Err(_)) | None => return Ok(Step::Truncated),
         };
         let header = batch.header();
         let size = batch.bytes().len();

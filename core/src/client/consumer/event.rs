@@ -57,7 +57,7 @@ pub struct ConsumedBatch {
 
 /// The per-partition fields of a Fetch response, without the records.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FetchAnswer {
+pub struct FetchSummary {
     /// The partition.
     pub partition: TopicPartition,
     /// The requested offset.
@@ -112,7 +112,7 @@ pub enum ConsumerEvent {
         offset: Offset,
     },
     /// A Fetch response arrived, with or without records.
-    Answer(FetchAnswer),
+    Answer(FetchSummary),
     /// The position lies outside of the log; it is reset, unless `Stopped` follows.
     OutOfRange {
         /// The partition.
@@ -142,7 +142,7 @@ impl ConsumerEvent {
     pub(super) const fn partition(&self) -> &TopicPartition {
         match self {
             Self::Batch(ConsumedBatch { partition, .. })
-            | Self::Answer(FetchAnswer { partition, .. })
+            | Self::Answer(FetchSummary { partition, .. })
             | Self::Positioned { partition, .. }
             | Self::OutOfRange { partition, .. }
             | Self::EndOfPartition { partition, .. }

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 
 use super::{
-    ConsumeFault, Consumer, ConsumerEvent, FetchAnswer, Fetched, OffsetReset, Position, Question,
-    StartAt,
+    ConsumeFault, Consumer, ConsumerEvent, FetchSummary, Fetched, InFlightRequest, OffsetReset,
+    Position, StartAt,
     isolation::{AbortedFilter, IsolationLevel},
 };
 use crate::{
@@ -30,7 +30,7 @@ const LAST_VERSION_BY_NAME: i16 = 12;
 
 /// One partition of an in-flight Fetch request.
 #[derive(Debug)]
-pub(super) struct AskedFetch {
+pub(super) struct InFlightFetch {
     pub(super) partition: TopicPartition,
     pub(super) generation: u64,
     pub(super) leader: NodeId,
@@ -46,7 +46,7 @@ impl Consumer {
         let draining: BTreeSet<NodeId> = buffered
             .filter_map(|fetched| self.network.cluster.leader(&fetched.partition))
             .collect();
-        let mut by_leader: BTreeMap<NodeId, Vec<(u64, AskedFetch)>> = BTreeMap::new();
+        let mut by_leader: BTreeMap<NodeId, Vec<(u64, InFlightFetch)>> = BTreeMap::new();
         for (partition, assigned) in &self.assigned {
             let Position::At(offset) = assigned.position else {
                 continue;
@@ -61,7 +61,7 @@ impl Consumer {
             if self.fetching.contains(&leader) || draining.contains(&leader) {
                 continue;
             }
-            let asked = AskedFetch {
+            let requested = InFlightFetch {
                 partition: partition.clone(),
                 generation: assigned.generation,
                 leader,
@@ -69,22 +69,25 @@ impl Consumer {
                 offset,
             };
             let row = by_leader.entry(leader).or_default();
-            row.push((assigned.served, asked));
+            row.push((assigned.served, requested));
         }
-        for (leader, mut asked) in by_leader {
+        for (leader, mut requested) in by_leader {
             // A broker fills its response in request order.
-            asked.sort_by_key(|(served, _)| *served);
-            let asked = asked.into_iter().map(|(_, asked)| asked).collect();
-            self.ask_records(now, leader, asked);
+            requested.sort_by_key(|(served, _)| *served);
+            let requested = requested
+                .into_iter()
+                .map(|(_, requested)| requested)
+                .collect();
+            self.send_fetch(now, leader, requested);
         }
     }
 
-    fn ask_records(&mut self, now: Instant, leader: NodeId, asked: Vec<AskedFetch>) {
+    fn send_fetch(&mut self, now: Instant, leader: NodeId, requested: Vec<InFlightFetch>) {
         let peer = Peer::Broker(leader);
         if !self.network.ensure(now, peer) {
             return;
         }
-        let has_ids = asked.iter().all(|one| one.topic_id != Uuid::ZERO);
+        let has_ids = requested.iter().all(|one| one.topic_id != Uuid::ZERO);
         let cap = if has_ids {
             i16::MAX
         } else {
@@ -94,15 +97,15 @@ impl Consumer {
             self.network.close(now, peer, Loss::Malformed);
             return;
         };
-        let request = self.request(&asked);
-        for one in &asked {
+        let request = self.request(&requested);
+        for one in &requested {
             if let Some(assigned) = self.assigned.get_mut(&one.partition) {
-                assigned.asked = true;
+                assigned.in_flight = true;
             }
         }
         self.fetching.insert(leader);
-        let names: Vec<_> = asked.iter().map(|one| one.partition.clone()).collect();
-        let tag = Question::Fetch(asked);
+        let names: Vec<_> = requested.iter().map(|one| one.partition.clone()).collect();
+        let tag = InFlightRequest::Fetch(requested);
         if self
             .network
             .send(now, peer, version, &request, tag)
@@ -119,10 +122,10 @@ impl Consumer {
             .allow_hold(peer, self.config.fetch_max_wait_ms.into());
     }
 
-    fn request(&self, asked: &[AskedFetch]) -> FetchRequestData {
+    fn request(&self, requested: &[InFlightFetch]) -> FetchRequestData {
         let wire = |number: u32| i32::try_from(number).unwrap_or(i32::MAX);
         let mut topics: Vec<FetchTopic> = Vec::new();
-        for one in asked {
+        for one in requested {
             let name = one.partition.topic.as_str();
             // In order of the partitions, even if a topic then comes up twice.
             if topics.last().is_none_or(|last| last.topic.as_str() != name) {
@@ -162,95 +165,98 @@ impl Consumer {
 
     pub(super) fn on_fetched(
         &mut self,
-        asked: Vec<AskedFetch>,
+        requested: Vec<InFlightFetch>,
         version: i16,
-        answer: FetchResponseData,
+        response: FetchResponseData,
     ) {
-        let whole = ErrorCode::from_code(answer.error_code);
+        let whole = ErrorCode::from_code(response.error_code);
         let whole = whole.unwrap_or(ErrorCode::UnknownServerError);
         let by_id = version > LAST_VERSION_BY_NAME;
-        let mut answers: BTreeMap<(Bytes, i32), PartitionData> = BTreeMap::new();
-        for topic in answer.responses {
+        let mut results: BTreeMap<(Bytes, i32), PartitionData> = BTreeMap::new();
+        for topic in response.responses {
             let key = if by_id {
                 Bytes::copy_from_slice(&Uuid::from(topic.topic_id).0)
             } else {
                 Bytes::copy_from_slice(topic.topic.as_bytes())
             };
             for partition in topic.partitions {
-                answers.insert((key.clone(), partition.partition_index), partition);
+                results.insert((key.clone(), partition.partition_index), partition);
             }
         }
-        for one in asked {
+        for one in requested {
             let key = if by_id {
                 Bytes::copy_from_slice(&one.topic_id.0)
             } else {
                 Bytes::copy_from_slice(one.partition.topic.as_str().as_bytes())
             };
-            let answer = answers.remove(&(key, one.partition.partition));
-            if self.answered(&one.partition, one.generation).is_none() {
+            let response = results.remove(&(key, one.partition.partition));
+            if self
+                .complete_request(&one.partition, one.generation)
+                .is_none()
+            {
                 continue;
             }
-            match answer {
+            match response {
                 _ if whole.is_error() => {
                     self.on_error(&one.partition, one.generation, Some(one.offset), whole);
                 }
-                Some(answer) => self.on_partition(one, answer),
+                Some(response) => self.on_partition(one, response),
                 None => self.try_later(&one.partition, one.generation),
             }
         }
     }
 
-    fn on_partition(&mut self, asked: AskedFetch, answer: PartitionData) {
+    fn on_partition(&mut self, requested: InFlightFetch, response: PartitionData) {
         let error =
-            ErrorCode::from_code(answer.error_code).unwrap_or(ErrorCode::UnknownServerError);
-        let records = answer.records.unwrap_or_default();
-        self.events.push_back(ConsumerEvent::Answer(FetchAnswer {
-            partition: asked.partition.clone(),
-            fetch_offset: asked.offset,
+            ErrorCode::from_code(response.error_code).unwrap_or(ErrorCode::UnknownServerError);
+        let records = response.records.unwrap_or_default();
+        self.events.push_back(ConsumerEvent::Answer(FetchSummary {
+            partition: requested.partition.clone(),
+            fetch_offset: requested.offset,
             error,
-            high_watermark: answer.high_watermark,
-            log_start_offset: answer.log_start_offset,
-            last_stable_offset: answer.last_stable_offset,
+            high_watermark: response.high_watermark,
+            log_start_offset: response.log_start_offset,
+            last_stable_offset: response.last_stable_offset,
             bytes: records.len(),
         }));
         match error {
             ErrorCode::None => {}
             ErrorCode::OffsetOutOfRange => {
-                self.on_out_of_range(&asked);
+                self.on_out_of_range(&requested);
                 return;
             }
             _ => {
-                let leader = &answer.current_leader;
+                let leader = &response.current_leader;
                 if leader.leader_id >= 0 {
                     let (id, epoch) = (leader.leader_id, leader.leader_epoch);
-                    self.network.hint_leader(&asked.partition, id, epoch);
+                    self.network.hint_leader(&requested.partition, id, epoch);
                 }
                 self.on_error(
-                    &asked.partition,
-                    asked.generation,
-                    Some(asked.offset),
+                    &requested.partition,
+                    requested.generation,
+                    Some(requested.offset),
                     error,
                 );
                 return;
             }
         }
         let (end, aborted) = match self.isolation {
-            IsolationLevel::ReadUncommitted => (answer.high_watermark, None),
+            IsolationLevel::ReadUncommitted => (response.high_watermark, None),
             IsolationLevel::ReadCommitted => {
-                (answer.last_stable_offset, answer.aborted_transactions)
+                (response.last_stable_offset, response.aborted_transactions)
             }
         };
         // A replica whose high watermark may be stale gives an upper bound of the end in this field.
-        let end = end.max(answer.snapshot_id.end_offset);
+        let end = end.max(response.snapshot_id.end_offset);
         let fetched = Fetched {
             end,
             aborted: AbortedFilter::new(aborted.unwrap_or_default()),
-            partition: asked.partition,
-            generation: asked.generation,
+            partition: requested.partition,
+            generation: requested.generation,
             had_bytes: !records.is_empty(),
             bytes: records,
-            fetch_offset: asked.offset,
-            high_watermark: answer.high_watermark,
+            fetch_offset: requested.offset,
+            high_watermark: response.high_watermark,
         };
         if let Some(assigned) = self.assigned.get_mut(&fetched.partition) {
             assigned.failures = 0;
@@ -263,21 +269,21 @@ impl Consumer {
         }
     }
 
-    fn on_out_of_range(&mut self, asked: &AskedFetch) {
+    fn on_out_of_range(&mut self, requested: &InFlightFetch) {
         self.events.push_back(ConsumerEvent::OutOfRange {
-            partition: asked.partition.clone(),
-            offset: asked.offset,
+            partition: requested.partition.clone(),
+            offset: requested.offset,
         });
         let start = match self.config.offset_reset {
             OffsetReset::Earliest => StartAt::Beginning,
             OffsetReset::Latest => StartAt::End,
             OffsetReset::None => {
                 let fault = ConsumeFault::OutOfRange;
-                self.stop(&asked.partition, Some(asked.offset), fault);
+                self.stop(&requested.partition, Some(requested.offset), fault);
                 return;
             }
         };
-        if let Some(assigned) = self.assigned.get_mut(&asked.partition) {
+        if let Some(assigned) = self.assigned.get_mut(&requested.partition) {
             assigned.position = Position::Unknown(start);
         }
     }

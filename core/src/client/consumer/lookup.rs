@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Consumer, ConsumerEvent, Position, Question, StartAt};
+use super::{Consumer, ConsumerEvent, InFlightRequest, Position, StartAt};
 use crate::{
     client::{
         network::{Loss, Peer},
@@ -15,7 +15,7 @@ use crate::{
 
 /// One partition of an in-flight ListOffsets request.
 #[derive(Debug)]
-pub(super) struct AskedOffset {
+pub(super) struct InFlightLookup {
     pub(super) partition: TopicPartition,
     pub(super) generation: u64,
     start: StartAt,
@@ -24,7 +24,7 @@ pub(super) struct AskedOffset {
 impl Consumer {
     /// Sends ListOffsets for partitions with an unknown position.
     pub(super) fn look_up(&mut self, now: Instant) {
-        let mut by_leader: BTreeMap<NodeId, Vec<AskedOffset>> = BTreeMap::new();
+        let mut by_leader: BTreeMap<NodeId, Vec<InFlightLookup>> = BTreeMap::new();
         for (partition, assigned) in &self.assigned {
             let Position::Unknown(start) = assigned.position else {
                 continue;
@@ -33,7 +33,7 @@ impl Consumer {
                 continue;
             }
             match self.network.cluster.leader(partition) {
-                Some(leader) => by_leader.entry(leader).or_default().push(AskedOffset {
+                Some(leader) => by_leader.entry(leader).or_default().push(InFlightLookup {
                     partition: partition.clone(),
                     generation: assigned.generation,
                     start,
@@ -41,12 +41,12 @@ impl Consumer {
                 None => self.network.refresh.request(),
             }
         }
-        for (leader, asked) in by_leader {
-            self.ask_offsets(now, Peer::Broker(leader), asked);
+        for (leader, requested) in by_leader {
+            self.send_list_offsets(now, Peer::Broker(leader), requested);
         }
     }
 
-    fn ask_offsets(&mut self, now: Instant, peer: Peer, asked: Vec<AskedOffset>) {
+    fn send_list_offsets(&mut self, now: Instant, peer: Peer, requested: Vec<InFlightLookup>) {
         if !self.network.ensure(now, peer) {
             return;
         }
@@ -55,7 +55,7 @@ impl Consumer {
             self.network.close(now, peer, Loss::Malformed);
             return;
         };
-        let partitions = asked.iter().map(|one| {
+        let partitions = requested.iter().map(|one| {
             let known = self.network.cluster.partition(&one.partition);
             let spec = match one.start {
                 StartAt::Beginning => OffsetSpec::Earliest,
@@ -67,13 +67,13 @@ impl Consumer {
         let timeout = self.network.config.request_timeout_ms;
         let request =
             offsets::request(partitions, timeout).with_isolation_level(self.isolation.code());
-        for one in &asked {
+        for one in &requested {
             if let Some(assigned) = self.assigned.get_mut(&one.partition) {
-                assigned.asked = true;
+                assigned.in_flight = true;
             }
         }
-        let names: Vec<_> = asked.iter().map(|one| one.partition.clone()).collect();
-        let tag = Question::Offsets(asked);
+        let names: Vec<_> = requested.iter().map(|one| one.partition.clone()).collect();
+        let tag = InFlightRequest::Offsets(requested);
         if self
             .network
             .send(now, peer, version, &request, tag)
@@ -86,31 +86,38 @@ impl Consumer {
         }
     }
 
-    pub(super) fn on_offsets(&mut self, asked: Vec<AskedOffset>, answer: ListOffsetsResponseData) {
-        let mut answers = offsets::answers(answer);
-        for one in asked {
-            let answer = answers.remove(&one.partition);
-            if self.answered(&one.partition, one.generation).is_none() {
+    pub(super) fn on_offsets(
+        &mut self,
+        requested: Vec<InFlightLookup>,
+        response: ListOffsetsResponseData,
+    ) {
+        let mut results = offsets::results(response);
+        for one in requested {
+            let response = results.remove(&one.partition);
+            if self
+                .complete_request(&one.partition, one.generation)
+                .is_none()
+            {
                 continue;
             }
-            let Some(answer) = answer else {
+            let Some(response) = response else {
                 self.try_later(&one.partition, one.generation);
                 continue;
             };
-            if answer.error.is_error() {
-                self.on_error(&one.partition, one.generation, None, answer.error);
+            if response.error.is_error() {
+                self.on_error(&one.partition, one.generation, None, response.error);
                 continue;
             }
-            let Some(assigned) = self.answered(&one.partition, one.generation) else {
+            let Some(assigned) = self.complete_request(&one.partition, one.generation) else {
                 continue;
             };
             assigned.failures = 0;
             // No record is at or after the timestamp, so start at the end.
-            if answer.offset < 0 && matches!(one.start, StartAt::Timestamp(_)) {
+            if response.offset < 0 && matches!(one.start, StartAt::Timestamp(_)) {
                 assigned.position = Position::Unknown(StartAt::End);
                 continue;
             }
-            let offset = answer.offset.max(0);
+            let offset = response.offset.max(0);
             assigned.position = Position::At(offset);
             self.events.push_back(ConsumerEvent::Positioned {
                 partition: one.partition,

@@ -27,13 +27,13 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use self::{
     assigned::{Assigned, Position},
     drain::Fetched,
-    fetch::AskedFetch,
-    lookup::AskedOffset,
-    topics::Found,
+    fetch::InFlightFetch,
+    lookup::InFlightLookup,
+    topics::TopicIdentity,
 };
 pub use self::{
     config::{ConsumerConfig, OffsetReset},
-    event::{ConsumeFault, ConsumedBatch, ConsumedRecord, ConsumerEvent, FetchAnswer, StartAt},
+    event::{ConsumeFault, ConsumedBatch, ConsumedRecord, ConsumerEvent, FetchSummary, StartAt},
     isolation::IsolationLevel,
 };
 use super::{
@@ -49,11 +49,15 @@ use crate::{
     time::{Instant, Now},
 };
 
+// Released names.
+#[doc(hidden)]
+pub use self::FetchSummary as FetchAnswer;
+
 /// The context of an in-flight request.
 #[derive(Debug)]
-enum Question {
-    Fetch(Vec<AskedFetch>),
-    Offsets(Vec<AskedOffset>),
+enum InFlightRequest {
+    Fetch(Vec<InFlightFetch>),
+    Offsets(Vec<InFlightLookup>),
 }
 
 /// A consumer of manually assigned partitions.
@@ -61,17 +65,17 @@ enum Question {
 pub struct Consumer {
     config: ConsumerConfig,
     isolation: IsolationLevel,
-    network: Network<Question>,
+    network: Network<InFlightRequest>,
     assigned: BTreeMap<TopicPartition, Assigned>,
     /// The identity of each topic when it was first seen.
-    found: BTreeMap<TopicName, Found>,
+    found: BTreeMap<TopicName, TopicIdentity>,
     /// Brokers with a fetch in flight.
     fetching: BTreeSet<NodeId>,
     fetched: VecDeque<Fetched>,
     events: VecDeque<ConsumerEvent>,
     next_generation: u64,
     next_served: u64,
-    kicked: bool,
+    needs_pump: bool,
     now: Instant,
 }
 
@@ -90,7 +94,7 @@ impl Consumer {
             events: VecDeque::new(),
             next_generation: 0,
             next_served: 0,
-            kicked: false,
+            needs_pump: false,
             now: Instant::ORIGIN,
         }
     }
@@ -116,13 +120,13 @@ impl Consumer {
             ..Assigned::new(position, self.next_generation)
         };
         self.assigned.insert(partition, assigned);
-        self.kicked = true;
+        self.needs_pump = true;
     }
 
     /// Tracks a topic's metadata before any of its partitions is assigned; see [`cluster`](Self::cluster).
     pub fn want_topic(&mut self, topic: &TopicName) {
         self.network.refresh.want(topic);
-        self.kicked = true;
+        self.needs_pump = true;
     }
 
     /// Removes a partition from the assignment.
@@ -140,7 +144,7 @@ impl Consumer {
     pub fn set_paused(&mut self, partition: &TopicPartition, paused: bool) {
         if let Some(assigned) = self.assigned.get_mut(partition) {
             assigned.paused = paused;
-            self.kicked = true;
+            self.needs_pump = true;
         }
     }
 
@@ -194,7 +198,7 @@ impl Consumer {
     }
 
     fn pump(&mut self) {
-        self.kicked = false;
+        self.needs_pump = false;
         self.watch_topics(self.now);
         self.look_up(self.now);
         self.fetch(self.now);
@@ -204,55 +208,61 @@ impl Consumer {
     fn take_replies(&mut self) {
         while let Some(reply) = self.network.poll_reply() {
             match reply {
-                Reply::Answer {
+                Reply::Response {
                     peer,
                     tag,
                     version,
                     frame,
-                } => self.on_answer(peer, tag, version, &frame),
+                } => self.on_response(peer, tag, version, &frame),
                 Reply::Lost { tag, .. } => self.on_lost(tag),
             }
         }
     }
 
-    fn on_answer(&mut self, peer: Peer, tag: Question, version: i16, frame: &bytes::Bytes) {
+    fn on_response(
+        &mut self,
+        peer: Peer,
+        tag: InFlightRequest,
+        version: i16,
+        frame: &bytes::Bytes,
+    ) {
         let now = self.now;
         match tag {
-            Question::Fetch(asked) => {
-                let answer = self
+            InFlightRequest::Fetch(requested) => {
+                let response = self
                     .network
                     .decode::<FetchRequestData>(now, peer, version, frame);
                 if let Peer::Broker(id) = peer {
                     self.fetching.remove(&id);
                 }
-                match answer {
-                    Some(answer) => self.on_fetched(asked, version, answer),
-                    None => self.on_lost(Question::Fetch(asked)),
+                match response {
+                    Some(response) => self.on_fetched(requested, version, response),
+                    None => self.on_lost(InFlightRequest::Fetch(requested)),
                 }
             }
-            Question::Offsets(asked) => {
-                let answer = self
+            InFlightRequest::Offsets(requested) => {
+                let response = self
                     .network
                     .decode::<ListOffsetsRequestData>(now, peer, version, frame);
-                match answer {
-                    Some(answer) => self.on_offsets(asked, answer),
-                    None => self.on_lost(Question::Offsets(asked)),
+                match response {
+                    Some(response) => self.on_offsets(requested, response),
+                    None => self.on_lost(InFlightRequest::Offsets(requested)),
                 }
             }
         }
     }
 
-    fn on_lost(&mut self, question: Question) {
+    fn on_lost(&mut self, request: InFlightRequest) {
         self.network.refresh.request();
-        match question {
-            Question::Fetch(asked) => {
-                for one in asked {
+        match request {
+            InFlightRequest::Fetch(requested) => {
+                for one in requested {
                     self.fetching.remove(&one.leader);
                     self.try_later(&one.partition, one.generation);
                 }
             }
-            Question::Offsets(asked) => {
-                for one in asked {
+            InFlightRequest::Offsets(requested) => {
+                for one in requested {
                     self.try_later(&one.partition, one.generation);
                 }
             }
@@ -260,11 +270,15 @@ impl Consumer {
     }
 
     /// Returns the state of a response's partition, unless its position changed after the request.
-    fn answered(&mut self, partition: &TopicPartition, generation: u64) -> Option<&mut Assigned> {
+    fn complete_request(
+        &mut self,
+        partition: &TopicPartition,
+        generation: u64,
+    ) -> Option<&mut Assigned> {
         let assigned = self.assigned.get_mut(partition)?;
         let current = assigned.generation == generation;
         if current {
-            assigned.asked = false;
+            assigned.in_flight = false;
         }
         current.then_some(assigned)
     }
@@ -274,7 +288,7 @@ impl Consumer {
         let backoff = self.network.retry_backoff();
         let wait = backoff.wait_ms(self.failures(partition), &mut self.network.rng);
         let now = self.now;
-        if let Some(assigned) = self.answered(partition, generation) {
+        if let Some(assigned) = self.complete_request(partition, generation) {
             assigned.failures = assigned.failures.saturating_add(1);
             assigned.not_before = now.plus_millis(wait);
         }
@@ -348,10 +362,10 @@ impl ClientMachine for Consumer {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        if self.kicked {
+        if self.needs_pump {
             return Some(self.now);
         }
-        let assigned = self.assigned.values().filter(|one| !one.asked);
+        let assigned = self.assigned.values().filter(|one| !one.in_flight);
         assigned
             .map(|one| one.not_before)
             .filter(|at| *at > self.now)

@@ -13,14 +13,14 @@ const GONE_MS: u64 = 3_000;
 
 /// The identity of a topic when it was first seen.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Found {
+pub(super) struct TopicIdentity {
     /// Zero if the broker is too old to report topic ids.
     id: Uuid,
     /// When metadata first reported the topic as missing or recreated.
     gone_since: Option<Instant>,
 }
 
-impl Found {
+impl TopicIdentity {
     /// Returns whether `known` describes this topic; `None` if it is inconclusive.
     fn is(&self, known: &TopicMetadata) -> Option<bool> {
         match known.error {
@@ -46,7 +46,7 @@ impl Consumer {
         for (name, known) in &self.network.cluster.topics {
             let Some(found) = self.found.get_mut(name) else {
                 if known.error == ErrorCode::None {
-                    let found = Found {
+                    let found = TopicIdentity {
                         id: known.id,
                         gone_since: None,
                     };

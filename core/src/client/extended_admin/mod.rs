@@ -35,7 +35,7 @@ pub struct ExtendedAdmin {
     calls: BTreeMap<CallId, Call>,
     completions: VecDeque<AdminCompletion>,
     next_call: u64,
-    kicked: bool,
+    needs_pump: bool,
     now: Instant,
 }
 
@@ -80,7 +80,7 @@ impl ExtendedAdmin {
             calls: BTreeMap::new(),
             completions: VecDeque::new(),
             next_call: 0,
-            kicked: false,
+            needs_pump: false,
             now: Instant::ORIGIN,
         }
     }
@@ -89,7 +89,7 @@ impl ExtendedAdmin {
     pub fn call(&mut self, now: Now, request: AdminRequest) -> CallId {
         self.now = self.now.max(now.instant);
         self.next_call += 1;
-        self.kicked = true;
+        self.needs_pump = true;
         if matches!(
             request,
             AdminRequest::ListGroups | AdminRequest::DescribeFeatures
@@ -172,7 +172,7 @@ impl Call {
                 .is_none();
             self.send(now, network, broker)?;
             self.is_in_flight = true;
-        } else if !network.is_hopeful(now, peer) {
+        } else if !network.is_responsive(now, peer) {
             let message = Some(format!("broker {broker} is unreachable"));
             return Err(ApiError {
                 code: ErrorCode::NetworkException,
@@ -285,7 +285,7 @@ impl ClientMachine for ExtendedAdmin {
 
     fn handle(&mut self, now: Now, input: ClientInput) {
         self.now = self.now.max(now.instant);
-        self.kicked = false;
+        self.needs_pump = false;
         let now = self.now;
         self.network.handle(now, input);
         while let Some(((id, step), response)) = self.network.poll_response() {
@@ -307,7 +307,7 @@ impl ClientMachine for ExtendedAdmin {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        if self.kicked {
+        if self.needs_pump {
             return Some(self.now);
         }
         let timers = self.calls.values().flat_map(|call| {

@@ -30,7 +30,7 @@ pub struct GroupConsumer {
     offset_reset: OffsetReset,
     is_paused: bool,
     /// A method call left work for the next input.
-    kicked: bool,
+    needs_pump: bool,
     now: Instant,
 }
 
@@ -50,7 +50,7 @@ impl GroupConsumer {
             member,
             offset_reset,
             is_paused: false,
-            kicked: true,
+            needs_pump: true,
             now: Instant::ORIGIN,
         }
     }
@@ -103,7 +103,7 @@ impl GroupConsumer {
     /// Commits the stored offsets without waiting for the commit interval.
     pub const fn commit(&mut self) {
         self.member.commit_at = Instant::ORIGIN;
-        self.kicked = true;
+        self.needs_pump = true;
     }
 
     /// Stores offsets and commits them, even those that equal the last ones stored.
@@ -119,7 +119,7 @@ impl GroupConsumer {
 
     /// Gives up the partitions and rejoins, to resume at the committed offsets. [`GroupEvent::Revoked`] follows if it owns any.
     pub fn rejoin(&mut self) {
-        self.kicked |= self.member.revoke_all();
+        self.needs_pump |= self.member.revoke_all();
     }
 
     /// Returns whether the coordinator has fenced the member, which can then commit nothing until it has rejoined.
@@ -131,7 +131,7 @@ impl GroupConsumer {
     /// Completes a revocation: commits the stored offsets and rejoins. The group's rebalance waits for this call.
     pub fn release(&mut self) {
         self.member.release();
-        self.kicked = true;
+        self.needs_pump = true;
     }
 
     /// Stops or resumes [`GroupEvent::Consumer`] events. Heartbeats and commits continue, so a slow application keeps its partitions.
@@ -144,7 +144,7 @@ impl GroupConsumer {
         self.now = self.now.max(now.instant);
         self.consumer.clear_assignment();
         self.member.close(self.now, timeout_ms);
-        self.kicked = true;
+        self.needs_pump = true;
     }
 
     /// Returns whether the member is in contact with its coordinator.
@@ -183,7 +183,7 @@ impl ClientMachine for GroupConsumer {
 
     fn handle(&mut self, now: Now, input: ClientInput) {
         self.now = self.now.max(now.instant);
-        self.kicked = false;
+        self.needs_pump = false;
         self.consumer.handle(now, input.clone());
         if !self.may_deliver() {
             self.consumer.discard_fetch_errors();
@@ -233,7 +233,7 @@ impl ClientMachine for GroupConsumer {
                 } = &event
                 {
                     self.member.on_deleted(partition);
-                    self.kicked = true;
+                    self.needs_pump = true;
                 }
                 ClientOutput::Event(GroupEvent::Consumer(event))
             }
@@ -241,7 +241,7 @@ impl ClientMachine for GroupConsumer {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        if self.kicked {
+        if self.needs_pump {
             return Some(self.now);
         }
         self.member

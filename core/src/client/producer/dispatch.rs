@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use super::{
-    Acks, Asked, Failure, Outcome, Producer, Request, idempotence::sequencer, queue::Sealed,
-    scope::Scope,
+    Acks, Failure, InFlightBatch, Outcome, Producer, Request, idempotence::sequencer,
+    queue::Sealed, scope::Scope,
 };
 use crate::{
     client::network::Peer,
@@ -44,7 +44,7 @@ impl Producer {
         let linger = self.config.linger_ms;
         let ordered = self.config.is_ordered();
         let due = |(partition, queue): (&TopicPartition, &super::Queue)| {
-            let at_once = self.flushing || self.pressed;
+            let at_once = self.flushing || self.buffer_exhausted;
             let due = queue.is_due(now, linger) || (at_once && queue.open.is_some());
             // Keep the batch open while it cannot be sent. Otherwise slow responses would cause many small batches, each costing a
             // round trip.
@@ -55,7 +55,7 @@ impl Producer {
         for partition in due {
             self.seal(&partition);
         }
-        self.kicked = false;
+        self.needs_pump = false;
     }
 
     /// Lists partitions with a ready batch, by leader. Each list rotates, so that full requests starve no partition.
@@ -102,7 +102,7 @@ impl Producer {
         let batches = self.take_batches(partitions);
         let has_ids = batches
             .iter()
-            .all(|(asked, _)| asked.topic_id != Uuid::ZERO);
+            .all(|(requested, _)| requested.topic_id != Uuid::ZERO);
         let cap = if has_ids {
             i16::MAX
         } else {
@@ -115,38 +115,40 @@ impl Producer {
             .min(cap);
         let Some(version) = self.network.version(peer, ApiKey::Produce, cap) else {
             let failure = Failure::Refused(ErrorCode::UnsupportedVersion);
-            for (asked, batch) in batches {
-                self.finish(asked.partition, batch, failure);
+            for (requested, batch) in batches {
+                self.finish(requested.partition, batch, failure);
             }
             return true;
         };
         let request = self.request(&batches);
         if self.config.acks == Acks::None {
-            let sent = self.network.send_unanswered(peer, version, &request);
-            for (asked, mut batch) in batches {
+            let sent = self.network.send_without_response(peer, version, &request);
+            for (requested, mut batch) in batches {
                 match sent {
                     Ok(true) => {
                         batch.transmissions += 1;
-                        self.report(asked.partition, batch, Outcome::Unacknowledged);
+                        self.report(requested.partition, batch, Outcome::Unacknowledged);
                     }
-                    Ok(false) => self.put_back(asked.partition, batch),
-                    Err(_) => self.finish(asked.partition, batch, Failure::Unencodable),
+                    Ok(false) => self.put_back(requested.partition, batch),
+                    Err(_) => self.finish(requested.partition, batch, Failure::Unencodable),
                 }
             }
             return true;
         }
-        let mut asked = Vec::with_capacity(batches.len());
+        let mut requested = Vec::with_capacity(batches.len());
         for (one, mut batch) in batches {
             batch.transmissions = batch.transmissions.saturating_add(1);
             let queue = self.queues.entry(one.partition.clone()).or_default();
             queue.in_flight.insert(one.first, batch);
-            asked.push(one);
+            requested.push(one);
         }
-        let lost = asked.iter().map(|one| (one.partition.clone(), one.first));
+        let lost = requested
+            .iter()
+            .map(|one| (one.partition.clone(), one.first));
         let lost: Vec<_> = lost.collect();
         if self
             .network
-            .send(now, peer, version, &request, Request::Produce(asked))
+            .send(now, peer, version, &request, Request::Produce(requested))
             .is_err()
         {
             for (partition, first) in lost {
@@ -161,7 +163,7 @@ impl Producer {
     }
 
     /// Takes one batch of each partition, as many as fit a request.
-    fn take_batches(&mut self, partitions: Vec<TopicPartition>) -> Vec<(Asked, Sealed)> {
+    fn take_batches(&mut self, partitions: Vec<TopicPartition>) -> Vec<(InFlightBatch, Sealed)> {
         let mut room = self.config.max_request_size;
         let mut batches = Vec::new();
         for partition in partitions {
@@ -180,28 +182,28 @@ impl Producer {
                     sequencer.prepare(&mut batch, leader_epoch, queue.in_flight.is_empty());
                 }
                 let first = batch.first;
-                let asked = Asked {
+                let requested = InFlightBatch {
                     partition,
                     topic_id,
                     first,
                 };
-                batches.push((asked, batch));
+                batches.push((requested, batch));
             }
         }
         batches
     }
 
-    fn request(&self, batches: &[(Asked, Sealed)]) -> ProduceRequestData {
+    fn request(&self, batches: &[(InFlightBatch, Sealed)]) -> ProduceRequestData {
         let mut topics: BTreeMap<&str, TopicProduceData> = BTreeMap::new();
-        for (asked, batch) in batches {
-            let name = asked.partition.topic.as_str();
+        for (requested, batch) in batches {
+            let name = requested.partition.topic.as_str();
             let topic = topics.entry(name).or_insert_with(|| TopicProduceData {
                 name: KafkaString::from(name.to_owned()),
-                topic_id: asked.topic_id.into(),
+                topic_id: requested.topic_id.into(),
                 ..Default::default()
             });
             topic.partition_data.push(PartitionProduceData {
-                index: asked.partition.partition,
+                index: requested.partition.partition,
                 records: Some(batch.bytes.clone()),
                 ..Default::default()
             });
@@ -232,7 +234,7 @@ impl Producer {
                 ErrorCode::None => ErrorCode::UnknownTopicOrPartition,
                 error => error,
             });
-            let late = |waiting: &mut VecDeque<super::Undecided>| {
+            let late = |waiting: &mut VecDeque<super::UnpartitionedRecord>| {
                 let late = waiting.front().is_some_and(|first| ago(first.since, block));
                 if late { waiting.pop_front() } else { None }
             };

@@ -157,7 +157,7 @@ impl Producer {
                 state.mode = Idempotence::Required;
                 self.queues
                     .values_mut()
-                    .for_each(|queue| queue.refusal = None);
+                    .for_each(|queue| queue.rejection = None);
                 return;
             }
             Err(error) => error,
@@ -172,7 +172,7 @@ impl Producer {
             .iter_mut()
             .filter(|(partition, _)| !state.sequencers.contains_key(partition));
         for (partition, queue) in waiting {
-            queue.refusal = Some((
+            queue.rejection = Some((
                 error,
                 Some("the cluster did not assign a producer id".into()),
             ));

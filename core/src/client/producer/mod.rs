@@ -9,13 +9,13 @@
 //!
 //! Retries may duplicate a batch unless the producer is [idempotent](Producer::idempotent).
 
-mod answer;
 mod config;
 mod dispatch;
 mod idempotence;
 mod partitioner;
 mod queue;
 mod record;
+mod responses;
 mod scope;
 mod sequencer;
 
@@ -50,13 +50,13 @@ use crate::{
 /// A request in flight.
 #[derive(Debug)]
 enum Request {
-    Produce(Vec<Asked>),
+    Produce(Vec<InFlightBatch>),
     InitProducerId(Peer),
 }
 
 /// One batch of an in-flight Produce request.
 #[derive(Debug)]
-struct Asked {
+struct InFlightBatch {
     partition: TopicPartition,
     topic_id: Uuid,
     first: u64,
@@ -64,7 +64,7 @@ struct Asked {
 
 /// A record that waits for its topic's metadata.
 #[derive(Debug)]
-struct Undecided {
+struct UnpartitionedRecord {
     record: ProduceRecord,
     timestamp: Timestamp,
     since: Instant,
@@ -78,7 +78,7 @@ pub struct Producer {
     idempotent: Option<IdempotentState>,
     scope: Option<Scope>,
     planted: PlantedSet,
-    undecided: BTreeMap<TopicName, VecDeque<Undecided>>,
+    undecided: BTreeMap<TopicName, VecDeque<UnpartitionedRecord>>,
     sticky: BTreeMap<TopicName, Sticky>,
     queues: BTreeMap<TopicPartition, Queue>,
     /// Numbers records when their batch is sealed. It outlives the queues, so that a late response for an abandoned batch never
@@ -90,9 +90,9 @@ pub struct Producer {
     records: u64,
     flushing: bool,
     /// The buffer filled up: batches skip `linger.ms` until some memory is free.
-    pressed: bool,
+    buffer_exhausted: bool,
     /// Work is pending before the next deadline.
-    kicked: bool,
+    needs_pump: bool,
     turn: usize,
     now: Instant,
 }
@@ -115,8 +115,8 @@ impl Producer {
             memory: 0,
             records: 0,
             flushing: false,
-            pressed: false,
-            kicked: false,
+            buffer_exhausted: false,
+            needs_pump: false,
             turn: 0,
             now: Instant::ORIGIN,
         }
@@ -130,7 +130,7 @@ impl Producer {
     pub fn send(&mut self, now: Now, record: ProduceRecord) -> Result<(), SendError> {
         let result = self.enqueue(now, record);
         // The deadline omits timers up to `self.now`, so that may advance only if a pump follows.
-        if self.kicked {
+        if self.needs_pump {
             self.now = self.now.max(now.instant);
         }
         result
@@ -152,14 +152,14 @@ impl Producer {
             return Err(SendError::TooLarge { size, max });
         }
         if self.memory > 0 && self.memory.saturating_add(memory) > self.config.buffer_memory {
-            self.pressed = true;
-            self.kicked = true;
+            self.buffer_exhausted = true;
+            self.needs_pump = true;
             let record = Box::new(record);
             return Err(SendError::BufferFull { record });
         }
         self.memory = self.memory.saturating_add(memory);
         self.records += 1;
-        let undecided = Undecided {
+        let undecided = UnpartitionedRecord {
             record,
             timestamp,
             since: now.instant,
@@ -170,29 +170,29 @@ impl Producer {
             Ok(partition) => self.add(partition, &undecided),
             Err(_) => {
                 self.network.refresh.want(&topic);
-                self.kicked = true;
+                self.needs_pump = true;
                 self.undecided
                     .entry(topic)
                     .or_default()
                     .push_back(undecided);
             }
         }
-        self.kicked |= self.flushing || self.config.linger_ms == 0;
+        self.needs_pump |= self.flushing || self.config.linger_ms == 0;
         Ok(())
     }
 
     /// Sends all queued records without lingering, including those queued during the flush.
     pub fn flush(&mut self) {
         self.flushing = true;
-        self.kicked = true;
+        self.needs_pump = true;
     }
 
     /// Returns the number of records whose report has not been polled yet.
     #[must_use]
     pub fn outstanding(&self) -> u64 {
-        let told = self.reports.iter().map(|report| report.records.len());
-        let told = u64::try_from(told.sum::<usize>()).unwrap_or(u64::MAX);
-        self.records.saturating_add(told)
+        let reported = self.reports.iter().map(|report| report.records.len());
+        let reported = u64::try_from(reported.sum::<usize>()).unwrap_or(u64::MAX);
+        self.records.saturating_add(reported)
     }
 
     /// Returns the cached cluster metadata.
@@ -209,7 +209,7 @@ impl Producer {
     fn take_replies(&mut self) {
         while let Some(reply) = self.network.poll_reply() {
             match reply {
-                Reply::Answer {
+                Reply::Response {
                     peer,
                     tag: Request::Produce(batches),
                     version,
@@ -219,7 +219,7 @@ impl Producer {
                         .network
                         .decode::<ProduceRequestData>(self.now, peer, version, &frame)
                     {
-                        Some(response) => self.on_answer(batches, version, response),
+                        Some(response) => self.on_response(batches, version, response),
                         None => self.on_lost(batches, Loss::Malformed),
                     }
                 }
@@ -227,7 +227,7 @@ impl Producer {
                     tag: Request::Produce(batches),
                     loss,
                 } => self.on_lost(batches, loss),
-                Reply::Answer {
+                Reply::Response {
                     peer,
                     tag: Request::InitProducerId(sent_to),
                     version,
@@ -250,7 +250,7 @@ impl Producer {
 
     fn pump(&mut self) {
         let now = self.now;
-        self.kicked = false;
+        self.needs_pump = false;
         self.expire(now);
         self.decide_waiting();
         self.dispatch(now);
@@ -319,7 +319,7 @@ impl Producer {
         }
     }
 
-    fn add(&mut self, partition: TopicPartition, new: &Undecided) {
+    fn add(&mut self, partition: TopicPartition, new: &UnpartitionedRecord) {
         let settings = (
             self.config.batch_size,
             self.config.compression,
@@ -342,7 +342,7 @@ impl Producer {
         let Some(queue) = self.queues.get_mut(partition) else {
             return;
         };
-        self.kicked = true;
+        self.needs_pump = true;
         if let Err((_, records, memory)) = queue.seal(&mut self.next_record) {
             self.release(records.len(), memory);
             self.reports.push_back(DeliveryReport {
@@ -357,7 +357,7 @@ impl Producer {
     }
 
     /// Fails a record that was never batched.
-    fn give_up(&mut self, undecided: &Undecided, failure: Failure) {
+    fn give_up(&mut self, undecided: &UnpartitionedRecord, failure: Failure) {
         let record = &undecided.record;
         self.release(1, memory_of(record));
         let topic = &record.topic;
@@ -392,7 +392,7 @@ impl Producer {
             records: batch.records,
             outcome,
             transmissions: batch.transmissions,
-            refusals: batch.refusals,
+            refusals: batch.rejections,
             message: batch.last_message,
         });
     }
@@ -401,7 +401,7 @@ impl Producer {
         let records = u64::try_from(records).unwrap_or(u64::MAX);
         self.records = self.records.saturating_sub(records);
         self.memory = self.memory.saturating_sub(memory);
-        self.pressed = false;
+        self.buffer_exhausted = false;
     }
 }
 
@@ -423,7 +423,7 @@ impl ClientMachine for Producer {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        if self.kicked {
+        if self.needs_pump {
             return Some(self.now);
         }
         let (linger, timeout) = (self.config.linger_ms, self.config.delivery_timeout_ms);
@@ -446,7 +446,7 @@ impl ClientMachine for Producer {
 /// Returns a record's charge against `buffer.memory`. While it waits for metadata, a small record takes several times its size.
 fn memory_of(record: &ProduceRecord) -> usize {
     let headers = record.headers.len().saturating_mul(size_of::<Header>());
-    let fixed = size_of::<Undecided>().saturating_add(headers);
+    let fixed = size_of::<UnpartitionedRecord>().saturating_add(headers);
     record.size_max().saturating_add(fixed)
 }
 

@@ -32,7 +32,7 @@ pub(super) struct Sealed {
     pub(super) memory: usize,
     pub(super) created: Instant,
     pub(super) transmissions: u32,
-    pub(super) refusals: u32,
+    pub(super) rejections: u32,
     pub(super) not_before: Instant,
     pub(super) last_error: ErrorCode,
     pub(super) last_message: Option<Box<str>>,
@@ -41,7 +41,7 @@ pub(super) struct Sealed {
 impl Sealed {
     /// Returns whether the batch is certainly not in the log.
     pub(super) const fn is_unwritten(&self) -> bool {
-        self.refusals == self.transmissions
+        self.rejections == self.transmissions
     }
 
     pub(super) fn set_stamp(&mut self, stamp: Stamp) {
@@ -66,12 +66,12 @@ impl Sealed {
 
     fn halves(&self, compression: Compression, is_transactional: bool) -> Option<[Self; 2]> {
         let middle = self.records.len() / 2;
-        let unpacked = Records::open(&self.bytes, usize::MAX).ok()?;
+        let decompressed = Records::open(&self.bytes, usize::MAX).ok()?;
         let mut builders = [
             BatchBuilder::new(compression).transactional(is_transactional),
             BatchBuilder::new(compression).transactional(is_transactional),
         ];
-        for (at, record) in unpacked.iter().enumerate() {
+        for (at, record) in decompressed.iter().enumerate() {
             let record = record.ok()?;
             let headers: Vec<_> = record.headers.collect();
             let record = NewRecord {
@@ -121,7 +121,7 @@ pub(super) struct Queue {
     pub(super) ready: VecDeque<Sealed>,
     pub(super) in_flight: BTreeMap<u64, Sealed>,
     /// The error and message of the last rejected batch.
-    pub(super) refusal: Option<(ErrorCode, Option<Box<str>>)>,
+    pub(super) rejection: Option<(ErrorCode, Option<Box<str>>)>,
 }
 
 impl Queue {
@@ -206,7 +206,7 @@ impl Queue {
             memory: open.memory,
             created: open.created,
             transmissions: 0,
-            refusals: 0,
+            rejections: 0,
             not_before: Instant::ORIGIN,
             last_error: ErrorCode::None,
             last_message: None,
@@ -243,9 +243,9 @@ impl Queue {
         while self.ready.front().is_some_and(|b| b.created <= before) {
             expired.extend(self.ready.pop_front());
         }
-        if let Some((error, message)) = &self.refusal {
-            let unanswered = |batch: &&mut Sealed| !batch.last_error.is_error();
-            for batch in expired.iter_mut().filter(unanswered) {
+        if let Some((error, message)) = &self.rejection {
+            let lacks_error = |batch: &&mut Sealed| !batch.last_error.is_error();
+            for batch in expired.iter_mut().filter(lacks_error) {
                 batch.last_error = *error;
                 batch.last_message.clone_from(message);
             }

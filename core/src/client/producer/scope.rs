@@ -66,7 +66,7 @@ impl Producer {
         if let Some(scope) = &mut self.scope {
             scope.added.extend(partitions);
         }
-        self.kicked = true;
+        self.needs_pump = true;
     }
 
     /// Reports every outstanding record, including those in flight.

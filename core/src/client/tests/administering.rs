@@ -1,24 +1,24 @@
 //! The admin client's routing, retries and results.
 
 use super::{
-    broker::{Cast, Mishap, topic_partition},
+    broker::{InjectedFault, MockCluster, topic_partition},
     world::World,
 };
 use crate::{
     client::{
-        Admin, AdminAnswer, AdminCall, AdminError, ClientConfig, ConfigResource, NewTopic,
+        Admin, AdminCall, AdminError, AdminResult, ClientConfig, ConfigResource, NewTopic,
         OffsetSpec,
     },
     ids::{NodeId, TopicName},
     protocol::{ApiKey, ErrorCode},
 };
 
-fn world(cast: Cast) -> World<Admin> {
-    let client = ClientConfig::new(cast.bootstrap(), "test", 1);
-    World::new(Admin::new(client, Admin::DEFAULT_API_TIMEOUT_MS), cast)
+fn world(mock: MockCluster) -> World<Admin> {
+    let client = ClientConfig::new(mock.bootstrap(), "test", 1);
+    World::new(Admin::new(client, Admin::DEFAULT_API_TIMEOUT_MS), mock)
 }
 
-fn answer(world: &mut World<Admin>, call: AdminCall) -> AdminAnswer {
+fn call_result(world: &mut World<Admin>, call: AdminCall) -> AdminResult {
     let now = world.now();
     let id = world.machine.call(now, call);
     world.run_for(5_000);
@@ -42,9 +42,9 @@ fn create(name: &str) -> AdminCall {
 }
 
 #[test]
-fn created_topic_is_told_with_its_numbers() {
-    let mut world = world(Cast::new(&[1], 1));
-    let AdminAnswer::Created(topics) = answer(&mut world, create("new")) else {
+fn created_topic_reports_its_metadata() {
+    let mut world = world(MockCluster::new(&[1], 1));
+    let AdminResult::Created(topics) = call_result(&mut world, create("new")) else {
         panic!("unexpected response");
     };
     let created = topics[&TopicName::new("new")].as_ref().unwrap();
@@ -52,39 +52,39 @@ fn created_topic_is_told_with_its_numbers() {
 }
 
 #[test]
-fn not_controller_is_asked_elsewhere_and_an_answer_is_told() {
-    let mut cast = Cast::new(&[1, 2], 1);
+fn not_controller_is_retried_and_a_final_error_is_reported() {
+    let mut mock = MockCluster::new(&[1, 2], 1);
     for error in [ErrorCode::NotController, ErrorCode::TopicAlreadyExists] {
-        let mishap = (ApiKey::CreateTopics, Mishap::Refuse(error));
-        cast.mishaps.push_back(mishap);
+        let fault = (ApiKey::CreateTopics, InjectedFault::Reject(error));
+        mock.faults.push_back(fault);
     }
-    let mut world = world(cast);
-    let AdminAnswer::Created(topics) = answer(&mut world, create("t")) else {
+    let mut world = world(mock);
+    let AdminResult::Created(topics) = call_result(&mut world, create("t")) else {
         panic!("unexpected response");
     };
     let error = topics[&TopicName::new("t")].as_ref().unwrap_err();
     assert_eq!(error.code, ErrorCode::TopicAlreadyExists);
-    assert_eq!(world.cast.asked(ApiKey::CreateTopics), 2);
-    let asked = world.cast.requests.iter().rev();
-    let mut asked = asked.filter(|(_, r)| r.header.api == ApiKey::CreateTopics);
-    assert_eq!(asked.next().unwrap().0, NodeId(1), "the controller");
+    assert_eq!(world.mock.requested(ApiKey::CreateTopics), 2);
+    let requested = world.mock.requests.iter().rev();
+    let mut requested = requested.filter(|(_, r)| r.header.api == ApiKey::CreateTopics);
+    assert_eq!(requested.next().unwrap().0, NodeId(1), "the controller");
 }
 
 #[test]
-fn repeated_order_says_that_it_may_have_been_carried_out_before() {
-    let mut cast = Cast::new(&[1], 1);
-    cast.mishaps
-        .push_back((ApiKey::DeleteTopics, Mishap::DoAndHangUp));
-    let missing = Mishap::Refuse(ErrorCode::UnknownTopicOrPartition);
-    cast.mishaps.push_back((ApiKey::DeleteTopics, missing));
-    let mut world = world(cast);
+fn retried_mutation_reports_that_it_may_have_been_applied() {
+    let mut mock = MockCluster::new(&[1], 1);
+    mock.faults
+        .push_back((ApiKey::DeleteTopics, InjectedFault::DoAndHangUp));
+    let missing = InjectedFault::Reject(ErrorCode::UnknownTopicOrPartition);
+    mock.faults.push_back((ApiKey::DeleteTopics, missing));
+    let mut world = world(mock);
     let now = world.now();
     let topics = vec![TopicName::new("t")];
     world.machine.call(now, AdminCall::DeleteTopics { topics });
     world.run_for(5_000);
     let event = world.events.pop().unwrap();
     assert_eq!(event.repeats, 1);
-    let Ok(AdminAnswer::Deleted(topics)) = event.result else {
+    let Ok(AdminResult::Deleted(topics)) = event.result else {
         panic!("unexpected response");
     };
     let error = topics[&TopicName::new("t")].as_ref().unwrap_err();
@@ -92,15 +92,15 @@ fn repeated_order_says_that_it_may_have_been_carried_out_before() {
 }
 
 #[test]
-fn offsets_are_asked_of_each_leader_and_put_together() {
-    let mut cast = Cast::new(&[1, 2, 3], 6);
-    for (partition, log) in &mut cast.logs {
+fn offsets_from_each_leader_are_merged() {
+    let mut mock = MockCluster::new(&[1, 2, 3], 6);
+    for (partition, log) in &mut mock.logs {
         log.start = i64::from(partition.partition) * 10;
         log.end = 100;
     }
-    let refusal = Mishap::Refuse(ErrorCode::NotLeaderOrFollower);
-    cast.mishaps.push_back((ApiKey::ListOffsets, refusal));
-    let mut world = world(cast);
+    let rejection = InjectedFault::Reject(ErrorCode::NotLeaderOrFollower);
+    mock.faults.push_back((ApiKey::ListOffsets, rejection));
+    let mut world = world(mock);
     let specs = (0..6).map(|at| {
         let spec = if at < 5 {
             OffsetSpec::Earliest
@@ -110,28 +110,29 @@ fn offsets_are_asked_of_each_leader_and_put_together() {
         (topic_partition("t", at), spec)
     });
     let specs = specs.collect();
-    let AdminAnswer::Offsets(offsets) = answer(&mut world, AdminCall::ListOffsets { specs }) else {
+    let AdminResult::Offsets(offsets) = call_result(&mut world, AdminCall::ListOffsets { specs })
+    else {
         panic!("unexpected response");
     };
     let offsets: Vec<_> = offsets.values().map(|listed| listed.offset).collect();
     assert_eq!(offsets, [0, 10, 20, 30, 40, 100]);
     assert_eq!(
-        world.cast.asked(ApiKey::ListOffsets),
+        world.mock.requested(ApiKey::ListOffsets),
         4,
         "one of three again"
     );
 }
 
 #[test]
-fn settings_of_a_broker_are_asked_of_that_broker() {
-    let mut world = world(Cast::new(&[1, 2], 1));
+fn broker_configs_are_requested_from_that_broker() {
+    let mut world = world(MockCluster::new(&[1, 2], 1));
     let resources = vec![
         ConfigResource::Broker(NodeId(1)),
         ConfigResource::Broker(NodeId(2)),
         ConfigResource::Topic(TopicName::new("t")),
     ];
     let call = AdminCall::DescribeConfigs { resources };
-    let AdminAnswer::Configs(configs) = answer(&mut world, call) else {
+    let AdminResult::Configs(configs) = call_result(&mut world, call) else {
         panic!("unexpected response");
     };
     assert_eq!(configs.len(), 3);
@@ -143,57 +144,60 @@ fn settings_of_a_broker_are_asked_of_that_broker() {
 }
 
 #[test]
-fn question_that_a_broker_does_not_answer_goes_to_another_one() {
+fn read_is_hedged_when_a_broker_is_unresponsive() {
     for seed in 0..5 {
-        let mut cast = Cast::new(&[1, 2], 1);
-        let silence = (ApiKey::DescribeConfigs, Mishap::DoSilently);
-        cast.mishaps.push_back(silence);
-        let client = ClientConfig::new(cast.bootstrap(), "test", seed);
-        let mut world = World::new(Admin::new(client, 2_000), cast);
+        let mut mock = MockCluster::new(&[1, 2], 1);
+        let silence = (ApiKey::DescribeConfigs, InjectedFault::DoSilently);
+        mock.faults.push_back(silence);
+        let client = ClientConfig::new(mock.bootstrap(), "test", seed);
+        let mut world = World::new(Admin::new(client, 2_000), mock);
         let resources = vec![ConfigResource::Topic(TopicName::new("t"))];
         let call = AdminCall::DescribeConfigs { resources };
-        assert!(matches!(answer(&mut world, call), AdminAnswer::Configs(_)));
-        let asked = world.cast.requests.iter();
-        let asked = asked.filter(|(_, r)| r.header.api == ApiKey::DescribeConfigs);
-        let asked: Vec<_> = asked.map(|(node, _)| node.0).collect();
-        assert!(asked == [1, 2] || asked == [2, 1], "{asked:?}");
+        assert!(matches!(
+            call_result(&mut world, call),
+            AdminResult::Configs(_)
+        ));
+        let requested = world.mock.requests.iter();
+        let requested = requested.filter(|(_, r)| r.header.api == ApiKey::DescribeConfigs);
+        let requested: Vec<_> = requested.map(|(node, _)| node.0).collect();
+        assert!(requested == [1, 2] || requested == [2, 1], "{requested:?}");
     }
 }
 
 #[test]
-fn order_that_is_not_answered_is_not_given_twice() {
-    let mut cast = Cast::new(&[1, 2], 1);
-    cast.mishaps
-        .push_back((ApiKey::CreateTopics, Mishap::DoSilently));
-    let client = ClientConfig::new(cast.bootstrap(), "test", 1);
-    let mut world = World::new(Admin::new(client, 10_000), cast);
+fn mutation_is_not_hedged() {
+    let mut mock = MockCluster::new(&[1, 2], 1);
+    mock.faults
+        .push_back((ApiKey::CreateTopics, InjectedFault::DoSilently));
+    let client = ClientConfig::new(mock.bootstrap(), "test", 1);
+    let mut world = World::new(Admin::new(client, 10_000), mock);
     let now = world.now();
     world.machine.call(now, create("new"));
     world.run_for(11_000);
     let result = world.events.pop().unwrap().result;
     assert_eq!(result, Err(AdminError::Unanswered));
-    assert_eq!(world.cast.asked(ApiKey::CreateTopics), 1);
+    assert_eq!(world.mock.requested(ApiKey::CreateTopics), 1);
 }
 
 #[test]
-fn order_goes_to_another_broker_when_the_controller_cannot_be_reached() {
-    let mut cast = Cast::new(&[1, 2], 1);
-    cast.silent = vec![1];
+fn mutation_goes_to_another_broker_when_the_controller_is_unreachable() {
+    let mut mock = MockCluster::new(&[1, 2], 1);
+    mock.silent = vec![1];
     // The client looks for the controller only after NOT_CONTROLLER.
-    let refusal = Mishap::Refuse(ErrorCode::NotController);
-    cast.mishaps.push_back((ApiKey::CreateTopics, refusal));
-    let mut world = world(cast);
-    let created = answer(&mut world, create("new"));
-    assert!(matches!(created, AdminAnswer::Created(_)));
-    assert_eq!(world.cast.asked(ApiKey::CreateTopics), 2);
+    let rejection = InjectedFault::Reject(ErrorCode::NotController);
+    mock.faults.push_back((ApiKey::CreateTopics, rejection));
+    let mut world = world(mock);
+    let created = call_result(&mut world, create("new"));
+    assert!(matches!(created, AdminResult::Created(_)));
+    assert_eq!(world.mock.requested(ApiKey::CreateTopics), 2);
 }
 
 #[test]
 fn topics_are_described_with_their_errors_and_never_created() {
-    let mut world = world(Cast::new(&[1], 2));
+    let mut world = world(MockCluster::new(&[1], 2));
     let topics = Some(vec![TopicName::new("t"), TopicName::new("nowhere")]);
     let call = AdminCall::DescribeTopics { topics };
-    let AdminAnswer::Cluster(cluster) = answer(&mut world, call) else {
+    let AdminResult::Cluster(cluster) = call_result(&mut world, call) else {
         panic!("unexpected response");
     };
     let known = cluster.topic(&TopicName::new("t")).unwrap();
@@ -204,9 +208,9 @@ fn topics_are_described_with_their_errors_and_never_created() {
 
 #[test]
 fn what_an_old_broker_cannot_do_is_named() {
-    let mut cast = Cast::new(&[1], 1);
-    cast.caps.insert(ApiKey::CreateTopics.key(), 3);
-    let mut world = world(cast);
+    let mut mock = MockCluster::new(&[1], 1);
+    mock.caps.insert(ApiKey::CreateTopics.key(), 3);
+    let mut world = world(mock);
     let now = world.now();
     world.machine.call(now, create("new"));
     world.run_for(1_000);
@@ -217,9 +221,9 @@ fn what_an_old_broker_cannot_do_is_named() {
 
 #[test]
 fn call_ends_after_its_time() {
-    let mut cast = Cast::new(&[1], 1);
-    cast.down.push(1);
-    let mut world = world(cast);
+    let mut mock = MockCluster::new(&[1], 1);
+    mock.down.push(1);
+    let mut world = world(mock);
     let now = world.now();
     world.machine.call(now, create("new"));
     world.run_for(59_000);

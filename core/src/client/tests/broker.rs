@@ -11,9 +11,9 @@ use crate::{
     ids::{Epoch, NodeId, Offset, TopicName, TopicPartition, Uuid},
     protocol::{
         ApiKey, DecodeLimits, ErrorCode, FetchPartitionResponse, FetchRecords, FetchRequest,
-        FetchResponse, FetchTopicResponse, Few, FramePart, KafkaString, Listener,
+        FetchResponse, FetchTopicResponse, FramePart, KafkaString, Listener,
         ProducePartitionResponse, ProduceRequest, ProduceResponse, ProduceTopicResponse, Request,
-        RequestBody, ResponseBody, api_versions, decode_request, encode_fetch_response,
+        RequestBody, ResponseBody, SmallArray, api_versions, decode_request, encode_fetch_response,
         encode_response,
         messages::{
             ApiVersionsResponseData, CreatableTopicResult, CreateTopicsRequestData,
@@ -29,15 +29,15 @@ use crate::{
 };
 
 pub(super) enum Reaction {
-    Answer { after_ms: u64, bytes: Bytes },
+    Respond { after_ms: u64, bytes: Bytes },
     Hangup,
 }
 
 /// The fault to inject into the next request of an API.
 #[derive(Clone, Debug)]
-pub(super) enum Mishap {
+pub(super) enum InjectedFault {
     /// Returns this error for each partition, without applying the request.
-    Refuse(ErrorCode),
+    Reject(ErrorCode),
     /// Applies the request, then disconnects.
     DoAndHangUp,
     /// Disconnects without applying the request.
@@ -134,7 +134,7 @@ impl Log {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Cast {
+pub(super) struct MockCluster {
     pub(super) brokers: BTreeMap<NodeId, Address>,
     pub(super) down: Vec<i32>,
     /// Brokers that accept connections and ignore requests.
@@ -149,7 +149,7 @@ pub(super) struct Cast {
     /// How often the topics were recreated.
     pub(super) recreated: u8,
     pub(super) logs: BTreeMap<TopicPartition, Log>,
-    pub(super) mishaps: VecDeque<(ApiKey, Mishap)>,
+    pub(super) faults: VecDeque<(ApiKey, InjectedFault)>,
     pub(super) requests: Vec<(NodeId, Request)>,
     /// The newest version of ApiVersions that is understood.
     pub(super) api_versions_max: i16,
@@ -164,16 +164,16 @@ pub(super) fn topic_partition(topic: &str, partition: i32) -> TopicPartition {
     }
 }
 
-impl Cast {
+impl MockCluster {
     /// Brokers with these ids, and a topic `t` whose partitions they lead in turn.
     pub(super) fn new(ids: &[i32], partitions: i32) -> Self {
-        let mut cast = Self {
+        let mut mock = Self {
             api_versions_max: 4,
             ..Self::default()
         };
         for id in ids {
             let port = 9_000 + u16::try_from(*id).unwrap();
-            cast.brokers.insert(NodeId(*id), Address::new("b", port));
+            mock.brokers.insert(NodeId(*id), Address::new("b", port));
         }
         for partition in 0..partitions {
             let leader = ids[usize::try_from(partition).unwrap() % ids.len()];
@@ -182,9 +182,9 @@ impl Cast {
                 epoch: 3,
                 ..Log::default()
             };
-            cast.logs.insert(topic_partition("t", partition), log);
+            mock.logs.insert(topic_partition("t", partition), log);
         }
-        cast
+        mock
     }
 
     pub(super) fn bootstrap(&self) -> Vec<Address> {
@@ -198,7 +198,7 @@ impl Cast {
             .filter(|id| !self.down.contains(&id.0))
     }
 
-    pub(super) fn asked(&self, api: ApiKey) -> usize {
+    pub(super) fn requested(&self, api: ApiKey) -> usize {
         let requests = self.requests.iter();
         requests.filter(|(_, r)| r.header.api == api).count()
     }
@@ -215,73 +215,73 @@ impl Cast {
         if self.silent.contains(&node.0) {
             return VecDeque::new();
         }
-        let answer = |bytes: Bytes| VecDeque::from([Reaction::Answer { after_ms: 0, bytes }]);
+        let respond = |bytes: Bytes| VecDeque::from([Reaction::Respond { after_ms: 0, bytes }]);
         let version = i16::from_be_bytes(*frame[2..].first_chunk().unwrap());
         let id = i32::from_be_bytes(*frame[4..].first_chunk().unwrap());
         if frame.starts_with(&ApiKey::ApiVersions.key().to_be_bytes())
             && version > self.api_versions_max
         {
-            return answer(unsupported_api_versions_response(id).slice(4..));
+            return respond(unsupported_api_versions_response(id).slice(4..));
         }
         let request = decode_request(frame, &DecodeLimits::new(Listener::Broker)).unwrap();
         self.requests.push((node, request.clone()));
         let api = request.header.api;
-        let due = self.mishaps.front().is_some_and(|(of, _)| *of == api);
-        let mishap = due.then(|| self.mishaps.pop_front().unwrap().1);
-        let refusal = match mishap {
-            Some(Mishap::HangUp) => return VecDeque::from([Reaction::Hangup]),
-            Some(Mishap::Garbage(bytes)) => {
+        let due = self.faults.front().is_some_and(|(of, _)| *of == api);
+        let fault = due.then(|| self.faults.pop_front().unwrap().1);
+        let rejection = match fault {
+            Some(InjectedFault::HangUp) => return VecDeque::from([Reaction::Hangup]),
+            Some(InjectedFault::Garbage(bytes)) => {
                 let mut frame = id.to_be_bytes().to_vec();
                 frame.extend_from_slice(&bytes);
-                return answer(frame.into());
+                return respond(frame.into());
             }
-            Some(Mishap::Refuse(error)) => error,
+            Some(InjectedFault::Reject(error)) => error,
             _ => ErrorCode::None,
         };
         let acks_none = matches!(&request.body, RequestBody::Produce(body) if body.acks == 0);
-        let (after_ms, bytes) = self.answer(node, &request, refusal);
-        match mishap {
-            Some(Mishap::DoAndHangUp) => VecDeque::from([Reaction::Hangup]),
-            Some(Mishap::DoSilently) => VecDeque::new(),
-            Some(Mishap::DoSlowly(after_ms)) => VecDeque::from([Reaction::Answer {
+        let (after_ms, bytes) = self.respond(node, &request, rejection);
+        match fault {
+            Some(InjectedFault::DoAndHangUp) => VecDeque::from([Reaction::Hangup]),
+            Some(InjectedFault::DoSilently) => VecDeque::new(),
+            Some(InjectedFault::DoSlowly(after_ms)) => VecDeque::from([Reaction::Respond {
                 after_ms,
                 bytes: bytes.slice(4..),
             }]),
             _ if acks_none => VecDeque::new(),
-            _ => VecDeque::from([Reaction::Answer {
+            _ => VecDeque::from([Reaction::Respond {
                 after_ms,
                 bytes: bytes.slice(4..),
             }]),
         }
     }
 
-    fn answer(&mut self, node: NodeId, request: &Request, refusal: ErrorCode) -> (u64, Bytes) {
+    fn respond(&mut self, node: NodeId, request: &Request, rejection: ErrorCode) -> (u64, Bytes) {
         let (version, id) = (request.header.version, request.header.correlation_id);
         let body: ResponseBody = match &request.body {
-            RequestBody::ApiVersions(_) => self.versions(refusal).into(),
+            RequestBody::ApiVersions(_) => self.versions(rejection).into(),
             RequestBody::Metadata(_) if self.stale.contains_key(&node) => {
                 self.stale[&node].clone().into()
             }
             RequestBody::Metadata(body) => self.metadata(body).into(),
-            RequestBody::ListOffsets(body) => self.offsets(node, body, refusal).into(),
-            RequestBody::Produce(body) => self.produce(node, body, refusal).into(),
-            RequestBody::CreateTopics(body) => create_topics(body, refusal).into(),
-            RequestBody::DeleteTopics(body) => delete_topics(body, refusal).into(),
+            RequestBody::ListOffsets(body) => self.offsets(node, body, rejection).into(),
+            RequestBody::Produce(body) => self.produce(node, body, rejection).into(),
+            RequestBody::CreateTopics(body) => create_topics(body, rejection).into(),
+            RequestBody::DeleteTopics(body) => delete_topics(body, rejection).into(),
             RequestBody::DescribeConfigs(body) => describe_configs(node, body).into(),
-            RequestBody::Fetch(body) => return self.fetch(node, (version, id), body, refusal),
+            RequestBody::Fetch(body) => return self.fetch(node, (version, id), body, rejection),
             RequestBody::InitProducerId(_) => InitProducerIdResponseData {
-                error_code: refusal.code(),
+                error_code: rejection.code(),
                 producer_id: id.into(),
                 producer_epoch: self.producer_epoch,
                 ..Default::default()
             }
             .into(),
-            other => self.group.respond(node, other, refusal),
+            other => self.group.respond(node, other, rejection),
         };
         (0, encode_response(version, id, body).unwrap())
     }
 
-    fn versions(&self, refusal: ErrorCode) -> ApiVersionsResponseData {
+    fn versions(&self, rejection: ErrorCode) -> ApiVersionsResponseData {
         let mut api_keys = api_versions(Listener::Broker);
         for line in &mut api_keys {
             if let Some(cap) = self.caps.get(&line.api_key) {
@@ -289,7 +289,7 @@ impl Cast {
             }
         }
         ApiVersionsResponseData {
-            error_code: refusal.code(),
+            error_code: rejection.code(),
             api_keys,
             ..Default::default()
         }
@@ -364,24 +364,24 @@ impl Cast {
         &self,
         node: NodeId,
         body: &ListOffsetsRequestData,
-        refusal: ErrorCode,
+        rejection: ErrorCode,
     ) -> ListOffsetsResponseData {
         let topics = body.topics.iter().map(|topic| {
-            let partitions = topic.partitions.iter().map(|asked| {
-                let of = topic_partition(topic.name.as_str(), asked.partition_index);
-                let error = match refusal {
+            let partitions = topic.partitions.iter().map(|requested| {
+                let of = topic_partition(topic.name.as_str(), requested.partition_index);
+                let error = match rejection {
                     ErrorCode::None => self.led_by(node, &of),
-                    refusal => refusal,
+                    rejection => rejection,
                 };
                 let log = self.logs.get(&of).cloned().unwrap_or_default();
-                let offset = match asked.timestamp {
+                let offset = match requested.timestamp {
                     _ if error.is_error() => -1,
                     -2 => log.start,
                     -1 => log.end,
                     at => log.by_time(at).unwrap_or(-1),
                 };
                 ListOffsetsPartitionResponse {
-                    partition_index: asked.partition_index,
+                    partition_index: requested.partition_index,
                     error_code: error.code(),
                     offset,
                     ..Default::default()
@@ -403,20 +403,22 @@ impl Cast {
         &mut self,
         node: NodeId,
         body: &ProduceRequest,
-        refusal: ErrorCode,
+        rejection: ErrorCode,
     ) -> ProduceResponse {
         let mut topics = Vec::new();
         for topic in &body.topics {
             let name = self.name(&topic.name, topic.topic_id.into());
             let mut partitions = Vec::new();
-            for asked in &topic.partitions {
-                let of = topic_partition(name.as_str(), asked.index);
-                let error = match refusal {
+            for requested in &topic.partitions {
+                let of = topic_partition(name.as_str(), requested.index);
+                let error = match rejection {
                     ErrorCode::None => self.led_by(node, &of),
-                    refusal => refusal,
+                    rejection => rejection,
                 };
                 let appended = match self.logs.get_mut(&of) {
-                    Some(log) if !error.is_error() => log.produce(asked.records.as_ref().unwrap()),
+                    Some(log) if !error.is_error() => {
+                        log.produce(requested.records.as_ref().unwrap())
+                    }
                     _ => Err(error),
                 };
                 let ((base_offset, log_append_time_ms), error) = (
@@ -424,7 +426,7 @@ impl Cast {
                     appended.err().unwrap_or_default(),
                 );
                 partitions.push(ProducePartitionResponse {
-                    index: asked.index,
+                    index: requested.index,
                     error_code: error,
                     error_message: error
                         .is_error()
@@ -451,7 +453,7 @@ impl Cast {
         node: NodeId,
         (version, id): (i16, i32),
         body: &FetchRequest,
-        refusal: ErrorCode,
+        rejection: ErrorCode,
     ) -> (u64, Bytes) {
         let mut slots: Vec<Bytes> = Vec::new();
         let mut wait = true;
@@ -459,12 +461,12 @@ impl Cast {
         for topic in &body.topics {
             let name = self.name(&topic.topic, topic.topic_id.into());
             let mut partitions = Vec::new();
-            for asked in &topic.partitions {
-                let of = topic_partition(name.as_str(), asked.partition);
+            for requested in &topic.partitions {
+                let of = topic_partition(name.as_str(), requested.partition);
                 let log = self.logs.get(&of).cloned().unwrap_or_default();
-                let error = match (refusal, self.led_by(node, &of)) {
+                let error = match (rejection, self.led_by(node, &of)) {
                     (ErrorCode::None, ErrorCode::None) => {
-                        if (log.start..=log.end).contains(&asked.fetch_offset) {
+                        if (log.start..=log.end).contains(&requested.fetch_offset) {
                             ErrorCode::None
                         } else {
                             ErrorCode::OffsetOutOfRange
@@ -472,9 +474,9 @@ impl Cast {
                     }
                     (ErrorCode::None, error) | (error, _) => error,
                 };
-                let max = usize::try_from(asked.partition_max_bytes).unwrap();
+                let max = usize::try_from(requested.partition_max_bytes).unwrap();
                 let bytes = match error {
-                    ErrorCode::None => log.read(asked.fetch_offset, max),
+                    ErrorCode::None => log.read(requested.fetch_offset, max),
                     _ => Bytes::new(),
                 };
                 wait &= bytes.is_empty() && !error.is_error();
@@ -485,7 +487,7 @@ impl Cast {
                 slots.push(bytes);
                 let known = |offset| if error.is_error() { -1 } else { offset };
                 partitions.push(FetchPartitionResponse {
-                    partition_index: asked.partition,
+                    partition_index: requested.partition,
                     error_code: error,
                     high_watermark: known(log.end),
                     last_stable_offset: known(log.end),
@@ -500,12 +502,12 @@ impl Cast {
                 partitions: partitions.into_iter().collect(),
             });
         }
-        let topics: Few<FetchTopicResponse> = topics.into_iter().collect();
-        let answer = FetchResponse {
+        let topics: SmallArray<FetchTopicResponse> = topics.into_iter().collect();
+        let respond = FetchResponse {
             topics,
             ..Default::default()
         };
-        let frame = encode_fetch_response(version, id, &answer).unwrap();
+        let frame = encode_fetch_response(version, id, &respond).unwrap();
         let mut bytes = Vec::new();
         for part in frame.parts {
             match part {
@@ -524,10 +526,10 @@ impl Cast {
     }
 }
 
-fn create_topics(body: &CreateTopicsRequestData, refusal: ErrorCode) -> CreateTopicsResponseData {
+fn create_topics(body: &CreateTopicsRequestData, rejection: ErrorCode) -> CreateTopicsResponseData {
     let topics = body.topics.iter().map(|topic| CreatableTopicResult {
         name: topic.name.clone(),
-        error_code: refusal.code(),
+        error_code: rejection.code(),
         num_partitions: topic.num_partitions,
         replication_factor: topic.replication_factor,
         ..Default::default()
@@ -538,12 +540,12 @@ fn create_topics(body: &CreateTopicsRequestData, refusal: ErrorCode) -> CreateTo
     }
 }
 
-fn delete_topics(body: &DeleteTopicsRequestData, refusal: ErrorCode) -> DeleteTopicsResponseData {
+fn delete_topics(body: &DeleteTopicsRequestData, rejection: ErrorCode) -> DeleteTopicsResponseData {
     let by_state = body.topics.iter().map(|topic| topic.name.clone());
     let names = by_state.chain(body.topic_names.iter().cloned().map(Some));
     let responses = names.map(|name| DeletableTopicResult {
         name,
-        error_code: refusal.code(),
+        error_code: rejection.code(),
         ..Default::default()
     });
     DeleteTopicsResponseData {

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::{
-    broker::{Cast, Mishap, topic_partition},
+    broker::{InjectedFault, MockCluster, topic_partition},
     world::World,
 };
 use crate::{
@@ -14,44 +14,48 @@ use crate::{
     protocol::{ApiKey, ErrorCode},
 };
 
-fn reading(cast: Cast) -> World<Consumer> {
-    let config = ClientConfig::new(cast.bootstrap(), "test", 1);
+fn reading(mock: MockCluster) -> World<Consumer> {
+    let config = ClientConfig::new(mock.bootstrap(), "test", 1);
     let mut consumer = Consumer::new(config, ConsumerConfig::default());
     consumer.assign(topic_partition("t", 0), StartAt::Offset(0));
-    World::new(consumer, cast)
+    World::new(consumer, mock)
 }
 
 #[test]
 fn connection_to_the_bootstrap_address_becomes_the_brokers_own() {
-    let mut world = reading(Cast::new(&[1], 1));
+    let mut world = reading(MockCluster::new(&[1], 1));
     world.run_for(2_000);
     assert_eq!(world.connects.len(), 1);
-    assert!(world.cast.asked(ApiKey::Fetch) >= 2);
+    assert!(world.mock.requested(ApiKey::Fetch) >= 2);
 }
 
 #[test]
-fn older_broker_is_asked_for_versions_in_its_own_version() {
-    for (theirs, asked) in [(3, 1), (0, 1), (4, 1)] {
-        let mut cast = Cast::new(&[1], 1);
-        cast.api_versions_max = theirs;
-        cast.caps.insert(ApiKey::ApiVersions.key(), theirs);
-        let mut world = reading(cast);
+fn api_versions_falls_back_to_an_older_brokers_version() {
+    for (theirs, requested) in [(3, 1), (0, 1), (4, 1)] {
+        let mut mock = MockCluster::new(&[1], 1);
+        mock.api_versions_max = theirs;
+        mock.caps.insert(ApiKey::ApiVersions.key(), theirs);
+        let mut world = reading(mock);
         world.run_for(200);
-        assert_eq!(world.cast.asked(ApiKey::ApiVersions), asked);
-        assert_eq!(world.cast.asked(ApiKey::Fetch), 1, "broker speaks {theirs}");
+        assert_eq!(world.mock.requested(ApiKey::ApiVersions), requested);
+        assert_eq!(
+            world.mock.requested(ApiKey::Fetch),
+            1,
+            "broker speaks {theirs}"
+        );
         assert_eq!(world.connects.len(), 1);
     }
 }
 
 #[test]
 fn each_api_is_spoken_in_the_newest_version_of_both_sides() {
-    let mut cast = Cast::new(&[1], 1);
-    cast.caps.insert(ApiKey::Fetch.key(), 11);
-    cast.caps.insert(ApiKey::Metadata.key(), 4);
-    let mut world = reading(cast);
+    let mut mock = MockCluster::new(&[1], 1);
+    mock.caps.insert(ApiKey::Fetch.key(), 11);
+    mock.caps.insert(ApiKey::Metadata.key(), 4);
+    let mut world = reading(mock);
     world.run_for(200);
     let version = |api: ApiKey| {
-        let mut requests = world.cast.requests.iter();
+        let mut requests = world.mock.requests.iter();
         let found = requests.find(|(_, request)| request.header.api == api);
         found.map(|(_, request)| request.header.version)
     };
@@ -61,9 +65,9 @@ fn each_api_is_spoken_in_the_newest_version_of_both_sides() {
 
 #[test]
 fn attempts_to_connect_become_rarer_up_to_a_second() {
-    let mut cast = Cast::new(&[1], 1);
-    cast.down.push(1);
-    let mut world = reading(cast);
+    let mut mock = MockCluster::new(&[1], 1);
+    mock.down.push(1);
+    let mut world = reading(mock);
     world.run_for(20_000);
     let count = world.connects.len();
     assert!((18..40).contains(&count), "{count} attempts in 20 s");
@@ -74,60 +78,61 @@ fn attempts_to_connect_become_rarer_up_to_a_second() {
 
 #[test]
 fn client_comes_back_by_the_bootstrap_list_when_every_known_broker_is_gone() {
-    let mut world = reading(Cast::new(&[1], 1));
+    let mut world = reading(MockCluster::new(&[1], 1));
     world.run_for(300);
     // The broker moves; only the bootstrap address still leads there.
     let moved = Address::new("moved", 9_999);
-    world.cast.brokers.insert(NodeId(1), moved);
-    world.cut(1);
+    world.mock.brokers.insert(NodeId(1), moved);
+    world.disconnect(1);
     world.run_for(50);
-    assert_eq!(world.cast.listening(&Address::new("b", 9_001)), None);
+    assert_eq!(world.mock.listening(&Address::new("b", 9_001)), None);
     world
-        .cast
+        .mock
         .brokers
         .insert(NodeId(1), Address::new("b", 9_001));
     world.run_for(3_000);
-    let before = world.cast.asked(ApiKey::Fetch);
+    let before = world.mock.requested(ApiKey::Fetch);
     world.run_for(3_000);
-    assert!(world.cast.asked(ApiKey::Fetch) > before);
+    assert!(world.mock.requested(ApiKey::Fetch) > before);
 }
 
 #[test]
 fn silent_broker_is_disconnected_after_the_request_timeout() {
-    let mut cast = Cast::new(&[1], 1);
-    cast.mishaps.push_back((ApiKey::Fetch, Mishap::DoSilently));
-    let mut world = reading(cast);
+    let mut mock = MockCluster::new(&[1], 1);
+    mock.faults
+        .push_back((ApiKey::Fetch, InjectedFault::DoSilently));
+    let mut world = reading(mock);
     world.run_for(29_000);
-    assert_eq!(world.cast.asked(ApiKey::Fetch), 1);
+    assert_eq!(world.mock.requested(ApiKey::Fetch), 1);
     world.run_for(3_000);
-    assert!(world.cast.asked(ApiKey::Fetch) > 1);
+    assert!(world.mock.requested(ApiKey::Fetch) > 1);
     assert_eq!(world.connects.len(), 2);
 }
 
 #[test]
-fn silent_address_is_not_waited_for_while_others_may_answer() {
+fn unresponsive_address_does_not_delay_the_others() {
     for seed in 0..10 {
-        let mut cast = Cast::new(&[1, 2, 3], 1);
-        cast.silent = vec![2, 3];
-        let config = ClientConfig::new(cast.bootstrap(), "test", seed);
+        let mut mock = MockCluster::new(&[1, 2, 3], 1);
+        mock.silent = vec![2, 3];
+        let config = ClientConfig::new(mock.bootstrap(), "test", seed);
         let mut consumer = Consumer::new(config, ConsumerConfig::default());
         consumer.assign(topic_partition("t", 0), StartAt::Offset(0));
-        let mut world = World::new(consumer, cast);
+        let mut world = World::new(consumer, mock);
         world.run_for(2_100);
-        assert!(world.cast.asked(ApiKey::Fetch) > 0, "seed {seed}");
+        assert!(world.mock.requested(ApiKey::Fetch) > 0, "seed {seed}");
         assert!(world.connects.len() <= 3, "one after the other");
     }
 }
 
 #[test]
-fn metadata_comes_from_another_broker_when_the_one_that_was_asked_is_silent() {
-    let cast = Cast::new(&[1, 2], 1);
-    let config = ClientConfig::new(vec![cast.brokers[&NodeId(1)].clone()], "test", 1);
+fn metadata_request_is_hedged_when_a_broker_is_unresponsive() {
+    let mock = MockCluster::new(&[1, 2], 1);
+    let config = ClientConfig::new(vec![mock.brokers[&NodeId(1)].clone()], "test", 1);
     let mut consumer = Consumer::new(config, ConsumerConfig::default());
     consumer.assign(topic_partition("t", 0), StartAt::Offset(0));
-    let mut world = World::new(consumer, cast);
+    let mut world = World::new(consumer, mock);
     world.run_for(300);
-    world.cast.silent = vec![1];
+    world.mock.silent = vec![1];
     let other = TopicName::new("other");
     world.machine.want_topic(&other);
     world.run_for(900);
@@ -137,7 +142,7 @@ fn metadata_comes_from_another_broker_when_the_one_that_was_asked_is_silent() {
 }
 
 #[test]
-fn answer_that_cannot_be_read_ends_the_connection_and_not_the_client() {
+fn response_that_cannot_be_read_ends_the_connection_and_not_the_client() {
     for api in [ApiKey::ApiVersions, ApiKey::Metadata, ApiKey::Fetch] {
         let garbage = [
             Bytes::new(),
@@ -145,18 +150,21 @@ fn answer_that_cannot_be_read_ends_the_connection_and_not_the_client() {
             Bytes::from_static(&[0, 0, 0, 0, 0, 0x7f, 0xff, 0xff, 0xff, 1, 2, 3]),
         ];
         for bytes in garbage {
-            let mut cast = Cast::new(&[1], 1);
-            cast.mishaps.push_back((api, Mishap::Garbage(bytes)));
-            let mut world = reading(cast);
+            let mut mock = MockCluster::new(&[1], 1);
+            mock.faults.push_back((api, InjectedFault::Garbage(bytes)));
+            let mut world = reading(mock);
             world.run_for(5_000);
-            assert!(world.cast.asked(ApiKey::Fetch) > 1, "after {api} garbage");
+            assert!(
+                world.mock.requested(ApiKey::Fetch) > 1,
+                "after {api} garbage"
+            );
         }
     }
 }
 
 #[test]
-fn frame_that_nobody_asked_for_ends_the_connection() {
-    let mut world = reading(Cast::new(&[1], 1));
+fn unsolicited_frame_closes_the_connection() {
+    let mut world = reading(MockCluster::new(&[1], 1));
     world.run_for(300);
     let now = world.now();
     let frame = |bytes: &'static [u8]| ClientInput::Frame {
@@ -170,30 +178,30 @@ fn frame_that_nobody_asked_for_ends_the_connection() {
 }
 
 #[test]
-fn metadata_is_not_asked_for_more_often_than_the_retry_backoff() {
-    let mut cast = Cast::new(&[1], 1);
-    cast.logs.clear();
-    let mut world = reading(cast);
+fn metadata_refresh_respects_the_retry_backoff() {
+    let mut mock = MockCluster::new(&[1], 1);
+    mock.logs.clear();
+    let mut world = reading(mock);
     world.run_for(10_000);
-    let asked = world.cast.asked(ApiKey::Metadata);
-    assert!((60..=130).contains(&asked), "{asked} times in 10 s");
+    let requested = world.mock.requested(ApiKey::Metadata);
+    assert!((60..=130).contains(&requested), "{requested} times in 10 s");
 }
 
 #[test]
 fn leader_of_an_older_epoch_is_not_believed() {
-    let mut world = reading(Cast::new(&[1, 2], 1));
+    let mut world = reading(MockCluster::new(&[1, 2], 1));
     world.run_for(300);
     let partition = topic_partition("t", 0);
-    let log = world.cast.logs.get_mut(&partition).unwrap();
+    let log = world.mock.logs.get_mut(&partition).unwrap();
     (log.leader, log.epoch) = (2, 2);
-    world
-        .cast
-        .mishaps
-        .push_back((ApiKey::Fetch, Mishap::Refuse(ErrorCode::LeaderNotAvailable)));
+    world.mock.faults.push_back((
+        ApiKey::Fetch,
+        InjectedFault::Reject(ErrorCode::LeaderNotAvailable),
+    ));
     world.run_for(2_000);
     let known = world.machine.cluster().partition(&partition).unwrap();
     assert_eq!(known.leader, Some(NodeId(1)), "epoch 2 is before epoch 3");
-    let log = world.cast.logs.get_mut(&partition).unwrap();
+    let log = world.mock.logs.get_mut(&partition).unwrap();
     (log.leader, log.epoch) = (2, 4);
     world.run_for(2_000);
     let known = world.machine.cluster().partition(&partition).unwrap();

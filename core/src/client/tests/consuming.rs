@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::{
-    broker::{Cast, Mishap, topic_partition},
+    broker::{InjectedFault, MockCluster, topic_partition},
     world::World,
 };
 use crate::{
@@ -37,9 +37,9 @@ fn batch(codec: CompressionType, from: i64, count: i64) -> Bytes {
 }
 
 /// A topic `t` with batches of five records in each partition, one codec each.
-fn filled(partitions: i32) -> Cast {
-    let mut cast = Cast::new(&[1], partitions);
-    for log in cast.logs.values_mut() {
+fn filled(partitions: i32) -> MockCluster {
+    let mut mock = MockCluster::new(&[1], partitions);
+    for log in mock.logs.values_mut() {
         for (at, codec) in [
             CompressionType::None,
             CompressionType::Gzip,
@@ -53,16 +53,16 @@ fn filled(partitions: i32) -> Cast {
             log.append(&batch(codec, i64::try_from(at).unwrap() * 5, 5));
         }
     }
-    cast
+    mock
 }
 
-fn world_with(cast: Cast, config: ConsumerConfig) -> World<Consumer> {
-    let client = ClientConfig::new(cast.bootstrap(), "test", 1);
-    World::new(Consumer::new(client, config), cast)
+fn world_with(mock: MockCluster, config: ConsumerConfig) -> World<Consumer> {
+    let client = ClientConfig::new(mock.bootstrap(), "test", 1);
+    World::new(Consumer::new(client, config), mock)
 }
 
-fn reading(cast: Cast, start: StartAt) -> World<Consumer> {
-    let mut world = world_with(cast, ConsumerConfig::default());
+fn reading(mock: MockCluster, start: StartAt) -> World<Consumer> {
+    let mut world = world_with(mock, ConsumerConfig::default());
     world.machine.assign(topic_partition("t", 0), start);
     world
 }
@@ -142,14 +142,14 @@ fn start_at_the_end_sees_only_what_comes_later() {
     let mut world = reading(filled(1), StartAt::End);
     world.run_for(1_000);
     assert!(offsets(&world).is_empty());
-    let log = world.cast.logs.get_mut(&topic_partition("t", 0)).unwrap();
+    let log = world.mock.logs.get_mut(&topic_partition("t", 0)).unwrap();
     log.append(&batch(CompressionType::None, 25, 2));
     world.run_for(1_000);
     assert_eq!(offsets(&world), [25, 26]);
 }
 
 #[test]
-fn small_answers_are_enough_to_read_everything() {
+fn small_responses_are_enough_to_read_everything() {
     let config = ConsumerConfig {
         max_partition_fetch_bytes: 1,
         ..ConsumerConfig::default()
@@ -172,89 +172,90 @@ fn position_outside_of_the_log_is_reset_as_configured() {
         (OffsetReset::None, Vec::new()),
     ];
     for (offset_reset, expected) in cases {
-        let mut cast = filled(1);
-        cast.logs.get_mut(&topic_partition("t", 0)).unwrap().start = 10;
+        let mut mock = filled(1);
+        mock.logs.get_mut(&topic_partition("t", 0)).unwrap().start = 10;
         let config = ConsumerConfig {
             offset_reset,
             ..ConsumerConfig::default()
         };
-        let mut world = world_with(cast, config);
+        let mut world = world_with(mock, config);
         let partition = topic_partition("t", 0);
         world.machine.assign(partition.clone(), StartAt::Offset(2));
         world.run_for(1_000);
         assert_eq!(offsets(&world), expected);
-        let told = ConsumerEvent::OutOfRange {
+        let reported = ConsumerEvent::OutOfRange {
             partition,
             offset: 2,
         };
-        assert!(world.events.contains(&told));
+        assert!(world.events.contains(&reported));
         let stopped = stop(&world).is_some();
         assert_eq!(stopped, offset_reset == OffsetReset::None);
     }
 }
 
 #[test]
-fn answers_tell_high_watermark_and_log_start() {
-    let mut cast = filled(1);
-    cast.logs.get_mut(&topic_partition("t", 0)).unwrap().start = 3;
-    let mut world = reading(cast, StartAt::Offset(5));
+fn fetch_events_report_high_watermark_and_log_start() {
+    let mut mock = filled(1);
+    mock.logs.get_mut(&topic_partition("t", 0)).unwrap().start = 3;
+    let mut world = reading(mock, StartAt::Offset(5));
     world.run_for(100);
-    let answer = world.events.iter().find_map(|event| match event {
-        ConsumerEvent::Answer(answer) => Some(answer),
+    let response = world.events.iter().find_map(|event| match event {
+        ConsumerEvent::Answer(response) => Some(response),
         _ => None,
     });
-    let answer = answer.unwrap();
+    let response = response.unwrap();
     let seen = (
-        answer.fetch_offset,
-        answer.log_start_offset,
-        answer.high_watermark,
+        response.fetch_offset,
+        response.log_start_offset,
+        response.high_watermark,
     );
     assert_eq!(seen, (5, 3, 25));
 }
 
 #[test]
 fn reading_goes_on_after_disconnects_and_retriable_errors() {
-    let mut cast = filled(1);
-    let refusals = [
+    let mut mock = filled(1);
+    let rejections = [
         ErrorCode::NotLeaderOrFollower,
         ErrorCode::FencedLeaderEpoch,
         ErrorCode::KafkaStorageError,
     ];
-    for error in refusals {
-        let mishap = (ApiKey::Fetch, Mishap::Refuse(error));
-        cast.mishaps.push_back(mishap);
+    for error in rejections {
+        let fault = (ApiKey::Fetch, InjectedFault::Reject(error));
+        mock.faults.push_back(fault);
     }
-    cast.mishaps.push_back((ApiKey::Fetch, Mishap::HangUp));
-    let mut world = reading(cast, StartAt::Offset(0));
+    mock.faults
+        .push_back((ApiKey::Fetch, InjectedFault::HangUp));
+    let mut world = reading(mock, StartAt::Offset(0));
     world.run_for(5_000);
     assert_eq!(offsets(&world), (0..25).collect::<Vec<_>>());
-    world.cut(1);
-    let log = world.cast.logs.get_mut(&topic_partition("t", 0)).unwrap();
+    world.disconnect(1);
+    let log = world.mock.logs.get_mut(&topic_partition("t", 0)).unwrap();
     log.append(&batch(CompressionType::None, 25, 1));
     world.run_for(2_000);
     assert_eq!(offsets(&world).last(), Some(&25));
 }
 
 #[test]
-fn offset_that_is_not_available_yet_is_asked_for_again() {
-    let mut cast = filled(1);
-    let mishap = Mishap::Refuse(ErrorCode::OffsetNotAvailable);
-    cast.mishaps.push_back((ApiKey::ListOffsets, mishap));
-    let mut world = reading(cast, StartAt::Beginning);
+fn offset_not_available_is_retried() {
+    let mut mock = filled(1);
+    let fault = InjectedFault::Reject(ErrorCode::OffsetNotAvailable);
+    mock.faults.push_back((ApiKey::ListOffsets, fault));
+    let mut world = reading(mock, StartAt::Beginning);
     world.run_for(1_000);
     assert_eq!(offsets(&world).len(), 25);
 }
 
 #[test]
-fn refusal_that_waiting_cannot_mend_stops_the_partition() {
-    let mut cast = filled(1);
+fn non_retriable_error_stops_the_partition() {
+    let mut mock = filled(1);
     let error = ErrorCode::TopicAuthorizationFailed;
-    let mishap = (ApiKey::Fetch, Mishap::Refuse(error));
-    cast.mishaps.push_back(mishap);
-    let mut world = reading(cast, StartAt::Offset(4));
+    let fault = (ApiKey::Fetch, InjectedFault::Reject(error));
+    mock.faults.push_back(fault);
+    let mut world = reading(mock, StartAt::Offset(4));
     world.run_for(5_000);
     assert_eq!(stop(&world), Some((Some(4), ConsumeFault::Refused(error))));
-    assert_eq!(world.cast.asked(ApiKey::Fetch), 1);
+    assert_eq!(world.mock.requested(ApiKey::Fetch), 1);
     let partition = topic_partition("t", 0);
     world.machine.assign(partition, StartAt::Offset(20));
     world.run_for(1_000);
@@ -265,25 +266,25 @@ fn refusal_that_waiting_cannot_mend_stops_the_partition() {
 fn deleted_topic_stops_its_partitions() {
     let mut world = reading(filled(1), StartAt::Offset(0));
     world.run_for(1_000);
-    let logs = std::mem::take(&mut world.cast.logs);
+    let logs = std::mem::take(&mut world.mock.logs);
     world.run_for(1_000);
     assert_eq!(stop(&world), None, "it may be a broker that lags behind");
-    world.cast.logs = logs;
+    world.mock.logs = logs;
     world.run_for(5_000);
     assert_eq!(stop(&world), None);
-    world.cast.logs.clear();
+    world.mock.logs.clear();
     world.run_for(5_000);
     assert_eq!(stop(&world), Some((Some(25), ConsumeFault::Deleted)));
     assert_eq!(world.events.iter().filter(|e| is_stop(e)).count(), 1);
 }
 
 #[test]
-fn topic_that_is_created_anew_is_not_read_at_the_old_position() {
+fn recreated_topic_is_not_read_at_the_old_position() {
     let mut world = reading(filled(1), StartAt::Offset(0));
     world.run_for(1_000);
-    world.cast.recreated = 1;
+    world.mock.recreated = 1;
     let partition = topic_partition("t", 0);
-    let log = world.cast.logs.get_mut(&partition).unwrap();
+    let log = world.mock.logs.get_mut(&partition).unwrap();
     log.append(&batch(CompressionType::None, 25, 5));
     world.run_for(5_000);
     assert_eq!(offsets(&world), (0..25).collect::<Vec<_>>());
@@ -301,7 +302,7 @@ fn topic_that_is_taken_up_again_may_be_another_one_by_then() {
     let partition = topic_partition("t", 0);
     world.machine.unassign(&partition);
     world.run_for(1_000);
-    world.cast.recreated = 1;
+    world.mock.recreated = 1;
     world.events.clear();
     world.machine.assign(partition, StartAt::Beginning);
     world.run_for(5_000);
@@ -310,13 +311,13 @@ fn topic_that_is_taken_up_again_may_be_another_one_by_then() {
 }
 
 #[test]
-fn damaged_batch_is_never_handed_out() {
-    let mut cast = filled(1);
-    let log = cast.logs.get_mut(&topic_partition("t", 0)).unwrap();
+fn corrupt_batch_is_never_handed_out() {
+    let mut mock = filled(1);
+    let log = mock.logs.get_mut(&topic_partition("t", 0)).unwrap();
     let mut bytes = log.batches[1].to_vec();
     *bytes.last_mut().unwrap() ^= 1;
     log.batches[1] = bytes.into();
-    let mut world = reading(cast, StartAt::Offset(0));
+    let mut world = reading(mock, StartAt::Offset(0));
     world.run_for(1_000);
     assert_eq!(offsets(&world), [0, 1, 2, 3, 4]);
     let (offset, fault) = stop(&world).unwrap();
@@ -333,14 +334,14 @@ fn bomb_stops_the_partition_within_the_bound() {
         ..NewRecord::default()
     };
     builder.append(&record).unwrap();
-    let mut cast = Cast::new(&[1], 1);
-    let log = cast.logs.get_mut(&topic_partition("t", 0)).unwrap();
+    let mut mock = MockCluster::new(&[1], 1);
+    let log = mock.logs.get_mut(&topic_partition("t", 0)).unwrap();
     log.append(&builder.build().unwrap());
     let config = ConsumerConfig {
         unpacked_bytes_max: 1 << 16,
         ..ConsumerConfig::default()
     };
-    let mut world = world_with(cast, config);
+    let mut world = world_with(mock, config);
     world
         .machine
         .assign(topic_partition("t", 0), StartAt::Offset(0));
@@ -353,8 +354,8 @@ fn bomb_stops_the_partition_within_the_bound() {
 
 #[test]
 fn control_batches_move_the_position_and_are_not_handed_out() {
-    let mut cast = Cast::new(&[1], 1);
-    let log = cast.logs.get_mut(&topic_partition("t", 0)).unwrap();
+    let mut mock = MockCluster::new(&[1], 1);
+    let log = mock.logs.get_mut(&topic_partition("t", 0)).unwrap();
     let mut marker = BatchBuilder::new(Compression::None).control(true);
     let record = NewRecord {
         key: Some(&[0, 0, 0, 1]),
@@ -364,7 +365,7 @@ fn control_batches_move_the_position_and_are_not_handed_out() {
     marker.append(&record).unwrap();
     log.append(&marker.build().unwrap());
     log.append(&batch(CompressionType::None, 1, 1));
-    let mut world = reading(cast, StartAt::Offset(0));
+    let mut world = reading(mock, StartAt::Offset(0));
     world.run_for(1_000);
     assert_eq!(offsets(&world), [1]);
 }
@@ -380,20 +381,20 @@ fn host_that_takes_nothing_holds_back_the_consumer() {
         taken = offsets(&world).len();
     }
     assert_eq!(taken, 25, "the world takes all");
-    let log = world.cast.logs.get_mut(&topic_partition("t", 0)).unwrap();
+    let log = world.mock.logs.get_mut(&topic_partition("t", 0)).unwrap();
     log.append(&batch(CompressionType::None, 25, 1));
     world.machine.set_paused(&topic_partition("t", 0), true);
     world.run_for(2_000);
-    let asked = world.cast.asked(ApiKey::Fetch);
+    let requested = world.mock.requested(ApiKey::Fetch);
     world.run_for(5_000);
-    assert_eq!(world.cast.asked(ApiKey::Fetch), asked);
+    assert_eq!(world.mock.requested(ApiKey::Fetch), requested);
     world.machine.set_paused(&topic_partition("t", 0), false);
     world.run_for(1_000);
     assert_eq!(offsets(&world).len(), 26);
 }
 
 #[test]
-fn seek_discards_what_was_asked_before() {
+fn seek_discards_earlier_fetches() {
     let mut world = reading(filled(1), StartAt::Offset(0));
     world.run_for(6);
     let partition = topic_partition("t", 0);

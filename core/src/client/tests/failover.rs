@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::{
-    broker::{Cast, topic_partition},
+    broker::{MockCluster, topic_partition},
     world::World,
 };
 use crate::{
@@ -35,31 +35,31 @@ fn fail_over<M: ClientMachine>(
 ) {
     for fault in [Fault::Killed, Fault::Frozen, Fault::KilledWithStalePeer] {
         for seed in 0..8 {
-            let cast = Cast::new(&[1, 2, 3], 1);
+            let mock = MockCluster::new(&[1, 2, 3], 1);
             let mut world =
-                World::new(new(ClientConfig::new(cast.bootstrap(), "test", seed)), cast);
+                World::new(new(ClientConfig::new(mock.bootstrap(), "test", seed)), mock);
             work(&mut world);
             world.run_for(1_000);
             if fault == Fault::Frozen {
-                world.cast.silent.push(1);
+                world.mock.silent.push(1);
             } else {
-                world.cast.down.push(1);
-                world.cut(1);
+                world.mock.down.push(1);
+                world.disconnect(1);
             }
             if fault == Fault::KilledWithStalePeer {
                 let topic =
                     MetadataRequestTopic::default().with_name(Some(KafkaString::from_static("t")));
                 let stale = world
-                    .cast
+                    .mock
                     .metadata(&MetadataRequestData::default().with_topics(Some(vec![topic])));
-                world.cast.stale.insert(NodeId(2), stale);
+                world.mock.stale.insert(NodeId(2), stale);
             }
             world.run_for(100);
             work(&mut world);
             world.run_for(9_000);
             assert!(!is_done(&world));
-            world.cast.fenced.push(1);
-            let log = world.cast.logs.get_mut(&topic_partition("t", 0)).unwrap();
+            world.mock.fenced.push(1);
+            let log = world.mock.logs.get_mut(&topic_partition("t", 0)).unwrap();
             (log.leader, log.epoch) = (3, 4);
             world.run_for(4_000);
             assert!(is_done(&world), "{fault:?}, seed {seed}");
@@ -95,7 +95,7 @@ fn consumer_follows_the_new_leader() {
         |world| {
             let mut batch = BatchBuilder::new(Compression::None);
             batch.append(&NewRecord::default()).unwrap();
-            let log = world.cast.logs.get_mut(&topic_partition("t", 0)).unwrap();
+            let log = world.mock.logs.get_mut(&topic_partition("t", 0)).unwrap();
             log.append(&batch.build().unwrap());
         },
         |world| world.machine.position(&topic_partition("t", 0)) == Some(2),

@@ -5,7 +5,7 @@ use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 use super::{
-    broker::{Cast, Log, Mishap, topic_partition},
+    broker::{InjectedFault, Log, MockCluster, topic_partition},
     world::World,
 };
 use crate::{
@@ -18,10 +18,10 @@ use crate::{
 };
 
 fn world(mode: Idempotence, delivery_timeout_ms: u64) -> World<Producer> {
-    let cast = Cast::new(&[1, 2], 1);
+    let mock = MockCluster::new(&[1, 2], 1);
     let client = ClientConfig {
         request_timeout_ms: 300,
-        ..ClientConfig::new(cast.bootstrap(), "test", 1)
+        ..ClientConfig::new(mock.bootstrap(), "test", 1)
     };
     // More requests in flight than the broker's window holds.
     let config = ProducerConfig {
@@ -30,7 +30,7 @@ fn world(mode: Idempotence, delivery_timeout_ms: u64) -> World<Producer> {
         delivery_timeout_ms,
         ..ProducerConfig::default()
     };
-    World::new(Producer::idempotent(client, config, mode).unwrap(), cast)
+    World::new(Producer::idempotent(client, config, mode).unwrap(), mock)
 }
 
 fn send(world: &mut World<Producer>, tokens: std::ops::Range<u64>) {
@@ -47,7 +47,7 @@ fn send(world: &mut World<Producer>, tokens: std::ops::Range<u64>) {
 /// Returns the tokens in the log, after checking them against the reports.
 fn checked_log(world: &World<Producer>) -> Vec<u64> {
     let mut log = Vec::new();
-    for batch in &world.cast.logs[&topic_partition("t", 0)].batches {
+    for batch in &world.mock.logs[&topic_partition("t", 0)].batches {
         for record in &Records::open(batch, usize::MAX).unwrap() {
             log.push(u64::from_be_bytes(
                 record.unwrap().value.unwrap().try_into().unwrap(),
@@ -84,19 +84,19 @@ fn checked_log(world: &World<Producer>) -> Vec<u64> {
 fn run_with_faults(world: &mut World<Producer>, seed: u64, error: ErrorCode) {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     for _ in 0..60 {
-        let mishap = match rng.next_u32() % 14 {
-            0 => Mishap::DoAndHangUp,
-            1 => Mishap::HangUp,
-            2 => Mishap::DoSilently,
-            3 => Mishap::Refuse(ErrorCode::NotLeaderOrFollower),
-            4 => Mishap::Refuse(error),
-            _ => Mishap::DoSlowly(0),
+        let fault = match rng.next_u32() % 14 {
+            0 => InjectedFault::DoAndHangUp,
+            1 => InjectedFault::HangUp,
+            2 => InjectedFault::DoSilently,
+            3 => InjectedFault::Reject(ErrorCode::NotLeaderOrFollower),
+            4 => InjectedFault::Reject(error),
+            _ => InjectedFault::DoSlowly(0),
         };
-        world.cast.mishaps.push_back((ApiKey::Produce, mishap));
+        world.mock.faults.push_back((ApiKey::Produce, fault));
     }
     // Full batches are then split.
     world
-        .cast
+        .mock
         .logs
         .get_mut(&topic_partition("t", 0))
         .unwrap()
@@ -131,7 +131,7 @@ fn abandoned_batches_cause_no_duplicates_and_do_not_block_later_ones() {
     for seed in 0..60 {
         let mut world = world(Idempotence::Required, 700);
         run_with_faults(&mut world, seed, ErrorCode::InvalidRecord);
-        world.cast.mishaps.clear();
+        world.mock.faults.clear();
         send(&mut world, 200..201);
         world.run_for(1_000);
         assert_eq!(checked_log(&world).last(), Some(&200), "seed {seed}");
@@ -142,18 +142,18 @@ fn abandoned_batches_cause_no_duplicates_and_do_not_block_later_ones() {
 fn batches_behind_a_rejected_one_are_renumbered_even_in_the_last_epoch() {
     for (epoch, ids) in [(0, 1), (i16::MAX, 2)] {
         let mut world = world(Idempotence::Required, 120_000);
-        world.cast.producer_epoch = epoch;
-        world.cast.mishaps.extend(
+        world.mock.producer_epoch = epoch;
+        world.mock.faults.extend(
             [
-                Mishap::DoSlowly(0),
-                Mishap::Refuse(ErrorCode::InvalidRecord),
+                InjectedFault::DoSlowly(0),
+                InjectedFault::Reject(ErrorCode::InvalidRecord),
             ]
-            .map(|mishap| (ApiKey::Produce, mishap)),
+            .map(|fault| (ApiKey::Produce, fault)),
         );
         send(&mut world, 0..40);
         world.run_for(5_000);
         assert_eq!(checked_log(&world), (0..4).chain(8..40).collect::<Vec<_>>());
-        assert_eq!(world.cast.asked(ApiKey::InitProducerId), ids);
+        assert_eq!(world.mock.requested(ApiKey::InitProducerId), ids);
     }
 }
 
@@ -163,10 +163,10 @@ fn no_batch_overtakes_another_on_a_new_leader_without_producer_state() {
     send(&mut world, 0..4);
     world.run_for(200);
     world.events.clear();
-    world.cast.down.push(1);
-    world.cut(1);
+    world.mock.down.push(1);
+    world.disconnect(1);
     world.run_for(10);
-    world.cast.logs.insert(
+    world.mock.logs.insert(
         topic_partition("t", 0),
         Log {
             leader: 2,
@@ -174,9 +174,9 @@ fn no_batch_overtakes_another_on_a_new_leader_without_producer_state() {
             ..Log::default()
         },
     );
-    world.cast.mishaps.push_back((
+    world.mock.faults.push_back((
         ApiKey::Produce,
-        Mishap::Refuse(ErrorCode::NotEnoughReplicas),
+        InjectedFault::Reject(ErrorCode::NotEnoughReplicas),
     ));
     send(&mut world, 4..20);
     world.run_for(5_000);
@@ -186,15 +186,15 @@ fn no_batch_overtakes_another_on_a_new_leader_without_producer_state() {
 #[test]
 fn producer_id_request_is_retried() {
     let mut world = world(Idempotence::IfSupported, 120_000);
-    let mishaps = [
-        Mishap::Refuse(ErrorCode::CoordinatorLoadInProgress),
-        Mishap::HangUp,
-        Mishap::DoSilently,
+    let faults = [
+        InjectedFault::Reject(ErrorCode::CoordinatorLoadInProgress),
+        InjectedFault::HangUp,
+        InjectedFault::DoSilently,
     ];
     world
-        .cast
-        .mishaps
-        .extend(mishaps.map(|mishap| (ApiKey::InitProducerId, mishap)));
+        .mock
+        .faults
+        .extend(faults.map(|fault| (ApiKey::InitProducerId, fault)));
     send(&mut world, 0..1);
     world.run_for(2_000);
     assert_eq!(checked_log(&world), [0]);
@@ -205,7 +205,7 @@ fn producer_id_request_is_retried() {
 fn cluster_without_producer_ids_fails_only_required_idempotence() {
     let run = |mode| {
         let mut world = world(mode, 120_000);
-        world.cast.caps.insert(ApiKey::InitProducerId.key(), -1);
+        world.mock.caps.insert(ApiKey::InitProducerId.key(), -1);
         send(&mut world, 0..1);
         world.run_for(1_000);
         (checked_log(&world), world.events[0].outcome)

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{
-    broker::{Cast, Mishap, topic_partition},
+    broker::{InjectedFault, MockCluster, topic_partition},
     world::World,
 };
 use crate::{
@@ -121,23 +121,23 @@ impl ScriptedGroup {
 }
 
 /// Broker 1 leads the partition, which has offsets 0 to 2. Broker 2 is the coordinator.
-fn cast() -> Cast {
-    let mut cast = Cast::new(&[1, 2, 3], 1);
-    cast.group.coordinator = 2;
-    (0..3).for_each(|_| append(&mut cast));
-    cast
+fn mock() -> MockCluster {
+    let mut mock = MockCluster::new(&[1, 2, 3], 1);
+    mock.group.coordinator = 2;
+    (0..3).for_each(|_| append(&mut mock));
+    mock
 }
 
-fn append(cast: &mut Cast) {
+fn append(mock: &mut MockCluster) {
     let mut batch = BatchBuilder::new(Compression::None);
     batch.append(&NewRecord::default()).unwrap();
-    cast.logs
+    mock.logs
         .get_mut(&topic_partition("t", 0))
         .unwrap()
         .append(&batch.build().unwrap());
 }
 
-fn member(cast: Cast) -> World<GroupConsumer> {
+fn member(mock: MockCluster) -> World<GroupConsumer> {
     let config = ConsumerConfig {
         offset_reset: OffsetReset::Earliest,
         ..ConsumerConfig::default()
@@ -145,16 +145,16 @@ fn member(cast: Cast) -> World<GroupConsumer> {
     let group = GroupConfig::new("g", [TopicName::new("t")]);
     World::new(
         GroupConsumer::new(
-            ClientConfig::new(cast.bootstrap(), "test", 1),
+            ClientConfig::new(mock.bootstrap(), "test", 1),
             config,
             group,
         ),
-        cast,
+        mock,
     )
 }
 
 fn joined() -> World<GroupConsumer> {
-    let mut world = member(cast());
+    let mut world = member(mock());
     assert_eq!(run(&mut world, 50), "assigned 0 1 2");
     world
 }
@@ -182,22 +182,22 @@ fn run(world: &mut World<GroupConsumer>, millis: u64) -> String {
 
 fn rebalance(world: &mut World<GroupConsumer>, error: ErrorCode) -> String {
     world
-        .cast
-        .mishaps
-        .push_back((ApiKey::Heartbeat, Mishap::Refuse(error)));
+        .mock
+        .faults
+        .push_back((ApiKey::Heartbeat, InjectedFault::Reject(error)));
     run(world, 3_100)
 }
 
 fn fail_coordinator<M: ClientMachine>(world: &mut World<M>, freezes: bool) {
     if freezes {
-        world.cast.silent.push(2);
+        world.mock.silent.push(2);
     } else {
-        world.cast.down.push(2);
-        world.cut(2);
+        world.mock.down.push(2);
+        world.disconnect(2);
     }
     world.run_for(9_000);
-    world.cast.fenced.push(2);
-    world.cast.group.coordinator = 3;
+    world.mock.fenced.push(2);
+    world.mock.group.coordinator = 3;
 }
 
 #[test]
@@ -208,8 +208,8 @@ fn only_stored_offsets_of_owned_partitions_are_committed() {
     world.machine.store_offset(&topic_partition("t", 1), 1);
     world.machine.close(world.now(), 1_000);
     assert_eq!(run(&mut world, 50), "committed closed");
-    assert_eq!(world.cast.group.offsets, [(0, 1)].into());
-    assert_eq!(world.cast.asked(ApiKey::LeaveGroup), 1);
+    assert_eq!(world.mock.group.offsets, [(0, 1)].into());
+    assert_eq!(world.mock.requested(ApiKey::LeaveGroup), 1);
 }
 
 #[test]
@@ -259,10 +259,10 @@ fn commits_and_joins_follow_a_new_coordinator() {
 #[test]
 fn admin_call_follows_a_new_coordinator() {
     for freezes in [false, true] {
-        let cast = cast();
+        let mock = mock();
         let mut world = World::new(
-            ExtendedAdmin::new(ClientConfig::new(cast.bootstrap(), "test", 1), 60_000),
-            cast,
+            ExtendedAdmin::new(ClientConfig::new(mock.bootstrap(), "test", 1), 60_000),
+            mock,
         );
         let offsets = BTreeMap::from([(topic_partition("t", 0), 2)]);
         world.machine.call(
@@ -291,27 +291,27 @@ fn every_step_of_a_join_is_retried() {
         ApiKey::SyncGroup,
         ApiKey::OffsetFetch,
     ] {
-        for mishap in [
-            Mishap::HangUp,
-            Mishap::Garbage("x".into()),
-            Mishap::Refuse(ErrorCode::CoordinatorLoadInProgress),
+        for fault in [
+            InjectedFault::HangUp,
+            InjectedFault::Garbage("x".into()),
+            InjectedFault::Reject(ErrorCode::CoordinatorLoadInProgress),
         ] {
-            let mut cast = cast();
-            cast.group.offsets.insert(0, 1);
-            cast.mishaps.push_back((api, mishap));
-            assert_eq!(run(&mut member(cast), 1_000), "assigned 1 2", "{api}");
+            let mut mock = mock();
+            mock.group.offsets.insert(0, 1);
+            mock.faults.push_back((api, fault));
+            assert_eq!(run(&mut member(mock), 1_000), "assigned 1 2", "{api}");
         }
     }
 }
 
 #[test]
 fn join_may_be_held_beyond_the_request_timeout() {
-    let mut cast = cast();
-    cast.mishaps
-        .push_back((ApiKey::JoinGroup, Mishap::DoSlowly(100_000)));
-    let mut world = member(cast);
+    let mut mock = mock();
+    mock.faults
+        .push_back((ApiKey::JoinGroup, InjectedFault::DoSlowly(100_000)));
+    let mut world = member(mock);
     assert_eq!(run(&mut world, 101_000), "assigned 0 1 2");
-    assert_eq!(world.cast.asked(ApiKey::JoinGroup), 1);
+    assert_eq!(world.mock.requested(ApiKey::JoinGroup), 1);
 }
 
 #[test]
@@ -319,17 +319,17 @@ fn close_waits_neither_for_a_held_join_nor_beyond_its_timeout() {
     let mut world = joined();
     rebalance(&mut world, ErrorCode::RebalanceInProgress);
     world
-        .cast
-        .mishaps
-        .push_back((ApiKey::JoinGroup, Mishap::DoSilently));
+        .mock
+        .faults
+        .push_back((ApiKey::JoinGroup, InjectedFault::DoSilently));
     world.machine.release();
     world.run_for(100);
     world.machine.close(world.now(), 10_000);
     assert_eq!(run(&mut world, 200), "closed");
-    assert_eq!(world.cast.asked(ApiKey::LeaveGroup), 1);
+    assert_eq!(world.mock.requested(ApiKey::LeaveGroup), 1);
 
     let mut world = joined();
-    world.cast.silent.push(2);
+    world.mock.silent.push(2);
     world.machine.store_offset(&topic_partition("t", 0), 3);
     world.machine.close(world.now(), 1_000);
     assert_eq!(run(&mut world, 1_000), "REQUEST_TIMED_OUT closed");
@@ -338,39 +338,39 @@ fn close_waits_neither_for_a_held_join_nor_beyond_its_timeout() {
 #[test]
 fn records_are_withheld_while_the_session_may_have_expired() {
     let mut world = joined();
-    world.cast.down.push(2);
-    world.cut(2);
+    world.mock.down.push(2);
+    world.disconnect(2);
     world.run_for(46_000);
-    append(&mut world.cast);
+    append(&mut world.mock);
     assert_eq!(run(&mut world, 5_000), "");
-    world.cast.down.clear();
+    world.mock.down.clear();
     assert_eq!(run(&mut world, 5_000), "3");
 }
 
 #[test]
 fn leader_rebalances_when_a_topic_appears_or_grows() {
-    let mut cast = cast();
-    let log = cast.logs.remove(&topic_partition("t", 0)).unwrap();
-    let mut world = member(cast);
+    let mut mock = mock();
+    let log = mock.logs.remove(&topic_partition("t", 0)).unwrap();
+    let mut world = member(mock);
     assert_eq!(run(&mut world, 1_000), "assigned");
     for (index, within_ms) in [(0, 4_000), (1, 301_000)] {
         world
-            .cast
+            .mock
             .logs
             .insert(topic_partition("t", index), log.clone());
         assert_eq!(run(&mut world, within_ms), "revoked");
         world.machine.release();
         assert_eq!(run(&mut world, 2_000), "assigned 0 1 2");
-        world.cast.group.offsets.insert(index, 3);
+        world.mock.group.offsets.insert(index, 3);
     }
 }
 
 #[test]
 fn broker_without_groups_fails_the_member() {
-    let mut cast = cast();
-    cast.caps.insert(ApiKey::JoinGroup.key(), -1);
+    let mut mock = mock();
+    mock.caps.insert(ApiKey::JoinGroup.key(), -1);
     assert_eq!(
-        run(&mut member(cast), 100),
+        run(&mut member(mock), 100),
         "the broker does not support JoinGroup closed"
     );
 }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::{
-    broker::{Cast, Mishap, REASON, topic_partition},
+    broker::{InjectedFault, MockCluster, REASON, topic_partition},
     world::World,
 };
 use crate::{
@@ -17,13 +17,16 @@ use crate::{
     time::{Now, Timestamp},
 };
 
-fn world_with(cast: Cast, config: ProducerConfig) -> World<Producer> {
-    let client = ClientConfig::new(cast.bootstrap(), "test", 1);
-    World::new(Producer::new(client, config), cast)
+fn world_with(mock: MockCluster, config: ProducerConfig) -> World<Producer> {
+    let client = ClientConfig::new(mock.bootstrap(), "test", 1);
+    World::new(Producer::new(client, config), mock)
 }
 
 fn world(partitions: i32) -> World<Producer> {
-    world_with(Cast::new(&[1], partitions), ProducerConfig::default())
+    world_with(
+        MockCluster::new(&[1], partitions),
+        ProducerConfig::default(),
+    )
 }
 
 fn record(token: u64) -> ProduceRecord {
@@ -41,7 +44,7 @@ fn send(world: &mut World<Producer>, record: ProduceRecord) {
 
 fn values(world: &World<Producer>, partition: i32) -> Vec<String> {
     let mut values = Vec::new();
-    for bytes in &world.cast.logs[&topic_partition("t", partition)].batches {
+    for bytes in &world.mock.logs[&topic_partition("t", partition)].batches {
         for batch in BatchIter::new(bytes, 0).with_crc() {
             let batch = batch.unwrap();
             for record in &Records::open(batch.bytes(), 1 << 20).unwrap() {
@@ -80,21 +83,21 @@ fn batch_waits_for_linger_unless_flushed_or_full() {
         batch_size: 200,
         ..ProducerConfig::default()
     };
-    let mut world = world_with(Cast::new(&[1], 1), config);
+    let mut world = world_with(MockCluster::new(&[1], 1), config);
     send(&mut world, record(0));
     world.run_for(40);
-    assert_eq!(world.cast.asked(ApiKey::Produce), 0);
+    assert_eq!(world.mock.requested(ApiKey::Produce), 0);
     world.run_for(20);
-    assert_eq!(world.cast.asked(ApiKey::Produce), 1);
+    assert_eq!(world.mock.requested(ApiKey::Produce), 1);
     send(&mut world, record(1));
     world.machine.flush();
     world.run_for(5);
-    assert_eq!(world.cast.asked(ApiKey::Produce), 2, "flushed");
+    assert_eq!(world.mock.requested(ApiKey::Produce), 2, "flushed");
     for token in 2..14 {
         send(&mut world, record(token));
     }
     world.run_for(5);
-    assert_eq!(world.cast.asked(ApiKey::Produce), 3, "full");
+    assert_eq!(world.mock.requested(ApiKey::Produce), 3, "full");
     world.run_for(100);
     assert_eq!(world.machine.outstanding(), 0);
 }
@@ -139,12 +142,12 @@ fn every_codec_arrives_as_what_was_sent() {
             compression: Compression::of(codec),
             ..ProducerConfig::default()
         };
-        let mut world = world_with(Cast::new(&[1], 1), config);
+        let mut world = world_with(MockCluster::new(&[1], 1), config);
         for token in 0..50 {
             send(&mut world, record(token));
         }
         world.run_for(100);
-        let stored = &world.cast.logs[&topic_partition("t", 0)].batches;
+        let stored = &world.mock.logs[&topic_partition("t", 0)].batches;
         let batch = BatchIter::new(&stored[0], 0).next().unwrap().unwrap();
         assert_eq!(batch.header().attributes().codec(), Some(codec));
         assert_eq!(values(&world, 0).len(), 50);
@@ -152,12 +155,12 @@ fn every_codec_arrives_as_what_was_sent() {
 }
 
 #[test]
-fn lost_answer_is_retried_and_may_duplicate_as_the_report_says() {
+fn lost_response_is_retried_and_may_duplicate_as_the_report_says() {
     let mut world = world(1);
     world
-        .cast
-        .mishaps
-        .push_back((ApiKey::Produce, Mishap::DoAndHangUp));
+        .mock
+        .faults
+        .push_back((ApiKey::Produce, InjectedFault::DoAndHangUp));
     send(&mut world, record(7));
     world.run_for(5_000);
     let report = single(&world);
@@ -170,14 +173,14 @@ fn lost_answer_is_retried_and_may_duplicate_as_the_report_says() {
 }
 
 #[test]
-fn lost_answer_without_retries_leaves_the_outcome_unknown() {
+fn lost_response_without_retries_leaves_the_outcome_unknown() {
     let config = ProducerConfig {
         retries: 0,
         ..ProducerConfig::default()
     };
-    for mishap in [Mishap::DoAndHangUp, Mishap::HangUp] {
-        let mut world = world_with(Cast::new(&[1], 1), config.clone());
-        world.cast.mishaps.push_back((ApiKey::Produce, mishap));
+    for fault in [InjectedFault::DoAndHangUp, InjectedFault::HangUp] {
+        let mut world = world_with(MockCluster::new(&[1], 1), config.clone());
+        world.mock.faults.push_back((ApiKey::Produce, fault));
         send(&mut world, record(7));
         world.run_for(5_000);
         let outcome = single(&world).outcome;
@@ -191,11 +194,11 @@ fn silent_broker_leaves_the_outcome_unknown_at_the_delivery_timeout() {
         delivery_timeout_ms: 3_000,
         ..ProducerConfig::default()
     };
-    let mut world = world_with(Cast::new(&[1], 1), config);
+    let mut world = world_with(MockCluster::new(&[1], 1), config);
     world
-        .cast
-        .mishaps
-        .push_back((ApiKey::Produce, Mishap::DoSilently));
+        .mock
+        .faults
+        .push_back((ApiKey::Produce, InjectedFault::DoSilently));
     send(&mut world, record(7));
     world.run_for(2_900);
     assert!(world.events.is_empty());
@@ -210,17 +213,17 @@ fn silent_broker_leaves_the_outcome_unknown_at_the_delivery_timeout() {
 }
 
 #[test]
-fn batch_that_waited_behind_a_refused_one_tells_its_error() {
+fn batch_queued_behind_a_rejected_one_reports_its_error() {
     let config = ProducerConfig {
         guarantee_message_order: true,
         delivery_timeout_ms: 3_000,
         linger_ms: 0,
         ..ProducerConfig::default()
     };
-    let mut world = world_with(Cast::new(&[1], 1), config);
+    let mut world = world_with(MockCluster::new(&[1], 1), config);
     for _ in 0..100 {
-        let refusal = Mishap::Refuse(ErrorCode::KafkaStorageError);
-        world.cast.mishaps.push_back((ApiKey::Produce, refusal));
+        let rejection = InjectedFault::Reject(ErrorCode::KafkaStorageError);
+        world.mock.faults.push_back((ApiKey::Produce, rejection));
     }
     send(&mut world, record(1));
     world.run_for(100);
@@ -244,11 +247,11 @@ fn record_that_never_left_has_definitely_failed() {
         delivery_timeout_ms: 3_000,
         ..ProducerConfig::default()
     };
-    let mut world = world_with(Cast::new(&[1], 1), config);
+    let mut world = world_with(MockCluster::new(&[1], 1), config);
     send(&mut world, record(1));
     world.run_for(1_000);
-    world.cast.down.push(1);
-    world.cut(1);
+    world.mock.down.push(1);
+    world.disconnect(1);
     send(&mut world, record(2));
     world.run_for(10_000);
     let report = &world.events[1];
@@ -260,7 +263,7 @@ fn record_that_never_left_has_definitely_failed() {
 }
 
 #[test]
-fn refusal_before_the_append_is_a_failure_and_after_it_unknown() {
+fn rejection_before_the_append_is_a_failure_and_after_it_unknown() {
     let cases = [
         (ErrorCode::InvalidRecord, true),
         (ErrorCode::MessageTooLarge, true),
@@ -269,9 +272,9 @@ fn refusal_before_the_append_is_a_failure_and_after_it_unknown() {
     for (error, failed) in cases {
         let mut world = world(1);
         world
-            .cast
-            .mishaps
-            .push_back((ApiKey::Produce, Mishap::Refuse(error)));
+            .mock
+            .faults
+            .push_back((ApiKey::Produce, InjectedFault::Reject(error)));
         send(&mut world, record(1));
         world.run_for(1_000);
         let expected = if failed {
@@ -286,13 +289,13 @@ fn refusal_before_the_append_is_a_failure_and_after_it_unknown() {
 }
 
 #[test]
-fn refusal_does_not_clear_the_doubt_of_an_earlier_transmission() {
+fn rejected_retry_leaves_an_earlier_attempt_unknown() {
     let mut world = world(1);
-    for mishap in [
-        Mishap::DoAndHangUp,
-        Mishap::Refuse(ErrorCode::InvalidRecord),
+    for fault in [
+        InjectedFault::DoAndHangUp,
+        InjectedFault::Reject(ErrorCode::InvalidRecord),
     ] {
-        world.cast.mishaps.push_back((ApiKey::Produce, mishap));
+        world.mock.faults.push_back((ApiKey::Produce, fault));
     }
     send(&mut world, record(1));
     world.run_for(5_000);
@@ -306,10 +309,10 @@ fn refusal_does_not_clear_the_doubt_of_an_earlier_transmission() {
 
 #[test]
 fn batch_follows_its_leader() {
-    let mut world = world_with(Cast::new(&[1, 2], 1), ProducerConfig::default());
+    let mut world = world_with(MockCluster::new(&[1, 2], 1), ProducerConfig::default());
     send(&mut world, record(1));
     world.run_for(500);
-    let log = world.cast.logs.get_mut(&topic_partition("t", 0)).unwrap();
+    let log = world.mock.logs.get_mut(&topic_partition("t", 0)).unwrap();
     (log.leader, log.epoch) = (2, 4);
     send(&mut world, record(2));
     world.run_for(1_000);
@@ -325,11 +328,11 @@ fn batch_that_the_broker_finds_too_large_is_split() {
             max_in_flight: 1,
             ..ProducerConfig::default()
         };
-        let mut world = world_with(Cast::new(&[1], 1), config);
-        let refusal = Mishap::Refuse(ErrorCode::MessageTooLarge);
+        let mut world = world_with(MockCluster::new(&[1], 1), config);
+        let rejection = InjectedFault::Reject(ErrorCode::MessageTooLarge);
         for _ in 0..2 {
-            let mishap = (ApiKey::Produce, refusal.clone());
-            world.cast.mishaps.push_back(mishap);
+            let fault = (ApiKey::Produce, rejection.clone());
+            world.mock.faults.push_back(fault);
         }
         for token in 0..5 {
             send(&mut world, record(token));
@@ -352,7 +355,7 @@ fn batch_that_the_broker_finds_too_large_is_split() {
 }
 
 #[test]
-fn guaranteed_order_survives_a_first_batch_that_is_refused() {
+fn guaranteed_order_survives_a_first_batch_that_is_rejected() {
     let errors = [
         ErrorCode::MessageTooLarge,
         ErrorCode::NotEnoughReplicas,
@@ -365,16 +368,16 @@ fn guaranteed_order_survives_a_first_batch_that_is_refused() {
             batch_size: 100,
             ..ProducerConfig::default()
         };
-        let mut world = world_with(Cast::new(&[1], 1), config);
-        let mishap = (ApiKey::Produce, Mishap::Refuse(error));
-        world.cast.mishaps.push_back(mishap);
+        let mut world = world_with(MockCluster::new(&[1], 1), config);
+        let fault = (ApiKey::Produce, InjectedFault::Reject(error));
+        world.mock.faults.push_back(fault);
         for token in 0..8 {
             send(&mut world, record(token));
         }
         world.run_for(5_000);
         let expected: Vec<_> = (0..8).map(|token| format!("value {token}")).collect();
         assert_eq!(values(&world, 0), expected, "{error:?}");
-        assert!(world.cast.asked(ApiKey::Produce) > 4, "several batches");
+        assert!(world.mock.requested(ApiKey::Produce) > 4, "several batches");
     }
 }
 
@@ -385,7 +388,7 @@ fn batch_that_waits_for_the_one_before_it_is_filled_meanwhile() {
         linger_ms: 0,
         ..ProducerConfig::default()
     };
-    let mut world = world_with(Cast::new(&[1], 1), config);
+    let mut world = world_with(MockCluster::new(&[1], 1), config);
     send(&mut world, record(0));
     world.run_for(100);
     for token in 1..6 {
@@ -399,17 +402,17 @@ fn batch_that_waits_for_the_one_before_it_is_filled_meanwhile() {
 }
 
 #[test]
-fn late_answer_is_not_taken_for_that_of_a_newer_batch() {
+fn late_response_is_not_taken_for_that_of_a_newer_batch() {
     let config = ProducerConfig {
         linger_ms: 0,
         delivery_timeout_ms: 3_000,
         ..ProducerConfig::default()
     };
-    let mut world = world_with(Cast::new(&[1], 1), config);
+    let mut world = world_with(MockCluster::new(&[1], 1), config);
     send(&mut world, record(0));
     world.run_for(100);
-    let mishap = (ApiKey::Produce, Mishap::DoSlowly(5_000));
-    world.cast.mishaps.push_back(mishap);
+    let fault = (ApiKey::Produce, InjectedFault::DoSlowly(5_000));
+    world.mock.faults.push_back(fault);
     send(&mut world, record(1));
     // The response is in flight when the next batch is sent.
     world.run_for(5_001);
@@ -430,10 +433,10 @@ fn one_request_in_flight_keeps_the_order_through_retries() {
         batch_size: 1,
         ..ProducerConfig::default()
     };
-    let mut world = world_with(Cast::new(&[1], 1), config);
+    let mut world = world_with(MockCluster::new(&[1], 1), config);
     for error in [ErrorCode::NotEnoughReplicas, ErrorCode::NotLeaderOrFollower] {
-        let mishap = (ApiKey::Produce, Mishap::Refuse(error));
-        world.cast.mishaps.push_back(mishap);
+        let fault = (ApiKey::Produce, InjectedFault::Reject(error));
+        world.mock.faults.push_back(fault);
     }
     for token in 0..6 {
         send(&mut world, record(token));
@@ -450,16 +453,16 @@ fn requests_in_flight_stay_within_their_limit() {
         batch_size: 1,
         ..ProducerConfig::default()
     };
-    let mut world = world_with(Cast::new(&[1], 1), config);
+    let mut world = world_with(MockCluster::new(&[1], 1), config);
     for _ in 0..5 {
-        let mishap = (ApiKey::Produce, Mishap::DoSilently);
-        world.cast.mishaps.push_back(mishap);
+        let fault = (ApiKey::Produce, InjectedFault::DoSilently);
+        world.mock.faults.push_back(fault);
     }
     for token in 0..20 {
         send(&mut world, record(token));
     }
     world.run_for(1_000);
-    assert_eq!(world.cast.asked(ApiKey::Produce), 5);
+    assert_eq!(world.mock.requested(ApiKey::Produce), 5);
 }
 
 #[test]
@@ -468,7 +471,7 @@ fn acks_none_is_never_called_delivered() {
         acks: Acks::None,
         ..ProducerConfig::default()
     };
-    let mut world = world_with(Cast::new(&[1], 1), config);
+    let mut world = world_with(MockCluster::new(&[1], 1), config);
     send(&mut world, record(1));
     world.run_for(100);
     assert_eq!(single(&world).outcome, Outcome::Unacknowledged);
@@ -480,8 +483,8 @@ fn record_is_outstanding_until_its_report_is_taken() {
     let mut world = world(1);
     send(&mut world, record(1));
     world.run_for(100);
-    world.cast.down.push(1);
-    world.cut(1);
+    world.mock.down.push(1);
+    world.disconnect(1);
     send(&mut world, record(2));
     let end = world.now().instant.plus_millis(200_000);
     let now = Now {
@@ -496,12 +499,12 @@ fn record_is_outstanding_until_its_report_is_taken() {
 
 #[test]
 fn broker_without_topic_ids_is_spoken_to_by_name() {
-    let mut cast = Cast::new(&[1], 1);
-    cast.caps.insert(ApiKey::Metadata.key(), 9);
-    let mut world = world_with(cast, ProducerConfig::default());
+    let mut mock = MockCluster::new(&[1], 1);
+    mock.caps.insert(ApiKey::Metadata.key(), 9);
+    let mut world = world_with(mock, ProducerConfig::default());
     send(&mut world, record(1));
     world.run_for(200);
-    let versions = world.cast.requests.iter().filter_map(|(_, request)| {
+    let versions = world.mock.requests.iter().filter_map(|(_, request)| {
         let produce = matches!(request.body, RequestBody::Produce(_));
         produce.then_some(request.header.version)
     });
@@ -531,16 +534,16 @@ fn memory_is_bounded_and_freed_by_reports() {
         linger_ms: 60_000,
         ..ProducerConfig::default()
     };
-    let mut world = world_with(Cast::new(&[1], 1), config);
+    let mut world = world_with(MockCluster::new(&[1], 1), config);
     let mut taken = 0;
-    let refused = loop {
+    let rejected = loop {
         let now = world.now();
         match world.machine.send(now, record(taken)) {
             Ok(()) => taken += 1,
             Err(error) => break error,
         }
     };
-    assert!(matches!(refused, SendError::BufferFull { record } if record.token == taken));
+    assert!(matches!(rejected, SendError::BufferFull { record } if record.token == taken));
     assert!((20..300).contains(&taken), "{taken}");
     world.run_for(100);
     assert_eq!(
@@ -552,26 +555,26 @@ fn memory_is_bounded_and_freed_by_reports() {
 }
 
 #[test]
-fn impossible_records_are_refused_at_once() {
+fn impossible_records_are_rejected_at_once() {
     let mut world = world(1);
     let now = world.now();
-    let mut refuse = |record| world.machine.send(now, record).unwrap_err();
+    let mut reject = |record| world.machine.send(now, record).unwrap_err();
     let large = ProduceRecord {
         value: Some(Bytes::from(vec![0; 1 << 20])),
         ..record(1)
     };
-    assert!(matches!(refuse(large), SendError::TooLarge { .. }));
+    assert!(matches!(reject(large), SendError::TooLarge { .. }));
     let early = ProduceRecord {
         timestamp: Some(Timestamp::from_millis(-2)),
         ..record(1)
     };
-    assert!(matches!(refuse(early), SendError::NegativeTimestamp { .. }));
+    assert!(matches!(reject(early), SendError::NegativeTimestamp { .. }));
     let nowhere = ProduceRecord {
         partition: Some(-1),
         ..record(1)
     };
     assert!(matches!(
-        refuse(nowhere),
+        reject(nowhere),
         SendError::NegativePartition { .. }
     ));
     assert_eq!(world.machine.outstanding(), 0);

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 
-use super::broker::{Cast, Reaction};
+use super::broker::{MockCluster, Reaction};
 use crate::{
     client::{Address, ClientInput, ClientMachine, ClientOutput},
     ids::{ConnectionId, NodeId},
@@ -21,7 +21,7 @@ enum Arrival {
 
 pub(super) struct World<M: ClientMachine> {
     pub(super) machine: M,
-    pub(super) cast: Cast,
+    pub(super) mock: MockCluster,
     pub(super) events: Vec<M::Event>,
     pub(super) connects: Vec<(Instant, Address)>,
     now: Instant,
@@ -31,10 +31,10 @@ pub(super) struct World<M: ClientMachine> {
 }
 
 impl<M: ClientMachine> World<M> {
-    pub(super) fn new(machine: M, cast: Cast) -> Self {
+    pub(super) fn new(machine: M, mock: MockCluster) -> Self {
         Self {
             machine,
-            cast,
+            mock,
             events: Vec::new(),
             connects: Vec::new(),
             now: Instant::ORIGIN.plus_millis(1_000),
@@ -93,7 +93,7 @@ impl<M: ClientMachine> World<M> {
             match output {
                 ClientOutput::Connect { connection, to } => {
                     self.connects.push((self.now, to.clone()));
-                    let node = self.cast.listening(&to);
+                    let node = self.mock.listening(&to);
                     let input = match node {
                         Some(node) => {
                             self.connections.insert(connection, node);
@@ -121,7 +121,7 @@ impl<M: ClientMachine> World<M> {
     }
 
     /// Breaks all connections to a broker.
-    pub(super) fn cut(&mut self, node: i32) {
+    pub(super) fn disconnect(&mut self, node: i32) {
         let gone: Vec<_> = self
             .connections
             .iter()
@@ -139,10 +139,10 @@ impl<M: ClientMachine> World<M> {
         let Some(node) = self.connections.get(&connection).copied() else {
             return;
         };
-        let mut reactions: VecDeque<Reaction> = self.cast.react(node, frame);
+        let mut reactions: VecDeque<Reaction> = self.mock.react(node, frame);
         while let Some(reaction) = reactions.pop_front() {
             let (after, input) = match reaction {
-                Reaction::Answer { after_ms, bytes } => {
+                Reaction::Respond { after_ms, bytes } => {
                     (after_ms, ClientInput::Frame { connection, bytes })
                 }
                 Reaction::Hangup => {

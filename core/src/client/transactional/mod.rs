@@ -59,7 +59,7 @@ pub struct TransactionalProducer {
     transaction: Transaction,
     events: VecDeque<TransactionEvent>,
     /// A method call left work for the next input.
-    kicked: bool,
+    needs_pump: bool,
     now: Instant,
 }
 
@@ -91,7 +91,7 @@ impl TransactionalProducer {
             phase: Phase::Initializing,
             transaction: Transaction::default(),
             events: VecDeque::new(),
-            kicked: true,
+            needs_pump: true,
             now: Instant::ORIGIN,
         })
     }
@@ -187,7 +187,7 @@ impl TransactionalProducer {
             return Err(TransactionError::NotOpen);
         }
         self.phase = phase;
-        self.kicked = true;
+        self.needs_pump = true;
         Ok(())
     }
 
@@ -261,7 +261,7 @@ impl ClientMachine for TransactionalProducer {
             return;
         }
         self.now = self.now.max(now.instant);
-        self.kicked = false;
+        self.needs_pump = false;
         self.coordinator.network.handle(self.now, input.clone());
         self.group_coordinator
             .network
@@ -287,7 +287,7 @@ impl ClientMachine for TransactionalProducer {
             return None;
         }
         let deadlines = [
-            self.kicked.then_some(self.now),
+            self.needs_pump.then_some(self.now),
             self.producer.deadline(),
             self.coordinator.deadline(self.now),
             self.group_coordinator.deadline(self.now),

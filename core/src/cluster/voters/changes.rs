@@ -10,7 +10,10 @@ use super::{
     plan::{Rejection, Step},
 };
 use crate::{
-    cluster::{Cluster, ClusterEvent, ErrandId, founding, raft_context, voter_probe::VoterProbe},
+    cluster::{
+        Cluster, ClusterEvent, ControllerRequestId, bootstrap, raft_context,
+        voter_probe::VoterProbe,
+    },
     controller::{
         AnyReply, ControllerReply, Ticket, VoterRequest,
         features::supported_levels,
@@ -67,7 +70,7 @@ impl VoterChanges {
     /// Takes the outcome of a call; returns false if the call is not the probe of a new voter.
     pub(in crate::cluster) fn on_response(
         &mut self,
-        id: ErrandId,
+        id: ControllerRequestId,
         outcome: &Result<Bytes, CallError>,
     ) -> bool {
         match self.queue.front_mut().map(|change| &mut change.state) {
@@ -201,7 +204,7 @@ impl Cluster {
 
     fn probe_new_voter(&mut self, voter: &Voter) -> VoterProbe {
         self.addresses.set_new_voter(voter);
-        let (mut probe, id) = (VoterProbe::default(), self.errands.next_id());
+        let (mut probe, id) = (VoterProbe::default(), self.controller_requests.next_id());
         let call = probe.request(id, voter.id, self.quorum_timeout_ms);
         self.events
             .push_back(ClusterEvent::CallController(NEW_VOTER, id, call));
@@ -244,7 +247,7 @@ impl Cluster {
             .voters()
             .iter()
             .chain([voter])
-            .map(founding::voter_record);
+            .map(bootstrap::voter_record);
         let entries = self.image().voters().iter().cloned().chain(entries);
         let mut roster: BTreeMap<NodeId, VoterV1> = BTreeMap::new();
         roster.extend(entries.map(|entry| (entry.node_id, entry)));

@@ -60,7 +60,7 @@ impl Cluster {
             .map(|voter| (voter.id, voter.key().directory))
             .collect();
         self.events
-            .push_back(ClusterEvent::Told(Event::VotersChanged { voters }));
+            .push_back(ClusterEvent::Emit(Event::VotersChanged { voters }));
         true
     }
 
@@ -78,11 +78,11 @@ impl Cluster {
         if self.joining.is_controller
             && self.image().supports(Capability::VoterChanges)
             && !self
-                .errands
+                .controller_requests
                 .has(|purpose| matches!(purpose, Purpose::OwnVoter))
             && let Some(request) = self.own_voter_request()
         {
-            self.errands.add(
+            self.controller_requests.add(
                 now,
                 AnyRequest::Voters(request),
                 Purpose::OwnVoter,

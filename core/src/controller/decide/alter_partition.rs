@@ -6,15 +6,16 @@ use super::{
     ApiError, Decision, DecisionContext,
     brokers::check_broker_epoch,
     election::Proposal,
+    election_config::{ElectionConfig, ElectionConfigReader, may_lead},
     partitions::moved_directories,
-    topic_rules::{RuleReader, TopicRules, may_lead},
 };
 use crate::{
     controller::{
         image::{MetadataImage, PartitionImage, TopicImage},
         messages::{
             AlterPartitionRequestData, AlterPartitionResponseData, ErrorCode,
-            alter_partition_request as asked, alter_partition_response as answered, own_uuid,
+            alter_partition_request as wire_request, alter_partition_response as wire_response,
+            own_uuid,
         },
         records::PartitionChangeV1,
     },
@@ -39,21 +40,21 @@ pub fn alter_partition(
     let _ = check_broker_epoch(image, leader, request.broker_epoch)?;
     let mut records = Vec::new();
     let mut altered = BTreeSet::new();
-    let mut rules = RuleReader::new(image, context);
+    let mut election_config = ElectionConfigReader::new(image, context);
     let mut topics = Vec::with_capacity(request.topics.len());
     for of_topic in &request.topics {
         let topic = image.topic_by_id(own_uuid(of_topic.topic_id));
         let mut partitions = Vec::with_capacity(of_topic.partitions.len());
-        for asked in &of_topic.partitions {
-            let alteration = topic
-                .ok_or(ErrorCode::UnknownTopicId)
-                .and_then(|topic| Alteration::check(image, context, topic, leader, asked, version));
+        for requested in &of_topic.partitions {
+            let alteration = topic.ok_or(ErrorCode::UnknownTopicId).and_then(|topic| {
+                Alteration::check(image, context, topic, leader, requested, version)
+            });
             let outcome = alteration.and_then(|alteration| {
                 // A second change to the same partition in one request has a stale partition epoch.
-                if !altered.insert((alteration.topic.id(), asked.partition_index)) {
+                if !altered.insert((alteration.topic.id(), requested.partition_index)) {
                     return Err(ErrorCode::InvalidUpdateVersion);
                 }
-                let change = alteration.decide(rules.of(alteration.topic));
+                let change = alteration.decide(election_config.of(alteration.topic));
                 let now = change.as_ref().map_or_else(
                     || alteration.partition.clone(),
                     |change| alteration.partition.merged(change),
@@ -63,19 +64,19 @@ pub fn alter_partition(
             });
             if outcome == Err(ErrorCode::IneligibleReplica)
                 && let Some(topic) = topic
-                && altered.insert((topic.id(), asked.partition_index))
+                && altered.insert((topic.id(), requested.partition_index))
             {
                 // The leader will roll back its proposal. Bump the partition epoch, so that a delayed duplicate cannot succeed
                 // once the member is eligible again.
-                let refused = PartitionChangeV1::none(topic.id(), asked.partition_index);
-                records.push(refused.into());
+                let rejected = PartitionChangeV1::none(topic.id(), requested.partition_index);
+                records.push(rejected.into());
             }
-            partitions.push(answer(asked.partition_index, outcome));
+            partitions.push(partition_result(requested.partition_index, outcome));
         }
-        topics.push(answered::TopicData {
+        topics.push(wire_response::TopicData {
             topic_id: of_topic.topic_id,
             partitions,
-            ..answered::TopicData::default()
+            ..wire_response::TopicData::default()
         });
     }
     let reply = AlterPartitionResponseData {
@@ -85,24 +86,24 @@ pub fn alter_partition(
     Ok(Decision { records, reply })
 }
 
-fn answer(
+fn partition_result(
     partition_index: i32,
     outcome: Result<PartitionImage, ErrorCode>,
-) -> answered::PartitionData {
+) -> wire_response::PartitionData {
     match outcome {
-        Ok(partition) => answered::PartitionData {
+        Ok(partition) => wire_response::PartitionData {
             partition_index,
             leader_id: partition.leader.0,
             leader_epoch: partition.leader_epoch.0,
             isr: partition.isr.iter().map(|id| id.0).collect(),
             leader_recovery_state: i8::from(partition.leader_recovering),
             partition_epoch: partition.partition_epoch,
-            ..answered::PartitionData::default()
+            ..wire_response::PartitionData::default()
         },
-        Err(code) => answered::PartitionData {
+        Err(code) => wire_response::PartitionData {
             partition_index,
             error_code: code.code(),
-            ..answered::PartitionData::default()
+            ..wire_response::PartitionData::default()
         },
     }
 }
@@ -131,28 +132,28 @@ impl<'image> Alteration<'image> {
         context: &'image DecisionContext<'_>,
         topic: &'image TopicImage,
         leader: NodeId,
-        asked: &asked::PartitionData,
+        requested: &wire_request::PartitionData,
         version: i16,
     ) -> Result<Self, ErrorCode> {
-        let partition_id = asked.partition_index;
+        let partition_id = requested.partition_index;
         let partition = topic
             .partition(partition_id)
             .ok_or(ErrorCode::UnknownTopicOrPartition)?;
-        check_epochs(context, partition, leader, asked)?;
+        check_epochs(context, partition, leader, requested)?;
         let members: Vec<Member> = if version < MEMBER_EPOCHS_SINCE {
             let unknown = |id: &i32| Member {
                 id: NodeId(*id),
                 epoch: -1,
             };
-            asked.new_isr.iter().map(unknown).collect()
+            requested.new_isr.iter().map(unknown).collect()
         } else {
-            let named = |state: &asked::BrokerState| Member {
+            let named = |state: &wire_request::BrokerState| Member {
                 id: NodeId(state.broker_id),
                 epoch: state.broker_epoch,
             };
-            asked.new_isr_with_epochs.iter().map(named).collect()
+            requested.new_isr_with_epochs.iter().map(named).collect()
         };
-        let leader_recovering = match asked.leader_recovery_state {
+        let leader_recovering = match requested.leader_recovery_state {
             0 => false,
             1 => true,
             _ => return Err(ErrorCode::InvalidRequest),
@@ -178,14 +179,19 @@ impl<'image> Alteration<'image> {
         })
     }
 
-    fn decide(&self, rules: TopicRules) -> Option<PartitionChangeV1> {
+    fn decide(&self, election_config: ElectionConfig) -> Option<PartitionChangeV1> {
         let (topic_id, partition) = (self.topic.id(), self.partition);
         let may_lead = |id| may_lead(self.image, self.context, partition, id);
         let proposal = Proposal {
             isr: self.isr.clone(),
             leader_recovering: self.leader_recovering,
             is_from_leader: true,
-            ..Proposal::new((self.image, self.context), partition, rules, &may_lead)
+            ..Proposal::new(
+                (self.image, self.context),
+                partition,
+                election_config,
+                &may_lead,
+            )
         };
         let moved = moved_directories(self.image, partition, &self.isr);
         let change = proposal.decide(topic_id, self.partition_id);
@@ -204,14 +210,16 @@ fn check_epochs(
     context: &DecisionContext<'_>,
     partition: &PartitionImage,
     leader: NodeId,
-    asked: &asked::PartitionData,
+    requested: &wire_request::PartitionData,
 ) -> Result<(), ErrorCode> {
-    let leader_epoch = Epoch(asked.leader_epoch);
+    let leader_epoch = Epoch(requested.leader_epoch);
     if context.planted.has(Planted::B74) && leader_epoch != partition.leader_epoch {
         return Err(ErrorCode::FencedLeaderEpoch);
     }
     // A higher epoch means that a newer controller exists.
-    if leader_epoch > partition.leader_epoch || asked.partition_epoch > partition.partition_epoch {
+    if leader_epoch > partition.leader_epoch
+        || requested.partition_epoch > partition.partition_epoch
+    {
         return Err(ErrorCode::NotController);
     }
     if leader_epoch < partition.leader_epoch {
@@ -220,7 +228,8 @@ fn check_epochs(
     if leader != partition.leader {
         return Err(ErrorCode::InvalidRequest);
     }
-    if asked.partition_epoch < partition.partition_epoch && !context.planted.has(Planted::B118) {
+    if requested.partition_epoch < partition.partition_epoch && !context.planted.has(Planted::B118)
+    {
         return Err(ErrorCode::InvalidUpdateVersion);
     }
     Ok(())

@@ -36,11 +36,11 @@ pub fn auto_create_topics(
     rng: &mut dyn Rng,
     names: &[String],
 ) -> Decision<Vec<AutoCreation>> {
-    let mut answers = Vec::with_capacity(names.len());
+    let mut results = Vec::with_capacity(names.len());
     let mut topics = Vec::new();
     for name in names {
         if let Some(message) = invalid_topic_name(name) {
-            answers.push(AutoCreation {
+            results.push(AutoCreation {
                 name: name.clone(),
                 error: ErrorCode::InvalidTopicException,
                 message: Some(message),
@@ -54,7 +54,7 @@ pub fn auto_create_topics(
         ..CreateTopicsRequestData::default()
     };
     let created = create_topics(image, context, rng, &request);
-    let refusals = created.reply.topics.iter().map(|topic| AutoCreation {
+    let rejections = created.reply.topics.iter().map(|topic| AutoCreation {
         name: topic.name.as_str().to_owned(),
         error: ErrorCode::UnknownTopicOrPartition,
         message: topic
@@ -62,8 +62,8 @@ pub fn auto_create_topics(
             .as_ref()
             .map(|message| message.as_str().to_owned()),
     });
-    answers.extend(refusals);
-    created.map(|_: CreateTopicsResponseData| answers)
+    results.extend(rejections);
+    created.map(|_: CreateTopicsResponseData| results)
 }
 
 /// Returns the broker config with the `min.insync.replicas` of an internal topic, if it has one.

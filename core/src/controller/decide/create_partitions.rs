@@ -158,12 +158,12 @@ fn record(
 }
 
 fn additional(topic: &TopicImage, request: &CreatePartitionsTopic) -> Result<i32, ApiError> {
-    let (now, asked) = (topic.partition_count(), request.count);
-    let message = match asked.cmp(&now) {
-        std::cmp::Ordering::Greater => return Ok(asked.saturating_sub(now)),
+    let (now, requested) = (topic.partition_count(), request.count);
+    let message = match requested.cmp(&now) {
+        std::cmp::Ordering::Greater => return Ok(requested.saturating_sub(now)),
         std::cmp::Ordering::Equal => format!("Topic already has {now} partition(s)."),
         std::cmp::Ordering::Less => format!(
-            "The topic {} currently has {now} partition(s); {asked} would not be an increase.",
+            "The topic {} currently has {now} partition(s); {requested} would not be an increase.",
             topic.name()
         ),
     };

@@ -42,12 +42,12 @@ pub fn create_topics(
         })
         .collect();
     if request.timeout_ms <= 0 && !wanted.is_empty() {
-        return refuse_all(request, &ApiError::bare(ErrorCode::RequestTimedOut));
+        return reject_all(request, &ApiError::bare(ErrorCode::RequestTimedOut));
     }
     let settings = context.settings(image);
-    if partitions_asked_for(&wanted, settings.num_partitions) > PARTITIONS_PER_REQUEST_MAX {
+    if requested_partitions(&wanted, settings.num_partitions) > PARTITIONS_PER_REQUEST_MAX {
         let message = "Excessively large number of partitions per request. The limit is 10000.";
-        return refuse_all(request, &ApiError::new(ErrorCode::PolicyViolation, message));
+        return reject_all(request, &ApiError::new(ErrorCode::PolicyViolation, message));
     }
     let mut creation = Creation {
         image,
@@ -61,7 +61,7 @@ pub fn create_topics(
         let result = creation.create(topic, rng);
         if creation.records.len() > RECORDS_PER_REQUEST_MAX {
             let error = ApiError::new(ErrorCode::PolicyViolation, EXCESSIVELY_LARGE);
-            return refuse_all(request, &error);
+            return reject_all(request, &error);
         }
         topics.push(result.unwrap_or_else(|error| failure(topic.name.as_str(), &error)));
     }
@@ -100,8 +100,8 @@ fn split_duplicates(request: &CreateTopicsRequestData) -> (BTreeSet<&str>, BTree
     (distinct, duplicated)
 }
 
-fn partitions_asked_for(topics: &[&CreatableTopic], default: i32) -> i64 {
-    let asked = |topic: &&CreatableTopic| {
+fn requested_partitions(topics: &[&CreatableTopic], default: i32) -> i64 {
+    let requested = |topic: &&CreatableTopic| {
         if !topic.assignments.is_empty() {
             return i64::try_from(topic.assignments.len()).unwrap_or(i64::MAX);
         }
@@ -112,10 +112,10 @@ fn partitions_asked_for(topics: &[&CreatableTopic], default: i32) -> i64 {
             topic.num_partitions.max(1)
         })
     };
-    topics.iter().map(asked).fold(0, i64::saturating_add)
+    topics.iter().map(requested).fold(0, i64::saturating_add)
 }
 
-fn refuse_all(
+fn reject_all(
     request: &CreateTopicsRequestData,
     error: &ApiError,
 ) -> Decision<CreateTopicsResponseData> {
@@ -234,9 +234,9 @@ impl Creation<'_> {
                 None => nulls.push(config.name.as_str()),
             }
         }
-        let refuse = |message: &str| Err(ApiError::new(ErrorCode::InvalidConfig, message));
+        let reject = |message: &str| Err(ApiError::new(ErrorCode::InvalidConfig, message));
         if !nulls.is_empty() {
-            return refuse(&format!(
+            return reject(&format!(
                 "Null value not supported for topic configs: {}",
                 nulls.join(",")
             ));
@@ -245,11 +245,11 @@ impl Creation<'_> {
             .values()
             .any(|value| value.encode_utf16().count() > VALUE_CHARS_MAX)
         {
-            return refuse(super::alter_configs::VALUE_TOO_LONG);
+            return reject(super::alter_configs::VALUE_TOO_LONG);
         }
         match validate_topic_overrides(&self.context.layers(self.image), &overrides) {
             Ok(()) => Ok(overrides),
-            Err(error) => refuse(error.message()),
+            Err(error) => reject(error.message()),
         }
     }
 
@@ -265,14 +265,14 @@ impl Creation<'_> {
                 "A manual partition assignment was specified, but numPartitions was not set to -1.",
             );
         }
-        let refuse =
+        let reject =
             |message: String| Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, message));
         let mut factor = None;
         let mut partitions = std::collections::BTreeMap::new();
         for assignment in &topic.assignments {
             let number = assignment.partition_index;
             if partitions.contains_key(&number) {
-                return refuse(format!(
+                return reject(format!(
                     "Found multiple manual partition assignments for partition {number}"
                 ));
             }
@@ -281,7 +281,7 @@ impl Creation<'_> {
             match partition_record(self.image, topic_id, number, replicas) {
                 Some(record) => partitions.insert(number, record),
                 None => {
-                    return refuse(format!(
+                    return reject(format!(
                         "All brokers specified in the manual partition assignment for partition {number} are fenced \
                          or in controlled shutdown."
                     ));
@@ -292,7 +292,7 @@ impl Creation<'_> {
             .zip(partitions.keys())
             .all(|(expected, number)| expected == *number)
         {
-            return refuse(
+            return reject(
                 "partitions should be a consecutive 0-based integer sequence".to_owned(),
             );
         }
@@ -317,11 +317,11 @@ impl Creation<'_> {
                 "Number of partitions was set to an invalid non-positive value.",
             ));
         }
-        let or_default = |asked, default| if asked == -1 { default } else { asked };
+        let or_default = |requested, default| if requested == -1 { default } else { requested };
         let count = or_default(topic.num_partitions, self.num_partitions);
         let factor = match topic.replication_factor {
             -1 => self.replication_factor,
-            asked => asked,
+            requested => requested,
         };
         let unable = |why: &str| {
             let message = format!("Unable to replicate the partition {factor} time(s): {why}");

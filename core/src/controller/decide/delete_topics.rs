@@ -29,17 +29,17 @@ pub fn delete_topics(
         } else {
             ErrorCode::TopicDeletionDisabled
         };
-        return refuse_all(request, code);
+        return reject_all(request, code);
     }
     let mut deletion = Deletion::default();
     deletion.read(request);
     deletion.report_duplicates();
     if request.timeout_ms <= 0 && !(deletion.names.is_empty() && deletion.ids.is_empty()) {
-        return refuse_all(request, ErrorCode::RequestTimedOut);
+        return reject_all(request, ErrorCode::RequestTimedOut);
     }
     deletion.resolve(image);
     if deletion.topics.len() > RECORDS_PER_REQUEST_MAX {
-        return refuse_all(request, ErrorCode::PolicyViolation);
+        return reject_all(request, ErrorCode::PolicyViolation);
     }
     let mut records = Vec::with_capacity(deletion.topics.len());
     for (topic_id, name) in std::mem::take(&mut deletion.topics) {
@@ -53,7 +53,7 @@ pub fn delete_topics(
     Decision { records, reply }
 }
 
-fn refuse_all(
+fn reject_all(
     request: &DeleteTopicsRequestData,
     code: ErrorCode,
 ) -> Decision<DeleteTopicsResponseData> {

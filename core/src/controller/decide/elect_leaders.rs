@@ -6,9 +6,9 @@ use super::{
     ApiError, Decision, DecisionContext, EXCESSIVELY_LARGE, MESSAGES_PER_ANSWER_MAX,
     RECORDS_PER_REQUEST_MAX,
     election::{Election, Proposal},
+    election_config::{ElectionConfigReader, may_lead},
     log_election::LogReports,
     partitions::moved_directories,
-    topic_rules::{RuleReader, may_lead},
 };
 use crate::{
     controller::{
@@ -45,7 +45,7 @@ pub(in crate::controller) fn elect_leaders_by(
         1 => Election::Unclean,
         other => {
             let message = format!("Unknown election type {other}");
-            return refuse_all(request, &ApiError::new(ErrorCode::InvalidRequest, message));
+            return reject_all(request, &ApiError::new(ErrorCode::InvalidRequest, message));
         }
     };
     let mut electing = Electing {
@@ -53,7 +53,7 @@ pub(in crate::controller) fn elect_leaders_by(
         context,
         reports,
         election,
-        rules: RuleReader::new(image, context),
+        election_config: ElectionConfigReader::new(image, context),
         records: Vec::new(),
         elected: BTreeSet::new(),
         messages: 0,
@@ -75,7 +75,7 @@ pub(in crate::controller) fn elect_leaders_by(
     };
     if electing.records.len() > RECORDS_PER_REQUEST_MAX {
         let error = ApiError::new(ErrorCode::PolicyViolation, EXCESSIVELY_LARGE);
-        return refuse_all(request, &error);
+        return reject_all(request, &error);
     }
     let reply = ElectLeadersResponseData {
         replica_election_results: results,
@@ -92,7 +92,7 @@ struct Electing<'image> {
     context: &'image DecisionContext<'image>,
     reports: Option<&'image LogReports>,
     election: Election,
-    rules: RuleReader<'image>,
+    election_config: ElectionConfigReader<'image>,
     records: Vec<Record>,
     elected: BTreeSet<(Uuid, i32)>,
     messages: usize,
@@ -151,7 +151,7 @@ impl Electing<'_> {
             ..Proposal::new(
                 (self.image, self.context),
                 partition,
-                self.rules.of(topic),
+                self.election_config.of(topic),
                 &may_lead,
             )
         };
@@ -205,16 +205,16 @@ fn result(partition_id: i32, outcome: Result<(), ApiError>) -> PartitionElection
     }
 }
 
-fn refuse_all(
+fn reject_all(
     request: &ElectLeadersRequestData,
     error: &ApiError,
 ) -> Decision<ElectLeadersResponseData> {
     let topics = request.topic_partitions.iter().flatten();
     let results = topics.map(|topic| {
-        let refused = |id: &i32| result(*id, Err(error.clone()));
+        let rejected = |id: &i32| result(*id, Err(error.clone()));
         of_topic(
             topic.topic.as_str(),
-            topic.partitions.iter().map(refused).collect(),
+            topic.partitions.iter().map(rejected).collect(),
         )
     });
     Decision::answer(ElectLeadersResponseData {

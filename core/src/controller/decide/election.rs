@@ -13,9 +13,9 @@
 
 use super::{
     DecisionContext,
+    election_config::ElectionConfig,
     log_election::{self, Comparison, LogReports},
     partitions::moved_directories,
-    topic_rules::TopicRules,
 };
 use crate::{
     controller::{
@@ -39,7 +39,7 @@ pub(super) enum Election {
 
 /// Why a replica leads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Grounds {
+enum ElectionBasis {
     /// It is in the ISR or the ELR.
     Eligible,
     /// It has the best log, and enough replicas have reported.
@@ -77,10 +77,10 @@ impl<'image> Proposal<'image> {
     pub(super) fn new(
         (image, context): (&'image MetadataImage, &DecisionContext<'_>),
         partition: &'image PartitionImage,
-        rules: TopicRules,
+        election_config: ElectionConfig,
         may_lead: &'image dyn Fn(NodeId) -> bool,
     ) -> Self {
-        let election = if rules.unclean {
+        let election = if election_config.unclean {
             Election::Unclean
         } else {
             Election::Online
@@ -101,7 +101,7 @@ impl<'image> Proposal<'image> {
             restarted_uncleanly: None,
             election,
             last_resort: None,
-            min_isr: rules.min_isr.min(partition.replication_factor()),
+            min_isr: election_config.min_isr.min(partition.replication_factor()),
             may_lead,
         }
     }
@@ -121,10 +121,10 @@ impl<'image> Proposal<'image> {
         let mut recovering = self.leader_recovering;
         if leader != partition.leader {
             change.leader = Some(leader);
-            if grounds != Grounds::Eligible || elr.contains(&leader) {
+            if grounds != ElectionBasis::Eligible || elr.contains(&leader) {
                 isr = vec![leader];
-                elr.retain(|id| *id != leader && grounds != Grounds::Unclean);
-                recovering |= grounds == Grounds::Unclean;
+                elr.retain(|id| *id != leader && grounds != ElectionBasis::Unclean);
+                recovering |= grounds == ElectionBasis::Unclean;
                 change.directories = moved_directories(self.image, partition, &isr);
             }
         }
@@ -139,7 +139,7 @@ impl<'image> Proposal<'image> {
         change.elr = (elr != partition.elr).then_some(elr);
         // Replay recognises an unclean election by this field.
         change.leader_recovering = (recovering != partition.leader_recovering
-            || grounds == Grounds::Unclean && self.compares_logs())
+            || grounds == ElectionBasis::Unclean && self.compares_logs())
         .then_some(recovering);
         (!change.is_none()).then_some(change)
     }
@@ -150,7 +150,7 @@ impl<'image> Proposal<'image> {
 
     fn last_known_elr(
         &self,
-        (leader, grounds): (NodeId, Grounds),
+        (leader, grounds): (NodeId, ElectionBasis),
         isr: &[NodeId],
         elr: &[NodeId],
     ) -> Vec<NodeId> {
@@ -165,7 +165,7 @@ impl<'image> Proposal<'image> {
         // An unchanged ISR is an explicit confirmation, from a leader that may know another min ISR.
         let is_confirmed =
             self.is_from_leader && (isr.len() >= self.min_isr || isr == partition.isr);
-        if is_confirmed || grounds == Grounds::Unclean {
+        if is_confirmed || grounds == ElectionBasis::Unclean {
             return Vec::new();
         }
         // Once there is a leader, a corrupt log is replaced by an empty one. Until then an operator may restore it.
@@ -194,7 +194,7 @@ impl<'image> Proposal<'image> {
         eligible
     }
 
-    fn elect(&self, elr: &[NodeId], key: (Uuid, i32)) -> (NodeId, Grounds) {
+    fn elect(&self, elr: &[NodeId], key: (Uuid, i32)) -> (NodeId, ElectionBasis) {
         let partition = self.partition;
         let is_eligible = |id: &&NodeId| {
             (self.isr.contains(id) || self.isr.is_empty() && elr.contains(id))
@@ -207,32 +207,32 @@ impl<'image> Proposal<'image> {
             .chain([&partition.leader])
             .chain(&partition.replicas);
         if let Some(leader) = candidates.find(is_eligible) {
-            return (*leader, Grounds::Eligible);
+            return (*leader, ElectionBasis::Eligible);
         }
         let elected = if self.compares_logs() {
             self.elect_by_logs(key)
         } else {
             self.elect_last_leader(elr)
-                .map(|leader| (leader, Grounds::Unclean))
+                .map(|leader| (leader, ElectionBasis::Unclean))
         };
-        elected.unwrap_or((NO_LEADER, Grounds::Eligible))
+        elected.unwrap_or((NO_LEADER, ElectionBasis::Eligible))
     }
 
-    fn elect_by_logs(&self, key: (Uuid, i32)) -> Option<(NodeId, Grounds)> {
+    fn elect_by_logs(&self, key: (Uuid, i32)) -> Option<(NodeId, ElectionBasis)> {
         let leader = match log_election::compare(self, key) {
             Comparison::Best {
                 replica,
                 is_complete: true,
-            } => return Some((replica, Grounds::BestLog)),
+            } => return Some((replica, ElectionBasis::BestLog)),
             Comparison::Best { replica, .. } => self.elect_any().and(Some(replica)),
             // An operator's request to a controller that collects no reports.
             Comparison::Pending if self.reports.is_none() && self.last_resort.is_some() => {
                 self.elect_any()
             }
             Comparison::Pending => None,
-            Comparison::Nobody => self.elect_any(),
+            Comparison::NoLiveReplica => self.elect_any(),
         };
-        Some((leader?, Grounds::Unclean))
+        Some((leader?, ElectionBasis::Unclean))
     }
 
     fn elect_last_leader(&self, elr: &[NodeId]) -> Option<NodeId> {

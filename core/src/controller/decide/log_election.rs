@@ -92,7 +92,7 @@ pub(super) enum Comparison {
     /// The replica with the best log among the live ones, and whether no absent replica can have more committed records.
     Best { replica: NodeId, is_complete: bool },
     /// No replica is live.
-    Nobody,
+    NoLiveReplica,
 }
 
 /// Compares the logs of a partition's live replicas.
@@ -129,7 +129,7 @@ pub(super) fn compare(proposal: &Proposal<'_>, key: (Uuid, i32)) -> Comparison {
     }
     let unclean_epoch = image.leader_recovery(key).unclean_epoch;
     let Some((replica, is_proven)) = best(&reports, &holders, unclean_epoch) else {
-        return Comparison::Nobody;
+        return Comparison::NoLiveReplica;
     };
     // Only a forced quorum leaves an unclean epoch without a leader. Its holders are all survivors, in sync or not.
     let is_proven = is_proven && unclean_epoch != partition.leader_epoch;
@@ -225,9 +225,9 @@ mod tests {
 
     #[test]
     fn holders_that_went_on_after_a_loss_outrank_the_replica_that_kept_the_records() {
-        let kept = committed(log(&[(1, 0)], 365), 365);
+        let retained = committed(log(&[(1, 0)], 365), 365);
         let holder = log(&[(1, 0), (4, 42)], 2_255);
-        assert_eq!(winner(&[kept, holder], &[2], -1).0, 2);
+        assert_eq!(winner(&[retained, holder], &[2], -1).0, 2);
     }
 
     #[test]

@@ -18,6 +18,7 @@ mod delete_topics;
 mod describe_configs;
 mod elect_leaders;
 mod election;
+mod election_config;
 mod log_election;
 mod min_isr;
 mod partitions;
@@ -31,7 +32,6 @@ mod replica_set;
 pub(crate) mod security_configs;
 mod sweep;
 mod topic_name;
-mod topic_rules;
 mod unregister;
 mod update_features;
 

@@ -15,9 +15,9 @@ pub(super) fn check_assignment(
     replicas: &[i32],
     replication_factor: Option<usize>,
 ) -> Result<Vec<NodeId>, ApiError> {
-    let refuse = |message: String| Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, message));
+    let reject = |message: String| Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, message));
     if replicas.is_empty() {
-        return refuse(
+        return reject(
             "The manual partition assignment includes an empty replica list.".to_owned(),
         );
     }
@@ -26,17 +26,17 @@ pub(super) fn check_assignment(
     let mut previous = None;
     for broker in sorted {
         if image.broker(NodeId(broker)).is_none() {
-            return refuse(format!(
+            return reject(format!(
                 "The manual partition assignment includes broker {broker}, but no such broker is registered."
             ));
         }
         if image.is_draining(NodeId(broker)) {
-            return refuse(format!(
+            return reject(format!(
                 "The manual partition assignment includes broker {broker}, which is being decommissioned."
             ));
         }
         if previous == Some(broker) {
-            return refuse(format!(
+            return reject(format!(
                 "The manual partition assignment includes the broker {broker} more than once."
             ));
         }
@@ -45,7 +45,7 @@ pub(super) fn check_assignment(
     if let Some(factor) = replication_factor
         && factor != replicas.len()
     {
-        return refuse(format!(
+        return reject(format!(
             "The manual partition assignment includes a partition with {} replica(s), but this is not consistent with \
              previous partitions, which have {factor} replica(s).",
             replicas.len()

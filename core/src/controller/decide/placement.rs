@@ -114,22 +114,22 @@ impl Placer {
 
     /// Checks that the replication factor can be satisfied.
     pub(super) fn check(&self, replication_factor: i16) -> Result<usize, ApiError> {
-        let refuse =
+        let reject =
             |message: String| Err(ApiError::new(ErrorCode::InvalidReplicationFactor, message));
         let wanted = usize::try_from(replication_factor).unwrap_or(0);
         if wanted == 0 {
-            return refuse(format!(
+            return reject(format!(
                 "Invalid replication factor {replication_factor}: the replication factor must be positive."
             ));
         }
         if self.live == 0 {
-            return refuse(
+            return reject(
                 "All brokers are currently fenced, or have all their log directories cordoned."
                     .to_owned(),
             );
         }
         if wanted > self.brokers {
-            return refuse(format!(
+            return reject(format!(
                 "The target replication factor of {replication_factor} cannot be reached because only {} broker(s) \
                  are registered or some brokers have all their log directories cordoned.",
                 self.brokers

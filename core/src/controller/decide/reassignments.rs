@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
-    ApiError, Decision, DecisionContext, MESSAGES_PER_ANSWER_MAX, partitions::check_assignment,
-    replica_set::retarget, topic_rules::RuleReader,
+    ApiError, Decision, DecisionContext, MESSAGES_PER_ANSWER_MAX,
+    election_config::ElectionConfigReader, partitions::check_assignment, replica_set::retarget,
 };
 use crate::{
     controller::{
@@ -37,7 +37,7 @@ pub(in crate::controller) fn alter_reassignments(
 ) -> Decision<AlterPartitionReassignmentsResponseData> {
     let mut targets = Targets {
         image,
-        rules: RuleReader::new(image, context),
+        election_config: ElectionConfigReader::new(image, context),
         may_change_factor: request.allow_replication_factor_change,
         accepted: BTreeMap::new(),
     };
@@ -72,7 +72,7 @@ pub(in crate::controller) fn alter_reassignments(
 /// The target replicas of one request. For a partition that it names twice, the last valid entry wins.
 struct Targets<'image> {
     image: &'image MetadataImage,
-    rules: RuleReader<'image>,
+    election_config: ElectionConfigReader<'image>,
     may_change_factor: bool,
     accepted: BTreeMap<Uuid, BTreeMap<i32, (&'image PartitionImage, Vec<NodeId>)>>,
 }
@@ -105,7 +105,7 @@ impl Targets<'_> {
             }
             let original = partition.original_replicas();
             if !original.iter().any(|id| partition.isr.contains(id))
-                && !self.rules.of(topic).unclean
+                && !self.election_config.of(topic).unclean
             {
                 let message = format!(
                     "Unable to revert partition assignment for {name}:{index} because it would require an unclean leader election."

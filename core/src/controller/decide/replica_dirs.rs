@@ -9,7 +9,7 @@ use super::{
     Decision, DecisionContext,
     brokers::check_broker_epoch,
     election::Proposal,
-    topic_rules::{RuleReader, may_lead},
+    election_config::{ElectionConfigReader, may_lead},
 };
 use crate::{
     controller::{
@@ -47,7 +47,7 @@ pub(in crate::controller) fn assign_replicas_to_dirs(
         image,
         context,
         broker,
-        rules: RuleReader::new(image, context),
+        election_config: ElectionConfigReader::new(image, context),
         seen: BTreeSet::new(),
         records: Vec::new(),
     };
@@ -80,7 +80,7 @@ struct Report<'a> {
     image: &'a MetadataImage,
     context: &'a DecisionContext<'a>,
     broker: &'a BrokerImage,
-    rules: RuleReader<'a>,
+    election_config: ElectionConfigReader<'a>,
     seen: BTreeSet<(Uuid, i32)>,
     records: Vec<Record>,
 }
@@ -133,7 +133,7 @@ impl Report<'_> {
             ..Proposal::new(
                 (self.image, self.context),
                 &partition,
-                self.rules.of(topic),
+                self.election_config.of(topic),
                 &may_lead,
             )
         };

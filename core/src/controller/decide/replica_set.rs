@@ -2,8 +2,8 @@
 
 use super::{
     DecisionContext,
+    election_config::{ElectionConfigReader, may_lead},
     partitions::default_directory,
-    topic_rules::{RuleReader, may_lead},
 };
 use crate::{
     controller::{
@@ -67,9 +67,9 @@ pub(in crate::controller) fn complete_reassignments(
     context: &DecisionContext<'_>,
     keys: impl Iterator<Item = (Uuid, i32)>,
 ) -> Vec<Record> {
-    let mut rules = RuleReader::new(image, context);
+    let mut election_config = ElectionConfigReader::new(image, context);
     keys.filter_map(|key| {
-        let min_isr = rules.of(image.topic_by_id(key.0)?).min_isr;
+        let min_isr = election_config.of(image.topic_by_id(key.0)?).min_isr;
         complete(image, context, key, min_isr).map(Record::from)
     })
     .collect()

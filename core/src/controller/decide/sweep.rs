@@ -7,8 +7,8 @@
 use super::{
     DecisionContext,
     election::{Election, Proposal},
+    election_config::{ElectionConfigReader, may_lead},
     log_election::LogReports,
-    topic_rules::{RuleReader, may_lead},
 };
 use crate::{
     controller::{
@@ -137,14 +137,19 @@ fn decide_each(
     keys: Vec<(Uuid, i32)>,
     propose: impl for<'p> Fn(Proposal<'p>, &PartitionImage) -> Option<Proposal<'p>>,
 ) -> Vec<Record> {
-    let mut rules = RuleReader::new(image, context);
+    let mut election_config = ElectionConfigReader::new(image, context);
     let mut decide = |(topic_id, partition_id): (Uuid, i32)| {
         let topic = image.topic_by_id(topic_id)?;
         let partition = topic.partition(partition_id)?;
         let may_lead = |id| may_lead(image, context, partition, id);
         let proposal = Proposal {
             reports,
-            ..Proposal::new((image, context), partition, rules.of(topic), &may_lead)
+            ..Proposal::new(
+                (image, context),
+                partition,
+                election_config.of(topic),
+                &may_lead,
+            )
         };
         let change: PartitionChangeV1 =
             propose(proposal, partition)?.decide(topic_id, partition_id)?;

@@ -3,7 +3,7 @@
 use super::{
     ApiError, DecisionContext, ErrorCode,
     election::Proposal,
-    topic_rules::{RuleReader, may_lead},
+    election_config::{ElectionConfigReader, may_lead},
 };
 use crate::{
     controller::{
@@ -25,7 +25,7 @@ pub(in crate::controller) fn unregister_broker(
             format!("Broker ID {broker_id} is not currently registered"),
         )
     })?;
-    let mut rules = RuleReader::new(image, context);
+    let mut election_config = ElectionConfigReader::new(image, context);
     let keys = image
         .partitions_in_sync_with(broker_id)
         .chain(image.partitions_eligible_for(broker_id));
@@ -36,7 +36,12 @@ pub(in crate::controller) fn unregister_broker(
         // Without the registration, nothing will show whether its next start is clean.
         let proposal = Proposal {
             restarted_uncleanly: Some(broker_id),
-            ..Proposal::new((image, context), partition, rules.of(topic), &may_lead)
+            ..Proposal::new(
+                (image, context),
+                partition,
+                election_config.of(topic),
+                &may_lead,
+            )
         };
         proposal.decide(topic_id, index).map(Record::from)
     });

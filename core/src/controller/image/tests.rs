@@ -95,7 +95,7 @@ fn full() -> Vec<Record> {
 }
 
 #[test]
-fn changes_say_what_to_act_on() {
+fn replay_returns_each_change() {
     let mut image = MetadataImage::new();
     let changes: Vec<Change> = full()
         .iter()
@@ -154,7 +154,7 @@ fn snapshot_builds_an_equal_image() {
 }
 
 #[test]
-fn records_that_do_not_fit_are_refused_and_change_nothing() {
+fn inconsistent_records_are_rejected_and_change_nothing() {
     let before = image(&full());
     let unfit: Vec<Record> = vec![
         topic(1, "other"),

@@ -120,15 +120,15 @@ impl Controller {
         let id = NodeId(request.broker_id);
         let expires = self.session_end(now);
         let is_stalled = reports_stalled_disk(request);
-        let kept = (is_stalled && self.keeps_stalled_broker(id))
+        let retained = (is_stalled && self.keeps_stalled_broker(id))
             .then(|| request.clone().with_want_fence(false));
-        let request = kept.as_ref().unwrap_or(request);
+        let request = retained.as_ref().unwrap_or(request);
         let Some(leading) = &mut self.leading else {
             return;
         };
         let session = leading.sessions.of(&leading.speculative, id, now);
         let reply = match broker_heartbeat(&leading.speculative, request, session) {
-            Ok(heard) => {
+            Ok(outcome) => {
                 let offset = request.current_metadata_offset;
                 let epoch = request.broker_epoch;
                 leading.sessions.touch(id, epoch, expires, offset);
@@ -137,14 +137,14 @@ impl Controller {
                 }
                 // A broker that leads nothing is fenced without a controlled shutdown, and a successor on a new disk cannot
                 // prove that it stopped.
-                if heard.decision.reply.should_shut_down {
+                if outcome.decision.reply.should_shut_down {
                     leading.sessions.forget(id);
                 }
-                leading.append(heard.decision.records, &mut self.outputs);
-                if let Some(sweep) = heard.sweep {
+                leading.append(outcome.decision.records, &mut self.outputs);
+                if let Some(sweep) = outcome.sweep {
                     leading.work.sweep(sweep);
                 }
-                heard.decision.reply
+                outcome.decision.reply
             }
             Err(ApiError { code, .. }) => BrokerHeartbeatResponseData {
                 error_code: code.code(),

@@ -20,7 +20,7 @@ use crate::{
 };
 
 #[derive(Debug)]
-pub(super) struct Leading {
+pub(super) struct ActiveState {
     pub(super) epoch: Epoch,
     pub(super) speculative: MetadataImage,
     /// The offset after the quorum's latest control record.
@@ -42,7 +42,7 @@ pub(super) struct Leading {
     parked: VecDeque<(Offset, Ticket, AnyReply)>,
 }
 
-impl Leading {
+impl ActiveState {
     pub(super) fn begin(
         epoch: Epoch,
         speculative: MetadataImage,
@@ -86,14 +86,14 @@ impl Leading {
         }
         let size = BatchSize::of(&records);
         if !self.open_size.plus(size).fits() {
-            self.hand_out(outputs);
+            self.emit_batch(outputs);
         }
         let length = Offset::try_from(records.len()).unwrap_or(Offset::MAX);
         self.log_end = self.log_end.saturating_add(length);
         self.open.extend(records);
         self.open_size = self.open_size.plus(size);
         if !self.open_size.fits() {
-            self.hand_out(outputs);
+            self.emit_batch(outputs);
         }
     }
 
@@ -116,7 +116,7 @@ impl Leading {
     }
 
     /// Emits this turn's records as a batch.
-    pub(super) fn hand_out(&mut self, outputs: &mut VecDeque<ControllerOutput>) {
+    pub(super) fn emit_batch(&mut self, outputs: &mut VecDeque<ControllerOutput>) {
         let records = std::mem::take(&mut self.open);
         self.open_size = BatchSize::default();
         let length = Offset::try_from(records.len()).unwrap_or(Offset::MAX);

@@ -27,7 +27,7 @@ use std::collections::VecDeque;
 
 use rand_chacha::ChaCha12Rng;
 
-use self::{leading::Leading, work::WorkQueue};
+use self::{leading::ActiveState, work::WorkQueue};
 use super::{
     AnyReply, AnyRequest,
     batch_size::{BatchSize, fits_one_batch, separable_prefix},
@@ -41,7 +41,7 @@ use super::{
     image::{Change, MetadataImage, ReplayError},
     messages::{AlterPartitionResponseData, ErrorCode},
     records::{ProducerIdsV1, Record},
-    refusal,
+    rejection,
     request::{ControllerOutput, ControllerReply, ControllerRequest, Ticket},
 };
 use crate::{
@@ -64,7 +64,7 @@ pub struct Controller {
     committed: MetadataImage,
     /// The offset after the last committed record.
     committed_end: Offset,
-    leading: Option<Leading>,
+    leading: Option<ActiveState>,
     outputs: VecDeque<ControllerOutput>,
     /// Committed replies that a [`ControllerOutput`] cannot carry.
     responses: VecDeque<(Ticket, ResponseBody)>,
@@ -161,7 +161,13 @@ impl Controller {
         }
         let expires = self.session_end(now);
         let work = WorkQueue::begin(now, &speculative, &self.settings());
-        self.leading = Some(Leading::begin(epoch, speculative, log_end, expires, work));
+        self.leading = Some(ActiveState::begin(
+            epoch,
+            speculative,
+            log_end,
+            expires,
+            work,
+        ));
     }
 
     /// Becomes a standby: fails parked requests with `NotController` and discards uncommitted state.
@@ -170,10 +176,10 @@ impl Controller {
         self.outputs
             .retain(|output| matches!(output, ControllerOutput::Reply(..)));
         if let Some(leading) = self.leading.take() {
-            let refused = leading
+            let rejected = leading
                 .into_tickets()
                 .map(|ticket| ControllerOutput::Reply(ticket, ControllerReply::NotController));
-            self.outputs.extend(refused);
+            self.outputs.extend(rejected);
         }
     }
 
@@ -277,7 +283,7 @@ impl Controller {
     pub fn append_own(&mut self, records: Vec<Record>) {
         if let Some(leading) = &mut self.leading {
             leading.append(records, &mut self.outputs);
-            leading.hand_out(&mut self.outputs);
+            leading.emit_batch(&mut self.outputs);
         }
     }
 
@@ -375,12 +381,12 @@ impl Controller {
                     .map(ControllerReply::AutoCreateTopics)
             }
             ControllerRequest::AlterPartition(data, version) => {
-                let refused = |code: i16| AlterPartitionResponseData {
+                let rejected = |code: i16| AlterPartitionResponseData {
                     error_code: code,
                     ..AlterPartitionResponseData::default()
                 };
                 alter_partition(image, &context, data, *version)
-                    .unwrap_or_else(|error| Decision::answer(refused(error.code.code())))
+                    .unwrap_or_else(|error| Decision::answer(rejected(error.code.code())))
                     .map(ControllerReply::AlterPartition)
             }
             ControllerRequest::ElectLeaders(data) => {
@@ -445,7 +451,7 @@ fn within_one_batch(
         return decision;
     }
     let error = ErrorCode::PolicyViolation;
-    Decision::answer(refusal::refused(request, error, Some(EXCESSIVELY_LARGE)))
+    Decision::answer(rejection::rejected(request, error, Some(EXCESSIVELY_LARGE)))
 }
 
 #[cfg(test)]

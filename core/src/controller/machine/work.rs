@@ -138,14 +138,14 @@ impl WorkQueue {
 impl Controller {
     /// Fences brokers whose session has expired, and continues queued work.
     pub fn on_timeout(&mut self, now: Instant) {
-        self.fence_the_silent(now);
+        self.fence_expired_sessions(now);
         if let Some(leading) = &mut self.leading {
             leading.work.begin_periodic(now);
         }
         self.work(now);
     }
 
-    fn fence_the_silent(&mut self, now: Instant) {
+    fn fence_expired_sessions(&mut self, now: Instant) {
         let sessions = self.leading.as_ref().map(|leading| &leading.sessions);
         let Some(over) = sessions
             .and_then(Sessions::deadline)
@@ -187,7 +187,7 @@ impl Controller {
         self.balance(now);
         if let Some(leading) = &mut self.leading {
             leading.work.since = now;
-            leading.hand_out(&mut self.outputs);
+            leading.emit_batch(&mut self.outputs);
             leading.release(self.committed_end, &mut self.outputs, &mut self.responses);
         }
     }

@@ -226,7 +226,7 @@ fn every_record_reads_back() {
 }
 
 #[test]
-fn cut_or_changed_bytes_are_an_error_or_another_record_never_a_panic() {
+fn truncated_or_corrupt_records_never_panic() {
     for record in samples() {
         let bytes = record.encode().unwrap();
         for length in 0..bytes.len() {
@@ -264,7 +264,7 @@ fn huge_counts_in_a_small_body_claim_no_memory() {
 }
 
 #[test]
-fn unknown_types_and_versions_are_refused_by_name() {
+fn unknown_types_and_versions_are_rejected_by_name() {
     let unknown = |kind, version| Err(RecordError::Unknown { kind, version });
     assert_eq!(
         Record::decode(&[0xff, 0, 1, 0, 0, 0, 0]),

@@ -96,7 +96,7 @@ impl<'a> Check<'a> {
         self.require(operation, Resource::Topic, topic.name(self.node.image())?)
     }
 
-    /// Removes the entries that fail `rule` and keeps their error responses. `part` builds a request from such entries.
+    /// Removes the entries that fail `flush_policy` and keeps their error responses. `part` builds a request from such entries.
     ///
     /// If all entries fail, those with the first error stay, and that error rejects the request.
     pub(super) fn each<T>(
@@ -117,7 +117,7 @@ impl<'a> Check<'a> {
         outcome
     }
 
-    /// Removes the entries that fail `rule` and returns them by error.
+    /// Removes the entries that fail `flush_policy` and returns them by error.
     pub(super) fn partition<T>(
         &mut self,
         entries: &mut Vec<T>,

@@ -10,22 +10,22 @@
 //! DescribeTopicPartitions, ConsumerGroupHeartbeat with a regex, and those for the records and offsets of share groups.
 
 mod check;
+mod permissions;
 mod rejections;
 mod responses;
-mod rules;
 
 use std::sync::Arc;
 
 pub(super) use self::responses::ResponseFilter;
 use self::{check::Check, rejections::rejection};
-use super::{Call, Frontend, RequestContext, Services, fetch, opening::is_unconfirmed};
+use super::{Call, Frontend, RequestContext, Services, fetch, opening::is_acks_zero};
 use crate::{
     boundary::Output,
     protocol::{Listener, RequestBody, ResponseBody},
 };
 
 /// Without a response, closing the connection is the only way to report the error.
-const UNCONFIRMED_DENIED: &str = "a Produce with acks=0 was denied";
+const ACKS_ZERO_DENIED: &str = "a Produce with acks=0 was denied";
 
 impl Frontend {
     /// Executes the permitted part of a request.
@@ -57,11 +57,11 @@ impl Frontend {
             }
             if let Err(error) = outcome {
                 return match body {
-                    RequestBody::Fetch(_) => fetch::refuse(self, services, call, error),
-                    _ if is_unconfirmed(&body) => {
-                        self.close(services.outputs, call.token, UNCONFIRMED_DENIED.to_owned())
+                    RequestBody::Fetch(_) => fetch::reject(self, services, call, error),
+                    _ if is_acks_zero(&body) => {
+                        self.close(services.outputs, call.token, ACKS_ZERO_DENIED.to_owned())
                     }
-                    _ => self.answer(services, call, rejection(body, call.version, error)),
+                    _ => self.respond(services, call, rejection(body, call.version, error)),
                 };
             }
         }

@@ -8,7 +8,7 @@ use crate::{
         decide::{acls, client_quotas},
     },
     coordinator::{group_error, share_state_error, transaction_error},
-    frontend::{alter_log_dirs, produce::Refusal, share},
+    frontend::{alter_log_dirs, produce::ProduceError, share},
     protocol::{
         ErrorCode, KafkaString, KafkaUuid, ProduceResponse, ProduceTopicResponse,
         RequestBody as Body, ResponseBody,
@@ -59,7 +59,7 @@ pub(super) fn rejection(body: Body, version: i16, error: ErrorCode) -> ResponseB
                 name: topic.name,
                 topic_id: topic.topic_id,
                 partitions: map(topic.partitions, |it| {
-                    Refusal::code(error).into_response(it.index)
+                    ProduceError::code(error).into_response(it.index)
                 })
                 .into(),
             });

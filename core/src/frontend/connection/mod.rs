@@ -51,7 +51,7 @@ struct InFlight {
     /// Waits for logs to open, or for its turn to decompress.
     is_held: bool,
     bytes: usize,
-    answer: Option<Option<Frame>>,
+    response: Option<Option<Frame>>,
     amendments: restrictions::Amendments,
 }
 
@@ -153,7 +153,7 @@ pub struct Connections {
     paused: BTreeSet<ConnectionId>,
     muted: BTreeSet<(Instant, ConnectionId)>,
     /// Connections with a large response that has not reached the socket.
-    clogged: BTreeSet<ConnectionId>,
+    backpressured: BTreeSet<ConnectionId>,
     budget: Budget,
     /// Produce bytes that a connection may have beyond its budget. They share an fsync, which is paid per partition.
     produce_allowance: usize,
@@ -171,7 +171,7 @@ impl Connections {
             connections,
             paused: BTreeSet::new(),
             muted: BTreeSet::new(),
-            clogged: BTreeSet::new(),
+            backpressured: BTreeSet::new(),
             budget,
             produce_allowance: 0,
             total_bytes: 0,
@@ -234,7 +234,7 @@ impl Connections {
             }
         }
         self.paused.remove(&connection);
-        self.clogged.remove(&connection);
+        self.backpressured.remove(&connection);
         self.resume(outputs);
     }
 
@@ -244,7 +244,7 @@ impl Connections {
             state.unsent_bytes = 0;
             state.account(connection, &mut self.memory, &mut self.total_bytes);
         }
-        self.clogged.remove(&connection)
+        self.backpressured.remove(&connection)
     }
 
     /// Removes a connection, except for the requests that [wait for logs](Self::hold) and those queued behind them.
@@ -305,7 +305,7 @@ impl Connections {
     pub fn start_next(&mut self, connection: ConnectionId) -> Option<(RequestToken, Bytes)> {
         let state = self.connections.get_mut(&connection)?;
         let next = state.backlog.front()?;
-        let is_held_up = !is_produce(next) && self.clogged.contains(&connection);
+        let is_held_up = !is_produce(next) && self.backpressured.contains(&connection);
         if state.closing || is_held_up || state.muted_until.is_some() || !state.may_start(next) {
             return None;
         }
@@ -318,7 +318,7 @@ impl Connections {
             produce,
             is_held: false,
             bytes: frame.len(),
-            answer: None,
+            response: None,
             amendments: restrictions::Amendments::default(),
         });
         Some((RequestToken { connection, seq }, frame))
@@ -330,7 +330,7 @@ impl Connections {
     pub fn answer(
         &mut self,
         token: RequestToken,
-        answer: Option<Frame>,
+        response: Option<Frame>,
         outputs: &mut VecDeque<Output>,
     ) -> bool {
         let connection = token.connection;
@@ -344,9 +344,9 @@ impl Connections {
         else {
             return false;
         };
-        request.answer = Some(answer);
+        request.response = Some(response);
         while let Some(InFlight {
-            answer: Some(_), ..
+            response: Some(_), ..
         }) = state.in_flight.front()
         {
             let Some(done) = state.in_flight.pop_front() else {
@@ -356,13 +356,13 @@ impl Connections {
             if done.produce {
                 state.produce_bytes -= done.bytes;
             }
-            if let Some(Some(frame)) = done.answer
+            if let Some(Some(frame)) = done.response
                 && !state.is_gone
             {
                 let memory = frame.memory();
                 state.unsent_bytes += memory;
                 if memory >= LARGE_BYTES {
-                    self.clogged.insert(connection);
+                    self.backpressured.insert(connection);
                 }
                 outputs.push_back(Output::Send { connection, frame });
             }

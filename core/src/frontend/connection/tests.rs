@@ -30,7 +30,7 @@ fn frame(text: &'static str) -> Frame {
 }
 
 #[test]
-fn answers_leave_in_arrival_order_whatever_the_order_of_completion() {
+fn responses_are_sent_in_request_order() {
     let (mut connections, mut outputs) = connected();
     for _ in 0..3 {
         connections.on_frame(A, Bytes::from_static(PRODUCE), &mut outputs);
@@ -47,7 +47,7 @@ fn answers_leave_in_arrival_order_whatever_the_order_of_completion() {
 }
 
 #[test]
-fn fetch_starts_only_when_every_earlier_produce_is_answered() {
+fn fetch_waits_for_all_earlier_produce_responses() {
     let (mut connections, mut outputs) = connected();
     connections.on_frame(A, Bytes::from_static(PRODUCE), &mut outputs);
     connections.on_frame(A, Bytes::from_static(FETCH), &mut outputs);
@@ -89,7 +89,7 @@ fn connection_over_its_budget_is_paused_and_read_again_once_half_is_free() {
 }
 
 #[test]
-fn total_budget_pauses_whoever_sends_more() {
+fn total_budget_pauses_connections_that_send_more() {
     let (mut connections, mut outputs) = connected();
     let b = ConnectionId(2);
     connections.on_connected(b, 0, HOST);
@@ -122,7 +122,7 @@ fn requests_that_wait_for_records_hold_up_no_producer() {
 }
 
 #[test]
-fn whoever_fetches_is_read_however_much_producers_hold() {
+fn produce_memory_never_pauses_a_fetching_connection() {
     let (mut connections, mut outputs) = connected();
     let follower = ConnectionId(2);
     connections.on_connected(follower, 0, HOST);
@@ -136,7 +136,7 @@ fn whoever_fetches_is_read_however_much_producers_hold() {
 }
 
 #[test]
-fn only_a_produce_starts_behind_a_large_answer_that_is_not_read() {
+fn only_a_produce_starts_behind_a_large_unsent_response() {
     let (mut connections, mut outputs) = connected();
     for _ in 0..3 {
         connections.on_frame(A, Bytes::from_static(FETCH), &mut outputs);
@@ -144,13 +144,13 @@ fn only_a_produce_starts_behind_a_large_answer_that_is_not_read() {
     let (small, _) = connections.start_next(A).unwrap();
     connections.answer(small, Some(frame("small")), &mut outputs);
     let (large, _) = connections.start_next(A).unwrap();
-    let answer = Frame::Whole(Bytes::from(vec![0; LARGE_BYTES]));
-    connections.answer(large, Some(answer), &mut outputs);
+    let response = Frame::Whole(Bytes::from(vec![0; LARGE_BYTES]));
+    connections.answer(large, Some(response), &mut outputs);
     assert!(connections.start_next(A).is_none());
     assert!(connections.on_sent(A));
     let (last, _) = connections.start_next(A).unwrap();
-    let answer = Frame::Whole(Bytes::from(vec![0; LARGE_BYTES]));
-    connections.answer(last, Some(answer), &mut outputs);
+    let response = Frame::Whole(Bytes::from(vec![0; LARGE_BYTES]));
+    connections.answer(last, Some(response), &mut outputs);
     connections.on_frame(A, Bytes::from_static(PRODUCE), &mut outputs);
     assert!(connections.start_next(A).is_some());
 }

@@ -35,11 +35,11 @@ pub(super) fn remove(parts: &mut Vec<Part>) -> Option<Bytes> {
     }
     if last.is_some() && !parts.is_empty() {
         // The memory budget counts the parts, so they must not pin the buffer of the read.
-        let kept = parts.iter().map(|part| match part {
+        let retained = parts.iter().map(|part| match part {
             Part::Bytes(bytes) => &bytes[..],
             Part::File(_) => unreachable!("all remaining parts are in memory"),
         });
-        *parts = vec![Part::Bytes(kept.collect::<Vec<_>>().concat().into())];
+        *parts = vec![Part::Bytes(retained.collect::<Vec<_>>().concat().into())];
     }
     last
 }
@@ -66,7 +66,7 @@ mod tests {
             ];
             assert_eq!(remove(&mut parts), Some(empty(3)));
             assert!(
-                matches!(&parts[..], [Part::Bytes(kept)] if *kept == [full(1), full(4)].concat())
+                matches!(&parts[..], [Part::Bytes(retained)] if *retained == [full(1), full(4)].concat())
             );
         }
     }

@@ -3,7 +3,7 @@
 //! Consumers stop at a response without records whose high watermark is their fetch offset. Such a fetch waits, and then gets an
 //! error. A higher high watermark is no alternative: the records above the real one may yet be truncated.
 
-use super::{Place, fetching::Sender};
+use super::{PartitionFetch, fetching::Sender};
 use crate::{
     frontend::Services,
     ids::Offset,
@@ -12,13 +12,13 @@ use crate::{
 };
 
 /// Amends the response of a partition that may have acknowledged records above the reported high watermark.
-pub(super) fn mark_if_stale(services: &Services<'_>, sender: &Sender, place: &mut Place) {
-    let response = &mut place.response;
+pub(super) fn mark_if_stale(services: &Services<'_>, sender: &Sender, entry: &mut PartitionFetch) {
+    let response = &mut entry.response;
     let reports_end = sender.follower().is_none()
         && response.error_code == ErrorCode::None
         && response.preferred_read_replica < 0
         && response.diverging_epoch == EpochEndOffset::default();
-    let slot = place.slot.ok().filter(|_| reports_end);
+    let slot = entry.slot.ok().filter(|_| reports_end);
     let Some(partition) = slot.and_then(|slot| services.partitions.get(slot)) else {
         return;
     };
@@ -29,12 +29,12 @@ pub(super) fn mark_if_stale(services: &Services<'_>, sender: &Sender, place: &mu
     if response.high_watermark >= bound {
         return;
     }
-    if place.wanted.fetch_offset < place.limit {
+    if entry.wanted.fetch_offset < entry.limit {
         // For Seedlog's client, which also finds the end in a response with records. Other consumers ignore this field.
         response.snapshot_id.end_offset = bound;
     } else {
         // Unlike OFFSET_NOT_AVAILABLE, clients of every Fetch version retry this.
-        place.refuse(ErrorCode::NotLeaderOrFollower);
+        entry.reject(ErrorCode::NotLeaderOrFollower);
     }
 }
 

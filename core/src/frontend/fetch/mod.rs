@@ -10,7 +10,7 @@ mod end;
 mod fetching;
 mod key;
 mod parked;
-mod place;
+mod partition_fetch;
 mod preferred;
 mod respond;
 mod throttling;
@@ -18,7 +18,7 @@ mod throttling;
 use self::{
     fetching::{Fetching, Progress, Room, Sender},
     key::{Key, TopicKey},
-    place::Place,
+    partition_fetch::PartitionFetch,
 };
 pub(super) use self::{key::is_by_id, parked::ParkedFetches};
 use super::{Call, Frontend, RequestContext, Services, delete_records, quotas::Quota};
@@ -46,7 +46,7 @@ pub(super) fn execute(
     request: &FetchRequest,
 ) {
     if !(READ_UNCOMMITTED..=READ_COMMITTED).contains(&request.isolation_level) {
-        return refuse(frontend, services, call, ErrorCode::UnknownServerError);
+        return reject(frontend, services, call, ErrorCode::UnknownServerError);
     }
     let mut session = session_request(call, request);
     // A follower's session evicts others, so a client that only claims a replica id gets none.
@@ -71,7 +71,7 @@ pub(super) fn execute(
                 SessionError::InvalidEpoch => ErrorCode::InvalidFetchSessionEpoch,
                 SessionError::TopicId => ErrorCode::FetchSessionTopicIdError,
             };
-            return refuse(frontend, services, call, code);
+            return reject(frontend, services, call, code);
         }
     };
     let may_wait = !frontend.connections.is_paused(call.token.connection);
@@ -125,7 +125,7 @@ fn session_request(call: Call, request: &FetchRequest) -> SessionRequest<Key, Fe
     }
 }
 
-pub(super) fn refuse(
+pub(super) fn reject(
     frontend: &mut Frontend,
     services: &mut Services<'_>,
     call: Call,
@@ -154,18 +154,18 @@ fn advance(frontend: &mut Frontend, services: &mut Services<'_>, id: u64, mut fe
             for_disk_read: frontend.fetches.disk_reads.has_room(),
         };
         let throttle = &mut frontend.fetches.throttle;
-        match fetching.read_place(services, read, listener.as_deref(), room, throttle) {
-            Progress::Done => fetching.next_place(services.now.instant, throttle),
+        match fetching.read_partition(services, read, listener.as_deref(), room, throttle) {
+            Progress::Done => fetching.next_partition(services.now.instant, throttle),
             Progress::Reading => return frontend.fetches.read(id, read, fetching),
             Progress::NoMemory => return frontend.fetches.enqueue(id, fetching),
         }
     }
     if fetching.sender.follower().is_some() && !fetching.first_round_is_over() {
         // A DeleteRecords request may be waiting for the follower's log start offsets.
-        let told: Vec<SlotId> = fetching.slots().collect();
-        for slot in told {
+        let fetched_slots: Vec<SlotId> = fetching.slots().collect();
+        for slot in fetched_slots {
             if frontend.deletes.waits_for(slot) {
-                delete_records::look_at(frontend, services, slot);
+                delete_records::try_complete(frontend, services, slot);
             }
         }
     }
@@ -188,7 +188,7 @@ pub(super) fn on_read(
     if let Some((id, mut fetching)) = frontend.fetches.take_reader(read) {
         fetching.fill(services, result);
         fetching.has_waited = true;
-        fetching.next_place(services.now.instant, &mut frontend.fetches.throttle);
+        fetching.next_partition(services.now.instant, &mut frontend.fetches.throttle);
         advance(frontend, services, id, fetching);
     }
     while let Some((id, mut fetching)) = frontend.fetches.take_admitted() {
@@ -199,7 +199,7 @@ pub(super) fn on_read(
 
 /// A change of a partition that may complete parked fetches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum News {
+pub(super) enum PartitionUpdate {
     /// The high watermark advanced, which concerns consumers and followers.
     Committed,
     /// The log grew: followers may read more.
@@ -208,31 +208,33 @@ pub(super) enum News {
     Changed,
 }
 
-pub(super) fn on_news(
+pub(super) fn on_partition_update(
     frontend: &mut Frontend,
     services: &mut Services<'_>,
     slot: SlotId,
-    news: News,
+    update: PartitionUpdate,
 ) {
     let keys = services.partitions.get(slot).map(Key::both);
     let keys = keys.as_ref().map_or(&[][..], |keys| &keys[..]);
     for key in keys {
-        match news {
-            News::Committed if services.planted.has(Planted::B109) => {
+        match update {
+            PartitionUpdate::Committed if services.planted.has(Planted::B109) => {
                 frontend.fetches.sessions.grew(key)
             }
-            News::Committed | News::Changed => frontend.fetches.sessions.changed(key),
-            News::Grown => frontend.fetches.sessions.grew(key),
+            PartitionUpdate::Committed | PartitionUpdate::Changed => {
+                frontend.fetches.sessions.changed(key)
+            }
+            PartitionUpdate::Grown => frontend.fetches.sessions.grew(key),
         }
     }
     for id in frontend.fetches.waiting_for(slot, keys) {
         let Some(fetching) = frontend.fetches.get_mut(id) else {
             continue;
         };
-        let enough = match news {
-            News::Changed => true,
-            News::Grown if fetching.sender.follower().is_none() => false,
-            News::Committed | News::Grown => {
+        let enough = match update {
+            PartitionUpdate::Changed => true,
+            PartitionUpdate::Grown if fetching.sender.follower().is_none() => false,
+            PartitionUpdate::Committed | PartitionUpdate::Grown => {
                 frontend.fetches.would_be_enough(services, id, slot, keys)
             }
         };

@@ -73,7 +73,7 @@ impl ParkedFetches {
     }
 
     /// Ends the wait of a connection's request.
-    pub(in crate::frontend) fn hurry(&mut self, connection: ConnectionId) {
+    pub(in crate::frontend) fn end_wait(&mut self, connection: ConnectionId) {
         let Some(id) = self.by_connection.get(&connection).copied() else {
             return;
         };
@@ -97,7 +97,7 @@ impl ParkedFetches {
             .filter(|it| it.sender.follower().is_some());
         let connections: Vec<ConnectionId> = followers.map(|it| it.call.token.connection).collect();
         for connection in connections {
-            self.hurry(connection);
+            self.end_wait(connection);
         }
     }
 

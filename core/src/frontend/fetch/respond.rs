@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use super::{Fetching, Place, end};
+use super::{Fetching, PartitionFetch, end};
 use crate::{
     frontend::{Call, Frontend, Services},
     ids::NodeId,
     protocol::{
         ErrorCode, FetchFrame, FetchPartitionResponse, FetchRecords, FetchResponse,
-        FetchTopicResponse, Few, FramePart, LeaderIdAndEpoch, encode_fetch_response,
+        FetchTopicResponse, FramePart, LeaderIdAndEpoch, SmallArray, encode_fetch_response,
     },
     replication::FetchContext,
     storage::{Frame, Part},
@@ -22,15 +22,15 @@ pub(super) fn respond(frontend: &mut Frontend, services: &mut Services<'_>, fetc
         call,
         sender,
         context,
-        mut places,
+        mut entries,
         ..
     } = fetching;
-    for place in &mut places {
-        end::mark_if_stale(services, &sender, place);
+    for entry in &mut entries {
+        end::mark_if_stale(services, &sender, entry);
     }
-    let read: Vec<_> = places
+    let read: Vec<_> = entries
         .iter()
-        .map(|place| (place.key.clone(), place.read(services, sender.reader)))
+        .map(|entry| (entry.key.clone(), entry.read(services, sender.reader)))
         .collect();
     let now = services.now.instant;
     let connection = call.token.connection;
@@ -41,31 +41,31 @@ pub(super) fn respond(frontend: &mut Frontend, services: &mut Services<'_>, fetc
         connections,
         ..
     } = frontend;
-    let answer = fetches
+    let result = fetches
         .sessions
         .finish(now, context, &read, || session_ids.draw());
     if begins && !connections.is_open(connection) {
         fetches.sessions.on_closed(connection);
     }
-    let mut included = answer.included.into_iter();
-    places.retain(|_| included.next().unwrap_or(true));
+    let mut included = result.included.into_iter();
+    entries.retain(|_| included.next().unwrap_or(true));
     let mut response = FetchResponse {
-        session_id: answer.session_id,
+        session_id: result.session_id,
         ..FetchResponse::default()
     };
     if let Some(quota) = sender.quota {
-        let bytes = places.iter().map(|place| place.bytes).sum();
+        let bytes = entries.iter().map(|entry| entry.bytes).sum();
         response.throttle_time_ms = frontend.throttle(call, quota, bytes, now);
     }
     if call.version >= LEADER_SINCE {
-        let leaders = name_leaders(services, &mut places);
+        let leaders = name_leaders(services, &mut entries);
         // A follower knows brokers from the metadata; endpoints are for clients.
         if !leaders.is_empty() && sender.follower().is_none() {
             let listener = frontend.listener_name(call.token.connection);
             response.node_endpoints = services.endpoints(&listener, &leaders);
         }
     }
-    let (topics, slices) = by_topic(places);
+    let (topics, slices) = by_topic(entries);
     response.topics = topics.into();
     match encode_fetch_response(call.version, call.correlation_id, &response) {
         Ok(frame) => send(frontend, services, call, frame, slices),
@@ -74,18 +74,18 @@ pub(super) fn respond(frontend: &mut Frontend, services: &mut Services<'_>, fetc
 }
 
 /// Sets the current leader of rejected partitions, and returns those leaders.
-fn name_leaders(services: &Services<'_>, places: &mut [Place]) -> BTreeSet<NodeId> {
+fn name_leaders(services: &Services<'_>, entries: &mut [PartitionFetch]) -> BTreeSet<NodeId> {
     let mut leaders = BTreeSet::new();
-    for place in places {
-        let code = place.response.error_code;
+    for entry in entries {
+        let code = entry.response.error_code;
         if !matches!(
             code,
             ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch
         ) {
             continue;
         }
-        if let Some((leader, epoch)) = place.key.leader(services) {
-            place.response.current_leader = LeaderIdAndEpoch {
+        if let Some((leader, epoch)) = entry.key.leader(services) {
+            entry.response.current_leader = LeaderIdAndEpoch {
                 leader_id: leader.0,
                 leader_epoch: epoch.0,
             };
@@ -96,31 +96,35 @@ fn name_leaders(services: &Services<'_>, places: &mut [Place]) -> BTreeSet<NodeI
 }
 
 /// Groups adjacent partitions by topic. Also returns their records.
-fn by_topic(places: Vec<Place>) -> (Vec<FetchTopicResponse>, Vec<Vec<Part>>) {
+fn by_topic(entries: Vec<PartitionFetch>) -> (Vec<FetchTopicResponse>, Vec<Vec<Part>>) {
     let mut topics = Vec::new();
-    let mut slices = Vec::with_capacity(places.len());
-    let mut places = places.into_iter().zip(0_u32..).peekable();
-    while let Some((place, number)) = places.next() {
-        let name = place.key.topic.clone();
-        let mut partitions = vec![finished(place, number, &mut slices)];
-        while let Some((place, number)) = places.next_if(|(place, _)| place.key.topic == name) {
-            partitions.push(finished(place, number, &mut slices));
+    let mut slices = Vec::with_capacity(entries.len());
+    let mut entries = entries.into_iter().zip(0_u32..).peekable();
+    while let Some((entry, number)) = entries.next() {
+        let name = entry.key.topic.clone();
+        let mut partitions = vec![finished(entry, number, &mut slices)];
+        while let Some((entry, number)) = entries.next_if(|(entry, _)| entry.key.topic == name) {
+            partitions.push(finished(entry, number, &mut slices));
         }
         let (topic, topic_id) = name.to_wire();
         topics.push(FetchTopicResponse {
             topic,
             topic_id,
-            partitions: Few::from(partitions),
+            partitions: SmallArray::from(partitions),
         });
     }
     (topics, slices)
 }
 
-fn finished(place: Place, number: u32, slices: &mut Vec<Vec<Part>>) -> FetchPartitionResponse {
-    let mut response = place.response;
-    let len = place.parts.iter().map(Part::len).sum();
+fn finished(
+    entry: PartitionFetch,
+    number: u32,
+    slices: &mut Vec<Vec<Part>>,
+) -> FetchPartitionResponse {
+    let mut response = entry.response;
+    let len = entry.parts.iter().map(Part::len).sum();
     response.records = Some(FetchRecords { slot: number, len });
-    slices.push(place.parts);
+    slices.push(entry.parts);
     response
 }
 

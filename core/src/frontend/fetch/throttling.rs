@@ -44,8 +44,8 @@ impl Fetching {
     /// A follower that has reached the high watermark may hold it back, so it is exempt.
     fn rate_limit(&self, services: &Services<'_>, at: usize) -> Option<RateLimit> {
         let follower = self.sender.follower()?;
-        let partition = services.partitions.get(self.places[at].slot.ok()?)?;
+        let partition = services.partitions.get(self.entries[at].slot.ok()?)?;
         let limit = services.cluster.replication_limit(partition, follower)?;
-        (self.places[at].wanted.fetch_offset < partition.high_watermark()).then_some(limit)
+        (self.entries[at].wanted.fetch_offset < partition.high_watermark()).then_some(limit)
     }
 }

@@ -5,8 +5,8 @@ use std::task::{Poll, ready};
 use bytes::Bytes;
 
 use super::{
-    Answer, CompressedProduce, PendingProduces, Place, TOPIC_ID_SINCE, errors::Refusal,
-    retries::BatchId,
+    CompressedProduce, PartialResponse, PendingPartition, PendingProduces, TOPIC_ID_SINCE,
+    errors::ProduceError, retries::BatchId,
 };
 use crate::{
     batch::{
@@ -18,8 +18,8 @@ use crate::{
     log::{SequenceError, Sequenced},
     planted::Planted,
     protocol::{
-        ErrorCode, Few, ProducePartition, ProducePartitionResponse, ProduceRequest, ProduceTopic,
-        ProduceTopicResponse,
+        ErrorCode, ProducePartition, ProducePartitionResponse, ProduceRequest, ProduceTopic,
+        ProduceTopicResponse, SmallArray,
     },
     replication::{AckToken, Acks},
     time::Now,
@@ -72,22 +72,22 @@ impl Appending {
         }
     }
 
-    /// Continues after the last partition in `answer`. Returns false if it must yield before the end.
+    /// Continues after the last partition in `partial_response`. Returns false if it must yield before the end.
     pub(super) fn run(
         &mut self,
         produces: &mut PendingProduces,
         services: &mut Services<'_>,
-        answer: &mut Answer,
+        partial_response: &mut PartialResponse,
     ) -> bool {
         let (now, by_id) = (services.now.instant, self.call.version >= TOPIC_ID_SINCE);
         let mut appends = 0;
         let topics = self.request.topics.iter().enumerate();
-        for (topic_at, topic) in topics.skip(answer.topics.len().saturating_sub(1)) {
-            if topic_at == answer.topics.len() {
-                answer.add_topic(topic);
+        for (topic_at, topic) in topics.skip(partial_response.topics.len().saturating_sub(1)) {
+            if topic_at == partial_response.topics.len() {
+                partial_response.add_topic(topic);
             }
-            let places = &mut answer.places[topic_at];
-            for partition in topic.partitions.iter().skip(places.len()) {
+            let entries = &mut partial_response.entries[topic_at];
+            for partition in topic.partitions.iter().skip(entries.len()) {
                 let topic = TopicRef::new(&topic.name, &topic.topic_id, by_id);
                 let batch = BatchId::of(&topic, partition);
                 let target = Target {
@@ -106,10 +106,10 @@ impl Appending {
                 let token = AckToken {
                     request: self.id,
                     topic: u32::try_from(topic_at).unwrap_or(u32::MAX),
-                    partition: u32::try_from(places.len()).unwrap_or(u32::MAX),
+                    partition: u32::try_from(entries.len()).unwrap_or(u32::MAX),
                 };
                 let appended = if self.batches >= BATCHES_MAX {
-                    Poll::Ready(Err(Refusal::code(ErrorCode::InvalidRequest)))
+                    Poll::Ready(Err(ProduceError::code(ErrorCode::InvalidRequest)))
                 } else {
                     let (acks, validation) = ((self.request.acks, token), &mut self.validation);
                     append(produces, services, self.call, &target, acks, validation)
@@ -126,19 +126,19 @@ impl Appending {
                     index: partition.index,
                     ..ProducePartitionResponse::default()
                 };
-                if let Err(mut refusal) = appended {
+                if let Err(mut rejection) = appended {
                     if let Some(batch) = batch
                         && !services.planted.has(Planted::B116)
                     {
-                        produces.retries.on_rejected(batch, refusal.code, now);
+                        produces.retries.on_rejected(batch, rejection.code, now);
                     }
                     self.has_failed = true;
-                    refusal.records.truncate(self.record_errors_left);
-                    self.record_errors_left -= refusal.records.len();
-                    response = refusal.into_response(partition.index);
+                    rejection.records.truncate(self.record_errors_left);
+                    self.record_errors_left -= rejection.records.len();
+                    response = rejection.into_response(partition.index);
                 }
-                answer.waiting += usize::from(waits);
-                places.push(Place {
+                partial_response.waiting += usize::from(waits);
+                entries.push(PendingPartition {
                     response,
                     waits,
                     batch,
@@ -149,14 +149,15 @@ impl Appending {
     }
 }
 
-impl Answer {
+impl PartialResponse {
     fn add_topic(&mut self, topic: &ProduceTopic) {
         self.topics.push(ProduceTopicResponse {
             name: topic.name.clone(),
             topic_id: topic.topic_id,
-            partitions: Few::default(),
+            partitions: SmallArray::default(),
         });
-        self.places.push(Vec::with_capacity(topic.partitions.len()));
+        self.entries
+            .push(Vec::with_capacity(topic.partitions.len()));
     }
 }
 
@@ -243,7 +244,7 @@ fn append(
     target: &Target<'_>,
     (acks, token): (i16, AckToken),
     validation: &mut Validation,
-) -> Poll<Result<bool, Refusal>> {
+) -> Poll<Result<bool, ProduceError>> {
     if validation.large.is_none() {
         validation.earlier_error = target
             .batch
@@ -251,40 +252,41 @@ fn append(
     }
     let slot = services
         .slot(&target.topic, target.partition.index)
-        .map_err(Refusal::code)?;
-    let acks = Acks::from_wire(acks).ok_or(Refusal::code(ErrorCode::InvalidRequiredAcks))?;
+        .map_err(ProduceError::code)?;
+    let acks = Acks::from_wire(acks).ok_or(ProduceError::code(ErrorCode::InvalidRequiredAcks))?;
     let verified = target
         .verified
         .filter(|_| services.cluster.image().supports(Capability::Transactions));
     let (partitions, mut context) = services.partitions();
     let Some(partition) = partitions.get(slot) else {
-        return Poll::Ready(Err(Refusal::code(ErrorCode::UnknownTopicOrPartition)));
+        return Poll::Ready(Err(ProduceError::code(ErrorCode::UnknownTopicOrPartition)));
     };
     if is_internal_topic(partition.name().topic.as_str()) {
-        return Poll::Ready(Err(Refusal::code(ErrorCode::InvalidTopicException)));
+        return Poll::Ready(Err(ProduceError::code(ErrorCode::InvalidTopicException)));
     }
     let log_start = partition.log().start();
     partition
         .check_writable(acks)
-        .map_err(|refusal| Refusal::of_append(refusal, log_start))?;
+        .map_err(|rejection| ProduceError::of_append(rejection, log_start))?;
     let rules = ProduceRules {
         zstd_allowed: call.version >= ZSTD_SINCE,
         ..partition.settings().produce_rules
     };
     let records = target.partition.records.as_ref();
     let batch = ready!(validation.step(produces, records, rules, context.now))
-        .map_err(|error| Refusal::of_batch(error, log_start))?;
+        .map_err(|error| ProduceError::of_batch(error, log_start))?;
     let header = batch.header();
     let mut sequenced = partition.log().producers().check(header, context.planted);
     if header.attributes().is_transactional() {
-        let verified =
-            verified.ok_or(Refusal::code(ErrorCode::TransactionalIdAuthorizationFailed))?;
+        let verified = verified.ok_or(ProduceError::code(
+            ErrorCode::TransactionalIdAuthorizationFailed,
+        ))?;
         verified
             .admit(slot, partition, header)
-            .map_err(Refusal::of_verification)?;
+            .map_err(ProduceError::of_verification)?;
         // Kafka rejects this during verification, whose errors carry no log start offset.
         if let Err(error @ SequenceError::StaleEpoch { .. }) = sequenced {
-            return Poll::Ready(Err(Refusal::of_sequence(error, -1)));
+            return Poll::Ready(Err(ProduceError::of_sequence(error, -1)));
         }
         // Each v2 transaction has its own epoch, so it starts at sequence 0.
         let (sequence, expected) = (header.base_sequence(), 0);
@@ -294,13 +296,13 @@ fn append(
     }
     match (sequenced, validation.earlier_error) {
         (Ok(Sequenced::UnknownProducer) | Err(SequenceError::OutOfOrder { .. }), Some(code)) => {
-            return Poll::Ready(Err(Refusal::code(code)));
+            return Poll::Ready(Err(ProduceError::code(code)));
         }
-        (Err(error), _) => return Poll::Ready(Err(Refusal::of_sequence(error, log_start))),
+        (Err(error), _) => return Poll::Ready(Err(ProduceError::of_sequence(error, log_start))),
         (Ok(_), _) => {}
     }
     partitions
         .append(&mut context, slot, batch, acks, token)
-        .map_err(|refusal| Refusal::of_append(refusal, log_start))?;
+        .map_err(|rejection| ProduceError::of_append(rejection, log_start))?;
     Poll::Ready(Ok(acks != Acks::None))
 }

@@ -4,19 +4,19 @@ use crate::{
     batch::{BatchError, RejectedRecord},
     log::SequenceError,
     protocol::{ErrorCode, KafkaString, ProducePartitionResponse, RecordError},
-    replication::{AppendFailure, AppendRefusal},
+    replication::{AppendFailure, AppendRejection},
 };
 
 /// The error for a batch that was not appended, or whose outcome is unknown.
 #[derive(Debug)]
-pub(in crate::frontend) struct Refusal {
+pub(in crate::frontend) struct ProduceError {
     pub(in crate::frontend) code: ErrorCode,
     message: Option<String>,
     pub(super) records: Vec<RejectedRecord>,
     log_start: i64,
 }
 
-impl Refusal {
+impl ProduceError {
     pub(in crate::frontend) const fn code(code: ErrorCode) -> Self {
         Self {
             code,
@@ -80,37 +80,37 @@ impl Refusal {
             error,
             BatchError::NoBatch | BatchError::MultipleBatches | BatchError::OldMagic { .. }
         );
-        let refusal = Self::from(error);
+        let rejection = Self::from(error);
         let names_start = matches!(
-            refusal.code,
+            rejection.code,
             ErrorCode::InvalidRecord | ErrorCode::InvalidTimestamp
         );
         if is_batch && names_start {
             Self {
                 log_start,
-                ..refusal
+                ..rejection
             }
         } else {
-            refusal
+            rejection
         }
     }
 
     /// Maps a rejected append. As in Kafka, NOT_ENOUGH_REPLICAS includes the log start offset.
-    pub(in crate::frontend) fn of_append(refusal: AppendRefusal, log_start: i64) -> Self {
-        match refusal {
-            AppendRefusal::NotLeader => Self::code(ErrorCode::NotLeaderOrFollower),
-            AppendRefusal::NotEnoughReplicas => Self {
+    pub(in crate::frontend) fn of_append(rejection: AppendRejection, log_start: i64) -> Self {
+        match rejection {
+            AppendRejection::NotLeader => Self::code(ErrorCode::NotLeaderOrFollower),
+            AppendRejection::NotEnoughReplicas => Self {
                 log_start,
                 ..Self::code(ErrorCode::NotEnoughReplicas)
             },
-            AppendRefusal::Offline | AppendRefusal::Log(_) => {
+            AppendRejection::Offline | AppendRejection::Log(_) => {
                 Self::code(ErrorCode::KafkaStorageError)
             }
         }
     }
 }
 
-impl From<AppendFailure> for Refusal {
+impl From<AppendFailure> for ProduceError {
     fn from(failure: AppendFailure) -> Self {
         match failure {
             AppendFailure::NoSpace => Self {
@@ -129,7 +129,7 @@ impl From<AppendFailure> for Refusal {
     }
 }
 
-impl From<BatchError> for Refusal {
+impl From<BatchError> for ProduceError {
     fn from(error: BatchError) -> Self {
         let code =
             ErrorCode::from_code(error.kafka_code()).unwrap_or(ErrorCode::UnknownServerError);
@@ -147,14 +147,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn leader_without_company_tells_its_log_start_and_others_do_not() {
-        let start = |refusal| {
-            Refusal::of_append(refusal, 7)
+    fn only_not_enough_replicas_includes_the_log_start_offset() {
+        let start = |rejection| {
+            ProduceError::of_append(rejection, 7)
                 .into_response(0)
                 .log_start_offset
         };
-        assert_eq!(start(AppendRefusal::NotEnoughReplicas), 7);
-        assert_eq!(start(AppendRefusal::NotLeader), -1);
-        assert_eq!(start(AppendRefusal::Offline), -1);
+        assert_eq!(start(AppendRejection::NotEnoughReplicas), 7);
+        assert_eq!(start(AppendRejection::NotLeader), -1);
+        assert_eq!(start(AppendRejection::Offline), -1);
     }
 }

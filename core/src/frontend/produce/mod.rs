@@ -22,7 +22,7 @@ use crate::{
 };
 use appending::Appending;
 use budget::WorkBudget;
-pub(super) use errors::Refusal;
+pub(super) use errors::ProduceError;
 pub use prevalidation::CompressedProduce;
 use prevalidation::Prevalidations;
 use retries::{BatchId, ExpectedRetries};
@@ -37,21 +37,21 @@ pub(super) const TOPIC_ID_SINCE: i16 = 13;
 #[derive(Debug)]
 struct Pending {
     call: Call,
-    answer: Answer,
+    partial_response: PartialResponse,
     /// `None` while the request is suspended.
     deadline: Option<Instant>,
 }
 
 /// A response that is filled in as partitions complete.
 #[derive(Debug, Default)]
-struct Answer {
+struct PartialResponse {
     topics: Vec<ProduceTopicResponse>,
-    places: Vec<Vec<Place>>,
+    entries: Vec<Vec<PendingPartition>>,
     waiting: usize,
 }
 
 #[derive(Debug)]
-struct Place {
+struct PendingPartition {
     response: ProducePartitionResponse,
     waits: bool,
     batch: Option<BatchId>,
@@ -105,13 +105,13 @@ pub(super) fn execute(
     if services.planted.has(Planted::B105) && appending.id.is_multiple_of(64) {
         let pending = Pending {
             call,
-            answer: Answer::default(),
+            partial_response: PartialResponse::default(),
             deadline: None,
         };
         frontend.produces.pending.insert(appending.id, pending);
         return frontend.produces.suspended.push_back(appending);
     }
-    advance(frontend, services, appending, Answer::default());
+    advance(frontend, services, appending, PartialResponse::default());
 }
 
 /// Appends as much as the budget allows, then suspends the request, parks it or responds.
@@ -119,11 +119,11 @@ fn advance(
     frontend: &mut Frontend,
     services: &mut Services<'_>,
     mut appending: Appending,
-    mut answer: Answer,
+    mut partial_response: PartialResponse,
 ) {
     let (id, call) = (appending.id, appending.call);
     let produces = &mut frontend.produces;
-    let deadline = if !appending.run(produces, services, &mut answer) {
+    let deadline = if !appending.run(produces, services, &mut partial_response) {
         frontend.connections.hold(call.token, true);
         produces.suspended.push_back(appending);
         None
@@ -135,8 +135,8 @@ fn advance(
             return frontend.close(services.outputs, call.token, reason);
         }
         return frontend.send(services.outputs, call.token, None);
-    } else if answer.waiting == 0 {
-        return answer.send(frontend, services, call);
+    } else if partial_response.waiting == 0 {
+        return partial_response.send(frontend, services, call);
     } else {
         let timeout = u64::try_from(appending.request.timeout_ms)
             .ok()
@@ -150,7 +150,7 @@ fn advance(
         id,
         Pending {
             call,
-            answer,
+            partial_response,
             deadline,
         },
     );
@@ -163,18 +163,22 @@ fn resume(frontend: &mut Frontend, services: &mut Services<'_>) {
         && let Some(appending) = frontend.produces.suspended.pop_front()
     {
         let pending = frontend.produces.pending.remove(&appending.id);
-        let Pending { call, answer, .. } = pending.expect("a suspended request is pending");
+        let Pending {
+            call,
+            partial_response,
+            ..
+        } = pending.expect("a suspended request is pending");
         frontend.connections.hold(call.token, false);
-        advance(frontend, services, appending, answer);
+        advance(frontend, services, appending, partial_response);
         frontend.make_runnable(call.token.connection);
     }
 }
 
-impl Answer {
-    fn place(&mut self, token: AckToken) -> Option<&mut Place> {
+impl PartialResponse {
+    fn entry(&mut self, token: AckToken) -> Option<&mut PendingPartition> {
         let topic = usize::try_from(token.topic).ok()?;
         let partition = usize::try_from(token.partition).ok()?;
-        self.places.get_mut(topic)?.get_mut(partition)
+        self.entries.get_mut(topic)?.get_mut(partition)
     }
 
     /// Adds the current leader and its endpoint for partitions with NOT_LEADER_OR_FOLLOWER (KIP-951).
@@ -186,13 +190,14 @@ impl Answer {
     ) -> Vec<NodeEndpoint> {
         let mut leaders = BTreeSet::new();
         let by_id = call.version >= TOPIC_ID_SINCE;
-        for (topic, places) in self.topics.iter().zip(&mut self.places) {
-            let refused =
-                |place: &&mut Place| place.response.error_code == ErrorCode::NotLeaderOrFollower;
-            for place in places.iter_mut().filter(refused) {
+        for (topic, entries) in self.topics.iter().zip(&mut self.entries) {
+            let rejected = |entry: &&mut PendingPartition| {
+                entry.response.error_code == ErrorCode::NotLeaderOrFollower
+            };
+            for entry in entries.iter_mut().filter(rejected) {
                 let name = TopicRef::new(&topic.name, &topic.topic_id, by_id);
-                if let Some((leader, epoch)) = services.leader(&name, place.response.index) {
-                    place.response.current_leader = LeaderIdAndEpoch {
+                if let Some((leader, epoch)) = services.leader(&name, entry.response.index) {
+                    entry.response.current_leader = LeaderIdAndEpoch {
                         leader_id: leader.0,
                         leader_epoch: epoch.0,
                     };
@@ -216,11 +221,11 @@ impl Answer {
         let topics: Vec<_> = self
             .topics
             .into_iter()
-            .zip(self.places)
-            .map(|(topic, places)| ProduceTopicResponse {
-                partitions: places
+            .zip(self.entries)
+            .map(|(topic, entries)| ProduceTopicResponse {
+                partitions: entries
                     .into_iter()
-                    .map(|place| place.response)
+                    .map(|entry| entry.response)
                     .collect::<Vec<_>>()
                     .into(),
                 ..topic
@@ -231,7 +236,7 @@ impl Answer {
             node_endpoints,
             ..ProduceResponse::default()
         };
-        frontend.answer(services, call, response);
+        frontend.respond(services, call, response);
     }
 }
 
@@ -245,26 +250,30 @@ pub(super) fn on_acknowledged(
     let Some(pending) = frontend.produces.pending.get_mut(&token.request) else {
         return;
     };
-    let Some(place) = pending.answer.place(token).filter(|place| place.waits) else {
+    let Some(entry) = pending
+        .partial_response
+        .entry(token)
+        .filter(|entry| entry.waits)
+    else {
         return;
     };
-    place.waits = false;
+    entry.waits = false;
     match result {
         Ok(done) => {
-            place.response.base_offset = done.base_offset;
-            place.response.log_append_time_ms = done.log_append_time;
-            place.response.log_start_offset = done.log_start;
+            entry.response.base_offset = done.base_offset;
+            entry.response.log_append_time_ms = done.log_append_time;
+            entry.response.log_start_offset = done.log_start;
         }
         Err(failure) => {
-            place.response = Refusal::from(failure).into_response(place.response.index);
-            if let Some(batch) = place.batch {
+            entry.response = ProduceError::from(failure).into_response(entry.response.index);
+            if let Some(batch) = entry.batch {
                 let retries = &mut frontend.produces.retries;
-                retries.on_rejected(batch, place.response.error_code, services.now.instant);
+                retries.on_rejected(batch, entry.response.error_code, services.now.instant);
             }
         }
     }
-    pending.answer.waiting -= 1;
-    let (0, Some(deadline)) = (pending.answer.waiting, pending.deadline) else {
+    pending.partial_response.waiting -= 1;
+    let (0, Some(deadline)) = (pending.partial_response.waiting, pending.deadline) else {
         return;
     };
     if let Some(done) = frontend.produces.pending.remove(&token.request) {
@@ -272,7 +281,7 @@ pub(super) fn on_acknowledged(
             .produces
             .deadlines
             .remove(&(deadline, token.request));
-        done.answer.send(frontend, services, done.call);
+        done.partial_response.send(frontend, services, done.call);
     }
 }
 
@@ -286,16 +295,16 @@ pub(super) fn on_timeout(frontend: &mut Frontend, services: &mut Services<'_>) {
         frontend.produces.deadlines.remove(&(deadline, id));
         let late = frontend.produces.pending.remove(&id);
         let mut late = late.expect("a request with a deadline is pending");
-        for place in late
-            .answer
-            .places
+        for entry in late
+            .partial_response
+            .entries
             .iter_mut()
             .flatten()
-            .filter(|place| place.waits)
+            .filter(|entry| entry.waits)
         {
-            place.response =
-                Refusal::code(ErrorCode::RequestTimedOut).into_response(place.response.index);
+            entry.response =
+                ProduceError::code(ErrorCode::RequestTimedOut).into_response(entry.response.index);
         }
-        late.answer.send(frontend, services, late.call);
+        late.partial_response.send(frontend, services, late.call);
     }
 }

@@ -189,7 +189,7 @@ impl ShareRequests {
                 .requests
                 .get_mut(&id)
                 .and_then(|request| request.search.as_mut());
-            search.expect("a deadline belongs to a search").hurry();
+            search.expect("a deadline belongs to a search").end_wait();
             self.runnable.push_back(id);
         }
     }
@@ -431,7 +431,7 @@ impl Frontend {
                     lock_ms,
                     throttle_ms,
                 );
-                self.answer(services, call, response);
+                self.respond(services, call, response);
             }
         }
         while let Some(connection) = self.shares.memory.stalled(services.now.instant) {

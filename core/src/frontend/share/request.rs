@@ -105,7 +105,7 @@ impl Results {
         }
     }
 
-    /// Drops the deliveries that `keep` rejects.
+    /// Drops the deliveries that `persist` rejects.
     pub(super) fn retain_deliveries(&mut self, mut keep: impl FnMut(&Delivery) -> bool) {
         for result in self.partitions.values_mut() {
             result.delivery.take_if(|delivery| !keep(delivery));

@@ -111,7 +111,7 @@ impl Search {
     }
 
     /// Makes the next round the last, and lets it take whatever there is.
-    pub(super) fn hurry(&mut self) {
+    pub(super) fn end_wait(&mut self) {
         self.is_last_round = true;
         self.drop_min_bytes();
     }

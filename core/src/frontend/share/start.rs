@@ -63,7 +63,7 @@ pub(in crate::frontend) fn fetch(
 ) {
     match start_fetch(frontend, services, call, context, body) {
         Ok(request) => frontend.shares.add(request),
-        Err(rejection) => frontend.answer(services, call, error_response(true, rejection)),
+        Err(rejection) => frontend.respond(services, call, error_response(true, rejection)),
     }
 }
 
@@ -86,7 +86,9 @@ pub(in crate::frontend) fn acknowledge(
         });
     let mut request = match started {
         Ok(request) => request,
-        Err(rejection) => return frontend.answer(services, call, error_response(false, rejection)),
+        Err(rejection) => {
+            return frontend.respond(services, call, error_response(false, rejection));
+        }
     };
     shares.acknowledge(
         services,

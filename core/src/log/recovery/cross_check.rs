@@ -160,7 +160,7 @@ impl Recovery {
         };
         let mut offsets = Vec::new();
         // The only replica joins no ISR, and its readers notice a missing segment.
-        if replicas == Replicas::Several {
+        if replicas == Replicas::Multiple {
             offsets.extend(w.segments.iter().take(self.first + 1).map(|it| it.base - 1));
         }
         if let Some(epochs) = self

@@ -24,7 +24,7 @@ use crate::{
 const SMALL_FILE_MAX: u32 = 4 << 20;
 
 impl Recovery {
-    pub(super) fn clear_leftovers(&mut self, env: &mut Env<'_>) {
+    pub(super) fn remove_stale_files(&mut self, env: &mut Env<'_>) {
         self.swap = InterruptedSwap::find(env.dir, &self.reads.listing);
         if self.swap.is_some() {
             self.step = Step::Swap;

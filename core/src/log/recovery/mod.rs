@@ -324,7 +324,7 @@ impl Recovery {
                 w.durability.on_parent_changed();
                 self.list(&mut w.env);
             }
-            Step::List => self.clear_leftovers(&mut w.env),
+            Step::List => self.remove_stale_files(&mut w.env),
             Step::Swap => self.advance_swap(&mut w.env)?,
             Step::Clear if !self.plan.remove_last.is_empty() => {
                 self.step = Step::ClearSync;

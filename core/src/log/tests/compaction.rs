@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::{
     disk::{Draw, Keep},
-    host::{FailRule, Host, dir, fresh, small_config},
+    host::{FailPredicate, Host, dir, fresh, small_config},
 };
 use crate::{
     batch::{
@@ -470,7 +470,7 @@ fn fetched_range_of_a_replaced_segment_stays_readable_for_the_delete_delay() {
 
 #[test]
 fn full_disk_delays_compaction_and_loses_nothing() {
-    let predicates: [FailRule; 3] = [
+    let predicates: [FailPredicate; 3] = [
         |op| matches!(op, FileOp::Open { path, .. } if path.name().ends_with(".index.cleaned")),
         |op| matches!(op, FileOp::Write { data, .. } if data.leaves_reserve),
         |op| matches!(op, FileOp::Rename { to, .. } if to.name().ends_with(".log")),

@@ -8,7 +8,7 @@ use crate::{
 
 use super::{
     disk::{Disk, Keep},
-    host::{FailRule, Host, TOPIC_ID, batch, dir, fresh, small_config},
+    host::{FailPredicate, Host, TOPIC_ID, batch, dir, fresh, small_config},
 };
 
 fn stopped_log() -> (Disk, OpenHint, Vec<u8>) {
@@ -262,12 +262,12 @@ fn check_power_losses(
     disk: &Disk,
     config: &LogConfig,
     hint: OpenHint,
-    fail: Option<FailRule>,
+    fail: Option<FailPredicate>,
     (name, intact): (&str, &[u8]),
 ) {
     for budget in 0.. {
         let mut host = Host::on(disk.clone(), config.clone(), hint);
-        (host.budget, host.fail) = (budget, fail.map(|rule| (rule, FaultKind::Io)));
+        (host.budget, host.fail) = (budget, fail.map(|predicate| (predicate, FaultKind::Io)));
         host.open();
         let is_over = host.run();
         for seed in 0..16 {

@@ -120,7 +120,7 @@ fn no_power_loss_lowers_a_recorded_log_start_offset_at_level_4() {
 #[test]
 fn replica_without_a_middle_segment_does_not_open() {
     let integrity = Integrity {
-        replicas: Some(Replicas::Several),
+        replicas: Some(Replicas::Multiple),
         ..Integrity::default()
     };
     let (mut disk, hint) = stopped(integrity);
@@ -169,15 +169,15 @@ fn crash_during_a_truncation_inside_a_batch_leaves_a_log_that_opens() {
     for to in [5, 31, 79] {
         for budget in 0.. {
             let mut host = open(disk.clone(), hint, Integrity::default());
-            let kept = host.log.end_after_truncation(to, true);
+            let retained = host.log.end_after_truncation(to, true);
             host.budget = budget;
             host.with(|log, cx| log.truncate_to(cx, to));
             let is_done = host.run();
             host.disk.crash(Keep::All);
             let crashed = OpenHint {
                 clean: false,
-                recovery_point: kept.max(host.log.recovery_point()),
-                synced: kept.max(host.log.synced_mark()),
+                recovery_point: retained.max(host.log.recovery_point()),
+                synced: retained.max(host.log.synced_mark()),
                 ..hint
             };
             let host = open(host.disk, crashed, Integrity::default());

@@ -301,7 +301,7 @@ impl Disk {
         Ok(OpResult::Done)
     }
 
-    /// Closes all files, and discards the unsynced changes that `keep` does not select.
+    /// Closes all files, and discards the unsynced changes that `persist` does not select.
     pub(crate) fn crash(&mut self, keep: Keep) {
         self.open.clear();
         let mut rng = match keep {

@@ -25,7 +25,7 @@ use super::disk::{Disk, Draw, Keep};
 
 pub(super) const TOPIC_ID: Uuid = Uuid([7; 16]);
 
-pub(super) type FailRule = fn(&FileOp) -> bool;
+pub(super) type FailPredicate = fn(&FileOp) -> bool;
 
 pub(super) struct Host {
     pub(super) log: Log,
@@ -44,7 +44,7 @@ pub(super) struct Host {
     pub(super) performed: u64,
     pub(super) reads: u64,
     pub(super) read_bytes: u64,
-    pub(super) fail: Option<(FailRule, FaultKind)>,
+    pub(super) fail: Option<(FailPredicate, FaultKind)>,
     /// Operations that `fail` selected.
     pub(super) failed: u64,
     next_id: u64,

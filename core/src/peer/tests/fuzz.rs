@@ -54,10 +54,10 @@ impl Fuzz {
         match self.below(12) {
             0..=3 => self.call(),
             4 | 5 => self.dial_ends(),
-            6..=8 => self.answer(),
+            6..=8 => self.respond(),
             9 => self.break_something(),
             10 => self.time_passes(),
-            _ => self.tell_too_late(),
+            _ => self.deliver_stale_input(),
         }
         self.drain();
         self.check();
@@ -93,7 +93,7 @@ impl Fuzz {
         }
     }
 
-    fn answer(&mut self) {
+    fn respond(&mut self) {
         let Some(connection) = self.some_open() else {
             return;
         };
@@ -103,7 +103,7 @@ impl Fuzz {
             .get_mut(&connection)
             .and_then(VecDeque::pop_front);
         if let Some((correlation_id, body)) = next {
-            let frame = answer(correlation_id, &body);
+            let frame = response(correlation_id, &body);
             self.peers.on_frame(at(self.now), connection, &frame);
         }
     }
@@ -113,7 +113,7 @@ impl Fuzz {
             return;
         };
         let kind = self.below(4);
-        let unanswered = self.world.open.get_mut(&connection).unwrap();
+        let pending = self.world.open.get_mut(&connection).unwrap();
         match kind {
             // Garbage, an out-of-order response or an unsolicited frame.
             0 => {
@@ -122,9 +122,9 @@ impl Fuzz {
                 self.peers
                     .on_frame(at(self.now), connection, &Bytes::from(garbage));
             }
-            1 if unanswered.len() > 1 => {
-                let (correlation_id, body) = unanswered.pop_back().unwrap();
-                let frame = answer(correlation_id, &body);
+            1 if pending.len() > 1 => {
+                let (correlation_id, body) = pending.pop_back().unwrap();
+                let frame = response(correlation_id, &body);
                 self.peers.on_frame(at(self.now), connection, &frame);
             }
             2 => {
@@ -138,7 +138,7 @@ impl Fuzz {
                 let lost = self.world.open.remove(&connection).unwrap();
                 let late = lost
                     .into_iter()
-                    .map(|(id, body)| (connection, answer(id, &body)));
+                    .map(|(id, body)| (connection, response(id, &body)));
                 self.world.late.extend(late);
                 self.peers.on_closed(at(self.now), connection);
             }
@@ -150,7 +150,7 @@ impl Fuzz {
         self.peers.on_timeout(at(self.now));
     }
 
-    fn tell_too_late(&mut self) {
+    fn deliver_stale_input(&mut self) {
         let index = self.below(self.world.late.len());
         if let Some((connection, frame)) = self.world.late.get(index).cloned() {
             self.peers.on_frame(at(self.now), connection, &frame);
@@ -164,8 +164,8 @@ impl Fuzz {
             match output {
                 PeerOutput::Dial { connection, .. } => self.world.dialling.push(connection),
                 PeerOutput::Send { connection, frame } => {
-                    let unanswered = self.world.open.get_mut(&connection);
-                    unanswered
+                    let pending = self.world.open.get_mut(&connection);
+                    pending
                         .expect("sent where a connection stands")
                         .push_back(read(&frame));
                 }
@@ -174,14 +174,17 @@ impl Fuzz {
                     let lost = self.world.open.remove(&connection).unwrap_or_default();
                     let late = lost
                         .into_iter()
-                        .map(|(id, body)| (connection, answer(id, &body)));
+                        .map(|(id, body)| (connection, response(id, &body)));
                     self.world.late.extend(late);
                 }
             }
         }
-        while let Some(Answer { id, node, outcome }) = self.peers.poll_answer() {
-            let (asked, body, end) = self.calls.get_mut(&id.0).expect("the result belongs to a call");
-            assert_eq!(*asked, node);
+        while let Some(CallResult { id, node, outcome }) = self.peers.poll_answer() {
+            let (requested, body, end) = self
+                .calls
+                .get_mut(&id.0)
+                .expect("the result belongs to a call");
+            assert_eq!(*requested, node);
             assert!(end.is_none(), "{id:?} completes once");
             if let Ok(echo) = &outcome {
                 assert_eq!(echo, body, "the response matches its call");
@@ -191,8 +194,8 @@ impl Fuzz {
     }
 
     fn check(&self) {
-        for unanswered in self.world.open.values() {
-            assert!(unanswered.len() <= 5, "bounded in flight");
+        for pending in self.world.open.values() {
+            assert!(pending.len() <= 5, "bounded in flight");
         }
         let open = self
             .calls
@@ -209,8 +212,8 @@ impl Fuzz {
 }
 
 #[test]
-fn each_call_is_answered_once_whatever_the_links_do() {
-    let (mut answered, mut lost) = (0, 0);
+fn each_call_completes_once_under_any_link_fault() {
+    let (mut completed, mut lost) = (0, 0);
     for seed in 0..200 {
         let mut peers = Peers::new(PeerConfig::new("node-1"), seed, 0);
         for node in 0..NODES {
@@ -235,13 +238,13 @@ fn each_call_is_answered_once_whatever_the_links_do() {
         fuzz.check();
         for (_, _, end) in fuzz.calls.values() {
             match end.as_ref().expect("every call ends") {
-                Ok(_) => answered += 1,
+                Ok(_) => completed += 1,
                 Err(_) => lost += 1,
             }
         }
     }
     assert!(
-        answered > 4_000 && lost > 4_000,
-        "{answered} succeeded, {lost} lost"
+        completed > 4_000 && lost > 4_000,
+        "{completed} succeeded, {lost} lost"
     );
 }

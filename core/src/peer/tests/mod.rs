@@ -38,7 +38,7 @@ fn call(body: &'static [u8]) -> Call {
     }
 }
 
-fn answer(correlation_id: i32, body: &[u8]) -> Bytes {
+fn response(correlation_id: i32, body: &[u8]) -> Bytes {
     let mut frame = BytesMut::new();
     frame.put_i32(correlation_id);
     frame.put_u8(0);
@@ -75,11 +75,11 @@ fn sent(peers: &mut Peers, on: ConnectionId) -> Vec<(i32, Bytes)> {
 }
 
 fn ends(peers: &mut Peers) -> Vec<(u64, Result<Bytes, CallError>)> {
-    let answers = std::iter::from_fn(|| peers.poll_answer());
-    answers
-        .map(|answer| {
-            assert_eq!(answer.node, TWO);
-            (answer.id.0, answer.outcome)
+    let results = std::iter::from_fn(|| peers.poll_answer());
+    results
+        .map(|response| {
+            assert_eq!(response.node, TWO);
+            (response.id.0, response.outcome)
         })
         .collect()
 }
@@ -90,13 +90,13 @@ fn up(peers: &mut Peers, lane: Lane) -> ConnectionId {
     let connection = dialled(peers);
     peers.on_dialled(at(0), connection);
     let first = sent(peers, connection)[0].0;
-    peers.on_frame(at(0), connection, &answer(first, b""));
+    peers.on_frame(at(0), connection, &response(first, b""));
     assert_eq!(ends(peers), [(0, Ok(Bytes::new()))]);
     connection
 }
 
 #[test]
-fn call_dials_is_sent_and_is_answered() {
+fn call_connects_is_sent_and_completes() {
     let mut peers = peers();
     peers.call(at(0), TWO, Lane::Quorum, CallId(1), call(b"vote"));
     let dial = outputs(&mut peers);
@@ -117,7 +117,7 @@ fn call_dials_is_sent_and_is_answered() {
         [(0, Bytes::from_static(b"vote"))]
     );
     assert_eq!(peers.unanswered(TWO, Lane::Quorum), 1);
-    peers.on_frame(at(2), connection, &answer(0, b"yes"));
+    peers.on_frame(at(2), connection, &response(0, b"yes"));
     assert_eq!(ends(&mut peers), [(1, Ok(Bytes::from_static(b"yes")))]);
     assert_eq!(
         (peers.unanswered(TWO, Lane::Quorum), peers.deadline()),
@@ -150,18 +150,18 @@ fn calls_beyond_the_limit_in_flight_wait_their_turn() {
     }
     let first = sent(&mut peers, connection);
     assert_eq!(first.len(), 5);
-    peers.on_frame(at(1), connection, &answer(first[0].0, b""));
+    peers.on_frame(at(1), connection, &response(first[0].0, b""));
     assert_eq!(sent(&mut peers, connection).len(), 1);
     assert_eq!(ends(&mut peers), [(1, Ok(Bytes::new()))]);
 }
 
 #[test]
-fn what_cannot_wait_is_refused_at_once() {
+fn call_that_cannot_be_queued_is_rejected_at_once() {
     let mut peers = peers();
     peers.call(at(0), NodeId(9), Lane::Quorum, CallId(0), call(b"x"));
-    let refused = peers.poll_answer().unwrap();
+    let rejected = peers.poll_answer().unwrap();
     assert_eq!(
-        (refused.node, refused.outcome),
+        (rejected.node, rejected.outcome),
         (NodeId(9), Err(CallError::NoAddress))
     );
     for id in 0..65 {
@@ -190,13 +190,13 @@ fn every_call_of_a_lost_link_is_lost_once() {
     let expected: Vec<_> = (1..=7).map(|id| (id, Err(CallError::LinkLost))).collect();
     assert_eq!(ends(&mut peers), expected);
     peers.on_closed(at(1), connection);
-    peers.on_frame(at(1), connection, &answer(first, b"late"));
+    peers.on_frame(at(1), connection, &response(first, b"late"));
     peers.on_dialled(at(1), connection);
     assert_eq!((ends(&mut peers), outputs(&mut peers)), (vec![], vec![]));
 }
 
 #[test]
-fn nothing_of_an_earlier_connection_is_taken_for_an_answer() {
+fn nothing_of_an_earlier_connection_is_taken_for_a_response() {
     let mut peers = peers();
     let old = up(&mut peers, Lane::Quorum);
     peers.call(at(0), TWO, Lane::Quorum, CallId(1), call(b"old"));
@@ -208,15 +208,15 @@ fn nothing_of_an_earlier_connection_is_taken_for_an_answer() {
     assert_ne!(old, new);
     peers.on_dialled(at(1_000), new);
     let id = sent(&mut peers, new)[0].0;
-    peers.on_frame(at(1_001), old, &answer(id, b"wrong"));
+    peers.on_frame(at(1_001), old, &response(id, b"wrong"));
     peers.on_closed(at(1_001), old);
     assert_eq!(ends(&mut peers), []);
-    peers.on_frame(at(1_002), new, &answer(id, b"right"));
+    peers.on_frame(at(1_002), new, &response(id, b"right"));
     assert_eq!(ends(&mut peers), [(2, Ok(Bytes::from_static(b"right")))]);
 }
 
 #[test]
-fn backoff_grows_with_failures_and_ends_with_an_answer() {
+fn backoff_grows_with_failures_and_ends_with_a_response() {
     let mut peers = peers();
     let mut now = 0;
     let mut waits = vec![];
@@ -248,7 +248,7 @@ fn backoff_grows_with_failures_and_ends_with_an_answer() {
 }
 
 #[test]
-fn call_that_is_not_answered_in_time_costs_the_link() {
+fn in_flight_timeout_closes_the_connection() {
     let mut peers = peers();
     let connection = up(&mut peers, Lane::Quorum);
     peers.call(at(0), TWO, Lane::Quorum, CallId(1), call(b"x"));
@@ -267,7 +267,7 @@ fn call_that_is_not_answered_in_time_costs_the_link() {
 }
 
 #[test]
-fn call_that_waits_too_long_costs_nobody_else() {
+fn queued_call_timeout_affects_no_other_call() {
     let mut peers = peers();
     let connection = up(&mut peers, Lane::Quorum);
     for id in 1..=5 {
@@ -282,7 +282,7 @@ fn call_that_waits_too_long_costs_nobody_else() {
     peers.on_timeout(at(1_000));
     assert_eq!(ends(&mut peers), [(6, Err(CallError::TimedOut))]);
     assert!(outputs(&mut peers).is_empty());
-    peers.on_frame(at(1_001), connection, &answer(first, b""));
+    peers.on_frame(at(1_001), connection, &response(first, b""));
     assert_eq!(ends(&mut peers), [(1, Ok(Bytes::new()))]);
 }
 
@@ -302,9 +302,9 @@ fn connection_that_does_not_come_to_stand_is_given_up() {
 }
 
 #[test]
-fn frame_that_is_not_the_next_answer_ends_the_connection() {
-    let too_large = answer(1, &[0; 60]);
-    let wrong = answer(2, b"");
+fn frame_that_is_not_the_next_response_ends_the_connection() {
+    let too_large = response(1, &[0; 60]);
+    let wrong = response(2, b"");
     let short = Bytes::from_static(&[0, 0, 0]);
     for bad in [too_large, wrong, short] {
         let mut peers = peers();
@@ -329,7 +329,7 @@ fn frame_that_is_not_the_next_answer_ends_the_connection() {
 fn unasked_frame_ends_an_idle_connection() {
     let mut peers = peers();
     let connection = up(&mut peers, Lane::Quorum);
-    peers.on_frame(at(1), connection, &answer(9, b""));
+    peers.on_frame(at(1), connection, &response(9, b""));
     assert_eq!(ends(&mut peers), []);
     assert_eq!(outputs(&mut peers), [PeerOutput::Close { connection }]);
 }

@@ -63,7 +63,7 @@ fn api_versions_of_the_java_client() {
 }
 
 #[test]
-fn too_new_api_versions_get_kafkas_answer() {
+fn too_new_api_versions_get_kafkas_response() {
     let frame = hex("0012 0063 0000002a 000a 70726f64756365722d31 00 02 78 02 79 00");
     let expected = hex("
         00000010
@@ -204,7 +204,7 @@ fn produce_of_the_java_client() {
 }
 
 #[test]
-fn produce_answer_that_names_the_new_leader() {
+fn produce_response_that_names_the_new_leader() {
     let partition = ProducePartitionResponse {
         index: 1,
         error_code: ErrorCode::NotLeaderOrFollower,
@@ -249,8 +249,8 @@ fn produce_answer_that_names_the_new_leader() {
 }
 
 #[test]
-fn fetch_answers_of_kafka() {
-    let answer = |version, topic: FetchTopicResponse, slots: &[Bytes]| {
+fn fetch_responses_of_kafka() {
+    let reply = |version, topic: FetchTopicResponse, slots: &[Bytes]| {
         let response = FetchResponse {
             session_id: 11,
             topics: vec![topic].into(),
@@ -290,7 +290,7 @@ fn fetch_answers_of_kafka() {
            04 010203 00
         00 00");
     assert_eq!(
-        answer(18, topic.clone(), &[Bytes::from_static(&[1, 2, 3])]),
+        reply(18, topic.clone(), &[Bytes::from_static(&[1, 2, 3])]),
         expected
     );
     let expected = hex("
@@ -305,5 +305,5 @@ fn fetch_answers_of_kafka() {
         partitions: vec![diverging].into(),
         ..topic
     };
-    assert_eq!(answer(12, topic, &[]), expected);
+    assert_eq!(reply(12, topic, &[]), expected);
 }

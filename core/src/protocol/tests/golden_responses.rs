@@ -11,7 +11,7 @@ use crate::protocol::{
 };
 
 #[test]
-fn metadata_answers_are_kafkas_in_old_and_new_versions() {
+fn metadata_responses_are_kafkas_in_old_and_new_versions() {
     let broker = MetadataResponseBroker::default()
         .with_node_id(1)
         .with_host("b1".to_owned().into())
@@ -84,7 +84,7 @@ fn metadata_answers_are_kafkas_in_old_and_new_versions() {
 }
 
 #[test]
-fn api_versions_answers_are_kafkas_in_old_and_new_versions() {
+fn api_versions_responses_are_kafkas_in_old_and_new_versions() {
     let feature = |name: &str, min, max| {
         SupportedFeatureKey::default()
             .with_name(name.to_owned().into())

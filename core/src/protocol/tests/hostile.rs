@@ -37,7 +37,7 @@ fn well_formed(dice: &mut Dice, api: ApiKey, version: i16) -> Bytes {
 
 #[test]
 fn random_bodies_never_panic() {
-    let (mut decoded, mut refused) = (0, 0);
+    let (mut decoded, mut rejected) = (0, 0);
     for (api, version) in served() {
         let mut dice = Dice::new(u64::from(version.unsigned_abs()));
         for _ in 0..1000 {
@@ -50,12 +50,12 @@ fn random_bodies_never_panic() {
                 Err(error) => {
                     assert_eq!(error.action(), FaultAction::Close);
                     assert_eq!(error.correlation_id(), Some(5), "{error}");
-                    refused += 1;
+                    rejected += 1;
                 }
             }
         }
     }
-    assert!(decoded > 100 && refused > 50_000, "{decoded} {refused}");
+    assert!(decoded > 100 && rejected > 50_000, "{decoded} {rejected}");
 }
 
 #[test]
@@ -72,14 +72,14 @@ fn random_frames_never_panic() {
 }
 
 #[test]
-fn cut_frames_are_refused_and_flipped_ones_never_panic() {
+fn truncated_frames_are_rejected_and_flipped_ones_never_panic() {
     for (api, version) in served() {
         let mut dice = Dice::new(11);
         for _ in 0..20 {
             let frame = well_formed(&mut dice, api, version);
             assert!(decode(&frame).is_ok());
-            let cut = frame.slice(..dice.below(frame.len()));
-            assert!(decode(&cut).is_err(), "{api} {version}");
+            let truncated = frame.slice(..dice.below(frame.len()));
+            assert!(decode(&truncated).is_err(), "{api} {version}");
             for _ in 0..20 {
                 let mut bytes = frame.to_vec();
                 let at = dice.below(bytes.len());
@@ -115,7 +115,7 @@ fn up_to_first_array<'a>(
 }
 
 #[test]
-fn two_billion_elements_in_twelve_bytes_are_refused() {
+fn two_billion_elements_in_twelve_bytes_are_rejected() {
     for (api, version) in served() {
         let limits = DecodeLimits::new(super::listener_of(api));
         for claim in [i32::MAX, i32::MIN, 1_000_001, 1_000_000, 13] {
@@ -157,7 +157,7 @@ fn two_billion_elements_in_twelve_bytes_are_refused() {
 }
 
 #[test]
-fn arrays_and_tags_over_kafkas_limits_are_refused_although_all_bytes_are_there() {
+fn arrays_and_tags_over_kafkas_limits_are_rejected_although_all_bytes_are_there() {
     let frame = |count: i32| {
         let mut frame = header(ApiKey::DeleteTopics, 1);
         frame.put_i32(count);
@@ -286,7 +286,7 @@ fn client_id_need_not_be_utf_8_and_null_counts_as_empty() {
 }
 
 #[test]
-fn only_a_wrong_version_of_api_versions_is_answered() {
+fn only_a_wrong_version_of_api_versions_gets_a_response() {
     for version in [-1, 5, 127, i16::MAX, i16::MIN] {
         let mut frame = BytesMut::new();
         frame.put_i16(18);
@@ -332,7 +332,7 @@ fn apis_of_the_broker_are_not_served_to_the_quorum() {
 }
 
 #[test]
-fn damaged_responses_never_panic_a_client() {
+fn corrupt_responses_never_panic_a_client() {
     let mut dice = Dice::new(5);
     for _ in 0..20_000 {
         let bytes = Bytes::from(dice.bytes(80));

@@ -231,8 +231,8 @@ fn produce_and_fetch_are_read_as_the_wire_crate_reads_them() {
 }
 
 #[test]
-fn damaged_produce_and_fetch_are_never_read_differently() {
-    let (mut accepted, mut refused_by_both, mut stricter) = (0, 0, 0);
+fn corrupt_produce_and_fetch_are_never_read_differently() {
+    let (mut accepted, mut rejected_by_both, mut stricter) = (0, 0, 0);
     for (api, version) in hot_versions() {
         let mut dice = Dice::new(1000 + u64::from(version.unsigned_abs()));
         for _ in 0..1500 {
@@ -252,7 +252,7 @@ fn damaged_produce_and_fetch_are_never_read_differently() {
                     assert_eq!(Some(body), theirs, "{api} {version} {frame:?}");
                     accepted += 1;
                 }
-                (Err(_), None) => refused_by_both += 1,
+                (Err(_), None) => rejected_by_both += 1,
                 (Err(DecodeError::Body { fault, .. }), Some(_)) => {
                     // Inputs that the wire crate accepts and Kafka rejects.
                     let known = matches!(
@@ -266,7 +266,7 @@ fn damaged_produce_and_fetch_are_never_read_differently() {
             }
         }
     }
-    assert!(accepted > 1000 && refused_by_both > 1000 && stricter > 10);
+    assert!(accepted > 1000 && rejected_by_both > 1000 && stricter > 10);
 }
 
 #[test]
@@ -307,6 +307,6 @@ fn records_and_names_are_slices_of_the_frame() {
     assert!(inside(
         body.topics[0].partitions[0].records.as_ref().unwrap()
     ));
-    let inline = matches!(body.topics, crate::protocol::Few::One(_));
+    let inline = matches!(body.topics, crate::protocol::SmallArray::One(_));
     assert!(inline, "one topic needs no vector");
 }

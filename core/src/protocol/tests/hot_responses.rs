@@ -250,7 +250,7 @@ pub(super) fn joined(parts: &[FramePart], slots: &[Bytes]) -> Bytes {
 }
 
 #[test]
-fn produce_answers_are_byte_for_byte_those_of_the_wire_crate() {
+fn produce_responses_are_byte_for_byte_those_of_the_wire_crate() {
     for version in 3_i16..=13 {
         let mut dice = Dice::new(u64::from(version.unsigned_abs()));
         for _ in 0..300 {
@@ -271,7 +271,7 @@ fn produce_answers_are_byte_for_byte_those_of_the_wire_crate() {
 }
 
 #[test]
-fn fetch_answers_with_their_gaps_filled_are_byte_for_byte_those_of_the_wire_crate() {
+fn fetch_responses_with_their_gaps_filled_are_byte_for_byte_those_of_the_wire_crate() {
     for version in 4_i16..=18 {
         let mut dice = Dice::new(u64::from(version.unsigned_abs()));
         for _ in 0..300 {
@@ -297,7 +297,7 @@ fn fetch_answers_with_their_gaps_filled_are_byte_for_byte_those_of_the_wire_crat
 }
 
 #[test]
-fn an_answer_of_more_than_two_gigabytes_is_refused() {
+fn a_response_of_more_than_two_gigabytes_is_rejected() {
     let partition = |slot| FetchPartitionResponse {
         records: Some(FetchRecords { slot, len: 1 << 30 }),
         ..FetchPartitionResponse::default()
@@ -311,9 +311,9 @@ fn an_answer_of_more_than_two_gigabytes_is_refused() {
         ..FetchResponse::default()
     };
     for version in 4_i16..=18 {
-        let answer = encode_fetch_response(version, 1, &response);
+        let reply = encode_fetch_response(version, 1, &response);
         assert!(matches!(
-            answer,
+            reply,
             Err(EncodeError::TooLong { field: "frame" })
         ));
     }

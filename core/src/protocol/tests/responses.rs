@@ -43,7 +43,7 @@ fn every_version<R: ClientRequest>(body: impl Into<ResponseBody>) -> Vec<R::Resp
 }
 
 #[test]
-fn fields_a_version_lacks_never_fail_an_answer() {
+fn fields_a_version_lacks_never_fail_a_response() {
     let partition = ListOffsetsPartitionResponse::default()
         .with_leader_epoch(7)
         .with_offset(5);
@@ -92,19 +92,19 @@ fn fields_a_version_lacks_never_fail_an_answer() {
 }
 
 #[test]
-fn answers_about_leaders_and_brokers_fit_every_version() {
-    let refused = ErrorCode::NotController.code();
-    let body = ElectLeadersResponseData::default().with_error_code(refused);
+fn responses_about_leaders_and_brokers_fit_every_version() {
+    let rejected = ErrorCode::NotController.code();
+    let body = ElectLeadersResponseData::default().with_error_code(rejected);
     let read = every_version::<ElectLeadersRequestData>(body);
     let codes = read.iter().map(|read| read.error_code);
-    assert_eq!(codes.collect::<Vec<_>>(), [0, refused, refused]);
+    assert_eq!(codes.collect::<Vec<_>>(), [0, rejected, rejected]);
     every_version::<AlterPartitionRequestData>(AlterPartitionResponseData::default());
     every_version::<BrokerRegistrationRequestData>(BrokerRegistrationResponseData::default());
     every_version::<BrokerHeartbeatRequestData>(BrokerHeartbeatResponseData::default());
 }
 
 #[test]
-fn answers_of_the_quorum_fit_every_version() {
+fn responses_of_the_quorum_fit_every_version() {
     let time = 1_700_000_000_000;
     let replica = describe_quorum_response::ReplicaState::default()
         .with_last_fetch_timestamp(time)
@@ -193,7 +193,7 @@ fn a_feature_that_starts_at_zero_is_left_out_before_version_4() {
 }
 
 #[test]
-fn api_versions_answers_have_a_header_without_tags() {
+fn api_versions_responses_have_a_header_without_tags() {
     for version in 0..=4 {
         let frame = encode_response(version, 3, ApiVersionsResponseData::default().into()).unwrap();
         assert_eq!(
@@ -214,15 +214,15 @@ fn api_versions_answers_have_a_header_without_tags() {
 fn a_client_reads_that_its_api_versions_request_was_too_new() {
     let frame = unframed(&unsupported_api_versions_response(8));
     for version in 0..=4 {
-        let (id, answer) = decode_response::<ApiVersionsRequestData>(version, &frame).unwrap();
+        let (id, response) = decode_response::<ApiVersionsRequestData>(version, &frame).unwrap();
         assert_eq!(
-            (id, answer.error_code),
+            (id, response.error_code),
             (8, ErrorCode::UnsupportedVersion.code())
         );
         assert_eq!(
             (
-                answer.api_keys[0].min_version,
-                answer.api_keys[0].max_version
+                response.api_keys[0].min_version,
+                response.api_keys[0].max_version
             ),
             (0, 4)
         );
@@ -231,17 +231,17 @@ fn a_client_reads_that_its_api_versions_request_was_too_new() {
 
 #[test]
 fn unknown_versions_are_not_written() {
-    let answer = encode_response(14, 1, MetadataResponseData::default().into());
+    let response = encode_response(14, 1, MetadataResponseData::default().into());
     assert!(matches!(
-        answer,
+        response,
         Err(EncodeError::Version {
             api: ApiKey::Metadata,
             version: 14
         })
     ));
-    let answer = encode_response(2, 1, ResponseBody::Produce(Default::default()));
+    let response = encode_response(2, 1, ResponseBody::Produce(Default::default()));
     assert!(matches!(
-        answer,
+        response,
         Err(EncodeError::Version {
             api: ApiKey::Produce,
             version: 2

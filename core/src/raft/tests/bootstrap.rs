@@ -11,7 +11,7 @@ use crate::{
     },
 };
 
-use super::host::{CLUSTER, FOLDER, NODE, World, config};
+use super::host::{CLUSTER, DIRECTORY, NODE, World, config};
 
 fn texts(state: &[Bytes]) -> Vec<String> {
     state
@@ -21,7 +21,7 @@ fn texts(state: &[Bytes]) -> Vec<String> {
 }
 
 #[test]
-fn empty_folder_becomes_a_leader_with_its_first_records_in_one_sync() {
+fn empty_directory_becomes_a_leader_with_its_first_records_in_one_sync() {
     for seed in 0..20 {
         let mut world = World::new(seed);
         let host = world.start_well(config());
@@ -66,7 +66,7 @@ fn restart_leads_a_new_epoch_with_all_that_was_committed() {
         assert_eq!(host.leader_depth, depth, "syncs in a row");
         host.end(&mut world);
     }
-    world.disk.remove(&format!("{FOLDER}/synced-mark"));
+    world.disk.remove(&format!("{DIRECTORY}/synced-mark"));
     let host = world.start_well(config());
     assert_eq!(host.state.len(), 2 + 8);
     assert_eq!(
@@ -102,9 +102,9 @@ fn records_of_one_append_get_consecutive_offsets_and_are_committed_together() {
 fn append_without_leadership_without_records_or_too_large_changes_nothing() {
     let mut world = World::new(3);
     let mut host = world.start(config());
-    let refused = host.append(&mut world, &["a"]);
+    let rejected = host.append(&mut world, &["a"]);
     let (epoch, leader) = (Epoch(0), None);
-    assert_eq!(refused, Err(AppendError::NotLeader { epoch, leader }));
+    assert_eq!(rejected, Err(AppendError::NotLeader { epoch, leader }));
     host.settle(&mut world);
     assert_eq!(host.append(&mut world, &[]), Err(AppendError::Empty));
     let large = "x".repeat(8 << 20);
@@ -152,30 +152,30 @@ fn one_of_three_voters_never_leads_alone() {
 }
 
 #[test]
-fn another_disk_under_the_same_node_is_refused_by_name() {
+fn another_disk_under_the_same_node_is_rejected() {
     let mut world = World::new(6);
     world.start_well(config()).end(&mut world);
     world.directory = Uuid([8; 16]);
-    let message = world.start_refused(config());
+    let message = world.start_failing(config());
     assert!(message.contains("another disk"), "{message}");
     assert!(message.contains(&Uuid([7; 16]).to_string()), "{message}");
 }
 
 #[test]
-fn log_of_another_cluster_is_refused_by_name_before_any_vote() {
+fn log_of_another_cluster_is_rejected_before_any_vote() {
     let mut world = World::new(7);
     world.start_well(config()).end(&mut world);
-    let path = format!("{FOLDER}/quorum-state");
+    let path = format!("{DIRECTORY}/quorum-state");
     let before = world.disk.durable_content(&path).map(<[u8]>::to_vec);
     let mut other = config();
     other.cluster_id = Some("other-cluster".into());
-    let message = world.start_refused(other);
+    let message = world.start_failing(other);
     assert!(message.contains("another cluster"), "{message}");
     assert_eq!(world.disk.durable_content(&path), before.as_deref());
 }
 
 #[test]
-fn voter_by_setting_that_the_cluster_does_not_know_is_refused_by_name() {
+fn voter_by_setting_that_the_cluster_does_not_know_is_rejected() {
     let mut world = World::new(8);
     world.start_well(config()).end(&mut world);
     let mut other = config();
@@ -185,7 +185,7 @@ fn voter_by_setting_that_the_cluster_does_not_know_is_refused_by_name() {
         endpoints: vec![],
     }]);
     world.node = NodeId(9);
-    let message = world.start_refused(other);
+    let message = world.start_failing(other);
     assert!(
         message.contains("not among the cluster's committed voters"),
         "{message}"
@@ -193,41 +193,41 @@ fn voter_by_setting_that_the_cluster_does_not_know_is_refused_by_name() {
 }
 
 #[test]
-fn missing_quorum_state_is_refused_once_there_are_records() {
+fn missing_quorum_state_is_rejected_once_there_are_records() {
     let mut world = World::new(9);
     world.start_well(config()).end(&mut world);
-    world.disk.remove(&format!("{FOLDER}/quorum-state"));
-    let message = world.start_refused(config());
+    world.disk.remove(&format!("{DIRECTORY}/quorum-state"));
+    let message = world.start_failing(config());
     assert!(message.contains("quorum-state is missing"), "{message}");
 }
 
 #[test]
-fn damaged_or_empty_quorum_state_is_refused_and_never_taken_for_a_new_one() {
-    let path = format!("{FOLDER}/quorum-state");
-    for damage in 0..4 {
+fn corrupt_or_empty_quorum_state_is_rejected_and_never_taken_for_a_new_one() {
+    let path = format!("{DIRECTORY}/quorum-state");
+    for corruption in 0..4 {
         let mut world = World::new(10);
         world.start_well(config()).end(&mut world);
-        world.disk.tamper(&path, |bytes| match damage {
+        world.disk.tamper(&path, |bytes| match corruption {
             0 => bytes.clear(),
             1 => bytes[30] ^= 1,
             2 => bytes.truncate(20),
             _ => bytes.resize(4096, 0),
         });
-        let message = world.start_refused(config());
+        let message = world.start_failing(config());
         assert!(message.contains("quorum-state is corrupt"), "{message}");
     }
 }
 
 #[test]
-fn quorum_state_older_than_the_log_is_refused_by_name() {
+fn quorum_state_older_than_the_log_is_rejected() {
     let mut world = World::new(11);
-    let path = format!("{FOLDER}/quorum-state");
+    let path = format!("{DIRECTORY}/quorum-state");
     world.start_well(config()).end(&mut world);
     let old = world.disk.durable_content(&path).map(<[u8]>::to_vec);
     world.start_well(config()).end(&mut world);
     let old = old.expect("it was written");
     world.disk.tamper(&path, |bytes| *bytes = old);
-    let message = world.start_refused(config());
+    let message = world.start_failing(config());
     assert!(message.contains("older copy of the disk"), "{message}");
 }
 
@@ -258,26 +258,26 @@ fn unfinished(world: &mut World, ops: usize) {
 }
 
 #[test]
-fn founding_that_did_not_end_is_repeated_whatever_is_left_of_the_vote() {
+fn interrupted_bootstrap_is_repeated_whatever_is_left_of_the_vote() {
     for left in ["", "{\"leaderId\":-1,", "\0\0\0\0"] {
         let mut world = World::new(5);
         unfinished(&mut world, 3);
         world
             .disk
-            .put(&format!("{FOLDER}/quorum-state"), left.as_bytes());
+            .put(&format!("{DIRECTORY}/quorum-state"), left.as_bytes());
         let host = world.start_well(config());
         assert_eq!(host.state.len(), 2);
     }
 }
 
 #[test]
-fn torn_vote_beside_a_log_that_was_synced_is_refused() {
+fn torn_vote_with_a_log_that_was_synced_is_rejected() {
     let mut world = World::new(6);
     let host = world.start_well(config());
     host.end(&mut world);
-    world.disk.put(&format!("{FOLDER}/quorum-state"), b"");
-    let refusal = world.start_refused(config());
-    assert!(refusal.contains("is corrupt"), "{refusal}");
+    world.disk.put(&format!("{DIRECTORY}/quorum-state"), b"");
+    let error = world.start_failing(config());
+    assert!(error.contains("is corrupt"), "{error}");
 }
 
 /// Settings of a voter with a newly generated identity.
@@ -289,15 +289,15 @@ fn stranger() -> RaftConfig {
 }
 
 #[test]
-fn new_identity_takes_over_only_what_a_founding_left_that_did_not_end() {
+fn new_identity_takes_over_only_an_interrupted_bootstrap() {
     for ops in 1..20 {
         let mut world = World::new(7);
         unfinished(&mut world, ops);
-        let has_mark = world
+        let has_checkpoint = world
             .disk
-            .durable_content(&format!("{FOLDER}/synced-mark"))
+            .durable_content(&format!("{DIRECTORY}/synced-mark"))
             .is_some_and(|content| !content.is_empty());
-        assert!(!has_mark, "after {ops} operations");
+        assert!(!has_checkpoint, "after {ops} operations");
         world.directory = Uuid([8; 16]);
         let mut host = world.start(stranger());
         host.settle(&mut world);
@@ -311,19 +311,19 @@ fn new_identity_takes_over_only_what_a_founding_left_that_did_not_end() {
 }
 
 #[test]
-fn folder_that_was_in_use_is_refused_to_a_new_identity() {
+fn directory_that_was_in_use_is_rejected_for_a_new_identity() {
     let mut world = World::new(8);
     let mut host = world.start_well(config());
     host.append(&mut world, &["a"]).expect("a leader");
     host.settle(&mut world);
     host.end(&mut world);
     world.directory = Uuid([8; 16]);
-    let refusal = world.start_refused(stranger());
-    assert!(refusal.contains("meta.properties"), "{refusal}");
+    let error = world.start_failing(stranger());
+    assert!(error.contains("meta.properties"), "{error}");
 }
 
 #[test]
-fn peers_hear_nothing_before_a_founding_has_ended() {
+fn peers_are_rejected_before_a_bootstrap_has_ended() {
     let mut world = World::new(9);
     let mut host = world.start(stranger());
     host.settle(&mut world);
@@ -339,7 +339,7 @@ fn peers_hear_nothing_before_a_founding_has_ended() {
         last: LogPosition::default(),
         is_pre_vote: false,
     };
-    let error = host.asked_by_a_peer(&mut world, PeerRequest::Vote(vote));
+    let error = host.peer_request(&mut world, PeerRequest::Vote(vote));
     assert_eq!(error, ErrorCode::BrokerNotAvailable);
     assert_eq!(host.raft.epoch(), Epoch(1));
 }

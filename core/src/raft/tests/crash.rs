@@ -7,7 +7,7 @@ use crate::{
 };
 
 use super::{
-    disk::Promise,
+    disk::SyncScope,
     host::{Host, World, config},
 };
 
@@ -77,7 +77,7 @@ fn recovers(world: &mut World, config: &RaftConfig) {
         host.append(world, &["after"]).expect("a leader");
         host.settle(world);
         assert_eq!(host.fatal, None);
-        world.check_promises(&host);
+        world.check_acknowledged(&host);
         host.end(world);
         world.disk.power_loss(&mut world.dice);
     }
@@ -158,7 +158,7 @@ fn verdict(world: &mut World) -> Result<(), String> {
     host.settle(world);
     match host.fatal {
         Some(message) => Err(message),
-        None if host.state.starts_with(&world.promised) => Ok(()),
+        None if host.state.starts_with(&world.acknowledged) => Ok(()),
         None => Err("a committed record is missing".into()),
     }
 }
@@ -222,7 +222,7 @@ fn force(world: &mut World) {
         wall: Timestamp::from_millis(0),
     };
     let mut scratch = world.disk.clone();
-    let mut perform = |op| scratch.run(op, Promise::default());
+    let mut perform = |op| scratch.run(op, SyncScope::default());
     let log = StoredLog::read(now, &mut perform).unwrap();
     let voter = log.voters.iter().next().unwrap().clone();
     let (path, content) = log
@@ -231,8 +231,8 @@ fn force(world: &mut World) {
     let mut storage = StorageQueue::default();
     let mut file = AtomicFile::start(&mut storage, Owner(1), path, content);
     while let Some(StorageOp { id, op }) = storage.pop() {
-        let promise = world.disk.promise(&op);
-        let result = world.disk.run(op, promise);
+        let sync_scope = world.disk.sync_scope(&op);
+        let result = world.disk.run(op, sync_scope);
         if file.awaits(id) {
             file.on_completion(&mut storage, Completion { id, result })
                 .unwrap();

@@ -45,7 +45,7 @@ enum Node {
 
 /// The state that an fsync makes durable: its files and directories at submission.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Promise {
+pub(super) struct SyncScope {
     files: Vec<(usize, Vec<u8>)>,
     dirs: Vec<(String, usize)>,
 }
@@ -65,7 +65,11 @@ pub(super) struct Disk {
 
 impl Disk {
     /// Applies an operation to the page cache. An fsync persists the state captured at its submission.
-    pub(super) fn run(&mut self, op: FileOp, promise: Promise) -> Result<OpResult, StorageFault> {
+    pub(super) fn run(
+        &mut self,
+        op: FileOp,
+        sync_scope: SyncScope,
+    ) -> Result<OpResult, StorageFault> {
         let not_found = StorageFault::new(FaultKind::NotFound);
         match op {
             FileOp::List { dir } => return self.list(dir.relative()).ok_or(not_found),
@@ -108,7 +112,7 @@ impl Disk {
                 self.cached_mut(file)?
                     .resize(usize::try_from(len).unwrap(), 0);
             }
-            FileOp::Sync { .. } => self.keep(promise),
+            FileOp::Sync { .. } => self.keep(sync_scope),
             FileOp::Rename { from, to } => {
                 let (from, to) = (from.relative().to_owned(), to.relative().to_owned());
                 if !self.cached.contains_key(&from) {
@@ -134,12 +138,12 @@ impl Disk {
         Ok(OpResult::Done)
     }
 
-    pub(super) fn promise(&self, op: &FileOp) -> Promise {
+    pub(super) fn sync_scope(&self, op: &FileOp) -> SyncScope {
         let FileOp::Sync { files, dirs } = op else {
-            return Promise::default();
+            return SyncScope::default();
         };
         let content = |content: &usize| (*content, self.contents[*content].cached.clone());
-        Promise {
+        SyncScope {
             files: files
                 .iter()
                 .filter_map(|target| self.open.get(&target.file).map(content))
@@ -154,12 +158,12 @@ impl Disk {
         }
     }
 
-    fn keep(&mut self, promise: Promise) {
+    fn keep(&mut self, sync_scope: SyncScope) {
         self.syncs += 1;
-        for (content, bytes) in promise.files {
+        for (content, bytes) in sync_scope.files {
             self.contents[content].durable = bytes;
         }
-        for (dir, changes) in promise.dirs {
+        for (dir, changes) in sync_scope.dirs {
             // Another fsync of the directory may already have persisted some changes.
             let pending = self.changes.entry(dir).or_default();
             let taken: Vec<_> = pending.drain(..changes.min(pending.len())).collect();
@@ -178,30 +182,30 @@ impl Disk {
     pub(super) fn power_loss(&mut self, dice: &mut Dice) {
         self.open.clear();
         for content in &mut self.contents {
-            let mut kept = content.durable.clone();
+            let mut surviving = content.durable.clone();
             match dice.roll(4) {
                 0 => {}
-                1 => kept.clone_from(&content.cached),
+                1 => surviving.clone_from(&content.cached),
                 2 => {
                     // A torn tail: some unsynced bytes survive.
-                    let cut = dice.roll(content.cached.len() + 1);
-                    if cut > kept.len() && content.cached.starts_with(&kept) {
-                        kept.extend_from_slice(&content.cached[kept.len()..cut]);
+                    let truncated = dice.roll(content.cached.len() + 1);
+                    if truncated > surviving.len() && content.cached.starts_with(&surviving) {
+                        surviving.extend_from_slice(&content.cached[surviving.len()..truncated]);
                     }
                 }
                 _ => {
                     // The length survives, but some of the bytes do not.
-                    if content.cached.starts_with(&kept) {
-                        let from = kept.len();
-                        kept.resize(content.cached.len(), 0);
-                        let hole = from + dice.roll(kept.len() - from + 1);
-                        kept[hole..].copy_from_slice(&content.cached[hole..]);
+                    if content.cached.starts_with(&surviving) {
+                        let from = surviving.len();
+                        surviving.resize(content.cached.len(), 0);
+                        let hole = from + dice.roll(surviving.len() - from + 1);
+                        surviving[hole..].copy_from_slice(&content.cached[hole..]);
                     }
                 }
             }
             *content = Content {
-                cached: kept.clone(),
-                durable: kept,
+                cached: surviving.clone(),
+                durable: surviving,
             };
         }
         for changes in self.changes.values() {

@@ -20,9 +20,9 @@ use crate::{
     time::{Instant, Now, Timestamp},
 };
 
-use super::disk::{Dice, Disk, Promise};
+use super::disk::{Dice, Disk, SyncScope};
 
-pub(super) const FOLDER: &str = "__cluster_metadata-0";
+pub(super) const DIRECTORY: &str = "__cluster_metadata-0";
 pub(super) const CLUSTER: &str = "this-cluster";
 pub(super) const NODE: NodeId = NodeId(1);
 const OWNER: Owner = Owner(7);
@@ -37,7 +37,7 @@ pub(super) struct World {
     pub(super) now_ms: u64,
     pub(super) planted: PlantedSet,
     /// The records that any incarnation reported as committed, in order.
-    pub(super) promised: Vec<Bytes>,
+    pub(super) acknowledged: Vec<Bytes>,
     /// The latest epoch that any incarnation led.
     led: Epoch,
 }
@@ -68,7 +68,7 @@ struct Queued {
     id: OpId,
     op: FileOp,
     key: Option<String>,
-    promise: Promise,
+    sync_scope: SyncScope,
     depth: usize,
 }
 
@@ -106,7 +106,7 @@ impl World {
             directory: Uuid([7; 16]),
             now_ms: 1_000,
             planted: PlantedSet::NONE,
-            promised: Vec::new(),
+            acknowledged: Vec::new(),
             led: Epoch(0),
         }
     }
@@ -145,26 +145,26 @@ impl World {
         host.settle(self);
         assert_eq!(host.fatal, None);
         assert!(host.raft.is_leader(), "{:?}", host.raft.probe());
-        self.check_promises(&host);
+        self.check_acknowledged(&host);
         host
     }
 
     /// Starts an incarnation that must fail, and returns the error.
-    pub(super) fn start_refused(&mut self, config: RaftConfig) -> String {
+    pub(super) fn start_failing(&mut self, config: RaftConfig) -> String {
         let mut host = self.start(config);
         host.settle(self);
         assert!(!host.raft.is_leader());
         host.fatal.expect("a fatal error")
     }
 
-    pub(super) fn check_promises(&self, host: &Host) {
+    pub(super) fn check_acknowledged(&self, host: &Host) {
         assert!(
-            host.state.starts_with(&self.promised),
+            host.state.starts_with(&self.acknowledged),
             "a committed record is missing: {} left of {}, the last is {:?} instead of {:?}",
             host.state.len(),
-            self.promised.len(),
+            self.acknowledged.len(),
             host.state.last(),
-            self.promised.last()
+            self.acknowledged.last()
         );
     }
 }
@@ -181,7 +181,7 @@ impl Host {
             return false;
         };
         let is_sync = matches!(queued.op, FileOp::Sync { .. });
-        let result = self.perform(world, queued.op, queued.promise);
+        let result = self.perform(world, queued.op, queued.sync_scope);
         let id = queued.id;
         self.depth = queued.depth + usize::from(is_sync);
         if id.owner == OWNER {
@@ -194,7 +194,7 @@ impl Host {
     /// Performs one operation and ends before its completion is handed in.
     pub(super) fn step_unseen(&mut self, world: &mut World) {
         if let Some(queued) = self.take(world) {
-            let _ = self.perform(world, queued.op, queued.promise);
+            let _ = self.perform(world, queued.op, queued.sync_scope);
         }
     }
 
@@ -240,8 +240,10 @@ impl Host {
     }
 
     /// Takes the first step of a truncation that keeps every record.
-    pub(super) fn lower_mark(&mut self, world: &mut World) {
-        self.call(world, |raft, cx| raft.log.lower_mark(cx, raft.log.end()));
+    pub(super) fn lower_flushed_offset(&mut self, world: &mut World) {
+        self.call(world, |raft, cx| {
+            raft.log.lower_flushed_offset(cx, raft.log.end())
+        });
     }
 
     pub(super) fn close(&mut self, world: &mut World) {
@@ -254,7 +256,7 @@ impl Host {
     }
 
     /// Delivers a peer's request, and returns the error code of the immediate response.
-    pub(super) fn asked_by_a_peer(&mut self, world: &mut World, request: PeerRequest) -> ErrorCode {
+    pub(super) fn peer_request(&mut self, world: &mut World, request: PeerRequest) -> ErrorCode {
         self.call(world, |raft, cx| {
             raft.on_peer_request(cx, request, PeerTicket(1));
         });
@@ -283,12 +285,12 @@ impl Host {
         &mut self,
         world: &mut World,
         op: FileOp,
-        promise: Promise,
+        sync_scope: SyncScope,
     ) -> Result<OpResult, StorageFault> {
         self.performed += 1;
         match self.fail_at {
             Some((at, kind)) if at == self.performed => Err(StorageFault::new(kind)),
-            _ => world.disk.run(op, promise),
+            _ => world.disk.run(op, sync_scope),
         }
     }
 
@@ -322,13 +324,13 @@ impl Host {
             };
             self.queue.push(Queued {
                 id: submitted.id,
-                promise: world.disk.promise(&submitted.op),
+                sync_scope: world.disk.sync_scope(&submitted.op),
                 op: submitted.op,
                 key,
                 depth: self.depth,
             });
         }
-        self.check_rules(world);
+        self.check_invariants(world);
         result
     }
 
@@ -350,8 +352,8 @@ impl Host {
                 assert!(*base_offset >= self.applied, "applied twice");
                 self.applied = *base_offset + records.len() as Offset;
                 self.state.extend(records.iter().cloned());
-                if self.state.len() > world.promised.len() {
-                    world.promised.clone_from(&self.state);
+                if self.state.len() > world.acknowledged.len() {
+                    world.acknowledged.clone_from(&self.state);
                 }
             }
             RaftEvent::BecameLeader { .. } => self.leader_depth = self.depth,
@@ -369,7 +371,7 @@ impl Host {
         }
     }
 
-    fn check_rules(&self, world: &World) {
+    fn check_invariants(&self, world: &World) {
         let probe = self.raft.probe();
         if self.fatal.is_some() || probe.log_end == 0 && probe.role != "Leader" {
             return;
@@ -389,7 +391,7 @@ impl Host {
         } else if probe.role == "Leader" {
             let content = world
                 .disk
-                .durable_content(&format!("{FOLDER}/quorum-state"));
+                .durable_content(&format!("{DIRECTORY}/quorum-state"));
             let state = content.map(ElectionState::decode).expect("a durable vote");
             let state = state.expect("a vote that can be read");
             assert_eq!(state.epoch, probe.epoch, "leads without a durable vote");

@@ -1,8 +1,8 @@
 //! Tests single replicas and whole quorums under power loss, I/O errors and corruption.
 
 mod bootstrap;
+mod corruption;
 mod crash;
-mod damage;
 mod disk;
 mod host;
 mod quorum;

@@ -5,7 +5,7 @@ use crate::{
     raft::{RaftConfig, RaftEvent, SnapshotId},
 };
 
-use super::host::{FOLDER, Host, World, config};
+use super::host::{DIRECTORY, Host, World, config};
 
 /// Snapshots about every ten records, and retains nothing old.
 fn eager() -> RaftConfig {
@@ -26,7 +26,7 @@ fn append_many(host: &mut Host, world: &mut World, records: usize) {
 }
 
 fn names(world: &World, suffix: &str) -> Vec<String> {
-    let mut names = world.disk.files(FOLDER);
+    let mut names = world.disk.files(DIRECTORY);
     names.retain(|name| name.ends_with(suffix));
     names
 }
@@ -114,11 +114,11 @@ fn old_snapshots_and_their_log_stay_within_retention() {
 }
 
 #[test]
-fn leftovers_of_an_interrupted_snapshot_are_removed_at_the_next_start() {
+fn temporary_files_of_an_interrupted_snapshot_are_removed_at_the_next_start() {
     let mut world = World::new(5);
     world.start_well(config()).end(&mut world);
     for suffix in ["part", "deleted"] {
-        let name = format!("{FOLDER}/00000000000000000004-0000000001.checkpoint.{suffix}");
+        let name = format!("{DIRECTORY}/00000000000000000004-0000000001.checkpoint.{suffix}");
         world.disk.put(&name, b"half of it");
     }
     world.start_well(config());
@@ -127,7 +127,7 @@ fn leftovers_of_an_interrupted_snapshot_are_removed_at_the_next_start() {
 }
 
 #[test]
-fn damaged_snapshot_is_passed_over_while_the_log_covers_it() {
+fn corrupt_snapshot_is_passed_over_while_the_log_covers_it() {
     let mut world = World::new(6);
     let keep = RaftConfig {
         max_retention_bytes: -1,
@@ -138,8 +138,8 @@ fn damaged_snapshot_is_passed_over_while_the_log_covers_it() {
     host.end(&mut world);
     let snapshots = names(&world, ".checkpoint");
     assert!(snapshots.len() >= 2);
-    for damaged in snapshots.iter().rev() {
-        world.disk.tamper(damaged, |bytes| bytes[100] ^= 1);
+    for corrupt in snapshots.iter().rev() {
+        world.disk.tamper(corrupt, |bytes| bytes[100] ^= 1);
         let host = world.start_well(keep.clone());
         assert_eq!(host.state.len(), 2 + 30);
         host.end(&mut world);
@@ -147,7 +147,7 @@ fn damaged_snapshot_is_passed_over_while_the_log_covers_it() {
 }
 
 #[test]
-fn damaged_snapshot_is_refused_by_name_once_the_log_starts_behind_it() {
+fn corrupt_snapshot_is_rejected_once_the_log_starts_behind_it() {
     let mut world = World::new(7);
     let mut host = world.start_well(eager());
     append_many(&mut host, &mut world, 60);
@@ -156,11 +156,11 @@ fn damaged_snapshot_is_refused_by_name_once_the_log_starts_behind_it() {
     host.end(&mut world);
     let snapshots = names(&world, ".checkpoint");
     world.disk.tamper(&snapshots[0], |bytes| bytes.truncate(50));
-    let message = world.start_refused(eager());
+    let message = world.start_failing(eager());
     assert!(message.contains(&snapshots[0]), "{message}");
     assert!(message.contains("is corrupt"), "{message}");
     world.disk.remove(&snapshots[0]);
-    let message = world.start_refused(eager());
+    let message = world.start_failing(eager());
     assert!(
         message.contains("records between them are missing"),
         "{message}"
@@ -168,19 +168,19 @@ fn damaged_snapshot_is_refused_by_name_once_the_log_starts_behind_it() {
 }
 
 #[test]
-fn log_shorter_than_its_snapshot_is_refused() {
+fn log_shorter_than_its_snapshot_is_rejected() {
     let mut world = World::new(8);
     let mut host = world.start_well(eager());
     append_many(&mut host, &mut world, 60);
     host.end(&mut world);
     let last = names(&world, ".log").pop().expect("a segment");
     world.disk.tamper(&last, Vec::clear);
-    let message = world.start_refused(eager());
+    let message = world.start_failing(eager());
     assert!(message.contains(&last), "{message}");
 }
 
 #[test]
-fn answer_for_a_snapshot_that_nobody_asked_for_is_ignored() {
+fn unrequested_snapshot_is_ignored() {
     let mut world = World::new(9);
     let mut host = world.start_well(config());
     host.write_snapshot(&mut world, 5);

@@ -4,7 +4,7 @@ use crate::{
     protocol::{
         ErrorCode,
         messages::quorum::{
-            describe_quorum_request as question, describe_quorum_response as answer,
+            describe_quorum_request as wire_request, describe_quorum_response as wire_response,
         },
     },
     raft::{
@@ -17,7 +17,7 @@ use super::{PARTITION, TOPIC, listeners, only, text, topic};
 
 /// Returns whether a DescribeQuorum request is for the metadata partition.
 #[must_use]
-pub fn asks_for_metadata_quorum(request: &question::DescribeQuorumRequestData) -> bool {
+pub fn asks_for_metadata_quorum(request: &wire_request::DescribeQuorumRequestData) -> bool {
     let partition = only(
         &request.topics,
         |topic| (topic.topic_name.as_str() == TOPIC, &topic.partitions[..]),
@@ -29,10 +29,10 @@ pub fn asks_for_metadata_quorum(request: &question::DescribeQuorumRequestData) -
 /// Builds the response to a DescribeQuorum request for any other partition.
 #[must_use]
 pub fn unknown_quorum(
-    request: &question::DescribeQuorumRequestData,
-) -> answer::DescribeQuorumResponseData {
-    let partition = |partition: &question::PartitionData| {
-        answer::PartitionData::default()
+    request: &wire_request::DescribeQuorumRequestData,
+) -> wire_response::DescribeQuorumResponseData {
+    let partition = |partition: &wire_request::PartitionData| {
+        wire_response::PartitionData::default()
             .with_partition_index(partition.partition_index)
             .with_error_code(ErrorCode::UnknownTopicOrPartition.code())
             .with_error_message(Some(text(
@@ -40,11 +40,11 @@ pub fn unknown_quorum(
             )))
     };
     let topics = request.topics.iter().map(|topic| {
-        answer::TopicData::default()
+        wire_response::TopicData::default()
             .with_topic_name(topic.topic_name.clone())
             .with_partitions(topic.partitions.iter().map(partition).collect())
     });
-    unrefused().with_topics(topics.collect())
+    ok_response().with_topics(topics.collect())
 }
 
 /// Builds the DescribeQuorum response for the metadata partition. Without a description, it reports that this node is not the
@@ -54,9 +54,9 @@ pub fn describe_quorum_response(
     description: Option<&QuorumDescription>,
     voters: &VoterSet,
     version: i16,
-) -> answer::DescribeQuorumResponseData {
-    let data = unrefused();
-    let partition = answer::PartitionData::default().with_partition_index(PARTITION);
+) -> wire_response::DescribeQuorumResponseData {
+    let data = ok_response();
+    let partition = wire_response::PartitionData::default().with_partition_index(PARTITION);
     let Some(described) = description else {
         let partition = partition
             .with_error_code(ErrorCode::NotLeaderOrFollower.code())
@@ -78,12 +78,12 @@ pub fn describe_quorum_response(
     }
     let nodes = voters.iter().map(|voter| {
         let listeners = listeners(&voter.endpoints).map(|(name, host, port)| {
-            answer::Listener::default()
+            wire_response::Listener::default()
                 .with_name(name)
                 .with_host(host)
                 .with_port(port)
         });
-        answer::Node::default()
+        wire_response::Node::default()
             .with_node_id(voter.id.0)
             .with_listeners(listeners.collect())
     });
@@ -96,18 +96,18 @@ const TIMES_FROM: i16 = 1;
 const NODES_FROM: i16 = 2;
 
 /// A response without a top-level error. Kafka sends an empty error message, although null is allowed.
-fn unrefused() -> answer::DescribeQuorumResponseData {
-    answer::DescribeQuorumResponseData::default().with_error_message(Some(text("")))
+fn ok_response() -> wire_response::DescribeQuorumResponseData {
+    wire_response::DescribeQuorumResponseData::default().with_error_message(Some(text("")))
 }
 
-fn metadata(partition: answer::PartitionData) -> answer::TopicData {
-    answer::TopicData::default()
+fn metadata(partition: wire_response::PartitionData) -> wire_response::TopicData {
+    wire_response::TopicData::default()
         .with_topic_name(topic())
         .with_partitions(vec![partition])
 }
 
-fn state(progress: &ReplicaProgress, version: i16) -> answer::ReplicaState {
-    let mut state = answer::ReplicaState::default()
+fn state(progress: &ReplicaProgress, version: i16) -> wire_response::ReplicaState {
+    let mut state = wire_response::ReplicaState::default()
         .with_replica_id(progress.replica.id.0)
         .with_log_end_offset(progress.log_end);
     if version >= TIMES_FROM {

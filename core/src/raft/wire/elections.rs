@@ -18,7 +18,8 @@ use crate::{
 
 use super::{
     Head, HeadPartition, PARTITION, TOPIC, WireFault, cluster, directory, epoch, epoch_or_none,
-    is_whole, listeners, maybe_voter, node, node_or_nobody, only, read_cluster, text, topic,
+    has_top_level_error, listeners, maybe_voter, node, node_or_nobody, only, read_cluster, text,
+    topic,
 };
 
 /// Writes a Vote request.
@@ -86,7 +87,7 @@ pub fn vote_response(
     reply: &PeerReply,
     leader: Option<(NodeId, &Endpoint)>,
 ) -> vote_response::VoteResponseData {
-    if is_whole(reply) {
+    if has_top_level_error(reply) {
         return vote_response::VoteResponseData::default().with_error_code(reply.error.code());
     }
     let partition = vote_response::PartitionData::default()
@@ -202,9 +203,9 @@ pub fn begin_response(
     reply: &PeerReply,
     leader: Option<(NodeId, &Endpoint)>,
 ) -> begin_answer::BeginQuorumEpochResponseData {
-    let answer = begin_answer::BeginQuorumEpochResponseData::default();
-    if is_whole(reply) {
-        return answer.with_error_code(reply.error.code());
+    let response = begin_answer::BeginQuorumEpochResponseData::default();
+    if has_top_level_error(reply) {
+        return response.with_error_code(reply.error.code());
     }
     let partition = begin_answer::PartitionData::default()
         .with_partition_index(PARTITION)
@@ -220,7 +221,7 @@ pub fn begin_response(
             .with_host(text(&at.host))
             .with_port(at.port)
     });
-    answer
+    response
         .with_topics(vec![data])
         .with_node_endpoints(endpoint.into_iter().collect())
 }
@@ -325,9 +326,9 @@ pub fn end_response(
     reply: &PeerReply,
     leader: Option<(NodeId, &Endpoint)>,
 ) -> end_answer::EndQuorumEpochResponseData {
-    let answer = end_answer::EndQuorumEpochResponseData::default();
-    if is_whole(reply) {
-        return answer.with_error_code(reply.error.code());
+    let response = end_answer::EndQuorumEpochResponseData::default();
+    if has_top_level_error(reply) {
+        return response.with_error_code(reply.error.code());
     }
     let partition = end_answer::PartitionData::default()
         .with_partition_index(PARTITION)
@@ -343,7 +344,7 @@ pub fn end_response(
             .with_host(text(&at.host))
             .with_port(at.port)
     });
-    answer
+    response
         .with_topics(vec![data])
         .with_node_endpoints(endpoint.into_iter().collect())
 }

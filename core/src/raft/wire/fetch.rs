@@ -6,11 +6,14 @@ use crate::{
     ids::{NodeId, Offset, Uuid},
     protocol::{
         EpochEndOffset, FetchPartitionResponse, FetchRecords, FetchRequest, FetchResponse,
-        FetchTopicResponse, Few, LeaderIdAndEpoch, NodeEndpoint, SnapshotId as WireSnapshotId,
+        FetchTopicResponse, LeaderIdAndEpoch, NodeEndpoint, SmallArray,
+        SnapshotId as WireSnapshotId,
         messages::{FetchRequestData, FetchResponseData, wire},
     },
     raft::{
-        messages::{FetchLogReply, FetchLogRequest, FetchNews, LogPosition, PeerReply, ReplyBody},
+        messages::{
+            FetchLogReply, FetchLogRequest, FetchOutcome, LogPosition, PeerReply, ReplyBody,
+        },
         snapshot::SnapshotId,
         voters::{Endpoint, ReplicaKey},
     },
@@ -19,7 +22,7 @@ use crate::{
 
 use super::{
     Head, HeadPartition, PARTITION, TOPIC, WireFault, cluster, directory, epoch, epoch_or_none,
-    is_whole, node_or_nobody, only, read_cluster, text,
+    has_top_level_error, node_or_nobody, only, read_cluster, text,
 };
 
 /// The high watermark of a sender that does not know the field (KIP-1166).
@@ -113,12 +116,12 @@ pub fn fetch_response(
     reply: &PeerReply,
     leader: Option<(NodeId, &Endpoint)>,
 ) -> (FetchResponse, Vec<Part>) {
-    if is_whole(reply) {
-        let answer = FetchResponse {
+    if has_top_level_error(reply) {
+        let response = FetchResponse {
             error_code: reply.error,
             ..FetchResponse::default()
         };
-        return (answer, Vec::new());
+        return (response, Vec::new());
     }
     let empty = FetchLogReply::default();
     let body = match &reply.body {
@@ -144,18 +147,18 @@ pub fn fetch_response(
     };
     let mut parts = Vec::new();
     match &body.news {
-        FetchNews::Records(records) => {
+        FetchOutcome::Records(records) => {
             parts.clone_from(records);
             let len = parts.iter().map(Part::len).sum();
             partition.records = Some(FetchRecords { slot: 0, len });
         }
-        FetchNews::Diverging(own) => {
+        FetchOutcome::Diverging(own) => {
             partition.diverging_epoch = EpochEndOffset {
                 epoch: own.epoch.0,
                 end_offset: own.end,
             };
         }
-        FetchNews::Snapshot(id) => {
+        FetchOutcome::Snapshot(id) => {
             partition.snapshot_id = WireSnapshotId {
                 end_offset: id.end_offset,
                 epoch: id.epoch.0,
@@ -165,7 +168,7 @@ pub fn fetch_response(
     let topic = FetchTopicResponse {
         topic: super::topic(),
         topic_id: Uuid::METADATA_TOPIC.into(),
-        partitions: Few::from(vec![partition]),
+        partitions: SmallArray::from(vec![partition]),
     };
     let endpoint = leader.map(|(id, at)| NodeEndpoint {
         node_id: id.0,
@@ -173,12 +176,12 @@ pub fn fetch_response(
         port: i32::from(at.port),
         rack: None,
     });
-    let answer = FetchResponse {
-        topics: Few::from(vec![topic]),
+    let response = FetchResponse {
+        topics: SmallArray::from(vec![topic]),
         node_endpoints: endpoint.into_iter().collect(),
         ..FetchResponse::default()
     };
-    (answer, parts)
+    (response, parts)
 }
 
 /// Reads a Fetch response.
@@ -215,18 +218,18 @@ fn body(partition: &wire::fetch_response::PartitionData) -> Result<FetchLogReply
     let diverging = &partition.diverging_epoch;
     let snapshot = &partition.snapshot_id;
     let news = if diverging.epoch >= 0 && diverging.end_offset >= 0 {
-        FetchNews::Diverging(LogPosition {
+        FetchOutcome::Diverging(LogPosition {
             epoch: epoch(diverging.epoch, "DivergingEpoch")?,
             end: diverging.end_offset,
         })
     } else if snapshot.epoch >= 0 && snapshot.end_offset >= 0 {
-        FetchNews::Snapshot(SnapshotId {
+        FetchOutcome::Snapshot(SnapshotId {
             end_offset: snapshot.end_offset,
             epoch: epoch(snapshot.epoch, "SnapshotId")?,
         })
     } else {
         let records = partition.records.iter().filter(|bytes| !bytes.is_empty());
-        FetchNews::Records(records.map(|bytes| Part::Bytes(bytes.clone())).collect())
+        FetchOutcome::Records(records.map(|bytes| Part::Bytes(bytes.clone())).collect())
     };
     let known: Offset = partition.high_watermark;
     Ok(FetchLogReply {

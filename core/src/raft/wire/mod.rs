@@ -179,7 +179,7 @@ impl Head {
 }
 
 /// Returns whether the response has a top-level error, and so no partition.
-fn is_whole(reply: &PeerReply) -> bool {
+fn has_top_level_error(reply: &PeerReply) -> bool {
     reply.epoch.is_none()
 }
 

@@ -99,13 +99,13 @@ impl PeerCall {
     ///
     /// Returns an [`EncodeError`] for a version that is not served.
     pub fn refuse(self, _fault: WireFault) -> Result<Frame, EncodeError> {
-        let refusal = PeerReply {
+        let error = PeerReply {
             error: ErrorCode::InvalidRequest,
             epoch: None,
             leader: None,
             body: self.empty_body(),
         };
-        self.answer(&refusal, None)
+        self.answer(&error, None)
     }
 
     fn empty_body(self) -> ReplyBody {
@@ -156,7 +156,7 @@ mod tests {
         },
         raft::{
             FetchLogRequest, LogPosition, ReplicaKey, VoteRequest,
-            messages::{FetchNews, FetchSnapshotRequest},
+            messages::{FetchOutcome, FetchSnapshotRequest},
             wire::{self, FETCH, VOTE},
         },
     };
@@ -182,7 +182,7 @@ mod tests {
         }
     }
 
-    fn asked(frame: &Bytes) -> (PeerCall, Result<PeerRequest, WireFault>) {
+    fn requested(frame: &Bytes) -> (PeerCall, Result<PeerRequest, WireFault>) {
         let limits = DecodeLimits::new(Listener::Controller);
         let request = decode_request(&frame.slice(4..), &limits).expect("a request");
         let header = request.header;
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn vote_is_answered_in_the_version_it_was_asked_in() {
+    fn vote_response_uses_the_request_version() {
         for version in 0..=VOTE {
             let data = wire::vote_request(&vote());
             let mut data = data;
@@ -227,7 +227,7 @@ mod tests {
                 partition.voter_directory_id = Uuid::ZERO.into();
             }
             let frame = encode_request(version, 9, "n", &data).unwrap();
-            let (call, request) = asked(&frame);
+            let (call, request) = requested(&frame);
             let Ok(PeerRequest::Vote(read)) = request else {
                 panic!("a vote");
             };
@@ -241,18 +241,18 @@ mod tests {
             let frame = whole(call.answer(&granted, Some(&at)).unwrap());
             let (id, data) = decode_response::<VoteRequestData>(version, &frame).unwrap();
             assert_eq!(id, 9);
-            let told = data.node_endpoints.iter();
-            let told: Vec<_> = told
+            let reported = data.node_endpoints.iter();
+            let reported: Vec<_> = reported
                 .map(|node| (node.node_id, node.host.as_str(), node.port))
                 .collect();
             let known = [(3, "leader", 9093)];
-            assert_eq!(told, known[..usize::from(version > 0)]);
+            assert_eq!(reported, known[..usize::from(version > 0)]);
             assert_eq!(wire::read_vote_response(&data), Ok(granted));
         }
     }
 
     #[test]
-    fn fetch_is_answered_with_its_records_in_their_place() {
+    fn fetch_response_has_its_records_in_their_slot() {
         let request = FetchLogRequest {
             cluster_id: Some("cluster".into()),
             replica: key(),
@@ -266,9 +266,9 @@ mod tests {
             max_bytes: 8 << 20,
         };
         let frame = encode_request(FETCH, 9, "n", &wire::fetch_request(&request)).unwrap();
-        let (call, read) = asked(&frame);
+        let (call, read) = requested(&frame);
         assert_eq!(read, Ok(PeerRequest::Fetch(request)));
-        let news = FetchNews::Records(vec![
+        let news = FetchOutcome::Records(vec![
             Part::Bytes(Bytes::from_static(b"one")),
             Part::Bytes(Bytes::from_static(b"two")),
         ]);
@@ -284,27 +284,27 @@ mod tests {
     }
 
     #[test]
-    fn request_about_another_partition_is_refused_whatever_it_asks() {
+    fn request_about_another_partition_is_rejected_for_every_api() {
         let invalid = ErrorCode::InvalidRequest.code();
         let code = |frame: Bytes, version| {
-            let (call, request) = asked(&frame);
-            let refusal = whole(call.refuse(request.expect_err("a fault")).unwrap());
+            let (call, request) = requested(&frame);
+            let error = whole(call.refuse(request.expect_err("a fault")).unwrap());
             match call.api {
-                ApiKey::Vote => decode_response::<VoteRequestData>(version, &refusal)
+                ApiKey::Vote => decode_response::<VoteRequestData>(version, &error)
                     .map(|(_, data)| data.error_code),
                 ApiKey::BeginQuorumEpoch => {
-                    decode_response::<BeginQuorumEpochRequestData>(version, &refusal)
+                    decode_response::<BeginQuorumEpochRequestData>(version, &error)
                         .map(|(_, data)| data.error_code)
                 }
                 ApiKey::EndQuorumEpoch => {
-                    decode_response::<EndQuorumEpochRequestData>(version, &refusal)
+                    decode_response::<EndQuorumEpochRequestData>(version, &error)
                         .map(|(_, data)| data.error_code)
                 }
                 ApiKey::FetchSnapshot => {
-                    decode_response::<FetchSnapshotRequestData>(version, &refusal)
+                    decode_response::<FetchSnapshotRequestData>(version, &error)
                         .map(|(_, data)| data.error_code)
                 }
-                _ => decode_response::<FetchRequestData>(version, &refusal)
+                _ => decode_response::<FetchRequestData>(version, &error)
                     .map(|(_, data)| data.error_code),
             }
             .unwrap()
@@ -335,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn what_brokers_ask_of_a_controller_is_no_call_of_a_peer() {
+    fn controller_requests_are_not_raft_requests() {
         let body = RequestBody::BrokerHeartbeat(Default::default());
         assert_eq!(PeerCall::read(1, 1, &body), None);
     }

@@ -5,7 +5,7 @@ use bytes::{Bytes, BytesMut};
 use crate::{
     ids::NodeId,
     protocol::messages::quorum::{
-        fetch_snapshot_request as request, fetch_snapshot_response as answer,
+        fetch_snapshot_request as request, fetch_snapshot_response as wire_response,
     },
     raft::{
         messages::{FetchSnapshotRequest, PeerReply, ReplyBody, SnapshotPiece},
@@ -17,7 +17,7 @@ use crate::{
 
 use super::{
     Head, HeadPartition, PARTITION, TOPIC, WireFault, cluster, directory, epoch, epoch_or_none,
-    is_whole, node_or_nobody, only, read_cluster, text, topic,
+    has_top_level_error, node_or_nobody, only, read_cluster, text, topic,
 };
 
 /// Writes a FetchSnapshot request.
@@ -76,20 +76,22 @@ pub fn read_fetch_snapshot_request(
 pub fn fetch_snapshot_response(
     reply: &PeerReply,
     leader_at: Option<(NodeId, &Endpoint)>,
-) -> answer::FetchSnapshotResponseData {
+) -> wire_response::FetchSnapshotResponseData {
     let ReplyBody::FetchSnapshot(piece) = &reply.body else {
-        return answer::FetchSnapshotResponseData::default().with_error_code(reply.error.code());
+        return wire_response::FetchSnapshotResponseData::default()
+            .with_error_code(reply.error.code());
     };
-    if is_whole(reply) {
-        return answer::FetchSnapshotResponseData::default().with_error_code(reply.error.code());
+    if has_top_level_error(reply) {
+        return wire_response::FetchSnapshotResponseData::default()
+            .with_error_code(reply.error.code());
     }
-    let id = answer::SnapshotId::default()
+    let id = wire_response::SnapshotId::default()
         .with_end_offset(piece.snapshot.end_offset)
         .with_epoch(piece.snapshot.epoch.0);
-    let leader = answer::LeaderIdAndEpoch::default()
+    let leader = wire_response::LeaderIdAndEpoch::default()
         .with_leader_id(node_or_nobody(reply.leader))
         .with_leader_epoch(epoch_or_none(reply.epoch));
-    let mut partition = answer::PartitionSnapshot::default()
+    let mut partition = wire_response::PartitionSnapshot::default()
         .with_index(PARTITION)
         .with_error_code(reply.error.code())
         .with_snapshot_id(id)
@@ -98,16 +100,16 @@ pub fn fetch_snapshot_response(
         .with_position(i64::try_from(piece.position).unwrap_or(i64::MAX));
     // Null is not allowed here, unlike in Fetch.
     partition.unaligned_records = Some(joined(&piece.bytes));
-    let data = answer::TopicSnapshot::default()
+    let data = wire_response::TopicSnapshot::default()
         .with_name(topic())
         .with_partitions(vec![partition]);
     let endpoint = leader_at.map(|(id, at)| {
-        answer::NodeEndpoint::default()
+        wire_response::NodeEndpoint::default()
             .with_node_id(id.0)
             .with_host(text(&at.host))
             .with_port(at.port)
     });
-    answer::FetchSnapshotResponseData::default()
+    wire_response::FetchSnapshotResponseData::default()
         .with_topics(vec![data])
         .with_node_endpoints(endpoint.into_iter().collect())
 }
@@ -138,7 +140,7 @@ fn joined(parts: &[Part]) -> Bytes {
 /// # Errors
 /// The message names the wrong partition or has an invalid field.
 pub fn read_fetch_snapshot_response(
-    data: &answer::FetchSnapshotResponseData,
+    data: &wire_response::FetchSnapshotResponseData,
 ) -> Result<PeerReply, WireFault> {
     let partition = only(
         &data.topics,

@@ -79,7 +79,7 @@ fn reply(body: ReplyBody) -> PeerReply {
     }
 }
 
-fn refusal(body: ReplyBody) -> PeerReply {
+fn error(body: ReplyBody) -> PeerReply {
     PeerReply {
         error: ErrorCode::InconsistentClusterId,
         epoch: None,
@@ -89,7 +89,7 @@ fn refusal(body: ReplyBody) -> PeerReply {
 }
 
 #[test]
-fn vote_and_its_answer_come_back_as_they_were() {
+fn vote_and_its_response_come_back_as_they_were() {
     for is_pre_vote in [false, true] {
         let request = vote(is_pre_vote);
         let data = through!(vote_request(&request), vote_request::VoteRequestData, VOTE);
@@ -101,21 +101,21 @@ fn vote_and_its_answer_come_back_as_they_were() {
     assert_eq!(read_vote_request(&data), Ok(unnamed));
     for granted in [false, true] {
         let granted = ReplyBody::Vote { granted };
-        let answer = reply(granted);
+        let response = reply(granted);
         let data = through!(
-            vote_response(&answer, None),
+            vote_response(&response, None),
             vote_response::VoteResponseData,
             VOTE
         );
-        assert_eq!(read_vote_response(&data), Ok(answer));
+        assert_eq!(read_vote_response(&data), Ok(response));
     }
-    let answer = refusal(ReplyBody::Vote { granted: false });
+    let response = error(ReplyBody::Vote { granted: false });
     let data = through!(
-        vote_response(&answer, None),
+        vote_response(&response, None),
         vote_response::VoteResponseData,
         VOTE
     );
-    assert_eq!(read_vote_response(&data), Ok(answer));
+    assert_eq!(read_vote_response(&data), Ok(response));
 }
 
 #[test]
@@ -143,16 +143,16 @@ fn begin_and_end_of_an_epoch_come_back_as_they_were() {
         BEGIN_QUORUM_EPOCH
     );
     assert_eq!(read_begin_request(&data), Ok(request));
-    for answer in [
+    for response in [
         reply(ReplyBody::BeginQuorumEpoch),
-        refusal(ReplyBody::BeginQuorumEpoch),
+        error(ReplyBody::BeginQuorumEpoch),
     ] {
         let data = through!(
-            begin_response(&answer, None),
+            begin_response(&response, None),
             begin_quorum_epoch_response::BeginQuorumEpochResponseData,
             BEGIN_QUORUM_EPOCH
         );
-        assert_eq!(read_begin_response(&data), Ok(answer));
+        assert_eq!(read_begin_response(&data), Ok(response));
     }
     let request = messages::EndQuorumEpochRequest {
         cluster_id: Some("cluster".into()),
@@ -167,16 +167,16 @@ fn begin_and_end_of_an_epoch_come_back_as_they_were() {
         END_QUORUM_EPOCH
     );
     assert_eq!(read_end_request(&data), Ok(request));
-    for answer in [
+    for response in [
         reply(ReplyBody::EndQuorumEpoch),
-        refusal(ReplyBody::EndQuorumEpoch),
+        error(ReplyBody::EndQuorumEpoch),
     ] {
         let data = through!(
-            end_response(&answer, None),
+            end_response(&response, None),
             end_quorum_epoch_response::EndQuorumEpochResponseData,
             END_QUORUM_EPOCH
         );
-        assert_eq!(read_end_response(&data), Ok(answer));
+        assert_eq!(read_end_response(&data), Ok(response));
     }
 }
 
@@ -237,7 +237,7 @@ fn fetch_comes_back_as_it_was() {
 }
 
 #[test]
-fn answer_to_a_fetch_comes_back_with_its_records() {
+fn response_to_a_fetch_comes_back_with_its_records() {
     let position = LogPosition {
         epoch: Epoch(5),
         end: 30,
@@ -248,25 +248,25 @@ fn answer_to_a_fetch_comes_back_with_its_records() {
     };
     let records = vec![Part::Bytes(Bytes::from_static(b"batches"))];
     for news in [
-        messages::FetchNews::Records(records),
-        messages::FetchNews::Records(vec![]),
-        messages::FetchNews::Diverging(position),
-        messages::FetchNews::Snapshot(snapshot),
+        messages::FetchOutcome::Records(records),
+        messages::FetchOutcome::Records(vec![]),
+        messages::FetchOutcome::Diverging(position),
+        messages::FetchOutcome::Snapshot(snapshot),
     ] {
-        let answer = reply(ReplyBody::Fetch(messages::FetchLogReply {
+        let response = reply(ReplyBody::Fetch(messages::FetchLogReply {
             high_watermark: Some(41),
             log_start: 12,
             news,
         }));
-        assert_eq!(answered(&answer), answer);
+        assert_eq!(round_trip_response(&response), response);
     }
-    let answer = refusal(ReplyBody::Fetch(messages::FetchLogReply::default()));
-    assert_eq!(answered(&answer), answer);
+    let response = error(ReplyBody::Fetch(messages::FetchLogReply::default()));
+    assert_eq!(round_trip_response(&response), response);
 }
 
 /// Encodes a response as a leader does and decodes it as a follower does.
-fn answered(answer: &PeerReply) -> PeerReply {
-    let (response, parts) = fetch_response(answer, None);
+fn round_trip_response(decoded: &PeerReply) -> PeerReply {
+    let (response, parts) = fetch_response(decoded, None);
     let frame = encode_fetch_response(FETCH, 5, &response).expect("a frame");
     let mut bytes = BytesMut::new();
     for part in &frame.parts {
@@ -307,22 +307,22 @@ fn snapshot_pieces_come_back_as_they_were() {
         FETCH_SNAPSHOT
     );
     assert_eq!(read_fetch_snapshot_request(&data), Ok(request));
-    let answer = reply(ReplyBody::FetchSnapshot(messages::SnapshotPiece {
+    let response = reply(ReplyBody::FetchSnapshot(messages::SnapshotPiece {
         snapshot,
         size: 107,
         position: 100,
         bytes: vec![Part::Bytes(Bytes::from_static(b"records"))],
     }));
     let data = through!(
-        fetch_snapshot_response(&answer, None),
+        fetch_snapshot_response(&response, None),
         fetch_snapshot_response::FetchSnapshotResponseData,
         FETCH_SNAPSHOT
     );
-    assert_eq!(read_fetch_snapshot_response(&data), Ok(answer));
+    assert_eq!(read_fetch_snapshot_response(&data), Ok(response));
 }
 
 #[test]
-fn message_about_another_partition_is_refused() {
+fn message_about_another_partition_is_rejected() {
     let mut data = vote_request(&vote(false));
     data.topics[0].topic_name = text("other");
     assert_eq!(read_vote_request(&data), Err(WireFault::Partition));
@@ -335,7 +335,7 @@ fn message_about_another_partition_is_refused() {
 }
 
 #[test]
-fn number_that_no_replica_sends_is_refused_by_its_name() {
+fn number_that_no_replica_sends_is_rejected_by_its_name() {
     type Change = fn(&mut vote_request::PartitionData);
     let changes: [(Change, &str); 4] = [
         (|data| data.replica_epoch = -1, "ReplicaEpoch"),
@@ -387,17 +387,17 @@ fn description_of_a_quorum_fits_every_version() {
 }
 
 #[test]
-fn fetch_that_is_refused_learns_nothing_of_the_log() {
+fn fetch_that_is_rejected_learns_nothing_of_the_log() {
     let body = ReplyBody::Fetch(messages::FetchLogReply {
         high_watermark: Some(42),
         ..messages::FetchLogReply::default()
     });
-    let mut answer = reply(body);
-    let known = |answer: &PeerReply| {
-        let (response, _) = fetch_response(answer, None);
+    let mut decoded = reply(body);
+    let known = |decoded: &PeerReply| {
+        let (response, _) = fetch_response(decoded, None);
         response.topics[0].partitions[0].high_watermark
     };
-    assert_eq!(known(&answer), 42);
-    answer.error = ErrorCode::FencedLeaderEpoch;
-    assert_eq!(known(&answer), -1);
+    assert_eq!(known(&decoded), 42);
+    decoded.error = ErrorCode::FencedLeaderEpoch;
+    assert_eq!(known(&decoded), -1);
 }

@@ -30,7 +30,7 @@ impl LogManager {
             }
             Ok(Some(CheckpointKind::RecoveryPoint)) => {
                 self.stale_names.written(CheckpointKind::RecoveryPoint);
-                self.cuts.written();
+                self.truncations.written();
                 self.phase
                     .on_checkpoint_ended(CheckpointKind::RecoveryPoint, true);
             }
@@ -63,7 +63,7 @@ impl LogManager {
         }
         self.stale_names.failed(kind, env.io.now.instant);
         if kind == CheckpointKind::RecoveryPoint {
-            self.cuts.failed(env.io.now.instant);
+            self.truncations.failed(env.io.now.instant);
         }
         if kind == CheckpointKind::HighWatermark {
             self.new_watermarks.failed(env.io.now.instant);
@@ -101,7 +101,7 @@ impl LogManager {
         let is_due = self.log_starts.is_due()
             || self.stale_names.wants(kind)
             || self.new_starts.is_due(env.io.now.instant);
-        if !is_due || self.checkpoints.is_writing(kind) || !self.bear_names(partitions) {
+        if !is_due || self.checkpoints.is_writing(kind) || !self.ensure_topic_ids(partitions) {
             return;
         }
         self.stale_names.writing(kind);
@@ -114,7 +114,7 @@ impl LogManager {
 
     /// Returns whether every log whose start will move has a durable topic id in its directory, and schedules the missing fsyncs.
     /// Otherwise a crash could lose the id, and with it the checkpointed start.
-    fn bear_names(&self, partitions: &mut Partitions) -> bool {
+    fn ensure_topic_ids(&self, partitions: &mut Partitions) -> bool {
         let moving = self.log_starts.wanted().chain(self.new_starts.wanted());
         let is_unnamed = |slot: &SlotId| {
             let partition = partitions.get(*slot);
@@ -180,14 +180,14 @@ impl LogManager {
     /// Starts to replace the recovery-point checkpoint; no replacement may be under way.
     pub(super) fn write_recovery_points(&mut self, env: &mut Env<'_>, partitions: &Partitions) {
         self.stale_names.writing(CheckpointKind::RecoveryPoint);
-        self.cuts.writing();
+        self.truncations.writing();
         let content = Self::recovery_point_checkpoint(env, partitions);
         self.checkpoints
             .write(env.io.storage, CheckpointKind::RecoveryPoint, content);
     }
 
     /// Writes the flushed offsets right after the group commit that advanced them. No request waits for this.
-    pub(super) fn write_synced_marks(&mut self, env: &mut Env<'_>, partitions: &mut Partitions) {
+    pub(super) fn write_flushed_offsets(&mut self, env: &mut Env<'_>, partitions: &mut Partitions) {
         for slot in partitions.take_synced() {
             let partition = partitions.get(slot);
             if let Some(partition) =
@@ -195,19 +195,22 @@ impl LogManager {
                 && !self.is_removing((partition.topic_id(), partition.name().partition))
             {
                 let synced = partition.synced_mark();
-                self.synced_marks
-                    .advance(partition.topic_id(), partition.name().partition, synced);
+                self.flushed_offsets.advance(
+                    partition.topic_id(),
+                    partition.name().partition,
+                    synced,
+                );
             }
         }
-        self.synced_marks.write(env.io.storage);
+        self.flushed_offsets.write(env.io.storage);
     }
 
-    pub(super) fn on_synced_marks_completion(&mut self, env: &Env<'_>, completion: Completion) {
-        let answer = self
-            .synced_marks
+    pub(super) fn on_flushed_offsets_completion(&mut self, env: &Env<'_>, completion: Completion) {
+        let result = self
+            .flushed_offsets
             .on_completion(env.io.now.instant, completion);
-        if let Err(fault) = answer {
-            let path = self.synced_marks.path().clone();
+        if let Err(fault) = result {
+            let path = self.flushed_offsets.path().clone();
             self.fail_at(path, fault);
         }
     }

@@ -8,7 +8,7 @@ use crate::{
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Chore {
+pub(super) enum PeriodicTask {
     /// Delete expired segments (`log.retention.check.interval.ms`).
     Retention,
     /// Write recovery points (`log.flush.offset.checkpoint.interval.ms`).
@@ -19,16 +19,16 @@ pub(super) enum Chore {
     ProducerExpiry,
 }
 
-const CHORES: [Chore; 4] = [
-    Chore::Retention,
-    Chore::RecoveryPoints,
-    Chore::HighWatermarks,
-    Chore::ProducerExpiry,
+const TASKS: [PeriodicTask; 4] = [
+    PeriodicTask::Retention,
+    PeriodicTask::RecoveryPoints,
+    PeriodicTask::HighWatermarks,
+    PeriodicTask::ProducerExpiry,
 ];
 
 #[derive(Debug)]
 pub(super) struct Housekeeping {
-    due: [(Instant, u64); CHORES.len()],
+    due: [(Instant, u64); TASKS.len()],
 }
 
 impl Housekeeping {
@@ -55,11 +55,11 @@ impl Housekeeping {
     }
 
     /// Takes a due task. Its next interval starts now, so that a long pause causes no burst.
-    pub(super) fn pop(&mut self, now: Instant) -> Option<Chore> {
+    pub(super) fn pop(&mut self, now: Instant) -> Option<PeriodicTask> {
         let at = self.due.iter().position(|(due, _)| *due <= now)?;
         let (due, millis) = &mut self.due[at];
         *due = now.plus_millis(*millis);
-        Some(CHORES[at])
+        Some(TASKS[at])
     }
 
     pub(super) fn deadline(&self) -> Instant {

@@ -65,8 +65,8 @@ impl LogManager {
         for (name, offset) in high_watermarks.unwrap_or_default() {
             self.checkpointed.entry(name).or_default().high_watermark = offset;
         }
-        if let Some(synced_marks) = found.synced_marks.take() {
-            self.synced_marks.load(&synced_marks);
+        if let Some(flushed_offsets) = found.synced_marks.take() {
+            self.flushed_offsets.load(&flushed_offsets);
         }
         self.found = found;
         events
@@ -150,7 +150,7 @@ impl LogManager {
         topic_id: Uuid,
         provenance: Provenance,
     ) -> Option<(OpenHint, Offset)> {
-        let synced = self.synced_marks.get(topic_id, name.partition);
+        let synced = self.flushed_offsets.get(topic_id, name.partition);
         let mut entry = self.checkpointed.get(name).copied().unwrap_or_default();
         let mut fresh = provenance == Provenance::Created;
         if !fresh && synced == 0 && !self.found.has(&name.to_string()) {
@@ -193,12 +193,12 @@ impl LogManager {
         self.cleaner = Some(super::CleanerSchedule::new(env.io.now.instant, cluster));
         self.scrub = Some(super::ScrubSchedule::new(env.io.now.instant, cluster));
         self.housekeeping = Some(Housekeeping::new(env.io.now.instant, cluster));
-        self.synced_marks
+        self.flushed_offsets
             .retain(|topic_id| cluster.image().topic_by_id(topic_id).is_some());
         if self.found.has(super::unflushed_topics::FILE_NAME) {
             self.unflushed_topics.load(env.io.storage);
         }
-        self.clear_leftovers(env, partitions);
+        self.clear_strays(env, partitions);
         self.found = Found::default();
     }
 }

@@ -5,15 +5,15 @@
 
 mod checkpointing;
 mod cleaning;
-mod cuts;
 mod housekeeping;
-mod leftovers;
 mod loading;
 mod opener;
 mod removals;
 mod scrubbing;
 mod shutdown;
 mod stale_names;
+mod stray_directories;
+mod truncations;
 mod unflushed_topics;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -23,20 +23,20 @@ use rand_chacha::{ChaCha12Rng, rand_core::Rng};
 pub use self::scrubbing::ScrubTotals;
 use self::{
     cleaning::CleanerSchedule,
-    cuts::{AwaitedCheckpoint, PendingCuts},
-    housekeeping::{Chore, Housekeeping},
-    leftovers::Leftovers,
+    housekeeping::{Housekeeping, PeriodicTask},
     loading::Checkpointed,
     opener::Opener,
     scrubbing::ScrubSchedule,
     shutdown::Phase,
     stale_names::StaleNames,
+    stray_directories::StrayDirectories,
+    truncations::{AwaitedCheckpoint, PendingTruncations},
     unflushed_topics::UnflushedTopics,
 };
 use super::{Env, ReplicaEvent};
 use crate::{
     ids::{Offset, TopicName, TopicPartition, Uuid},
-    logdir::{CheckpointKind, Checkpoints, Found, IdentityBackup, LogStarts, SyncedMarks},
+    logdir::{CheckpointKind, Checkpoints, FlushedOffsets, Found, IdentityBackup, LogStarts},
     planted::Planted,
     replication::{Partitions, SlotId, TopicIdPartition},
     storage::{Completion, FilePath, Owner, StorageFault},
@@ -57,19 +57,19 @@ pub(crate) struct LogManager {
     found: Found,
     checkpointed: BTreeMap<TopicPartition, Checkpointed>,
     checkpoints: Checkpoints,
-    synced_marks: SyncedMarks,
+    flushed_offsets: FlushedOffsets,
     log_starts: LogStarts<SlotId>,
     housekeeping: Option<Housekeeping>,
     cleaner: Option<CleanerSchedule>,
     scrub: Option<ScrubSchedule>,
     opener: Opener,
     removals: removals::Removals,
-    cuts: PendingCuts,
+    truncations: PendingTruncations,
     new_starts: AwaitedCheckpoint,
     new_watermarks: AwaitedCheckpoint,
     identity_backup: IdentityBackup,
     stale_names: StaleNames,
-    leftovers: Leftovers,
+    stray_directories: StrayDirectories,
     unflushed_topics: UnflushedTopics,
     events: VecDeque<ReplicaEvent>,
 }
@@ -81,19 +81,19 @@ impl LogManager {
             found: Found::default(),
             checkpointed: BTreeMap::new(),
             checkpoints: Checkpoints::new(LOG_DIR, root.clone()),
-            synced_marks: SyncedMarks::new(LOG_DIR, &root),
+            flushed_offsets: FlushedOffsets::new(LOG_DIR, &root),
             log_starts: LogStarts::default(),
             housekeeping: None,
             cleaner: None,
             scrub: None,
             opener: Opener::default(),
             removals: removals::Removals::default(),
-            cuts: PendingCuts::default(),
+            truncations: PendingTruncations::default(),
             new_starts: AwaitedCheckpoint::default(),
             new_watermarks: AwaitedCheckpoint::default(),
             identity_backup: IdentityBackup::default(),
             stale_names: StaleNames::default(),
-            leftovers: Leftovers::default(),
+            stray_directories: StrayDirectories::default(),
             unflushed_topics: UnflushedTopics::new(&root),
             events: VecDeque::new(),
             root,
@@ -130,8 +130,8 @@ impl LogManager {
         partitions: &mut Partitions,
         completion: Completion,
     ) {
-        if self.synced_marks.awaits(completion.id) {
-            self.on_synced_marks_completion(env, completion);
+        if self.flushed_offsets.awaits(completion.id) {
+            self.on_flushed_offsets_completion(env, completion);
         } else if self.unflushed_topics.awaits(completion.id) {
             let file = &mut self.unflushed_topics;
             if let Err((path, fault)) = file.on_completion(env.io.storage, partitions, completion) {
@@ -144,8 +144,8 @@ impl LogManager {
             {
                 self.fail_at(path, fault);
             }
-        } else if self.leftovers.awaits(completion.id) {
-            self.on_leftover_completion(env, completion);
+        } else if self.stray_directories.awaits(completion.id) {
+            self.on_stray_completion(env, completion);
         } else {
             self.on_checkpoint_completion(env, partitions, completion);
         }
@@ -153,8 +153,9 @@ impl LogManager {
 
     pub(super) fn on_timeout(&mut self, env: &mut Env<'_>, partitions: &mut Partitions) {
         let now = env.io.now.instant;
-        self.synced_marks.on_timeout(env.io.storage, now);
-        self.leftovers.on_timeout(env.io.storage, LOG_DIR, now);
+        self.flushed_offsets.on_timeout(env.io.storage, now);
+        self.stray_directories
+            .on_timeout(env.io.storage, LOG_DIR, now);
         self.stale_names.on_timeout(now);
         if let Some(cleaner) = &mut self.cleaner {
             cleaner.on_timeout(env, partitions);
@@ -162,19 +163,19 @@ impl LogManager {
         if let (Some(scrub), Phase::Running) = (&mut self.scrub, &self.phase) {
             scrub.on_timeout(env, partitions);
         }
-        while let Some(chore) = self
+        while let Some(task) = self
             .housekeeping
             .as_mut()
             .and_then(|chores| chores.pop(now))
         {
-            match chore {
-                Chore::Retention => self.apply_retention(env, partitions),
-                Chore::ProducerExpiry => housekeeping::expire_producers(env, partitions),
-                Chore::RecoveryPoints => {
+            match task {
+                PeriodicTask::Retention => self.apply_retention(env, partitions),
+                PeriodicTask::ProducerExpiry => housekeeping::expire_producers(env, partitions),
+                PeriodicTask::RecoveryPoints => {
                     self.checkpoint_recovery_points(env, partitions);
                     partitions.group_commit().checkpoint();
                 }
-                Chore::HighWatermarks => {
+                PeriodicTask::HighWatermarks => {
                     self.checkpoint_high_watermarks(env, partitions);
                     self.unflushed_topics.review(partitions);
                 }
@@ -192,15 +193,17 @@ impl LogManager {
                 .as_ref()
                 .map(ScrubSchedule::deadline)
                 .filter(|_| matches!(self.phase, Phase::Running)),
-            self.synced_marks.deadline(),
-            self.cuts.deadline().filter(|_| self.phase.may_truncate()),
+            self.flushed_offsets.deadline(),
+            self.truncations
+                .deadline()
+                .filter(|_| self.phase.may_truncate()),
             retry(self.new_starts.deadline(), CheckpointKind::LogStart),
             retry(
                 self.new_watermarks.deadline(),
                 CheckpointKind::HighWatermark,
             ),
             self.stale_names.deadline(),
-            self.leftovers.deadline(),
+            self.stray_directories.deadline(),
         ];
         deadlines.into_iter().flatten().min()
     }
@@ -211,7 +214,7 @@ impl LogManager {
         }
         self.write_log_starts(env, partitions);
         if self.phase.may_truncate()
-            && self.cuts.wants_checkpoint(env.io.now.instant)
+            && self.truncations.wants_checkpoint(env.io.now.instant)
             && !self.checkpoints.is_writing(CheckpointKind::RecoveryPoint)
         {
             self.write_recovery_points(env, partitions);
@@ -227,7 +230,7 @@ impl LogManager {
         if self.phase.may_truncate() {
             self.unflushed_topics.write(env.io.storage);
         }
-        self.write_synced_marks(env, partitions);
+        self.write_flushed_offsets(env, partitions);
     }
 
     pub(super) fn open_later(&mut self, slot: SlotId) {
@@ -254,21 +257,21 @@ impl LogManager {
 
     /// Starts to lower a log's recovery point and flushed offset to the truncation offset.
     pub(super) fn prepare_truncation(&mut self, slot: SlotId, log: TopicIdPartition, to: Offset) {
-        self.cuts.want(slot, (log.topic_id, log.partition));
-        self.synced_marks.lower(log.topic_id, log.partition, to);
+        self.truncations.want(slot, (log.topic_id, log.partition));
+        self.flushed_offsets.lower(log.topic_id, log.partition, to);
     }
 
     /// A truncation that was overtaken must not keep requesting checkpoints of the journal.
     pub(super) fn cancel_truncation(&mut self, slot: SlotId) {
-        self.cuts.forget(slot);
+        self.truncations.forget(slot);
     }
 
     /// Truncates logs whose checkpoints are at or below the truncation offset, and that the journal does not hold.
     pub(super) fn truncate_logs(&mut self, env: &mut Env<'_>, partitions: &mut Partitions) -> bool {
         let mut busy = false;
-        for log in self.synced_marks.take_lowered() {
+        for log in self.flushed_offsets.take_lowered() {
             self.removals.on_reset(log);
-            self.cuts.mark_lowered(log);
+            self.truncations.on_flushed_offset_lowered(log);
         }
         while let Some(log) = self.removals.pop_due(env, partitions) {
             busy |= self.finish_removal(env, partitions, log);
@@ -276,7 +279,7 @@ impl LogManager {
         let ignores_journal = env.io.planted.has(Planted::B172);
         while self.phase.may_truncate()
             && let Some(slot) = self
-                .cuts
+                .truncations
                 .pop_due(|slot| !ignores_journal && partitions.group_commit().awaits_release(slot))
         {
             busy = true;
@@ -292,7 +295,7 @@ impl LogManager {
         for name in names {
             self.stale_names.add(name);
         }
-        self.synced_marks.forget(topic_id);
+        self.flushed_offsets.forget(topic_id);
         self.removals.on_topic_deleted(topic_id);
     }
 
@@ -307,7 +310,7 @@ impl LogManager {
 
     pub(super) fn forget(&mut self, slot: SlotId) {
         self.log_starts.forget(slot);
-        self.cuts.forget(slot);
+        self.truncations.forget(slot);
         self.new_starts.forget(slot);
         self.new_watermarks.forget(slot);
     }

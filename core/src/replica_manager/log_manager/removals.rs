@@ -66,7 +66,7 @@ impl LogManager {
         &self,
         (topic_id, partition): (Uuid, i32),
     ) -> bool {
-        self.synced_marks.get(topic_id, partition) > 0
+        self.flushed_offsets.get(topic_id, partition) > 0
     }
 
     pub(in crate::replica_manager) fn is_removing(&self, log: (Uuid, i32)) -> bool {
@@ -92,7 +92,7 @@ impl LogManager {
         } else {
             0
         };
-        self.synced_marks.lower(log.0, log.1, offset);
+        self.flushed_offsets.lower(log.0, log.1, offset);
     }
 
     /// Deletes a replica if it waited for its flushed offset; returns whether it did.

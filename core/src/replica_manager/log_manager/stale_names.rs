@@ -14,7 +14,7 @@ use crate::{
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Trace {
+enum Presence {
     /// May still be on disk.
     There,
     /// A replacement without it is being written.
@@ -25,10 +25,10 @@ enum Trace {
 
 #[derive(Debug)]
 struct Stale {
-    recovery_point: Trace,
-    log_start: Trace,
-    high_watermark: Trace,
-    folder: Trace,
+    recovery_point: Presence,
+    log_start: Presence,
+    high_watermark: Presence,
+    directory: Presence,
     /// The new partition of that name, if one waits.
     successor: Option<(Uuid, i32)>,
 }
@@ -44,12 +44,12 @@ pub(super) struct StaleNames {
 
 impl StaleNames {
     pub(super) fn add(&mut self, name: TopicPartition) {
-        let (there, successor) = (Trace::There, None);
+        let (there, successor) = (Presence::There, None);
         let stale = Stale {
             recovery_point: there,
             log_start: there,
             high_watermark: there,
-            folder: there,
+            directory: there,
             successor,
         };
         self.wanted = vec![
@@ -84,13 +84,13 @@ impl StaleNames {
     pub(super) fn writing(&mut self, kind: CheckpointKind) {
         self.wanted.retain(|wanted| *wanted != kind);
         for stale in self.names.values_mut() {
-            stale.advance(kind, Trace::There, Trace::Leaving);
+            stale.advance(kind, Presence::There, Presence::Leaving);
         }
     }
 
     pub(super) fn written(&mut self, kind: CheckpointKind) {
         for (name, stale) in &mut self.names {
-            stale.advance(kind, Trace::Leaving, Trace::Gone);
+            stale.advance(kind, Presence::Leaving, Presence::Gone);
             self.free.extend(stale.is_free().then(|| name.clone()));
         }
     }
@@ -98,8 +98,8 @@ impl StaleNames {
     /// Schedules a retry after the write found the disk full.
     pub(super) fn failed(&mut self, kind: CheckpointKind, now: Instant) {
         for stale in self.names.values_mut() {
-            stale.advance(kind, Trace::Leaving, Trace::There);
-            if stale.trace(kind) == Some(Trace::There) && !self.wanted.contains(&kind) {
+            stale.advance(kind, Presence::Leaving, Presence::There);
+            if stale.trace(kind) == Some(Presence::There) && !self.wanted.contains(&kind) {
                 self.wanted.push(kind);
             }
         }
@@ -119,7 +119,7 @@ impl StaleNames {
     /// Records that the old directory is durably renamed.
     pub(super) fn unlinked(&mut self, name: &TopicPartition) {
         if let Some(stale) = self.names.get_mut(name) {
-            stale.folder = Trace::Gone;
+            stale.directory = Presence::Gone;
             self.free.extend(stale.is_free().then(|| name.clone()));
         }
     }
@@ -136,7 +136,7 @@ impl StaleNames {
 }
 
 impl Stale {
-    const fn trace(&self, kind: CheckpointKind) -> Option<Trace> {
+    const fn trace(&self, kind: CheckpointKind) -> Option<Presence> {
         match kind {
             CheckpointKind::RecoveryPoint => Some(self.recovery_point),
             CheckpointKind::LogStart => Some(self.log_start),
@@ -145,7 +145,7 @@ impl Stale {
         }
     }
 
-    fn advance(&mut self, kind: CheckpointKind, from: Trace, to: Trace) {
+    fn advance(&mut self, kind: CheckpointKind, from: Presence, to: Presence) {
         if self.trace(kind) != Some(from) {
             return;
         }
@@ -162,10 +162,10 @@ impl Stale {
             self.recovery_point,
             self.log_start,
             self.high_watermark,
-            self.folder,
+            self.directory,
         ]
         .iter()
-        .all(|trace| *trace == Trace::Gone)
+        .all(|trace| *trace == Presence::Gone)
     }
 }
 
@@ -175,7 +175,7 @@ mod tests {
     use crate::ids::TopicName;
 
     #[test]
-    fn successor_waits_for_all_checkpoints_and_the_folder() {
+    fn successor_waits_for_all_checkpoints_and_the_directory() {
         let name = TopicPartition {
             topic: TopicName::new("orders"),
             partition: 0,

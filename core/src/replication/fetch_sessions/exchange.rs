@@ -75,7 +75,7 @@ pub struct ReadPartition {
 
 /// The session's part of a Fetch response.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SessionAnswer {
+pub struct SessionResponse {
     /// The session id for the response, or 0.
     pub session_id: i32,
     /// For each partition read, whether the response includes it.

@@ -20,7 +20,11 @@ use crate::{
 
 mod exchange;
 
-pub use exchange::{FetchContext, ReadPartition, SessionAnswer, SessionError, SessionRequest};
+pub use exchange::{FetchContext, ReadPartition, SessionError, SessionRequest, SessionResponse};
+
+// Released names.
+#[doc(hidden)]
+pub use self::SessionResponse as SessionAnswer;
 
 const INITIAL_EPOCH: i32 = 0;
 const FINAL_EPOCH: i32 = -1;
@@ -46,7 +50,7 @@ struct Entry<W> {
 struct Session<K, W> {
     reader: ConnectionId,
     /// The connection has closed. The session watches no partitions, and all of them are due.
-    is_resting: bool,
+    is_suspended: bool,
     epoch: i32,
     is_follower: bool,
     by_topic_id: bool,
@@ -60,7 +64,7 @@ struct Session<K, W> {
 }
 
 /// Follower or not, size, id: the least is evicted first.
-type Value = (bool, usize, i32);
+type EvictionKey = (bool, usize, i32);
 
 /// The broker's fetch sessions, indexed by partition and by eviction order.
 #[derive(Debug)]
@@ -68,9 +72,9 @@ pub struct FetchSessions<K, W> {
     sessions: BTreeMap<i32, Session<K, W>>,
     last_used: BTreeSet<(Instant, i32)>,
     /// Sessions that a new follower session may evict.
-    for_followers: BTreeSet<Value>,
+    for_followers: BTreeSet<EvictionKey>,
     /// Sessions that any new session may evict.
-    for_all: BTreeSet<Value>,
+    for_all: BTreeSet<EvictionKey>,
     watchers: BTreeMap<K, BTreeSet<i32>>,
     /// Which sessions each connection used last.
     readers: BTreeSet<(ConnectionId, i32)>,
@@ -159,7 +163,7 @@ impl<K: Ord + Clone, W: Clone + PartialEq> FetchSessions<K, W> {
             self.readers.insert((request.reader, id));
             session.reader = request.reader;
         }
-        if std::mem::take(&mut session.is_resting) {
+        if std::mem::take(&mut session.is_suspended) {
             for key in session.entries.keys() {
                 self.watchers.entry(key.clone()).or_default().insert(id);
             }
@@ -244,8 +248,8 @@ impl<K: Ord + Clone, W: Clone + PartialEq> FetchSessions<K, W> {
         context: FetchContext<K, W>,
         read: &[(K, ReadPartition)],
         draw: impl FnMut() -> i32,
-    ) -> SessionAnswer {
-        let all = |session_id| SessionAnswer {
+    ) -> SessionResponse {
+        let all = |session_id| SessionResponse {
             session_id,
             included: vec![true; read.len()],
         };
@@ -264,7 +268,7 @@ impl<K: Ord + Clone, W: Clone + PartialEq> FetchSessions<K, W> {
                 self.readers.insert((reader, id));
                 let mut session = Session {
                     reader,
-                    is_resting: false,
+                    is_suspended: false,
                     epoch: next_epoch(INITIAL_EPOCH),
                     is_follower,
                     by_topic_id,
@@ -287,7 +291,7 @@ impl<K: Ord + Clone, W: Clone + PartialEq> FetchSessions<K, W> {
                 let session = self.sessions.get_mut(&session_id);
                 session.map_or_else(
                     || all(session_id),
-                    |session| SessionAnswer {
+                    |session| SessionResponse {
                         session_id,
                         included: session.settle(read),
                     },
@@ -316,7 +320,7 @@ impl<K: Ord + Clone, W: Clone + PartialEq> FetchSessions<K, W> {
             .find(|id| *id != 0 && !self.sessions.contains_key(id))
     }
 
-    fn evictable(&self, now: Instant, value: Value) -> Option<i32> {
+    fn evictable(&self, now: Instant, value: EvictionKey) -> Option<i32> {
         let (last_used, id) = self.last_used.first().copied()?;
         if last_used.plus_millis(EVICTION_MS) < now {
             return Some(id);
@@ -356,7 +360,7 @@ impl<K: Ord + Clone, W: Clone + PartialEq> FetchSessions<K, W> {
         let used: Vec<i32> = used.map(|(_, id)| *id).collect();
         for id in used {
             if let Some(session) = self.sessions.get_mut(&id) {
-                session.is_resting = true;
+                session.is_suspended = true;
                 let keys: Vec<K> = session.entries.keys().cloned().collect();
                 for key in keys {
                     unwatch(&mut self.watchers, &key, id);
@@ -387,15 +391,15 @@ fn merged<K: Ord + Clone, W>(wanted: Vec<(K, W)>) -> Vec<(K, W)> {
     if wanted.len() <= 1 {
         return wanted;
     }
-    let mut places = BTreeMap::new();
+    let mut indexes = BTreeMap::new();
     let mut merged: Vec<(K, W)> = Vec::with_capacity(wanted.len());
     for (key, wanted) in wanted {
-        match places.entry(key.clone()) {
-            btree_map::Entry::Vacant(place) => {
-                place.insert(merged.len());
+        match indexes.entry(key.clone()) {
+            btree_map::Entry::Vacant(slot) => {
+                slot.insert(merged.len());
                 merged.push((key, wanted));
             }
-            btree_map::Entry::Occupied(place) => merged[*place.get()].1 = wanted,
+            btree_map::Entry::Occupied(slot) => merged[*slot.get()].1 = wanted,
         }
     }
     merged

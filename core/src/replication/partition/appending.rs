@@ -10,7 +10,7 @@ use crate::{
 
 /// Why an append is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum AppendRefusal {
+pub enum AppendRejection {
     /// This broker does not lead the partition.
     NotLeader,
     /// Too few replicas are in sync for acks=-1.
@@ -52,15 +52,15 @@ impl Partition {
     ///
     /// # Errors
     /// The log is offline, this broker does not lead, or the ISR is too small for `acks`.
-    pub fn check_writable(&self, acks: Acks) -> Result<(), AppendRefusal> {
+    pub fn check_writable(&self, acks: Acks) -> Result<(), AppendRejection> {
         if matches!(self.state, PartitionState::Offline(_)) {
-            return Err(AppendRefusal::Offline);
+            return Err(AppendRejection::Offline);
         }
         // A clean shutdown guarantees that the log ends where it did when closing began.
         let leadership = self.leadership().filter(|_| !self.is_sealed());
-        let leadership = leadership.ok_or(AppendRefusal::NotLeader)?;
+        let leadership = leadership.ok_or(AppendRejection::NotLeader)?;
         if acks == Acks::All && !leadership.has_min_isr(self.settings.min_insync_replicas) {
-            return Err(AppendRefusal::NotEnoughReplicas);
+            return Err(AppendRejection::NotEnoughReplicas);
         }
         Ok(())
     }
@@ -87,7 +87,7 @@ impl Partition {
         acks: Acks,
         token: AckToken,
         effects: &mut Effects,
-    ) -> Result<(), AppendRefusal> {
+    ) -> Result<(), AppendRejection> {
         self.check_writable(acks)?;
         // With one replica, acks=1 means committed. A move, which the balancer may start, must not weaken that.
         let is_moving = self.assignment.adding > 0 && self.has_one_replica();
@@ -97,11 +97,11 @@ impl Partition {
             acks
         };
         let Role::Leading(leadership, parked) = &mut self.role else {
-            return Err(AppendRefusal::NotLeader);
+            return Err(AppendRejection::NotLeader);
         };
         let header = batch.header();
         let sequenced = self.log.producers().check(header, log.planted);
-        let sequenced = sequenced.map_err(|_| AppendRefusal::Log(AppendError::Malformed))?;
+        let sequenced = sequenced.map_err(|_| AppendRejection::Log(AppendError::Malformed))?;
         if let Sequenced::Duplicate(original) = sequenced {
             let accepted = Accepted {
                 base_offset: original.base_offset(),
@@ -122,7 +122,7 @@ impl Partition {
         let appended = self
             .log
             .append(log, batch, leadership.epoch())
-            .map_err(AppendRefusal::Log)?;
+            .map_err(AppendRejection::Log)?;
         let accepted = Accepted {
             base_offset: appended.base_offset,
             last_offset: appended.last_offset,

@@ -1,6 +1,6 @@
 //! Compaction of this replica's log. Leaders and followers compact independently.
 
-use super::{Partition, PartitionDuty, PartitionState};
+use super::{Partition, PartitionAction, PartitionState};
 use crate::{
     config,
     log::{LogContext, PassBudget},
@@ -18,7 +18,7 @@ impl Partition {
         effects: &mut Effects,
     ) {
         if self.state == PartitionState::Closed {
-            effects.duties.push(PartitionDuty::Open);
+            effects.actions.push(PartitionAction::Open);
         } else if !self.is_sealed() {
             self.note_replication();
             self.log

@@ -1,6 +1,6 @@
 //! The follower role: handles Fetch responses, truncates diverged records and appends the leader's batches unchanged.
 
-use super::{Partition, PartitionDuty, PartitionState, Role};
+use super::{Partition, PartitionAction, PartitionState, Role};
 use crate::{
     event::{Event, StartReason},
     ids::{NodeId, Offset},
@@ -8,9 +8,9 @@ use crate::{
     planted::{Planted, PlantedSet},
     protocol::ErrorCode,
     replication::{
-        Effects, EpochEnd, FetchPosition, FetchedPartition, LeaderOffset, OffsetQuestion,
+        Effects, EpochEnd, FetchPosition, FetchedPartition, LeaderOffset, LeaderOffsetQuery,
         PayloadFault, Readiness,
-        following::{Cut, Following, Stage},
+        following::{Following, Stage, Truncation},
         payload::{self, Expected},
     },
     time::Instant,
@@ -21,10 +21,12 @@ impl Partition {
         debug_assert!(matches!(self.role, Role::Idle) && leader != self.assignment.local);
         let mut following = Following::new(leader, self.assignment.epoch);
         if log.planted.has(Planted::B13) && self.high_watermark < self.log.end() {
-            let cut = Cut::at_boundary(self.high_watermark);
-            following.stage = Stage::Lowering(cut);
-            let kept = cut.kept(&self.log);
-            effects.duties.push(PartitionDuty::LowerRecoveryPoint(kept));
+            let truncation = Truncation::at_boundary(self.high_watermark);
+            following.stage = Stage::Lowering(truncation);
+            let intact_end = truncation.intact_end(&self.log);
+            effects
+                .actions
+                .push(PartitionAction::LowerRecoveryPoint(intact_end));
         }
         effects.events.push(Event::BecameFollower {
             partition: self.name.clone(),
@@ -32,7 +34,7 @@ impl Partition {
             leader,
             end: self.log.end(),
         });
-        effects.duties.push(PartitionDuty::Follow { leader });
+        effects.actions.push(PartitionAction::Follow { leader });
         self.role = Role::Following(following);
     }
 
@@ -48,7 +50,12 @@ impl Partition {
         if self.checkpoints.awaits_start() || self.checkpoints.awaits_high_watermark() {
             return Readiness::Soon;
         }
-        following.readiness(&self.log, self.counted(planted), self.high_watermark, now)
+        following.readiness(
+            &self.log,
+            self.stored_end(planted),
+            self.high_watermark,
+            now,
+        )
     }
 
     /// Handles the response to a fetch from `sent`. If the position has changed since, the response is a duplicate or from an
@@ -57,7 +64,7 @@ impl Partition {
         &mut self,
         log: &mut LogContext<'_>,
         sent: &FetchPosition,
-        answer: &FetchedPartition,
+        response: &FetchedPartition,
         effects: &mut Effects,
     ) {
         let Role::Following(following) = &self.role else {
@@ -69,17 +76,21 @@ impl Partition {
         {
             return;
         }
-        match answer.error {
+        match response.error {
             ErrorCode::None => {
                 self.trust_leader(log.planted);
                 // Check divergence first: the other fields are valid only if this log is a prefix of the leader's.
-                if let Some(diverging) = answer.diverging {
-                    self.on_diverging(log, diverging, answer.log_start, effects);
-                } else if self.ends_unverified_at(answer.log_start) {
-                    self.begin_cut(log, Cut::restart_at(answer.log_start), effects);
+                if let Some(diverging) = response.diverging {
+                    self.on_diverging(log, diverging, response.log_start, effects);
+                } else if self.ends_unverified_at(response.log_start) {
+                    self.request_truncation(
+                        log,
+                        Truncation::restart_at(response.log_start),
+                        effects,
+                    );
                 } else {
                     self.guard.on_log_matched(self.assignment.epoch);
-                    self.take_records(log, answer, effects);
+                    self.take_records(log, response, effects);
                 }
             }
             ErrorCode::OffsetOutOfRange => self.set_stage(Stage::LeaderEnd),
@@ -96,30 +107,30 @@ impl Partition {
     pub fn on_leader_offset(
         &mut self,
         log: &mut LogContext<'_>,
-        question: OffsetQuestion,
-        answer: Result<Offset, ErrorCode>,
+        query: LeaderOffsetQuery,
+        response: Result<Offset, ErrorCode>,
         effects: &mut Effects,
     ) {
         let Role::Following(following) = &self.role else {
             return;
         };
-        let stage = match question.which {
+        let stage = match query.which {
             LeaderOffset::End => Stage::LeaderEnd,
             LeaderOffset::Start => Stage::LeaderStart,
         };
-        if following.epoch != question.leader_epoch || following.stage != stage {
+        if following.epoch != query.leader_epoch || following.stage != stage {
             return;
         }
         let end = self.log.end();
-        match (question.which, answer) {
+        match (query.which, response) {
             (_, Err(_)) => self.pause_following(log),
             (_, Ok(offset)) if offset < 0 => self.pause_following(log),
             (LeaderOffset::End, Ok(leader_end)) if leader_end < end => {
-                self.begin_cut(log, Cut::anywhere(leader_end), effects);
+                self.request_truncation(log, Truncation::anywhere(leader_end), effects);
             }
             (LeaderOffset::End, Ok(_)) => self.set_stage(Stage::LeaderStart),
             (LeaderOffset::Start, Ok(leader_start)) if leader_start > end => {
-                self.begin_cut(log, Cut::restart_at(leader_start), effects);
+                self.request_truncation(log, Truncation::restart_at(leader_start), effects);
             }
             (LeaderOffset::Start, Ok(_)) => {
                 // The fetch offset is within the leader's log again.
@@ -165,25 +176,37 @@ impl Partition {
         leader_start: Offset,
         effects: &mut Effects,
     ) {
-        let Some(mut cut) = Following::on_diverging(&self.log, diverging, log.planted) else {
+        let Some(mut truncation) = Following::on_diverging(&self.log, diverging, log.planted)
+        else {
             return self.pause_following(log);
         };
         // The leader forgets the epochs below its log start, so uncommitted records that would stay there may have diverged too.
-        let is_unverifiable = cut.to == leader_start
-            && self.high_watermark < cut.to
+        let is_unverifiable = truncation.to == leader_start
+            && self.high_watermark < truncation.to
             && !self.assignment.isr.contains(&self.assignment.local);
-        (cut.fully, cut.may_split_batch) = (is_unverifiable, cut.to == leader_start);
-        self.begin_cut(log, cut, effects);
+        (truncation.fully, truncation.may_split_batch) =
+            (is_unverifiable, truncation.to == leader_start);
+        self.request_truncation(log, truncation, effects);
     }
 
-    fn begin_cut(&mut self, log: &mut LogContext<'_>, cut: Cut, effects: &mut Effects) {
-        if !self.hold_cut(log, cut, effects) {
-            self.start_cut(log, cut, effects);
+    fn request_truncation(
+        &mut self,
+        log: &mut LogContext<'_>,
+        truncation: Truncation,
+        effects: &mut Effects,
+    ) {
+        if !self.hold_truncation(log, truncation, effects) {
+            self.prepare_truncation(log, truncation, effects);
         }
     }
 
-    pub(super) fn start_cut(&mut self, log: &mut LogContext<'_>, cut: Cut, effects: &mut Effects) {
-        let Cut { to, fully, .. } = cut;
+    pub(super) fn prepare_truncation(
+        &mut self,
+        log: &mut LogContext<'_>,
+        truncation: Truncation,
+        effects: &mut Effects,
+    ) {
+        let Truncation { to, fully, .. } = truncation;
         effects.events.push(Event::LogDiverged {
             partition: self.name.clone(),
             epoch: self.assignment.epoch,
@@ -200,16 +223,18 @@ impl Partition {
             }
             return;
         }
-        self.set_stage(Stage::Lowering(cut));
-        let kept = cut.kept(&self.log);
-        effects.duties.push(PartitionDuty::LowerRecoveryPoint(kept));
+        self.set_stage(Stage::Lowering(truncation));
+        let intact_end = truncation.intact_end(&self.log);
+        effects
+            .actions
+            .push(PartitionAction::LowerRecoveryPoint(intact_end));
     }
 
     /// Cancels a truncation that has not started, so that the final checkpoints match the log end. It is repeated after the
     /// restart.
-    pub(super) fn forget_cut(&mut self) {
+    pub(super) fn cancel_truncation(&mut self) {
         if let Role::Following(following) = &mut self.role
-            && matches!(following.stage, Stage::CopyingTail | Stage::Lowering(_))
+            && matches!(following.stage, Stage::SavingTail | Stage::Lowering(_))
         {
             following.stage = Stage::Fetching;
             following.restart.clear();
@@ -221,33 +246,33 @@ impl Partition {
         let Role::Following(following) = &mut self.role else {
             return;
         };
-        let Stage::Lowering(cut) = following.stage else {
+        let Stage::Lowering(truncation) = following.stage else {
             return;
         };
         if self.log.is_swapping() {
             // The next checkpoint write retries the truncation.
-            return effects
-                .duties
-                .push(PartitionDuty::LowerRecoveryPoint(cut.kept(&self.log)));
+            return effects.actions.push(PartitionAction::LowerRecoveryPoint(
+                truncation.intact_end(&self.log),
+            ));
         }
         following.stage = Stage::Truncating;
         following.leader_high_watermark = None;
         let restart = std::mem::take(&mut following.restart);
         let old_start = self.log_start_mark();
         if !restart.is_empty() {
-            self.begin_anew_with(log, cut.to, restart);
-        } else if cut.empties(&self.log) {
-            self.log.truncate_fully_and_start_at(log, cut.to);
-            self.checkpoints.on_truncation(cut.to, true);
+            self.restart_with(log, truncation.to, restart);
+        } else if truncation.empties(&self.log) {
+            self.log.truncate_fully_and_start_at(log, truncation.to);
+            self.checkpoints.on_truncation(truncation.to, true);
         } else {
-            self.log.truncate_to(log, cut.to);
-            self.checkpoints.on_truncation(cut.to, false);
+            self.log.truncate_to(log, truncation.to);
+            self.checkpoints.on_truncation(truncation.to, false);
         }
         // A fetch from the new start acknowledges that offset, so the start must survive a crash first.
         if self.log_start_mark() != old_start {
             self.checkpoints
                 .on_start_moved(old_start, self.high_watermark_mark());
-            effects.duties.push(PartitionDuty::KeepLogStart);
+            effects.actions.push(PartitionAction::KeepLogStart);
         }
         self.settle(log, effects);
     }
@@ -261,7 +286,7 @@ impl Partition {
     }
 
     /// Restarts an empty log below its start offset, with batches of which the first contains that offset.
-    fn begin_anew_with(&mut self, log: &mut LogContext<'_>, at: Offset, batches: Vec<AppendBatch>) {
+    fn restart_with(&mut self, log: &mut LogContext<'_>, at: Offset, batches: Vec<AppendBatch>) {
         // Records below the old start stay deleted, and the acknowledged end offset must not go back.
         let old_start = self.log.start();
         self.checkpoints.raise_start_floor(old_start);
@@ -300,10 +325,10 @@ impl Partition {
     fn take_records(
         &mut self,
         log: &mut LogContext<'_>,
-        answer: &FetchedPartition,
+        response: &FetchedPartition,
         effects: &mut Effects,
     ) {
-        if !answer.records.is_empty() {
+        if !response.records.is_empty() {
             let expected = Expected {
                 end: self.log.end(),
                 is_empty: self.log.start() == self.log.end(),
@@ -313,12 +338,12 @@ impl Partition {
                 gaps_below: if self.log.may_have_gaps() {
                     Offset::MAX
                 } else {
-                    answer.high_watermark
+                    response.high_watermark
                 },
             };
-            let payload = payload::check(&answer.records, &expected);
+            let payload = payload::check(&response.records, &expected);
             if let Some(fault) = payload.fault {
-                return self.refuse_payload(log, fault, effects);
+                return self.reject_payload(log, fault, effects);
             }
             if payload.has_gaps && !self.log.allow_gaps(log) {
                 return self.pause_following(log);
@@ -329,7 +354,7 @@ impl Partition {
                 if let Role::Following(following) = &mut self.role {
                     following.restart = payload.batches;
                 }
-                return self.begin_cut(log, Cut::restart_at(base), effects);
+                return self.request_truncation(log, Truncation::restart_at(base), effects);
             }
             for batch in payload.batches {
                 match self.log.append_as_is(log, batch) {
@@ -341,19 +366,19 @@ impl Partition {
                     }
                     Err(_) => {
                         let at = self.log.end();
-                        self.refuse_payload(log, PayloadFault::Invalid { at }, effects);
+                        self.reject_payload(log, PayloadFault::Invalid { at }, effects);
                         break;
                     }
                 }
             }
         }
         if let Role::Following(following) = &mut self.role {
-            following.leader_high_watermark = Some(answer.high_watermark);
+            following.leader_high_watermark = Some(response.high_watermark);
         }
-        self.follow_log_start(answer, effects);
+        self.follow_log_start(response, effects);
     }
 
-    fn refuse_payload(&mut self, log: &LogContext<'_>, fault: PayloadFault, effects: &mut Effects) {
+    fn reject_payload(&mut self, log: &LogContext<'_>, fault: PayloadFault, effects: &mut Effects) {
         if let Some(leader) = self.following() {
             effects.events.push(Event::PayloadRefused {
                 partition: self.name.clone(),
@@ -378,20 +403,20 @@ impl Partition {
     /// Advances the high watermark to the leader's, and wakes the fetcher if needed. It never passes the locally stored records,
     /// since an unclean election may make this replica the leader.
     pub(super) fn advance_follower(&mut self, log: &LogContext<'_>, effects: &mut Effects) {
-        let counted = self.counted(log.planted);
+        let stored_end = self.stored_end(log.planted);
         let Role::Following(following) = &self.role else {
             return;
         };
         if let Some(leader) = following.leader_high_watermark
             && self.log.is_open()
         {
-            self.move_high_watermark(leader.min(counted), effects);
+            self.move_high_watermark(leader.min(stored_end), effects);
         }
         let readiness = self.readiness(log.now.instant, log.planted);
         if let Role::Following(following) = &mut self.role
-            && following.is_news(readiness)
+            && following.report_readiness(readiness)
         {
-            effects.duties.push(PartitionDuty::Ask);
+            effects.actions.push(PartitionAction::Ask);
         }
     }
 }

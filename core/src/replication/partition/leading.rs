@@ -1,6 +1,6 @@
 //! The leader role: tracks follower fetches, proposes ISR changes, advances the high watermark and acknowledges appends.
 
-use super::{Acknowledged, Partition, PartitionDuty, PartitionState, Role};
+use super::{Acknowledged, Partition, PartitionAction, PartitionState, Role};
 use crate::{
     event::Event,
     ids::NodeId,
@@ -8,9 +8,9 @@ use crate::{
     planted::{Planted, PlantedSet},
     protocol::ErrorCode,
     replication::{
-        Effects, FetchRefusal, FollowerFetch, FollowerProgress, IsrMember, IsrProposal,
-        KnownBrokers, Leadership, ParkedAcks, ProposalId, SettledProposal, isr::REFUSAL_PAUSE_MS,
-        leadership::LeaderView,
+        Effects, FetchRejection, FollowerFetch, FollowerProgress, IsrMember, IsrProposal,
+        KnownBrokers, Leadership, ParkedAcks, ProposalId, SettledProposal,
+        isr::REJECTION_BACKOFF_MS, leadership::LeaderView,
     },
     time::Instant,
 };
@@ -23,8 +23,13 @@ impl Partition {
             self.log.assign_epoch(log, self.assignment.epoch);
         }
         self.log.limit_removal_offset();
-        let rule = self.settings.rule;
-        let leadership = Leadership::new(&self.assignment, self.log.end(), rule, log.now.instant);
+        let flush_policy = self.settings.rule;
+        let leadership = Leadership::new(
+            &self.assignment,
+            self.log.end(),
+            flush_policy,
+            log.now.instant,
+        );
         effects.events.push(Event::BecameLeader {
             partition: self.name.clone(),
             epoch: leadership.epoch(),
@@ -55,23 +60,23 @@ impl Partition {
         fetch: &FollowerFetch,
         brokers: &KnownBrokers,
         effects: &mut Effects,
-    ) -> Result<(), FetchRefusal> {
+    ) -> Result<(), FetchRejection> {
         if brokers.is_stale(fetch.node, fetch.broker_epoch) {
-            return Err(FetchRefusal::NotLeader);
+            return Err(FetchRejection::NotLeader);
         }
         if self.is_unverified(fetch) {
             return Ok(());
         }
         let is_eligible = brokers.is_eligible(fetch.node, fetch.broker_epoch);
         let Role::Leading(leadership, _) = &mut self.role else {
-            return Err(FetchRefusal::NotLeader);
+            return Err(FetchRejection::NotLeader);
         };
         let known = leadership.follower(fetch.node);
         let goes_back = known
             .and_then(FollowerProgress::end)
             .is_some_and(|end| fetch.fetch_offset < end);
         if goes_back && log.planted.has(Planted::B11) {
-            return Err(FetchRefusal::NotLeader);
+            return Err(FetchRejection::NotLeader);
         }
         leadership.on_fetch(fetch, is_eligible, log.now.instant);
         self.settle(log, effects);
@@ -114,7 +119,7 @@ impl Partition {
             epoch: proposal.id.leader_epoch,
             isr,
         });
-        effects.duties.push(PartitionDuty::ProposeIsr(proposal));
+        effects.actions.push(PartitionAction::ProposeIsr(proposal));
     }
 
     /// Requests another leader from the ISR if this leader's log is offline. The broker still heartbeats, so the controller would
@@ -155,7 +160,7 @@ impl Partition {
         match self.handed_over {
             None => Some(Instant::ORIGIN),
             Some((partition_epoch, _)) if partition_epoch == assignment.partition_epoch => None,
-            Some((_, asked)) => Some(asked.plus_millis(REFUSAL_PAUSE_MS)),
+            Some((_, requested_at)) => Some(requested_at.plus_millis(REJECTION_BACKOFF_MS)),
         }
     }
 
@@ -174,14 +179,14 @@ impl Partition {
             });
         }
         if let Role::Leading(leadership, _) = &mut self.role {
-            leadership.on_answer(settled.id, settled.answer, log.now.instant);
+            leadership.on_response(settled.id, settled.answer, log.now.instant);
         }
         self.settle(log, effects);
     }
 
     /// Advances the high watermark, expands the ISR, and acknowledges the appends that now satisfy their `acks`.
     pub(super) fn advance_leader(&mut self, log: &LogContext<'_>, effects: &mut Effects) {
-        let counted = self.counted(log.planted);
+        let stored_end = self.stored_end(log.planted);
         let view = self.view(log.now.instant, log.planted);
         let end = self.log.written_end();
         let Role::Leading(leadership, _) = &mut self.role else {
@@ -191,12 +196,12 @@ impl Partition {
             leadership.reset_lag(end, view.now);
         }
         if leadership.on_end(end, view.now) {
-            effects.duties.push(PartitionDuty::Serve);
+            effects.actions.push(PartitionAction::Serve);
         }
-        leadership.count_local(counted);
+        leadership.count_local(stored_end);
         let is_confirmed = !self.guard.is_isr_unconfirmed();
         if !is_confirmed && let Some(proposal) = leadership.maybe_confirm(&view) {
-            effects.duties.push(PartitionDuty::ProposeIsr(proposal));
+            effects.actions.push(PartitionAction::ProposeIsr(proposal));
         }
         // Until then, the controller may elect among the removed replicas on the grounds that they have all committed records.
         let high_watermark = leadership.high_watermark(&view).filter(|_| is_confirmed);
@@ -216,7 +221,7 @@ impl Partition {
         }
         let log_start = self.log.start();
         while let Role::Leading(_, parked) = &mut self.role
-            && let Some((accepted, token)) = parked.pop_done(counted, self.high_watermark)
+            && let Some((accepted, token)) = parked.pop_done(stored_end, self.high_watermark)
         {
             let done = Acknowledged {
                 base_offset: accepted.base_offset,

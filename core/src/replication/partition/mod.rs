@@ -1,10 +1,10 @@
 //! One replica on this broker: drives its log and switches between the leader and follower roles.
 
+mod action;
 mod appending;
 mod checkpoints;
 mod compacting;
-mod duty;
-mod flush_interval;
+mod flush_state;
 mod following;
 pub(super) mod group_commit;
 mod invariants;
@@ -19,16 +19,14 @@ mod truncation_guard;
 mod view;
 mod watermark;
 
-pub use appending::{Acknowledged, AppendFailure, AppendRefusal};
-pub use duty::PartitionDuty;
+pub use action::PartitionAction;
+pub use appending::{Acknowledged, AppendFailure, AppendRejection};
 pub(crate) use staleness::Freshness;
 pub(crate) use truncation_guard::Elections;
 
 use std::sync::Arc;
 
-use self::{
-    checkpoints::Checkpoints, flush_interval::FlushState, truncation_guard::TruncationGuard,
-};
+use self::{checkpoints::Checkpoints, flush_state::FlushState, truncation_guard::TruncationGuard};
 use super::{
     Effects, LeaderAssignment, Leadership, ParkedAcks, ReplicationConfig, TopicSettings,
     following::Following,
@@ -44,9 +42,13 @@ use crate::{
     time::{Instant, Timestamp},
 };
 
+// Released names.
+#[doc(hidden)]
+pub use self::{AppendRejection as AppendRefusal, PartitionAction as PartitionDuty};
+
 /// The flush policy: when a replica may acknowledge a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FlushRule {
+pub enum FlushPolicy {
     /// `flush.messages=1`: once the record is fsynced.
     Durable,
     /// Any other value: once the record is in the page cache.
@@ -99,7 +101,7 @@ pub struct Partition {
     flush: FlushState,
     guard: TruncationGuard,
     /// Outlives the follower role until the end of the step, which closes its file.
-    tail_copy: Option<Box<truncated_tail::TailCopy>>,
+    tail_backup: Option<Box<truncated_tail::TailBackup>>,
     /// The partition epoch and time of the last request for another leader. Its backoff spans leader epochs.
     handed_over: Option<(i32, Instant)>,
     shutdown: Shutdown,
@@ -114,7 +116,7 @@ impl Partition {
         log: Log,
         settings: Arc<TopicSettings>,
         assignment: LeaderAssignment,
-        vouched: bool,
+        was_clean: bool,
     ) -> Self {
         Self {
             name,
@@ -126,10 +128,10 @@ impl Partition {
             assignment,
             role: Role::Idle,
             high_watermark: 0,
-            checkpoints: Checkpoints::new(vouched),
+            checkpoints: Checkpoints::new(was_clean),
             flush: FlushState::default(),
             guard: TruncationGuard::default(),
-            tail_copy: None,
+            tail_backup: None,
             handed_over: None,
             shutdown: Shutdown::NotStarted,
         }
@@ -142,8 +144,8 @@ impl Partition {
         completion: Completion,
         effects: &mut Effects,
     ) {
-        if self.awaits_copy(completion.id) {
-            self.on_copy_completion(log, completion, effects);
+        if self.awaits_backup(completion.id) {
+            self.on_backup_completion(log, completion, effects);
         } else {
             self.log.on_completion(log, completion);
         }
@@ -212,21 +214,21 @@ impl Partition {
 
     /// Adds the files that need an fsync to make all written records durable.
     pub fn flush_set(&mut self, set: &mut FlushSet) -> Option<PendingFlush> {
-        let mark = self.log.flush_set(set);
-        let end = mark.map(|_| self.log.written_end());
+        let flush = self.log.flush_set(set);
+        let end = flush.map(|_| self.log.written_end());
         self.flush.on_submitted(end);
-        mark
+        flush
     }
 
     /// Handles the completed fsync of a flush set.
     pub fn on_flushed(
         &mut self,
         log: &mut LogContext<'_>,
-        mark: PendingFlush,
+        flush: PendingFlush,
         effects: &mut Effects,
     ) {
         self.flush.on_flushed();
-        self.log.flush_done(log, mark);
+        self.log.flush_done(log, flush);
         self.settle(log, effects);
     }
 
@@ -234,10 +236,12 @@ impl Partition {
     /// epoch; see [`Leadership::rule_in_force`].
     pub fn set_settings(&mut self, settings: Arc<TopicSettings>, effects: &mut Effects) {
         self.log.set_config(Arc::clone(&settings.log));
-        let durable = settings.rule == FlushRule::Durable && self.settings.rule != settings.rule;
+        let durable = settings.rule == FlushPolicy::Durable && self.settings.rule != settings.rule;
         match (&mut self.role, settings.rule) {
-            (Role::Leading(leadership, _), FlushRule::Replicated) => leadership.weaken_rule(),
-            (Role::Following(following), _) => following.tell_again(),
+            (Role::Leading(leadership, _), FlushPolicy::Replicated) => {
+                leadership.weaken_flush_policy()
+            }
+            (Role::Following(following), _) => following.reset_readiness(),
             _ => {}
         }
         if durable {
@@ -272,7 +276,7 @@ impl Partition {
             removal::update_followers(leadership, &self.assignment, log.planted);
         }
         if (is_new_epoch || self.guard.is_isr_unconfirmed()) && self.must_open() {
-            effects.duties.push(PartitionDuty::Open);
+            effects.actions.push(PartitionAction::Open);
         }
         self.hand_over(log.now.instant, effects);
         self.settle(log, effects);
@@ -311,7 +315,7 @@ impl Partition {
 
     fn drop_role(&mut self, failure: AppendFailure, effects: &mut Effects) {
         if matches!(self.role, Role::Following(_)) {
-            effects.duties.push(PartitionDuty::Unfollow);
+            effects.actions.push(PartitionAction::Unfollow);
         }
         self.fail_appends_from(Offset::MIN, failure, effects);
         self.role = Role::Idle;
@@ -333,7 +337,7 @@ impl Partition {
     pub fn close(&mut self, log: &mut LogContext<'_>, effects: &mut Effects) {
         if self.state == PartitionState::Open {
             self.shutdown = Shutdown::Closing;
-            self.forget_cut();
+            self.cancel_truncation();
             self.log.close(log);
             self.settle(log, effects);
         }
@@ -344,7 +348,7 @@ impl Partition {
         if self.state == PartitionState::Open {
             self.log.write_indexes(log);
             self.log.shrink_if_idle();
-            effects.dirty |= self.settings.rule == FlushRule::Durable && self.log.needs_flush();
+            effects.dirty |= self.settings.rule == FlushPolicy::Durable && self.log.needs_flush();
             self.settle(log, effects);
         }
     }
@@ -356,7 +360,7 @@ impl Partition {
                 self.on_log_event(log, event, effects);
             }
         }
-        self.drop_stale_copy(log);
+        self.drop_stale_backup(log);
         match &self.role {
             Role::Idle => {}
             Role::Leading(..) => self.advance_leader(log, effects),
@@ -379,16 +383,17 @@ impl Partition {
             LogEvent::Written { .. } => {
                 // A follower fetches again only once the whole response is stored, so a partial fsync gains nothing.
                 let is_part = self.following().is_some() && self.is_writing();
-                effects.dirty |= self.settings.rule == FlushRule::Durable && !is_part;
+                effects.dirty |= self.settings.rule == FlushPolicy::Durable && !is_part;
                 self.take_role(log, effects);
             }
             // Under `durable` the next append's fsync covers these files, but the cleaner cannot wait for it.
             LogEvent::SealWritten => {
                 effects.dirty |=
-                    self.settings.rule == FlushRule::Replicated || self.settings.log.compact;
+                    self.settings.rule == FlushPolicy::Replicated || self.settings.log.compact;
             }
             LogEvent::AppendFailed { from, fault } => {
-                effects.dirty |= self.settings.rule == FlushRule::Durable && self.log.needs_flush();
+                effects.dirty |=
+                    self.settings.rule == FlushPolicy::Durable && self.log.needs_flush();
                 let failure = match fault.kind {
                     crate::storage::FaultKind::NoSpace => AppendFailure::NoSpace,
                     _ => AppendFailure::NotWritten,
@@ -422,7 +427,7 @@ impl Partition {
             LogEvent::Notice(event) => {
                 // As in Kafka, a sealed segment is fsynced under any policy, so that recovery skips it. If the write in flight
                 // needs an fsync too, one covers both.
-                let waits = self.settings.rule == FlushRule::Durable && self.is_writing();
+                let waits = self.settings.rule == FlushPolicy::Durable && self.is_writing();
                 effects.dirty |= matches!(event, Event::SegmentRolled { .. }) && !waits;
                 effects.events.push(event);
             }
@@ -431,7 +436,8 @@ impl Partition {
                 effects.retention = Some(start.max(effects.retention.unwrap_or(start)));
             }
             LogEvent::Truncated { .. } => {
-                effects.dirty |= self.settings.rule == FlushRule::Durable && self.log.needs_flush();
+                effects.dirty |=
+                    self.settings.rule == FlushPolicy::Durable && self.log.needs_flush();
                 self.on_truncated(log, effects);
                 // The log ignores a close while it truncates.
                 if self.shutdown == Shutdown::Closing {

@@ -1,11 +1,11 @@
 //! Opens a partition's log and restores its high watermark.
 
-use super::{Partition, PartitionDuty, PartitionState};
+use super::{Partition, PartitionAction, PartitionState};
 use crate::{
     ids::Uuid,
     log::{Integrity, LogContext, Replicas},
     planted::Planted,
-    replication::{Effects, ForeignFolder, TopicIdPartition},
+    replication::{Effects, ForeignDirectory, TopicIdPartition},
 };
 
 impl Partition {
@@ -74,7 +74,7 @@ impl Partition {
             && integrity.writes_checksums
             && self.log.start() > 0
         {
-            effects.duties.push(PartitionDuty::KeepLogStart);
+            effects.actions.push(PartitionAction::KeepLogStart);
         }
         self.lower_watermark(effects);
         self.take_role(log, effects);
@@ -89,7 +89,7 @@ impl Partition {
         self.state = PartitionState::Deleted;
         effects.opened = true;
         effects.gone = true;
-        effects.foreign = Some(ForeignFolder {
+        effects.foreign = Some(ForeignDirectory {
             name: self.name.clone(),
             wanted_by: TopicIdPartition {
                 topic_id: self.topic_id,

@@ -10,7 +10,7 @@ use crate::{
     planted::Planted,
     replication::{
         Effects,
-        following::{Cut, Stage},
+        following::{Stage, Truncation},
     },
     storage::{
         Completion, FaultKind, FileId, FileOp, FilePath, Generation, OpId, Owner, Part,
@@ -32,8 +32,8 @@ enum Step {
 }
 
 #[derive(Debug)]
-pub(super) struct TailCopy {
-    cut: Cut,
+pub(super) struct TailBackup {
+    truncation: Truncation,
     path: FilePath,
     file: Option<FileId>,
     from: Offset,
@@ -55,32 +55,33 @@ impl Partition {
     }
 
     /// Returns whether a truncation is rejected, or must wait for a backup of the records.
-    pub(super) fn hold_cut(
+    pub(super) fn hold_truncation(
         &mut self,
         log: &mut LogContext<'_>,
-        cut: Cut,
+        truncation: Truncation,
         effects: &mut Effects,
     ) -> bool {
-        let from = cut.to.max(self.log.start());
+        let from = truncation.to.max(self.log.start());
         if from >= self.log.end() || log.planted.has(Planted::B151) {
             return false;
         }
         let is_committed = from < self.high_watermark;
         if is_committed && !self.guard.may_truncate(&self.log, self.high_watermark) {
-            self.reject_cut(log, cut.to, effects);
+            self.reject_truncation(log, truncation.to, effects);
             return true;
         }
         // The high watermark lags, so any record from before such an election may have been acknowledged.
         let predates_recovery = self.guard.predates_recovery(&self.log, from);
         let (start, first_dirty) = (self.log.start(), self.log.first_dirty_offset());
         let is_compacted = self.log.config().compact || first_dirty > start;
-        if is_compacted && from > start && !cut.fully && (is_committed || from < first_dirty) {
+        if is_compacted && from > start && !truncation.fully && (is_committed || from < first_dirty)
+        {
             // Compaction may have removed older values in favour of the truncated records, so fetch everything again.
-            self.begin_copy(log, Cut::restart_at(start), start);
+            self.begin_backup(log, Truncation::restart_at(start), start);
         } else if is_committed || predates_recovery {
-            self.begin_copy(log, cut, from);
+            self.begin_backup(log, truncation, from);
         }
-        self.tail_copy.is_some()
+        self.tail_backup.is_some()
     }
 
     /// Returns whether this log may have acknowledged records that its leader has lost.
@@ -89,7 +90,7 @@ impl Partition {
         self.guard.has_rejected() || has_records && self.guard.missed_recovery(&self.assignment)
     }
 
-    fn reject_cut(&mut self, log: &LogContext<'_>, to: Offset, effects: &mut Effects) {
+    fn reject_truncation(&mut self, log: &LogContext<'_>, to: Offset, effects: &mut Effects) {
         if let Role::Following(following) = &mut self.role {
             following.stage = Stage::Fetching;
             if self.guard.reject(following.epoch) {
@@ -105,8 +106,8 @@ impl Partition {
         self.pause_following(log);
     }
 
-    fn begin_copy(&mut self, log: &mut LogContext<'_>, cut: Cut, from: Offset) {
-        debug_assert!(self.tail_copy.is_none() && from < self.log.end());
+    fn begin_backup(&mut self, log: &mut LogContext<'_>, truncation: Truncation, from: Offset) {
+        debug_assert!(self.tail_backup.is_none() && from < self.log.end());
         // A retry reuses the name, so crashes and a full disk do not pile up backups.
         let mut id = self.topic_id.0;
         id[4..8].copy_from_slice(&self.assignment.epoch.0.to_be_bytes());
@@ -117,9 +118,9 @@ impl Partition {
         let op = log
             .storage
             .submit(self.log.owner(), FileOp::CreateDir { dir });
-        self.set_stage(Stage::CopyingTail);
-        self.tail_copy = Some(Box::new(TailCopy {
-            cut,
+        self.set_stage(Stage::SavingTail);
+        self.tail_backup = Some(Box::new(TailBackup {
+            truncation,
             path,
             file: None,
             from,
@@ -131,73 +132,78 @@ impl Partition {
     }
 
     /// Abandons the backup after a role change or a shutdown.
-    pub(super) fn drop_stale_copy(&mut self, log: &mut LogContext<'_>) {
-        if !matches!(&self.role, Role::Following(it) if it.stage == Stage::CopyingTail) {
-            self.take_copy(log);
+    pub(super) fn drop_stale_backup(&mut self, log: &mut LogContext<'_>) {
+        if !matches!(&self.role, Role::Following(it) if it.stage == Stage::SavingTail) {
+            self.take_backup(log);
         }
     }
 
-    fn take_copy(&mut self, log: &mut LogContext<'_>) -> Option<Box<TailCopy>> {
-        let copy = self.tail_copy.take()?;
-        if let Some(file) = copy.file {
+    fn take_backup(&mut self, log: &mut LogContext<'_>) -> Option<Box<TailBackup>> {
+        let backup = self.tail_backup.take()?;
+        if let Some(file) = backup.file {
             log.storage.submit(Owner::NOBODY, FileOp::Close { file });
         }
-        Some(copy)
+        Some(backup)
     }
 
-    pub(super) fn awaits_copy(&self, id: OpId) -> bool {
-        self.tail_copy.as_ref().is_some_and(|copy| copy.op == id)
+    pub(super) fn awaits_backup(&self, id: OpId) -> bool {
+        self.tail_backup
+            .as_ref()
+            .is_some_and(|backup| backup.op == id)
     }
 
-    pub(super) fn on_copy_completion(
+    pub(super) fn on_backup_completion(
         &mut self,
         log: &mut LogContext<'_>,
         completion: Completion,
         effects: &mut Effects,
     ) {
-        let copy = self.tail_copy.as_mut().expect("the completion is awaited");
+        let backup = self
+            .tail_backup
+            .as_mut()
+            .expect("the completion is awaited");
         if let Err(fault) = completion.result {
-            if copy.step == Step::Sync {
-                effects.sync_failed = Some((copy.path.clone(), fault));
+            if backup.step == Step::Sync {
+                effects.sync_failed = Some((backup.path.clone(), fault));
             }
-            return self.end_copy(log, Some(fault), effects);
+            return self.end_backup(log, Some(fault), effects);
         }
-        match (copy.step, copy.file) {
+        match (backup.step, backup.file) {
             (Step::CreateDirectory, _) => {
-                let (file, path) = (log.storage.new_file(), copy.path.clone());
-                copy.file = Some(file);
+                let (file, path) = (log.storage.new_file(), backup.path.clone());
+                backup.file = Some(file);
                 let create = true;
-                copy.submit(log, Step::Write, FileOp::Open { file, path, create });
+                backup.submit(log, Step::Write, FileOp::Open { file, path, create });
             }
             (Step::Write, _) => self.read_tail(log, effects),
             (Step::Trim, Some(file)) => {
-                let dir = copy.path.parent();
+                let dir = backup.path.parent();
                 let generation = Generation(1);
                 let sync = FileOp::Sync {
                     files: vec![SyncTarget { file, generation }],
                     dirs: vec![dir.parent(), dir],
                 };
-                copy.submit(log, Step::Sync, sync);
+                backup.submit(log, Step::Sync, sync);
             }
-            (Step::Sync, _) => self.end_copy(log, None, effects),
+            (Step::Sync, _) => self.end_backup(log, None, effects),
             (Step::Read, _) | (Step::Trim, None) => unreachable!("no operation is in flight"),
         }
     }
 
     fn read_tail(&mut self, log: &mut LogContext<'_>, effects: &mut Effects) {
-        let copy = self.tail_copy.as_mut().expect("a backup is in progress");
-        if copy.next >= self.log.end() {
-            let (file, len) = (copy.file.expect("the file is open"), copy.position);
-            return copy.submit(log, Step::Trim, FileOp::Truncate { file, len });
+        let backup = self.tail_backup.as_mut().expect("a backup is in progress");
+        if backup.next >= self.log.end() {
+            let (file, len) = (backup.file.expect("the file is open"), backup.position);
+            return backup.submit(log, Step::Trim, FileOp::Truncate { file, len });
         }
-        copy.step = Step::Read;
+        backup.step = Step::Read;
         let request = ReadRequest {
-            offset: copy.next,
+            offset: backup.next,
             max_bytes: READ_BYTES,
             min_one_batch: true,
             limit: self.log.end(),
             settled: 0,
-            id: copy.read_id(),
+            id: backup.read_id(),
         };
         match self.log.read(log, request) {
             ReadOutcome::Ready(slice) => self.on_tail_read(log, request.id, Ok(slice), effects),
@@ -217,11 +223,11 @@ impl Partition {
         result: Result<FetchSlice, ReadError>,
         effects: &mut Effects,
     ) {
-        let Some(copy) = self.tail_copy.as_mut().filter(|it| it.read_id() == id) else {
+        let Some(backup) = self.tail_backup.as_mut().filter(|it| it.read_id() == id) else {
             return;
         };
-        let Some(slice) = result.ok().filter(|slice| slice.next_offset > copy.next) else {
-            return self.end_copy(log, Some(StorageFault::new(FaultKind::Io)), effects);
+        let Some(slice) = result.ok().filter(|slice| slice.next_offset > backup.next) else {
+            return self.end_backup(log, Some(StorageFault::new(FaultKind::Io)), effects);
         };
         let mut body = Vec::with_capacity(slice.size);
         for part in &slice.parts {
@@ -230,41 +236,41 @@ impl Partition {
                 Part::File(_) => unreachable!("unsettled records are read as bytes"),
             }
         }
-        let (file, at) = (copy.file.expect("the file is open"), copy.position);
-        copy.next = slice.next_offset;
-        copy.position += body.len() as u64;
+        let (file, at) = (backup.file.expect("the file is open"), backup.position);
+        backup.next = slice.next_offset;
+        backup.position += body.len() as u64;
         let data = WriteData {
             leaves_reserve: true,
             ..WriteData::from_body(Bytes::from(body))
         };
-        copy.submit(log, Step::Write, FileOp::Write { file, at, data });
+        backup.submit(log, Step::Write, FileOp::Write { file, at, data });
     }
 
     /// Truncates after a durable backup. After a fault the log stays whole, and the next fetch finds the divergence again.
-    fn end_copy(
+    fn end_backup(
         &mut self,
         log: &mut LogContext<'_>,
         fault: Option<StorageFault>,
         effects: &mut Effects,
     ) {
-        let copy = self.take_copy(log).expect("a backup is in progress");
+        let backup = self.take_backup(log).expect("a backup is in progress");
         effects.events.push(Event::TruncatedTailSetAside {
             partition: self.name.clone(),
-            file: copy.path,
-            from: copy.from,
+            file: backup.path,
+            from: backup.from,
             end: self.log.end(),
             fault,
         });
         if fault.is_none() {
             self.guard.on_tail_saved();
-            return self.start_cut(log, copy.cut, effects);
+            return self.prepare_truncation(log, backup.truncation, effects);
         }
         self.set_stage(Stage::Fetching);
         self.pause_following(log);
     }
 }
 
-impl TailCopy {
+impl TailBackup {
     fn submit(&mut self, log: &mut LogContext<'_>, step: Step, op: FileOp) {
         self.step = step;
         self.op = log.storage.submit(self.op.owner, op);

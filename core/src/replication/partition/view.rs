@@ -1,6 +1,6 @@
 //! Read-only accessors of a partition, including the offsets to checkpoint.
 
-use super::{FlushRule, FlushState, Partition, PartitionState, Role};
+use super::{FlushPolicy, FlushState, Partition, PartitionState, Role};
 use crate::{
     controller::LogReport,
     ids::{Epoch, NodeId, Offset, TopicPartition, Uuid},
@@ -96,13 +96,13 @@ impl Partition {
     }
 
     /// Returns the end of the records that this replica may acknowledge under its flush policy.
-    pub(super) fn counted(&self, planted: PlantedSet) -> Offset {
+    pub(super) fn stored_end(&self, planted: PlantedSet) -> Offset {
         match self.settings.rule {
-            FlushRule::Durable if !planted.has(Planted::B33) && !self.flush.skips_fsync() => {
+            FlushPolicy::Durable if !planted.has(Planted::B33) && !self.flush.skips_fsync() => {
                 self.log.flushed_end()
             }
-            FlushRule::Replicated if self.awaits_flush() => self.log.flushed_end(),
-            FlushRule::Durable | FlushRule::Replicated => self.log.written_end(),
+            FlushPolicy::Replicated if self.awaits_flush() => self.log.flushed_end(),
+            FlushPolicy::Durable | FlushPolicy::Replicated => self.log.written_end(),
         }
     }
 
@@ -116,7 +116,7 @@ impl Partition {
     }
 
     pub(crate) fn is_durable(&self) -> bool {
-        self.settings.rule == FlushRule::Durable
+        self.settings.rule == FlushPolicy::Durable
     }
 
     /// Returns whether this replica has fsynced every record that it ever acknowledged and that is still in the partition.
@@ -159,13 +159,13 @@ impl Partition {
     /// Returns the recovery point to checkpoint, capped at a pending truncation.
     #[must_use]
     pub fn recovery_point(&self) -> Offset {
-        self.up_to_cut(self.checkpoints.flushed_entry(self.log.recovery_point()))
+        self.cap_at_truncation(self.checkpoints.flushed_entry(self.log.recovery_point()))
     }
 
     /// Returns the flushed offset to checkpoint, capped at a pending truncation.
     #[must_use]
     pub fn synced_mark(&self) -> Offset {
-        self.up_to_cut(self.checkpoints.flushed_entry(self.log.synced_mark()))
+        self.cap_at_truncation(self.checkpoints.flushed_entry(self.log.synced_mark()))
     }
 
     /// Returns the high watermark to checkpoint. After a full truncation it stays at the old value until the new log start is
@@ -186,13 +186,13 @@ impl Partition {
     }
 
     /// Caps an offset at the pending truncation, if there is one.
-    pub(in crate::replication) fn up_to_cut(&self, offset: Offset) -> Offset {
+    pub(in crate::replication) fn cap_at_truncation(&self, offset: Offset) -> Offset {
         match &self.role {
             Role::Following(following) => {
-                let kept = following
+                let intact_end = following
                     .pending_truncation()
-                    .map(|cut| cut.kept(&self.log));
-                kept.map_or(offset, |kept| offset.min(kept))
+                    .map(|truncation| truncation.intact_end(&self.log));
+                intact_end.map_or(offset, |intact_end| offset.min(intact_end))
             }
             Role::Idle | Role::Leading(..) => offset,
         }

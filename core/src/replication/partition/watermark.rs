@@ -1,6 +1,6 @@
 //! Advances this replica's high watermark, and lowers its checkpoint when the log has shrunk.
 
-use super::{Partition, PartitionDuty};
+use super::{Partition, PartitionAction};
 use crate::{event::Event, ids::Offset, log::LogContext, replication::Effects};
 
 impl Partition {
@@ -32,7 +32,7 @@ impl Partition {
         // The high watermark also rises with the log start.
         self.checkpoints.raise_high_watermark(self.high_watermark);
         if self.checkpoints.check_log_end(self.log.end()) {
-            effects.duties.push(PartitionDuty::KeepHighWatermark);
+            effects.actions.push(PartitionAction::KeepHighWatermark);
         }
     }
 

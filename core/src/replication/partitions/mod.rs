@@ -8,8 +8,8 @@ use std::{
 };
 
 use super::{
-    AckToken, Acks, AppendRefusal, Effects, FetchRefusal, FollowerFetch, KnownBroker, KnownBrokers,
-    NewPartition, Outcome, Partition, PartitionDuty, ReplicationConfig, SlotId,
+    AckToken, Acks, AppendRejection, Effects, FetchRejection, FollowerFetch, KnownBroker,
+    KnownBrokers, NewPartition, Outcome, Partition, PartitionAction, ReplicationConfig, SlotId,
     partition::{
         group_commit::{Durable, GroupCommit},
         tail_caches::TailCaches,
@@ -56,7 +56,7 @@ pub struct Partitions {
     armed: BTreeMap<SlotId, Instant>,
     outcomes: VecDeque<Outcome>,
     synced: BTreeSet<SlotId>,
-    duties: VecDeque<(SlotId, PartitionDuty)>,
+    actions: VecDeque<(SlotId, PartitionAction)>,
     brokers: KnownBrokers,
     config: ReplicationConfig,
     tail_caches: TailCaches,
@@ -76,7 +76,7 @@ impl Partitions {
             armed: BTreeMap::new(),
             outcomes: VecDeque::new(),
             synced: BTreeSet::new(),
-            duties: VecDeque::new(),
+            actions: VecDeque::new(),
             brokers: KnownBrokers::default(),
             config: ReplicationConfig::default(),
             tail_caches: TailCaches::new(MemoryBudget::DEFAULT.tail_caches()),
@@ -123,7 +123,7 @@ impl Partitions {
         );
         partition.configure(self.config);
         if partition.must_open() {
-            self.duties.push_back((slot, PartitionDuty::Open));
+            self.actions.push_back((slot, PartitionAction::Open));
         }
         self.slots.push(Some(Box::new(partition)));
         Some(slot)
@@ -171,11 +171,11 @@ impl Partitions {
         batch: Batch,
         acks: Acks,
         token: AckToken,
-    ) -> Result<(), AppendRefusal> {
+    ) -> Result<(), AppendRejection> {
         self.with(context, slot, |partition, log, effects| {
             partition.append(log, batch, acks, token, effects)
         })
-        .unwrap_or(Err(AppendRefusal::NotLeader))
+        .unwrap_or(Err(AppendRejection::NotLeader))
     }
 
     /// Reads from a partition; `None` if it is gone.
@@ -209,7 +209,7 @@ impl Partitions {
         context: &mut Context<'_>,
         slot: SlotId,
         fetch: &FollowerFetch,
-    ) -> Option<Result<(), FetchRefusal>> {
+    ) -> Option<Result<(), FetchRejection>> {
         let brokers = std::mem::take(&mut self.brokers);
         let noted = self.with(context, slot, |partition, log, effects| {
             partition.note_fetch(log, fetch, &brokers, effects)
@@ -243,8 +243,8 @@ impl Partitions {
     }
 
     /// Takes the oldest action that a partition has requested.
-    pub fn poll_duty(&mut self) -> Option<(SlotId, PartitionDuty)> {
-        self.duties.pop_front()
+    pub fn poll_duty(&mut self) -> Option<(SlotId, PartitionAction)> {
+        self.actions.pop_front()
     }
 
     /// Runs a step of one partition and collects its effects.
@@ -276,13 +276,13 @@ impl Partitions {
                 .on_unlinked(slot, partition.name().clone());
             self.outcomes.extend(free.map(Outcome::Unlinked));
         }
-        if let Some(folder) = effects.foreign.take() {
-            let entry = self.topics.get_mut(&folder.name.topic);
-            let at = usize::try_from(folder.name.partition).ok();
+        if let Some(directory) = effects.foreign.take() {
+            let entry = self.topics.get_mut(&directory.name.topic);
+            let at = usize::try_from(directory.name.partition).ok();
             if let Some(listed) = entry.and_then(|entry| entry.slots.get_mut(at?)) {
                 *listed = None;
             }
-            self.outcomes.push_back(Outcome::Foreign(slot, folder));
+            self.outcomes.push_back(Outcome::Foreign(slot, directory));
         }
         if effects.gone {
             self.slots[index] = None;
@@ -310,8 +310,8 @@ impl Partitions {
         for (id, found) in effects.lookups {
             outcomes.push_back(Outcome::Lookup(id, found));
         }
-        for duty in effects.duties {
-            self.duties.push_back((slot, duty));
+        for action in effects.actions {
+            self.actions.push_back((slot, action));
         }
         if effects.opened {
             outcomes.push_back(Outcome::Opened(slot));

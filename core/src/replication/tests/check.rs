@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::{
     ids::{Epoch, NodeId, Offset},
-    replication::{Acknowledged, Acks, FlushRule},
+    replication::{Acknowledged, Acks, FlushPolicy},
 };
 
 use super::{
@@ -20,7 +20,7 @@ struct Ack {
 }
 
 pub(super) struct Checks {
-    rule: FlushRule,
+    flush_policy: FlushPolicy,
     is_touched: bool,
     /// Every batch that a leader's high watermark has passed.
     committed: BTreeMap<Offset, Stored>,
@@ -35,9 +35,9 @@ pub(super) struct Checks {
 type Logs = BTreeMap<NodeId, Vec<Stored>>;
 
 impl Checks {
-    pub(super) const fn new(rule: FlushRule) -> Self {
+    pub(super) const fn new(flush_policy: FlushPolicy) -> Self {
         Self {
-            rule,
+            flush_policy,
             is_touched: true,
             committed: BTreeMap::new(),
             deleted: 0,
@@ -85,7 +85,7 @@ impl Checks {
                 let open = node.broker.as_ref().map(node::Broker::partition);
                 let open = open.filter(|partition| partition.log().is_open());
                 let start = open.map_or(0, |partition| partition.log().start());
-                let start = start.max(node.marks.log_start);
+                let start = start.max(node.checkpoints.log_start);
                 (*id, node::content(&node.disk, start))
             })
             .collect();
@@ -154,7 +154,7 @@ impl Checks {
         let electable = controller.partition.isr.iter().chain(&controller.elr);
         let checks = &cluster.checks;
         for id in electable {
-            let start = cluster.nodes[id].marks.log_start.max(checks.deleted);
+            let start = cluster.nodes[id].checkpoints.log_start.max(checks.deleted);
             for (base, committed) in checks.committed.range(start..) {
                 let log = &logs[id];
                 let at = log.binary_search_by_key(base, |stored| stored.base);
@@ -209,7 +209,7 @@ impl Checks {
             let shown = partition.high_watermark();
             // Deleted records are not exposed and may be missing.
             let gone = partition.log().start().max(cluster.checks.deleted);
-            if cluster.checks.rule == FlushRule::Durable && shown > flushed.max(gone) {
+            if cluster.checks.flush_policy == FlushPolicy::Durable && shown > flushed.max(gone) {
                 return Err(format!(
                     "CommitDurable: {id} shows {shown} and has flushed {flushed}"
                 ));
@@ -244,9 +244,9 @@ impl Checks {
                 let is_same = progress.broker_epoch() == Some(other.epoch)
                     && partition.assignment().epoch == leadership.epoch()
                     && partition.log().is_open();
-                let held = match cluster.checks.rule {
-                    FlushRule::Durable => partition.log().flushed_end(),
-                    FlushRule::Replicated => partition.log().written_end(),
+                let held = match cluster.checks.flush_policy {
+                    FlushPolicy::Durable => partition.log().flushed_end(),
+                    FlushPolicy::Replicated => partition.log().written_end(),
                 };
                 // A log that starts inside a batch restarts with the whole batch. Its end goes back, but only over deleted
                 // records.

@@ -8,8 +8,8 @@ use crate::{
     planted::PlantedSet,
     protocol::ErrorCode,
     replication::{
-        Acks, AlterPartitionAsk, FetchAnswer, FetchAsk, FlushRule, OffsetAsk, PartitionAltered,
-        PartitionState,
+        Acks, AlterPartitionCall, FlushPolicy, LeaderOffsetRequest, PartitionAltered,
+        PartitionState, ReplicaFetchRequest, ReplicaFetchResponse,
     },
     time::Instant,
 };
@@ -17,7 +17,7 @@ use crate::{
 use super::{
     check::Checks,
     model::Controller,
-    node::{self, Birth, Broker, Marks, Out, Peer},
+    node::{self, Broker, Checkpoints, Out, Peer, Startup},
 };
 
 pub(super) const REPLICAS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
@@ -30,15 +30,15 @@ const TIMEOUT_MS: u64 = 900;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Setup {
     pub(super) seed: u64,
-    pub(super) rule: FlushRule,
+    pub(super) flush_policy: FlushPolicy,
     pub(super) planted: PlantedSet,
     /// Leadership moves all the time, and little else happens.
-    pub(super) is_restless: bool,
+    pub(super) moves_leaders: bool,
 }
 
 pub(super) struct Node {
     pub(super) disk: Disk,
-    pub(super) marks: Marks,
+    pub(super) checkpoints: Checkpoints,
     pub(super) broker: Option<Broker>,
     incarnation: u64,
     wake: Option<Instant>,
@@ -46,11 +46,11 @@ pub(super) struct Node {
 
 #[derive(Clone, Debug)]
 enum Message {
-    Fetch(Peer, FetchAsk),
-    Fetched(NodeId, u64, FetchAnswer),
-    Offset(Peer, OffsetAsk),
+    Fetch(Peer, ReplicaFetchRequest),
+    Fetched(NodeId, u64, ReplicaFetchResponse),
+    Offset(Peer, LeaderOffsetRequest),
     LeaderOffset(NodeId, u64, Result<Offset, ErrorCode>),
-    Alter(Peer, AlterPartitionAsk),
+    Alter(Peer, AlterPartitionCall),
     Altered(u64, Result<Vec<PartitionAltered>, ErrorCode>),
 }
 
@@ -64,9 +64,9 @@ enum Event {
     Metadata(NodeId, u64),
     FetchTimeout(NodeId, u64, NodeId, u64),
     AlterTimeout(NodeId, u64, u64),
-    Cut(NodeId, u64),
+    Truncate(NodeId, u64),
     Started(NodeId, u64),
-    WatermarkKept(NodeId, u64),
+    WatermarkWritten(NodeId, u64),
     Boot(NodeId),
     Tick,
     Produce,
@@ -84,7 +84,7 @@ pub(super) struct Cluster {
     draw: Draw,
     events: BTreeMap<(u64, u64), Event>,
     sequence: u64,
-    cuts: BTreeSet<(NodeId, NodeId)>,
+    blocked_links: BTreeSet<(NodeId, NodeId)>,
     request: u64,
 }
 
@@ -93,7 +93,7 @@ impl Cluster {
         let nodes = REPLICAS.into_iter().map(|id| {
             let node = Node {
                 disk: Disk::new(),
-                marks: Marks::default(),
+                checkpoints: Checkpoints::default(),
                 broker: None,
                 incarnation: 0,
                 wake: None,
@@ -105,13 +105,13 @@ impl Cluster {
             now: 1,
             nodes: nodes.collect(),
             controller: Controller::new(&REPLICAS, MIN_ISR),
-            checks: Checks::new(setup.rule),
+            checks: Checks::new(setup.flush_policy),
             acknowledged: 0,
             counts: BTreeMap::new(),
             draw: Draw((setup.seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ 0x5bd1) | 1),
             events: BTreeMap::new(),
             sequence: 0,
-            cuts: BTreeSet::new(),
+            blocked_links: BTreeSet::new(),
             request: 0,
         };
         for id in REPLICAS {
@@ -161,7 +161,7 @@ impl Cluster {
         lines.join("\n")
     }
 
-    const fn is_troubled(&self) -> bool {
+    const fn has_faults(&self) -> bool {
         self.now < FAULTS_MS
     }
 
@@ -179,7 +179,7 @@ impl Cluster {
     }
 
     fn heal(&mut self) {
-        self.cuts.clear();
+        self.blocked_links.clear();
         for id in REPLICAS {
             if self.nodes[&id].broker.is_none() {
                 self.at(50, Event::Boot(id));
@@ -195,17 +195,17 @@ impl Cluster {
         let node = self.nodes.get_mut(&id).unwrap();
         node.incarnation += 1;
         node.wake = None;
-        let birth = Birth {
+        let startup = Startup {
             id,
             incarnation: node.incarnation,
             epoch,
             applied,
-            rule: self.setup.rule,
+            flush_policy: self.setup.flush_policy,
             planted: self.setup.planted,
-            marks: node.marks,
+            checkpoints: node.checkpoints,
         };
-        let mut broker = Broker::new(&birth, &self.controller.log, self.controller.replicas());
-        broker.open(self.now, &node.disk, node.marks.high_watermark);
+        let mut broker = Broker::new(&startup, &self.controller.log, self.controller.replicas());
+        broker.open(self.now, &node.disk, node.checkpoints.high_watermark);
         let incarnation = node.incarnation;
         node.broker = Some(broker);
         self.settle(id);
@@ -245,9 +245,9 @@ impl Cluster {
         if partition.state() == PartitionState::Open && partition.log().is_open() {
             // The log start is checkpointed before a deletion, but after a full truncation.
             if !broker.keeps_start {
-                node.marks.log_start = partition.log_start_mark();
+                node.checkpoints.log_start = partition.log_start_mark();
             }
-            node.marks.synced = partition.synced_mark();
+            node.checkpoints.synced = partition.synced_mark();
         }
         if let Some(deadline) = deadline
             && node
@@ -266,38 +266,41 @@ impl Cluster {
     fn emit(&mut self, peer: Peer, out: Out) {
         let (id, incarnation) = (peer.node, peer.incarnation);
         match out {
-            Out::Fetch(leader, ask) => {
-                let timeout = Event::FetchTimeout(id, incarnation, leader, ask.number);
+            Out::Fetch(leader, request) => {
+                let timeout = Event::FetchTimeout(id, incarnation, leader, request.number);
                 self.at(TIMEOUT_MS, timeout);
-                self.send(id, leader, None, Message::Fetch(peer, ask));
+                self.send(id, leader, None, Message::Fetch(peer, request));
             }
-            Out::Offset(leader, ask) => {
+            Out::Offset(leader, request) => {
                 let lost = Err(ErrorCode::RequestTimedOut);
-                let timeout = Box::new(Message::LeaderOffset(leader, ask.number, lost));
+                let timeout = Box::new(Message::LeaderOffset(leader, request.number, lost));
                 self.at(TIMEOUT_MS, Event::Deliver(id, Some(incarnation), timeout));
-                self.send(id, leader, None, Message::Offset(peer, ask));
+                self.send(id, leader, None, Message::Offset(peer, request));
             }
-            Out::Fetched(to, number, answer) => {
-                let message = Message::Fetched(id, number, answer);
+            Out::Fetched(to, number, response) => {
+                let message = Message::Fetched(id, number, response);
                 self.send(id, to.node, Some(to.incarnation), message);
             }
-            Out::Alter(ask) => {
+            Out::Alter(request) => {
                 self.count("alter");
-                self.at(TIMEOUT_MS, Event::AlterTimeout(id, incarnation, ask.number));
+                self.at(
+                    TIMEOUT_MS,
+                    Event::AlterTimeout(id, incarnation, request.number),
+                );
                 let delay = self.delay();
                 if !self.is_lost() {
                     self.at(
                         delay,
-                        Event::ToController(Box::new(Message::Alter(peer, ask))),
+                        Event::ToController(Box::new(Message::Alter(peer, request))),
                     );
                 }
             }
             Out::Lower => {
                 self.count("cut");
-                self.at(3, Event::Cut(id, incarnation));
+                self.at(3, Event::Truncate(id, incarnation));
             }
             Out::KeepStart => self.at(4, Event::Started(id, incarnation)),
-            Out::KeepWatermark => self.at(4, Event::WatermarkKept(id, incarnation)),
+            Out::KeepWatermark => self.at(4, Event::WatermarkWritten(id, incarnation)),
             Out::Acknowledged(token, result) => {
                 if result.is_ok() {
                     self.acknowledged += 1;
@@ -313,26 +316,26 @@ impl Cluster {
     }
 
     fn is_lost(&mut self) -> bool {
-        self.is_troubled() && self.chance(4)
+        self.has_faults() && self.chance(4)
     }
 
     fn delay(&mut self) -> u64 {
-        if self.is_troubled() && self.chance(3) {
+        if self.has_faults() && self.chance(3) {
             return 50 + self.draw.below(1_500);
         }
         1 + self.draw.below(8)
     }
 
     fn send(&mut self, from: NodeId, to: NodeId, incarnation: Option<u64>, message: Message) {
-        if self.cuts.contains(&(from, to)) || self.is_lost() {
+        if self.blocked_links.contains(&(from, to)) || self.is_lost() {
             return;
         }
-        let copies = if self.is_troubled() && self.chance(4) {
+        let deliveries = if self.has_faults() && self.chance(4) {
             2
         } else {
             1
         };
-        for _ in 0..copies {
+        for _ in 0..deliveries {
             let delay = self.delay();
             self.at(
                 delay,
@@ -345,10 +348,12 @@ impl Cluster {
         match event {
             Event::Deliver(to, incarnation, message) => self.deliver(to, incarnation, *message),
             Event::ToController(message) => {
-                if let Message::Alter(peer, ask) = *message {
+                if let Message::Alter(peer, request) = *message {
                     self.checks.touch();
-                    let answer = self.controller.alter(peer.node, peer.broker_epoch, &ask);
-                    let message = Message::Altered(ask.number, answer);
+                    let response = self
+                        .controller
+                        .alter(peer.node, peer.broker_epoch, &request);
+                    let message = Message::Altered(request.number, response);
                     let delay = self.delay();
                     if !self.is_lost() {
                         let to = Some(peer.incarnation);
@@ -382,21 +387,21 @@ impl Cluster {
                     broker.on_alter_failed(now, disk, number);
                 });
             }
-            Event::Cut(id, incarnation) => {
+            Event::Truncate(id, incarnation) => {
                 let node = self.nodes.get_mut(&id).unwrap();
                 if let Some(broker) = &node.broker
                     && broker.incarnation == incarnation
                 {
                     let point = broker.partition().recovery_point();
-                    node.marks.recovery_point = node.marks.recovery_point.min(point);
-                    node.marks.synced = broker.partition().synced_mark();
+                    node.checkpoints.recovery_point = node.checkpoints.recovery_point.min(point);
+                    node.checkpoints.synced = broker.partition().synced_mark();
                 }
                 self.with(id, Some(incarnation), |broker, disk, now| {
-                    broker.cut(now, disk)
+                    broker.truncate(now, disk)
                 });
             }
             Event::Started(id, incarnation) => self.keep_start(id, incarnation),
-            Event::WatermarkKept(id, incarnation) => self.keep_watermark(id, incarnation),
+            Event::WatermarkWritten(id, incarnation) => self.keep_watermark(id, incarnation),
             Event::Boot(id) => self.boot(id),
             Event::Tick => self.tick(),
             Event::Produce => self.produce(),
@@ -409,7 +414,7 @@ impl Cluster {
         if let Some(broker) = &node.broker
             && broker.incarnation == incarnation
         {
-            node.marks.log_start = broker.partition().log_start_mark();
+            node.checkpoints.log_start = broker.partition().log_start_mark();
         }
         self.with(id, Some(incarnation), |broker, disk, now| {
             broker.start_is_durable(now, disk);
@@ -421,7 +426,7 @@ impl Cluster {
         if let Some(broker) = &node.broker
             && broker.incarnation == incarnation
         {
-            node.marks.high_watermark = broker.partition().high_watermark_mark();
+            node.checkpoints.high_watermark = broker.partition().high_watermark_mark();
         }
         self.with(id, Some(incarnation), |broker, disk, now| {
             broker.high_watermark_is_durable(now, disk);
@@ -429,26 +434,26 @@ impl Cluster {
     }
 
     fn deliver(&mut self, to: NodeId, incarnation: Option<u64>, message: Message) {
-        if let Message::Offset(peer, ask) = &message {
+        if let Message::Offset(peer, request) = &message {
             let Some(broker) = &self.nodes[&to].broker else {
                 return;
             };
-            let answer = broker.on_offset(ask);
-            let reply = Message::LeaderOffset(to, ask.number, answer);
+            let response = broker.on_offset(request);
+            let reply = Message::LeaderOffset(to, request.number, response);
             let delay = self.delay();
             let to = Some(peer.incarnation);
             return self.at(delay, Event::Deliver(peer.node, to, Box::new(reply)));
         }
         self.with(to, incarnation, |broker, disk, now| match message {
-            Message::Fetch(peer, ask) => broker.on_fetch(now, disk, peer, &ask),
-            Message::Fetched(leader, number, answer) => {
-                broker.on_fetched(now, disk, leader, number, answer);
+            Message::Fetch(peer, request) => broker.on_fetch(now, disk, peer, &request),
+            Message::Fetched(leader, number, response) => {
+                broker.on_fetched(now, disk, leader, number, response);
             }
-            Message::LeaderOffset(leader, number, answer) => {
-                broker.on_leader_offset(now, disk, leader, number, answer);
+            Message::LeaderOffset(leader, number, response) => {
+                broker.on_leader_offset(now, disk, leader, number, response);
             }
-            Message::Altered(number, answer) => {
-                broker.on_altered(now, disk, number, answer.as_deref().map_err(|code| *code));
+            Message::Altered(number, response) => {
+                broker.on_altered(now, disk, number, response.as_deref().map_err(|code| *code));
             }
             Message::Alter(..) | Message::Offset(..) => {}
         });
@@ -469,7 +474,7 @@ impl Cluster {
             broker.apply(now, &node.disk, &record);
             self.settle(id);
         }
-        let delay = if self.is_troubled() && self.chance(4) {
+        let delay = if self.has_faults() && self.chance(4) {
             100 + self.draw.below(600)
         } else {
             2 + self.draw.below(15)
@@ -480,19 +485,19 @@ impl Cluster {
     /// Heartbeats, sessions, checkpoints.
     fn tick(&mut self) {
         for id in REPLICAS {
-            let is_cut = self.cuts.contains(&(id, NodeId(0)));
+            let is_partitioned = self.blocked_links.contains(&(id, NodeId(0)));
             let checkpoints = self.chance(30);
             let node = self.nodes.get_mut(&id).unwrap();
             let Some(broker) = &node.broker else { continue };
-            if !is_cut {
+            if !is_partitioned {
                 self.controller
                     .heartbeat(id, broker.epoch, broker.applied, self.now);
             }
             let partition = broker.partition();
             if checkpoints && partition.state() == PartitionState::Open && partition.log().is_open()
             {
-                node.marks.recovery_point = partition.recovery_point();
-                node.marks.high_watermark = partition.high_watermark_mark();
+                node.checkpoints.recovery_point = partition.recovery_point();
+                node.checkpoints.high_watermark = partition.high_watermark_mark();
             }
         }
         self.controller.check_sessions(self.now);
@@ -515,16 +520,16 @@ impl Cluster {
             self.with(id, None, |broker, disk, now| {
                 broker.produce(now, disk, acks, request);
             });
-            let delay = 2 + self.draw.below(if self.is_troubled() { 40 } else { 150 });
+            let delay = 2 + self.draw.below(if self.has_faults() { 40 } else { 150 });
             self.at(delay, Event::Produce);
         }
     }
 
     fn fault(&mut self) {
-        if !self.is_troubled() {
+        if !self.has_faults() {
             return;
         }
-        if self.setup.is_restless && self.chance(90) {
+        if self.setup.moves_leaders && self.chance(90) {
             let choice = self.draw.below(8);
             self.controller.transfer(choice);
             let delay = 10 + self.draw.below(120);
@@ -544,18 +549,18 @@ impl Cluster {
                 self.count("transfer");
             }
             4 | 5 => {
-                self.cuts.insert((id, other));
+                self.blocked_links.insert((id, other));
                 if self.chance(50) {
-                    self.cuts.insert((other, id));
+                    self.blocked_links.insert((other, id));
                 }
                 self.count("partition");
             }
             6 => {
-                self.cuts.insert((id, NodeId(0)));
+                self.blocked_links.insert((id, NodeId(0)));
                 self.count("control cut");
             }
             7 => self.delete_records(id),
-            _ => self.cuts.clear(),
+            _ => self.blocked_links.clear(),
         }
         let delay = 60 + self.draw.below(700);
         self.at(delay, Event::Fault);
@@ -580,7 +585,7 @@ impl Cluster {
     }
 
     fn crash(&mut self, id: NodeId) {
-        let loses_power = self.setup.rule == FlushRule::Durable && self.chance(60);
+        let loses_power = self.setup.flush_policy == FlushPolicy::Durable && self.chance(60);
         let seed = self.draw.next();
         let keep = match (loses_power, self.chance(50)) {
             (false, _) => Keep::All,

@@ -3,7 +3,7 @@
 use crate::{
     ids::{ConnectionId, Offset},
     replication::{
-        FetchContext, FetchSessions, ReadPartition, SessionAnswer, SessionError, SessionRequest,
+        FetchContext, FetchSessions, ReadPartition, SessionError, SessionRequest, SessionResponse,
     },
     time::Instant,
 };
@@ -37,7 +37,7 @@ const fn read(high_watermark: Offset, has_records: bool) -> ReadPartition {
 }
 
 /// Opens a session over these partitions, all read without records.
-fn open(sessions: &mut Sessions, now: Instant, id: i32, keys: &[u32]) -> SessionAnswer {
+fn open(sessions: &mut Sessions, now: Instant, id: i32, keys: &[u32]) -> SessionResponse {
     let wanted: Vec<_> = keys.iter().map(|key| (*key, 0)).collect();
     let context = sessions.begin(now, request(0, 0, &wanted)).unwrap();
     let read: Vec<_> = keys.iter().map(|key| (*key, read(5, false))).collect();
@@ -57,31 +57,31 @@ fn session_at_rest_looks_at_nothing_until_something_changes() {
     sessions.changed(&2);
     assert_eq!(sessions.watchers(&2).collect::<Vec<_>>(), [77]);
     assert_eq!(sessions.due(&context), [(2, 0)]);
-    let answer = sessions.finish(at(1), context, &[(2, read(5, false))], || 0);
-    assert_eq!(answer.included, [false], "the partition is unchanged");
+    let response = sessions.finish(at(1), context, &[(2, read(5, false))], || 0);
+    assert_eq!(response.included, [false], "the partition is unchanged");
     let context = goes_on(&mut sessions, 77, 2);
     sessions.changed(&2);
-    let answer = sessions.finish(at(1), context, &[(2, read(6, false))], || 0);
-    assert_eq!(answer.included, [true], "the high watermark moved");
+    let response = sessions.finish(at(1), context, &[(2, read(6, false))], || 0);
+    assert_eq!(response.included, [true], "the high watermark moved");
 }
 
 #[test]
-fn follower_that_goes_on_from_another_offset_is_told_the_same_positions_anew() {
-    for (is_follower, is_told) in [(true, true), (false, false)] {
+fn offsets_are_resent_when_a_follower_changes_its_fetch_offset() {
+    for (is_follower, is_included) in [(true, true), (false, false)] {
         let mut sessions = Sessions::default();
-        let ask = |id, epoch, offset| SessionRequest {
+        let call = |id, epoch, offset| SessionRequest {
             is_follower,
             ..request(id, epoch, &[(1, offset)])
         };
-        let context = sessions.begin(at(0), ask(0, 0, 120)).unwrap();
+        let context = sessions.begin(at(0), call(0, 0, 120)).unwrap();
         let diverging = ReadPartition {
             is_telling: true,
             ..read(100, false)
         };
         sessions.finish(at(0), context, &[(1, diverging)], || 77);
-        let context = sessions.begin(at(1), ask(77, 1, 100)).unwrap();
-        let answer = sessions.finish(at(1), context, &[(1, read(100, false))], || 0);
-        assert_eq!(answer.included, [is_told]);
+        let context = sessions.begin(at(1), call(77, 1, 100)).unwrap();
+        let response = sessions.finish(at(1), context, &[(1, read(100, false))], || 0);
+        assert_eq!(response.included, [is_included]);
     }
 }
 
@@ -99,7 +99,7 @@ fn partition_with_records_goes_to_the_end_of_the_line() {
 }
 
 #[test]
-fn error_is_told_again_with_every_answer() {
+fn error_is_repeated_in_every_response() {
     let mut sessions = Sessions::default();
     open(&mut sessions, at(0), 77, &[1]);
     for epoch in 1..4 {
@@ -112,21 +112,21 @@ fn error_is_told_again_with_every_answer() {
             has_more: false,
             is_telling: true,
         };
-        let answer = sessions.finish(at(1), context, &[(1, error)], || 0);
-        assert_eq!(answer.included, [true]);
+        let response = sessions.finish(at(1), context, &[(1, error)], || 0);
+        assert_eq!(response.included, [true]);
     }
 }
 
 #[test]
-fn stale_epochs_unknown_sessions_and_other_names_are_refused() {
+fn stale_epochs_unknown_sessions_and_mixed_topic_keys_are_rejected() {
     let mut sessions = Sessions::default();
     open(&mut sessions, at(0), 77, &[1]);
-    let mut refusal = |request| sessions.begin(at(1), request).unwrap_err();
-    assert_eq!(refusal(request(77, 2, &[])), SessionError::InvalidEpoch);
-    assert_eq!(refusal(request(78, 1, &[])), SessionError::NotFound);
+    let mut rejection = |request| sessions.begin(at(1), request).unwrap_err();
+    assert_eq!(rejection(request(77, 2, &[])), SessionError::InvalidEpoch);
+    assert_eq!(rejection(request(78, 1, &[])), SessionError::NotFound);
     let mut by_name = request(77, 1, &[]);
     by_name.by_topic_id = false;
-    assert_eq!(refusal(by_name), SessionError::TopicId);
+    assert_eq!(rejection(by_name), SessionError::TopicId);
     goes_on(&mut sessions, 77, 1);
     let again = sessions.begin(at(1), request(77, 1, &[])).unwrap_err();
     assert_eq!(again, SessionError::InvalidEpoch, "each epoch serves once");
@@ -167,8 +167,8 @@ fn full_cache_evicts_only_what_is_stale_or_worth_less() {
         ..request(0, 0, &[(1, 0)])
     };
     let context = sessions.begin(at(2_000), follower).unwrap();
-    let answer = sessions.finish(at(2_000), context, &[(1, read(5, false))], || 3);
-    assert_eq!(answer.session_id, 3, "a follower evicts a consumer");
+    let response = sessions.finish(at(2_000), context, &[(1, read(5, false))], || 3);
+    assert_eq!(response.session_id, 3, "a follower evicts a consumer");
     let stale = open(&mut sessions, at(200_000), 4, &[1]);
     assert_eq!(stale.session_id, 4, "nobody used the follower's for long");
     assert_eq!(sessions.len(), 1);
@@ -200,9 +200,9 @@ fn sessions_together_name_no_more_partitions_than_there_is_room_for() {
     assert_eq!(second.session_id, 0, "it is served without one");
     assert_eq!(open(&mut sessions, at(1_000), 3, &[1]).session_id, 3);
     let more = request(1, 1, &[(4, 0)]);
-    let refused = sessions.begin(at(2_000), more).unwrap_err();
+    let rejected = sessions.begin(at(2_000), more).unwrap_err();
     assert_eq!(
-        refused,
+        rejected,
         SessionError::NotFound,
         "the client must send a full fetch"
     );

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::{
     cluster::REPLICAS,
     model::{Controller, Record},
-    node::{Birth, Broker, FLUSHER, Marks, Out, Peer, assignment, settings},
+    node::{Broker, Checkpoints, FLUSHER, Out, Peer, Startup, assignment, settings},
 };
 use crate::{
     ids::{Epoch, NodeId},
@@ -13,8 +13,8 @@ use crate::{
     planted::PlantedSet,
     protocol::ErrorCode,
     replication::{
-        Acks, AlterPartitionAsk, EpochEnd, FetchAnswer, FetchedPartition, FlushRule, FollowerFetch,
-        PartitionAltered, PartitionState, Readiness,
+        Acks, AlterPartitionCall, EpochEnd, FetchedPartition, FlushPolicy, FollowerFetch,
+        PartitionAltered, PartitionState, Readiness, ReplicaFetchResponse,
     },
     storage::OpId,
     time::Instant,
@@ -24,33 +24,33 @@ use crate::{
 const LEADER: NodeId = NodeId(2);
 const FOLLOWER: NodeId = NodeId(1);
 
-struct Seat {
+struct TestNode {
     broker: Broker,
     disk: Disk,
     /// The group commits so far.
     commits: BTreeSet<OpId>,
 }
 
-impl Seat {
+impl TestNode {
     fn new(controller: &mut Controller, id: NodeId) -> Self {
-        Self::with_marks(controller, id, Marks::default())
+        Self::with_checkpoints(controller, id, Checkpoints::default())
     }
 
-    fn with_marks(controller: &mut Controller, id: NodeId, marks: Marks) -> Self {
+    fn with_checkpoints(controller: &mut Controller, id: NodeId, checkpoints: Checkpoints) -> Self {
         let (epoch, applied) = controller.register(id, 0);
         let read = controller.log.len();
         controller.heartbeat(id, epoch, read, 0);
-        let birth = Birth {
+        let startup = Startup {
             id,
             incarnation: 1,
             epoch,
             applied,
-            rule: FlushRule::Durable,
+            flush_policy: FlushPolicy::Durable,
             planted: PlantedSet::NONE,
-            marks,
+            checkpoints,
         };
         let disk = Disk::new();
-        let mut broker = Broker::new(&birth, &controller.log, controller.replicas());
+        let mut broker = Broker::new(&startup, &controller.log, controller.replicas());
         broker.open(0, &disk, 0);
         Self {
             broker,
@@ -78,7 +78,7 @@ impl Seat {
     }
 
     /// Assigns a leader for the next epoch.
-    fn hear_of(&mut self, controller: &Controller, leader: NodeId) {
+    fn assign_leader(&mut self, controller: &Controller, leader: NodeId) {
         let mut next = controller.partition.clone();
         next.epoch = Epoch(next.epoch.0 + 1);
         next.partition_epoch += 1;
@@ -87,9 +87,9 @@ impl Seat {
     }
 
     /// Takes the AlterPartition request sent since the last call.
-    fn asked(&mut self) -> Option<AlterPartitionAsk> {
+    fn alter_request(&mut self) -> Option<AlterPartitionCall> {
         self.work().into_iter().find_map(|out| match out {
-            Out::Alter(ask) => Some(ask),
+            Out::Alter(request) => Some(request),
             _ => None,
         })
     }
@@ -100,8 +100,8 @@ impl Seat {
     }
 }
 
-fn members(asked: &AlterPartitionAsk) -> Vec<NodeId> {
-    let isr = &asked.alterations[0].proposal.isr;
+fn members(alter_request: &AlterPartitionCall) -> Vec<NodeId> {
+    let isr = &alter_request.alterations[0].proposal.isr;
     isr.iter().map(|member| member.node).collect()
 }
 
@@ -109,8 +109,8 @@ fn members(asked: &AlterPartitionAsk) -> Vec<NodeId> {
 fn replica_that_a_reassignment_adds_reports_only_fsynced_records_under_any_policy() {
     for adding in [0, 1] {
         let mut controller = Controller::new(&REPLICAS[..2], 1);
-        let mut follower = Seat::new(&mut controller, FOLLOWER);
-        let mut leader = Seat::new(&mut controller, LEADER);
+        let mut follower = TestNode::new(&mut controller, FOLLOWER);
+        let mut leader = TestNode::new(&mut controller, LEADER);
         leader.learn(&controller);
         leader.work();
         assert!(leader.broker.produce(0, &leader.disk, Acks::Leader, 0));
@@ -120,7 +120,7 @@ fn replica_that_a_reassignment_adds_reports_only_fsynced_records_under_any_polic
         assigned.adding = adding;
         follower.broker.step(0, |partitions, context, slot| {
             partitions.with(context, slot, |partition, log, effects| {
-                partition.set_settings(settings(FlushRule::Replicated), effects);
+                partition.set_settings(settings(FlushPolicy::Replicated), effects);
                 partition.assign(log, assigned, effects);
             });
         });
@@ -129,7 +129,7 @@ fn replica_that_a_reassignment_adds_reports_only_fsynced_records_under_any_polic
             incarnation: 1,
             broker_epoch: follower.broker.epoch,
         };
-        let next_fetch = |follower: &mut Seat| {
+        let next_fetch = |follower: &mut TestNode| {
             let fetch = follower.work().into_iter().find_map(|out| match out {
                 Out::Fetch(LEADER, request) => Some(request),
                 _ => None,
@@ -156,10 +156,10 @@ fn replica_that_a_reassignment_adds_reports_only_fsynced_records_under_any_polic
         follower.broker.step(0, |partitions, context, slot| {
             partitions.with(context, slot, |partition, log, effects| {
                 partition.assign(log, assigned, effects);
-                partition.set_settings(settings(FlushRule::Durable), effects);
+                partition.set_settings(settings(FlushPolicy::Durable), effects);
             });
         });
-        let response = FetchAnswer {
+        let response = ReplicaFetchResponse {
             error: ErrorCode::InvalidFetchSessionEpoch,
             session_id: 0,
             partitions: Vec::new(),
@@ -174,8 +174,8 @@ fn replica_that_a_reassignment_adds_reports_only_fsynced_records_under_any_polic
 #[test]
 fn follower_syncs_once_for_all_that_one_fetch_brought() {
     let mut controller = Controller::new(&REPLICAS[..2], 1);
-    let mut follower = Seat::new(&mut controller, FOLLOWER);
-    let mut leader = Seat::new(&mut controller, LEADER);
+    let mut follower = TestNode::new(&mut controller, FOLLOWER);
+    let mut leader = TestNode::new(&mut controller, LEADER);
     leader.learn(&controller);
     leader.work();
     for request in 0..12 {
@@ -194,17 +194,17 @@ fn follower_syncs_once_for_all_that_one_fetch_brought() {
     follower.commits.clear();
     let end = leader.broker.partition().log().end();
     while follower.broker.partition().log().flushed_end() < end {
-        let ask = out.iter().find_map(|out| match out {
-            Out::Fetch(LEADER, ask) => Some(ask.clone()),
+        let call = out.iter().find_map(|out| match out {
+            Out::Fetch(LEADER, call) => Some(call.clone()),
             _ => None,
         });
-        let ask = ask.expect("a lagging follower fetches again");
-        leader.broker.on_fetch(0, &leader.disk, peer, &ask);
-        for answer in leader.work() {
-            if let Out::Fetched(_, number, answer) = answer {
+        let call = call.expect("a lagging follower fetches again");
+        leader.broker.on_fetch(0, &leader.disk, peer, &call);
+        for response in leader.work() {
+            if let Out::Fetched(_, number, response) = response {
                 fetches += 1;
                 let (broker, disk) = (&mut follower.broker, &follower.disk);
-                broker.on_fetched(0, disk, LEADER, number, answer);
+                broker.on_fetched(0, disk, LEADER, number, response);
             }
         }
         out = follower.work();
@@ -215,10 +215,10 @@ fn follower_syncs_once_for_all_that_one_fetch_brought() {
 }
 
 /// Makes the only broker, which leads and was sent one batch.
-fn leader_with_a_batch() -> (Controller, Seat) {
+fn leader_with_a_batch() -> (Controller, TestNode) {
     let mut controller = Controller::new(&REPLICAS[..2], 1);
-    let _ = Seat::new(&mut controller, FOLLOWER);
-    let mut leader = Seat::new(&mut controller, LEADER);
+    let _ = TestNode::new(&mut controller, FOLLOWER);
+    let mut leader = TestNode::new(&mut controller, LEADER);
     leader.learn(&controller);
     leader.work();
     let (broker, disk) = (&mut leader.broker, &leader.disk);
@@ -229,7 +229,7 @@ fn leader_with_a_batch() -> (Controller, Seat) {
 #[test]
 fn replica_leads_only_once_its_file_holds_what_it_was_sent() {
     let (controller, mut leader) = leader_with_a_batch();
-    leader.hear_of(&controller, LEADER);
+    leader.assign_leader(&controller, LEADER);
     let partition = leader.broker.partition();
     assert!(partition.leadership().is_none(), "the write may still fail");
     leader.work();
@@ -239,15 +239,15 @@ fn replica_leads_only_once_its_file_holds_what_it_was_sent() {
 }
 
 #[test]
-fn log_that_closes_before_it_is_cut_vouches_for_its_whole_end() {
+fn log_closed_before_its_truncation_checkpoints_its_end() {
     let (controller, mut leader) = leader_with_a_batch();
     leader.work();
-    leader.hear_of(&controller, FOLLOWER);
+    leader.assign_leader(&controller, FOLLOWER);
     let (now, planted) = (Instant::ORIGIN, PlantedSet::NONE);
     let Readiness::Fetch(sent) = leader.broker.partition().readiness(now, planted) else {
         panic!("a follower fetches");
     };
-    let answer = FetchedPartition {
+    let response = FetchedPartition {
         diverging: Some(EpochEnd {
             epoch: Epoch(0),
             end_offset: 0,
@@ -257,7 +257,7 @@ fn log_that_closes_before_it_is_cut_vouches_for_its_whole_end() {
     let broker = &mut leader.broker;
     broker.step(0, |partitions, context, slot| {
         partitions.with(context, slot, |partition, log, effects| {
-            partition.on_fetched(log, &sent, &answer, effects);
+            partition.on_fetched(log, &sent, &response, effects);
             assert_eq!(partition.recovery_point(), 0, "the truncation offset");
             partition.close(log, effects);
         });
@@ -273,44 +273,46 @@ fn log_that_closes_before_it_is_cut_vouches_for_its_whole_end() {
 fn leader_that_cannot_serve_its_log_hands_over_to_who_is_in_sync() {
     let mut controller = Controller::new(&REPLICAS[..2], 1);
     // The log is missing although it has a flushed offset.
-    let marks = Marks {
+    let checkpoints = Checkpoints {
         synced: 5,
-        ..Marks::default()
+        ..Checkpoints::default()
     };
-    let mut leader = Seat::with_marks(&mut controller, LEADER, marks);
+    let mut leader = TestNode::with_checkpoints(&mut controller, LEADER, checkpoints);
     leader.work();
     let state = leader.broker.partition().state();
     assert!(matches!(state, PartitionState::Offline(_)), "{state:?}");
     controller.partition.isr = vec![LEADER, FOLLOWER];
-    leader.hear_of(&controller, LEADER);
-    let asked = leader.asked().expect("AlterPartition is sent");
-    assert_eq!(members(&asked), [FOLLOWER]);
+    leader.assign_leader(&controller, LEADER);
+    let alter_request = leader.alter_request().expect("AlterPartition is sent");
+    assert_eq!(members(&alter_request), [FOLLOWER]);
     // The controller rejects the change because the other replica is fenced, and bumps the partition epoch.
-    let proposal = &asked.alterations[0].proposal;
-    let refusal = PartitionAltered {
-        partition: asked.alterations[0].partition,
+    let proposal = &alter_request.alterations[0].proposal;
+    let rejection = PartitionAltered {
+        partition: alter_request.alterations[0].partition,
         error: ErrorCode::IneligibleReplica,
         leader_epoch: proposal.id.leader_epoch,
         partition_epoch: proposal.partition_epoch + 1,
     };
     let (broker, disk) = (&mut leader.broker, &leader.disk);
-    broker.on_altered(1, disk, asked.number, Ok(&[refusal]));
-    let mut refused = controller.partition.clone();
-    refused.epoch = proposal.id.leader_epoch;
-    refused.partition_epoch = proposal.partition_epoch;
-    refused.leader = Some(LEADER);
+    broker.on_altered(1, disk, alter_request.number, Ok(&[rejection]));
+    let mut rejected = controller.partition.clone();
+    rejected.epoch = proposal.id.leader_epoch;
+    rejected.partition_epoch = proposal.partition_epoch;
+    rejected.leader = Some(LEADER);
     for _ in 0..3 {
-        refused.partition_epoch += 1;
+        rejected.partition_epoch += 1;
         leader
             .broker
-            .apply(1, &leader.disk, &Record::Partition(refused.clone()));
-        assert_eq!(leader.asked(), None, "the backoff has not ended");
+            .apply(1, &leader.disk, &Record::Partition(rejected.clone()));
+        assert_eq!(leader.alter_request(), None, "the backoff has not ended");
     }
     let again = leader.broker.deadline().expect("the request is retried");
     assert_eq!(again, Instant::ORIGIN.plus_millis(100));
     leader.broker.on_timeout(100, &leader.disk);
-    let asked = leader.asked().expect("somebody may be there by now");
-    assert_eq!(members(&asked), [FOLLOWER]);
+    let alter_request = leader
+        .alter_request()
+        .expect("somebody may be there by now");
+    assert_eq!(members(&alter_request), [FOLLOWER]);
     assert_eq!(leader.broker.deadline(), None, "awaits the response");
 }
 
@@ -321,7 +323,7 @@ fn deposed_leader_keeps_no_uncommitted_record_below_the_new_leaders_log_start() 
         let end_offset = old.broker.partition().log().end();
         assert!(old.broker.produce(0, &old.disk, Acks::Leader, 2));
         controller.partition.isr = vec![FOLLOWER];
-        old.hear_of(&controller, FOLLOWER);
+        old.assign_leader(&controller, FOLLOWER);
         old.work();
         let Readiness::Fetch(sent) = old
             .broker
@@ -366,7 +368,7 @@ fn follower_that_ends_at_the_leaders_log_start_drops_its_uncommitted_records() {
     let (mut controller, mut old) = leader_with_a_batch();
     let log_start = old.broker.partition().log().end();
     controller.partition.isr = vec![FOLLOWER];
-    old.hear_of(&controller, FOLLOWER);
+    old.assign_leader(&controller, FOLLOWER);
     old.work();
     let partition = old.broker.partition();
     assert!(partition.high_watermark() < log_start);
@@ -399,8 +401,8 @@ fn follower_that_ends_at_the_leaders_log_start_drops_its_uncommitted_records() {
 #[test]
 fn follower_with_records_below_the_leaders_log_start_does_not_join_the_isr() {
     let mut controller = Controller::new(&REPLICAS[..2], 1);
-    let follower = Seat::new(&mut controller, FOLLOWER);
-    let mut leader = Seat::new(&mut controller, LEADER);
+    let follower = TestNode::new(&mut controller, FOLLOWER);
+    let mut leader = TestNode::new(&mut controller, LEADER);
     leader.learn(&controller);
     leader.work();
     assert!(leader.broker.produce(0, &leader.disk, Acks::Leader, 1));
@@ -423,6 +425,6 @@ fn follower_with_records_below_the_leaders_log_start_does_not_join_the_isr() {
                 .unwrap();
         });
         leader.broker.turn(0, &leader.disk);
-        assert_eq!(leader.asked().is_some(), log_start == end);
+        assert_eq!(leader.alter_request().is_some(), log_start == end);
     }
 }

@@ -4,8 +4,8 @@ use crate::{
     ids::{Epoch, NodeId, Offset},
     planted::PlantedSet,
     replication::{
-        FlushRule, FollowerFetch, FollowerProgress, IsrAnswer, IsrMember, IsrProposal, KnownBroker,
-        KnownBrokers, LeaderAssignment, Leadership, leadership::LeaderView,
+        FlushPolicy, FollowerFetch, FollowerProgress, IsrMember, IsrProposal, IsrResponse,
+        KnownBroker, KnownBrokers, LeaderAssignment, Leadership, leadership::LeaderView,
     },
     time::Instant,
 };
@@ -40,7 +40,7 @@ fn assignment(replicas: &[i32], isr: &[i32], partition_epoch: i32) -> LeaderAssi
 
 fn leadership(replicas: &[i32], isr: &[i32]) -> Leadership {
     let assignment = assignment(replicas, isr, 5);
-    Leadership::new(&assignment, 10, FlushRule::Durable, at(0))
+    Leadership::new(&assignment, 10, FlushPolicy::Durable, at(0))
 }
 
 fn fetch(node: i32, fetch_offset: Offset) -> FollowerFetch {
@@ -81,7 +81,7 @@ fn high_watermark_of_a_lone_replica_is_its_counted_position() {
 }
 
 #[test]
-fn high_watermark_waits_for_an_isr_member_that_has_not_been_heard_of() {
+fn high_watermark_waits_for_an_isr_member_that_has_not_fetched() {
     let mut leader = leadership(&[1, 2], &[1, 2]);
     leader.count_local(12);
     assert_eq!(leader.high_watermark(&view(1, 0)), None);
@@ -109,7 +109,7 @@ fn high_watermark_does_not_move_below_the_effective_min_isr() {
 fn replicas_that_are_being_added_do_not_raise_the_effective_min_isr() {
     let mut assignment = assignment(&[1, 2], &[1], 5);
     assignment.adding = 1;
-    let leader = Leadership::new(&assignment, 10, FlushRule::Durable, at(0));
+    let leader = Leadership::new(&assignment, 10, FlushPolicy::Durable, at(0));
     assert!(leader.has_min_isr(2));
 }
 
@@ -177,11 +177,11 @@ fn lagging_member_is_proposed_for_removal_and_counts_until_that_is_committed() {
 }
 
 #[test]
-fn refused_removal_is_proposed_again_after_a_pause() {
+fn rejected_shrink_is_retried_after_a_backoff() {
     let mut leader = leadership(&[1, 2], &[1, 2]);
     leader.on_end(20, at(0));
     let proposal = leader.maybe_shrink(&view(1, 40_000)).unwrap();
-    assert!(leader.on_answer(proposal.id, IsrAnswer::NotApplied, at(40_000)));
+    assert!(leader.on_response(proposal.id, IsrResponse::NotApplied, at(40_000)));
     let again = leader.deadline(LAG_MAX_MS).unwrap();
     assert_eq!(again, at(40_100));
     let second = leader.maybe_shrink(&view(1, 40_100)).unwrap();
@@ -199,7 +199,7 @@ fn follower_that_rests_joins_when_the_change_before_it_is_over() {
     leader.on_metadata(&assignment(&[1, 2, 3], &[1, 2], 6));
     let proposal = leader.maybe_expand(10, &view(1, 2)).unwrap();
     assert_eq!(proposal.isr.len(), 3);
-    leader.on_answer(proposal.id, IsrAnswer::NotApplied, at(3));
+    leader.on_response(proposal.id, IsrResponse::NotApplied, at(3));
     assert_eq!(leader.maybe_expand(10, &view(1, 1_000)), None);
     let mut brokers = KnownBrokers::default();
     let broker = KnownBroker {
@@ -223,7 +223,7 @@ fn idle_follower_is_proposed_again_when_metadata_follows_a_rejection() {
         fetched(&mut leader, &restarted, true, 10, &view(1, 1)),
         None
     );
-    leader.on_answer(first.id, IsrAnswer::NotApplied, at(2));
+    leader.on_response(first.id, IsrResponse::NotApplied, at(2));
     leader.on_metadata(&assignment(&[1, 2], &[1], 5));
     assert_eq!(leader.maybe_expand(10, &view(1, 1_000)), None);
     leader.on_metadata(&assignment(&[1, 2], &[1], 6));
@@ -232,7 +232,7 @@ fn idle_follower_is_proposed_again_when_metadata_follows_a_rejection() {
 }
 
 #[test]
-fn replica_that_was_removed_and_added_again_has_to_fetch_anew() {
+fn removed_and_added_replica_must_fetch_again() {
     let mut leader = leadership(&[1, 2, 3], &[1, 2]);
     fetched(&mut leader, &fetch(3, 8), true, 10, &view(2, 0));
     leader.on_metadata(&assignment(&[1, 2], &[1, 2], 6));

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::{
     ids::{Epoch, NodeId},
     protocol::ErrorCode,
-    replication::{AlterPartitionAsk, PartitionAltered},
+    replication::{AlterPartitionCall, PartitionAltered},
 };
 
 use super::node::KEY;
@@ -33,7 +33,7 @@ pub(super) struct Assigned {
 struct Member {
     epoch: i64,
     is_active: bool,
-    heard: u64,
+    last_heartbeat: u64,
 }
 
 pub(super) struct Controller {
@@ -77,7 +77,7 @@ impl Controller {
             Member {
                 epoch,
                 is_active: false,
-                heard: now,
+                last_heartbeat: now,
             },
         );
         self.log.push(Record::Broker {
@@ -97,7 +97,7 @@ impl Controller {
         if member.epoch != epoch {
             return;
         }
-        member.heard = now;
+        member.last_heartbeat = now;
         if !member.is_active && applied >= self.log.len() {
             member.is_active = true;
             self.log.push(Record::Broker {
@@ -112,7 +112,8 @@ impl Controller {
     /// Fences the brokers whose sessions have expired.
     pub(super) fn check_sessions(&mut self, now: u64) {
         for node in self.replicas.clone() {
-            let late = |member: &Member| member.is_active && member.heard + SESSION_MS < now;
+            let late =
+                |member: &Member| member.is_active && member.last_heartbeat + SESSION_MS < now;
             if self.members.get(&node).is_some_and(late) {
                 let member = self.members.get_mut(&node).unwrap();
                 member.is_active = false;
@@ -202,12 +203,12 @@ impl Controller {
         &mut self,
         from: NodeId,
         broker_epoch: i64,
-        ask: &AlterPartitionAsk,
+        request: &AlterPartitionCall,
     ) -> Result<Vec<PartitionAltered>, ErrorCode> {
         if self.members.get(&from).map(|member| member.epoch) != Some(broker_epoch) {
             return Err(ErrorCode::StaleBrokerEpoch);
         }
-        let alterations = ask.alterations.iter();
+        let alterations = request.alterations.iter();
         Ok(alterations
             .map(|alteration| {
                 let error = self.judge(from, alteration);

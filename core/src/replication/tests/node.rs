@@ -12,11 +12,11 @@ use crate::{
     planted::PlantedSet,
     protocol::ErrorCode,
     replication::{
-        AckToken, Acknowledged, Acks, AlterPartitionAsk, AppendFailure, Context, FetchAnswer,
-        FetchAsk, FetchSessions, FetchWant, FetcherAsk, Fetchers, FlushRule, IsrProposals,
-        KnownBroker, LeaderAssignment, NewPartition, OffsetAsk, Outcome, Partition,
-        PartitionAltered, PartitionDuty, Partitions, ReplicationConfig, SlotId, TopicIdPartition,
-        TopicSettings,
+        AckToken, Acknowledged, Acks, AlterPartitionCall, AppendFailure, Context, FetchSessions,
+        FetcherRequest, Fetchers, FlushPolicy, IsrProposals, KnownBroker, LeaderAssignment,
+        LeaderOffsetRequest, NewPartition, Outcome, Partition, PartitionAction, PartitionAltered,
+        Partitions, ReplicaFetchPartition, ReplicaFetchRequest, ReplicaFetchResponse,
+        ReplicationConfig, SlotId, TopicIdPartition, TopicSettings,
     },
     storage::{Completion, FileOp, FilePath, LogDirId, Owner, StorageOp, StorageQueue},
     time::{Instant, Now, Timestamp},
@@ -52,7 +52,7 @@ pub(super) fn config() -> ReplicationConfig {
     }
 }
 
-pub(super) fn settings(rule: FlushRule) -> Arc<TopicSettings> {
+pub(super) fn settings(flush_policy: FlushPolicy) -> Arc<TopicSettings> {
     Arc::new(TopicSettings {
         log: Arc::new(LogConfig {
             segment_bytes: 900,
@@ -61,7 +61,7 @@ pub(super) fn settings(rule: FlushRule) -> Arc<TopicSettings> {
             ..LogConfig::default()
         }),
         produce_rules: ProduceRules::default(),
-        rule,
+        rule: flush_policy,
         min_insync_replicas: 2,
         flush_messages: i64::MAX,
         flush_ms: i64::MAX,
@@ -70,7 +70,7 @@ pub(super) fn settings(rule: FlushRule) -> Arc<TopicSettings> {
 
 /// The contents of a broker's checkpoint files.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Marks {
+pub(super) struct Checkpoints {
     pub(super) recovery_point: Offset,
     pub(super) synced: Offset,
     pub(super) log_start: Offset,
@@ -117,10 +117,10 @@ pub(super) fn content(disk: &Disk, log_start: Offset) -> Vec<Stored> {
 /// A broker's outgoing messages and notifications.
 #[derive(Clone, Debug)]
 pub(super) enum Out {
-    Fetch(NodeId, FetchAsk),
-    Offset(NodeId, OffsetAsk),
-    Fetched(Peer, u64, FetchAnswer),
-    Alter(AlterPartitionAsk),
+    Fetch(NodeId, ReplicaFetchRequest),
+    Offset(NodeId, LeaderOffsetRequest),
+    Fetched(Peer, u64, ReplicaFetchResponse),
+    Alter(AlterPartitionCall),
     /// Lower the recovery point, then truncate.
     Lower,
     /// Checkpoint the log start offset.
@@ -156,7 +156,7 @@ pub(super) struct Broker {
     pub(super) storage: StorageQueue,
     pub(super) waiting: Vec<(u64, StorageOp)>,
     pub(super) fetchers: Fetchers,
-    pub(super) sessions: FetchSessions<TopicIdPartition, FetchWant>,
+    pub(super) sessions: FetchSessions<TopicIdPartition, ReplicaFetchPartition>,
     pub(super) proposals: IsrProposals,
     pub(super) serving: Vec<Serving>,
     pub(super) reads: u64,
@@ -167,14 +167,14 @@ pub(super) struct Broker {
     pub(super) keeps_start: bool,
 }
 
-pub(super) struct Birth {
+pub(super) struct Startup {
     pub(super) id: NodeId,
     pub(super) incarnation: u64,
     pub(super) epoch: i64,
     pub(super) applied: usize,
-    pub(super) rule: FlushRule,
+    pub(super) flush_policy: FlushPolicy,
     pub(super) planted: PlantedSet,
-    pub(super) marks: Marks,
+    pub(super) checkpoints: Checkpoints,
 }
 
 pub(super) fn now(ms: u64) -> Now {
@@ -186,43 +186,43 @@ pub(super) fn now(ms: u64) -> Now {
 
 impl Broker {
     /// Starts with the metadata up to this broker's own registration.
-    pub(super) fn new(birth: &Birth, log: &[Record], replicas: &[NodeId]) -> Self {
+    pub(super) fn new(startup: &Startup, log: &[Record], replicas: &[NodeId]) -> Self {
         let mut partitions = Partitions::new(FLUSHER);
         partitions.configure(config());
         let mut assigned = None;
         let mut brokers = Vec::new();
-        for record in &log[..birth.applied] {
+        for record in &log[..startup.applied] {
             match record {
                 Record::Partition(partition) => assigned = Some(partition.clone()),
                 Record::Broker { .. } => brokers.push(record),
             }
         }
-        let assignment = assignment(assigned.as_ref().unwrap(), birth.id, replicas);
+        let assignment = assignment(assigned.as_ref().unwrap(), startup.id, replicas);
         let slot = partitions
             .add(NewPartition {
                 name: name(),
                 topic_id: KEY.topic_id,
                 root: FilePath::root(LogDirId(0)),
                 hint: OpenHint {
-                    log_start: birth.marks.log_start,
-                    recovery_point: birth.marks.recovery_point,
-                    synced: birth.marks.synced,
+                    log_start: startup.checkpoints.log_start,
+                    recovery_point: startup.checkpoints.recovery_point,
+                    synced: startup.checkpoints.synced,
                     clean: false,
                     fresh: Some(KEY.topic_id),
                     shared_name: false,
                 },
-                settings: settings(birth.rule),
+                settings: settings(startup.flush_policy),
                 assignment,
                 vouched: false,
             })
             .unwrap();
         let mut broker = Self {
-            id: birth.id,
-            incarnation: birth.incarnation,
-            epoch: birth.epoch,
+            id: startup.id,
+            incarnation: startup.incarnation,
+            epoch: startup.epoch,
             partitions,
             slot,
-            applied: birth.applied,
+            applied: startup.applied,
             out: Vec::new(),
             trail: VecDeque::new(),
             storage: StorageQueue::default(),
@@ -232,9 +232,9 @@ impl Broker {
             proposals: IsrProposals::default(),
             serving: Vec::new(),
             reads: 0,
-            draws: Draw(birth.incarnation * 7919 + 1),
+            draws: Draw(startup.incarnation * 7919 + 1),
             replicas: replicas.to_vec(),
-            planted: birth.planted,
+            planted: startup.planted,
             keeps_start: false,
         };
         for record in brokers {
@@ -291,9 +291,9 @@ impl Broker {
     pub(super) fn turn(&mut self, ms: u64, disk: &Disk) {
         loop {
             let mut is_busy = false;
-            while let Some((_, duty)) = self.partitions.poll_duty() {
+            while let Some((_, action)) = self.partitions.poll_duty() {
                 is_busy = true;
-                self.on_duty(ms, disk, duty);
+                self.on_action(ms, disk, action);
             }
             while let Some(outcome) = self.partitions.poll_outcome() {
                 is_busy = true;
@@ -301,19 +301,19 @@ impl Broker {
             }
             let (instant, planted) = (now(ms).instant, self.planted);
             let partition = self.partitions.get(self.slot).unwrap();
-            let ask = self
+            let request = self
                 .fetchers
                 .poll(instant, |_| partition.readiness(instant, planted));
-            if let Some((leader, ask)) = ask {
+            if let Some((leader, request)) = request {
                 is_busy = true;
-                self.out.push(match ask {
-                    FetcherAsk::Fetch(ask) => Out::Fetch(leader, ask),
-                    FetcherAsk::Offset(ask) => Out::Offset(leader, ask),
+                self.out.push(match request {
+                    FetcherRequest::Fetch(request) => Out::Fetch(leader, request),
+                    FetcherRequest::Offset(request) => Out::Offset(leader, request),
                 });
             }
-            if let Some(ask) = self.proposals.poll(instant, self.id, self.epoch) {
+            if let Some(request) = self.proposals.poll(instant, self.id, self.epoch) {
                 is_busy = true;
-                self.out.push(Out::Alter(ask));
+                self.out.push(Out::Alter(request));
             }
             if !is_busy {
                 break;
@@ -327,22 +327,22 @@ impl Broker {
         }
     }
 
-    fn on_duty(&mut self, ms: u64, disk: &Disk, duty: PartitionDuty) {
-        match duty {
-            PartitionDuty::Open => {}
-            PartitionDuty::Follow { leader } => self.fetchers.follow(self.slot, KEY, leader),
-            PartitionDuty::Unfollow => self.fetchers.unfollow(self.slot),
-            PartitionDuty::Ask => self.fetchers.wake(self.slot),
-            PartitionDuty::ProposeIsr(proposal) => {
+    fn on_action(&mut self, ms: u64, disk: &Disk, action: PartitionAction) {
+        match action {
+            PartitionAction::Open => {}
+            PartitionAction::Follow { leader } => self.fetchers.follow(self.slot, KEY, leader),
+            PartitionAction::Unfollow => self.fetchers.unfollow(self.slot),
+            PartitionAction::Ask => self.fetchers.wake(self.slot),
+            PartitionAction::ProposeIsr(proposal) => {
                 self.proposals.submit(self.slot, KEY, proposal);
             }
-            PartitionDuty::LowerRecoveryPoint(_) => self.out.push(Out::Lower),
-            PartitionDuty::KeepLogStart => {
+            PartitionAction::LowerRecoveryPoint(_) => self.out.push(Out::Lower),
+            PartitionAction::KeepLogStart => {
                 self.keeps_start = true;
                 self.out.push(Out::KeepStart);
             }
-            PartitionDuty::KeepHighWatermark => self.out.push(Out::KeepWatermark),
-            PartitionDuty::Serve => self.serve_again(ms, disk),
+            PartitionAction::KeepHighWatermark => self.out.push(Out::KeepWatermark),
+            PartitionAction::Serve => self.serve_again(ms, disk),
         }
     }
 
@@ -367,7 +367,7 @@ impl Broker {
                 self.serve_again(ms, disk);
             }
             Outcome::SyncFailed(path, fault) => panic!("{path}: {fault}"),
-            Outcome::Foreign(_, folder) => panic!("unexpected foreign directory: {folder:?}"),
+            Outcome::Foreign(_, directory) => panic!("unexpected foreign directory: {directory:?}"),
             Outcome::Lookup(..)
             | Outcome::Opened(_)
             | Outcome::Closed(_)
@@ -448,7 +448,7 @@ impl Broker {
         self.turn(ms, disk);
     }
 
-    pub(super) fn cut(&mut self, ms: u64, disk: &Disk) {
+    pub(super) fn truncate(&mut self, ms: u64, disk: &Disk) {
         self.step(ms, |partitions, context, slot| {
             partitions.with(context, slot, |partition, log, effects| {
                 partition.cut(log, effects);
@@ -482,9 +482,9 @@ impl Broker {
         ms: u64,
         disk: &Disk,
         number: u64,
-        answer: Result<&[PartitionAltered], ErrorCode>,
+        response: Result<&[PartitionAltered], ErrorCode>,
     ) {
-        for settled in self.proposals.on_answer(now(ms).instant, number, answer) {
+        for settled in self.proposals.on_answer(now(ms).instant, number, response) {
             self.step(ms, |partitions, context, slot| {
                 partitions.with(context, slot, |partition, log, effects| {
                     partition.on_isr_answer(log, settled, effects);
@@ -505,12 +505,12 @@ impl Broker {
         disk: &Disk,
         leader: NodeId,
         number: u64,
-        answer: FetchAnswer,
+        response: ReplicaFetchResponse,
     ) {
         let Some(fetcher) = self.fetchers.fetcher(leader) else {
             return;
         };
-        for delivery in fetcher.on_fetched(now(ms).instant, number, answer) {
+        for delivery in fetcher.on_fetched(now(ms).instant, number, response) {
             self.step(ms, |partitions, context, slot| {
                 partitions.with(context, slot, |partition, log, effects| {
                     partition.on_fetched(log, &delivery.sent, &delivery.answer, effects);
@@ -533,13 +533,13 @@ impl Broker {
         disk: &Disk,
         leader: NodeId,
         number: u64,
-        answer: Result<Offset, ErrorCode>,
+        response: Result<Offset, ErrorCode>,
     ) {
         let fetcher = self.fetchers.fetcher(leader);
-        if let Some((_, question)) = fetcher.and_then(|fetcher| fetcher.on_offset(number)) {
+        if let Some((_, query)) = fetcher.and_then(|fetcher| fetcher.on_offset(number)) {
             self.step(ms, |partitions, context, slot| {
                 partitions.with(context, slot, |partition, log, effects| {
-                    partition.on_leader_offset(log, question, answer, effects);
+                    partition.on_leader_offset(log, query, response, effects);
                 });
             });
         }

@@ -6,7 +6,7 @@ use crate::{
     log::OpenHint,
     planted::PlantedSet,
     replication::{
-        Context, FlushRule, LeaderAssignment, NewPartition, PartitionDuty, Partitions, SlotId,
+        Context, FlushPolicy, LeaderAssignment, NewPartition, PartitionAction, Partitions, SlotId,
     },
     storage::{FilePath, LogDirId, Owner, StorageQueue},
 };
@@ -41,7 +41,7 @@ fn with_one(leader: Option<NodeId>) -> (Partitions, SlotId) {
             fresh: None,
             shared_name: false,
         },
-        settings: settings(FlushRule::Replicated),
+        settings: settings(FlushPolicy::Replicated),
         assignment: led_by(leader, 3),
         vouched: true,
     };
@@ -62,7 +62,8 @@ fn assign(partitions: &mut Partitions, slot: SlotId, assignment: LeaderAssignmen
 }
 
 fn wants_open(partitions: &mut Partitions, slot: SlotId) -> bool {
-    std::iter::from_fn(|| partitions.poll_duty()).any(|duty| duty == (slot, PartitionDuty::Open))
+    std::iter::from_fn(|| partitions.poll_duty())
+        .any(|action| action == (slot, PartitionAction::Open))
 }
 
 #[test]

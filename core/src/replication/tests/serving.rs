@@ -7,9 +7,10 @@ use crate::{
     log::{FetchSlice, ReadError, ReadId, ReadOutcome, ReadRequest, tests::disk::Disk},
     protocol::ErrorCode,
     replication::{
-        EpochEnd, FetchAnswer, FetchAsk, FetchClaim, FetchContext, FetchGrant, FetchRefusal,
-        FetchWant, FetchedPartition, FollowerFetch, LeaderOffset, OffsetAsk, ReadPartition, Reader,
-        SessionError, SessionRequest, TopicIdPartition,
+        EpochEnd, FetchClaim, FetchContext, FetchGrant, FetchRejection, FetchedPartition,
+        FollowerFetch, LeaderOffset, LeaderOffsetRequest, ReadPartition, Reader,
+        ReplicaFetchPartition, ReplicaFetchRequest, ReplicaFetchResponse, SessionError,
+        SessionRequest, TopicIdPartition,
     },
     storage::Part,
     time::Instant,
@@ -21,7 +22,7 @@ use super::node::{Broker, KEY, Out, Peer, now};
 pub(super) struct Serving {
     peer: Peer,
     number: u64,
-    context: FetchContext<TopicIdPartition, FetchWant>,
+    context: FetchContext<TopicIdPartition, ReplicaFetchPartition>,
     pub(super) deadline: Instant,
     /// The follower's progress was recorded, which happens once per request.
     is_noted: bool,
@@ -29,24 +30,30 @@ pub(super) struct Serving {
 }
 
 impl Broker {
-    pub(super) fn on_fetch(&mut self, ms: u64, disk: &Disk, peer: Peer, ask: &FetchAsk) {
+    pub(super) fn on_fetch(
+        &mut self,
+        ms: u64,
+        disk: &Disk,
+        peer: Peer,
+        call: &ReplicaFetchRequest,
+    ) {
         let instant = now(ms).instant;
-        let wanted = ask.wanted.iter().map(|want| (want.partition, *want));
+        let wanted = call.wanted.iter().map(|want| (want.partition, *want));
         let request = SessionRequest {
             reader: crate::ids::ConnectionId(1),
-            session_id: ask.session_id,
-            session_epoch: ask.session_epoch,
+            session_id: call.session_id,
+            session_epoch: call.session_epoch,
             is_follower: true,
             by_topic_id: true,
             wanted: wanted.collect(),
-            forgotten: ask.forgotten.clone(),
+            forgotten: call.forgotten.clone(),
         };
         match self.sessions.begin(instant, request) {
             Ok(context) => self.serving.push(Serving {
                 peer,
-                number: ask.number,
+                number: call.number,
                 context,
-                deadline: instant.plus_millis(ask.max_wait_ms),
+                deadline: instant.plus_millis(call.max_wait_ms),
                 is_noted: false,
                 reading: None,
             }),
@@ -56,11 +63,11 @@ impl Broker {
                     SessionError::InvalidEpoch => ErrorCode::InvalidFetchSessionEpoch,
                     SessionError::TopicId => ErrorCode::FetchSessionTopicIdError,
                 };
-                let answer = FetchAnswer {
+                let response = ReplicaFetchResponse {
                     error,
-                    ..FetchAnswer::default()
+                    ..ReplicaFetchResponse::default()
                 };
-                self.out.push(Out::Fetched(peer, ask.number, answer));
+                self.out.push(Out::Fetched(peer, call.number, response));
             }
         }
         self.serve_waiting(ms, disk);
@@ -85,18 +92,18 @@ impl Broker {
         }
         let due = self.sessions.due(&serving.context);
         let Some((_, want)) = due.first().copied() else {
-            return self.answer_or_wait(ms, serving, None);
+            return self.respond_or_wait(ms, serving, None);
         };
         let is_noted = std::mem::replace(&mut serving.is_noted, true);
-        let answer = match self.grant(ms, serving.peer, &want, is_noted) {
+        let response = match self.grant(ms, serving.peer, &want, is_noted) {
             Err(error) => FetchedPartition {
                 error: error.into(),
                 high_watermark: -1,
                 log_start: -1,
                 ..FetchedPartition::default()
             },
-            Ok((answer, None)) => answer,
-            Ok((answer, Some(limit))) => {
+            Ok((response, None)) => response,
+            Ok((response, Some(limit))) => {
                 self.reads += 1;
                 let request = ReadRequest {
                     offset: want.position.offset,
@@ -111,15 +118,15 @@ impl Broker {
                 });
                 match read {
                     ReadOutcome::Pending => {
-                        serving.reading = Some((request.id, answer));
+                        serving.reading = Some((request.id, response));
                         return self.serving.push(serving);
                     }
-                    ReadOutcome::Ready(slice) => filled(answer, disk, Ok(slice)),
-                    ReadOutcome::Failed(error) => filled(answer, disk, Err(error)),
+                    ReadOutcome::Ready(slice) => filled(response, disk, Ok(slice)),
+                    ReadOutcome::Failed(error) => filled(response, disk, Err(error)),
                 }
             }
         };
-        self.answer_or_wait(ms, serving, Some(answer));
+        self.respond_or_wait(ms, serving, Some(response));
     }
 
     /// Validates a fetch and returns its read limit, if it may read.
@@ -127,9 +134,9 @@ impl Broker {
         &mut self,
         ms: u64,
         peer: Peer,
-        want: &FetchWant,
+        want: &ReplicaFetchPartition,
         is_noted: bool,
-    ) -> Result<(FetchedPartition, Option<Offset>), FetchRefusal> {
+    ) -> Result<(FetchedPartition, Option<Offset>), FetchRejection> {
         let position = &want.position;
         let claim = FetchClaim {
             reader: Reader::Follower(peer.node),
@@ -160,14 +167,14 @@ impl Broker {
             FetchGrant::Read { .. } => None,
         };
         let partition = self.partition();
-        let answer = FetchedPartition {
+        let response = FetchedPartition {
             error: ErrorCode::None,
             high_watermark: partition.high_watermark(),
             log_start: partition.log().start(),
             diverging,
             records: Bytes::new(),
         };
-        Ok((answer, limit))
+        Ok((response, limit))
     }
 
     pub(super) fn on_read(
@@ -187,28 +194,28 @@ impl Broker {
             return;
         };
         let mut serving = self.serving.remove(at);
-        let (_, answer) = serving.reading.take().unwrap();
-        let answer = filled(answer, disk, read);
-        self.answer_or_wait(ms, serving, Some(answer));
+        let (_, response) = serving.reading.take().unwrap();
+        let response = filled(response, disk, read);
+        self.respond_or_wait(ms, serving, Some(response));
     }
 
-    fn answer_or_wait(&mut self, ms: u64, serving: Serving, answer: Option<FetchedPartition>) {
+    fn respond_or_wait(&mut self, ms: u64, serving: Serving, response: Option<FetchedPartition>) {
         let instant = now(ms).instant;
         let is_full = !matches!(serving.context, FetchContext::Incremental { .. });
         let is_telling =
-            |answer: &FetchedPartition| answer.error.is_error() || answer.diverging.is_some();
-        let is_enough = answer
+            |response: &FetchedPartition| response.error.is_error() || response.diverging.is_some();
+        let is_enough = response
             .as_ref()
-            .is_some_and(|answer| !answer.records.is_empty() || is_telling(answer));
+            .is_some_and(|response| !response.records.is_empty() || is_telling(response));
         if !is_enough && instant < serving.deadline && !is_full {
             return self.serving.push(serving);
         }
-        let read = answer.as_ref().map(|answer| ReadPartition {
-            high_watermark: answer.high_watermark,
-            log_start: answer.log_start,
-            has_records: !answer.records.is_empty(),
+        let read = response.as_ref().map(|response| ReadPartition {
+            high_watermark: response.high_watermark,
+            log_start: response.log_start,
+            has_records: !response.records.is_empty(),
             has_more: false,
-            is_telling: is_telling(answer),
+            is_telling: is_telling(response),
         });
         let read: Vec<_> = read.into_iter().map(|read| (KEY, read)).collect();
         let draws = &mut self.draws;
@@ -216,25 +223,25 @@ impl Broker {
             i32::try_from(draws.next() & 0xffff).unwrap()
         });
         let mut partitions = Vec::new();
-        if let (Some(answer), Some(true)) = (answer, ended.included.first()) {
-            partitions.push((KEY, answer));
+        if let (Some(response), Some(true)) = (response, ended.included.first()) {
+            partitions.push((KEY, response));
         }
-        let answer = FetchAnswer {
+        let response = ReplicaFetchResponse {
             error: ErrorCode::None,
             session_id: ended.session_id,
             partitions,
         };
         self.out
-            .push(Out::Fetched(serving.peer, serving.number, answer));
+            .push(Out::Fetched(serving.peer, serving.number, response));
     }
 
-    pub(super) fn on_offset(&self, ask: &OffsetAsk) -> Result<Offset, ErrorCode> {
+    pub(super) fn on_offset(&self, request: &LeaderOffsetRequest) -> Result<Offset, ErrorCode> {
         let partition = self.partition();
-        let known = Some(ask.question.leader_epoch);
+        let known = Some(request.question.leader_epoch);
         partition
             .check_epoch(known, true)
             .map_err(ErrorCode::from)?;
-        match ask.question.which {
+        match request.question.which {
             LeaderOffset::End => partition
                 .latest_offset(known, false, self.planted)
                 .map_err(ErrorCode::from),
@@ -244,7 +251,7 @@ impl Broker {
 }
 
 fn filled(
-    mut answer: FetchedPartition,
+    mut response: FetchedPartition,
     disk: &Disk,
     read: Result<FetchSlice, ReadError>,
 ) -> FetchedPartition {
@@ -257,13 +264,13 @@ fn filled(
                     Part::File(range) => bytes.extend(disk.range(range.file, range.at, range.len)),
                 }
             }
-            answer.records = bytes.into();
+            response.records = bytes.into();
         }
-        Err(ReadError::OutOfRange { .. }) => answer.error = ErrorCode::OffsetOutOfRange,
-        Err(ReadError::NotOpen) => answer.error = ErrorCode::NotLeaderOrFollower,
+        Err(ReadError::OutOfRange { .. }) => response.error = ErrorCode::OffsetOutOfRange,
+        Err(ReadError::NotOpen) => response.error = ErrorCode::NotLeaderOrFollower,
         Err(ReadError::Offline | ReadError::Unreadable) => {
-            answer.error = ErrorCode::KafkaStorageError;
+            response.error = ErrorCode::KafkaStorageError;
         }
     }
-    answer
+    response
 }

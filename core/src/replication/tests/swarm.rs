@@ -1,24 +1,24 @@
 //! Runs many seeds with faults, and verifies that a check detects each planted bug.
 
-use crate::{planted::PlantedSet, replication::FlushRule};
+use crate::{planted::PlantedSet, replication::FlushPolicy};
 
 use super::cluster::{Cluster, Setup};
 
-fn run(seed: u64, rule: FlushRule, planted: PlantedSet) -> (Cluster, Result<(), String>) {
+fn run(seed: u64, flush_policy: FlushPolicy, planted: PlantedSet) -> (Cluster, Result<(), String>) {
     let mut cluster = Cluster::new(Setup {
         seed,
-        rule,
+        flush_policy,
         planted,
-        is_restless: seed.is_multiple_of(4),
+        moves_leaders: seed.is_multiple_of(4),
     });
     let result = cluster.run();
     (cluster, result)
 }
 
-fn swarm(seeds: std::ops::Range<u64>, rule: FlushRule) {
+fn swarm(seeds: std::ops::Range<u64>, flush_policy: FlushPolicy) {
     let (mut acknowledged, mut epochs) = (0, 0);
     for seed in seeds.clone() {
-        let (cluster, result) = run(seed, rule, PlantedSet::NONE);
+        let (cluster, result) = run(seed, flush_policy, PlantedSet::NONE);
         if let Err(violation) = result {
             panic!("seed {violation}");
         }
@@ -35,20 +35,20 @@ fn swarm(seeds: std::ops::Range<u64>, rule: FlushRule) {
 
 /// Regression test for a bug found by cluster swarm seed 0x5fd.
 #[test]
-fn durable_copies_survive_crashes_and_power_losses() {
-    swarm(0..120, FlushRule::Durable);
+fn durable_policy_survives_crashes_and_power_losses() {
+    swarm(0..120, FlushPolicy::Durable);
 }
 
 #[test]
 #[ignore = "slow: .ci/long slow-tests"]
-fn replicated_copies_survive_crashes_of_processes() {
-    swarm(1_000..1_060, FlushRule::Replicated);
+fn replicated_policy_survives_process_crashes() {
+    swarm(1_000..1_060, FlushPolicy::Replicated);
 }
 
 #[test]
 fn same_seed_runs_the_same() {
     let view = |seed| {
-        let (cluster, _) = run(seed, FlushRule::Durable, PlantedSet::NONE);
+        let (cluster, _) = run(seed, FlushPolicy::Durable, PlantedSet::NONE);
         let partition = cluster.controller.partition.clone();
         (partition, cluster.acknowledged, cluster.counts)
     };
@@ -64,8 +64,9 @@ mod planted {
     fn seen(bug: Planted, names: &[&str], seeds: impl Iterator<Item = u64>) {
         let mut others = Vec::new();
         for seed in seeds {
-            let ran =
-                std::panic::catch_unwind(|| run(seed, FlushRule::Durable, PlantedSet::only(bug)).1);
+            let ran = std::panic::catch_unwind(|| {
+                run(seed, FlushPolicy::Durable, PlantedSet::only(bug)).1
+            });
             let violation = match ran {
                 Ok(Ok(())) => continue,
                 Ok(Err(violation)) => violation,

@@ -16,7 +16,7 @@ use crate::{
     tls::{Connector, is_rejection, rejection},
 };
 
-pub(super) enum News {
+pub(super) enum ConnectionEvent {
     Input(ClientInput),
     CannotConnect {
         connection: ConnectionId,
@@ -40,19 +40,19 @@ impl Connection {
         connection: ConnectionId,
         to: Address,
         tls: Option<Connector>,
-        reporter: mpsc::Sender<News>,
+        reporter: mpsc::Sender<ConnectionEvent>,
         frame_bytes_max: usize,
     ) -> Self {
         let (frames, to_write) = mpsc::unbounded_channel();
         let task = tokio::spawn(async move {
             let last = run(connection, &to, tls, to_write, &reporter, frame_bytes_max).await;
-            let news = last.unwrap_or_else(|error| News::CannotConnect {
+            let event = last.unwrap_or_else(|error| ConnectionEvent::CannotConnect {
                 connection,
                 to,
                 error,
             });
             // Fails only if the driver was dropped.
-            let _ = reporter.send(news).await;
+            let _ = reporter.send(event).await;
         });
         Self {
             frames: Some(frames),
@@ -90,11 +90,11 @@ async fn run(
     to: &Address,
     tls: Option<Connector>,
     frames: mpsc::UnboundedReceiver<Frame>,
-    reporter: &mpsc::Sender<News>,
+    reporter: &mpsc::Sender<ConnectionEvent>,
     frame_bytes_max: usize,
-) -> io::Result<News> {
+) -> io::Result<ConnectionEvent> {
     let transport = Transport::connect(to, tls).await?;
-    let connected = News::Input(ClientInput::Connected { connection });
+    let connected = ConnectionEvent::Input(ClientInput::Connected { connection });
     if reporter.send(connected).await.is_ok() {
         let error = tokio::select! {
             // Keep reading after the last write: the broker closes its side once it has read everything.
@@ -106,7 +106,9 @@ async fn run(
             return Err(error);
         }
     }
-    Ok(News::Input(ClientInput::Disconnected { connection }))
+    Ok(ConnectionEvent::Input(ClientInput::Disconnected {
+        connection,
+    }))
 }
 
 /// Writes frames until the channel closes, then shuts down the sending side.
@@ -123,14 +125,14 @@ async fn write(
 async fn read(
     connection: ConnectionId,
     transport: &Transport,
-    reporter: &mpsc::Sender<News>,
+    reporter: &mpsc::Sender<ConnectionEvent>,
     frame_bytes_max: usize,
 ) -> io::Result<Infallible> {
     loop {
         let bytes = read_frame(transport, frame_bytes_max).await?;
-        let news = News::Input(ClientInput::Frame { connection, bytes });
+        let event = ConnectionEvent::Input(ClientInput::Frame { connection, bytes });
         // Keep reading while the driver finishes: closing a socket with unread input discards its unsent output.
-        let _ = reporter.send(news).await;
+        let _ = reporter.send(event).await;
     }
 }
 

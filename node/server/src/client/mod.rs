@@ -22,7 +22,7 @@ use seedlog_core::{
 };
 use tokio::{sync::mpsc, time};
 
-use self::connection::{Connection, News};
+use self::connection::{Connection, ConnectionEvent};
 pub use self::runtime::{connect, connect_with};
 pub use self::security::{ClientSecurity, SecurityError};
 pub(crate) use self::transport::Transport;
@@ -34,9 +34,13 @@ use crate::{
     tls::{Connector, is_rejection, rejection},
 };
 
+// Released names.
+#[doc(hidden)]
+pub use self::DriverEvent as Happening;
+
 /// An event from [`Driver::next`].
 #[derive(Debug)]
-pub enum Happening<E> {
+pub enum DriverEvent<E> {
     /// The machine's event.
     Event(E),
     /// A connection attempt failed; the machine retries.
@@ -59,8 +63,8 @@ pub struct Driver<M> {
     lacks_token: bool,
     clock: Clock,
     connections: BTreeMap<ConnectionId, Connection>,
-    news: mpsc::Receiver<News>,
-    reporter: mpsc::Sender<News>,
+    incoming: mpsc::Receiver<ConnectionEvent>,
+    reporter: mpsc::Sender<ConnectionEvent>,
     unsent: Unsent,
     frame_bytes_max: usize,
     /// After a process pause, timeouts are suspended until this time.
@@ -82,7 +86,7 @@ impl<M: ClientMachine> Driver<M> {
     pub fn with_security(machine: M, frame_bytes_max: usize, security: &ClientSecurity) -> Self {
         let seed = sys::random().expect("the system provides random bytes");
         // A full channel stops reads from the sockets.
-        let (reporter, news) = mpsc::channel(4);
+        let (reporter, incoming) = mpsc::channel(4);
         Self {
             machine: Authenticated::new(machine, security.login.clone(), seed),
             tls: security.tls.clone(),
@@ -90,7 +94,7 @@ impl<M: ClientMachine> Driver<M> {
             lacks_token: false,
             clock: Clock::start(),
             connections: BTreeMap::new(),
-            news,
+            incoming,
             reporter,
             unsent: Unsent::default(),
             frame_bytes_max,
@@ -116,12 +120,12 @@ impl<M: ClientMachine> Driver<M> {
     }
 
     /// Runs until the next event. Cancel-safe.
-    pub async fn next(&mut self) -> Happening<M::Event> {
+    pub async fn next(&mut self) -> DriverEvent<M::Event> {
         self.machine.set_time(self.clock.now());
         loop {
             while let Some(output) = self.machine.poll_output() {
                 if let Some(event) = self.perform(output) {
-                    return Happening::Event(event);
+                    return DriverEvent::Event(event);
                 }
             }
             if let Some((to, reason)) = self.machine.poll_failure() {
@@ -129,22 +133,22 @@ impl<M: ClientMachine> Driver<M> {
                     true => io::Error::other(reason),
                     false => rejection(reason),
                 };
-                return Happening::CannotConnect { to, error };
+                return DriverEvent::CannotConnect { to, error };
             }
             self.fetch_token();
             let sleep = self.sleep();
             let before = self.clock.instant();
             let input = tokio::select! {
                 biased;
-                news = self.news.recv() => match news {
-                    Some(News::Input(input)) => input,
-                    Some(News::CannotConnect { connection, to, error }) => {
+                incoming = self.incoming.recv() => match incoming {
+                    Some(ConnectionEvent::Input(input)) => input,
+                    Some(ConnectionEvent::CannotConnect { connection, to, error }) => {
                         self.connections.remove(&connection);
                         let input = ClientInput::ConnectFailed { connection };
                         self.machine.handle(self.clock.now(), input);
-                        return Happening::CannotConnect { to, error };
+                        return DriverEvent::CannotConnect { to, error };
                     }
-                    Some(News::Token(source, token)) => {
+                    Some(ConnectionEvent::Token(source, token)) => {
                         self.on_token(source, token);
                         continue;
                     }
@@ -153,7 +157,7 @@ impl<M: ClientMachine> Driver<M> {
                 },
                 () = time::sleep(sleep) => {
                     let now = self.clock.instant();
-                    if now.since(before) >= sleep + STOOD_STILL {
+                    if now.since(before) >= sleep + PAUSE_THRESHOLD {
                         // Responses that arrived during the pause are still in the sockets, and must not time out.
                         self.settles = now.plus_millis(SETTLING_MS);
                         continue;
@@ -168,11 +172,11 @@ impl<M: ClientMachine> Driver<M> {
         }
     }
 
-    /// Sends all queued frames, so that acks=0 requests are not lost, and closes the connections. Gives up after `patience`
+    /// Sends all queued frames, so that acks=0 requests are not lost, and closes the connections. Gives up after `timeout`
     /// without progress. Returns the number of unsent bytes, including those of connections that closed earlier.
-    pub async fn finish(mut self, patience: Duration) -> usize {
+    pub async fn finish(mut self, timeout: Duration) -> usize {
         // Connection tasks must not block on a channel that is no longer read.
-        self.news.close();
+        self.incoming.close();
         let mut connections = std::mem::take(&mut self.connections);
         connections.values_mut().for_each(Connection::end);
         let all = async {
@@ -182,7 +186,7 @@ impl<M: ClientMachine> Driver<M> {
         };
         tokio::select! {
             () = all => {}
-            () = self.unsent.rests(patience) => {}
+            () = self.unsent.await_no_progress(timeout) => {}
         }
         self.unsent.bytes()
     }
@@ -192,7 +196,7 @@ impl<M: ClientMachine> Driver<M> {
             let reporter = self.reporter.clone();
             tokio::spawn(async move {
                 let token = source.token().await;
-                let _driver_is_gone = reporter.send(News::Token(source, token)).await;
+                let _driver_is_gone = reporter.send(ConnectionEvent::Token(source, token)).await;
             });
         }
     }
@@ -242,7 +246,7 @@ impl<M: ClientMachine> Driver<M> {
 }
 
 /// A wake-up this late means that the process was paused or starved of CPU.
-const STOOD_STILL: Duration = Duration::from_secs(1);
+const PAUSE_THRESHOLD: Duration = Duration::from_secs(1);
 
 /// How long timeouts are suspended after such a pause.
 const SETTLING_MS: u64 = 200;

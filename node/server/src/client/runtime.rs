@@ -19,13 +19,13 @@ use seedlog_core::{
 };
 use tokio::runtime::Handle;
 
-use super::{ClientSecurity, Driver, Happening};
+use super::{ClientSecurity, Driver, DriverEvent};
 use crate::Clock;
 
 /// Calls wait while the sockets have this much left to send.
 const UNSENT_BYTES_MAX: usize = 32 << 20;
 /// How long a closed client waits for a socket that accepts no more bytes.
-const CLOSE_PATIENCE: Duration = Duration::from_secs(5);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Makes a client for the Seedlog or Kafka cluster at `bootstrap`, a comma-separated list of `HOST:PORT`. It connects on demand.
 ///
@@ -101,7 +101,7 @@ async fn run(mut driver: Driver<Endpoint>) {
         let is_closed = control.is_closed();
         tokio::select! {
             biased;
-            Happening::CannotConnect { to, error } = driver.next() => {
+            DriverEvent::CannotConnect { to, error } = driver.next() => {
                 let text = format!("cannot connect to {to}: {error}");
                 if error.kind() == ErrorKind::PermissionDenied {
                     control.close(&text);
@@ -117,5 +117,5 @@ async fn run(mut driver: Driver<Endpoint>) {
             () = unsent.below(UNSENT_BYTES_MAX), if is_congested => {}
         }
     }
-    driver.finish(CLOSE_PATIENCE).await;
+    driver.finish(CLOSE_TIMEOUT).await;
 }

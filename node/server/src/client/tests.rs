@@ -59,7 +59,7 @@ fn listen() -> TcpListener {
 }
 
 #[tokio::test]
-async fn everything_leaves_however_long_it_takes_and_whatever_is_answered_meanwhile() {
+async fn finish_sends_everything_to_a_slow_broker_that_responds() {
     let listener = listen();
     let mut driver = Talker::driver(&listener);
     let broker = thread::spawn(move || {
@@ -74,7 +74,7 @@ async fn everything_leaves_however_long_it_takes_and_whatever_is_answered_meanwh
         }
         total
     });
-    assert!(matches!(driver.next().await, Happening::Event(())));
+    assert!(matches!(driver.next().await, DriverEvent::Event(())));
     // The whole transfer takes three times this timeout.
     let left = driver.finish(Duration::from_millis(1_500)).await;
     assert_eq!(left, 0);
@@ -82,11 +82,11 @@ async fn everything_leaves_however_long_it_takes_and_whatever_is_answered_meanwh
 }
 
 #[tokio::test]
-async fn what_a_broker_does_not_take_is_counted() {
+async fn unsent_bytes_are_counted() {
     for hangs_up in [false, true] {
         let listener = listen();
         let mut driver = Talker::driver(&listener);
-        assert!(matches!(driver.next().await, Happening::Event(())));
+        assert!(matches!(driver.next().await, DriverEvent::Event(())));
         // The system has accepted the connection, and ends it with the listener.
         let listener = Some(listener).filter(|_| !hangs_up);
         let left = driver.finish(Duration::from_millis(200)).await;
@@ -125,7 +125,7 @@ impl ClientMachine for Waiter {
 }
 
 #[tokio::test]
-async fn answer_that_came_while_the_process_stood_still_is_in_time() {
+async fn response_received_during_a_pause_does_not_time_out() {
     let listener = listen();
     let port = listener.local_addr().unwrap().port();
     let connect = ClientOutput::Connect {
@@ -147,7 +147,7 @@ async fn answer_that_came_while_the_process_stood_still_is_in_time() {
         time::sleep(Duration::from_millis(100)).await;
         thread::sleep(Duration::from_secs(2));
     };
-    let (happening, ()) = tokio::join!(driver.next(), stand_still);
-    assert!(matches!(happening, Happening::Event(true)));
+    let (driver_event, ()) = tokio::join!(driver.next(), stand_still);
+    assert!(matches!(driver_event, DriverEvent::Event(true)));
     drop(broker.join().unwrap());
 }

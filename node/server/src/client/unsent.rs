@@ -28,7 +28,7 @@ struct Count {
 
 impl Count {
     /// Returns how long queued bytes have made no progress.
-    fn rested(&self) -> Duration {
+    fn stalled_for(&self) -> Duration {
         match self.moved {
             Some(moved) if self.waiting > 0 => moved.elapsed(),
             _ => Duration::ZERO,
@@ -44,26 +44,26 @@ impl Unsent {
         let _ = count.wait_for(|count| count.waiting < bytes).await;
     }
 
-    /// Waits until queued bytes have made no progress for `patience`.
-    pub async fn stuck(&self, patience: Duration) {
+    /// Waits until queued bytes have made no progress for `timeout`.
+    pub async fn stuck(&self, timeout: Duration) {
         loop {
             let before = *self.0.borrow();
-            let rested = before.rested();
-            time::sleep(patience.saturating_sub(rested).max(AFTER_A_PAUSE)).await;
+            let stalled_for = before.stalled_for();
+            time::sleep(timeout.saturating_sub(stalled_for).max(AFTER_A_PAUSE)).await;
             let now = *self.0.borrow();
-            if rested >= patience && now.waiting > 0 && now.moved == before.moved {
+            if stalled_for >= timeout && now.waiting > 0 && now.moved == before.moved {
                 return;
             }
         }
     }
 
     /// Waits until no byte has been sent for the given time.
-    pub(super) async fn rests(&self, patience: Duration) {
+    pub(super) async fn await_no_progress(&self, timeout: Duration) {
         let mut count = self.0.subscribe();
-        let mut wait = patience;
+        let mut wait = timeout;
         loop {
             match time::timeout(wait, count.changed()).await {
-                Ok(_) => wait = patience,
+                Ok(_) => wait = timeout,
                 Err(_) if wait == AFTER_A_PAUSE => return,
                 Err(_) => wait = AFTER_A_PAUSE,
             }
@@ -137,20 +137,20 @@ mod tests {
 
     use super::*;
 
-    const PATIENCE: Duration = Duration::from_millis(300);
+    const TIMEOUT: Duration = Duration::from_millis(300);
 
     #[tokio::test]
     async fn process_that_was_stopped_gives_the_broker_another_chance() {
         let unsent = Unsent::default();
         let _frame = unsent.frame(Bytes::from_static(b"waits"));
-        thread::sleep(PATIENCE * 2);
+        thread::sleep(TIMEOUT * 2);
         let began = Instant::now();
         let leaves = async {
             task::yield_now().await;
             let now = Some(Instant::now());
             unsent.0.send_modify(|count| count.moved = now);
         };
-        tokio::join!(unsent.stuck(PATIENCE), leaves);
-        assert!(began.elapsed() > PATIENCE);
+        tokio::join!(unsent.stuck(TIMEOUT), leaves);
+        assert!(began.elapsed() > TIMEOUT);
     }
 }

@@ -198,16 +198,16 @@ fn check_controllers(
 /// Chooses a controller listener's advertised address. An entry in `controller.quorum.voters` overrides it.
 fn advertise_in_quorum(bound: Endpoint, advertised: Option<&[Endpoint]>) -> ListenerConfig {
     let mut advertised = advertised.unwrap_or(&[]).iter();
-    let told = advertised
+    let announced = advertised
         .find(|endpoint| endpoint.name == bound.name)
         .unwrap_or(&bound);
-    let host = match is_wildcard(&told.host) {
+    let host = match is_wildcard(&announced.host) {
         true => reachable_host(),
-        false => told.host.clone(),
+        false => announced.host.clone(),
     };
     ListenerConfig {
         advertised_host: unbracketed(&host).to_owned(),
-        advertised_port: told.port,
+        advertised_port: announced.port,
         name: bound.name,
         host: bound.host,
         port: bound.port,
@@ -226,7 +226,7 @@ fn advertise(
     problems: &mut Problems,
     notes: &mut Vec<String>,
 ) -> Option<ListenerConfig> {
-    let told = match advertised {
+    let announced = match advertised {
         None => &bound,
         Some(advertised) => {
             match advertised
@@ -244,13 +244,13 @@ fn advertise(
             }
         }
     };
-    let advertised_host = if !is_wildcard(&told.host) {
-        told.host.clone()
-    } else if advertised.is_some() && !told.host.is_empty() {
+    let advertised_host = if !is_wildcard(&announced.host) {
+        announced.host.clone()
+    } else if advertised.is_some() && !announced.host.is_empty() {
         problems.add(format!(
             "advertised.listeners has the non-routable address {}; use a host that clients can reach, for example \
              {}://localhost:{}",
-            told.host, told.name, told.port
+            announced.host, announced.name, announced.port
         ));
         return None;
     } else {
@@ -263,7 +263,7 @@ fn advertise(
     };
     Some(ListenerConfig {
         advertised_host: unbracketed(&advertised_host).to_owned(),
-        advertised_port: told.port,
+        advertised_port: announced.port,
         name: bound.name,
         host: bound.host,
         port: bound.port,

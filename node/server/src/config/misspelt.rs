@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn any_spelling_that_asks_for_security_is_found() {
+    fn misspelt_security_settings_are_found() {
         for line in [
             "LISTENER.SECURITY.PROTOCOL.MAP=PLAINTEXT:SASL_SSL",
             "listener_security_protocol_map=A:PLAINTEXT,B:SSL",
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_that_ask_for_none_or_belong_to_a_plugin_pass() {
+    fn disabled_security_and_plugin_settings_pass() {
         for line in [
             "LISTENERS=INNER://ssl.example.com:9092",
             "cfg.listener.security.protocol.map=A:PLAINTEXT",

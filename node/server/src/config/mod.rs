@@ -189,7 +189,7 @@ impl NodeConfig {
         }
         let limits = Limits {
             listeners_of_nodes: listeners_of_nodes(&settings, &listeners),
-            listeners_of_controllers: places(&listeners, ListenerConfig::is_controller),
+            listeners_of_controllers: listener_indexes(&listeners, ListenerConfig::is_controller),
             ..limits(&settings)
         };
         Self {
@@ -388,12 +388,15 @@ fn listeners_of_nodes(settings: &StaticConfig, listeners: &[ListenerConfig]) -> 
         let named = between.is_some_and(|name| name.trim().eq_ignore_ascii_case(&listener.name));
         named && !is_shared
     };
-    places(listeners, |listener| {
+    listener_indexes(listeners, |listener| {
         listener.is_controller() || is_between(listener)
     })
 }
 
-fn places(listeners: &[ListenerConfig], is_it: impl Fn(&ListenerConfig) -> bool) -> Vec<u16> {
+fn listener_indexes(
+    listeners: &[ListenerConfig],
+    is_it: impl Fn(&ListenerConfig) -> bool,
+) -> Vec<u16> {
     let numbered = (0..).zip(listeners);
     let found = numbered.filter(|(_, listener)| is_it(listener));
     found.map(|(at, _)| at).collect()

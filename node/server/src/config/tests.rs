@@ -7,7 +7,7 @@ fn settings(lines: &str) -> Result<NodeConfig, SettingsError> {
 }
 
 /// Returns the only error in these settings.
-fn refusal(lines: &str) -> String {
+fn only_error(lines: &str) -> String {
     match settings(lines) {
         Err(SettingsError::Refused(problems)) => {
             assert_eq!(problems.lines().len(), 1, "{problems}");
@@ -93,7 +93,7 @@ fn a_wildcard_is_never_advertised() {
         let lines = format!(
             "listeners=PLAINTEXT://:9092\nadvertised.listeners=PLAINTEXT://{host}:9092\nlog.dirs=/d"
         );
-        let message = refusal(&lines);
+        let message = only_error(&lines);
         assert!(message.contains("advertised.listeners"), "{message}");
     }
     let config = settings("listeners=PLAINTEXT://0.0.0.0:9092\nlog.dirs=/d").unwrap();
@@ -118,12 +118,12 @@ fn secured_listeners_need_their_settings() {
         ("SASL_PLAINTEXT", "sasl.enabled"),
         ("SASL_SSL", "sasl.enabled"),
     ] {
-        let message = refusal(&format!("listeners={protocol}://localhost:9092"));
+        let message = only_error(&format!("listeners={protocol}://localhost:9092"));
         assert!(
             message.contains(protocol) && message.contains(missing),
             "{message}"
         );
-        let message = refusal(&format!(
+        let message = only_error(&format!(
             "listeners={protocol}://a:1,QUORUM://a:2\ncontroller.listener.names=QUORUM"
         ));
         assert!(
@@ -134,8 +134,8 @@ fn secured_listeners_need_their_settings() {
 }
 
 #[test]
-fn a_listener_without_protocol_is_told_how_to_get_one() {
-    let message = refusal("listeners=INSIDE://localhost:9092");
+fn a_missing_listener_protocol_is_explained() {
+    let message = only_error("listeners=INSIDE://localhost:9092");
     assert!(message.contains("INSIDE:PLAINTEXT"), "{message}");
     settings(
         "listeners=INSIDE://localhost:9092,OUTSIDE://localhost:9094
@@ -164,13 +164,13 @@ fn contradictory_listeners_are_explained() {
             "listener for clients",
         ),
     ] {
-        let message = refusal(lines);
+        let message = only_error(lines);
         assert!(message.contains(word), "{lines}: {message}");
     }
 }
 
 #[test]
-fn what_is_missing_is_refused_and_not_ignored() {
+fn unsupported_settings_are_rejected() {
     for (lines, word) in [
         (
             "authorizer.class.name=org.example.Authorizer",
@@ -193,15 +193,15 @@ fn what_is_missing_is_refused_and_not_ignored() {
         ("log.dirs=/a,/b", "more than one"),
         ("log.dirs=/a\nmetadata.log.dir=/b", "metadata.log.dir"),
     ] {
-        let message = refusal(lines);
+        let message = only_error(lines);
         assert!(message.contains(word), "{lines}: {message}");
     }
 }
 
 #[test]
-fn all_problems_are_told_at_once() {
-    let refused = settings("listeners=OTHER://localhost:9092\nprocess.roles=broker");
-    let message = refused.unwrap_err().to_string();
+fn all_problems_are_reported_at_once() {
+    let rejected = settings("listeners=OTHER://localhost:9092\nprocess.roles=broker");
+    let message = rejected.unwrap_err().to_string();
     assert!(
         message.contains("OTHER") && message.contains("process.roles"),
         "{message}"
@@ -230,10 +230,10 @@ fn overrides_win_over_the_file() {
     let config = NodeConfig::load(&file, &overrides).unwrap();
     assert_eq!(config.node_id, NodeId(4));
     assert_eq!(config.log_dirs, [PathBuf::from("/b")]);
-    let refused = NodeConfig::load(&file, &["node.id".to_owned()]);
-    assert!(matches!(refused, Err(SettingsError::Override { .. })));
-    let refused = NodeConfig::load(&dir.path().join("nowhere"), &[]);
-    assert!(matches!(refused, Err(SettingsError::Unreadable { .. })));
+    let rejected = NodeConfig::load(&file, &["node.id".to_owned()]);
+    assert!(matches!(rejected, Err(SettingsError::Override { .. })));
+    let rejected = NodeConfig::load(&dir.path().join("nowhere"), &[]);
+    assert!(matches!(rejected, Err(SettingsError::Unreadable { .. })));
 }
 
 #[test]
@@ -377,7 +377,7 @@ fn roles_voters_and_listeners_must_agree() {
             "sasl.mechanism.controller.protocol",
         ),
     ] {
-        let message = refusal(&format!("{lines}\n"));
+        let message = only_error(&format!("{lines}\n"));
         assert!(message.contains(words), "{lines}: {message}");
     }
 }
@@ -393,7 +393,7 @@ fn only_the_bootstrap_server_that_sorts_first_is_an_initial_voter() {
 }
 
 #[test]
-fn voters_are_told_apart() {
+fn voters_must_be_distinct() {
     let both =
         "listeners=PLAINTEXT://a:9092,CONTROLLER://:9093\ncontroller.listener.names=CONTROLLER";
     for (lines, words) in [
@@ -410,13 +410,13 @@ fn voters_are_told_apart() {
             "no port",
         ),
     ] {
-        let message = refusal(&lines);
+        let message = only_error(&lines);
         assert!(message.contains(words), "{lines}: {message}");
     }
 }
 
 #[test]
-fn a_voter_that_is_looked_for_at_another_port_is_told() {
+fn a_voter_port_mismatch_is_noted() {
     let config = settings(&format!(
         "{VOTERS}node.id=1\nlisteners=PLAINTEXT://a:9092,CONTROLLER://:19093\ncontroller.listener.names=CONTROLLER"
     ))

@@ -50,11 +50,11 @@ impl Drop for OpenFile {
 
 /// Raises the soft limit to the hard limit. Returns each node's budget of open files, which is also its budget of sockets.
 pub(crate) fn descriptors_share(nodes: usize) -> usize {
-    static TOLD: Once = Once::new();
+    static LOGGED: Once = Once::new();
     let limit = descriptors_max();
     let share = share_of(limit, nodes);
-    if share < SHARE_FEW {
-        TOLD.call_once(|| {
+    if share < SHARE_LOW {
+        LOGGED.call_once(|| {
             tracing::warn!(
                 limit,
                 "low file descriptor limit: at most {share} connections are served at once; raise ulimit -n"
@@ -97,15 +97,15 @@ pub(super) fn is_shortage(error: &io::Error) -> bool {
 }
 
 pub(super) fn wait_for_descriptors() {
-    static TOLD: Once = Once::new();
-    TOLD.call_once(|| {
+    static LOGGED: Once = Once::new();
+    LOGGED.call_once(|| {
         tracing::warn!("too many open files: disk operations are delayed; raise ulimit -n");
     });
     thread::sleep(PAUSE);
 }
 
 /// Retries `act` until a descriptor is available.
-pub(super) fn patiently<T>(mut act: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+pub(super) fn retry_on_shortage<T>(mut act: impl FnMut() -> io::Result<T>) -> io::Result<T> {
     loop {
         match act() {
             Err(error) if is_shortage(&error) => wait_for_descriptors(),
@@ -118,7 +118,7 @@ pub(super) fn patiently<T>(mut act: impl FnMut() -> io::Result<T>) -> io::Result
 const RESERVE: usize = 64;
 
 /// A smaller budget is logged.
-const SHARE_FEW: usize = 1000;
+const SHARE_LOW: usize = 1000;
 
 const PAUSE: Duration = Duration::from_millis(10);
 
@@ -135,10 +135,10 @@ mod tests {
     }
 
     #[test]
-    fn a_want_of_descriptors_only_delays() {
+    fn a_descriptor_shortage_only_delays() {
         for errno in [Errno::MFILE, Errno::NFILE] {
             let mut left = 2;
-            let done = patiently(|| {
+            let done = retry_on_shortage(|| {
                 if left == 0 {
                     return Ok("done");
                 }
@@ -147,7 +147,7 @@ mod tests {
             });
             assert_eq!(done.unwrap(), "done");
         }
-        let refused = patiently(|| -> io::Result<()> { Err(Errno::IO.into()) });
-        assert!(refused.is_err());
+        let rejected = retry_on_shortage(|| -> io::Result<()> { Err(Errno::IO.into()) });
+        assert!(rejected.is_err());
     }
 }

@@ -97,8 +97,8 @@ impl DirLock {
     pub fn take(dir: &Path, unsynced: &mut Vec<PathBuf>) -> Result<Self, LogDirError> {
         let missing = dir
             .ancestors()
-            .take_while(|folder| !folder.as_os_str().is_empty() && !folder.exists());
-        unsynced.extend(missing.map(|folder| match folder.parent() {
+            .take_while(|directory| !directory.as_os_str().is_empty() && !directory.exists());
+        unsynced.extend(missing.map(|directory| match directory.parent() {
             Some(parent) if !parent.as_os_str().is_empty() => parent.to_owned(),
             _ => PathBuf::from("."),
         }));
@@ -156,8 +156,8 @@ mod tests {
         let first = DirLock::take(&nested, &mut unsynced).unwrap();
         assert_eq!(unsynced, [dir.path().join("data"), dir.path().to_owned()]);
         unsynced.clear();
-        let refused = DirLock::take(&nested, &mut unsynced).unwrap_err();
-        assert!(matches!(refused, LogDirError::InUse { .. }), "{refused}");
+        let rejected = DirLock::take(&nested, &mut unsynced).unwrap_err();
+        assert!(matches!(rejected, LogDirError::InUse { .. }), "{rejected}");
         drop(first);
         DirLock::take(&nested, &mut unsynced).unwrap();
         assert!(unsynced.is_empty(), "nothing was created");
@@ -177,7 +177,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("data");
         fs::write(&path, b"").unwrap();
-        let refused = DirLock::take(&path, &mut Vec::new()).unwrap_err();
-        assert!(refused.to_string().contains("log.dirs"), "{refused}");
+        let rejected = DirLock::take(&path, &mut Vec::new()).unwrap_err();
+        assert!(rejected.to_string().contains("log.dirs"), "{rejected}");
     }
 }

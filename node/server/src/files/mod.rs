@@ -22,12 +22,11 @@ use tokio::sync::mpsc::UnboundedSender;
 
 mod creator;
 mod descriptors;
+mod directories;
 mod fault;
-mod folders;
 mod lock;
 mod order;
 mod pending;
-mod places;
 #[doc(hidden)]
 pub mod private;
 mod queue;
@@ -37,6 +36,7 @@ mod reserve;
 mod sync_set;
 mod syncing;
 mod table;
+mod tracked_paths;
 mod workers;
 
 #[doc(hidden)]
@@ -54,28 +54,28 @@ use crate::shard::Buffers;
 #[doc(hidden)]
 pub use lock::DirLock;
 use pending::{PendingWrites, WAITING_BYTES_MAX, write_all};
-use places::{Place, Places};
 use reading::TurnReads;
 use reserve::Reserve;
-use syncing::{Usual, Waiting};
+use syncing::{HotFile, Waiting};
 use table::Table;
+use tracked_paths::{TrackedPath, TrackedPaths};
 use workers::{Job, Workers};
 
 /// All files of this process's log directories.
 #[derive(Debug)]
 pub struct Files {
     table: Table,
-    places: Places,
+    tracked_paths: TrackedPaths,
     workers: Workers,
     /// `None` if its thread could not start; the event loop then creates files itself.
     creator: Option<creator::Creator>,
     pending: PendingWrites,
     reserve: Reserve,
-    above: FoldersAbove,
+    above: UnsyncedAncestors,
     is_serving: bool,
     /// Whether at most one connection is in use.
-    is_alone: bool,
-    usual: Usual,
+    is_single_client: bool,
+    hot: HotFile,
     /// The directory that the last operation created, which is known to be empty.
     just_created: Option<FilePath>,
     waiting: Waiting,
@@ -88,12 +88,12 @@ pub struct Files {
 /// Ancestors of the log directories that got new entries at startup. Every fsync includes them until one succeeds, because a file
 /// is durable only if its path is.
 #[derive(Debug, Default)]
-struct FoldersAbove {
-    unsynced: Vec<Arc<Place>>,
+struct UnsyncedAncestors {
+    unsynced: Vec<Arc<TrackedPath>>,
     syncs: Vec<OpId>,
 }
 
-impl FoldersAbove {
+impl UnsyncedAncestors {
     fn on_done(&mut self, completion: &Completion) {
         if self.syncs.contains(&completion.id) && completion.result.is_ok() {
             *self = Self::default();
@@ -114,23 +114,23 @@ impl Files {
         for dir in dirs {
             locks.push(DirLock::take(dir, &mut unsynced)?);
         }
-        let above = FoldersAbove {
-            unsynced: unsynced.into_iter().map(Place::new).collect(),
+        let above = UnsyncedAncestors {
+            unsynced: unsynced.into_iter().map(TrackedPath::new).collect(),
             syncs: Vec::new(),
         };
         let workers = Workers::new(dirs.to_vec(), done.clone());
-        workers.start_few();
+        workers.prestart();
         Ok(Self {
             table: Table::new(dirs.to_vec(), open_max),
-            places: Places::default(),
+            tracked_paths: TrackedPaths::default(),
             workers,
             creator: creator::Creator::start(done).ok(),
             pending: PendingWrites::default(),
             reserve: Reserve::default(),
             above,
             is_serving: false,
-            is_alone: false,
-            usual: Usual::default(),
+            is_single_client: false,
+            hot: HotFile::default(),
             just_created: None,
             waiting: Waiting::default(),
             reads: TurnReads::default(),
@@ -159,8 +159,8 @@ impl Files {
     }
 
     /// Makes the next record write check the free space. Call this about once a second.
-    pub(crate) const fn ask_for_space(&mut self) {
-        self.reserve.ask_again();
+    pub(crate) const fn recheck_free_space(&mut self) {
+        self.reserve.force_recheck();
     }
 
     /// Measures the volume of the log directory.
@@ -183,8 +183,8 @@ impl Files {
         self.is_serving = true;
     }
 
-    pub(crate) const fn be_alone(&mut self, is_alone: bool) {
-        self.is_alone = is_alone;
+    pub(crate) const fn set_single_client(&mut self, is_single_client: bool) {
+        self.is_single_client = is_single_client;
     }
 
     /// Runs an operation or submits it to a worker. A write may be buffered until [`write_pending`](Self::write_pending).
@@ -204,7 +204,7 @@ impl Files {
             self.write_waiting(completed);
         }
         if let FileOp::Write { file, data, .. } = &op {
-            self.usual.on_write(*file, data.len());
+            self.hot.on_write(*file, data.len());
         }
         match op {
             FileOp::Write { file, ref data, .. }
@@ -305,7 +305,7 @@ impl Files {
             FileOp::RemoveDir { dir } => return self.remove_dir(id, &dir),
             FileOp::Close { file } => {
                 if let Some(removed) = self.table.close(file) {
-                    self.workers.submit([Job::LetGo(removed)]);
+                    self.workers.submit([Job::CloseUnlinked(removed)]);
                 }
                 Ok(OpResult::Done)
             }
@@ -346,7 +346,7 @@ impl Files {
             }
             entry.is_new = false;
             entry.dirty = true;
-            entry.cuts.cut(len);
+            entry.truncations.truncate(len);
         }
         handle.set_len(len)
     }

@@ -83,20 +83,20 @@ mod tests {
 
     #[test]
     fn appends_and_reads_go_ahead_of_a_read_and_changes_of_its_bytes_do_not() {
-        let cut = || FileOp::Truncate { file: FILE, len: 0 };
+        let truncate = || FileOp::Truncate { file: FILE, len: 0 };
         let mut order = Order::default();
-        assert!(!order.holds_back(&cut()));
+        assert!(!order.holds_back(&truncate()));
         order.begin_read(100);
         order.begin_read(50);
         assert!(!order.holds_back(&read()));
         assert!(!order.holds_back(&write(100)));
         assert!(order.holds_back(&write(99)));
-        assert!(order.holds_back(&cut()));
+        assert!(order.holds_back(&truncate()));
         assert!(order.holds_back(&FileOp::Close { file: FILE }));
     }
 
     #[test]
-    fn what_follows_an_operation_that_waits_keeps_its_place() {
+    fn operations_after_a_blocked_one_stay_in_order() {
         let mut order = Order::default();
         order.begin_read(100);
         let mut queue = StorageQueue::default();

@@ -152,7 +152,7 @@ mod tests {
     use seedlog_core::storage::{OpId, Owner};
 
     use super::*;
-    use crate::files::{places::Place, sync_set::SyncSet};
+    use crate::files::{sync_set::SyncSet, tracked_paths::TrackedPath};
 
     fn removal() -> Job {
         let id = OpId {
@@ -164,11 +164,11 @@ mod tests {
     }
 
     fn sync() -> Job {
-        Job::SyncPlace(SyncSet::awaited(100), Place::new(PathBuf::new()))
+        Job::SyncPath(SyncSet::awaited(100), TrackedPath::new(PathBuf::new()))
     }
 
-    fn read(folder: &tempfile::TempDir) -> Job {
-        let file = std::fs::File::create(folder.path().join("file")).unwrap();
+    fn read(directory: &tempfile::TempDir) -> Job {
+        let file = std::fs::File::create(directory.path().join("file")).unwrap();
         Job::Warm {
             connection: seedlog_core::ids::ConnectionId(1),
             source: crate::files::OpenFile::new(file, &std::sync::Arc::default()),
@@ -182,18 +182,22 @@ mod tests {
     }
 
     #[test]
-    fn syncs_overtake_what_takes_long_and_always_find_a_thread() {
-        let folder = tempfile::tempdir().unwrap();
+    fn fsyncs_overtake_slow_jobs_and_always_find_a_thread() {
+        let directory = tempfile::tempdir().unwrap();
         let mut queue = Queue {
             threads: 4,
             ..Queue::default()
         };
-        (0..10).for_each(|_| queue.push(read(&folder)));
+        (0..10).for_each(|_| queue.push(read(&directory)));
         queue.push(sync());
         assert_eq!(taken(&mut queue), Some(Kind::Read));
         assert_eq!(taken(&mut queue), Some(Kind::Sync));
         assert_eq!(taken(&mut queue), Some(Kind::Read));
-        assert_eq!(taken(&mut queue), None, "two threads are reserved for fsyncs");
+        assert_eq!(
+            taken(&mut queue),
+            None,
+            "two threads are reserved for fsyncs"
+        );
         queue.push(sync());
         assert_eq!(taken(&mut queue), Some(Kind::Sync));
         queue.ended(Kind::Sync);
@@ -207,13 +211,13 @@ mod tests {
 
     #[test]
     fn removals_come_last_and_take_one_thread() {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let mut queue = Queue {
             threads: 8,
             ..Queue::default()
         };
         (0..3).for_each(|_| queue.push(removal()));
-        queue.push(read(&folder));
+        queue.push(read(&directory));
         assert_eq!(taken(&mut queue), Some(Kind::Read));
         assert_eq!(taken(&mut queue), Some(Kind::Removal));
         assert_eq!(taken(&mut queue), None);
@@ -223,28 +227,28 @@ mod tests {
     }
 
     #[test]
-    fn removal_goes_on_beside_reads_that_never_end() {
-        let folder = tempfile::tempdir().unwrap();
+    fn reads_do_not_starve_removals() {
+        let directory = tempfile::tempdir().unwrap();
         let mut queue = Queue {
             threads: 8,
             ..Queue::default()
         };
         queue.push(removal());
-        (0..10).for_each(|_| queue.push(read(&folder)));
+        (0..10).for_each(|_| queue.push(read(&directory)));
         assert_eq!(taken(&mut queue), Some(Kind::Read));
         assert_eq!(taken(&mut queue), Some(Kind::Removal));
         assert_eq!(taken(&mut queue), Some(Kind::Read));
     }
 
     #[test]
-    fn a_read_and_a_removal_go_on_beside_syncs_that_never_end() {
-        let folder = tempfile::tempdir().unwrap();
+    fn fsyncs_do_not_starve_reads_or_removals() {
+        let directory = tempfile::tempdir().unwrap();
         let mut queue = Queue {
             threads: 8,
             ..Queue::default()
         };
         (0..20).for_each(|_| queue.push(sync()));
-        (0..3).for_each(|_| queue.push(read(&folder)));
+        (0..3).for_each(|_| queue.push(read(&directory)));
         (0..3).for_each(|_| queue.push(removal()));
         let first: Vec<_> = (0..8).filter_map(|_| taken(&mut queue)).collect();
         let others = first.iter().filter(|kind| **kind != Kind::Sync);
@@ -279,8 +283,8 @@ mod tests {
         };
         (0..100).for_each(|_| queue.push(sync()));
         assert_eq!(taken(&mut queue), Some(Kind::WriteBack));
-        let place = Place::new(PathBuf::new());
-        queue.push(Job::SyncPlace(SyncSet::awaited(1), place));
+        let tracked = TrackedPath::new(PathBuf::new());
+        queue.push(Job::SyncPath(SyncSet::awaited(1), tracked));
         assert!(queue.take().unwrap().is_lone_sync());
         assert_eq!(taken(&mut queue), None);
     }

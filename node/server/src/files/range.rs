@@ -25,15 +25,16 @@ pub(crate) struct OpenRange {
     pub(crate) left: usize,
     /// A worker has read the range into the page cache up to this position.
     pub(crate) warm_up_to: u64,
-    cuts: Rc<Cuts>,
-    cuts_seen: u64,
+    truncations: Rc<Truncations>,
+    truncations_seen: u64,
 }
 
 impl OpenRange {
     /// Returns whether no truncation has reached the unsent bytes.
     pub(crate) fn is_intact(&self) -> bool {
         let left = u64::try_from(self.left).unwrap_or(u64::MAX);
-        self.cuts.kept(self.cuts_seen, self.at.saturating_add(left))
+        self.truncations
+            .is_intact_since(self.truncations_seen, self.at.saturating_add(left))
     }
 
     pub(crate) fn advance(&mut self, count: usize) {
@@ -52,16 +53,16 @@ impl Files {
             .handle(range.file)
             .map_err(|error| fault(&error))?;
         let entry = self.table.entry(range.file);
-        let cuts = entry.map(|entry| Rc::clone(&entry.cuts));
-        let cuts = cuts.ok_or_else(|| fault(&io::ErrorKind::NotFound.into()))?;
+        let truncations = entry.map(|entry| Rc::clone(&entry.truncations));
+        let truncations = truncations.ok_or_else(|| fault(&io::ErrorKind::NotFound.into()))?;
         Ok(OpenRange {
             id: range.file,
             source,
             at: range.at,
             left: usize::try_from(range.len).unwrap_or(usize::MAX),
             warm_up_to: 0,
-            cuts_seen: cuts.count(),
-            cuts,
+            truncations_seen: truncations.count(),
+            truncations,
         })
     }
 
@@ -84,14 +85,14 @@ impl Files {
 
 /// The truncations of a file since it was opened.
 #[derive(Debug, Default)]
-pub(crate) struct Cuts {
+pub(crate) struct Truncations {
     count: Cell<u64>,
     /// The sequence number and length of each truncation that no later one went below. Both ascend.
     lowest: RefCell<Vec<(u64, u64)>>,
 }
 
-impl Cuts {
-    pub(super) fn cut(&self, len: u64) {
+impl Truncations {
+    pub(super) fn truncate(&self, len: u64) {
         let number = self.count.get() + 1;
         self.count.set(number);
         let mut lowest = self.lowest.borrow_mut();
@@ -104,7 +105,7 @@ impl Cuts {
     }
 
     /// Returns whether the bytes below `end` have survived every truncation after the first `count`.
-    fn kept(&self, count: u64, end: u64) -> bool {
+    fn is_intact_since(&self, count: u64, end: u64) -> bool {
         if self.count.get() == count {
             return true;
         }

@@ -99,7 +99,7 @@ impl Reserve {
     }
 
     /// Makes the next write check the free space, which other processes use too.
-    pub(super) const fn ask_again(&mut self) {
+    pub(super) const fn force_recheck(&mut self) {
         self.left = 0;
     }
 }
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn records_are_refused_where_they_would_touch_the_reserve() {
+    fn appends_into_the_reserve_are_rejected() {
         let look = |dir: &Path| -> Option<Space> {
             let free = match dir.to_str()? {
                 "roomy" => 1000,
@@ -155,7 +155,7 @@ mod tests {
         };
         let mut reserve = Reserve { left: 0, look };
         let mut admits = |name: &str, bytes| {
-            reserve.ask_again();
+            reserve.force_recheck();
             let dirs = [PathBuf::from("roomy"), PathBuf::from(name)];
             let first = reserve.admits(bytes, &dirs, || Some(LogDirId(1)));
             let other = reserve.admits(1, &dirs, || Some(LogDirId(0)));
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn most_writes_ask_nobody() {
+    fn most_writes_skip_the_free_space_check() {
         let look = |_: &Path| {
             Some(Space {
                 size: 1000 * MIB,
@@ -179,12 +179,12 @@ mod tests {
         };
         let mut reserve = Reserve { left: 0, look };
         let dirs = [PathBuf::from("log")];
-        let mut asked = 0;
+        let mut checks = 0;
         for _ in 0..100 {
             let before = reserve.left;
             assert!(reserve.admits(1 << 20, &dirs, || Some(LogDirId(0))));
-            asked += u32::from(reserve.left > before);
+            checks += u32::from(reserve.left > before);
         }
-        assert_eq!(asked, 1, "a quarter of what is free was not used up");
+        assert_eq!(checks, 1, "a quarter of what is free was not used up");
     }
 }

@@ -8,8 +8,8 @@ use seedlog_core::{
 };
 
 use super::{
-    Files, descriptors::OpenFile, fault::fault, places::Place, sync_set::SyncSet, table::Access,
-    workers::Job,
+    Files, descriptors::OpenFile, fault::fault, sync_set::SyncSet, table::Access,
+    tracked_paths::TrackedPath, workers::Job,
 };
 use crate::{shard::READ_BYTES, sys};
 
@@ -17,21 +17,21 @@ use crate::{shard::READ_BYTES, sys};
 struct Targets {
     files: Vec<Arc<OpenFile>>,
     /// Directories and closed files. Workers open them one at a time, at their current paths.
-    places: Vec<Arc<Place>>,
+    tracked_paths: Vec<Arc<TrackedPath>>,
 }
 
 impl Targets {
     fn len(&self) -> usize {
-        self.files.len() + self.places.len()
+        self.files.len() + self.tracked_paths.len()
     }
 
     /// Directories come last: a journaling file system has often persisted them with the files.
     fn into_jobs(self, set: &Arc<SyncSet>) -> Vec<Job> {
         let files = self.files.into_iter();
         let files = files.map(|file| Job::SyncFile(Arc::clone(set), file));
-        let places = self.places.into_iter();
-        let places = places.map(|place| Job::SyncPlace(Arc::clone(set), place));
-        files.chain(places).collect()
+        let tracked_paths = self.tracked_paths.into_iter();
+        let tracked_paths = tracked_paths.map(|tracked| Job::SyncPath(Arc::clone(set), tracked));
+        files.chain(tracked_paths).collect()
     }
 }
 
@@ -57,20 +57,20 @@ impl Waiting {
 impl Files {
     /// Returns whether the event loop will fsync the pending writes itself, and more writes can join them. That delays no other
     /// client, and an fsync costs more than a write.
-    pub(crate) fn gathers(&self) -> bool {
+    pub(crate) fn can_batch_writes(&self) -> bool {
         let file = self.pending.file();
-        self.is_alone
+        self.is_single_client
             && file.is_some()
-            && (file == self.usual.file || self.usual.may_be_next())
+            && (file == self.hot.file || self.hot.may_be_next())
             && self.pending.has_room(READ_BYTES)
     }
 
     /// Returns whether a write should bypass the page cache. That blocks, so it suits only a journal record whose fsync this
     /// thread is about to wait for anyway.
     pub(super) fn is_direct(&self, file: FileId, data: &WriteData) -> bool {
-        self.is_alone
-            && self.usual.file == Some(file)
-            && self.usual.may_be_next()
+        self.is_single_client
+            && self.hot.file == Some(file)
+            && self.hot.may_be_next()
             && data.len() <= ELSEWHERE_BYTES_MAX
             && data.head.as_slice().is_empty()
             && self.table.path(file).map(FilePath::relative) == Some(JOURNAL)
@@ -92,7 +92,15 @@ impl Files {
         let has_written = self.write_waiting(completed);
         let result = match &self.waiting.syncs[..] {
             [] => return has_written,
-            [(_, Targets { files, places })] if files.len() == 1 && places.is_empty() => {
+            [
+                (
+                    _,
+                    Targets {
+                        files,
+                        tracked_paths,
+                    },
+                ),
+            ] if files.len() == 1 && tracked_paths.is_empty() => {
                 self.workers.sync_inline(&files[0]).map(|()| OpResult::Done)
             }
             _ => self.sync_in_parallel(),
@@ -114,10 +122,11 @@ impl Files {
         let mut all = Targets::default();
         for (_, targets) in &mut self.waiting.syncs {
             all.files.append(&mut targets.files);
-            all.places.append(&mut targets.places);
+            all.tracked_paths.append(&mut targets.tracked_paths);
         }
         let mut seen = HashSet::new();
-        all.places.retain(|place| seen.insert(Arc::as_ptr(place)));
+        all.tracked_paths
+            .retain(|tracked| seen.insert(Arc::as_ptr(tracked)));
         if !self.is_serving && all.files.len() > 1 {
             all.files.iter().for_each(|file| begin_writing(file));
         }
@@ -141,15 +150,17 @@ impl Files {
             Err(error) => return Some(Err(error)),
         };
         if !self.above.unsynced.is_empty() {
-            targets.places.extend_from_slice(&self.above.unsynced);
+            targets
+                .tracked_paths
+                .extend_from_slice(&self.above.unsynced);
             self.above.syncs.push(id);
         }
-        let only = match (files, &targets.places[..]) {
+        let only = match (files, &targets.tracked_paths[..]) {
             ([target], []) => Some(target.file),
             _ => None,
         };
-        let is_usual = self.usual.note(only);
-        if !self.is_serving || (self.is_alone && is_usual) {
+        let is_hot = self.hot.note(only);
+        if !self.is_serving || (self.is_single_client && is_hot) {
             self.waiting.syncs.push((id, targets));
             return None;
         }
@@ -161,29 +172,29 @@ impl Files {
     fn sync_targets(&mut self, files: &[SyncTarget], dirs: &[FilePath]) -> io::Result<Targets> {
         let mut targets = Targets {
             files: Vec::with_capacity(files.len()),
-            places: Vec::new(),
+            tracked_paths: Vec::new(),
         };
         for target in files {
             match self.table.begin_sync(target.file)? {
                 Access::Open(file) => targets.files.push(file),
-                Access::At(path) => targets.places.push(self.place(&path)?),
+                Access::At(path) => targets.tracked_paths.push(self.tracked(&path)?),
             }
         }
         for dir in dirs {
-            targets.places.push(self.place(dir)?);
+            targets.tracked_paths.push(self.tracked(dir)?);
         }
         Ok(targets)
     }
 
-    fn place(&mut self, path: &FilePath) -> io::Result<Arc<Place>> {
+    fn tracked(&mut self, path: &FilePath) -> io::Result<Arc<TrackedPath>> {
         let table = &self.table;
-        self.places.find(path, |path| table.locate(path))
+        self.tracked_paths.find(path, |path| table.locate(path))
     }
 }
 
 /// Detects a single file that is fsynced repeatedly. With more active files, other requests can proceed during an fsync.
 #[derive(Debug, Default)]
-pub(super) struct Usual {
+pub(super) struct HotFile {
     file: Option<FileId>,
     /// Consecutive fsyncs of the file.
     in_a_row: u32,
@@ -191,7 +202,7 @@ pub(super) struct Usual {
     elsewhere: usize,
 }
 
-impl Usual {
+impl HotFile {
     pub(super) fn on_write(&mut self, file: FileId, bytes: usize) {
         if self.file != Some(file) {
             self.elsewhere = self.elsewhere.saturating_add(bytes);
@@ -247,30 +258,30 @@ mod tests {
     const OTHER: Option<FileId> = Some(FileId(2));
 
     #[test]
-    fn file_that_is_synced_again_and_again_is_the_usual_one_through_single_exceptions() {
-        let mut usual = Usual::default();
-        assert!(!usual.note(LOG), "one fsync does not make a file hot");
+    fn hot_file_survives_a_single_fsync_of_another() {
+        let mut hot = HotFile::default();
+        assert!(!hot.note(LOG), "one fsync does not make a file hot");
         for _ in 0..3 {
             for _ in 0..IN_A_ROW_MIN {
-                assert!(usual.note(LOG));
+                assert!(hot.note(LOG));
             }
-            assert!(!usual.note(OTHER));
-            assert!(usual.note(LOG));
+            assert!(!hot.note(OTHER));
+            assert!(hot.note(LOG));
             for _ in 0..IN_A_ROW_MIN {
-                assert!(usual.note(LOG));
+                assert!(hot.note(LOG));
             }
-            assert!(!usual.note(None), "several files");
+            assert!(!hot.note(None), "several files");
         }
     }
 
     #[test]
-    fn files_that_are_synced_in_turn_are_not_usual() {
-        let mut usual = Usual::default();
+    fn alternating_files_are_not_hot() {
+        let mut hot = HotFile::default();
         for _ in 0..IN_A_ROW_MIN * 2 {
-            usual.note(LOG);
+            hot.note(LOG);
         }
         let found: Vec<bool> = (0..4)
-            .flat_map(|_| [usual.note(OTHER), usual.note(LOG)])
+            .flat_map(|_| [hot.note(OTHER), hot.note(LOG)])
             .collect();
         assert_eq!(found[2..], [false; 6]);
     }

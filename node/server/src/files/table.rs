@@ -18,8 +18,8 @@ use seedlog_core::storage::{FileId, FilePath, LogDirId};
 use super::{
     descriptors::{OpenFile, is_shortage, wait_for_descriptors},
     order::Order,
-    places::{at_or_below, moved},
-    range::Cuts,
+    range::Truncations,
+    tracked_paths::{at_or_below, moved},
 };
 
 /// Files by id. Descriptors are a cache: the least recently used one is closed when there are too many.
@@ -68,7 +68,7 @@ pub(crate) struct Entry {
     pub(super) is_new: bool,
     pub(super) order: Order,
     /// Shared with unsent ranges.
-    pub(super) cuts: Rc<Cuts>,
+    pub(super) truncations: Rc<Truncations>,
 }
 
 impl Entry {
@@ -154,7 +154,7 @@ impl Table {
                 dirty: false,
                 is_new,
                 order: Order::default(),
-                cuts: Rc::default(),
+                truncations: Rc::default(),
             },
         );
         self.ring.push_back(id);
@@ -214,21 +214,21 @@ impl Table {
     }
 
     /// Opens a large file that is about to be removed, so that a thread that may block can free its blocks.
-    pub(super) fn hold_large(&mut self, place: &Path) -> Option<Arc<OpenFile>> {
-        if std::fs::metadata(place).ok()?.len() < LARGE_BYTES {
+    pub(super) fn hold_large(&mut self, os_path: &Path) -> Option<Arc<OpenFile>> {
+        if std::fs::metadata(os_path).ok()?.len() < LARGE_BYTES {
             return None;
         }
-        self.hold(place)
+        self.hold(os_path)
     }
 
     /// As [`Self::hold_large`], for a file of any size.
-    pub(super) fn hold(&mut self, place: &Path) -> Option<Arc<OpenFile>> {
+    pub(super) fn hold(&mut self, os_path: &Path) -> Option<Arc<OpenFile>> {
         self.make_room();
         // This only speeds up the removal, so it must not take descriptors from files in use.
         if self.open.load(Ordering::Relaxed) >= self.open_max {
             return None;
         }
-        let file = File::open(place).ok()?;
+        let file = File::open(os_path).ok()?;
         Some(OpenFile::new(file, &self.open))
     }
 
@@ -291,14 +291,14 @@ impl Table {
     }
 
     fn open_file(&mut self, path: &FilePath, create: bool) -> io::Result<Arc<OpenFile>> {
-        let place = self.locate(path)?;
+        let os_path = self.locate(path)?;
         let mut options = if create {
-            super::private::file_options(&place)
+            super::private::file_options(&os_path)
         } else {
             File::options()
         };
         options.read(true).write(true);
-        let file = self.with_descriptor(|| options.open(&place))?;
+        let file = self.with_descriptor(|| options.open(&os_path))?;
         Ok(OpenFile::new(file, &self.open))
     }
 

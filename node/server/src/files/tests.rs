@@ -74,7 +74,7 @@ fn syncs_of_a_node_that_serves_keep_the_contract_too() {
         let dir = tempfile::tempdir().unwrap();
         let mut host = RealFiles::new(dir.path(), 1000);
         host.files.begin_service();
-        host.files.be_alone(true);
+        host.files.set_single_client(true);
         check(&mut host);
     }
 }
@@ -125,10 +125,10 @@ fn make_files(host: &mut RealFiles, queue: &mut StorageQueue, numbers: Range<u32
 
 /// Counts this process's open files below a directory, including the lock file.
 fn count_open(dir: &Path) -> usize {
-    let place = fs::canonicalize(dir).unwrap();
+    let os_path = fs::canonicalize(dir).unwrap();
     let open = fs::read_dir("/proc/self/fd").unwrap().filter(|entry| {
         let target = fs::read_link(entry.as_ref().unwrap().path());
-        target.is_ok_and(|target| target.starts_with(&place))
+        target.is_ok_and(|target| target.starts_with(&os_path))
     });
     open.count()
 }
@@ -146,7 +146,7 @@ fn direct_and_buffered_journal_writes_overwrite_each_other_in_order() {
     let dir = tempfile::tempdir().unwrap();
     let mut host = RealFiles::new(dir.path(), 10);
     host.files.begin_service();
-    host.files.be_alone(true);
+    host.files.set_single_client(true);
     let mut queue = StorageQueue::default();
     let (file, create) = (queue.new_file(), true);
     let path = FilePath::root(LogDirId(0)).join("journal");
@@ -213,10 +213,10 @@ fn descriptors_that_slow_readers_hold_count_too() {
 fn removed_files_that_wait_for_a_thread_leave_descriptors_to_others() {
     let dir = tempfile::tempdir().unwrap();
     let mut host = RealFiles::new(dir.path(), 10);
-    let place = dir.path().join("large");
-    File::create(&place).unwrap().set_len(8 << 20).unwrap();
+    let os_path = dir.path().join("large");
+    File::create(&os_path).unwrap().set_len(8 << 20).unwrap();
     let held: Vec<_> = (0..50)
-        .map(|_| host.files.table.hold_large(&place))
+        .map(|_| host.files.table.hold_large(&os_path))
         .collect();
     assert!(held.iter().flatten().count() > 5);
     assert!(count_open(dir.path()) <= 11);
@@ -244,7 +244,7 @@ fn syncs_may_name_more_files_than_can_be_open() {
 }
 
 #[test]
-fn want_of_descriptors_closes_idle_files_and_fails_nothing() {
+fn a_descriptor_shortage_closes_idle_files() {
     let dir = tempfile::tempdir().unwrap();
     let mut host = RealFiles::new(dir.path(), 100);
     let mut queue = StorageQueue::default();
@@ -305,7 +305,7 @@ fn appends_overtake_a_read_that_a_worker_does_and_changes_of_its_bytes_do_not() 
 }
 
 #[test]
-fn records_leave_room_for_what_frees_space() {
+fn appends_leave_the_disk_reserve_free() {
     let dir = tempfile::tempdir().unwrap();
     let mut host = RealFiles::new(dir.path(), 10);
     let mut queue = StorageQueue::default();
@@ -323,11 +323,11 @@ fn records_leave_room_for_what_frees_space() {
             free: 1 << 20,
         })
     };
-    let refused = StorageFault {
+    let rejected = StorageFault {
         kind: FaultKind::NoSpace,
         os_code: Errno::NOSPC.raw_os_error(),
     };
-    assert_eq!(write(&mut host, true), Err(refused));
+    assert_eq!(write(&mut host, true), Err(rejected));
     assert_eq!(write(&mut host, false), Ok(OpResult::Done));
     host.files.reserve.look = |_| {
         Some(Space {
@@ -339,7 +339,7 @@ fn records_leave_room_for_what_frees_space() {
 }
 
 #[test]
-fn a_failed_sync_says_why() {
+fn a_failed_fsync_reports_its_cause() {
     let dir = tempfile::tempdir().unwrap();
     let mut host = RealFiles::new(dir.path(), 10);
     let mut queue = StorageQueue::default();
@@ -355,7 +355,7 @@ fn a_failed_sync_says_why() {
 }
 
 #[test]
-fn no_space_is_told_from_other_errors() {
+fn enospc_is_distinguished_from_other_errors() {
     // A device that is always full.
     let full = File::options().write(true).open("/dev/full").unwrap();
     let slices = &mut [IoSlice::new(b"head"), IoSlice::new(b"body")];
@@ -376,7 +376,7 @@ fn a_missing_log_directory_is_a_fault_and_not_a_panic() {
 }
 
 #[test]
-fn a_range_remembers_cuts_below_its_end() {
+fn a_range_detects_truncation_below_its_end() {
     let dir = tempfile::tempdir().unwrap();
     let mut host = RealFiles::new(dir.path(), 10);
     let mut queue = StorageQueue::default();
@@ -470,25 +470,25 @@ fn writes_are_gathered_only_where_one_file_is_synced_for_one_connection() {
     };
     let mut completed = Vec::new();
     write(&mut host, &mut completed);
-    assert!(!host.files.gathers(), "never synced");
+    assert!(!host.files.can_batch_writes(), "never synced");
     host.files.write_pending(&mut completed);
     let mut syncs = StorageQueue::default();
     for _ in 0..2 {
         run(&mut host, &mut syncs, sync_of(file)).unwrap();
     }
-    host.files.be_alone(true);
-    assert!(!host.files.gathers(), "nothing waits");
+    host.files.set_single_client(true);
+    assert!(!host.files.can_batch_writes(), "nothing waits");
     completed.clear();
     let mut count = 0;
     loop {
         write(&mut host, &mut completed);
         count += 1;
-        if !host.files.gathers() {
+        if !host.files.can_batch_writes() {
             break;
         }
-        host.files.be_alone(false);
-        assert!(!host.files.gathers());
-        host.files.be_alone(true);
+        host.files.set_single_client(false);
+        assert!(!host.files.can_batch_writes());
+        host.files.set_single_client(true);
         host.files.write_early();
         assert!(completed.is_empty(), "a write completed early");
     }

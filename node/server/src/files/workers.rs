@@ -22,11 +22,11 @@ use seedlog_core::{
 use tokio::sync::mpsc::UnboundedSender;
 
 use super::{
-    descriptors::{OpenFile, patiently},
+    descriptors::{OpenFile, retry_on_shortage},
     fault::fault,
-    places::Place,
     queue::{Kind, Queue},
     sync_set::SyncSet,
+    tracked_paths::TrackedPath,
 };
 use crate::sys;
 
@@ -34,7 +34,7 @@ use crate::sys;
 pub(crate) enum Job {
     SyncFile(Arc<SyncSet>, Arc<OpenFile>),
     /// Fsync a directory or a closed file.
-    SyncPlace(Arc<SyncSet>, Arc<Place>),
+    SyncPath(Arc<SyncSet>, Arc<TrackedPath>),
     /// Write the dirty pages of the log directories in one pass, ahead of this many queued fsyncs.
     WriteBack(usize),
     Read {
@@ -51,22 +51,25 @@ pub(crate) enum Job {
         at: u64,
         len: usize,
     },
-    RemoveDir { id: OpId, path: PathBuf },
+    RemoveDir {
+        id: OpId,
+        path: PathBuf,
+    },
     /// Close an unlinked file. That frees its blocks, which is slow for a large one.
-    LetGo(Arc<OpenFile>),
+    CloseUnlinked(Arc<OpenFile>),
 }
 
 impl Job {
     pub(super) fn is_lone_sync(&self) -> bool {
-        matches!(self, Self::SyncFile(set, _) | Self::SyncPlace(set, _) if set.has_one_part())
+        matches!(self, Self::SyncFile(set, _) | Self::SyncPath(set, _) if set.has_one_part())
     }
 
     pub(super) const fn kind(&self) -> Kind {
         match self {
-            Self::SyncFile(..) | Self::SyncPlace(..) => Kind::Sync,
+            Self::SyncFile(..) | Self::SyncPath(..) => Kind::Sync,
             Self::WriteBack(_) => Kind::WriteBack,
             Self::Read { .. } | Self::Warm { .. } => Kind::Read,
-            Self::RemoveDir { .. } | Self::LetGo(_) => Kind::Removal,
+            Self::RemoveDir { .. } | Self::CloseUnlinked(_) => Kind::Removal,
         }
     }
 }
@@ -155,8 +158,8 @@ impl Workers {
         }
     }
 
-    pub(crate) fn start_few(&self) {
-        locked(&self.shared.queue).wanted = THREADS_FEW;
+    pub(crate) fn prestart(&self) {
+        locked(&self.shared.queue).wanted = THREADS_PRESTARTED;
         self.shared.start_thread();
     }
 
@@ -279,7 +282,7 @@ impl Shared {
     fn perform(&self, job: Job) {
         let done = match job {
             Job::SyncFile(set, file) => self.end_fsync(&set, self.time_fsync(|| file.sync_data())),
-            Job::SyncPlace(set, place) => self.end_fsync(&set, self.time_fsync(|| place.sync())),
+            Job::SyncPath(set, tracked) => self.end_fsync(&set, self.time_fsync(|| tracked.sync())),
             Job::WriteBack(fsyncs) => {
                 for dir in &self.log_dirs {
                     sys::write_back(
@@ -309,11 +312,11 @@ impl Shared {
                 len,
             } => Some(Done::Warmed(connection, warm(&source, at, len))),
             Job::RemoveDir { id, path } => {
-                let result = patiently(|| remove_dir(&path)).map_err(|error| fault(&error));
+                let result = retry_on_shortage(|| remove_dir(&path)).map_err(|error| fault(&error));
                 let result = result.map(|()| OpResult::Done);
                 Some(Done::Storage(Completion { id, result }, None))
             }
-            Job::LetGo(file) => {
+            Job::CloseUnlinked(file) => {
                 drop(file);
                 None
             }
@@ -372,7 +375,7 @@ const DIRTY_BYTES_MAX: usize = 128 << 20;
 /// Syncs of several files overlap in the device; more threads than this gain nothing on any disk that was measured.
 const THREADS_MAX: usize = 8;
 
-const THREADS_FEW: usize = 6;
+const THREADS_PRESTARTED: usize = 6;
 
 /// The deepest call is a recursive directory removal, two levels in Kafka's layout.
 const STACK_BYTES: usize = 128 * 1024;

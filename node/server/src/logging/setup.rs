@@ -13,9 +13,9 @@ use tracing_subscriber::{
 
 /// Makes a panic abort the process. A broker with a dead task would stay up without serving, and would never be restarted.
 pub fn end_on_panic() {
-    let say = std::panic::take_hook();
+    let previous_hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
-        say(panic);
+        previous_hook(panic);
         std::process::abort();
     }));
 }

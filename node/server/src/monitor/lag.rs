@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use seedlog_core::{
     broker::Status,
     client::{
-        Address, Admin, AdminAnswer, AdminCall, AdminRequest, AdminResponse, ClientConfig,
+        Address, Admin, AdminCall, AdminRequest, AdminResponse, AdminResult, ClientConfig,
         ClientMachine, ExtendedAdmin, OffsetSpec,
     },
     controller::image::NO_LEADER,
@@ -13,7 +13,7 @@ use seedlog_core::{
     replication::PartitionState,
 };
 
-use crate::client::{ClientSecurity, Driver, Happening};
+use crate::client::{ClientSecurity, Driver, DriverEvent};
 
 /// An unresponsive broker delays a scrape by this much.
 const TIMEOUT_MS: u64 = 2_000;
@@ -178,7 +178,7 @@ impl Lags {
             admin.call(now, AdminCall::ListOffsets { specs });
         }
         for _ in 0..calls {
-            if let Ok(AdminAnswer::Offsets(offsets)) = next(&mut driver).await.result {
+            if let Ok(AdminResult::Offsets(offsets)) = next(&mut driver).await.result {
                 let found = offsets
                     .into_iter()
                     .filter(|(_, listed)| !listed.error.is_error());
@@ -223,8 +223,8 @@ fn client_config(status: &Status) -> Option<ClientConfig> {
 async fn next<M: ClientMachine>(driver: &mut Driver<M>) -> M::Event {
     loop {
         match driver.next().await {
-            Happening::Event(event) => return event,
-            Happening::CannotConnect { to, error } => {
+            DriverEvent::Event(event) => return event,
+            DriverEvent::CannotConnect { to, error } => {
                 tracing::debug!(%to, %error, "cannot connect to query consumer lag")
             }
         }

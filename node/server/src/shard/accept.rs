@@ -61,8 +61,8 @@ fn admit<M: Machine + 'static>(
     peer: SocketAddr,
     listener: u16,
 ) {
-    if !shard.borrow().has_place_for(peer, listener) {
-        shard.borrow_mut().refuse(peer);
+    if !shard.borrow().has_slot_for(peer, listener) {
+        shard.borrow_mut().reject(peer);
         return;
     }
     // Responses are written whole, so Nagle's algorithm would only delay them.
@@ -154,7 +154,7 @@ impl<M: Machine> Shard<M> {
     pub(super) fn room_for_clients(&self) -> usize {
         match self.limits.listeners_of_nodes.is_empty() {
             true => self.connections_room,
-            false => self.connections_room - PLACES_FOR_NODES.min(self.connections_room / 10),
+            false => self.connections_room - INTER_NODE_RESERVE.min(self.connections_room / 10),
         }
     }
 
@@ -211,14 +211,14 @@ impl<M: Machine> Shard<M> {
         self.accepted.addresses.remove(peer.ip());
     }
 
-    fn refuse(&mut self, peer: SocketAddr) {
+    fn reject(&mut self, peer: SocketAddr) {
         let now = self.clock.instant();
-        if let Some(more) = self.refusals.admit(now) {
+        if let Some(more) = self.rejection_log.admit(now) {
             tracing::warn!(%peer, more, "rejected connection: max.connections.per.ip reached");
         }
     }
 
-    fn has_place_for(&self, peer: SocketAddr, listener: u16) -> bool {
+    fn has_slot_for(&self, peer: SocketAddr, listener: u16) -> bool {
         if self.limits.listeners_of_controllers.contains(&listener) {
             return true;
         }
@@ -240,7 +240,7 @@ fn is_of_peer(error: &io::Error) -> bool {
 }
 
 /// A few connections with each of a dozen nodes.
-const PLACES_FOR_NODES: usize = 64;
+const INTER_NODE_RESERVE: usize = 64;
 
 /// The back-off while no connection can be accepted.
 const WAIT: Duration = Duration::from_millis(50);

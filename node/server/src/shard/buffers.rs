@@ -44,9 +44,9 @@ impl Buffers {
     pub(crate) fn give(&mut self, mut buffer: BytesMut, bytes: usize) {
         buffer.clear();
         if bytes <= READ_BYTES {
-            keep(&mut self.ordinary, buffer, ORDINARY_KEPT_MAX);
+            keep(&mut self.ordinary, buffer, ORDINARY_POOLED_MAX);
         } else if bytes <= LARGE_BYTES_MAX {
-            keep(&mut self.large, buffer, LARGE_KEPT_MAX);
+            keep(&mut self.large, buffer, LARGE_POOLED_MAX);
         }
     }
 
@@ -66,10 +66,10 @@ fn keep(spare: &mut Vec<BytesMut>, buffer: BytesMut, max: usize) {
 }
 
 /// Two alternate on one busy connection; a few more cover frames that the machine holds for a moment.
-const ORDINARY_KEPT_MAX: usize = 4;
+const ORDINARY_POOLED_MAX: usize = 4;
 
 /// Large buffers kept for the next large frame. A producer has five requests in flight, which the machine holds until their commit.
-const LARGE_KEPT_MAX: usize = 6;
+const LARGE_POOLED_MAX: usize = 6;
 
 /// A larger buffer is not pooled.
 const LARGE_BYTES_MAX: usize = 2 * 1024 * 1024;
@@ -83,10 +83,10 @@ mod tests {
         let mut buffers = Buffers::default();
         let mut buffer = buffers.take(READ_BYTES);
         buffer.extend_from_slice(b"frame");
-        let place = buffer.as_ptr();
+        let address = buffer.as_ptr();
         drop(buffer.split_to(5).freeze());
         buffers.give(buffer, READ_BYTES);
-        assert_eq!(buffers.take(READ_BYTES).as_ptr(), place);
+        assert_eq!(buffers.take(READ_BYTES).as_ptr(), address);
     }
 
     #[test]
@@ -109,7 +109,7 @@ mod tests {
             buffers.give(BytesMut::with_capacity(1 << 20), 1 << 20);
             buffers.give(BytesMut::with_capacity(1 << 24), 1 << 24);
         }
-        assert_eq!(buffers.ordinary.len(), ORDINARY_KEPT_MAX);
-        assert_eq!(buffers.large.len(), LARGE_KEPT_MAX);
+        assert_eq!(buffers.ordinary.len(), ORDINARY_POOLED_MAX);
+        assert_eq!(buffers.large.len(), LARGE_POOLED_MAX);
     }
 }

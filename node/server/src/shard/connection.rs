@@ -45,7 +45,7 @@ pub(super) struct Connection {
     /// The machine closed it; queued responses are still sent.
     pub(super) closing: bool,
     /// The machine has sent a response, so the peer speaks the Kafka protocol.
-    answered: bool,
+    established: bool,
     /// It is in the shard's list of connections to flush.
     dirty: bool,
     /// Its task yielded with work left, and must reschedule itself.
@@ -87,7 +87,7 @@ impl Connection {
             outbound: Outbound::default(),
             paused: false,
             closing: false,
-            answered: false,
+            established: false,
             dirty: false,
             again: false,
             short_of_memory: false,
@@ -103,11 +103,11 @@ impl Connection {
         write: OwnedWriteHalf,
         peer: SocketAddr,
         now: Instant,
-        answer_bytes_max: usize,
+        response_bytes_max: usize,
     ) -> Self {
         Self {
-            answered: true,
-            origin: Origin::Dialled(answer_bytes_max),
+            established: true,
+            origin: Origin::Dialled(response_bytes_max),
             ..Self::new(write, peer, now)
         }
     }
@@ -133,11 +133,11 @@ impl Connection {
 
     const fn expected<'a>(&self, limits: &'a FrameLimits) -> Expected<'a> {
         match self.origin {
-            Origin::Dialled(bytes_max) => Expected::Answers { bytes_max },
+            Origin::Dialled(bytes_max) => Expected::Responses { bytes_max },
             _ if self.unauthenticated_since.is_some() => {
                 Expected::Requests(limits, FrameStage::Unauthenticated)
             }
-            _ if self.answered => Expected::Requests(limits, FrameStage::Established),
+            _ if self.established => Expected::Requests(limits, FrameStage::Established),
             _ => Expected::Requests(limits, FrameStage::First),
         }
     }
@@ -229,7 +229,7 @@ impl<M: Machine> Shard<M> {
                     continue;
                 }
                 Next::Invalid(error) => {
-                    if let Some(more) = self.refusals.admit(self.now.instant) {
+                    if let Some(more) = self.rejection_log.admit(self.now.instant) {
                         tracing::warn!(
                             peer = %connection.peer, more,
                             "closed connection: {error}"
@@ -242,12 +242,12 @@ impl<M: Machine> Shard<M> {
             };
             // More input is waiting, but must not delay responses or other connections. Read on only if it will share this turn's
             // fsync.
-            let is_enough = frames > 0 && !self.files.gathers();
+            let is_enough = frames > 0 && !self.files.can_batch_writes();
             if received > 0 && (is_enough || received >= SHARE_BYTES) {
                 return Step::Again;
             }
             match self.receive(id, total, read, context) {
-                Poll::Pending if self.look_again(id, total) => {}
+                Poll::Pending if self.read_before_fsync(id, total) => {}
                 Poll::Pending => return Step::Wait,
                 Poll::Ready(Received::All) => received = 0,
                 Poll::Ready(Received::Some(count)) => received += count,
@@ -262,7 +262,7 @@ impl<M: Machine> Shard<M> {
         if is_large {
             self.files.write_pending(&mut self.completed);
             self.feed_completions();
-            self.carry_out();
+            self.process_outputs();
         }
     }
 
@@ -295,7 +295,7 @@ impl<M: Machine> Shard<M> {
             return Poll::Pending;
         };
         let trusted = id.is_dialled()
-            || connection.answered && self.memory.may_preallocate(&self.limits, total);
+            || connection.established && self.memory.may_preallocate(&self.limits, total);
         let mut room = connection
             .inbound
             .make_room(&mut self.buffers, total, trusted);
@@ -328,7 +328,7 @@ impl<M: Machine> Shard<M> {
                 if let Some(connection) = self.connections.get_mut(&id) {
                     connection.active = self.now.instant;
                 }
-                self.note_moved(id);
+                self.note_activity(id);
                 // A short read has emptied the socket, and the event loop knows it.
                 Poll::Ready(if count < room {
                     Received::All
@@ -353,7 +353,7 @@ impl<M: Machine> Shard<M> {
         let Some(connection) = self.connections.get_mut(&id) else {
             return;
         };
-        connection.answered = true;
+        connection.established = true;
         match connection.outbound.push(frame, &mut self.files) {
             Ok(()) => self.mark_dirty(id),
             Err((file, fault)) => self.on_unreadable(id, file, fault),
@@ -407,7 +407,7 @@ impl<M: Machine> Shard<M> {
         }
         let is_closing = connection.closing;
         if moved {
-            self.note_moved(id);
+            self.note_activity(id);
         }
         match flushed {
             Flushed::All if is_closing => self.remove_connection(id),
@@ -427,7 +427,7 @@ impl<M: Machine> Shard<M> {
             }
             Flushed::Unreadable(file, fault) => {
                 self.on_unreadable(id, file, fault);
-                self.carry_out();
+                self.process_outputs();
             }
         }
     }

@@ -23,7 +23,7 @@ use crate::{
 };
 
 #[derive(Debug)]
-struct Order {
+struct DialRequest {
     id: ConnectionId,
     host: String,
     port: u16,
@@ -34,7 +34,7 @@ struct Order {
 /// Connection attempts in progress.
 #[derive(Debug, Default)]
 pub(super) struct Dials {
-    orders: VecDeque<Order>,
+    requests: VecDeque<DialRequest>,
     under_way: HashMap<ConnectionId, AbortHandle>,
     waker: Option<Waker>,
 }
@@ -42,24 +42,24 @@ pub(super) struct Dials {
 /// Spawns a task per requested connection, which connects and then serves it. The machine enforces the connect timeout.
 pub(super) async fn dial<M: Machine + 'static>(shard: Rc<RefCell<Shard<M>>>) {
     loop {
-        let order = poll_fn(|context| shard.borrow_mut().dials.poll_order(context)).await;
-        let id = order.id;
-        let task = spawn_local(connect(Rc::clone(&shard), order));
+        let request = poll_fn(|context| shard.borrow_mut().dials.poll_dial_request(context)).await;
+        let id = request.id;
+        let task = spawn_local(connect(Rc::clone(&shard), request));
         let mut shard = shard.borrow_mut();
         shard.dials.under_way.insert(id, task.abort_handle());
     }
 }
 
-async fn connect<M: Machine + 'static>(shard: Rc<RefCell<Shard<M>>>, order: Order) {
-    let id = order.id;
-    let connected = open(&order).await;
-    let admitted = connected.and_then(|(stream, tls)| admit(&shard, stream, tls, &order));
+async fn connect<M: Machine + 'static>(shard: Rc<RefCell<Shard<M>>>, request: DialRequest) {
+    let id = request.id;
+    let connected = open(&request).await;
+    let admitted = connected.and_then(|(stream, tls)| admit(&shard, stream, tls, &request));
     let mut read = match admitted {
         Ok(read) => read,
         Err(error) => {
-            tracing::debug!(%error, host = order.host, port = order.port, "cannot connect to node");
+            tracing::debug!(%error, host = request.host, port = request.port, "cannot connect to node");
             let mut shard = shard.borrow_mut();
-            shard.log_tls_failure(None, &format!("{}:{}", order.host, order.port), &error);
+            shard.log_tls_failure(None, &format!("{}:{}", request.host, request.port), &error);
             if shard.dials.under_way.remove(&id).is_some() {
                 shard.turn(|shard| shard.feed(Input::Closed { connection: id }));
             }
@@ -69,10 +69,10 @@ async fn connect<M: Machine + 'static>(shard: Rc<RefCell<Shard<M>>>, order: Orde
     poll_fn(|context| shard.borrow_mut().poll_connection(id, &mut read, context)).await;
 }
 
-async fn open(order: &Order) -> io::Result<(TcpStream, Option<Box<Tls>>)> {
-    let stream = resolver::connect(&order.host, order.port).await?;
-    let tls = match &order.tls {
-        Some(connector) => Some(connector.connect(&stream, &order.host).await?),
+async fn open(request: &DialRequest) -> io::Result<(TcpStream, Option<Box<Tls>>)> {
+    let stream = resolver::connect(&request.host, request.port).await?;
+    let tls = match &request.tls {
+        Some(connector) => Some(connector.connect(&stream, &request.host).await?),
         None => None,
     };
     Ok((stream, tls))
@@ -82,15 +82,15 @@ fn admit<M: Machine + 'static>(
     shard: &Rc<RefCell<Shard<M>>>,
     stream: TcpStream,
     tls: Option<Box<Tls>>,
-    order: &Order,
+    request: &DialRequest,
 ) -> io::Result<tokio::net::tcp::OwnedReadHalf> {
     let peer = stream.peer_addr()?;
     let (read, write) = stream.into_split();
-    let id = order.id;
+    let id = request.id;
     shard.borrow_mut().turn(|shard| {
         shard.dials.under_way.remove(&id);
         let now = shard.now.instant;
-        let mut connection = Connection::dialled(write, peer, now, order.frame_bytes_max);
+        let mut connection = Connection::dialled(write, peer, now, request.frame_bytes_max);
         connection.tls = tls;
         shard.connections.insert(id, connection);
         shard.feed(Input::Dialled { connection: id });
@@ -99,9 +99,9 @@ fn admit<M: Machine + 'static>(
 }
 
 impl Dials {
-    fn poll_order(&mut self, context: &Context<'_>) -> Poll<Order> {
-        if let Some(order) = self.orders.pop_front() {
-            return Poll::Ready(order);
+    fn poll_dial_request(&mut self, context: &Context<'_>) -> Poll<DialRequest> {
+        if let Some(request) = self.requests.pop_front() {
+            return Poll::Ready(request);
         }
         self.waker = Some(context.waker().clone());
         Poll::Pending
@@ -116,7 +116,7 @@ impl<M: Machine> Shard<M> {
         port: u16,
         frame_bytes_max: usize,
     ) {
-        self.dials.orders.push_back(Order {
+        self.dials.requests.push_back(DialRequest {
             id,
             host,
             port,
@@ -137,8 +137,8 @@ impl<M: Machine> Shard<M> {
             task.abort();
             return true;
         }
-        let before = self.dials.orders.len();
-        self.dials.orders.retain(|order| order.id != id);
-        self.dials.orders.len() < before
+        let before = self.dials.requests.len();
+        self.dials.requests.retain(|request| request.id != id);
+        self.dials.requests.len() < before
     }
 }

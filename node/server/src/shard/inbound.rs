@@ -29,7 +29,7 @@ pub(super) struct Inbound {
 pub(super) enum Expected<'a> {
     /// Only requests that carry records may be large.
     Requests(&'a FrameLimits, FrameStage),
-    Answers {
+    Responses {
         bytes_max: usize,
     },
 }
@@ -56,7 +56,7 @@ impl Inbound {
         };
         // The limit depends on the API key, which arrives after the length.
         let max = match (expected, rest.first_chunk()) {
-            (Expected::Answers { bytes_max }, _) => *bytes_max,
+            (Expected::Responses { bytes_max }, _) => *bytes_max,
             (Expected::Requests(limits, stage), Some(key)) => {
                 limits.max_for_key(*stage, i16::from_be_bytes(*key))
             }

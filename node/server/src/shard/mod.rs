@@ -31,8 +31,8 @@ mod addresses;
 mod buffers;
 mod closing;
 mod connection;
+mod deferred;
 mod dial;
-mod glance;
 mod inbound;
 mod io_threads;
 mod limits;
@@ -41,7 +41,7 @@ mod mapped;
 mod memory;
 mod monitoring;
 mod outbound;
-mod put_off;
+mod presync_read;
 mod security;
 mod tasks;
 mod throttle;
@@ -49,18 +49,22 @@ mod validation;
 
 pub(crate) use buffers::{Buffers, READ_BYTES};
 use connection::Connection;
+use deferred::DeferredOps;
 use dial::Dials;
 use io_threads::IoThreads;
 pub use limits::Limits;
 use memory::RequestMemory;
-use put_off::PutOff;
 pub use tasks::{Exit, Stop};
 use throttle::Throttle;
 use validation::Validation;
 
+// Released names.
+#[doc(hidden)]
+pub use self::ShardResources as Ground;
+
 /// Locked log directories and bound sockets: the fallible setup that precedes a machine's creation.
 #[derive(Debug)]
-pub struct Ground {
+pub struct ShardResources {
     pub(crate) monitor: Monitor,
     pub(crate) security: NodeSecurity,
     files: Files,
@@ -73,18 +77,18 @@ pub struct Ground {
     pub(crate) kill: Option<tokio::sync::oneshot::Receiver<()>>,
 }
 
-impl Ground {
+impl ShardResources {
     /// Locks the log directories, creating missing ones.
     ///
     /// # Errors
     ///
     /// When a log directory cannot be created, or another process uses it.
     pub fn prepare(log_dirs: &[PathBuf], listeners: Vec<TcpListener>) -> Result<Self, LogDirError> {
-        Self::prepare_beside(log_dirs, listeners, 1)
+        Self::prepare_shared(log_dirs, listeners, 1)
     }
 
     /// As [`Self::prepare`], for one of several nodes of a process: each gets its share of the file descriptors.
-    pub(crate) fn prepare_beside(
+    pub(crate) fn prepare_shared(
         log_dirs: &[PathBuf],
         listeners: Vec<TcpListener>,
         nodes: usize,
@@ -114,7 +118,7 @@ pub type Observer = Box<dyn FnMut(&Event)>;
 ///
 /// When the event loop cannot be made or a socket cannot be registered with it.
 pub fn serve<M: Machine + 'static>(
-    ground: Ground,
+    ground: ShardResources,
     limits: Limits,
     clock: Clock,
     machine: M,
@@ -125,7 +129,7 @@ pub fn serve<M: Machine + 'static>(
         .enable_io()
         .enable_time()
         .build()?;
-    let Ground {
+    let ShardResources {
         monitor,
         security,
         files,
@@ -155,14 +159,14 @@ pub fn serve<M: Machine + 'static>(
         next_connection: 0,
         dials: Dials::default(),
         buffers: Buffers::default(),
-        glance: Vec::new(),
+        presync_read: Vec::new(),
         memory: RequestMemory::default(),
         dirty: Vec::new(),
         current: None,
-        mover: (None, Instant::default()),
+        last_active: (None, Instant::default()),
         validation: Validation::new(threads),
         completed: Vec::new(),
-        put_off: PutOff::default(),
+        deferred: DeferredOps::default(),
         later: None,
         observer,
         monitor,
@@ -172,7 +176,7 @@ pub fn serve<M: Machine + 'static>(
         armed: Instant::NEVER,
         main: None,
         longest_turn: Duration::ZERO,
-        refusals: Throttle::default(),
+        rejection_log: Throttle::default(),
     };
     let shard = Rc::new(RefCell::new(shard));
     let tasks = tokio::task::LocalSet::new();
@@ -204,17 +208,17 @@ struct Shard<M> {
     dials: Dials,
     buffers: Buffers,
     /// The buffer for the extra read before an inline fsync.
-    glance: Vec<u8>,
+    presync_read: Vec<u8>,
     memory: RequestMemory,
     /// Connections to flush in this turn.
     dirty: Vec<ConnectionId>,
     /// The connection whose task runs; it needs no waking.
     current: Option<ConnectionId>,
     /// The last connection to transfer bytes, and since when no other has.
-    mover: (Option<ConnectionId>, Instant),
+    last_active: (Option<ConnectionId>, Instant),
     validation: Validation,
     completed: Vec<Completion>,
-    put_off: PutOff,
+    deferred: DeferredOps,
     /// Wakes the task that runs deferred storage operations.
     later: Option<Waker>,
     observer: Observer,
@@ -227,7 +231,7 @@ struct Shard<M> {
     main: Option<Waker>,
     longest_turn: Duration,
     /// Rate-limits log lines that any peer can trigger, which could fill the disk.
-    refusals: Throttle,
+    rejection_log: Throttle,
 }
 
 impl<M: Machine> Shard<M> {
@@ -236,12 +240,12 @@ impl<M: Machine> Shard<M> {
         self.now = self.clock.now();
         let begin = self.now.instant;
         self.files.begin_turn();
-        self.files.be_alone(self.is_alone());
+        self.files.set_single_client(self.is_single_client());
         let result = act(self);
         self.settle();
         self.account_produces();
         self.wake_timer();
-        if self.put_off.is_ready(&mut self.files)
+        if self.deferred.is_ready(&mut self.files)
             && let Some(waker) = self.later.take()
         {
             waker.wake();
@@ -260,18 +264,18 @@ impl<M: Machine> Shard<M> {
         result
     }
 
-    fn note_moved(&mut self, id: ConnectionId) {
-        if self.mover.0 != Some(id) {
-            self.mover = (Some(id), self.now.instant);
-            self.files.be_alone(self.is_alone());
+    fn note_activity(&mut self, id: ConnectionId) {
+        if self.last_active.0 != Some(id) {
+            self.last_active = (Some(id), self.now.instant);
+            self.files.set_single_client(self.is_single_client());
         }
     }
 
     /// Returns whether only one connection has been active lately. An fsync cannot delay idle ones, such as a bootstrap
     /// connection.
-    fn is_alone(&self) -> bool {
-        let unchanged = self.now.instant.since(self.mover.1);
-        self.connections.len() <= 1 || unchanged >= SILENT_AFTER
+    fn is_single_client(&self) -> bool {
+        let unchanged = self.now.instant.since(self.last_active.1);
+        self.connections.len() <= 1 || unchanged >= IDLE_AFTER
     }
 
     /// Performs the pending writes and inline fsyncs, and sends the resulting responses.
@@ -282,7 +286,7 @@ impl<M: Machine> Shard<M> {
             self.files.write_pending(&mut self.completed);
             if !self.completed.is_empty() {
                 self.feed_completions();
-                self.carry_out();
+                self.process_outputs();
             } else if self.dirty.is_empty() && !self.files.sync_waiting(&mut self.completed) {
                 return;
             }
@@ -293,7 +297,7 @@ impl<M: Machine> Shard<M> {
     fn feed(&mut self, input: Input) {
         self.record(&input);
         self.machine.handle(self.now, input);
-        self.carry_out();
+        self.process_outputs();
     }
 
     fn record(&mut self, input: &Input) {
@@ -303,16 +307,16 @@ impl<M: Machine> Shard<M> {
     }
 
     /// Processes the machine's outputs, feeding back immediate completions, and then some deferred operations.
-    fn carry_out(&mut self) {
+    fn process_outputs(&mut self) {
         loop {
-            self.carry_out_quick();
-            self.put_off.budgeted_bytes = self.machine.pending_produce_bytes();
-            if !self.put_off.is_ready(&mut self.files) || self.share_used() {
+            self.process_immediate_outputs();
+            self.deferred.budgeted_bytes = self.machine.pending_produce_bytes();
+            if !self.deferred.is_ready(&mut self.files) || self.share_used() {
                 return;
             }
             self.flush_dirty();
             while !self.share_used()
-                && let Some(op) = self.put_off.next(&mut self.files)
+                && let Some(op) = self.deferred.next(&mut self.files)
             {
                 self.submit(op);
             }
@@ -323,17 +327,17 @@ impl<M: Machine> Shard<M> {
     /// turn.
     fn share_used(&self) -> bool {
         (self.files.is_serving() || !self.connections.is_empty())
-            && !self.put_off.is_full()
-            && self.clock.instant().since(self.now.instant) >= FOLDERS_SHARE
+            && !self.deferred.is_full()
+            && self.clock.instant().since(self.now.instant) >= DIRECTORIES_SHARE
     }
 
-    fn carry_out_quick(&mut self) {
+    fn process_immediate_outputs(&mut self) {
         while let Some(output) = self.machine.poll_output() {
             match output {
                 Output::Send { connection, frame } => self.on_send(connection, frame),
                 Output::Storage(op) => {
                     let is_long = || self.clock.instant().since(self.now.instant) >= WRITES_SHARE;
-                    if let Some(op) = self.put_off.take(op, &mut self.files, is_long) {
+                    if let Some(op) = self.deferred.take(op, &mut self.files, is_long) {
                         self.submit(op);
                     }
                 }
@@ -400,7 +404,7 @@ impl<M: Machine> Shard<M> {
             Done::Storage(completion, file) => {
                 self.files.on_done(completion, file, &mut self.completed);
                 self.feed_completions();
-                self.carry_out();
+                self.process_outputs();
             }
             // The end of the turn wakes the task that runs the operation.
             Done::Created => {}
@@ -416,7 +420,7 @@ impl<M: Machine> Shard<M> {
                     Err(fault) => {
                         if let Some(file) = connection.outbound.first_file() {
                             self.on_unreadable(id, file, fault);
-                            self.carry_out();
+                            self.process_outputs();
                         }
                     }
                 }
@@ -467,13 +471,13 @@ impl<M: Machine> Shard<M> {
 }
 
 /// Directory operations yield once a turn is this long.
-const FOLDERS_SHARE: Duration = Duration::from_millis(1);
+const DIRECTORIES_SHARE: Duration = Duration::from_millis(1);
 
 /// Writes are deferred once a turn is this long.
 const WRITES_SHARE: Duration = Duration::from_millis(10);
 
 /// A connection without traffic for this long counts as idle.
-const SILENT_AFTER: Duration = Duration::from_secs(1);
+const IDLE_AFTER: Duration = Duration::from_secs(1);
 
 /// A turn this long noticeably delays other connections.
 const SLOW_TURN: Duration = Duration::from_millis(50);

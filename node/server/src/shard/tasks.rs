@@ -67,28 +67,28 @@ pub(super) async fn run<M: Machine + 'static>(
     }
     spawn_local(completions(Rc::clone(&shard), done));
     spawn_local(timer(Rc::clone(&shard)));
-    spawn_local(put_off(Rc::clone(&shard)));
+    spawn_local(deferred(Rc::clone(&shard)));
     spawn_local(dial(Rc::clone(&shard)));
     spawn_local(reload_certificates(Rc::clone(&shard)));
     follow_issuers(&shard);
     spawn_local(sweep(Rc::clone(&shard)));
     spawn_local(serve_queries(Rc::clone(&shard)));
     shard.borrow_mut().start_monitoring();
-    shard.borrow_mut().turn(Shard::carry_out);
+    shard.borrow_mut().turn(Shard::process_outputs);
 
-    let mut asked = false;
+    let mut is_stopping = false;
     loop {
-        let wish = poll_fn(|context| poll_end(&shard, &mut stop, context)).await;
-        match wish {
+        let end = poll_fn(|context| poll_end(&shard, &mut stop, context)).await;
+        match end {
             End::Stopped => break,
-            End::Wish if asked => {
+            End::ShutdownRequested if is_stopping => {
                 tracing::warn!(
                     "second signal: exiting immediately; logs will be recovered at the next start"
                 );
                 return Ok(Exit::Forced);
             }
-            End::Wish => {
-                asked = true;
+            End::ShutdownRequested => {
+                is_stopping = true;
                 tracing::info!("shutting down; send the signal again to exit immediately");
                 accepting.drain(..).for_each(|task| task.abort());
                 shard.borrow_mut().turn(|shard| shard.feed(Input::Stop));
@@ -100,7 +100,7 @@ pub(super) async fn run<M: Machine + 'static>(
     tracing::debug!(?longest_turn, "stopped");
     Ok(match shard.borrow_mut().fatal.take() {
         Some(message) => Exit::Fatal(message),
-        None if asked => Exit::Clean,
+        None if is_stopping => Exit::Clean,
         None => Exit::Fatal("the broker stopped unexpectedly".to_owned()),
     })
 }
@@ -122,7 +122,7 @@ pub(super) async fn unless_killed(
 
 enum End {
     Stopped,
-    Wish,
+    ShutdownRequested,
 }
 
 fn poll_end<M: Machine>(
@@ -136,7 +136,7 @@ fn poll_end<M: Machine>(
     }
     shard.main = Some(context.waker().clone());
     match stop.poll_recv(context) {
-        Poll::Ready(Some(())) => Poll::Ready(End::Wish),
+        Poll::Ready(Some(())) => Poll::Ready(End::ShutdownRequested),
         // A closed channel is not a request.
         Poll::Ready(None) | Poll::Pending => Poll::Pending,
     }
@@ -190,18 +190,18 @@ async fn completions<M: Machine>(shard: Shared<M>, mut done: UnboundedReceiver<D
 }
 
 /// Runs deferred storage operations, one time slice per turn.
-async fn put_off<M: Machine>(shard: Shared<M>) {
+async fn deferred<M: Machine>(shard: Shared<M>) {
     loop {
         poll_fn(|context| {
             let shard = &mut *shard.borrow_mut();
-            if shard.put_off.is_ready(&mut shard.files) {
+            if shard.deferred.is_ready(&mut shard.files) {
                 return Poll::Ready(());
             }
             shard.later = Some(context.waker().clone());
             Poll::Pending
         })
         .await;
-        shard.borrow_mut().turn(Shard::carry_out);
+        shard.borrow_mut().turn(Shard::process_outputs);
         // Sockets and timers have their turn in between.
         tokio::task::yield_now().await;
     }
@@ -255,10 +255,10 @@ async fn sweep<M: Machine>(shard: Shared<M>) {
             shard.buffers.shrink();
             shard.files.shrink();
         }
-        shard.files.ask_for_space();
+        shard.files.recheck_free_space();
         shard.files.close_unused();
         shard.tick_monitoring();
-        shard.turn(Shard::drop_silent);
+        shard.turn(Shard::drop_idle);
         shard.turn(Shard::drop_slow_senders);
         shard.turn(Shard::free_descriptors);
         shard.turn(Shard::drop_unauthenticated);
@@ -272,7 +272,7 @@ impl<M: Machine> Shard<M> {
             .all(|connection| connection.outbound.is_empty())
     }
 
-    fn drop_silent(&mut self) {
+    fn drop_idle(&mut self) {
         let idle_max = self.limits.idle_max.unwrap_or(Duration::MAX);
 
         let mut silent: Vec<ConnectionId> = self

@@ -164,7 +164,7 @@ impl<M: Machine> Shard<M> {
             self.record(&input);
             self.machine
                 .handle_prevalidated(self.now, connection, request);
-            self.carry_out();
+            self.process_outputs();
         }
         if was_full || !self.validation.has_frames(connection) {
             self.wake(connection);

@@ -1,13 +1,13 @@
 //! Catches ACLs that a broker would store although they cannot do what their author means.
 
-use seedlog_core::client::{AdminAnswer, AdminCall, ConfigResource};
+use seedlog_core::client::{AdminCall, AdminResult, ConfigResource};
 
 use super::{
     AclCreation, CLUSTER, ChangeArgs, GROUP, Operation, RESOURCES, TOPIC, name, operation_name,
 };
 use crate::cli::{
     bootstrap::{CommandError, unexpected},
-    output::complain,
+    output::print_error,
 };
 
 /// Returns whether any request needs the ACL's operation on its resource type.
@@ -74,7 +74,7 @@ pub(super) fn effective(args: &ChangeArgs, acls: &[AclCreation]) -> Result<(), S
         if !acls.iter().any(is_applicable) {
             return Err(problem);
         }
-        complain(format_args!("warning: {problem}"));
+        print_error(format_args!("warning: {problem}"));
     }
     for id in args
         .groups
@@ -82,15 +82,15 @@ pub(super) fn effective(args: &ChangeArgs, acls: &[AclCreation]) -> Result<(), S
         .chain(&args.transactional_ids)
         .filter(|it| *it != "*" && it.contains('*'))
     {
-        complain(format_args!(
+        print_error(format_args!(
             "warning: {id} is taken literally. {NO_PATTERNS}"
         ));
     }
     if args.principal.contains('*') && args.principal != "User:*" {
-        complain("warning: the principal is taken literally; only User:* is a wildcard");
+        print_error("warning: the principal is taken literally; only User:* is a wildcard");
     }
     if args.consumer && !args.deny && args.groups.is_empty() {
-        complain(
+        print_error(
             "warning: without --group, this consumer can neither join a group nor commit offsets",
         );
     }
@@ -110,10 +110,10 @@ pub(super) async fn keeps_access(args: &ChangeArgs) -> Result<(), CommandError> 
     }
     let mut session = args.bootstrap.session()?;
     let topics = Some(Vec::new());
-    let AdminAnswer::Cluster(cluster) = session
+    let AdminResult::Cluster(cluster) = session
         .call(AdminCall::DescribeTopics { topics })
         .await?
-        .answer
+        .response
     else {
         return Err(unexpected());
     };
@@ -124,10 +124,10 @@ pub(super) async fn keeps_access(args: &ChangeArgs) -> Result<(), CommandError> 
         .copied()
         .map(ConfigResource::Broker)
         .collect();
-    let AdminAnswer::Configs(results) = session
+    let AdminResult::Configs(results) = session
         .call(AdminCall::DescribeConfigs { resources })
         .await?
-        .answer
+        .response
     else {
         return Err(unexpected());
     };
@@ -149,12 +149,12 @@ pub(super) async fn keeps_access(args: &ChangeArgs) -> Result<(), CommandError> 
     );
     match value("allow.everyone.if.no.acl.found") {
         Some(Some("true")) if !is_super => {
-            return Err(CommandError::Said(
+            return Err(CommandError::Message(
                 format!("{risk}; add that ACL first, or pass --force").into(),
             ));
         }
         // Kafka hides both values.
-        Some(None) => complain(format_args!("warning: {risk}")),
+        Some(None) => print_error(format_args!("warning: {risk}")),
         _ => {}
     }
     Ok(())

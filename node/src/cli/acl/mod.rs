@@ -221,7 +221,7 @@ impl ChangeArgs {
             let operations: BTreeSet<i8> = operations.map(|it| *it as i8).collect();
             if operations.is_empty() && !names.is_empty() {
                 let text = format!("--{} needs an --operation", name(RESOURCES, resource));
-                return Err(CommandError::Said(text.into()));
+                return Err(CommandError::Message(text.into()));
             }
             let is_prefix = self.prefixed && resource != CLUSTER;
             let acl = AclCreation::default()
@@ -293,7 +293,7 @@ async fn find(
 
 async fn add(args: &ChangeArgs, is_forced: bool) -> Result<(), CommandError> {
     let request = CreateAclsRequestData::default().with_creations(args.acls()?);
-    checks::effective(args, &request.creations).map_err(|it| CommandError::Said(it.into()))?;
+    checks::effective(args, &request.creations).map_err(|it| CommandError::Message(it.into()))?;
     let mut session = ExtendedSession::new(&args.bootstrap)?;
     let existing = unless_denied(find(&mut session, Some(&args.principal), None).await)?;
     if args.cluster
@@ -370,7 +370,7 @@ async fn remove(args: &ChangeArgs, all: bool) -> Result<(), CommandError> {
         })
         .peekable();
     if removed.peek().is_none() {
-        return Err(CommandError::Said(
+        return Err(CommandError::Message(
             "no ACL matches exactly; see `seedlog acl list`".into(),
         ));
     }

@@ -21,11 +21,11 @@ use super::{ConsumeArgs, INTERRUPTED, format::Format, report_fault, unread, writ
 use crate::{
     cli::{
         bootstrap::{CommandError, retriable},
+        connect_errors::ConnectErrors,
         group::Queries,
-        output::complain,
-        troubles::Troubles,
+        output::print_error,
     },
-    client::{Driver, Happening},
+    client::{Driver, DriverEvent},
 };
 
 /// The heartbeat and commit interval: shorter than Kafka's, for quick rebalances and current lag figures.
@@ -64,7 +64,7 @@ pub(super) async fn run(
         ),
         format: args.format.format(),
         writer: Writer::default(),
-        troubles: Troubles::default(),
+        connect_errors: ConnectErrors::default(),
         phase: Phase::Starting,
         progress_at: Instant::now(),
         failed_commits: BTreeSet::new(),
@@ -134,7 +134,7 @@ struct Member<'a> {
     driver: Driver<GroupConsumer>,
     format: Format,
     writer: Writer,
-    troubles: Troubles,
+    connect_errors: ConnectErrors,
     phase: Phase,
     progress_at: Instant,
     /// The partitions whose latest commit failed.
@@ -162,9 +162,9 @@ impl Member<'_> {
             tokio::select! {
                 biased;
                 written = self.writer.write_next(), if !self.writer.is_idle() => self.store(written)?,
-                happening = self.driver.next() => match happening {
-                    Happening::Event(event) => self.on_event(event)?,
-                    Happening::CannotConnect { to, error } => self.troubles.tell(&to, retriable(&to, error)?),
+                driver_event = self.driver.next() => match driver_event {
+                    DriverEvent::Event(event) => self.on_event(event)?,
+                    DriverEvent::CannotConnect { to, error } => self.connect_errors.report(&to, retriable(&to, error)?),
                 },
                 _ = tick.tick(), if self.writer.is_idle() => if let Some(result) = self.check_timeout() {
                     return result;
@@ -183,15 +183,15 @@ impl Member<'_> {
             result = self.store(written);
         }
         let (consumer, now) = self.driver.machine_now();
-        consumer.close(now, self.args.bootstrap.patience_ms());
+        consumer.close(now, self.args.bootstrap.effective_timeout_ms());
         loop {
             match self.driver.next().await {
-                Happening::Event(GroupEvent::Closed) => break,
-                Happening::Event(event) => {
+                DriverEvent::Event(GroupEvent::Closed) => break,
+                DriverEvent::Event(event) => {
                     let handled = self.on_event(event);
                     result = result.and(handled);
                 }
-                Happening::CannotConnect { .. } => {}
+                DriverEvent::CannotConnect { .. } => {}
             }
         }
         if self.failed_commits.is_empty() {
@@ -224,7 +224,7 @@ impl Member<'_> {
             self.progress_at = Instant::now();
         }
         let timeout_ms = match self.phase {
-            Phase::Starting => self.args.bootstrap.patience_ms(),
+            Phase::Starting => self.args.bootstrap.effective_timeout_ms(),
             _ => self.args.bootstrap.timeout_ms?,
         };
         if self.progress_at.elapsed() < Duration::from_millis(timeout_ms) {
@@ -259,7 +259,7 @@ impl Member<'_> {
                 .failed_commits
                 .retain(|partition| !offsets.contains_key(partition)),
             GroupEvent::CommitFailed { offsets, error } => {
-                complain(self.error(&format!(
+                print_error(self.error(&format!(
                     "offset commit failed ({error}); records may be delivered again"
                 )));
                 self.failed_commits.extend(offsets.into_keys());
@@ -277,7 +277,7 @@ impl Member<'_> {
     fn on_consumer_event(&mut self, event: ConsumerEvent) -> Result<(), CommandError> {
         match event {
             ConsumerEvent::Batch(batch) => {
-                self.troubles.end();
+                self.connect_errors.end();
                 for record in batch
                     .records
                     .iter()
@@ -303,7 +303,7 @@ impl Member<'_> {
     }
 
     fn error(&self, problem: &str) -> CommandError {
-        CommandError::Said(format!("group \"{}\": {problem}", self.group).into())
+        CommandError::Message(format!("group \"{}\": {problem}", self.group).into())
     }
 }
 

@@ -28,12 +28,12 @@ use tokio::{
 use self::format::Format;
 use super::{
     bootstrap::{Bootstrap, CommandError, block_on, retriable},
+    connect_errors::ConnectErrors,
     group::Queries,
-    output::{self, complain, remark},
+    output::{self, print_error, print_note},
     times,
-    troubles::Troubles,
 };
-use crate::client::{Driver, Happening};
+use crate::client::{Driver, DriverEvent};
 
 /// Options of `seedlog consume`.
 #[derive(Debug, clap::Args)]
@@ -153,7 +153,7 @@ impl ConsumeArgs {
     fn consumer_config(&self) -> ConsumerConfig {
         // An empty partition is known to be at its end only when its first response arrives.
         let fetch_max_wait_ms = match self.bootstrap.timeout_ms {
-            Some(patience) => u32::try_from(patience / 4).map_or(100, |wait| wait.clamp(1, 100)),
+            Some(timeout) => u32::try_from(timeout / 4).map_or(100, |wait| wait.clamp(1, 100)),
             None if self.exit_at_end => 100,
             None => 500,
         };
@@ -170,7 +170,7 @@ impl ConsumeArgs {
 
     fn summarize(&self, records: u64) {
         if !self.format.is_quiet() {
-            remark(format_args!(
+            print_note(format_args!(
                 "{} read from {}",
                 output::records(records),
                 [&self.names[..], &self.topics].concat().join(",")
@@ -187,7 +187,7 @@ pub(super) fn run(args: &ConsumeArgs) -> ExitCode {
             ExitCode::SUCCESS
         }
         Err(error) => {
-            complain(args.bootstrap.explain_denial(error, "Read"));
+            print_error(args.bootstrap.explain_denial(error, "Read"));
             ExitCode::FAILURE
         }
     }
@@ -227,9 +227,9 @@ async fn consume(args: &ConsumeArgs) -> Result<ExitCode, CommandError> {
             && args.offset.is_none()
             && !args.format.is_quiet(),
         reading,
-        troubles: Troubles::default(),
-        patience: args.bootstrap.timeout_ms.map(Duration::from_millis),
-        heard: Instant::now(),
+        connect_errors: ConnectErrors::default(),
+        timeout: args.bootstrap.timeout_ms.map(Duration::from_millis),
+        last_record_at: Instant::now(),
     };
     work.run().await
 }
@@ -251,7 +251,7 @@ async fn last_offsets(
         partitions.iter().map(
             |partition| match starts.get(partition).zip(ends.get(partition)) {
                 Some((start, end)) => Ok((partition.clone(), (end - i64::from(count)).max(*start))),
-                None => Err(CommandError::Said(
+                None => Err(CommandError::Message(
                     format!("cannot look up the end of {partition}; see `seedlog cluster status`")
                         .into(),
                 )),
@@ -270,10 +270,10 @@ struct Work<'a> {
     may_explain_wait: bool,
     /// Partitions whose end was not reached.
     reading: BTreeSet<TopicPartition>,
-    troubles: Troubles,
+    connect_errors: ConnectErrors,
     /// How long to wait for each next record.
-    patience: Option<Duration>,
-    heard: Instant,
+    timeout: Option<Duration>,
+    last_record_at: Instant,
 }
 
 impl Work<'_> {
@@ -281,15 +281,15 @@ impl Work<'_> {
         let mut interrupts = signal(SignalKind::interrupt())?;
         let mut ended = Ok(ExitCode::SUCCESS);
         while self.left > 0 && !(self.args.exit_at_end && self.reading.is_empty()) {
-            let happening = tokio::select! {
+            let driver_event = tokio::select! {
                 biased;
                 _ = interrupts.recv() => {
                     ended = Ok(ExitCode::from(INTERRUPTED));
                     break;
                 }
                 // Available records come first; the output is flushed only when there are none.
-                happening = self.driver.next() => happening,
-                () = idle(self.heard, self.patience) => {
+                driver_event = self.driver.next() => driver_event,
+                () = idle(self.last_record_at, self.timeout) => {
                     let mut topics = self.args.topics().into_iter();
                     if let Some(topic) = topics.find(|topic| self.driver.machine().is_gone(topic)) {
                         ended = Err(CommandError::Deleted { topic });
@@ -301,14 +301,14 @@ impl Work<'_> {
                 () = time::sleep(FLUSH_AFTER), if !self.out.buffer().is_empty() => {
                     self.out.flush()?;
                     // Time blocked on standard output does not count as idle.
-                    self.heard = Instant::now();
+                    self.last_record_at = Instant::now();
                     continue;
                 }
             };
-            match happening {
-                Happening::Event(event) => self.happened(event)?,
-                Happening::CannotConnect { to, error } => {
-                    self.troubles.tell(&to, retriable(&to, error)?)
+            match driver_event {
+                DriverEvent::Event(event) => self.happened(event)?,
+                DriverEvent::CannotConnect { to, error } => {
+                    self.connect_errors.report(&to, retriable(&to, error)?)
                 }
             }
         }
@@ -320,13 +320,13 @@ impl Work<'_> {
     fn happened(&mut self, event: ConsumerEvent) -> Result<(), CommandError> {
         match event {
             ConsumerEvent::Batch(batch) => {
-                self.troubles.end();
+                self.connect_errors.end();
                 self.write(&batch)?;
-                self.heard = Instant::now();
+                self.last_record_at = Instant::now();
             }
             ConsumerEvent::EndOfPartition { partition, offset } => {
                 if offset > 0 && self.read == 0 && std::mem::take(&mut self.may_explain_wait) {
-                    remark(
+                    print_note(
                         "waiting for new records; --from-beginning or --last N reads older ones",
                     );
                 }
@@ -361,13 +361,13 @@ fn unread(partitions: &BTreeSet<TopicPartition>) -> CommandError {
         "timed out before these partitions were read to their end: {}; see `seedlog cluster status`, or raise --timeout-ms",
         names.join(", ")
     );
-    CommandError::Said(text.into())
+    CommandError::Message(text.into())
 }
 
 /// Warns of an out-of-range offset, and fails if a partition has stopped.
 fn report_fault(event: ConsumerEvent) -> Result<(), CommandError> {
     match event {
-        ConsumerEvent::OutOfRange { partition, offset } => complain(format_args!(
+        ConsumerEvent::OutOfRange { partition, offset } => print_error(format_args!(
             "offset out of range: {partition} does not hold offset {offset}"
         )),
         ConsumerEvent::Stopped {
@@ -385,7 +385,7 @@ fn report_fault(event: ConsumerEvent) -> Result<(), CommandError> {
             fault,
         } => {
             let at = offset.map_or_else(String::new, |at| format!(" at offset {at}"));
-            return Err(CommandError::Said(
+            return Err(CommandError::Message(
                 format!("cannot read {partition}{at}: {fault}").into(),
             ));
         }
@@ -395,9 +395,9 @@ fn report_fault(event: ConsumerEvent) -> Result<(), CommandError> {
 }
 
 /// Completes when the idle timeout expires.
-async fn idle(heard: Instant, patience: Option<Duration>) {
-    match patience {
-        Some(patience) => time::sleep_until(heard + patience).await,
+async fn idle(last_record_at: Instant, timeout: Option<Duration>) {
+    match timeout {
+        Some(timeout) => time::sleep_until(last_record_at + timeout).await,
         None => std::future::pending().await,
     }
 }

@@ -9,7 +9,7 @@ use std::{
 
 use seedlog_core::{
     client::{
-        AdminAnswer, AdminCall, ApiError, ClientConfig, Cluster, ConsumedBatch, RequestError,
+        AdminCall, AdminResult, ApiError, ClientConfig, Cluster, ConsumedBatch, RequestError,
     },
     ids::{NodeId, TopicPartition, Uuid},
     protocol::{
@@ -29,7 +29,7 @@ use super::{ConsumeArgs, member::Signals};
 use crate::cli::{
     bootstrap::{CommandError, Session, unexpected},
     extended_session::{ExtendedSession, check, wire},
-    output::{complain, remark},
+    output::{print_error, print_note},
 };
 
 const ACCEPT: i8 = 1;
@@ -132,7 +132,7 @@ impl Member<'_> {
             let timeout_ms = if has_joined {
                 self.args.bootstrap.timeout_ms
             } else {
-                Some(self.args.bootstrap.patience_ms())
+                Some(self.args.bootstrap.effective_timeout_ms())
             };
             let is_late = timeout_ms
                 .is_some_and(|timeout| progress.1.elapsed() >= Duration::from_millis(timeout));
@@ -141,7 +141,7 @@ impl Member<'_> {
                 && (is_late || progress.1.elapsed() > HINT_AFTER)
                 && std::mem::take(&mut may_explain)
             {
-                remark(START_HINT);
+                print_note(START_HINT);
             }
             let pause = match round {
                 Err(error) if is_late || !is_transient(&error) => return Err(self.explain(error)),
@@ -221,9 +221,9 @@ impl Member<'_> {
             .metadata
             .call(AdminCall::DescribeTopics { topics })
             .await?
-            .answer
+            .response
         {
-            AdminAnswer::Cluster(cluster) => Ok(cluster),
+            AdminResult::Cluster(cluster) => Ok(cluster),
             _ => Err(unexpected()),
         }
     }
@@ -338,7 +338,7 @@ impl Member<'_> {
             && response.as_ref().map_or(true, has_failed)
             && !std::mem::replace(&mut self.has_unconfirmed, true)
         {
-            complain(self.error("an acknowledgement failed; records may be delivered again"));
+            print_error(self.error("an acknowledgement failed; records may be delivered again"));
         }
         let written = self.write(cluster, &response?, &mut session);
         if !session.partitions.is_empty() {
@@ -419,7 +419,7 @@ impl Member<'_> {
     }
 
     fn error(&self, problem: &str) -> CommandError {
-        CommandError::Said(format!("share group \"{}\": {problem}", self.group).into())
+        CommandError::Message(format!("share group \"{}\": {problem}", self.group).into())
     }
 }
 

@@ -1,6 +1,6 @@
 //! `seedlog dev`: a broker, or a cluster in one process, for development.
 
-mod several;
+mod multi_node;
 
 use std::{io, process::ExitCode, thread, time::Duration};
 
@@ -8,8 +8,8 @@ use rustix::process::{Signal, getpid, kill_process};
 
 use super::{
     DevArgs,
-    output::remark,
-    start::{refused, run_node, without_environment},
+    output::print_note,
+    start::{config_error, run_node, without_environment},
 };
 use crate::{
     config::{NodeConfig, SettingsError, split_host_port},
@@ -31,25 +31,25 @@ pub(super) fn setting(text: &str) -> Result<(String, String), String> {
 }
 
 pub(super) fn run(args: &DevArgs) -> ExitCode {
-    if let Err(problem) = several::check_folder(&args.data, args.brokers) {
-        return refused(problem);
+    if let Err(problem) = multi_node::check_data_dir(&args.data, args.brokers) {
+        return config_error(problem);
     }
     if args.stop_on_stdin_close {
         thread::spawn(stop_on_stdin_close);
     }
     if args.brokers > 1 || args.faults.is_some() {
-        return several::run(args);
+        return multi_node::run(args);
     }
     match config(args) {
         Ok(config) => run_node(&config),
-        Err(error) => refused(error),
+        Err(error) => config_error(error),
     }
 }
 
 /// Shuts down as on SIGTERM. The parent that could force a slow shutdown may be gone, so this forces it.
 fn stop_on_stdin_close() {
     let _ = io::copy(&mut io::stdin(), &mut io::sink());
-    remark("standard input closed: shutting down");
+    print_note("standard input closed: shutting down");
     for signal in [Signal::TERM, Signal::TERM, Signal::KILL] {
         let _ = kill_process(getpid(), signal);
         thread::sleep(SHUTDOWN_TIMEOUT);

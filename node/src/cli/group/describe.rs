@@ -186,7 +186,9 @@ async fn print_offsets(
         rows,
     )?;
     ends.map(drop).map_err(|_| {
-        CommandError::Said("cannot fetch the log end offsets; see `seedlog cluster status`".into())
+        CommandError::Message(
+            "cannot fetch the log end offsets; see `seedlog cluster status`".into(),
+        )
     })
 }
 

@@ -21,7 +21,7 @@ use super::{
     bootstrap::{Bootstrap, CommandError, block_on},
     extended_session::ExtendedSession,
     json,
-    output::{cell, complain, print, print_table},
+    output::{cell, print, print_error, print_table},
 };
 
 /// Commands about groups.
@@ -97,7 +97,7 @@ pub(super) fn run(command: &GroupCommand) -> ExitCode {
             GroupCommand::Delete(args) => delete(args).await,
         }
     });
-    match succeeded.map_err(complain) {
+    match succeeded.map_err(print_error) {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) | Err(()) => ExitCode::FAILURE,
     }
@@ -196,10 +196,10 @@ const fn code(error: &CommandError) -> Option<ErrorCode> {
 /// Reports a group's failure and returns `false`, so that the command continues with the next. An unreachable cluster ends it.
 fn report(group: &str, error: CommandError) -> Result<bool, CommandError> {
     match code(&error) {
-        Some(ErrorCode::GroupIdNotFound) => complain(format_args!(
+        Some(ErrorCode::GroupIdNotFound) => print_error(format_args!(
             "group \"{group}\" does not exist; see `seedlog group list`"
         )),
-        Some(ErrorCode::NonEmptyGroup) => complain(format_args!(
+        Some(ErrorCode::NonEmptyGroup) => print_error(format_args!(
             "group \"{group}\" has active members; stop them first (a killed member remains until its session times out)"
         )),
         _ if matches!(
@@ -209,7 +209,7 @@ fn report(group: &str, error: CommandError) -> Result<bool, CommandError> {
         {
             return Err(error);
         }
-        _ => complain(format_args!("group \"{group}\": {error}")),
+        _ => print_error(format_args!("group \"{group}\": {error}")),
     }
     Ok(false)
 }

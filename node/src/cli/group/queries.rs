@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use seedlog_core::{
     client::{
-        AdminAnswer, AdminCall, AdminRequest, AdminResponse, GroupDescription, GroupListing,
+        AdminCall, AdminRequest, AdminResponse, AdminResult, GroupDescription, GroupListing,
         OffsetSpec, RequestError,
     },
     ids::{Offset, TopicName, TopicPartition},
@@ -129,7 +129,7 @@ impl<'a> Queries<'a> {
         let call = AdminCall::DescribeTopics {
             topics: Some(topics),
         };
-        let AdminAnswer::Cluster(cluster) = self.leaders.call(call).await?.answer else {
+        let AdminResult::Cluster(cluster) = self.leaders.call(call).await?.response else {
             return Err(unexpected());
         };
         let online = partitions
@@ -138,7 +138,7 @@ impl<'a> Queries<'a> {
         let call = AdminCall::ListOffsets {
             specs: online.map(|partition| (partition.clone(), spec)).collect(),
         };
-        let AdminAnswer::Offsets(listed) = self.leaders.call(call).await?.answer else {
+        let AdminResult::Offsets(listed) = self.leaders.call(call).await?.response else {
             return Err(unexpected());
         };
         let found = listed

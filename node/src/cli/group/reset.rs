@@ -16,7 +16,7 @@ use super::{
 };
 use crate::cli::{
     bootstrap::{Bootstrap, CommandError},
-    output::{cell, complain, print_table, remark},
+    output::{cell, print_error, print_note, print_table},
 };
 
 /// Options of `seedlog group reset-offsets`.
@@ -97,7 +97,7 @@ pub(super) async fn run(args: &ResetArgs) -> Result<bool, CommandError> {
             .or_else(|error| report(&group, error))?;
     }
     if succeeded && !args.execute && !args.dry_run {
-        remark("Dry run: add --execute to commit these offsets.");
+        print_note("Dry run: add --execute to commit these offsets.");
     }
     Ok(succeeded)
 }
@@ -134,7 +134,7 @@ async fn reset(
         partitions.extend(committed.keys().cloned());
     }
     if partitions.is_empty() {
-        return Err(CommandError::Said(
+        return Err(CommandError::Message(
             "no committed offsets; use --topic instead of --all-topics".into(),
         ));
     }
@@ -148,7 +148,7 @@ async fn reset(
                 return Err(has_members());
             }
             if error.is_error() {
-                complain(format_args!(
+                print_error(format_args!(
                     "group \"{group}\": cannot reset {partition}: {error}"
                 ));
                 offsets.remove(&partition);
@@ -196,7 +196,9 @@ impl Target {
         for partition in partitions {
             let get = |offsets: &Offsets, problem: &str| {
                 offsets.get(partition).copied().ok_or_else(|| {
-                    CommandError::Said(format!("nothing was reset: {partition} {problem}").into())
+                    CommandError::Message(
+                        format!("nothing was reset: {partition} {problem}").into(),
+                    )
                 })
             };
             let unavailable = "is unavailable; see `seedlog cluster status`";

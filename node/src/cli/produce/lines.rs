@@ -63,7 +63,7 @@ impl Lines {
         if self.searched > self.line_max {
             let (line, max) = (self.count + 1, self.line_max);
             let text = format!("line {line} exceeds the request size limit of {max} bytes");
-            return Err(CommandError::Said(text.into()));
+            return Err(CommandError::Message(text.into()));
         }
         if self.ended && !self.buffer.is_empty() {
             self.searched = 0;
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn endless_line_is_refused_within_its_bound() {
+    fn endless_line_is_rejected_within_its_bound() {
         let mut lines = Lines::new(10, false);
         lines.push(&[b'x'; 11]);
         assert!(lines.next().is_err());

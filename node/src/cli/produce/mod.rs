@@ -28,9 +28,9 @@ use tokio::{
 use self::{lines::Lines, progress::Progress};
 use super::{
     bootstrap::{Bootstrap, CommandError, block_on, retriable},
-    output::complain,
+    output::print_error,
 };
-use crate::client::{Driver, Happening, Unsent};
+use crate::client::{Driver, DriverEvent, Unsent};
 
 /// Options of `seedlog produce`.
 #[derive(Debug, clap::Args)]
@@ -109,7 +109,7 @@ pub(super) fn run(args: &ProduceArgs) -> ExitCode {
     match block_on(produce(args)) {
         Ok(code) => code,
         Err(error) => {
-            complain(args.bootstrap.explain_denial(error, "Write"));
+            print_error(args.bootstrap.explain_denial(error, "Write"));
             ExitCode::FAILURE
         }
     }
@@ -135,7 +135,7 @@ async fn produce(args: &ProduceArgs) -> Result<ExitCode, CommandError> {
         batch_size: args.batch_size,
         guarantee_message_order: true,
         delivery_timeout_ms: args.delivery_timeout_ms,
-        max_block_ms: args.bootstrap.patience_ms(),
+        max_block_ms: args.bootstrap.effective_timeout_ms(),
         ..ProducerConfig::default()
     };
     let line_max = config.max_request_size;
@@ -174,7 +174,7 @@ impl Work<'_> {
         let (mut ended, mut must_look_up, mut is_new) = (None, !self.args.quiet, false);
         let mut interrupts = signal(SignalKind::interrupt())?;
         let mut tick = tokio::time::interval(progress::INTERVAL);
-        let patience = Duration::from_millis(self.args.delivery_timeout_ms);
+        let timeout = Duration::from_millis(self.args.delivery_timeout_ms);
         while ended.is_none() || self.driver.machine().outstanding() > 0 {
             if ended.is_none()
                 && let Err(error) = self.send_lines(&mut lines)
@@ -194,11 +194,11 @@ impl Work<'_> {
                     }
                 },
                 _ = tick.tick() => self.progress.show(),
-                happening = self.driver.next() => self.happened(happening)?,
+                driver_event = self.driver.next() => self.happened(driver_event)?,
                 // With acks=0 this is the only sign of a stalled broker.
-                () = unsent.stuck(patience), if ended.is_none() && self.args.acks == Acks::None => {
-                    let text = format!("the broker read no data for {} ms", patience.as_millis());
-                    ended = Some(Ended::Failed(CommandError::Said(text.into())));
+                () = unsent.stuck(timeout), if ended.is_none() && self.args.acks == Acks::None => {
+                    let text = format!("the broker read no data for {} ms", timeout.as_millis());
+                    ended = Some(Ended::Failed(CommandError::Message(text.into())));
                     self.driver.machine_now().0.flush();
                 }
                 chunk = next_chunk(&mut input, &unsent), if may_read => match chunk {
@@ -224,11 +224,11 @@ impl Work<'_> {
             }
         }
         if self.args.acks == Acks::None {
-            let patience = Duration::from_millis(self.args.bootstrap.patience_ms());
+            let timeout = Duration::from_millis(self.args.bootstrap.effective_timeout_ms());
             tokio::select! {
                 biased;
                 _ = interrupts.recv() => return Ok(ExitCode::from(INTERRUPTED)),
-                bytes = self.driver.finish(patience) => self.progress.unsent(bytes),
+                bytes = self.driver.finish(timeout) => self.progress.unsent(bytes),
             }
         }
         self.progress.summary(&self.topic, is_new);
@@ -243,7 +243,9 @@ impl Work<'_> {
     /// The producer's own metadata request would create the topic. It also reports every other problem better.
     async fn is_topic_missing(&self) -> Result<bool, CommandError> {
         match self.args.bootstrap.partitions(&self.topic, &[]).await {
-            Err(error @ (CommandError::Unreachable { .. } | CommandError::Said(_))) => Err(error),
+            Err(error @ (CommandError::Unreachable { .. } | CommandError::Message(_))) => {
+                Err(error)
+            }
             found => Ok(matches!(found, Err(CommandError::NoTopic { .. }))),
         }
     }
@@ -267,7 +269,9 @@ impl Work<'_> {
                 }
                 Err(error) => {
                     let line = self.next;
-                    return Err(CommandError::Said(format!("line {line}: {error}").into()));
+                    return Err(CommandError::Message(
+                        format!("line {line}: {error}").into(),
+                    ));
                 }
             }
         }
@@ -286,7 +290,7 @@ impl Work<'_> {
                         "line {}: no key separator {separator:?}; earlier lines were sent",
                         self.next
                     );
-                    return Err(CommandError::Said(text.into()));
+                    return Err(CommandError::Message(text.into()));
                 };
                 (Some(line.slice(..at)), line.slice(at + separator.len()..))
             }
@@ -302,14 +306,16 @@ impl Work<'_> {
         })
     }
 
-    fn happened(&mut self, happening: Happening<DeliveryReport>) -> Result<(), CommandError> {
-        match happening {
-            Happening::CannotConnect { to, error } => {
-                self.progress.trouble(&to, retriable(&to, error)?);
+    fn happened(&mut self, driver_event: DriverEvent<DeliveryReport>) -> Result<(), CommandError> {
+        match driver_event {
+            DriverEvent::CannotConnect { to, error } => {
+                self.progress.on_connect_error(&to, retriable(&to, error)?);
                 Ok(())
             }
-            Happening::Event(report) => match report.outcome {
-                Outcome::Failed(Failure::NoSuchPartition(error)) => Err(self.nowhere(error)),
+            DriverEvent::Event(report) => match report.outcome {
+                Outcome::Failed(Failure::NoSuchPartition(error)) => {
+                    Err(self.destination_error(error))
+                }
                 _ => {
                     self.progress
                         .report(&report, self.driver.machine().is_idempotent());
@@ -320,11 +326,11 @@ impl Work<'_> {
     }
 
     /// Builds the error for a failure that all later lines would hit too.
-    fn nowhere(&mut self, error: ErrorCode) -> CommandError {
+    fn destination_error(&mut self, error: ErrorCode) -> CommandError {
         let topic = self.topic.clone();
         let cluster = self.driver.machine().cluster();
         if cluster.brokers.is_empty() {
-            let last = self.progress.last_trouble();
+            let last = self.progress.last_connect_error();
             return self.args.bootstrap.unreachable(last);
         }
         match (cluster.topic(&topic), self.args.partition) {

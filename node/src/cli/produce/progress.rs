@@ -12,8 +12,8 @@ use seedlog_core::{
 
 use crate::cli::{
     bootstrap::Bootstrap,
-    output::{complain, records, remark},
-    troubles::Troubles,
+    connect_errors::ConnectErrors,
+    output::{print_error, print_note, records},
 };
 
 #[derive(Debug)]
@@ -28,8 +28,8 @@ pub(super) struct Progress<'a> {
     unknown: u64,
     repeated: u64,
     has_unsent: bool,
-    told: u32,
-    troubles: Troubles,
+    reported: u32,
+    connect_errors: ConnectErrors,
 }
 
 impl<'a> Progress<'a> {
@@ -45,8 +45,8 @@ impl<'a> Progress<'a> {
             unknown: 0,
             repeated: 0,
             has_unsent: false,
-            told: 0,
-            troubles: Troubles::default(),
+            reported: 0,
+            connect_errors: ConnectErrors::default(),
         }
     }
 
@@ -54,13 +54,13 @@ impl<'a> Progress<'a> {
         self.has_unsent || self.failed + self.unknown > 0
     }
 
-    pub(super) fn last_trouble(&mut self) -> Option<io::Error> {
-        self.troubles.take_last()
+    pub(super) fn last_connect_error(&mut self) -> Option<io::Error> {
+        self.connect_errors.take_last()
     }
 
-    pub(super) fn trouble(&mut self, to: &Address, error: io::Error) {
+    pub(super) fn on_connect_error(&mut self, to: &Address, error: io::Error) {
         self.erase();
-        self.troubles.tell(to, error);
+        self.connect_errors.report(to, error);
     }
 
     pub(super) fn report(&mut self, report: &DeliveryReport, is_idempotent: bool) {
@@ -72,16 +72,16 @@ impl<'a> Progress<'a> {
         match report.outcome {
             Outcome::Delivered { .. } => {
                 self.delivered += count;
-                self.troubles.end();
+                self.connect_errors.end();
             }
             Outcome::Unacknowledged => self.unacknowledged += count,
             Outcome::Failed(failure) => {
                 self.failed += count;
-                self.complain(report, "not written", &failure);
+                self.print_error(report, "not written", &failure);
             }
             Outcome::Unknown(failure) => {
                 self.unknown += count;
-                self.complain(report, "not acknowledged, but possibly written", &failure);
+                self.print_error(report, "not acknowledged, but possibly written", &failure);
             }
         }
     }
@@ -91,15 +91,15 @@ impl<'a> Progress<'a> {
         if bytes > 0 {
             self.has_unsent = true;
             self.erase();
-            complain(format_args!(
+            print_error(format_args!(
                 "lines are missing: {bytes} bytes could not be sent to the cluster"
             ));
         }
     }
 
-    fn complain(&mut self, report: &DeliveryReport, what: &str, why: &impl std::fmt::Display) {
-        self.told += 1;
-        if self.told > COMPLAINTS_MAX {
+    fn print_error(&mut self, report: &DeliveryReport, what: &str, why: &impl std::fmt::Display) {
+        self.reported += 1;
+        if self.reported > PRINTED_ERRORS_MAX {
             return;
         }
         self.erase();
@@ -108,13 +108,13 @@ impl<'a> Progress<'a> {
             let (first, last) = (first.token, last.token);
             let partition = report.partition.as_ref();
             let at = partition.map_or_else(String::new, |at| format!(" for {at}"));
-            let said = report.message.as_ref();
-            let said = said.map_or_else(String::new, |text| format!(": {text}"));
-            let line = format!("lines {first} to {last}{at} {what}: {why}{said}");
-            complain(self.bootstrap.explain_denial(line, "Write"));
+            let detail = report.message.as_ref();
+            let detail = detail.map_or_else(String::new, |text| format!(": {text}"));
+            let line = format!("lines {first} to {last}{at} {what}: {why}{detail}");
+            print_error(self.bootstrap.explain_denial(line, "Write"));
         }
-        if self.told == COMPLAINTS_MAX {
-            complain("further errors are only counted");
+        if self.reported == PRINTED_ERRORS_MAX {
+            print_error("further errors are only counted");
         }
     }
 
@@ -141,7 +141,7 @@ impl<'a> Progress<'a> {
         let took = self.started.elapsed();
         let sent = self.delivered + self.unacknowledged;
         if is_new && sent > 0 {
-            remark(format_args!(
+            print_note(format_args!(
                 "topic {topic} did not exist; the broker created it with its defaults"
             ));
         }
@@ -160,7 +160,7 @@ impl<'a> Progress<'a> {
                 text.push_str(&format!(", {count} {what}"));
             }
         }
-        remark(text);
+        print_note(text);
     }
 }
 
@@ -172,4 +172,4 @@ fn rate(count: u64, time: Duration) -> u64 {
 pub(super) const INTERVAL: Duration = Duration::from_millis(500);
 
 /// The most errors that are printed individually.
-const COMPLAINTS_MAX: u32 = 10;
+const PRINTED_ERRORS_MAX: u32 = 10;

@@ -14,7 +14,7 @@ use seedlog_core::{
 };
 
 use super::{failure, scan};
-use crate::{cli::output::remark, files::fault};
+use crate::{cli::output::print_note, files::fault};
 
 /// Only restores bytes that the broker had written. The caller must hold the directory's lock.
 pub(super) fn replay(root: &Path) -> io::Result<()> {
@@ -35,12 +35,14 @@ pub(super) fn replay(root: &Path) -> io::Result<()> {
         {
             // Standard output keeps its format.
             if bytes > 0 {
-                remark(format_args!(
+                print_note(format_args!(
                     "Wrote {bytes} bytes from the journal to their segments first, as a start of the broker would."
                 ));
             }
             if is_corrupt {
-                remark("The journal is corrupt; other partitions may lack flushed records too.");
+                print_note(
+                    "The journal is corrupt; other partitions may lack flushed records too.",
+                );
             }
         }
     }

@@ -17,7 +17,7 @@ use seedlog_core::{
     recover::{FileChange, Plan, ReplicaPlan},
 };
 
-use super::output::{complain, print};
+use super::output::{print, print_error};
 use crate::files::{DirLock, LogDirError};
 use crate::{Clock, files::private};
 
@@ -71,7 +71,7 @@ pub(super) fn run(args: &RecoverArgs) -> ExitCode {
     match recovered {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            complain(error);
+            print_error(error);
             ExitCode::FAILURE
         }
     }
@@ -104,7 +104,7 @@ fn recover(args: &RecoverArgs, topic: &str, partition: i32) -> io::Result<()> {
         Err(error) if args.accept_data_loss => return Err(io::Error::other(error)),
         Err(LogDirError::InUse { .. }) => None,
         Err(error) => {
-            complain(format_args!(
+            print_error(format_args!(
                 "{error}; this report ignores the records in the journal"
             ));
             None

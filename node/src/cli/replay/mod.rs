@@ -26,7 +26,7 @@ use seedlog_core::{
 use self::{exchanges::Exchanges, follow::Follower};
 use super::{
     inputs,
-    output::{complain, print, remark},
+    output::{print, print_error, print_note},
     times,
 };
 use crate::{
@@ -125,7 +125,7 @@ pub(super) fn run(args: &ReplayArgs) -> ExitCode {
         match inputs::files(path, "rec") {
             Ok(found) => files.extend(found),
             Err(error) => {
-                complain(format_args!("{}: {error}", path.display()));
+                print_error(format_args!("{}: {error}", path.display()));
                 status = 2;
             }
         }
@@ -142,7 +142,7 @@ pub(super) fn run(args: &ReplayArgs) -> ExitCode {
         {
             Ok(knows) => knows_partition |= knows,
             Err(failure) => {
-                complain(format_args!("{}: {failure}", file.display()));
+                print_error(format_args!("{}: {failure}", file.display()));
                 let differs = matches!(
                     failure,
                     Failure::Differs(_) | Failure::Read(ReadError::Corrupt(_))
@@ -156,7 +156,7 @@ pub(super) fn run(args: &ReplayArgs) -> ExitCode {
         .as_ref()
         .filter(|_| status == 0 && !knows_partition)
     {
-        complain(format_args!(
+        print_error(format_args!(
             "partition {partition} does not exist in what was replayed"
         ));
         status = 2;
@@ -179,12 +179,12 @@ fn replay(args: &ReplayArgs, file: &Path) -> Result<bool, Failure> {
         _ => return Err(corrupt("it does not begin with the node's configuration")),
     };
     let (node, time) = (config.node_id, start.wall.as_millis());
-    remark(format_args!(
+    print_note(format_args!(
         "node {node}, started at {}, recorded by build {build}",
         times::format(time)
     ));
     if build != *BUILD_ID {
-        remark(format_args!(
+        print_note(format_args!(
             "this is another build, {}: its outputs may differ",
             *BUILD_ID
         ));

@@ -23,7 +23,7 @@ use self::{args::Guarantee, report::Report};
 use super::{
     bootstrap::{CommandError, block_on},
     json,
-    output::{complain, print, remark},
+    output::{print, print_error, print_note},
 };
 use crate::{logging, signals::StopSignals, sys};
 
@@ -32,7 +32,7 @@ const INTERRUPTED: u8 = 130;
 
 pub(super) fn run(args: &TestArgs) -> ExitCode {
     if let Err(error) = args.validate() {
-        complain(error);
+        print_error(error);
         return ExitCode::from(NO_VERDICT);
     }
     if std::env::var_os("SEEDLOG_LOG").is_some() {
@@ -47,7 +47,7 @@ pub(super) fn run(args: &TestArgs) -> ExitCode {
         }
     });
     ExitCode::from(status.unwrap_or_else(|error| {
-        complain(error);
+        print_error(error);
         NO_VERDICT
     }))
 }
@@ -65,11 +65,11 @@ async fn run_and_report(args: &TestArgs) -> Result<u8, CommandError> {
     )?;
     let mut runs = Vec::new();
     for number in 1..=args.runs {
-        remark(format_args!("seed {seed}, run {number} of {}", args.runs));
+        print_note(format_args!("seed {seed}, run {number} of {}", args.runs));
         runs.push(
             run::run(args, seed)
                 .await
-                .map_err(|error| CommandError::Said(error.into()))?,
+                .map_err(|error| CommandError::Message(error.into()))?,
         );
     }
     let report = Report {
@@ -95,7 +95,7 @@ async fn run_and_report(args: &TestArgs) -> Result<u8, CommandError> {
 
 fn write(path: &Path, text: &str) -> Result<(), CommandError> {
     fs::write(path, text).map_err(|error| {
-        CommandError::Said(format!("cannot write {}: {error}", path.display()).into())
+        CommandError::Message(format!("cannot write {}: {error}", path.display()).into())
     })
 }
 

@@ -245,7 +245,7 @@ impl Scenario<'_, '_> {
     }
 
     async fn kill_before_output(&mut self, app: Profile) -> Result<Detail> {
-        let patience = if app.uses_groups && !self.commits_often() {
+        let timeout = if app.uses_groups && !self.commits_often() {
             AUTO_COMMIT_TIME
         } else {
             REACTION_TIME
@@ -256,7 +256,7 @@ impl Scenario<'_, '_> {
         // An earlier commit may be for earlier records.
         let (victim, since) = (self.victim, self.start + self.step.extra);
         self.run
-            .wait_for(patience, |history| {
+            .wait_for(timeout, |history| {
                 history
                     .commits_since(since)
                     .any(|commit| commit.instance == victim)

@@ -280,15 +280,15 @@ fn describe(evidence: &Evidence<'_>, write: &Write) -> (Duration, String) {
     )
 }
 
-fn outcome(place: &str, positions: &[Position<'_>]) -> String {
+fn outcome(location: &str, positions: &[Position<'_>]) -> String {
     let shown: Vec<String> = positions
         .iter()
         .take(POSITIONS_MAX)
         .map(|(partition, offset)| format!("{partition}@{offset}"))
         .collect();
     match positions.len() {
-        0 => format!("{place} does not have it"),
-        1 => format!("{place} has it at {}", shown[0]),
-        count => format!("{place} has it {count} times: {}", shown.join(", ")),
+        0 => format!("{location} does not have it"),
+        1 => format!("{location} has it at {}", shown[0]),
+        count => format!("{location} has it {count} times: {}", shown.join(", ")),
     }
 }

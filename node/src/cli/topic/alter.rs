@@ -1,12 +1,12 @@
 //! `seedlog topic alter`.
 
 use seedlog_core::{
-    client::{AdminAnswer, AdminCall, ApiError, ConfigChange, ConfigResource},
+    client::{AdminCall, AdminResult, ApiError, ConfigChange, ConfigResource},
     config::topic_key,
     ids::TopicName,
 };
 
-use super::{Names, refused, setting, warn_without_effect};
+use super::{Names, report_error, setting, warn_without_effect};
 use crate::cli::{
     bootstrap::{Bootstrap, CommandError, Session, unexpected},
     output::print,
@@ -45,7 +45,7 @@ pub(super) async fn run(args: &AlterArgs) -> Result<bool, CommandError> {
     for topic in args.names.required()? {
         match alter(&mut session, args, &topic).await? {
             None => print(format_args!("Altered topic {topic}."))?,
-            Some(error) => succeeded &= refused(&topic, &error),
+            Some(error) => succeeded &= report_error(&topic, &error),
         }
     }
     Ok(succeeded)
@@ -76,9 +76,9 @@ async fn alter(
             validate_only,
         });
         for call in configs.into_iter().chain(partitions) {
-            let result = match session.call(call).await?.answer {
-                AdminAnswer::Altered(results) => results.into_values().next(),
-                AdminAnswer::Grown(results) => results.into_values().next(),
+            let result = match session.call(call).await?.response {
+                AdminResult::Altered(results) => results.into_values().next(),
+                AdminResult::Grown(results) => results.into_values().next(),
                 _ => None,
             };
             if let Err(error) = result.ok_or_else(unexpected)? {

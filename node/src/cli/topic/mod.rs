@@ -13,7 +13,7 @@ use std::{
 use clap::Subcommand;
 use seedlog_core::{
     client::{
-        AdminAnswer, AdminCall, ApiError, Cluster, ConfigEntry, ConfigResource, NewTopic,
+        AdminCall, AdminResult, ApiError, Cluster, ConfigEntry, ConfigResource, NewTopic,
         PartitionMetadata, TopicMetadata,
     },
     config::topic_key,
@@ -26,7 +26,7 @@ use super::{
     bootstrap::{Bootstrap, CommandError, block_on, exit_status, unexpected},
     json,
     listing::Listing,
-    output::{cell, complain, escaped, print},
+    output::{cell, escaped, print, print_error},
 };
 
 /// Commands about topics.
@@ -81,7 +81,7 @@ impl Names {
     fn required(&self) -> Result<Vec<TopicName>, CommandError> {
         let topics = self.topics();
         if topics.is_empty() {
-            return Err(CommandError::Said(
+            return Err(CommandError::Message(
                 "no topic given; add its name to the command".into(),
             ));
         }
@@ -198,8 +198,8 @@ async fn create(args: &CreateArgs) -> Result<bool, CommandError> {
         topics: topics.collect(),
         validate_only: false,
     };
-    let told = args.bootstrap.call(call).await?;
-    let AdminAnswer::Created(created) = told.answer else {
+    let outcome = args.bootstrap.call(call).await?;
+    let AdminResult::Created(created) = outcome.response else {
         return Err(unexpected());
     };
     let mut all = true;
@@ -209,18 +209,18 @@ async fn create(args: &CreateArgs) -> Result<bool, CommandError> {
             Err(error) if error.code == ErrorCode::TopicAlreadyExists => {
                 if args.if_not_exists {
                     print(format_args!("Topic {name} exists already."))?;
-                } else if told.repeats > 0 {
+                } else if outcome.repeats > 0 {
                     print(format_args!(
                         "Topic {name} exists now; it may be this command that created it."
                     ))?;
                 } else {
                     all = false;
-                    complain(format_args!(
+                    print_error(format_args!(
                         "topic {name} already exists; use --if-not-exists to ignore this"
                     ));
                 }
             }
-            Err(error) => all &= refused(&name, &error),
+            Err(error) => all &= report_error(&name, &error),
         }
     }
     Ok(all)
@@ -229,7 +229,7 @@ async fn create(args: &CreateArgs) -> Result<bool, CommandError> {
 fn warn_without_effect(configs: &[(String, String)]) {
     for (name, _) in configs {
         if topic_key(name).is_some_and(|key| !key.is_honoured()) {
-            complain(format_args!(
+            print_error(format_args!(
                 "warning: {name} has no effect on a Seedlog broker"
             ));
         }
@@ -238,8 +238,8 @@ fn warn_without_effect(configs: &[(String, String)]) {
 
 async fn list(args: &ListArgs) -> Result<bool, CommandError> {
     let call = AdminCall::DescribeTopics { topics: None };
-    let told = args.bootstrap.call(call).await?;
-    let AdminAnswer::Cluster(cluster) = told.answer else {
+    let outcome = args.bootstrap.call(call).await?;
+    let AdminResult::Cluster(cluster) = outcome.response else {
         return Err(unexpected());
     };
     let mut topics = cluster
@@ -264,8 +264,8 @@ async fn describe(args: &DescribeArgs) -> Result<bool, CommandError> {
         topics: (!names.is_empty()).then_some(names),
     };
     let mut session = args.bootstrap.session()?;
-    let told = session.call(call).await?;
-    let AdminAnswer::Cluster(cluster) = told.answer else {
+    let outcome = session.call(call).await?;
+    let AdminResult::Cluster(cluster) = outcome.response else {
         return Err(unexpected());
     };
     let good = cluster.topics.iter().filter(|(_, t)| !t.error.is_error());
@@ -276,8 +276,8 @@ async fn describe(args: &DescribeArgs) -> Result<bool, CommandError> {
         BTreeMap::new()
     } else {
         let call = AdminCall::DescribeConfigs { resources };
-        match session.call(call).await?.answer {
-            AdminAnswer::Configs(configs) => configs,
+        match session.call(call).await?.response {
+            AdminResult::Configs(configs) => configs,
             _ => return Err(unexpected()),
         }
     };
@@ -313,9 +313,9 @@ fn write_described(
             match topic.error {
                 ErrorCode::UnknownTopicOrPartition => {
                     let topic = name.clone();
-                    complain(CommandError::NoTopic { topic });
+                    print_error(CommandError::NoTopic { topic });
                 }
-                _ => complain(args.bootstrap.explain_denial(error, "Describe")),
+                _ => print_error(args.bootstrap.explain_denial(error, "Describe")),
             }
             continue;
         }
@@ -410,11 +410,11 @@ fn own_settings(entries: &[ConfigEntry]) -> String {
 
 async fn delete(args: &DeleteArgs) -> Result<bool, CommandError> {
     let topics = args.names.required()?;
-    let told = args
+    let outcome = args
         .bootstrap
         .call(AdminCall::DeleteTopics { topics })
         .await?;
-    let AdminAnswer::Deleted(deleted) = told.answer else {
+    let AdminResult::Deleted(deleted) = outcome.response else {
         return Err(unexpected());
     };
     let mut all = true;
@@ -424,31 +424,31 @@ async fn delete(args: &DeleteArgs) -> Result<bool, CommandError> {
             Err(error) if error.code == ErrorCode::UnknownTopicOrPartition => {
                 if args.if_exists {
                     print(format_args!("Topic {name} does not exist."))?;
-                } else if told.repeats > 0 {
+                } else if outcome.repeats > 0 {
                     print(format_args!(
                         "Topic {name} is gone; it may be this command that deleted it."
                     ))?;
                 } else {
                     all = false;
-                    complain(format_args!(
+                    print_error(format_args!(
                         "topic {name} does not exist; use --if-exists to ignore this"
                     ));
                 }
             }
-            Err(error) => all &= refused(&name, &error),
+            Err(error) => all &= report_error(&name, &error),
         }
     }
     Ok(all)
 }
 
 /// Prints a broker's error and returns `false`.
-fn refused(name: &TopicName, error: &ApiError) -> bool {
+fn report_error(name: &TopicName, error: &ApiError) -> bool {
     if error.code == ErrorCode::RequestTimedOut {
-        complain(format_args!(
+        print_error(format_args!(
             "topic {name}: the controller did not respond in time, and the change may still happen ({error})"
         ));
     } else {
-        complain(format_args!("topic {name}: {error}"));
+        print_error(format_args!("topic {name}: {error}"));
     }
     false
 }

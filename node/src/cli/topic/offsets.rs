@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use seedlog_core::{
-    client::{AdminAnswer, AdminCall, Cluster, OffsetSpec},
+    client::{AdminCall, AdminResult, Cluster, OffsetSpec},
     ids::{NodeId, Offset, TopicName, TopicPartition},
     protocol::messages::DescribeLogDirsRequestData,
     time::Timestamp,
@@ -13,7 +13,7 @@ use crate::cli::{
     bootstrap::{Bootstrap, CommandError, unexpected},
     extended_session::{ExtendedSession, check},
     group::Queries,
-    output::{complain, print},
+    output::{print, print_error},
     times,
 };
 
@@ -51,7 +51,7 @@ impl Extents {
                 .request(Some(leader), &request, |it| check(it.error_code, None))
                 .await;
             let response = response.map_err(|error| {
-                complain(format_args!(
+                print_error(format_args!(
                     "warning: no sizes from broker {leader}: {error}"
                 ))
             });
@@ -117,7 +117,7 @@ pub(super) async fn trim(args: &TrimArgs) -> Result<bool, CommandError> {
                 "{} is in the future; to delete every record, use --all",
                 times::format(millis)
             );
-            return Err(CommandError::Said(text.into()));
+            return Err(CommandError::Message(text.into()));
         }
         let mut queries = Queries::new(&args.bootstrap)?;
         // The ends come first, so that a record appended in between is kept.
@@ -137,19 +137,19 @@ pub(super) async fn trim(args: &TrimArgs) -> Result<bool, CommandError> {
                 .map(|partition| (partition.clone(), offset)),
         );
     }
-    let AdminAnswer::RecordsDeleted(results) = args
+    let AdminResult::RecordsDeleted(results) = args
         .bootstrap
         .call(AdminCall::DeleteRecords { before })
         .await?
-        .answer
+        .response
     else {
         return Err(unexpected());
     };
     for partition in &partitions {
         match results.get(partition) {
             Some(Ok(start)) => print(format_args!("{partition} starts at offset {start}."))?,
-            Some(Err(error)) => complain(format_args!("{partition}: {error}")),
-            None => complain(format_args!(
+            Some(Err(error)) => print_error(format_args!("{partition}: {error}")),
+            None => print_error(format_args!(
                 "{partition}: cannot look up the offset of that time"
             )),
         }

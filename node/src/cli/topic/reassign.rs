@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use seedlog_core::{
-    client::{AdminAnswer, AdminCall, BrokerStatus, PartitionMetadata, RequestError},
+    client::{AdminCall, AdminResult, BrokerStatus, PartitionMetadata, RequestError},
     ids::{NodeId, TopicName, TopicPartition},
     protocol::messages::{
         AlterPartitionReassignmentsRequestData, ListPartitionReassignmentsRequestData,
@@ -17,7 +17,7 @@ use crate::cli::{
     bootstrap::{Bootstrap, CommandError, unexpected},
     extended_session::{ExtendedSession, check, wire},
     listing::{Listing, print_listing},
-    output::{complain, print},
+    output::{print, print_error},
 };
 
 #[derive(Debug, clap::Args)]
@@ -56,7 +56,7 @@ pub(super) async fn run(args: &ReassignArgs) -> Result<bool, CommandError> {
     let targets: BTreeMap<i32, Option<Vec<i32>>> = if let Some(factor) = args.replication_factor {
         // The replicas of a moving partition are the old and the new ones together.
         if let Some(partition) = partitions.iter().find(|it| moving.contains(&it.partition)) {
-            return Err(CommandError::Said(
+            return Err(CommandError::Message(
                 format!("{partition} is being reassigned; wait, or use --cancel").into(),
             ));
         }
@@ -104,7 +104,7 @@ pub(super) async fn run(args: &ReassignArgs) -> Result<bool, CommandError> {
             (Ok(()), _) => print(format_args!("Cancelling the reassignment of {name}."))?,
             (Err(error), _) => {
                 succeeded = false;
-                complain(format_args!("{name}: {error}"));
+                print_error(format_args!("{name}: {error}"));
             }
         }
     }
@@ -117,12 +117,12 @@ async fn plan(
     factor: usize,
 ) -> Result<BTreeMap<i32, Option<Vec<i32>>>, CommandError> {
     let mut session = bootstrap.session()?;
-    let brokers = session.call(AdminCall::DescribeBrokers).await?.answer;
+    let brokers = session.call(AdminCall::DescribeBrokers).await?.response;
     let cluster = session
         .call(AdminCall::DescribeTopics { topics: None })
         .await?
-        .answer;
-    let (AdminAnswer::Brokers(Some(brokers)), AdminAnswer::Cluster(cluster)) = (brokers, cluster)
+        .response;
+    let (AdminResult::Brokers(Some(brokers)), AdminResult::Cluster(cluster)) = (brokers, cluster)
     else {
         return Err(unexpected());
     };
@@ -143,7 +143,7 @@ async fn plan(
         let partition = cluster.partition(name).ok_or_else(unexpected)?;
         let replicas = resize(partition, factor, &brokers, &mut counts);
         let too_few = format!("{name}: too few live brokers for {factor} replicas");
-        let replicas = replicas.ok_or_else(|| CommandError::Said(too_few.into()))?;
+        let replicas = replicas.ok_or_else(|| CommandError::Message(too_few.into()))?;
         if replicas != partition.replicas {
             targets.insert(
                 name.partition,

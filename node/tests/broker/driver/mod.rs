@@ -1,6 +1,6 @@
 //! Tests the I/O driver with a toy state machine, on real sockets, files and signals.
 
-mod dialling;
+mod outbound;
 mod signals;
 mod sockets;
 mod toy;

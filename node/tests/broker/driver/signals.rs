@@ -103,12 +103,12 @@ fn toy_process() {
 }
 
 #[test]
-fn each_signal_stops_in_good_order() {
+fn each_signal_shuts_down_cleanly() {
     for signal in [Signal::TERM, Signal::INT, Signal::HUP] {
         let dir = tempfile::tempdir().unwrap();
         let process = Process::start(dir.path(), false);
         let mut client = Client::connect(process.address);
-        client.ask(APPEND, b"kept");
+        client.request(APPEND, b"kept");
         process.signal(signal);
         // As `timeout` does, to the process and to its group.
         process.signal(Signal::INT);
@@ -120,14 +120,14 @@ fn each_signal_stops_in_good_order() {
 }
 
 #[test]
-fn a_second_signal_ends_what_hangs() {
+fn second_signal_ends_a_hung_shutdown() {
     let dir = tempfile::tempdir().unwrap();
     let process = Process::start(dir.path(), true);
     let mut client = Client::connect(process.address);
-    assert_eq!(client.ask(ECHO, b"there"), b"there");
+    assert_eq!(client.request(ECHO, b"there"), b"there");
     process.signal(Signal::TERM);
     std::thread::sleep(Duration::from_millis(400));
-    assert_eq!(client.ask(ECHO, b"still there"), b"still there");
+    assert_eq!(client.request(ECHO, b"still there"), b"still there");
     let begin = Instant::now();
     process.signal(Signal::TERM);
     assert_eq!(process.end().0, Some(130));
@@ -135,27 +135,27 @@ fn a_second_signal_ends_what_hangs() {
 }
 
 #[test]
-fn a_machine_that_cannot_go_on_ends_the_process() {
+fn fatal_error_ends_the_process() {
     let dir = tempfile::tempdir().unwrap();
     let mut process = Process::start(dir.path(), false);
     Client::connect(process.address).send(FAIL, b"");
     let mut errors = process.child.stderr.take().unwrap();
     assert_eq!(process.end().0, Some(1));
-    let mut said = String::new();
-    errors.read_to_string(&mut said).unwrap();
-    assert!(said.contains("get another one"), "{said}");
+    let mut printed = String::new();
+    errors.read_to_string(&mut printed).unwrap();
+    assert!(printed.contains("get another one"), "{printed}");
 }
 
 #[test]
-fn two_processes_never_share_a_folder() {
+fn two_processes_never_share_a_directory() {
     let dir = tempfile::tempdir().unwrap();
     let first = Process::start(dir.path(), false);
     let second = Process::spawn(dir.path(), false)
         .wait_with_output()
         .unwrap();
     assert_eq!(second.status.code(), Some(2));
-    let said = String::from_utf8_lossy(&second.stderr);
-    assert!(said.contains("in use by another process"), "{said}");
+    let printed = String::from_utf8_lossy(&second.stderr);
+    assert!(printed.contains("in use by another process"), "{printed}");
     first.signal(Signal::KILL);
     first.end();
     // Any exit of the process releases the lock.
@@ -165,13 +165,13 @@ fn two_processes_never_share_a_folder() {
 }
 
 #[test]
-fn a_killed_process_keeps_what_it_answered() {
+fn acknowledged_appends_survive_a_kill() {
     let dir = tempfile::tempdir().unwrap();
     let process = Process::start(dir.path(), false);
     let mut client = Client::connect(process.address);
     for _ in 0..20 {
-        client.ask(APPEND, &[1; 1000]);
-        client.ask(APPEND_DURABLY, &[2; 1000]);
+        client.request(APPEND, &[1; 1000]);
+        client.request(APPEND_DURABLY, &[2; 1000]);
     }
     process.signal(Signal::KILL);
     assert_eq!(process.end().0, None);

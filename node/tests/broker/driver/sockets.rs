@@ -15,7 +15,7 @@ use super::toy::{
 };
 
 #[test]
-fn pipelined_frames_are_answered_in_order() {
+fn pipelined_requests_get_responses_in_order() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path());
     let mut client = server.connect();
@@ -31,16 +31,16 @@ fn pipelined_frames_are_answered_in_order() {
 }
 
 #[test]
-fn frames_survive_any_cut_of_the_stream() {
+fn frames_survive_any_split_of_the_stream() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path());
     let mut client = server.connect();
     let body: Vec<u8> = (0..=255).cycle().take(40_000).collect();
     let bytes = [frame(ECHO, b"first"), frame(ECHO, &body), frame(ECHO, b"")].concat();
-    for cut in [1, 2, 3, 4, 5, 9, 10, 13, 14, 20_000, 40_013, 40_015] {
-        client.stream.write_all(&bytes[..cut]).unwrap();
+    for split in [1, 2, 3, 4, 5, 9, 10, 13, 14, 20_000, 40_013, 40_015] {
+        client.stream.write_all(&bytes[..split]).unwrap();
         std::thread::sleep(Duration::from_millis(3));
-        client.stream.write_all(&bytes[cut..]).unwrap();
+        client.stream.write_all(&bytes[split..]).unwrap();
         assert_eq!(client.receive().unwrap(), b"first");
         assert_eq!(client.receive().unwrap(), body);
         assert_eq!(client.receive().unwrap(), b"");
@@ -54,7 +54,7 @@ fn large_frames_arrive_whole_among_small_ones() {
     let mut client = server.connect();
     for size in [65_530, 65_531, 65_532, 70_000, 1 << 20, 5 << 20, 100] {
         let body: Vec<u8> = (0..=250).cycle().take(size).collect();
-        assert_eq!(client.ask(ECHO, b"small"), b"small");
+        assert_eq!(client.request(ECHO, b"small"), b"small");
         let mut sender = client.stream.try_clone().unwrap();
         let bytes = frame(ECHO, &body);
         let sending = std::thread::spawn(move || sender.write_all(&bytes).unwrap());
@@ -70,7 +70,7 @@ fn appended_bytes_come_back_as_file_ranges() {
     let mut client = server.connect();
     let body: Vec<u8> = (0..=250).cycle().take(3_000_000).collect();
     for chunk in body.chunks(50_000) {
-        client.ask(APPEND, chunk);
+        client.request(APPEND, chunk);
     }
     let on_disk = std::fs::read(dir.path().join("toy-0/log")).unwrap();
     assert!(on_disk == body);
@@ -96,9 +96,9 @@ fn a_range_beyond_the_end_of_its_file_closes_the_connection() {
     let server = Server::start(dir.path());
     for len in [100, 100_000] {
         let mut client = server.connect();
-        client.ask(APPEND, b"short");
+        client.request(APPEND, b"short");
         assert!(client.range(0, len).is_err());
-        assert_eq!(server.connect().ask(ECHO, b"others"), b"others");
+        assert_eq!(server.connect().request(ECHO, b"others"), b"others");
     }
 }
 
@@ -108,7 +108,7 @@ fn a_range_whose_bytes_were_replaced_is_never_sent() {
     let server = Server::start(dir.path());
     let mut writer = server.connect();
     for _ in 0..200 {
-        writer.ask(APPEND, &[b'x'; 100_000]);
+        writer.request(APPEND, &[b'x'; 100_000]);
     }
     let mut reader = server.connect();
     // Exceeds both socket buffers, so that most of it is unsent when the file is truncated and rewritten.
@@ -116,9 +116,9 @@ fn a_range_whose_bytes_were_replaced_is_never_sent() {
     reader.send(toy::RANGE, &argument);
     std::thread::sleep(Duration::from_millis(100));
     // Truncates at a page boundary: bytes already in the sockets refer to the page, and would change with it.
-    writer.ask(TRUNCATE, &(64 * 4096_u64).to_be_bytes());
+    writer.request(TRUNCATE, &(64 * 4096_u64).to_be_bytes());
     for _ in 0..200 {
-        writer.ask(APPEND, &[b'y'; 100_000]);
+        writer.request(APPEND, &[b'y'; 100_000]);
     }
     let mut seen = Vec::new();
     let ended = std::io::Read::read_to_end(&mut reader.stream, &mut seen);
@@ -127,7 +127,7 @@ fn a_range_whose_bytes_were_replaced_is_never_sent() {
 }
 
 #[test]
-fn a_reader_that_does_not_read_holds_up_nobody() {
+fn stalled_reader_blocks_no_other_connection() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path());
     let mut lazy = server.connect();
@@ -137,7 +137,7 @@ fn a_reader_that_does_not_read_holds_up_nobody() {
     let mut quick = server.connect();
     let begin = Instant::now();
     for _ in 0..100 {
-        assert_eq!(quick.ask(ECHO, b"quick"), b"quick");
+        assert_eq!(quick.request(ECHO, b"quick"), b"quick");
     }
     assert!(begin.elapsed() < Duration::from_secs(5));
     for _ in 0..50 {
@@ -146,7 +146,7 @@ fn a_reader_that_does_not_read_holds_up_nobody() {
 }
 
 #[test]
-fn requests_are_not_read_while_answers_are_not() {
+fn unread_responses_pause_the_reading_of_requests() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path());
     let mut lazy = server.connect();
@@ -175,19 +175,19 @@ fn oversized_and_negative_frames_close_the_connection_at_once() {
     assert!(first.is_closed());
 
     let mut later = server.connect();
-    later.ask(ECHO, b"hello");
-    assert_eq!(later.ask(ECHO, &[1; 999]).len(), 999);
+    later.request(ECHO, b"hello");
+    assert_eq!(later.request(ECHO, &[1; 999]).len(), 999);
     later.stream.write_all(&1001_u32.to_be_bytes()).unwrap();
     assert!(later.is_closed());
 
     let mut negative = server.connect();
     negative.stream.write_all(&[0xff; 4]).unwrap();
     assert!(negative.is_closed());
-    assert_eq!(server.connect().ask(ECHO, b"others"), b"others");
+    assert_eq!(server.connect().request(ECHO, b"others"), b"others");
 }
 
 #[test]
-fn a_close_follows_the_answers_before_it() {
+fn close_follows_earlier_responses() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path());
     let mut client = server.connect();
@@ -198,7 +198,7 @@ fn a_close_follows_the_answers_before_it() {
 }
 
 #[test]
-fn a_client_that_ends_its_side_still_gets_its_answer() {
+fn half_closed_client_still_gets_its_response() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path());
     let mut client = server.connect();
@@ -226,7 +226,7 @@ fn timeouts_come_when_they_are_due() {
 }
 
 #[test]
-fn durable_appends_of_many_connections_are_all_answered() {
+fn durable_appends_of_many_connections_are_all_acknowledged() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path());
     let address = server.address;
@@ -235,7 +235,7 @@ fn durable_appends_of_many_connections_are_all_answered() {
             std::thread::spawn(move || {
                 let mut client = Client::connect(address);
                 for _ in 0..20 {
-                    client.ask(APPEND_DURABLY, &[b'd'; 500]);
+                    client.request(APPEND_DURABLY, &[b'd'; 500]);
                 }
             })
         })
@@ -248,24 +248,24 @@ fn durable_appends_of_many_connections_are_all_answered() {
 }
 
 #[test]
-fn what_one_connection_has_sent_shares_a_sync() {
+fn pipelined_appends_share_an_fsync() {
     const ROUNDS: u64 = 20;
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path());
     let mut client = server.connect();
     // A connection that has been idle for a while does not count as another client.
     let mut silent = server.connect();
-    assert_eq!(silent.ask(ECHO, b"for now"), b"for now");
+    assert_eq!(silent.request(ECHO, b"for now"), b"for now");
     std::thread::sleep(Duration::from_millis(1100));
     let body: Vec<u8> = (0..=250).cycle().take(16 << 10).collect();
-    client.ask(ECHO, b"first");
+    client.request(ECHO, b"first");
     std::thread::sleep(Duration::from_millis(1100));
     for _ in 0..10 {
-        client.ask(APPEND_DURABLY, &body);
+        client.request(APPEND_DURABLY, &body);
     }
     let count = |client: &mut Client| -> u64 {
-        let answer = client.ask(SYNCS, b"");
-        u64::from_be_bytes(answer.try_into().unwrap())
+        let response = client.request(SYNCS, b"");
+        u64::from_be_bytes(response.try_into().unwrap())
     };
     let before = count(&mut client);
     // Too large for one read, and fully buffered before the thread polls.
@@ -282,11 +282,11 @@ fn what_one_connection_has_sent_shares_a_sync() {
     assert!(syncs <= ROUNDS * 3 / 2, "{syncs} syncs in {ROUNDS} rounds");
     let on_disk = std::fs::read(dir.path().join("toy-0/log")).unwrap();
     assert!(on_disk == body.repeat(10 + 5 * 20));
-    assert_eq!(silent.ask(ECHO, b"again"), b"again");
+    assert_eq!(silent.request(ECHO, b"again"), b"again");
 }
 
 #[test]
-fn making_many_files_holds_up_nobody() {
+fn creating_many_files_blocks_no_connection() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path());
     let (mut maker, mut other) = (server.connect(), server.connect());
@@ -294,10 +294,10 @@ fn making_many_files_holds_up_nobody() {
     maker.send(MAKE_FILES, &count.to_be_bytes());
     let mut seen = Vec::new();
     while seen.last() != Some(&u64::from(count)) {
-        let made = other.ask(FILES_MADE, &[]);
+        let made = other.request(FILES_MADE, &[]);
         seen.push(u64::from_be_bytes(made.try_into().unwrap()));
         // Writes to another file do not wait for them either.
-        other.ask(APPEND_DURABLY, b"x");
+        other.request(APPEND_DURABLY, b"x");
     }
     assert!(seen.len() > 5, "{seen:?}");
     assert_eq!(maker.receive().unwrap(), b"made");
@@ -305,18 +305,18 @@ fn making_many_files_holds_up_nobody() {
 }
 
 #[test]
-fn reading_a_cached_log_to_its_end_holds_up_nobody() {
+fn reading_a_whole_cached_log_blocks_no_connection() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path());
     let (mut reader, mut other) = (server.connect(), server.connect());
     for _ in 0..20 {
-        reader.ask(APPEND, &[b'x'; 100_000]);
+        reader.request(APPEND, &[b'x'; 100_000]);
     }
     let count = 2000_u32;
     reader.send(READ_OFTEN, &count.to_be_bytes());
     let mut seen = Vec::new();
     while seen.last() != Some(&count) {
-        let done = other.ask(READS_DONE, &[]);
+        let done = other.request(READS_DONE, &[]);
         seen.push(u32::from_be_bytes(done.try_into().unwrap()));
     }
     seen.dedup();
@@ -344,7 +344,7 @@ fn half_sent_frames_hold_no_more_memory_than_their_share() {
         let _ = client.stream.write_all(half);
         slow.push(client);
     }
-    assert_eq!(server.connect().ask(ECHO, b"others"), b"others");
+    assert_eq!(server.connect().request(ECHO, b"others"), b"others");
     // Stalled connections yield to an active client.
     let mut honest = server.connect();
     let body = vec![2; 1_900_000];
@@ -373,7 +373,7 @@ fn frames_larger_than_the_share_are_received_in_turn() {
     for client in &mut clients {
         client.stream.write_all(&bytes[..10_000]).unwrap();
     }
-    assert_eq!(server.connect().ask(ECHO, b"small"), b"small");
+    assert_eq!(server.connect().request(ECHO, b"small"), b"small");
     std::thread::scope(|scope| {
         for client in &mut clients {
             scope.spawn(|| {
@@ -396,7 +396,7 @@ fn sockets_are_polled_between_the_long_turns_of_a_busy_connection() {
     let busy = std::thread::spawn(move || (1..TURNS).for_each(|_| drop(busy.receive().unwrap())));
     let mut served = 0;
     while !busy.is_finished() {
-        other.ask(ECHO, b"");
+        other.request(ECHO, b"");
         served += 1;
     }
     // A task that only wakes itself runs 61 turns per poll of the sockets.
@@ -404,7 +404,7 @@ fn sockets_are_polled_between_the_long_turns_of_a_busy_connection() {
 }
 
 #[test]
-fn connections_beyond_the_limit_wait_for_a_place() {
+fn connections_beyond_the_limit_wait_for_a_slot() {
     let dir = tempfile::tempdir().unwrap();
     let limits = Limits {
         connections_max: 2,
@@ -413,8 +413,8 @@ fn connections_beyond_the_limit_wait_for_a_place() {
     let server = Server::start_with(dir.path(), limits);
     let mut first = server.connect();
     let mut second = server.connect();
-    assert_eq!(first.ask(ECHO, b"1"), b"1");
-    assert_eq!(second.ask(ECHO, b"2"), b"2");
+    assert_eq!(first.request(ECHO, b"1"), b"1");
+    assert_eq!(second.request(ECHO, b"2"), b"2");
     let mut third = server.connect();
     third.send(ECHO, b"3");
     third
@@ -423,12 +423,12 @@ fn connections_beyond_the_limit_wait_for_a_place() {
         .unwrap();
     assert!(third.receive().is_err());
     drop(first);
-    third.stream.set_read_timeout(Some(toy::PATIENCE)).unwrap();
+    third.stream.set_read_timeout(Some(toy::TIMEOUT)).unwrap();
     assert_eq!(third.receive().unwrap(), b"3");
 }
 
 #[test]
-fn other_nodes_find_a_place_however_many_clients_there_are() {
+fn peers_connect_despite_the_client_connection_limit() {
     let dir = tempfile::tempdir().unwrap();
     let limits = Limits {
         connections_max: 0,
@@ -438,7 +438,7 @@ fn other_nodes_find_a_place_however_many_clients_there_are() {
         ..Limits::default()
     };
     let server = Server::start_with(dir.path(), limits);
-    assert_eq!(server.connect().ask(ECHO, b"1"), b"1");
+    assert_eq!(server.connect().request(ECHO, b"1"), b"1");
 }
 
 #[test]
@@ -450,7 +450,7 @@ fn ranges_that_miss_the_page_cache_arrive_whole() {
         let server = Server::start(dir.path());
         let mut client = server.connect();
         let body: Vec<u8> = (0..=250).cycle().take(2_000_000).collect();
-        client.ask(APPEND_DURABLY, &body);
+        client.request(APPEND_DURABLY, &body);
         let log = std::fs::File::open(dir.path().join("toy-0/log")).unwrap();
         // Eviction is only advice, and the probe's own readahead may finish before it looks.
         let is_evicted = (0..100).any(|_| {
@@ -478,11 +478,11 @@ fn connections_of_one_address_are_limited() {
     };
     let server = Server::start_with(dir.path(), limits);
     let mut first = server.connect();
-    assert_eq!(first.ask(ECHO, b"1"), b"1");
+    assert_eq!(first.request(ECHO, b"1"), b"1");
     assert!(server.connect().is_closed());
     drop(first);
     std::thread::sleep(Duration::from_millis(100));
-    assert_eq!(server.connect().ask(ECHO, b"2"), b"2");
+    assert_eq!(server.connect().request(ECHO, b"2"), b"2");
 }
 
 #[test]

@@ -15,7 +15,7 @@ use std::{
 use bytes::{BufMut, Bytes, BytesMut};
 use seedlog::{
     Clock, Machine,
-    shard::{Exit, Ground, Limits, Stop, serve},
+    shard::{Exit, Limits, ShardResources, Stop, serve},
 };
 use seedlog_core::{
     broker::{Input, Output},
@@ -123,10 +123,10 @@ impl Toy {
             APPEND | APPEND_DURABLY => {
                 let at = self.end;
                 self.end += argument.len() as u64;
-                let cut = argument.len().min(10);
+                let split = argument.len().min(10);
                 let data = WriteData {
-                    head: Head::new(&argument[..cut]).unwrap(),
-                    body: argument.slice(cut..),
+                    head: Head::new(&argument[..split]).unwrap(),
+                    body: argument.slice(split..),
                     leaves_reserve: true,
                 };
                 let file = self.log.unwrap();
@@ -177,17 +177,17 @@ impl Toy {
         }
     }
 
-    fn dial(&mut self, asker: ConnectionId, argument: &Bytes) {
+    fn dial(&mut self, requester: ConnectionId, argument: &Bytes) {
         let port = u16::from_be_bytes(argument[..2].try_into().unwrap());
         self.dials += 1;
         let connection = ConnectionId::dialled(self.dials);
-        let question = argument.slice(2..);
-        self.dialled.insert(connection, (asker, question));
+        let request = argument.slice(2..);
+        self.dialled.insert(connection, (requester, request));
         self.outputs.push_back(Output::Dial {
             connection,
             host: "localhost".to_owned(),
             port,
-            frame_bytes_max: ANSWER_BYTES_MAX,
+            frame_bytes_max: RESPONSE_BYTES_MAX,
         });
     }
 
@@ -308,17 +308,17 @@ impl Machine for Toy {
         match input {
             Input::Frame { connection, bytes } if connection.is_dialled() => {
                 self.outputs.push_back(Output::Close { connection });
-                let (asker, _) = self.dialled.remove(&connection).unwrap();
-                self.send(asker, whole(&bytes));
+                let (requester, _) = self.dialled.remove(&connection).unwrap();
+                self.send(requester, whole(&bytes));
             }
             Input::Frame { connection, bytes } => self.frame(now, connection, &bytes),
             Input::Dialled { connection } => {
-                let question = self.dialled[&connection].1.clone();
-                self.send(connection, whole(&question));
+                let request = self.dialled[&connection].1.clone();
+                self.send(connection, whole(&request));
             }
             Input::Closed { connection } => {
-                if let Some((asker, _)) = self.dialled.remove(&connection) {
-                    self.send(asker, whole(b""));
+                if let Some((requester, _)) = self.dialled.remove(&connection) {
+                    self.send(requester, whole(b""));
                 }
             }
             Input::Storage(completion) => {
@@ -371,7 +371,7 @@ const READER: Owner = Owner(3);
 const STOP: ConnectionId = ConnectionId(u64::MAX);
 
 /// The response size limit of outbound connections.
-pub(crate) const ANSWER_BYTES_MAX: usize = 100_000;
+pub(crate) const RESPONSE_BYTES_MAX: usize = 100_000;
 
 /// Runs the toy state machine on its own thread.
 pub(crate) struct Server {
@@ -392,7 +392,7 @@ impl Server {
         let dirs: Vec<PathBuf> = vec![dir.to_owned()];
         let (ready, is_ready) = mpsc::channel();
         let thread = std::thread::spawn(move || {
-            let ground = Ground::prepare(&dirs, vec![listener]).unwrap();
+            let ground = ShardResources::prepare(&dirs, vec![listener]).unwrap();
             let observer = Box::new(move |event: &Event| {
                 if *event == Event::Ready {
                     ready.send(()).unwrap();
@@ -401,7 +401,7 @@ impl Server {
             let stop = Stop::Channel(stop_receiver);
             serve(ground, limits, Clock::start(), Toy::start(), observer, stop).unwrap()
         });
-        is_ready.recv_timeout(PATIENCE).unwrap();
+        is_ready.recv_timeout(TIMEOUT).unwrap();
         Self {
             address,
             stop,
@@ -413,7 +413,7 @@ impl Server {
         Client::connect(self.address)
     }
 
-    pub(crate) fn ask_to_stop(&self) {
+    pub(crate) fn request_stop(&self) {
         self.stop.send(()).unwrap();
     }
 
@@ -422,7 +422,7 @@ impl Server {
     }
 
     pub(crate) fn stop(self) -> Exit {
-        self.ask_to_stop();
+        self.request_stop();
         self.ended()
     }
 }
@@ -435,7 +435,7 @@ impl Client {
     pub(crate) fn connect(address: SocketAddr) -> Self {
         let stream = TcpStream::connect(address).unwrap();
         stream.set_nodelay(true).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         Self { stream }
     }
 
@@ -451,7 +451,7 @@ impl Client {
         Ok(body)
     }
 
-    pub(crate) fn ask(&mut self, command: u8, argument: &[u8]) -> Vec<u8> {
+    pub(crate) fn request(&mut self, command: u8, argument: &[u8]) -> Vec<u8> {
         self.send(command, argument);
         self.receive().unwrap()
     }
@@ -475,4 +475,4 @@ pub(crate) fn frame(command: u8, argument: &[u8]) -> Vec<u8> {
     [&length.to_be_bytes()[..], &[command], argument].concat()
 }
 
-pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);

@@ -9,7 +9,7 @@ use seedlog_core::{
         fetch_request as fetch, produce_request as produce,
     },
 };
-use seedlog_test_support::trio::places_of;
+use seedlog_test_support::trio::metadata_of;
 
 use super::*;
 
@@ -33,7 +33,7 @@ pub(super) fn populate(address: SocketAddr, brokers: i16) {
         transact(address, id, commit);
     }
     let replicas = eventually("the topic", || {
-        places_of(LEDGER, address).ok()?.partitions.remove(&0)
+        metadata_of(LEDGER, address).ok()?.partitions.remove(&0)
     })
     .replicas;
     let topic = moves::ReassignableTopic::default()

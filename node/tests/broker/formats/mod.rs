@@ -131,7 +131,7 @@ fn leader(address: SocketAddr, partition: i32) -> Connection {
 /// Connects to a partition's leader once all replicas are in the ISR and it serves offsets.
 fn leader_of(topic: &str, address: SocketAddr, partition: i32) -> Connection {
     eventually("a leader", || {
-        let found = seedlog_test_support::trio::places_of(topic, address).ok()?;
+        let found = seedlog_test_support::trio::metadata_of(topic, address).ok()?;
         let state = found
             .partitions
             .get(&partition)

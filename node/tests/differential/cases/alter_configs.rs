@@ -30,8 +30,8 @@ fn alter(kind: i8, name: &str, changes: Value) -> Value {
 /// Alters a new topic, and records the response and the resulting config overrides.
 fn alter_and_describe(run: &mut Run<'_>, version: i16, before: &[(&str, &str)], changes: Value) {
     let name = run.create_topic_with("t", 1, before);
-    let answer = run.send(ALTER, version, alter(TOPIC, &name, changes));
-    if answer["responses"][0]["errorCode"] == 0 {
+    let response = run.send(ALTER, version, alter(TOPIC, &name, changes));
+    if response["responses"][0]["errorCode"] == 0 {
         run.settle();
     }
     let mut after = run.quietly(DESCRIBE, 4, describe(TOPIC, &name, Value::Null));
@@ -41,7 +41,7 @@ fn alter_and_describe(run: &mut Run<'_>, version: i16, before: &[(&str, &str)], 
     {
         list.retain(|config| config["configSource"] == 1);
     }
-    run.note_answer(DESCRIBE, after);
+    run.note_response(DESCRIBE, after);
 }
 
 fn alter_topics(cases: &mut Cases<'_>) {
@@ -289,8 +289,8 @@ fn alter_others(cases: &mut Cases<'_>) {
             );
             let mut request = describe(TOPIC, &name, json!(["retention.ms"]));
             request["includeSynonyms"] = true.into();
-            run.send_until(DESCRIBE, 4, request.clone(), |answer| {
-                answer["results"][0]["configs"][0]["value"] == "777000"
+            run.send_until(DESCRIBE, 4, request.clone(), |response| {
+                response["results"][0]["configs"][0]["value"] == "777000"
             });
             run.send(DESCRIBE, 4, describe(BROKER, "", Value::Null));
             run.send(
@@ -302,8 +302,8 @@ fn alter_others(cases: &mut Cases<'_>) {
                     json!([change("log.retention.ms", DELETE, Value::Null)]),
                 ),
             );
-            run.send_until(DESCRIBE, 4, request, |answer| {
-                answer["results"][0]["configs"][0]["value"] != "777000"
+            run.send_until(DESCRIBE, 4, request, |response| {
+                response["results"][0]["configs"][0]["value"] != "777000"
             });
         },
     );

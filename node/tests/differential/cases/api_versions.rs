@@ -17,18 +17,18 @@ pub(crate) fn add(cases: &mut Cases<'_>) {
             [("", "1"), ("a", ""), ("a b", "1"), ("a/b", "1"), (".a", "1"), ("a-", "1"), ("a.b-c", "1.2-rc"), ("ä", "1")]
         {
             let body = json!({ "clientSoftwareName": name, "clientSoftwareVersion": software_version });
-            let answer = run.quietly("ApiVersions", version, body);
-            run.note(&format!("{name:?} {software_version:?}"), answer["errorCode"].clone());
-            run.note("number of APIs known", (answer["apiKeys"].as_array().map_or(0, Vec::len) > 0).into());
+            let response = run.quietly("ApiVersions", version, body);
+            run.note(&format!("{name:?} {software_version:?}"), response["errorCode"].clone());
+            run.note("number of APIs known", (response["apiKeys"].as_array().map_or(0, Vec::len) > 0).into());
         }
     });
     cases.versions("ApiVersions", 3..=4, "unknown_tagged_field_is_ignored", |run, version| {
-        let answer = run.quietly(
+        let response = run.quietly(
             "ApiVersions",
             version,
             json!({ "clientSoftwareName": "d", "clientSoftwareVersion": "1", "_tags": [[77, "0x0102"]] }),
         );
-        run.note("error", answer["errorCode"].clone());
+        run.note("error", response["errorCode"].clone());
     });
     for version in [5_i16, 6, 99, i16::MAX, -1] {
         cases.one(
@@ -43,12 +43,12 @@ pub(crate) fn add(cases: &mut Cases<'_>) {
                 );
                 frame[2..4].copy_from_slice(&version.to_be_bytes());
                 run.raw_as("ApiVersions", 0, "unknown version", &frame);
-                let answer = run.quietly(
+                let response = run.quietly(
                     "ApiVersions",
                     3,
                     json!({ "clientSoftwareName": "d", "clientSoftwareVersion": "1" }),
                 );
-                run.note("retry", answer["errorCode"].clone());
+                run.note("retry", response["errorCode"].clone());
             },
         );
     }

@@ -373,12 +373,12 @@ fn with_configs(run: &mut Run<'_>, configs: &Value) {
     let mut wanted = topic(&run.topic("t"), 1, 1);
     wanted["configs"] = configs.clone();
     // Records only non-default configs: `creates_a_topic` compares the full list once per version.
-    let mut answer = run.quietly(API, 7, body(&json!([wanted])));
-    if let Some(list) = answer
+    let mut response = run.quietly(API, 7, body(&json!([wanted])));
+    if let Some(list) = response
         .pointer_mut("/topics/0/configs")
         .and_then(Value::as_array_mut)
     {
         list.retain(|config| config["configSource"] != 5);
     }
-    run.note_answer(API, answer);
+    run.note_response(API, response);
 }

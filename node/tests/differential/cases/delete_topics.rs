@@ -175,7 +175,7 @@ fn by_name(names: &[&str]) -> Value {
 
 fn gone(run: &mut Run<'_>, name: &str) {
     let body = json!({ "topics": [{ "name": name }], "allowAutoTopicCreation": false });
-    run.send_until("Metadata", 9, body, |answer| {
-        answer["topics"][0]["errorCode"] != 0
+    run.send_until("Metadata", 9, body, |response| {
+        response["topics"][0]["errorCode"] != 0
     });
 }

@@ -48,10 +48,10 @@ fn describe_topics(cases: &mut Cases<'_>) {
     });
     cases.every_version(DESCRIBE, "empty_list_of_keys", |run, version| {
         let name = run.create_topic("t", 1);
-        let answer = run.quietly(DESCRIBE, version, describe(TOPIC, &name, json!([])));
+        let response = run.quietly(DESCRIBE, version, describe(TOPIC, &name, json!([])));
         run.note(
             "any configs",
-            answer["results"][0]["configs"]
+            response["results"][0]["configs"]
                 .as_array()
                 .map(|all| !all.is_empty())
                 .into(),

@@ -273,7 +273,7 @@ fn waiting(cases: &mut Cases<'_>) {
                 request["maxWaitMs"] = 1_800.into();
                 let produce =
                     super::produce_body(&name, &Value::Null, 0, Batch::with_records(1).hex());
-                run.send_timed_beside(API, 12, request, 1_800, ("Produce", 9, produce));
+                run.send_timed_with(API, 12, request, 1_800, ("Produce", 9, produce));
             },
         );
     }

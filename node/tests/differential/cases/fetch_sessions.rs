@@ -29,12 +29,12 @@ fn body(session: &Value, epoch: i32, name: &str, id: &Value, partitions: &[(i32,
 
 /// Opens a session with both partitions; zero means that the broker keeps none.
 fn open(run: &mut Run<'_>, version: i16, name: &str, id: &Value) -> Value {
-    let answer = run.send(
+    let response = run.send(
         API,
         version,
         body(&json!(0), 0, name, id, &[(0, 0), (1, 0)]),
     );
-    answer["sessionId"].clone()
+    response["sessionId"].clone()
 }
 
 pub(crate) fn add(cases: &mut Cases<'_>) {
@@ -84,8 +84,8 @@ pub(crate) fn add(cases: &mut Cases<'_>) {
     cases.one(API, 12, "session_is_replaced_by_a_new_one", |run| {
         let (name, id) = filled(run);
         let session = open(run, 12, &name, &id);
-        let answer = run.send(API, 12, body(&session, 0, &name, &id, &[(0, 0)]));
-        run.note("another session", (answer["sessionId"] != session).into());
+        let response = run.send(API, 12, body(&session, 0, &name, &id, &[(0, 0)]));
+        run.note("another session", (response["sessionId"] != session).into());
         run.send(API, 12, body(&session, 1, &name, &id, &[]));
     });
     cases.one(API, 12, "forgotten_partitions_are_left_out", |run| {
@@ -112,12 +112,12 @@ pub(crate) fn add(cases: &mut Cases<'_>) {
         "partition_with_an_error_stays_in_the_session",
         |run| {
             let (name, id) = filled(run);
-            let answer = run.send(
+            let response = run.send(
                 API,
                 12,
                 body(&json!(0), 0, &name, &id, &[(0, 99), (5, 0), (1, 0)]),
             );
-            let session = answer["sessionId"].clone();
+            let session = response["sessionId"].clone();
             run.send(API, 12, body(&session, 1, &name, &id, &[]));
             run.send(API, 12, body(&session, 2, &name, &id, &[(0, 0)]));
         },
@@ -130,8 +130,8 @@ pub(crate) fn add(cases: &mut Cases<'_>) {
     });
     cases.one(API, 12, "session_of_no_partitions", |run| {
         let (name, id) = filled(run);
-        let answer = run.send(API, 12, body(&json!(0), 0, &name, &id, &[]));
-        run.note("session", (answer["sessionId"] != 0).into());
+        let response = run.send(API, 12, body(&json!(0), 0, &name, &id, &[]));
+        run.note("session", (response["sessionId"] != 0).into());
     });
     cases.one(API, 13, "session_sees_the_topic_deleted", |run| {
         let (name, id) = filled(run);

@@ -104,7 +104,7 @@ pub(super) fn init(run: &mut Run<'_>, version: i16, body: &Value) -> Option<i64>
     if id.is_some() {
         response["producerId"] = "<producer>".into();
     }
-    run.note_answer(INIT, response);
+    run.note_response(INIT, response);
     id
 }
 

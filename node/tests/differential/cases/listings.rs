@@ -86,7 +86,7 @@ fn log_dirs(cases: &mut Cases<'_>) {
             for field in ["totalBytes", "usableBytes"] {
                 if dir[field].as_i64() > Some(0) { dir[field] = "<bytes>".into(); }
             }
-            run.note_answer(API, response);
+            run.note_response(API, response);
         }
     });
 }
@@ -104,7 +104,7 @@ fn config_resources(cases: &mut Cases<'_>) {
         for types in [&[GROUP][..], &[TOPIC, BROKER, TOPIC], &[16], &[TOPIC, 3]] {
             let mut response = run.quietly(API, 1, json!({ "resourceTypes": types }));
             keep_own(run, &mut response["configResources"], "resourceName");
-            run.note_answer(API, response);
+            run.note_response(API, response);
         }
     });
 }

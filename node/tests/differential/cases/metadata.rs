@@ -32,12 +32,12 @@ fn by_name(cases: &mut Cases<'_>) {
         1..=13,
         "empty_list_means_no_topic",
         |run, version| {
-            let answer = run.quietly(
+            let response = run.quietly(
                 "Metadata",
                 version,
                 json!({ "topics": [], "allowAutoTopicCreation": false }),
             );
-            run.note("topics", answer["topics"].clone());
+            run.note("topics", response["topics"].clone());
         },
     );
     cases.versions(
@@ -187,7 +187,7 @@ fn by_id(cases: &mut Cases<'_>) {
             12,
             json!({ "topics": [{ "topicId": id, "name": null }], "allowAutoTopicCreation": false }),
             // During the deletion, Kafka may miss the name of the id, or omit the topic.
-            |answer| answer["topics"][0]["errorCode"] == 100,
+            |response| response["topics"][0]["errorCode"] == 100,
         );
     });
 }
@@ -197,8 +197,8 @@ fn auto_creation(cases: &mut Cases<'_>) {
         let name = run.topic("made");
         let body = json!({ "topics": [{ "name": name }], "allowAutoTopicCreation": true });
         run.send("Metadata", version, body.clone());
-        run.send_until("Metadata", version, body, |answer| {
-            answer["topics"][0]["errorCode"] == 0
+        run.send_until("Metadata", version, body, |response| {
+            response["topics"][0]["errorCode"] == 0
         });
     });
     cases.versions(
@@ -261,8 +261,8 @@ fn auto_creation(cases: &mut Cases<'_>) {
 
 fn created(run: &mut Run<'_>, name: &str) {
     let body = json!({ "topics": [{ "name": name }], "allowAutoTopicCreation": true });
-    run.send_until("Metadata", 9, body, |answer| {
-        answer["topics"][0]["errorCode"] == 0
+    run.send_until("Metadata", 9, body, |response| {
+        response["topics"][0]["errorCode"] == 0
     });
 }
 

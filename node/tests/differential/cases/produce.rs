@@ -55,9 +55,9 @@ fn every_version(cases: &mut Cases<'_>) {
         request["acks"] = 1.into();
         run.send(API, version, request.clone());
         request["acks"] = 0.into();
-        run.send_unanswered(API, version, request);
-        run.send_until("ListOffsets", 7, list_body(&name, 0, -1), |answer| {
-            answer["topics"][0]["partitions"][0]["offset"] == 2
+        run.send_one_way(API, version, request);
+        run.send_until("ListOffsets", 7, list_body(&name, 0, -1), |response| {
+            response["topics"][0]["partitions"][0]["offset"] == 2
         });
     });
     for compression in [
@@ -142,7 +142,7 @@ fn acknowledgements(cases: &mut Cases<'_>) {
         }
         log_state(run, &name, 0);
     });
-    let refused = [
+    let rejected = [
         ("unknown_partition", 5, Batch::with_records(1).hex()),
         (
             "bad_checksum",
@@ -154,19 +154,19 @@ fn acknowledgements(cases: &mut Cases<'_>) {
         ("null_records", 0, Value::Null),
         ("empty_records", 0, json!("0x")),
     ];
-    for (claim, partition, records) in refused {
+    for (claim, partition, records) in rejected {
         cases.one(API, 9, &format!("acks_zero_with_{claim}"), move |run| {
             let name = run.create_topic("t", 1);
             let mut request = produce_body(&name, &Value::Null, partition, records.clone());
             request["acks"] = 0.into();
-            run.send_unanswered(API, 9, request);
+            run.send_one_way(API, 9, request);
         });
     }
     cases.one(API, 9, "acks_zero_to_an_unknown_topic", |run| {
         let name = run.topic("missing");
         let mut request = produce_body(&name, &Value::Null, 0, Batch::with_records(1).hex());
         request["acks"] = 0.into();
-        run.send_unanswered(API, 9, request);
+        run.send_one_way(API, 9, request);
     });
 }
 

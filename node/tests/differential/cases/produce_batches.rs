@@ -24,7 +24,7 @@ pub(super) fn append(run: &mut Run<'_>, version: i16, configs: &[(&str, &str)], 
     let unsure = records.is_null();
     let request = produce_body(&name, &Value::Null, 0, records);
     if unsure {
-        run.send_oddity(API, version, &request);
+        run.send_maybe_ignored(API, version, &request);
         run.reconnect();
     } else {
         run.send(API, version, request);
@@ -229,15 +229,15 @@ fn records(cases: &mut Cases<'_>) {
 fn framing(cases: &mut Cases<'_>) {
     let one = Batch::with_records(2);
     let bytes = one.bytes();
-    let cut = |size: usize| hex(&bytes[..size]);
+    let truncate = |size: usize| hex(&bytes[..size]);
     let fields: Vec<(&str, Value)> = vec![
         ("null", Value::Null),
         ("empty", json!("0x")),
         ("one_byte", json!("0x00")),
-        ("eleven_bytes", json!(cut(11))),
-        ("header_only", json!(cut(61))),
-        ("header_cut_short", json!(cut(40))),
-        ("all_but_one_byte", json!(cut(bytes.len() - 1))),
+        ("eleven_bytes", json!(truncate(11))),
+        ("header_only", json!(truncate(61))),
+        ("header_cut_short", json!(truncate(40))),
+        ("all_but_one_byte", json!(truncate(bytes.len() - 1))),
         ("a_byte_too_much", json!(hex(&[&bytes[..], &[0]].concat()))),
         (
             "zeros_after_the_batch",

@@ -90,8 +90,9 @@ fn compressed(cases: &mut Cases<'_>) {
                         Batch::with_records(9).compressed(codec).hex(),
                     ),
                 );
-                let answer = run.quietly("Fetch", 12, super::fetch_body(&name, &Value::Null, 0, 0));
-                let records = answer["responses"][0]["partitions"][0]["records"]
+                let response =
+                    run.quietly("Fetch", 12, super::fetch_body(&name, &Value::Null, 0, 0));
+                let records = response["responses"][0]["partitions"][0]["records"]
                     .as_str()
                     .unwrap_or("0x")
                     .to_owned();

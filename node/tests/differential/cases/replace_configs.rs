@@ -58,7 +58,7 @@ fn topics(cases: &mut Cases<'_>) {
             resource(TOPIC, &topic, &[]),
             resource(TOPIC, &topic, &[VALID]),
         ];
-        run.send_oddity(API, 2, &json!({ "resources": resources }));
+        run.send_maybe_ignored(API, 2, &json!({ "resources": resources }));
     });
     cases.every_version(API, "each_resource_has_its_own_result", |run, version| {
         let topic = run.create_topic("t", 1);

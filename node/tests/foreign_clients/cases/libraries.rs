@@ -2,7 +2,7 @@
 
 use seedlog_test_support::application::wait_until;
 
-use super::{Verdict, expect, told};
+use super::{Verdict, error_text, expect};
 use crate::{
     raw::Batch,
     suite::{Suite, now_ms},
@@ -31,7 +31,7 @@ pub(super) fn understated_max_timestamp(suite: &mut Suite) -> Verdict {
     }
     let found = connection
         .offset_at("fresh.inside", 0, now - 1)
-        .map_err(told)?;
+        .map_err(error_text)?;
     expect("lookup by time", &found, &(0, now, 1))?;
     expect("records", &connection.values("fresh.inside").len(), &3)?;
     Ok("kafka-go".to_owned())
@@ -50,7 +50,9 @@ pub(super) fn large_first_frame(suite: &mut Suite) -> Verdict {
         wait_until("the record", || {
             matches!(connection.offset_at(topic, partition, -1), Ok((0, _, 1)))
         });
-        let stored = connection.read_all(topic, partition, 0).map_err(told)?;
+        let stored = connection
+            .read_all(topic, partition, 0)
+            .map_err(error_text)?;
         expect(
             "an intact value",
             &(stored[0].values() == [value.as_bytes()]),
@@ -83,7 +85,7 @@ pub(super) fn log_dirs(suite: &mut Suite) -> Verdict {
     suite
         .raw()
         .produce("sized", -1, &[(0, batch)])
-        .map_err(told)?;
+        .map_err(error_text)?;
     for (mut client, expected) in [
         (
             suite.applications.start("sarama", "log-dirs", &[]),

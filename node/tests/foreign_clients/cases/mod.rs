@@ -88,7 +88,7 @@ fn each(
     for client in &mut clients {
         match step(suite, client.as_mut()) {
             Ok(()) => names.push(client.name()),
-            Err(said) => wrong.push(format!("{}: {said}", client.name())),
+            Err(message) => wrong.push(format!("{}: {message}", client.name())),
         }
     }
     suite.clients = clients;
@@ -99,7 +99,7 @@ fn each(
     }
 }
 
-fn told(error: impl ToString) -> String {
+fn error_text(error: impl ToString) -> String {
     error.to_string()
 }
 

@@ -2,7 +2,7 @@
 
 use std::{sync::mpsc, thread, time::Duration, time::Instant};
 
-use super::{Verdict, each, expect, told};
+use super::{Verdict, each, error_text, expect};
 use crate::{
     client::{Consume, Failure, Produce, Record, Start},
     matrix::noise,
@@ -24,21 +24,21 @@ pub(super) fn idle_consumers(suite: &mut Suite) -> Verdict {
         let producer = thread::spawn(move || {
             thread::sleep(Duration::from_secs(4));
             let batch = Batch::of(&[b"late".to_vec()], now_ms());
-            let mut connection = Connection::open(address).map_err(told)?;
+            let mut connection = Connection::open(address).map_err(error_text)?;
             let sent = Instant::now();
-            let answers = connection
+            let responses = connection
                 .produce(&late, -1, &[(0, batch.bytes)])
-                .map_err(told)?;
-            sender.send(sent).map_err(told)?;
-            expect("error", &answers[0].error, &0)
+                .map_err(error_text)?;
+            sender.send(sent).map_err(error_text)?;
+            expect("error", &responses[0].error, &0)
         });
         let got = client
             .consume(&Consume::of(&topic, 0, Start::Beginning, 1))
-            .map_err(|e| e.said);
+            .map_err(|e| e.message);
         let arrived = Instant::now();
         producer.join().expect("producing does not panic")?;
         expect("records", &got?.len(), &1)?;
-        let waited = arrived - receiver.recv().map_err(told)?;
+        let waited = arrived - receiver.recv().map_err(error_text)?;
         let fetches = suite.proxy.take().requests.remove(&1).unwrap_or_default();
         slowest = slowest.max(waited.as_millis());
         most = most.max(fetches);
@@ -71,7 +71,7 @@ pub(super) fn large_record(suite: &mut Suite) -> Verdict {
             acks: "all",
             records: part,
         })
-        .map_err(|e| e.said)?;
+        .map_err(|e| e.message)?;
     }
     each(suite, |_, client| {
         let mut job = Consume::of("large.record", 0, Start::Beginning, records.len());
@@ -80,7 +80,7 @@ pub(super) fn large_record(suite: &mut Suite) -> Verdict {
         } else {
             1000
         });
-        let got = client.consume(&job).map_err(|e| e.said)?;
+        let got = client.consume(&job).map_err(|e| e.message)?;
         let all = got
             .iter()
             .map(|record| &record.value)
@@ -94,19 +94,19 @@ pub(super) fn out_of_range(suite: &mut Suite) -> Verdict {
     each(suite, |_, client| {
         let mut job = Consume::of("out.of.range", 0, Start::Offset(100), 1);
         // Libraries return on the error; kcat prints it and keeps running.
-        job.patience_ms = if client.is_library() { 30_000 } else { 5_000 };
+        job.timeout_ms = if client.is_library() { 30_000 } else { 5_000 };
         match client.consume(&job) {
             Ok(records) if records.is_empty() && !client.is_library() => Ok(()),
             Ok(records) => Err(format!("{records:?} instead of an error")),
-            Err(Failure { said, .. })
-                if said
+            Err(Failure { message, .. })
+                if message
                     .to_lowercase()
                     .replace([' ', '_'], "")
                     .contains("range") =>
             {
                 Ok(())
             }
-            Err(error) => Err(error.said),
+            Err(error) => Err(error.message),
         }
     })
 }
@@ -119,12 +119,16 @@ pub(super) fn nothing_that_late(suite: &mut Suite) -> Verdict {
         let batch = Batch::of(&[b"early".to_vec()], now - 1000);
         connection
             .produce("late", -1, &[(partition, batch.bytes)])
-            .map_err(told)?;
+            .map_err(error_text)?;
     }
-    connection.delete_records("late", 2, -1).map_err(told)?;
+    connection
+        .delete_records("late", 2, -1)
+        .map_err(error_text)?;
     expect(
         "on the wire",
-        &connection.offset_at("late", 1, now + 5000).map_err(told)?,
+        &connection
+            .offset_at("late", 1, now + 5000)
+            .map_err(error_text)?,
         &(0, -1, -1),
     )?;
     each(suite, |_, client| {
@@ -135,12 +139,12 @@ pub(super) fn nothing_that_late(suite: &mut Suite) -> Verdict {
         ] {
             let found = client
                 .offset_for_time("late", partition, time)
-                .map_err(|e| e.said)?;
+                .map_err(|e| e.message)?;
             expect(what, &found, &None)?;
         }
         let found = client
             .offset_for_time("late", 1, now - 1000)
-            .map_err(|e| e.said)?;
+            .map_err(|e| e.message)?;
         expect("the very time", &found, &Some(0))
     })
 }
@@ -156,14 +160,14 @@ pub(super) fn dense_offsets(suite: &mut Suite) -> Verdict {
             acks: "all",
             records: &record,
         });
-        expect("offset", &offsets.map_err(|e| e.said)?, &vec![expected])?;
+        expect("offset", &offsets.map_err(|e| e.message)?, &vec![expected])?;
         suite.restart_after_kill();
         suite.await_leaders("dense", 1);
     }
     let mut connection = suite.raw();
     let bounds = (
-        connection.offset_at("dense", 0, -2).map_err(told)?.2,
-        connection.offset_at("dense", 0, -1).map_err(told)?.2,
+        connection.offset_at("dense", 0, -2).map_err(error_text)?.2,
+        connection.offset_at("dense", 0, -1).map_err(error_text)?.2,
     );
     expect("beginning and end", &bounds, &(0, 3))?;
     Ok("over two restarts".to_owned())

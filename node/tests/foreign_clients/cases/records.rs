@@ -1,6 +1,6 @@
 //! Records that other brokers changed, lost or rejected.
 
-use super::{Verdict, each, expect, told};
+use super::{Verdict, each, error_text, expect};
 use crate::{
     client::{CODECS, Client, Consume, Produce, Record, Start},
     matrix::same,
@@ -30,18 +30,18 @@ pub(super) fn recompressed(suite: &mut Suite) -> Verdict {
                 acks: "all",
                 records: &records,
             })
-            .map_err(|e| e.said)
+            .map_err(|e| e.message)
         };
         produce(java, other)?;
         produce(java, "none")?;
-        let stored = suite.raw().read_all(&topic, 0, 0).map_err(told)?;
+        let stored = suite.raw().read_all(&topic, 0, 0).map_err(error_text)?;
         for batch in &stored {
             expect("codec of the stored batch", &batch.codec(), &wanted)?;
         }
         each(suite, |_, client| {
             let got = client
                 .consume(&Consume::of(&topic, 0, Start::Beginning, 80))
-                .map_err(|e| e.said)?;
+                .map_err(|e| e.message)?;
             let values = |records: &[Record]| {
                 records
                     .iter()
@@ -97,7 +97,7 @@ pub(super) fn wild_timestamps(suite: &mut Suite) -> Verdict {
             for (topic, records) in &filled {
                 let got = client
                     .consume(&Consume::of(topic, 0, Start::Beginning, records.len()))
-                    .map_err(|e| e.said)?;
+                    .map_err(|e| e.message)?;
                 let mut wanted = records.clone();
                 if client.name() == "franz-go" {
                     // Allows for franz-go's handling of timestamps after 2262.
@@ -109,7 +109,7 @@ pub(super) fn wild_timestamps(suite: &mut Suite) -> Verdict {
                 same(&wanted, &got)?;
                 let found = client
                     .offset_for_time(topic, 0, now + day)
-                    .map_err(|e| e.said)?;
+                    .map_err(|e| e.message)?;
                 expect("first record after tomorrow", &found, &Some(2))?;
             }
             Ok(())
@@ -134,7 +134,7 @@ fn send_wild(client: &mut dyn Client, topic: &str, times: &[i64]) -> Result<Vec<
             acks: "all",
             records,
         };
-        client.produce(job).map_err(|e| e.said)
+        client.produce(job).map_err(|e| e.message)
     };
     send(&records)?;
     for record in &records {
@@ -160,10 +160,10 @@ pub(super) fn without_acks(suite: &mut Suite) -> Verdict {
             acks: "0",
             records: &records,
         };
-        client.produce(job).map_err(|e| e.said)?;
+        client.produce(job).map_err(|e| e.message)?;
         let got = client
             .consume(&Consume::of(&topic, 0, Start::Beginning, 20))
-            .map_err(|e| e.said)?;
+            .map_err(|e| e.message)?;
         let all = got
             .iter()
             .map(|record| &record.value)
@@ -193,14 +193,14 @@ pub(super) fn null_headers(suite: &mut Suite) -> Verdict {
                 acks: "all",
                 records,
             };
-            client.produce(job).map_err(|e| e.said)?;
+            client.produce(job).map_err(|e| e.message)?;
             writers += 1;
         }
     }
     each(suite, |_, client| {
         let got = client
             .consume(&Consume::of("null.headers", 0, Start::Beginning, writers))
-            .map_err(|e| e.said)?;
+            .map_err(|e| e.message)?;
         expect("records", &got.len(), &writers)?;
         for got in got {
             expect("headers", &got.headers, &record.headers)?;

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, thread, time::Duration, time::Instant};
 
-use super::{Verdict, each, expect, told};
+use super::{Verdict, each, error_text, expect};
 use crate::{
     client::{Consume, Start},
     raw::{Batch, Connection},
@@ -22,17 +22,19 @@ pub(super) fn far_future(suite: &mut Suite) -> Verdict {
     );
     let batch = Batch::of(&[b"2100".to_vec()], 4_102_444_800_000).bytes;
     let mut connection = suite.raw();
-    let refused = connection
+    let rejected = connection
         .produce("far.future", -1, &[(0, batch.clone())])
-        .map_err(told)?;
-    expect("error of a date in 2100", &refused[0].error, &32)?;
+        .map_err(error_text)?;
+    expect("error of a date in 2100", &rejected[0].error, &32)?;
     let taken = connection
         .produce("append.time", -1, &[(0, batch)])
-        .map_err(told)?;
+        .map_err(error_text)?;
     expect("error under LogAppendTime", &taken[0].error, &0)?;
     let produced = Instant::now();
     loop {
-        let (error, _, start) = connection.offset_at("append.time", 0, -2).map_err(told)?;
+        let (error, _, start) = connection
+            .offset_at("append.time", 0, -2)
+            .map_err(error_text)?;
         expect("error of the look-up", &error, &0)?;
         if start == 1 {
             return Ok(format!(
@@ -49,14 +51,14 @@ pub(super) fn far_future(suite: &mut Suite) -> Verdict {
 
 /// Waits until all records have expired.
 fn await_empty(connection: &mut Connection, topic: &str) -> Result<(), String> {
-    let asked = Instant::now();
+    let started = Instant::now();
     loop {
-        let (_, _, start) = connection.offset_at(topic, 0, -2).map_err(told)?;
-        let (_, _, end) = connection.offset_at(topic, 0, -1).map_err(told)?;
+        let (_, _, start) = connection.offset_at(topic, 0, -2).map_err(error_text)?;
+        let (_, _, end) = connection.offset_at(topic, 0, -1).map_err(error_text)?;
         if start == end {
             return Ok(());
         }
-        if asked.elapsed() > Duration::from_secs(30) {
+        if started.elapsed() > Duration::from_secs(30) {
             return Err(format!("records {start}..{end} are still there after 30 s"));
         }
         thread::sleep(Duration::from_millis(50));
@@ -79,13 +81,17 @@ pub(super) fn retention(suite: &mut Suite) -> Verdict {
             "produced",
             &connection
                 .produce("expiring", 1, &[(0, batch.bytes)])
-                .map_err(told)?[0]
+                .map_err(error_text)?[0]
                 .error,
             &0,
         )?;
-        let (error, _, earliest) = connection.offset_at("expiring", 0, -2).map_err(told)?;
+        let (error, _, earliest) = connection
+            .offset_at("expiring", 0, -2)
+            .map_err(error_text)?;
         expect("error of the look-up", &error, &0)?;
-        let fetched = connection.fetch("expiring", 0, earliest, 0).map_err(told)?;
+        let fetched = connection
+            .fetch("expiring", 0, earliest, 0)
+            .map_err(error_text)?;
         match Batch::split(&fetched.records).first() {
             _ if fetched.error == 1 => raced += 1,
             Some(batch)
@@ -113,14 +119,14 @@ pub(super) fn retention(suite: &mut Suite) -> Verdict {
     each(suite, |suite, client| {
         // A slightly future timestamp keeps the record from expiring during the case.
         let batch = Batch::of(&[b"new".to_vec()], now_ms() + AHEAD_MS);
-        let answer = suite
+        let response = suite
             .raw()
             .produce("expiring", -1, &[(0, batch.bytes)])
-            .map_err(told)?[0];
-        expect("produced", &answer.error, &0)?;
+            .map_err(error_text)?[0];
+        expect("produced", &response.error, &0)?;
         let got = client
             .consume(&Consume::of("expiring", 0, Start::Beginning, 1))
-            .map_err(|e| e.said)?;
+            .map_err(|e| e.message)?;
         expect("records", &got.len(), &1)
     })?;
     Ok(format!(

@@ -13,7 +13,7 @@ pub(super) fn names(suite: &mut Suite) -> Verdict {
             return Ok(());
         }
         let dotted = format!("{}.a", client.name());
-        client.create_topic(&dotted).map_err(|e| e.said)?;
+        client.create_topic(&dotted).map_err(|e| e.message)?;
         let scored = dotted.replace('.', "_");
         for name in [scored.as_str(), ".", "..", "a b", "ä", &long] {
             match client.create_topic(name) {
@@ -23,7 +23,7 @@ pub(super) fn names(suite: &mut Suite) -> Verdict {
         }
         client
             .create_topic(&long[..249 - client.name().len()])
-            .map_err(|e| e.said)?;
+            .map_err(|e| e.message)?;
         match client.create_topic(&dotted) {
             Err(Failure { code: Some(36), .. }) => Ok(()),
             other => Err(format!("creating {dotted} twice: {other:?}")),
@@ -42,7 +42,7 @@ pub(super) fn first_use(suite: &mut Suite) -> Verdict {
                 acks: "all",
                 records: &record,
             });
-            expect(&topic, &offsets.map_err(|e| e.said)?, &vec![0])?;
+            expect(&topic, &offsets.map_err(|e| e.message)?, &vec![0])?;
         }
         Ok(())
     })
@@ -61,7 +61,7 @@ pub(super) fn configs_round_trip(suite: &mut Suite) -> Verdict {
     each(suite, |_, client| {
         let Some((written, changed)) = client
             .configs_round_trip("round.trip")
-            .map_err(|e| e.said)?
+            .map_err(|e| e.message)?
         else {
             return Ok(());
         };

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Verdict, each, expect, told};
+use super::{Verdict, each, error_text, expect};
 use crate::{
     client::{Consume, Start},
     raw::Batch,
@@ -14,9 +14,9 @@ pub(super) fn newer_api_versions(suite: &mut Suite) -> Verdict {
     // A compact header's empty list of tags comes before the body.
     let sent = connection
         .send(18, 99, b"\0no broker knows this body")
-        .map_err(told)?;
-    let (answered, body) = connection.receive().map_err(told)?;
-    expect("correlation id", &answered, &sent)?;
+        .map_err(error_text)?;
+    let (received, body) = connection.receive().map_err(error_text)?;
+    expect("correlation id", &received, &sent)?;
     // Version 0: the error code, then the supported range of this API alone or among others.
     expect("error code", &body.get(..2), &Some(&[0, 35]))?;
     let listed = body
@@ -27,9 +27,9 @@ pub(super) fn newer_api_versions(suite: &mut Suite) -> Verdict {
     expect("ApiVersions is listed", &listed, &true)?;
     let sent = connection
         .send(18, 3, &[0, 2, b'n', 2, b'v', 0])
-        .map_err(told)?;
-    let (answered, body) = connection.receive().map_err(told)?;
-    expect("correlation id on the same connection", &answered, &sent)?;
+        .map_err(error_text)?;
+    let (received, body) = connection.receive().map_err(error_text)?;
+    expect("correlation id on the same connection", &received, &sent)?;
     expect("error code of version 3", &body.get(..2), &Some(&[0, 0]))?;
     Ok(String::new())
 }
@@ -42,16 +42,16 @@ pub(super) fn unknown_codec(suite: &mut Suite) -> Verdict {
     let crc = crc32c::crc32c(&bad.bytes[21..]);
     bad.bytes[17..21].copy_from_slice(&crc.to_be_bytes());
     let mut connection = suite.raw();
-    let answers = connection
+    let responses = connection
         .produce(
             "unknown.codec",
             -1,
             &[(0, bad.bytes), (1, good.bytes.clone())],
         )
-        .map_err(told)?;
-    let by_partition: BTreeMap<i32, i16> = answers
+        .map_err(error_text)?;
+    let by_partition: BTreeMap<i32, i16> = responses
         .iter()
-        .map(|answer| (answer.partition, answer.error))
+        .map(|response| (response.partition, response.error))
         .collect();
     expect(
         "the good partition's error",
@@ -59,13 +59,15 @@ pub(super) fn unknown_codec(suite: &mut Suite) -> Verdict {
         &Some(&0),
     )?;
     if by_partition.get(&0).is_none_or(|&error| error == 0) {
-        return Err(format!("the bad batch was answered with {answers:?}"));
+        return Err(format!("the bad batch was answered with {responses:?}"));
     }
-    let end = connection.offset_at("unknown.codec", 0, -1).map_err(told)?;
+    let end = connection
+        .offset_at("unknown.codec", 0, -1)
+        .map_err(error_text)?;
     expect("end of the bad partition", &end, &(0, -1, 0))?;
     let again = connection
         .produce("unknown.codec", -1, &[(0, good.bytes)])
-        .map_err(told)?;
+        .map_err(error_text)?;
     expect(
         "a good batch afterwards",
         &(again[0].error, again[0].base_offset),
@@ -81,46 +83,48 @@ pub(super) fn edges_of_the_log(suite: &mut Suite) -> Verdict {
     for _ in 0..2 {
         connection
             .produce("edges", -1, &[(0, batch.bytes.clone())])
-            .map_err(told)?;
+            .map_err(error_text)?;
     }
-    let at_end = connection.fetch("edges", 0, 6, 10).map_err(told)?;
+    let at_end = connection.fetch("edges", 0, 6, 10).map_err(error_text)?;
     expect(
         "at the end",
         &(at_end.error, at_end.records.len(), at_end.high_watermark),
         &(0, 0, 6),
     )?;
-    let beyond = connection.fetch("edges", 0, 7, 10).map_err(told)?;
+    let beyond = connection.fetch("edges", 0, 7, 10).map_err(error_text)?;
     expect(
         "beyond the end",
         &(beyond.error, beyond.records.len()),
         &(1, 0),
     )?;
-    let inside = connection.fetch("edges", 0, 4, 10).map_err(told)?;
+    let inside = connection.fetch("edges", 0, 4, 10).map_err(error_text)?;
     expect(
         "batch around offset 4",
         &Batch::split(&inside.records)[0].base_offset(),
         &3,
     )?;
-    let deleted = connection.delete_records("edges", 0, 4).map_err(told)?;
+    let deleted = connection
+        .delete_records("edges", 0, 4)
+        .map_err(error_text)?;
     expect("deleting below 4", &deleted, &(4, 0))?;
-    let below = connection.fetch("edges", 0, 3, 10).map_err(told)?;
+    let below = connection.fetch("edges", 0, 3, 10).map_err(error_text)?;
     expect(
         "below the start",
         &(below.error, below.records.len()),
         &(1, 0),
     )?;
-    let start = connection.fetch("edges", 0, 4, 10).map_err(told)?;
+    let start = connection.fetch("edges", 0, 4, 10).map_err(error_text)?;
     expect(
         "at the start",
         &(start.error, start.log_start, start.records.is_empty()),
         &(0, 4, false),
     )?;
-    let earliest = connection.offset_at("edges", 0, -2).map_err(told)?;
+    let earliest = connection.offset_at("edges", 0, -2).map_err(error_text)?;
     expect("earliest", &(earliest.0, earliest.2), &(0, 4))?;
     each(suite, |_, client| {
         let got = client
             .consume(&Consume::of("edges", 0, Start::Beginning, 2))
-            .map_err(|e| e.said)?;
+            .map_err(|e| e.message)?;
         let offsets: Vec<_> = got.iter().map(|record| record.offset).collect();
         expect(
             "offsets from the beginning",
@@ -139,12 +143,17 @@ pub(super) fn created_then_used(suite: &mut Suite) -> Verdict {
         let topic = format!("created.{number}");
         expect(
             "creating",
-            &connection.create_topic(&topic, 3, &[]).map_err(told)?,
+            &connection
+                .create_topic(&topic, 3, &[])
+                .map_err(error_text)?,
             &0,
         )?;
         let batches = [0, 1, 2].map(|partition| (partition, batch.bytes.clone()));
-        for answer in connection.produce(&topic, -1, &batches).map_err(told)? {
-            expect(&topic, &(answer.error, answer.base_offset), &(0, 0))?;
+        for response in connection
+            .produce(&topic, -1, &batches)
+            .map_err(error_text)?
+        {
+            expect(&topic, &(response.error, response.base_offset), &(0, 0))?;
         }
     }
     Ok(format!("{topics} topics without a pause"))

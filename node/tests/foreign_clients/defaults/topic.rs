@@ -8,7 +8,7 @@ use super::Target;
 use crate::{
     raw::{Batch, Connection},
     suite::now_ms,
-    trio::places_of,
+    trio::metadata_of,
 };
 
 pub(super) const PARTITIONS: i32 = 4;
@@ -46,10 +46,10 @@ impl<'a> Topic<'a> {
     }
 
     fn leader(&self, partition: i32) -> Option<Connection> {
-        let places = places_of(self.name, self.target.brokers[0]).ok()?;
-        let port = places
+        let metadata = metadata_of(self.name, self.target.brokers[0]).ok()?;
+        let port = metadata
             .brokers
-            .get(&places.partitions.get(&partition)?.leader?)?;
+            .get(&metadata.partitions.get(&partition)?.leader?)?;
         Connection::open(SocketAddr::new(self.target.brokers[0].ip(), *port)).ok()
     }
 

@@ -38,7 +38,7 @@ impl FlushPolicy {
 /// A broker's working directory, whose settings and data persist across restarts.
 #[derive(Debug)]
 pub struct Site {
-    pub(crate) folder: PathBuf,
+    pub(crate) dir: PathBuf,
     address: SocketAddr,
     binary: PathBuf,
     pub(crate) environment: Vec<(&'static str, PathBuf)>,
@@ -46,7 +46,7 @@ pub struct Site {
 
 impl Site {
     /// Empties the directory and writes a broker's settings. `advertised` may be a proxy's address.
-    pub fn new(folder: &Path, advertised: Option<SocketAddr>, more: &str) -> Self {
+    pub fn new(dir: &Path, advertised: Option<SocketAddr>, more: &str) -> Self {
         let [address, controller] = free_ports();
         let advertised = advertised.unwrap_or(address);
         let settings = format!(
@@ -58,7 +58,7 @@ impl Site {
              transaction.state.log.min.isr=1\nshare.coordinator.state.topic.replication.factor=1\n\
              share.coordinator.state.topic.min.isr=1\n{more}"
         );
-        Self::with(folder, address, &settings)
+        Self::with(dir, address, &settings)
     }
 
     /// A single node with minimal settings that picks a free port at each start: see [`Process::address`].
@@ -72,17 +72,17 @@ impl Site {
     }
 
     /// Empties the directory and writes `settings`, for a node that listens at `address`.
-    pub fn with(folder: &Path, address: SocketAddr, settings: &str) -> Self {
-        if folder.exists() {
-            fs::remove_dir_all(folder).expect("the directory of an earlier run can be removed");
+    pub fn with(dir: &Path, address: SocketAddr, settings: &str) -> Self {
+        if dir.exists() {
+            fs::remove_dir_all(dir).expect("the directory of an earlier run can be removed");
         }
-        fs::create_dir_all(folder.join("data")).expect("a directory below target/ can be created");
-        let data = folder.join("data");
+        fs::create_dir_all(dir.join("data")).expect("a directory below target/ can be created");
+        let data = dir.join("data");
         let settings = format!("{settings}\nlog.dirs={}\n", data.display());
-        fs::write(folder.join("server.properties"), settings)
+        fs::write(dir.join("server.properties"), settings)
             .expect("a file below target/ can be written");
         Self {
-            folder: folder.to_owned(),
+            dir: dir.to_owned(),
             address,
             binary: paths::binary(),
             environment: Vec::new(),
@@ -118,7 +118,7 @@ impl Site {
 
     /// The log directory.
     pub fn log_dir(&self) -> PathBuf {
-        self.folder.join("data")
+        self.dir.join("data")
     }
 
     /// Starts Seedlog, which must exit without becoming ready. Returns its exit status and the log of this run.
@@ -134,9 +134,7 @@ impl Site {
 
     /// The directory of a partition.
     pub fn partition(&self, topic: &str, partition: i32) -> PathBuf {
-        self.folder
-            .join("data")
-            .join(format!("{topic}-{partition}"))
+        self.dir.join("data").join(format!("{topic}-{partition}"))
     }
 
     /// Starts Seedlog and waits until it is ready.
@@ -243,12 +241,12 @@ impl Site {
     }
 
     fn settings_file(&self) -> PathBuf {
-        self.folder.join("server.properties")
+        self.dir.join("server.properties")
     }
 
     /// The file with the broker's log output of all runs.
     pub fn log(&self) -> PathBuf {
-        self.folder.join("broker.log")
+        self.dir.join("broker.log")
     }
 
     fn log_file(&self) -> File {
@@ -373,8 +371,8 @@ impl Process {
     }
 
     /// Waits for its ready line, once.
-    pub fn ready(&mut self, patience: Duration) -> bool {
-        let Ok(line) = self.output().recv_timeout(patience) else {
+    pub fn ready(&mut self, timeout: Duration) -> bool {
+        let Ok(line) = self.output().recv_timeout(timeout) else {
             return false;
         };
         assert!(line.starts_with("ready "), "not a ready line: {line:?}");

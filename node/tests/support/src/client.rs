@@ -72,7 +72,7 @@ pub struct Consume<'a> {
     pub count: usize,
     /// The client's fetch size limit, per response and per partition.
     pub fetch_bytes: Option<i32>,
-    pub patience_ms: u64,
+    pub timeout_ms: u64,
 }
 
 impl<'a> Consume<'a> {
@@ -84,7 +84,7 @@ impl<'a> Consume<'a> {
             start,
             count,
             fetch_bytes: None,
-            patience_ms: 30_000,
+            timeout_ms: 30_000,
         }
     }
 }
@@ -103,18 +103,21 @@ pub struct Produce<'a> {
 pub struct Failure {
     /// Kafka's error code, if the client exposes it.
     pub code: Option<i64>,
-    pub said: String,
+    pub message: String,
 }
 
 impl From<String> for Failure {
-    fn from(said: String) -> Self {
-        Self { code: None, said }
+    fn from(message: String) -> Self {
+        Self {
+            code: None,
+            message,
+        }
     }
 }
 
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.said)
+        f.write_str(&self.message)
     }
 }
 

@@ -12,11 +12,11 @@ use std::{
 };
 
 /// From one node to another.
-type Way = (usize, usize);
+type Direction = (usize, usize);
 
 #[derive(Debug, Default)]
 struct State {
-    cut: Mutex<BTreeSet<Way>>,
+    block: Mutex<BTreeSet<Direction>>,
     changed: Condvar,
 }
 
@@ -27,17 +27,17 @@ pub struct Links {
 }
 
 impl State {
-    fn cuts(&self) -> MutexGuard<'_, BTreeSet<Way>> {
-        self.cut.lock().unwrap_or_else(PoisonError::into_inner)
+    fn blocked(&self) -> MutexGuard<'_, BTreeSet<Direction>> {
+        self.block.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Waits until a direction is not blocked.
-    fn pass(&self, way: Way) {
-        let mut cuts = self.cuts();
-        while cuts.contains(&way) {
-            cuts = self
+    fn pass(&self, direction: Direction) {
+        let mut blocked = self.blocked();
+        while blocked.contains(&direction) {
+            blocked = self
                 .changed
-                .wait(cuts)
+                .wait(blocked)
                 .unwrap_or_else(PoisonError::into_inner);
         }
     }
@@ -45,7 +45,7 @@ impl State {
 
 impl Links {
     /// Starts a proxy for a node's listener, at the address that the other nodes use.
-    pub fn stand_before(&self, (node, listener): (usize, SocketAddr), at: SocketAddr) {
+    pub fn add_proxy(&self, (node, listener): (usize, SocketAddr), at: SocketAddr) {
         let proxy = TcpListener::bind(at).expect("a free port");
         let state = Arc::clone(&self.state);
         thread::spawn(move || {
@@ -59,13 +59,13 @@ impl Links {
     }
 
     /// Blocks traffic from one node to another.
-    pub fn cut(&self, way: Way) {
-        self.state.cuts().insert(way);
+    pub fn block(&self, direction: Direction) {
+        self.state.blocked().insert(direction);
     }
 
     /// Unblocks all links.
     pub fn heal(&self) {
-        self.state.cuts().clear();
+        self.state.blocked().clear();
         self.state.changed.notify_all();
     }
 }
@@ -92,18 +92,18 @@ fn join(
     let mut callee = TcpStream::connect(listener)?;
     callee.set_nodelay(true)?;
     callee.write_all(&[&head, name.as_bytes()].concat())?;
-    let (answers, to_caller) = (callee.try_clone()?, caller.try_clone()?);
+    let (responses, to_caller) = (callee.try_clone()?, caller.try_clone()?);
     let shared = Arc::clone(state);
-    thread::spawn(move || carry(answers, to_caller, (node, from), &shared));
+    thread::spawn(move || carry(responses, to_caller, (node, from), &shared));
     carry(caller, callee, (from, node), state);
     Ok(())
 }
 
-fn carry(mut source: TcpStream, mut sink: TcpStream, way: Way, state: &State) {
+fn carry(mut source: TcpStream, mut sink: TcpStream, direction: Direction, state: &State) {
     let mut buffer = vec![0; 64 * 1024];
     while let Ok(size) = source.read(&mut buffer) {
         // A blocked link also delays the close.
-        state.pass(way);
+        state.pass(direction);
         if size == 0 || sink.write_all(&buffer[..size]).is_err() {
             break;
         }

@@ -55,10 +55,7 @@ impl Names {
 
 /// Compiles the library and preloads it from the node's next start on.
 pub fn install(site: &mut Site) -> Disk {
-    let (library, gate) = (
-        site.folder.join("preload.so"),
-        site.folder.join("fsync-gate"),
-    );
+    let (library, gate) = (site.dir.join("preload.so"), site.dir.join("fsync-gate"));
     let status = Command::new("cc")
         .args(["-shared", "-fPIC", "-o"])
         .arg(&library)

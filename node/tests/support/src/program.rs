@@ -87,32 +87,32 @@ impl Program {
         if let Some(pace) = pace {
             line["pace_ms"] = json!(u64::try_from(pace.as_millis()).unwrap_or(u64::MAX));
         }
-        let answer = self.ask(line)?;
-        let offsets = answer["offsets"]
+        let response = self.request(line)?;
+        let offsets = response["offsets"]
             .as_array()
             .into_iter()
             .flatten()
             .map(Value::as_i64);
         offsets
             .collect::<Option<_>>()
-            .ok_or_else(|| format!("no offsets: {answer}").into())
+            .ok_or_else(|| format!("no offsets: {response}").into())
     }
 
-    fn ask(&mut self, mut job: Value) -> Result<Value, Failure> {
+    fn request(&mut self, mut job: Value) -> Result<Value, Failure> {
         job["bootstrap"] = json!(self.bootstrap);
         writeln!(self.input, "{job}").map_err(|e| format!("the program ended: {e}"))?;
         let mut line = String::new();
         self.output
             .read_line(&mut line)
             .map_err(|e| format!("the program ended: {e}"))?;
-        let answer: Value =
-            serde_json::from_str(&line).map_err(|e| format!("the program printed {line:?}: {e}"))?;
-        match answer.get("error") {
+        let response: Value = serde_json::from_str(&line)
+            .map_err(|e| format!("the program printed {line:?}: {e}"))?;
+        match response.get("error") {
             Some(error) => Err(Failure {
-                code: answer["code"].as_i64(),
-                said: error.to_string(),
+                code: response["code"].as_i64(),
+                message: error.to_string(),
             }),
-            None => Ok(answer),
+            None => Ok(response),
         }
     }
 }
@@ -133,7 +133,7 @@ impl Client for Program {
     fn consume(&mut self, job: &Consume<'_>) -> Result<Vec<Record>, Failure> {
         let mut line = json!({
             "do": "consume", "topic": job.topic, "partition": job.partition, "count": job.count,
-            "patience_ms": job.patience_ms,
+            "patience_ms": job.timeout_ms,
         });
         match job.start {
             Start::Offset(offset) => line["offset"] = json!(offset),
@@ -143,15 +143,15 @@ impl Client for Program {
         if let Some(bytes) = job.fetch_bytes {
             line["fetch_bytes"] = json!(bytes);
         }
-        let answer = self.ask(line)?;
-        let records = answer["records"]
+        let response = self.request(line)?;
+        let records = response["records"]
             .as_array()
             .into_iter()
             .flatten()
             .map(Record::from_json);
         records
             .collect::<Option<_>>()
-            .ok_or_else(|| format!("no records: {answer}").into())
+            .ok_or_else(|| format!("no records: {response}").into())
     }
 
     fn offset_for_time(
@@ -160,31 +160,33 @@ impl Client for Program {
         partition: i32,
         time: i64,
     ) -> Result<Option<i64>, Failure> {
-        let answer = self.ask(json!({
+        let response = self.request(json!({
             "do": "offset_for_time", "topic": topic, "partition": partition, "time": time,
         }))?;
-        Ok(answer["offset"].as_i64())
+        Ok(response["offset"].as_i64())
     }
 
     fn configs_round_trip(&mut self, topic: &str) -> Result<Option<(u64, Vec<String>)>, Failure> {
         if !["java", "confluent-kafka"].contains(&self.name) {
             return Ok(None);
         }
-        let answer = self.ask(json!({ "do": "configs_round_trip", "topic": topic }))?;
-        let changed = answer["changed"]
+        let response = self.request(json!({ "do": "configs_round_trip", "topic": topic }))?;
+        let changed = response["changed"]
             .as_array()
             .into_iter()
             .flatten()
             .map(Value::to_string);
         Ok(Some((
-            answer["written"].as_u64().unwrap_or(0),
+            response["written"].as_u64().unwrap_or(0),
             changed.collect(),
         )))
     }
 
     fn create_topic(&mut self, topic: &str) -> Result<(), Failure> {
-        self.ask(json!({ "do": "create_topic", "topic": topic, "partitions": 1, "configs": {} }))
-            .map(|_| ())
+        self.request(
+            json!({ "do": "create_topic", "topic": topic, "partitions": 1, "configs": {} }),
+        )
+        .map(|_| ())
     }
 }
 

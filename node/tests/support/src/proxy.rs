@@ -26,7 +26,7 @@ pub struct Proxy {
 }
 
 impl Proxy {
-    /// Listens on a free port. Connections are refused until [`Self::lead_to`] is called.
+    /// Listens on a free port. Connections are refused until [`Self::forward_to`] is called.
     pub fn listen() -> io::Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
         let proxy = Self {
@@ -50,7 +50,7 @@ impl Proxy {
     }
 
     /// Sets the broker behind the proxy, once.
-    pub fn lead_to(&self, broker: SocketAddr) {
+    pub fn forward_to(&self, broker: SocketAddr) {
         self.broker
             .set(broker)
             .expect("the proxy leads to one broker");
@@ -66,9 +66,9 @@ fn connect(client: TcpStream, broker: SocketAddr, record: &Arc<Mutex<Record>>) -
     let broker = TcpStream::connect(broker)?;
     client.set_nodelay(true)?;
     broker.set_nodelay(true)?;
-    let (mut answers, mut to_client) = (broker.try_clone()?, client.try_clone()?);
+    let (mut responses, mut to_client) = (broker.try_clone()?, client.try_clone()?);
     thread::spawn(move || {
-        let _ended = io::copy(&mut answers, &mut to_client);
+        let _ended = io::copy(&mut responses, &mut to_client);
         let _closed = to_client.shutdown(Shutdown::Both);
     });
     let record = Arc::clone(record);

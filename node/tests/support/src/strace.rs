@@ -30,7 +30,7 @@ pub struct Call {
 pub fn read(trace: &str) -> Vec<Call> {
     let mut begun: HashMap<&str, (usize, String)> = HashMap::new();
     let mut calls = Vec::new();
-    for (place, line) in trace.lines().enumerate() {
+    for (line_number, line) in trace.lines().enumerate() {
         // Process, time and the call, in columns.
         let Some((process, rest)) = line.split_once(' ') else {
             continue;
@@ -39,16 +39,16 @@ pub fn read(trace: &str) -> Vec<Call> {
             continue;
         };
         if let Some(head) = rest.strip_suffix("<unfinished ...>") {
-            begun.insert(process, (place, head.trim_end().to_owned()));
+            begun.insert(process, (line_number, head.trim_end().to_owned()));
         } else if let Some((_, tail)) = rest
             .strip_prefix("<... ")
             .and_then(|rest| rest.split_once(" resumed>"))
         {
             if let Some((start, head)) = begun.remove(process) {
-                calls.extend(call(start, place, &(head + tail)));
+                calls.extend(call(start, line_number, &(head + tail)));
             }
         } else {
-            calls.extend(call(place, place, rest));
+            calls.extend(call(line_number, line_number, rest));
         }
     }
     calls.sort_by_key(|call| call.start);
@@ -138,11 +138,11 @@ fn annotation(text: &str) -> Option<String> {
         .bytes()
         .all(|byte| byte.is_ascii_digit())
         .then_some(())?;
-    let said = rest.get(..rest.replace("->", "__").find('>')?)?;
-    if said.starts_with("\\x") {
-        String::from_utf8(unhex(said)).ok()
+    let message = rest.get(..rest.replace("->", "__").find('>')?)?;
+    if message.starts_with("\\x") {
+        String::from_utf8(unhex(message)).ok()
     } else {
-        Some(said.to_owned())
+        Some(message.to_owned())
     }
 }
 

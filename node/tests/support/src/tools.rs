@@ -8,10 +8,10 @@ use std::{
 use crate::paths;
 
 /// Runs an install script and returns its output directory.
-pub fn install(script: &str, folder: &str) -> PathBuf {
+pub fn install(script: &str, dir: &str) -> PathBuf {
     let script = paths::workspace().join(".ci").join(script);
     let output = Command::new(&script)
-        .arg(paths::target().join(folder))
+        .arg(paths::target().join(dir))
         .stderr(Stdio::inherit())
         .output();
     let output = output.unwrap_or_else(|e| panic!("{} does not start: {e}", script.display()));

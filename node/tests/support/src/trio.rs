@@ -12,7 +12,7 @@ use std::{
 use crate::{
     broker::{Process, Site, free_ports},
     links::Links,
-    raw::{Connection, Place, Places},
+    raw::{Connection, PartitionMetadata, TopicMetadata},
 };
 
 pub const TOPIC: &str = "load";
@@ -42,12 +42,12 @@ pub type Addresses = Vec<SocketAddr>;
 
 impl Trio {
     /// Sets the nodes up, with proxies between them if there are any, and does not start them.
-    pub fn new(folder: &Path, session_timeout_ms: u64, links: Option<&Links>) -> Self {
-        Self::with(folder, session_timeout_ms, links, "")
+    pub fn new(dir: &Path, session_timeout_ms: u64, links: Option<&Links>) -> Self {
+        Self::with(dir, session_timeout_ms, links, "")
     }
 
     /// Like [`Self::new`], with more lines for `server.properties`, in which `$ID` is the node id.
-    pub fn with(folder: &Path, session_timeout_ms: u64, links: Option<&Links>, more: &str) -> Self {
+    pub fn with(dir: &Path, session_timeout_ms: u64, links: Option<&Links>, more: &str) -> Self {
         // Six are reserved for proxies, which could otherwise bind a port meant for a node.
         let ports: [SocketAddr; 15] = free_ports();
         let own = |id: usize, listener: usize| ports[3 * (id - 1) + listener];
@@ -55,7 +55,7 @@ impl Trio {
             None => own(id, listener),
             Some(links) => {
                 let proxy = ports[9 + 2 * (id - 1) + listener - 1];
-                links.stand_before((id, own(id, listener)), proxy);
+                links.add_proxy((id, own(id, listener)), proxy);
                 proxy
             }
         };
@@ -81,7 +81,7 @@ impl Trio {
                 session_timeout_ms * 2 / 9
             );
             Node {
-                site: Site::with(&folder.join(format!("node-{id}")), own(id, 0), &settings),
+                site: Site::with(&dir.join(format!("node-{id}")), own(id, 0), &settings),
                 process: None,
             }
         };
@@ -117,7 +117,7 @@ impl Trio {
     /// Sets up a broker-only node with the settings of node 1, and returns its id.
     pub fn add_broker(&mut self) -> usize {
         let (id, [client, inside]) = (self.nodes.len() + 1, free_ports());
-        let first = &self.nodes[0].site.folder;
+        let first = &self.nodes[0].site.dir;
         let shared = fs::read_to_string(first.join("server.properties")).expect("node 1 is set up");
         let listeners = format!("PLAINTEXT://{client},INSIDE://{inside}");
         let settings = format!(
@@ -137,7 +137,7 @@ impl Trio {
 
     /// Empties the log directory of a stopped node.
     pub fn replace_disk(&self, id: usize) {
-        let data = self.nodes[id - 1].site.folder.join("data");
+        let data = self.nodes[id - 1].site.dir.join("data");
         fs::remove_dir_all(&data)
             .and_then(|()| fs::create_dir(&data))
             .expect("the directory can be emptied");
@@ -215,29 +215,29 @@ impl Trio {
     }
 
     /// The metadata of the load's topic, from the first node that responds.
-    pub fn places(&self) -> Option<Places> {
+    pub fn metadata(&self) -> Option<TopicMetadata> {
         let mut addresses = self.addresses().into_iter();
-        addresses.find_map(|address| places_at(address).ok())
+        addresses.find_map(|address| metadata_at(address).ok())
     }
 
     /// A partition's leader, once all responding nodes agree on it.
     pub fn leader(&self, partition: i32) -> usize {
         self.wait_for("a leader", || {
-            let place = self.places()?.partitions.get(&partition)?.clone();
-            usize::try_from(place.leader?).ok()
+            let state = self.metadata()?.partitions.get(&partition)?.clone();
+            usize::try_from(state.leader?).ok()
         })
     }
 
     /// Waits until every running node reports a full ISR for every partition.
     pub fn await_in_sync(&self) {
-        let whole = |place: &Place| place.leader.is_some() && place.in_sync.len() == 3;
+        let whole = |state: &PartitionMetadata| state.leader.is_some() && state.in_sync.len() == 3;
         self.wait_for("all replicas to be in sync", || {
             let running = self.nodes.iter().filter(|node| node.process.is_some());
             for node in running {
                 for (topic, partitions) in &self.topics {
-                    let places = places_of(topic, node.site.address()).ok()?;
-                    let all = usize::try_from(*partitions).ok()? == places.partitions.len();
-                    if !(all && places.partitions.values().all(whole)) {
+                    let metadata = metadata_of(topic, node.site.address()).ok()?;
+                    let all = usize::try_from(*partitions).ok()? == metadata.partitions.len();
+                    if !(all && metadata.partitions.values().all(whole)) {
                         return None;
                     }
                 }
@@ -256,7 +256,7 @@ impl Trio {
             assert!(
                 Instant::now() < deadline,
                 "waited for {what} for two minutes; last known: {:?}; logs: {}",
-                self.places(),
+                self.metadata(),
                 self.nodes[0].site.log().display()
             );
             thread::sleep(Duration::from_millis(50));
@@ -265,8 +265,8 @@ impl Trio {
 
     /// The bytes of a partition's log on a node, of all its segments.
     pub fn log_bytes(&self, id: usize, partition: i32) -> Vec<u8> {
-        let folder = self.nodes[id - 1].site.partition(TOPIC, partition);
-        let mut segments: Vec<_> = fs::read_dir(&folder)
+        let dir = self.nodes[id - 1].site.partition(TOPIC, partition);
+        let mut segments: Vec<_> = fs::read_dir(&dir)
             .expect("the partition has a directory")
             .map(|entry| entry.expect("an entry").path())
             .filter(|file| file.extension().is_some_and(|ours| ours == "log"))
@@ -278,12 +278,12 @@ impl Trio {
 }
 
 /// Requests the metadata of the load's topic from one node.
-pub fn places_at(address: SocketAddr) -> std::io::Result<Places> {
-    places_of(TOPIC, address)
+pub fn metadata_at(address: SocketAddr) -> std::io::Result<TopicMetadata> {
+    metadata_of(TOPIC, address)
 }
 
 /// Requests a topic's metadata from one node.
-pub fn places_of(topic: &str, address: SocketAddr) -> std::io::Result<Places> {
+pub fn metadata_of(topic: &str, address: SocketAddr) -> std::io::Result<TopicMetadata> {
     debug_assert_eq!(address.ip(), Ipv4Addr::LOCALHOST);
-    Connection::open(address)?.places(topic, Duration::from_millis(500))
+    Connection::open(address)?.metadata(topic, Duration::from_millis(500))
 }

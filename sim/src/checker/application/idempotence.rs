@@ -18,14 +18,14 @@ impl Idempotence {
         observation: &Observation,
         cause: Option<&Cause<'_>>,
     ) {
-        let ghost = context.ghost;
+        let model = context.model;
         match *observation {
             Observation::Idempotent { producer } => {
                 self.producers.insert(producer);
             }
             Observation::ProducerId { id } => {
                 let is_new = self.ids.insert(id);
-                if !is_new && !ghost.is_beyond_any() {
+                if !is_new && !model.is_beyond_any() {
                     context.verdict("PidUnique").fail(
                         "a producer id is issued once",
                         format!("id {id} was issued again"),
@@ -37,17 +37,17 @@ impl Idempotence {
                 previous,
                 since,
             } => {
-                let is_deleted = previous.is_some_and(|offset| offset < ghost.start(place));
+                let is_deleted = previous.is_some_and(|offset| offset < model.start(place));
                 let mut verdict = context.verdict("ProducerState");
                 if is_deleted
-                    || may_have_lost_data(ghost, place, sim_time(since))
-                    || !is_from_leader(ghost, place, cause)
+                    || may_have_lost_data(model, place, sim_time(since))
+                    || !is_from_leader(model, place, cause)
                 {
                     verdict.allow("sequence rejected by a leader that may lack the previous batch");
                 } else {
                     verdict.fail(
                         "the batch after an acknowledged one is appended, or recognised as a duplicate",
-                        format!("{}: OUT_OF_ORDER_SEQUENCE_NUMBER after the batch at {previous:?}", ghost.places().partition(place)),
+                        format!("{}: OUT_OF_ORDER_SEQUENCE_NUMBER after the batch at {previous:?}", model.places().partition(place)),
                     );
                 }
             }
@@ -60,17 +60,17 @@ impl Idempotence {
     }
 
     pub(super) fn judge(&self, context: &mut Context<'_>) {
-        for place in context.ghost.places().of_clients() {
+        for place in context.model.places().of_clients() {
             self.judge_log(context, place);
         }
     }
 
     fn judge_log(&self, context: &mut Context<'_>, place: Place) {
-        let ghost = context.ghost;
-        let partition = ghost.places().partition(place);
+        let model = context.model;
+        let partition = model.places().partition(place);
         let mut offsets: BTreeMap<ValueId, i64> = BTreeMap::new();
         let mut latest: BTreeMap<u64, ValueId> = BTreeMap::new();
-        for (offset, record) in ghost.drained(place) {
+        for (offset, record) in model.drained(place) {
             let Some(value) = record
                 .value
                 .filter(|value| self.producers.contains(&(value.0 >> 32)))
@@ -84,7 +84,7 @@ impl Idempotence {
                 );
             }
             // An abandoned batch may arrive after its producer has moved on to a new id.
-            let is_acknowledged = ghost
+            let is_acknowledged = model
                 .writer_of(value)
                 .is_some_and(|(_, write)| write.acked.is_some());
             if is_acknowledged
@@ -98,8 +98,8 @@ impl Idempotence {
                     .range(ValueId(value.0 >> 32 << 32)..value)
                     .next_back();
                 let since =
-                    preceding.and_then(|(value, _)| Some(ghost.writer_of(*value)?.1.invoked));
-                if !may_have_lost_data(ghost, place, since.unwrap_or_default()) {
+                    preceding.and_then(|(value, _)| Some(model.writer_of(*value)?.1.invoked));
+                if !may_have_lost_data(model, place, since.unwrap_or_default()) {
                     return verdict.fail(
                         "an idempotent producer's records are stored in the order sent",
                         format!("{partition} has {value} at offset {offset}, after {later}"),

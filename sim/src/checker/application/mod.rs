@@ -21,8 +21,8 @@ use self::{
 use super::{Cause, Findings, Moment, Verdict, Violation, log_bounds::is_deposed};
 use crate::{
     application::{GroupObservation, Observation},
-    ghost::Ghost,
     history::Place,
+    model::ReferenceModel,
     share::SharePlan,
     time::SimTime,
     transaction::{LoopPlan, TransactionObservation},
@@ -48,7 +48,7 @@ struct GroupCheckers {
 
 /// The reference model, the current time, and the sink for findings.
 pub(super) struct Context<'a> {
-    pub(super) ghost: &'a Ghost,
+    pub(super) model: &'a ReferenceModel,
     pub(super) moment: Moment,
     pub(super) findings: &'a mut Findings,
 }
@@ -118,7 +118,7 @@ impl ApplicationCheckers {
     }
 
     /// Whether every group is stable and has consumed what the drain read, no transaction is open, and the share group has no lag.
-    pub(super) fn have_settled(&self, model: &Ghost, now: SimTime) -> bool {
+    pub(super) fn have_settled(&self, model: &ReferenceModel, now: SimTime) -> bool {
         self.groups
             .iter()
             .all(|group| group.is_exempt(model) || group.check_settled(model, now).is_ok())
@@ -136,11 +136,11 @@ impl ApplicationCheckers {
             group.judge(context);
         }
         for group in &self.groups {
-            if group.is_exempt(context.ghost) {
+            if group.is_exempt(context.model) {
                 context
                     .verdict("GroupStable")
                     .allow("group not required to stabilise: a fault outlasts the run");
-            } else if let Err(violation) = group.check_settled(context.ghost, context.moment.at) {
+            } else if let Err(violation) = group.check_settled(context.model, context.moment.at) {
                 group.report(context, &violation);
             }
         }
@@ -155,7 +155,7 @@ impl GroupCheckers {
         observation: &GroupObservation,
         cause: Option<&Cause<'_>>,
     ) {
-        let (model, now) = (context.ghost, context.moment.at);
+        let (model, now) = (context.model, context.moment.at);
         // As in Kafka, a deposed coordinator serves heartbeats and reads until it learns of its successor.
         let is_read = matches!(
             observation,
@@ -181,7 +181,7 @@ impl GroupCheckers {
     }
 
     /// A partition that corruption has left unavailable stops every consumer that it is assigned to.
-    fn is_exempt(&self, model: &Ghost) -> bool {
+    fn is_exempt(&self, model: &ReferenceModel) -> bool {
         !is_available(model, self.log)
             || model.places().of_clients().any(|place| {
                 model.is_corrupt_everywhere(place)
@@ -189,7 +189,7 @@ impl GroupCheckers {
             })
     }
 
-    fn check_settled(&self, model: &Ghost, now: SimTime) -> Result<(), Violation> {
+    fn check_settled(&self, model: &ReferenceModel, now: SimTime) -> Result<(), Violation> {
         self.ownership.check_stable(model, now)?;
         self.progress.check_complete(model)
     }
@@ -207,7 +207,7 @@ const fn sim_time(instant: Instant) -> SimTime {
 }
 
 /// Whether a response came from a leader of the partition that had no successor.
-fn is_from_leader(model: &Ghost, place: Place, cause: Option<&Cause<'_>>) -> bool {
+fn is_from_leader(model: &ReferenceModel, place: Place, cause: Option<&Cause<'_>>) -> bool {
     model.promise(place).copies == 1
         || cause.is_some_and(|cause| {
             model.leadership(cause.node, place, cause.left).is_some()
@@ -216,12 +216,12 @@ fn is_from_leader(model: &Ghost, place: Place, cause: Option<&Cause<'_>>) -> boo
 }
 
 /// Whether faults went beyond what the partition's configuration guarantees to survive, for writes from `since` on.
-fn may_have_lost_data(model: &Ghost, place: Place, since: SimTime) -> bool {
+fn may_have_lost_data(model: &ReferenceModel, place: Place, since: SimTime) -> bool {
     model.may_have_lost(place, since) || model.is_corrupt_everywhere(place) || model.is_beyond_any()
 }
 
 /// Whether the healed cluster must serve a partition, and no isolated stale leader holds on to its clients.
-fn is_available(model: &Ghost, place: Place) -> bool {
+fn is_available(model: &ReferenceModel, place: Place) -> bool {
     let mut replicas = model.copies(place).iter();
     let has_stranded_leader = replicas
         .any(|(node, replica)| model.is_left_behind(*node) && replica.runs && replica.leads);

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use seedlog_core::protocol::ErrorCode;
 
 use super::{StateCheck, Violation, sim_time};
-use crate::{application::GroupObservation, ghost::Ghost, history::Place, time::SimTime};
+use crate::{application::GroupObservation, history::Place, model::ReferenceModel, time::SimTime};
 
 #[derive(Debug, Default)]
 pub(super) struct Ownership {
@@ -150,8 +150,12 @@ impl Ownership {
         Err((violation, since))
     }
 
-    pub(super) fn check_stable(&self, ghost: &Ghost, now: SimTime) -> Result<(), Violation> {
-        let Some(reason) = self.instability(ghost, now) else {
+    pub(super) fn check_stable(
+        &self,
+        model: &ReferenceModel,
+        now: SimTime,
+    ) -> Result<(), Violation> {
+        let Some(reason) = self.instability(model, now) else {
             return Ok(());
         };
         Err(Violation {
@@ -161,7 +165,7 @@ impl Ownership {
         })
     }
 
-    fn instability(&self, ghost: &Ghost, now: SimTime) -> Option<String> {
+    fn instability(&self, model: &ReferenceModel, now: SimTime) -> Option<String> {
         for (client, heartbeats) in &self.clients {
             let mut tenures = self.tenures.range((*client, 0)..=(*client, u32::MAX));
             if !tenures.any(|(_, tenure)| {
@@ -177,7 +181,7 @@ impl Ownership {
                 self.served_at
             ));
         }
-        for place in ghost.places().of_clients() {
+        for place in model.places().of_clients() {
             let owners = self
                 .tenures
                 .values()
@@ -186,11 +190,11 @@ impl Ownership {
             if owners != 1 {
                 return Some(format!(
                     "{} has {owners} owners",
-                    ghost.places().partition(place)
+                    model.places().partition(place)
                 ));
             }
         }
-        let is_quiet = self.changed_at.max(ghost.phase().1).plus_millis(QUIET_MS) <= now;
+        let is_quiet = self.changed_at.max(model.phase().1).plus_millis(QUIET_MS) <= now;
         (!is_quiet).then(|| format!("an assignment changed at {}", self.changed_at))
     }
 }

@@ -3,8 +3,8 @@
 use super::{Violation, is_available};
 use crate::{
     application::{GroupObservation, Offsets},
-    ghost::Ghost,
     history::Place,
+    model::ReferenceModel,
 };
 
 #[derive(Debug, Default)]
@@ -15,26 +15,26 @@ pub(super) struct Progress {
 
 impl Progress {
     /// Returns the first offset that is neither processed nor deleted.
-    fn next(&self, ghost: &Ghost, place: Place) -> i64 {
+    fn next(&self, model: &ReferenceModel, place: Place) -> i64 {
         self.consumed
             .get(&place)
             .copied()
             .unwrap_or(0)
-            .max(ghost.start(place))
+            .max(model.start(place))
     }
 
     pub(super) fn observe(
         &mut self,
-        ghost: &Ghost,
+        model: &ReferenceModel,
         client: usize,
         observation: &GroupObservation,
     ) -> Result<(), Violation> {
         let GroupObservation::Consumed { place, from, to } = *observation else {
             return Ok(());
         };
-        let next = self.next(ghost, place);
+        let next = self.next(model, place);
         self.consumed.insert(place, next.max(to));
-        if from <= next || ghost.is_corrupt_everywhere(place) {
+        if from <= next || model.is_corrupt_everywhere(place) {
             return Ok(());
         }
         Err(Violation {
@@ -42,25 +42,25 @@ impl Progress {
             guarantee: "a group skips no record",
             seen: format!(
                 "client {client} consumed {} from {from}, but no member processed {next}",
-                ghost.places().partition(place)
+                model.places().partition(place)
             ),
         })
     }
 
-    pub(super) fn check_complete(&self, ghost: &Ghost) -> Result<(), Violation> {
-        for place in ghost
+    pub(super) fn check_complete(&self, model: &ReferenceModel) -> Result<(), Violation> {
+        for place in model
             .places()
             .of_clients()
-            .filter(|place| is_available(ghost, *place))
+            .filter(|place| is_available(model, *place))
         {
-            let next = self.next(ghost, place);
-            if let Some((_, end)) = ghost.drained_bounds(place).filter(|(_, end)| next < *end) {
+            let next = self.next(model, place);
+            if let Some((_, end)) = model.drained_bounds(place).filter(|(_, end)| next < *end) {
                 return Err(Violation {
                     checker: "unseen",
                     guarantee: "once the faults are over, a group consumes every record",
                     seen: format!(
                         "{} is consumed up to {next} of {end}",
-                        ghost.places().partition(place)
+                        model.places().partition(place)
                     ),
                 });
             }

@@ -4,9 +4,9 @@ use super::*;
 use crate::{
     batch::ValueId,
     checker::{NodeChange, Phase, Seen, bench},
-    disk::{DamageDone, Disk},
-    ghost::Promise,
+    disk::{CorruptionSite, Disk},
     history::{Acked, Acks, Note, Outcome, Places, Values, WriteId},
+    model::Guarantee,
     share::{AcknowledgeType, ShareObservation},
     workload::Target,
 };
@@ -14,7 +14,7 @@ use crate::{
 const P: Place = Place(0);
 
 struct History {
-    ghost: Ghost,
+    model: ReferenceModel,
     checkers: ApplicationCheckers,
     findings: Findings,
     now: SimTime,
@@ -23,9 +23,9 @@ struct History {
 impl History {
     fn new(groups: usize, offsets_expire: bool) -> Self {
         Self {
-            ghost: Ghost::new(
+            model: ReferenceModel::new(
                 Places::new(vec![bench::partition()]),
-                &[Promise::single(true)],
+                &[Guarantee::single(true)],
             ),
             checkers: ApplicationCheckers::new(vec![("g".to_owned(), P); groups], offsets_expire),
             findings: Findings::default(),
@@ -41,7 +41,7 @@ impl History {
         act(
             &mut self.checkers,
             &mut Context {
-                ghost: &self.ghost,
+                model: &self.model,
                 moment,
                 findings: &mut self.findings,
             },
@@ -114,7 +114,7 @@ impl History {
     /// The values 0 to 9 are acknowledged, and the drain reads `values`.
     fn drain(&mut self, values: &[u64]) {
         let (write, end) = (WriteId(0), i64::try_from(values.len()).unwrap());
-        self.ghost.see(self.now, &Seen::Phase(Phase::Drain));
+        self.model.see(self.now, &Seen::Phase(Phase::Drain));
         for note in &[
             Note::Invoked {
                 write,
@@ -148,7 +148,7 @@ impl History {
                 end,
             },
         ] {
-            self.ghost.see(
+            self.model.see(
                 self.now,
                 &Seen::Note {
                     client: 0,
@@ -161,7 +161,7 @@ impl History {
 
     fn fault(&mut self, change: NodeChange<'_>) {
         let (node, disk) = (0, &Disk::new(1));
-        self.ghost.see(self.now, &Seen::Node { node, change, disk });
+        self.model.see(self.now, &Seen::Node { node, change, disk });
     }
 
     /// A share group on partition 0 whose coordinators have partition 1. It does not use partition 2.
@@ -180,7 +180,7 @@ impl History {
             transactions: None,
         };
         let mut history = Self::new(0, false);
-        history.ghost = Ghost::new(places, &[Promise::single(true); 3]);
+        history.model = ReferenceModel::new(places, &[Guarantee::single(true); 3]);
         history.checkers = history.checkers.with_share_group(Some(plan));
         history
     }
@@ -188,10 +188,10 @@ impl History {
     fn corrupt(&mut self, place: usize) {
         let path = format!(
             "{}/{:020}.log",
-            self.ghost.places().partition(Place(place)),
+            self.model.places().partition(Place(place)),
             0
         );
-        self.fault(NodeChange::Damaged(&DamageDone { path, at: 0 }));
+        self.fault(NodeChange::Damaged(&CorruptionSite { path, at: 0 }));
     }
 
     fn failed(&mut self) -> Option<&'static str> {

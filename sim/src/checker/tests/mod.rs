@@ -27,9 +27,9 @@ use super::{
     replicas::Replicas,
 };
 use crate::{
-    disk::{DamageDone, Disk},
-    ghost::{Promise, safe_ends},
+    disk::{CorruptionSite, Disk},
     history::{Acks, Note, Place},
+    model::{Guarantee, safe_ends},
     node::{PartitionProbe, Probe},
     time::SimTime,
 };
@@ -37,8 +37,8 @@ use crate::{
 const ALL: &[i32] = &[1, 2, 3];
 const FIRST_HALF: &[u64] = &[1, 2, 3, 4, 5];
 
-const fn policy(durable: bool, min_isr: usize) -> Promise {
-    Promise {
+const fn policy(durable: bool, min_isr: usize) -> Guarantee {
+    Guarantee {
         durable,
         min_isr,
         ..REPLICATED
@@ -60,8 +60,8 @@ fn replica(node: usize, isr: &[i32], end: i64) -> PartitionProbe {
 }
 
 /// Three replicas hold offsets 0 to 9 in two batches. Node 0 acknowledged both with this ISR.
-fn acknowledged<C: Checker>(checker: C, promise: Promise, isr: &[i32]) -> Bench<C> {
-    let mut bench = Bench::among(checker, promise, 3);
+fn acknowledged<C: Checker>(checker: C, guarantee: Guarantee, isr: &[i32]) -> Bench<C> {
+    let mut bench = Bench::among(checker, guarantee, 3);
     for node in [0, 1, 2, 0] {
         bench.on(node);
         bench.disk = Disk::new(1);
@@ -90,7 +90,7 @@ fn lose_tail<C: Checker>(bench: &mut Bench<C>, node: usize, cause: Cause) {
     let before = &bench.view();
     bench.disk = Disk::new(1);
     log(&mut bench.disk, &[(0, 5)]);
-    let done = DamageDone {
+    let done = CorruptionSite {
         path: "t-0/0.log".to_owned(),
         at: 0,
     };
@@ -106,7 +106,7 @@ fn lose_tail<C: Checker>(bench: &mut Bench<C>, node: usize, cause: Cause) {
 #[test]
 fn record_may_leave_the_log_only_beyond_the_budget() {
     use Cause::{Corruption, Power, Restore};
-    let cases: &[(Promise, &[i32], &[Cause], bool)] = &[
+    let cases: &[(Guarantee, &[i32], &[Cause], bool)] = &[
         (policy(true, 1), ALL, &[Power, Power, Power], false),
         (policy(true, 1), ALL, &[Restore, Power, Power], false),
         (policy(true, 1), ALL, &[Corruption], false),
@@ -119,14 +119,18 @@ fn record_may_leave_the_log_only_beyond_the_budget() {
         // Below min ISR the leader commits nothing, so the others still hold everything.
         (policy(false, 2), &[1], &[Power], false),
     ];
-    for (promise, isr, causes, is_allowed) in cases {
-        let mut bench = acknowledged(LostWrite, *promise, ALL);
+    for (guarantee, isr, causes, is_allowed) in cases {
+        let mut bench = acknowledged(LostWrite, *guarantee, ALL);
         bench.probe(replica(0, isr, 10));
         for (node, cause) in causes.iter().enumerate() {
             lose_tail(&mut bench, node, *cause);
         }
         bench.drain(FIRST_HALF);
-        assert_eq!(bench.is_ok(), *is_allowed, "{promise:?} {isr:?} {causes:?}");
+        assert_eq!(
+            bench.is_ok(),
+            *is_allowed,
+            "{guarantee:?} {isr:?} {causes:?}"
+        );
     }
 }
 
@@ -192,7 +196,7 @@ fn restored_directory_loses_the_records_that_a_longer_stale_tail_replaces() {
         let mut bench = acknowledged(LostWrite, policy(true, 1), isr);
         bench.disk = Disk::new(1);
         log(&mut bench.disk, &[(0, 5), (5, 12)]);
-        bench.node(NodeChange::Damaged(&DamageDone {
+        bench.node(NodeChange::Damaged(&CorruptionSite {
             path: "t-0/0.log".to_owned(),
             at: 0,
         }));
@@ -305,11 +309,11 @@ fn election(are_others_fenced: bool) -> Vec<Bytes> {
 #[test]
 fn even_an_unclean_election_must_not_pass_over_a_longer_live_log() {
     for are_others_fenced in [false, true] {
-        let promise = Promise {
+        let guarantee = Guarantee {
             unclean: true,
             ..REPLICATED
         };
-        let mut bench = acknowledged(Durability::default(), promise, ALL);
+        let mut bench = acknowledged(Durability::default(), guarantee, ALL);
         lose_tail(&mut bench, 0, Cause::Restore);
         bench.pass_millis(2_000);
         let end = metadata_records(&mut bench.disk, &election(are_others_fenced));
@@ -332,7 +336,7 @@ fn restore_to_below_the_log_start_loses_the_offsets_in_between() {
     bench.disk = Disk::new(1);
     log(&mut bench.disk, &[(0, 5)]);
     bench.node(NodeChange::Restored { before });
-    assert_eq!(bench.ghost().gap(0, Place(0)), Some(5));
+    assert_eq!(bench.model().gap(0, Place(0)), Some(5));
 }
 
 /// Cluster seed 0xb7012.
@@ -369,8 +373,8 @@ fn deposed_leader_may_report_an_end_that_its_successor_lost() {
 }
 
 /// All nodes crash, and those in `lost` never return. Returns whether the others must elect a leader.
-fn is_leader_due(promise: Promise, isr: &[i32], lost: &[usize], has_diverged: bool) -> bool {
-    let bench = acknowledged(Availability::default(), promise, isr);
+fn is_leader_due(guarantee: Guarantee, isr: &[i32], lost: &[usize], has_diverged: bool) -> bool {
+    let bench = acknowledged(Availability::default(), guarantee, isr);
     is_leader_due_after(bench, isr, lost, has_diverged)
 }
 
@@ -476,7 +480,7 @@ fn holder_with_an_io_error_may_be_awaited_but_not_a_corrupt_one() {
             at: None,
             reason,
         });
-        let is_due = bench.ghost().must_have_leader(Place(0));
+        let is_due = bench.model().must_have_leader(Place(0));
         assert_eq!(is_due, reason != io_error);
     }
 }
@@ -493,18 +497,18 @@ fn first_leader_may_be_awaited_although_it_was_never_seen_to_lead() {
             bench.on(1);
             bench.node(NodeChange::LeftBehind);
         }
-        assert_eq!(bench.ghost().must_have_leader(Place(0)), !is_lost);
+        assert_eq!(bench.model().must_have_leader(Place(0)), !is_lost);
     }
 }
 
 #[test]
 fn unclean_leader_without_records_may_restart_at_offset_zero() {
     for unclean in [false, true] {
-        let promise = Promise {
+        let guarantee = Guarantee {
             unclean,
             ..REPLICATED
         };
-        let mut bench = Bench::of(Replicas::default(), promise);
+        let mut bench = Bench::of(Replicas::default(), guarantee);
         log(&mut bench.disk, &[(0, 5), (5, 10)]);
         bench.probe(replica(0, &[1], 10));
         bench.delete_first_batch();
@@ -615,7 +619,7 @@ fn replica_may_stay_out_of_the_isr_only_to_keep_records_that_left_the_log() {
             bench.probe(replica(node, &[1, 2], end));
         }
 
-        assert_eq!(bench.ghost().is_stranded(2, Place(0)), has_left_log);
+        assert_eq!(bench.model().is_stranded(2, Place(0)), has_left_log);
     }
 }
 
@@ -627,7 +631,7 @@ fn replica_may_stay_out_of_the_isr_if_its_disk_undid_a_truncation() {
         bench.probe(replica(2, &[1, 2], 5));
         log(&mut bench.disk, &[(5, 6)]);
         bench.probe(replica(2, &[1, 2], 6));
-        assert_eq!(bench.ghost().is_stranded(2, Place(0)), is_excused);
+        assert_eq!(bench.model().is_stranded(2, Place(0)), is_excused);
     }
 }
 

@@ -38,7 +38,7 @@ fn added_replica_may_wait_only_while_its_leader_cannot_learn_of_it() {
         (&[2, 3, 3], false, true),
     ] {
         // Node 0 is the only voter.
-        let mut bench = acknowledged(BoundedProgress::default(), Promise::single(false), &[2]);
+        let mut bench = acknowledged(BoundedProgress::default(), Guarantee::single(false), &[2]);
         bench.name();
         let mut records = election(false);
         for replicas in [&[1, 2][..], ALL] {

@@ -99,7 +99,7 @@ fn short_replica_leads_only_with_unclean_elections() {
     for unclean in [false, true] {
         let mut bench = Bench::of(
             Replicas::default(),
-            Promise {
+            Guarantee {
                 unclean,
                 ..REPLICATED
             },

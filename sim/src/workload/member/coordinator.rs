@@ -15,7 +15,7 @@ use crate::{
     history::Note,
     random::Stream,
     workload::{
-        router::{News, Router},
+        router::{Router, RouterEvent},
         wire::{self, Versions},
     },
 };
@@ -47,11 +47,11 @@ impl<T: fmt::Debug> Coordinator<T> {
         for node in 0..self.router.nodes() {
             self.router.begin(now, node);
         }
-        let news = self.router.handle(now, input).pop();
-        let completed = match news {
-            Some(News::Answer(Some(request), bytes)) => Some((request, Some(bytes))),
-            Some(News::Lost(request)) => request.map(|request| (request, None)),
-            Some(News::Answer(None, bytes)) => {
+        let event = self.router.handle(now, input).pop();
+        let completed = match event {
+            Some(RouterEvent::Response(Some(request), bytes)) => Some((request, Some(bytes))),
+            Some(RouterEvent::Lost(request)) => request.map(|request| (request, None)),
+            Some(RouterEvent::Response(None, bytes)) => {
                 if let Err(what) = self.on_found(&bytes) {
                     self.garbled(what);
                 }
@@ -67,7 +67,7 @@ impl<T: fmt::Debug> Coordinator<T> {
     }
 
     fn find_at(&self) -> Option<Instant> {
-        let can_find = self.router.working() == 0 && self.router.anyone().is_some();
+        let can_find = self.router.working() == 0 && self.router.any_node().is_some();
         (self.node.is_none() && can_find).then_some(self.backoff_until)
     }
 

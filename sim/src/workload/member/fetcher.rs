@@ -15,7 +15,7 @@ use crate::{
     random::Stream,
     workload::{
         reader::{EARLIEST, next_position},
-        router::{News, Router},
+        router::{Router, RouterEvent},
         wire::{FetchOptions, OUT_OF_RANGE, Target, Versions},
     },
 };
@@ -95,7 +95,9 @@ impl Fetcher {
 
     /// Returns what the input let the member consume.
     pub(super) fn handle(&mut self, now: Now, input: ClientInput) -> Option<GroupObservation> {
-        let News::Answer((place, position), bytes) = self.router.handle(now, input).pop()? else {
+        let RouterEvent::Response((place, position), bytes) =
+            self.router.handle(now, input).pop()?
+        else {
             return None;
         };
         if self.owned.get(&place) != Some(&position) {
@@ -107,7 +109,7 @@ impl Fetcher {
         });
         // A deposed leader returns no error, so metadata is also refreshed now and then.
         if next.is_none() || self.router.stream().one_in(20) {
-            self.router.misled(now);
+            self.router.invalidate_metadata(now);
         }
         self.owned.insert(place, next?);
         match (position, next?) {

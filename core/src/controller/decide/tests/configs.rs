@@ -15,8 +15,8 @@ const DELETE: i8 = 1;
 const APPEND: i8 = 2;
 const SUBTRACT: i8 = 3;
 
-fn desk() -> Desk {
-    let mut desk = Desk::alone();
+fn fixture() -> Fixture {
+    let mut fixture = Fixture::alone();
     let topics = vec![CreatableTopic {
         name: wire_string("t"),
         num_partitions: 1,
@@ -27,8 +27,8 @@ fn desk() -> Desk {
         topics,
         ..CreateTopicsRequestData::default()
     };
-    desk.decide(|image, context, rng| create_topics(image, context, rng, &request));
-    desk
+    fixture.decide(|image, context, rng| create_topics(image, context, rng, &request));
+    fixture
 }
 
 fn resource(kind: i8, name: &str, ops: &[(i8, &str, Option<&str>)]) -> AlterConfigsResource {
@@ -46,12 +46,12 @@ fn resource(kind: i8, name: &str, ops: &[(i8, &str, Option<&str>)]) -> AlterConf
     }
 }
 
-fn alter_all(desk: &mut Desk, resources: Vec<AlterConfigsResource>) -> Vec<(i16, String)> {
+fn alter_all(fixture: &mut Fixture, resources: Vec<AlterConfigsResource>) -> Vec<(i16, String)> {
     let request = IncrementalAlterConfigsRequestData {
         resources,
         ..IncrementalAlterConfigsRequestData::default()
     };
-    let reply = desk.decide(|image, context, _| alter_configs(image, context, &request));
+    let reply = fixture.decide(|image, context, _| alter_configs(image, context, &request));
     let outcome = |code: i16, message: Option<&KafkaString>| {
         (
             code,
@@ -66,7 +66,7 @@ fn alter_all(desk: &mut Desk, resources: Vec<AlterConfigsResource>) -> Vec<(i16,
 }
 
 fn alter(
-    desk: &mut Desk,
+    fixture: &mut Fixture,
     kind: i8,
     name: &str,
     op: i8,
@@ -74,7 +74,7 @@ fn alter(
     value: &str,
 ) -> (i16, String) {
     alter_all(
-        desk,
+        fixture,
         vec![resource(kind, name, &[(op, config, Some(value))])],
     )
     .remove(0)
@@ -84,18 +84,23 @@ fn ok() -> (i16, String) {
     (0, String::new())
 }
 
-fn describe(desk: &Desk, kind: i8, name: &str, keys: Option<&[&str]>) -> DescribeConfigsResult {
+fn describe(
+    fixture: &Fixture,
+    kind: i8,
+    name: &str,
+    keys: Option<&[&str]>,
+) -> DescribeConfigsResult {
     let resource = DescribeConfigsResource {
         resource_type: kind,
         resource_name: wire_string(name),
         configuration_keys: keys.map(|keys| keys.iter().map(|key| wire_string(key)).collect()),
         ..DescribeConfigsResource::default()
     };
-    describe_all(desk, vec![resource]).remove(0)
+    describe_all(fixture, vec![resource]).remove(0)
 }
 
 fn describe_all(
-    desk: &Desk,
+    fixture: &Fixture,
     resources: Vec<DescribeConfigsResource>,
 ) -> Vec<DescribeConfigsResult> {
     let request = DescribeConfigsRequestData {
@@ -105,10 +110,10 @@ fn describe_all(
     };
     let context = DecisionContext {
         node_id: NodeId(1),
-        fixed: &desk.fixed,
+        fixed: &fixture.fixed,
         planted: PlantedSet::NONE,
     };
-    describe_configs(&desk.image, &context, &request).results
+    describe_configs(&fixture.image, &context, &request).results
 }
 
 #[test]
@@ -119,13 +124,13 @@ fn broker_that_is_named_without_end_is_not_described_without_end() {
         resource_name: wire_string(&format!("{:0>1$}", 1, number % 30 + 1)),
         ..DescribeConfigsResource::default()
     });
-    let described = describe_all(&desk(), names.collect());
+    let described = describe_all(&fixture(), names.collect());
     assert_eq!(described.len(), 101);
 }
 
 /// One entry as a line: value, source, read-only, sensitive, type, and where it is set.
-fn entry(desk: &Desk, kind: i8, name: &str, config: &str) -> String {
-    let result = describe(desk, kind, name, Some(&[config]));
+fn entry(fixture: &Fixture, kind: i8, name: &str, config: &str) -> String {
+    let result = describe(fixture, kind, name, Some(&[config]));
     line(result.configs.first().unwrap())
 }
 
@@ -150,7 +155,7 @@ fn line(entry: &DescribeConfigsResourceResult) -> String {
 #[test]
 #[expect(clippy::too_many_lines, reason = "a table of cases")]
 fn topic_configs_change_as_kafka_changes_them() {
-    let mut desk = desk();
+    let mut fixture = fixture();
     let cases = [
         (SET, "retention.ms", " 5000 ", ok()),
         (
@@ -216,36 +221,39 @@ fn topic_configs_change_as_kafka_changes_them() {
     ];
     for (op, config, value, expected) in cases {
         assert_eq!(
-            alter(&mut desk, TOPIC, "t", op, config, value),
+            alter(&mut fixture, TOPIC, "t", op, config, value),
             expected,
             "{op} {config} {value}"
         );
     }
-    assert_eq!(desk.image.topic_configs("t")["cleanup.policy"], "compact");
     assert_eq!(
-        entry(&desk, TOPIC, "t", "retention.ms"),
+        fixture.image.topic_configs("t")["cleanup.policy"],
+        "compact"
+    );
+    assert_eq!(
+        entry(&fixture, TOPIC, "t", "retention.ms"),
         "5000 src=1 ro=false sens=false type=5 [1:retention.ms=5000]"
     );
     assert_eq!(
-        alter(&mut desk, TOPIC, "t", DELETE, "retention.ms", ""),
+        alter(&mut fixture, TOPIC, "t", DELETE, "retention.ms", ""),
         ok()
     );
     assert_eq!(
-        entry(&desk, TOPIC, "t", "retention.ms"),
+        entry(&fixture, TOPIC, "t", "retention.ms"),
         "604800000 src=5 ro=false sens=false type=5 []"
     );
 }
 
 #[test]
-fn resources_that_cannot_be_are_refused() {
-    let mut desk = desk();
-    let mut refused = |kind, name: &str| alter(&mut desk, kind, name, SET, "retention.ms", "1");
+fn invalid_resources_are_rejected() {
+    let mut fixture = fixture();
+    let mut rejected = |kind, name: &str| alter(&mut fixture, kind, name, SET, "retention.ms", "1");
     assert_eq!(
-        refused(TOPIC, "nosuch"),
+        rejected(TOPIC, "nosuch"),
         (3, "The topic 'nosuch' does not exist.".into())
     );
     assert_eq!(
-        refused(TOPIC, "bad name"),
+        rejected(TOPIC, "bad name"),
         (
             17,
             "Topic name is invalid: 'bad name' contains one or more characters other than ASCII alphanumerics, '.', \
@@ -254,32 +262,32 @@ fn resources_that_cannot_be_are_refused() {
         )
     );
     assert_eq!(
-        refused(TOPIC, ""),
+        rejected(TOPIC, ""),
         (42, "Default topic resources are not allowed.".into())
     );
-    assert_eq!(refused(0, "x"), (42, "Unknown resource type 0".into()));
+    assert_eq!(rejected(0, "x"), (42, "Unknown resource type 0".into()));
     assert_eq!(
-        refused(BROKER, "x"),
+        rejected(BROKER, "x"),
         (
             42,
             "Unable to parse broker name as a base 10 number.".into()
         )
     );
     assert_eq!(
-        refused(BROKER, "-7"),
+        rejected(BROKER, "-7"),
         (42, "Invalid negative broker ID.".into())
     );
-    let mut of_seven = alter(&mut desk, BROKER, "7", SET, "log.retention.ms", "1");
+    let mut of_seven = alter(&mut fixture, BROKER, "7", SET, "log.retention.ms", "1");
     assert_eq!(of_seven, (102, "No node with id 7 found.".into()));
     // The result must not depend on which node is the controller.
-    desk.replay(&[broker(7, None, false).into()]);
-    of_seven = alter(&mut desk, BROKER, "7", SET, "log.retention.ms", "1");
+    fixture.replay(&[broker(7, None, false).into()]);
+    of_seven = alter(&mut fixture, BROKER, "7", SET, "log.retention.ms", "1");
     assert_eq!(of_seven, ok());
 }
 
 #[test]
-fn malformed_changes_are_refused_whole() {
-    let mut desk = desk();
+fn malformed_changes_are_rejected_atomically() {
+    let mut fixture = fixture();
     let twice = [
         (SET, "retention.ms", Some("1")),
         (SET, "retention.ms", Some("2")),
@@ -291,7 +299,7 @@ fn malformed_changes_are_refused_whole() {
     ];
     let good = [(SET, "retention.ms", Some("7"))];
     let outcomes = alter_all(
-        &mut desk,
+        &mut fixture,
         vec![
             resource(TOPIC, "t", &good),
             resource(TOPIC, "u", &twice),
@@ -315,7 +323,7 @@ fn malformed_changes_are_refused_whole() {
     let long = "x".repeat(32_768);
     assert_eq!(
         alter(
-            &mut desk,
+            &mut fixture,
             TOPIC,
             "t",
             SET,
@@ -325,14 +333,14 @@ fn malformed_changes_are_refused_whole() {
         .1,
         "The configuration value cannot be added because it exceeds the maximum value size of 32767 bytes."
     );
-    assert!(desk.image.topic_configs("t").is_empty());
+    assert!(fixture.image.topic_configs("t").is_empty());
 }
 
 /// The expected responses were captured from a Kafka 4.3.1 broker.
 #[test]
 #[expect(clippy::too_many_lines, reason = "a table of cases")]
 fn broker_configs_change_as_kafka_changes_them() {
-    let mut desk = desk();
+    let mut fixture = fixture();
     let dynamic = |list: &str| {
         (
             42,
@@ -433,12 +441,12 @@ fn broker_configs_change_as_kafka_changes_them() {
     ];
     for (name, op, config, value, expected) in cases {
         assert_eq!(
-            alter(&mut desk, BROKER, name, op, config, value),
+            alter(&mut fixture, BROKER, name, op, config, value),
             expected,
             "{name} {op} {config} {value}"
         );
     }
-    let seen = |kind, name: &str, config: &str| entry(&desk, kind, name, config);
+    let seen = |kind, name: &str, config: &str| entry(&fixture, kind, name, config);
     assert_eq!(
         seen(BROKER, "1", "log.retention.ms"),
         "1000 src=2 ro=false sens=false type=5 [2:log.retention.ms=1000, 5:log.retention.hours=168]"
@@ -464,7 +472,7 @@ fn broker_configs_change_as_kafka_changes_them() {
         "delete,compact src=3 ro=false sens=false type=7 \
          [3:log.cleanup.policy=delete,compact, 5:log.cleanup.policy=delete]"
     );
-    let all: Vec<String> = describe(&desk, BROKER, "", None)
+    let all: Vec<String> = describe(&fixture, BROKER, "", None)
         .configs
         .iter()
         .map(|entry| format!("{}={}", entry.name, line(entry)))
@@ -483,11 +491,11 @@ fn broker_configs_change_as_kafka_changes_them() {
 
 #[test]
 fn unset_configs_are_described_as_kafka_describes_them() {
-    let desk = desk();
-    let topic = describe(&desk, TOPIC, "t", None);
+    let fixture = fixture();
+    let topic = describe(&fixture, TOPIC, "t", None);
     assert_eq!((topic.error_code, topic.configs.len()), (0, 33));
     assert_eq!(topic.error_message.unwrap().as_str(), "");
-    let seen = |kind, name: &str, config: &str| entry(&desk, kind, name, config);
+    let seen = |kind, name: &str, config: &str| entry(&fixture, kind, name, config);
     for (config, expected) in [
         (
             "flush.ms",
@@ -546,34 +554,36 @@ fn unset_configs_are_described_as_kafka_describes_them() {
         assert_eq!(seen(BROKER, "1", config), expected, "{config}");
     }
     // 360 definitions less 20 internal ones: what a Kafka 4.3.1 broker shows.
-    assert_eq!(describe(&desk, BROKER, "1", None).configs.len(), 340);
-    assert_eq!(describe(&desk, BROKER, "", Some(&[])).configs.len(), 0);
+    assert_eq!(describe(&fixture, BROKER, "1", None).configs.len(), 340);
+    assert_eq!(describe(&fixture, BROKER, "", Some(&[])).configs.len(), 0);
     assert_eq!(
-        describe(&desk, TOPIC, "t", Some(&["nope"])).configs.len(),
+        describe(&fixture, TOPIC, "t", Some(&["nope"]))
+            .configs
+            .len(),
         0
     );
-    assert_eq!(describe(&desk, TOPIC, "t", Some(&[])).configs.len(), 33);
+    assert_eq!(describe(&fixture, TOPIC, "t", Some(&[])).configs.len(), 33);
 }
 
 #[test]
 fn settings_of_the_file_are_shown_as_such() {
-    let mut desk = desk().setting("log.retention.hours", "100");
+    let mut fixture = fixture().setting("log.retention.hours", "100");
     assert_eq!(
-        entry(&desk, TOPIC, "t", "retention.ms"),
+        entry(&fixture, TOPIC, "t", "retention.ms"),
         "360000000 src=5 ro=false sens=false type=5 []"
     );
-    desk.fixed = StaticConfig::new([("some.unknown".to_owned(), "abc".to_owned())]).unwrap();
+    fixture.fixed = StaticConfig::new([("some.unknown".to_owned(), "abc".to_owned())]).unwrap();
     assert_eq!(
-        entry(&desk, BROKER, "1", "some.unknown"),
+        entry(&fixture, BROKER, "1", "some.unknown"),
         "null src=4 ro=true sens=true type=0 [4:some.unknown=null]"
     );
 }
 
 #[test]
 fn descriptions_of_what_is_not_there_are_errors() {
-    let mut desk = desk();
-    let refusal = |desk: &Desk, kind, name: &str| {
-        let result = describe(desk, kind, name, None);
+    let mut fixture = fixture();
+    let rejection = |fixture: &Fixture, kind, name: &str| {
+        let result = describe(fixture, kind, name, None);
         assert!(result.configs.is_empty());
         (
             result.error_code,
@@ -582,29 +592,29 @@ fn descriptions_of_what_is_not_there_are_errors() {
                 .map_or_else(String::new, |m| m.as_str().to_owned()),
         )
     };
-    assert_eq!(refusal(&desk, TOPIC, "nosuch"), (3, String::new()));
+    assert_eq!(rejection(&fixture, TOPIC, "nosuch"), (3, String::new()));
     assert_eq!(
-        refusal(&desk, TOPIC, ""),
+        rejection(&fixture, TOPIC, ""),
         (
             17,
             "Topic name is invalid: the empty string is not allowed".into()
         )
     );
     assert_eq!(
-        refusal(&desk, BROKER, "7"),
+        rejection(&fixture, BROKER, "7"),
         (
             42,
             "Unexpected broker id, expected 1 or empty string, but received 7".into()
         )
     );
     assert_eq!(
-        refusal(&desk, BROKER, "x"),
+        rejection(&fixture, BROKER, "x"),
         (42, "Broker id must be an integer, but it is: x".into())
     );
-    assert_eq!(refusal(&desk, 99, "x").0, 42);
-    desk.set(TOPIC, "t", "internal.segment.bytes", "100");
+    assert_eq!(rejection(&fixture, 99, "x").0, 42);
+    fixture.set(TOPIC, "t", "internal.segment.bytes", "100");
     assert_eq!(
-        entry(&desk, TOPIC, "t", "internal.segment.bytes"),
+        entry(&fixture, TOPIC, "t", "internal.segment.bytes"),
         "100 src=1 ro=false sens=false type=3 [1:internal.segment.bytes=100]"
     );
 }
@@ -621,18 +631,22 @@ fn min_isr_change_clears_the_elr_only_where_the_isr_can_commit() {
         (None, "2", 2),
         (None, "1", 0),
     ] {
-        let mut desk = elections::desk(&[1, 2, 3]);
-        desk.set(4, "", NAME, "3");
-        desk.set(2, "t", NAME, "4");
-        desk.fence(2);
-        desk.fence(3);
+        let mut fixture = elections::fixture(&[1, 2, 3]);
+        fixture.set(4, "", NAME, "3");
+        fixture.set(2, "t", NAME, "4");
+        fixture.fence(2);
+        fixture.fence(3);
         let operation = if of_topic.is_some() { 0 } else { DELETE };
         let resources = vec![
             resource(2, "t", &[(operation, NAME, of_topic)]),
             resource(4, "", &[(0, NAME, Some(of_cluster))]),
         ];
-        assert!(alter_all(&mut desk, resources).iter().all(|it| it.0 == 0));
-        let topic = desk.image.topic("t").unwrap();
+        assert!(
+            alter_all(&mut fixture, resources)
+                .iter()
+                .all(|it| it.0 == 0)
+        );
+        let topic = fixture.image.topic("t").unwrap();
         assert_eq!(
             topic.partitions()[0].elr.len(),
             eligible,

@@ -15,38 +15,38 @@ use crate::{
 const KEY: (Uuid, i32) = (Uuid([99; 16]), 0);
 
 struct Outage {
-    desk: Desk,
+    fixture: Fixture,
     reports: LogReports,
 }
 
 impl Outage {
     fn new(min_isr: &str) -> Self {
-        let desk = Desk::with_brokers(&[(1, None), (2, None), (3, None)]);
-        let mut desk = desk.setting("min.insync.replicas", min_isr);
+        let fixture = Fixture::with_brokers(&[(1, None), (2, None), (3, None)]);
+        let mut fixture = fixture.setting("min.insync.replicas", min_isr);
         let name = METADATA_VERSION.into();
-        desk.replay(&[FeatureLevelV1 { name, level: 4 }.into()]);
-        add_topic(&mut desk, &[1, 2, 3]);
+        fixture.replay(&[FeatureLevelV1 { name, level: 4 }.into()]);
+        add_topic(&mut fixture, &[1, 2, 3]);
         let reports = LogReports::default();
-        Self { desk, reports }
+        Self { fixture, reports }
     }
 
     /// The controller learns of each death separately.
     fn of_all(min_isr: &str, order: [i32; 3]) -> Self {
         let mut outage = Self::new(min_isr);
         for id in order {
-            outage.desk.fence(id);
+            outage.fixture.fence(id);
         }
         outage
     }
 
     fn restart(&mut self, id: i32) {
-        let desk = &mut self.desk;
-        desk.fence(id);
-        let records = sweep::restart_slice(&desk.image, &desk.context(), NodeId(id), false);
-        desk.replay(&records);
+        let fixture = &mut self.fixture;
+        fixture.fence(id);
+        let records = sweep::restart_slice(&fixture.image, &fixture.context(), NodeId(id), false);
+        fixture.replay(&records);
         let mut registration = broker(id, None, false);
-        registration.broker_epoch = desk.image.broker(NodeId(id)).unwrap().epoch + 100;
-        desk.replay(&[registration.into()]);
+        registration.broker_epoch = fixture.image.broker(NodeId(id)).unwrap().epoch + 100;
+        fixture.replay(&[registration.into()]);
         self.elect();
     }
 
@@ -68,31 +68,37 @@ impl Outage {
             .with_topics(vec![topic]);
         AssignReplicasToDirsRequestData::default()
             .with_broker_id(id)
-            .with_broker_epoch(self.desk.image.broker(NodeId(id)).unwrap().epoch)
+            .with_broker_epoch(self.fixture.image.broker(NodeId(id)).unwrap().epoch)
             .with_directories(vec![directory])
     }
 
     /// Returns the leader afterwards.
     fn report(&mut self, id: i32, end: i64, is_durable: bool) -> i32 {
         let report = LogReport {
-            leader_epoch: partition(&self.desk).leader_epoch,
+            leader_epoch: partition(&self.fixture).leader_epoch,
             is_durable,
             ..log(&[(0, 0)], end)
         };
         let request = self.request(id, directory(id), Some(report));
-        self.reports.add(&self.desk.image, &request);
+        self.reports.add(&self.fixture.image, &request);
         self.elect()
     }
 
     fn elect(&mut self) -> i32 {
-        let (desk, all) = (&mut self.desk, (Sweep::Leaderless, None));
-        let slice = sweep_slice_by(&desk.image, &desk.context(), Some(&self.reports), all, 9);
-        desk.replay(&slice.records);
-        partition(desk).leader.0
+        let (fixture, all) = (&mut self.fixture, (Sweep::Leaderless, None));
+        let slice = sweep_slice_by(
+            &fixture.image,
+            &fixture.context(),
+            Some(&self.reports),
+            all,
+            9,
+        );
+        fixture.replay(&slice.records);
+        partition(fixture).leader.0
     }
 
     fn confirm(&mut self) {
-        let state = partition(&self.desk).clone();
+        let state = partition(&self.fixture).clone();
         let entry = alter_partition_request::PartitionData::default()
             .with_leader_epoch(state.leader_epoch.0)
             .with_partition_epoch(state.partition_epoch)
@@ -102,14 +108,14 @@ impl Outage {
             .with_partitions(vec![entry]);
         let request = AlterPartitionRequestData::default()
             .with_broker_id(state.leader.0)
-            .with_broker_epoch(self.desk.image.broker(state.leader).unwrap().epoch)
+            .with_broker_epoch(self.fixture.image.broker(state.leader).unwrap().epoch)
             .with_topics(vec![topic]);
-        self.desk
+        self.fixture
             .decide(|image, context, _| alter_partition(image, context, &request, 2).unwrap());
     }
 
     fn holders(&self) -> Vec<i32> {
-        partition(&self.desk).holders().map(|id| id.0).collect()
+        partition(&self.fixture).holders().map(|id| id.0).collect()
     }
 }
 
@@ -123,8 +129,8 @@ fn two_durable_reports_elect_the_longer_log_whoever_died_last() {
             outage.restart(2);
             assert_eq!(outage.report(2, 200, true), 2);
             assert_eq!(outage.holders(), [1, 2, 3]);
-            let state = partition(&outage.desk);
-            let recovery = outage.desk.image.leader_recovery(KEY);
+            let state = partition(&outage.fixture);
+            let recovery = outage.fixture.image.leader_recovery(KEY);
             assert!(!state.leader_recovering);
             assert_eq!(
                 (recovery.epoch, recovery.unclean_epoch),
@@ -146,12 +152,12 @@ fn unflushed_logs_need_every_holder() {
 #[test]
 fn leader_that_confirmed_its_isr_may_have_committed_alone() {
     let mut outage = Outage::new("1");
-    outage.desk.fence(1);
-    outage.desk.fence(2);
+    outage.fixture.fence(1);
+    outage.fixture.fence(2);
     assert_eq!(outage.holders(), [1, 2, 3]);
     outage.confirm();
     assert_eq!(outage.holders(), [3]);
-    outage.desk.fence(3);
+    outage.fixture.fence(3);
     for id in [1, 2] {
         outage.restart(id);
         assert_eq!(outage.report(id, 100, true), -1);
@@ -179,7 +185,7 @@ fn offline_replica_is_not_awaited_and_is_no_holder_once_there_is_a_leader() {
     assert_eq!(outage.report(2, 100, false), -1);
     let request = outage.request(3, LOST_DIRECTORY, None);
     outage
-        .desk
+        .fixture
         .decide(|image, context, _| assign_replicas_to_dirs(image, context, &request));
     assert_eq!((outage.elect(), outage.holders()), (1, vec![1, 2]));
 }
@@ -189,11 +195,11 @@ fn replica_with_an_io_error_is_awaited_unless_it_turns_out_corrupt() {
     for is_corrupt in [false, true] {
         let mut outage = Outage::of_all("2", [1, 2, 3]);
         [1, 2, 3].into_iter().for_each(|id| outage.restart(id));
-        let directory = outage.desk.image.broker(NodeId(3)).unwrap().log_dirs[0];
+        let directory = outage.fixture.image.broker(NodeId(3)).unwrap().log_dirs[0];
         let assign = |outage: &mut Outage, to| {
             let request = outage.request(3, to, None);
-            let desk = &mut outage.desk;
-            desk.decide(|image, context, _| assign_replicas_to_dirs(image, context, &request));
+            let fixture = &mut outage.fixture;
+            fixture.decide(|image, context, _| assign_replicas_to_dirs(image, context, &request));
         };
         assign(&mut outage, io_error_marker(directory));
         outage.report(1, 100, false);
@@ -219,16 +225,16 @@ fn unclean_election_picks_the_best_live_log_and_survives_a_snapshot() {
         .with_topic_partitions(None);
     let elect = |outage: &mut Outage| {
         let reports = Some(&outage.reports);
-        let desk = &mut outage.desk;
-        desk.decide(|image, context, _| elect_leaders_by(image, context, reports, &request));
-        partition(desk).leader
+        let fixture = &mut outage.fixture;
+        fixture.decide(|image, context, _| elect_leaders_by(image, context, reports, &request));
+        partition(fixture).leader
     };
     assert_eq!(elect(&mut outage), NO_LEADER, "2 has yet to report");
     outage.report(2, 150, false);
     assert_eq!((elect(&mut outage), outage.holders()), (NodeId(2), vec![2]));
 
-    let image = &outage.desk.image;
-    let epoch = partition(&outage.desk).leader_epoch;
+    let image = &outage.fixture.image;
+    let epoch = partition(&outage.fixture).leader_epoch;
     assert_eq!(image.leader_recovery(KEY).unclean_epoch, epoch);
     let mut loaded = MetadataImage::new();
     for record in image.to_snapshot_records() {

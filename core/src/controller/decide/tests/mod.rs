@@ -27,20 +27,20 @@ use crate::{
 };
 
 /// An image into which each decision is replayed at once, without a log.
-struct Desk {
+struct Fixture {
     image: MetadataImage,
     fixed: StaticConfig,
     rng: ChaCha12Rng,
 }
 
-impl Desk {
+impl Fixture {
     fn with_brokers(brokers: &[(i32, Option<&str>)]) -> Self {
-        let mut desk = Self {
+        let mut fixture = Self {
             image: MetadataImage::new(),
             fixed: StaticConfig::default(),
             rng: ChaCha12Rng::seed_from_u64(1),
         };
-        desk.replay(&[
+        fixture.replay(&[
             FeatureLevelV1 {
                 name: METADATA_VERSION.into(),
                 level: 1,
@@ -52,9 +52,9 @@ impl Desk {
             .into(),
         ]);
         for (id, rack) in brokers {
-            desk.replay(&[broker(*id, *rack, false).into()]);
+            fixture.replay(&[broker(*id, *rack, false).into()]);
         }
-        desk
+        fixture
     }
 
     fn alone() -> Self {
@@ -147,9 +147,9 @@ fn directory(id: i32) -> Uuid {
 }
 
 /// Adds topic "t" with one partition, led by its first replica and all in sync.
-fn add_topic(desk: &mut Desk, replicas: &[i32]) {
+fn add_topic(fixture: &mut Fixture, replicas: &[i32]) {
     let topic_id = directory(99);
-    desk.replay(&[
+    fixture.replay(&[
         TopicV1 {
             topic_id,
             name: "t".into(),
@@ -179,8 +179,8 @@ fn partition_of(topic_id: Uuid, partition_id: i32, replicas: &[i32]) -> Partitio
 }
 
 /// The only partition of topic "t".
-fn partition(desk: &Desk) -> &PartitionImage {
-    desk.image.topic("t").unwrap().partition(0).unwrap()
+fn partition(fixture: &Fixture) -> &PartitionImage {
+    fixture.image.topic("t").unwrap().partition(0).unwrap()
 }
 
 fn ids(list: &[NodeId]) -> Vec<i32> {
@@ -188,8 +188,8 @@ fn ids(list: &[NodeId]) -> Vec<i32> {
 }
 
 /// Returns the leader, ISR, ELR and leader epoch.
-fn state(desk: &Desk) -> (i32, Vec<i32>, Vec<i32>, i32) {
-    let partition = partition(desk);
+fn state(fixture: &Fixture) -> (i32, Vec<i32>, Vec<i32>, i32) {
+    let partition = partition(fixture);
     (
         partition.leader.0,
         ids(&partition.isr),

@@ -15,61 +15,62 @@ use crate::{
 };
 
 /// Five brokers, and one partition with `min.insync.replicas=2`.
-fn cluster(replicas: &[i32]) -> Desk {
-    let mut desk = Desk::with_brokers(&[1, 2, 3, 4, 5].map(|id| (id, None)));
-    desk.replay(&[FeatureLevelV1 {
+fn cluster(replicas: &[i32]) -> Fixture {
+    let mut fixture = Fixture::with_brokers(&[1, 2, 3, 4, 5].map(|id| (id, None)));
+    fixture.replay(&[FeatureLevelV1 {
         name: METADATA_VERSION.into(),
         level: 3,
     }
     .into()]);
-    add_topic(&mut desk, replicas);
-    desk.set(2, "t", "min.insync.replicas", "2");
-    desk
+    add_topic(&mut fixture, replicas);
+    fixture.set(2, "t", "min.insync.replicas", "2");
+    fixture
 }
 
-fn complete(desk: &mut Desk) {
+fn complete(fixture: &mut Fixture) {
     let records = complete_reassignments(
-        &desk.image,
-        &desk.context(),
+        &fixture.image,
+        &fixture.context(),
         [(directory(99), 0)].into_iter(),
     );
-    desk.replay(&records);
+    fixture.replay(&records);
     let mut loaded = MetadataImage::new();
-    for record in desk.image.to_snapshot_records() {
+    for record in fixture.image.to_snapshot_records() {
         let _ = loaded.replay(&record).unwrap();
     }
-    assert_eq!(loaded, desk.image);
+    assert_eq!(loaded, fixture.image);
 }
 
-fn reassign(desk: &mut Desk, replicas: Option<&[i32]>) -> i16 {
+fn reassign(fixture: &mut Fixture, replicas: Option<&[i32]>) -> i16 {
     let partition = ReassignablePartition::default().with_replicas(replicas.map(<[i32]>::to_vec));
     let topic = ReassignableTopic::default()
         .with_name(wire_string("t"))
         .with_partitions(vec![partition]);
     let request = AlterPartitionReassignmentsRequestData::default().with_topics(vec![topic]);
-    let response = desk.decide(|image, context, _| alter_reassignments(image, context, &request));
-    complete(desk);
+    let response =
+        fixture.decide(|image, context, _| alter_reassignments(image, context, &request));
+    complete(fixture);
     response.responses[0].partitions[0].error_code
 }
 
 /// Sets the ISR and returns the replicas afterwards.
-fn sync(desk: &mut Desk, isr: &[i32]) -> Vec<i32> {
+fn sync(fixture: &mut Fixture, isr: &[i32]) -> Vec<i32> {
     let isr = Some(isr.iter().copied().map(NodeId).collect());
-    desk.replay(&[PartitionChangeV1 {
+    fixture.replay(&[PartitionChangeV1 {
         isr,
         ..PartitionChangeV1::none(directory(99), 0)
     }
     .into()]);
-    complete(desk);
-    ids(&partition(desk).replicas)
+    complete(fixture);
+    ids(&partition(fixture).replicas)
 }
 
-fn command(desk: &Desk, command: BalanceCommand) -> Result<Decision<BalanceReport>, String> {
+fn command(fixture: &Fixture, command: BalanceCommand) -> Result<Decision<BalanceReport>, String> {
     assert_eq!(
         BalanceCommand::from_request(&command.to_request()),
         Some(Ok(command))
     );
-    let decision = Balancer::default().command(&desk.image, &desk.context(), command)?;
+    let decision = Balancer::default().command(&fixture.image, &fixture.context(), command)?;
     assert_eq!(
         BalanceReport::from_response(&decision.reply.to_response()).as_ref(),
         Some(&decision.reply)
@@ -79,73 +80,73 @@ fn command(desk: &Desk, command: BalanceCommand) -> Result<Decision<BalanceRepor
 
 #[test]
 fn old_replica_stays_until_the_new_one_is_in_sync_and_the_min_isr_holds() {
-    let desk = &mut cluster(&[1, 2, 3]);
-    assert_eq!(reassign(desk, Some(&[4, 2, 3])), 0);
-    assert_eq!(sync(desk, &[1, 2, 3]), [4, 2, 3, 1]);
-    assert_eq!(sync(desk, &[1, 4]), [4, 2, 3, 1]);
-    assert_eq!(sync(desk, &[1, 4, 2]), [4, 2, 3]);
-    assert_eq!(state(desk), (4, vec![4, 2], vec![], 1));
+    let fixture = &mut cluster(&[1, 2, 3]);
+    assert_eq!(reassign(fixture, Some(&[4, 2, 3])), 0);
+    assert_eq!(sync(fixture, &[1, 2, 3]), [4, 2, 3, 1]);
+    assert_eq!(sync(fixture, &[1, 4]), [4, 2, 3, 1]);
+    assert_eq!(sync(fixture, &[1, 4, 2]), [4, 2, 3]);
+    assert_eq!(state(fixture), (4, vec![4, 2], vec![], 1));
 }
 
 #[test]
 fn cancellation_restores_the_replicas_from_before_the_first_target() {
-    let desk = &mut cluster(&[1, 2]);
+    let fixture = &mut cluster(&[1, 2]);
     for target in [Some(&[1, 3][..]), Some(&[1, 4]), None] {
-        assert_eq!(reassign(desk, target), 0);
+        assert_eq!(reassign(fixture, target), 0);
     }
-    assert_eq!(ids(&partition(desk).replicas), [1, 2]);
-    assert_eq!(state(desk), (1, vec![1, 2], vec![], 1));
+    assert_eq!(ids(&partition(fixture).replicas), [1, 2]);
+    assert_eq!(state(fixture), (1, vec![1, 2], vec![], 1));
     assert_eq!(
-        reassign(desk, None),
+        reassign(fixture, None),
         ErrorCode::NoReassignmentInProgress.code()
     );
 }
 
 #[test]
 fn cancellation_keeps_a_new_replica_that_commits_rely_on() {
-    let desk = &mut cluster(&[1, 2]);
-    reassign(desk, Some(&[3, 4]));
-    sync(desk, &[1, 3]);
-    assert_eq!(reassign(desk, None), 0);
-    assert_eq!(ids(&partition(desk).replicas), [1, 2, 3, 4]);
-    assert_eq!(sync(desk, &[1, 3, 2]), [1, 2]);
+    let fixture = &mut cluster(&[1, 2]);
+    reassign(fixture, Some(&[3, 4]));
+    sync(fixture, &[1, 3]);
+    assert_eq!(reassign(fixture, None), 0);
+    assert_eq!(ids(&partition(fixture).replicas), [1, 2, 3, 4]);
+    assert_eq!(sync(fixture, &[1, 3, 2]), [1, 2]);
 
-    reassign(desk, Some(&[3, 4]));
-    sync(desk, &[1, 3]);
-    desk.fence(1);
+    reassign(fixture, Some(&[3, 4]));
+    sync(fixture, &[1, 3]);
+    fixture.fence(1);
     assert_eq!(
-        reassign(desk, None),
+        reassign(fixture, None),
         ErrorCode::InvalidReplicaAssignment.code()
     );
 }
 
 #[test]
 fn added_replica_is_not_eligible_while_the_only_original_one_commits_alone() {
-    let desk = &mut cluster(&[1]);
-    reassign(desk, Some(&[1, 2, 3]));
-    sync(desk, &[1, 2]);
-    desk.fence(2);
-    assert_eq!(state(desk), (1, vec![1], vec![], 1));
+    let fixture = &mut cluster(&[1]);
+    reassign(fixture, Some(&[1, 2, 3]));
+    sync(fixture, &[1, 2]);
+    fixture.fence(2);
+    assert_eq!(state(fixture), (1, vec![1], vec![], 1));
 }
 
 #[test]
 fn unregistered_broker_is_neither_in_sync_nor_eligible() {
-    let desk = &mut cluster(&[1, 2]);
-    let records = unregister_broker(&desk.image, &desk.context(), NodeId(1)).unwrap();
-    desk.replay(&records);
-    assert_eq!(state(desk), (2, vec![2], vec![], 1));
-    assert!(desk.image.broker(NodeId(1)).is_none());
+    let fixture = &mut cluster(&[1, 2]);
+    let records = unregister_broker(&fixture.image, &fixture.context(), NodeId(1)).unwrap();
+    fixture.replay(&records);
+    assert_eq!(state(fixture), (2, vec![2], vec![], 1));
+    assert!(fixture.image.broker(NodeId(1)).is_none());
 }
 
 #[test]
 fn only_a_decommission_moves_a_manual_assignment() {
-    let desk = &mut cluster(&[1, 2]);
-    desk.replay(&[partition_of(directory(99), 1, &[1, 2]).into()]);
-    let records = desk.image.mark_manual(directory(99), [0, 1]);
-    desk.replay(&records);
+    let fixture = &mut cluster(&[1, 2]);
+    fixture.replay(&[partition_of(directory(99), 1, &[1, 2]).into()]);
+    let records = fixture.image.mark_manual(directory(99), [0, 1]);
+    fixture.replay(&records);
     for include_manual in [false, true] {
         let plan = command(
-            desk,
+            fixture,
             BalanceCommand::Rebalance {
                 include_manual,
                 dry_run: true,
@@ -158,7 +159,7 @@ fn only_a_decommission_moves_a_manual_assignment() {
         );
     }
     let plan = command(
-        desk,
+        fixture,
         BalanceCommand::Decommission {
             broker: NodeId(2),
             dry_run: false,
@@ -166,9 +167,9 @@ fn only_a_decommission_moves_a_manual_assignment() {
     )
     .unwrap();
     assert_eq!(plan.reply.queued, 2);
-    desk.replay(&plan.records);
+    fixture.replay(&plan.records);
     assert_eq!(
-        reassign(desk, Some(&[2, 3])),
+        reassign(fixture, Some(&[2, 3])),
         ErrorCode::InvalidReplicaAssignment.code()
     );
 }
@@ -193,9 +194,9 @@ fn impossible_plans_are_rejected_with_the_reason() {
         (&[1], decommission(9), "broker 9 is not registered"),
         (&[1], rebalance, "broker 5 is down"),
     ] {
-        let desk = &mut cluster(replicas);
-        desk.fence(5);
-        let error = command(desk, request).unwrap_err();
+        let fixture = &mut cluster(replicas);
+        fixture.fence(5);
+        let error = command(fixture, request).unwrap_err();
         assert!(error.contains(reason), "{error}");
     }
 }
@@ -208,21 +209,25 @@ fn join_starts_a_rebalance_in_a_new_cluster_and_in_an_upgraded_one_that_opted_in
         (false, Some("TRUE"), true),
         (true, Some("false"), false),
     ] {
-        let desk = &mut cluster(&[1]);
-        desk.replay(&[BalancingV1 {
+        let fixture = &mut cluster(&[1]);
+        fixture.replay(&[BalancingV1 {
             is_automatic,
             joining: vec![NodeId(5)],
             ..BalancingV1::default()
         }
         .into()]);
         if let Some(value) = setting {
-            desk.set(4, "", "seedlog.balance.auto.enable", value);
+            fixture.set(4, "", "seedlog.balance.auto.enable", value);
         }
-        let mut balancer = Balancer::new(&desk.image);
-        balancer.schedule(Instant::ORIGIN, &desk.image);
-        let records = balancer.step(balancer.deadline().unwrap(), &desk.image, &desk.context());
-        desk.replay(&records);
-        assert_eq!(desk.image.balancing().is_rebalancing, starts);
+        let mut balancer = Balancer::new(&fixture.image);
+        balancer.schedule(Instant::ORIGIN, &fixture.image);
+        let records = balancer.step(
+            balancer.deadline().unwrap(),
+            &fixture.image,
+            &fixture.context(),
+        );
+        fixture.replay(&records);
+        assert_eq!(fixture.image.balancing().is_rebalancing, starts);
         assert_eq!(balancer.deadline(), None);
     }
 }

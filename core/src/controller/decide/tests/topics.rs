@@ -45,17 +45,17 @@ fn assigned(name: &str, assignments: &[(i32, &[i32])]) -> CreatableTopic {
     }
 }
 
-fn create(desk: &mut Desk, topics: Vec<CreatableTopic>) -> CreateTopicsResponseData {
+fn create(fixture: &mut Fixture, topics: Vec<CreatableTopic>) -> CreateTopicsResponseData {
     let request = CreateTopicsRequestData {
         topics,
         ..CreateTopicsRequestData::default()
     };
-    desk.decide(|image, context, rng| create_topics(image, context, rng, &request))
+    fixture.decide(|image, context, rng| create_topics(image, context, rng, &request))
 }
 
 /// Creates one topic and returns its error code and message.
-fn outcome(desk: &mut Desk, topic: CreatableTopic) -> (i16, String) {
-    let reply = create(desk, vec![topic]);
+fn outcome(fixture: &mut Fixture, topic: CreatableTopic) -> (i16, String) {
+    let reply = create(fixture, vec![topic]);
     assert_eq!(reply.topics.len(), 1);
     let message = reply.topics[0].error_message.as_ref();
     (
@@ -64,11 +64,16 @@ fn outcome(desk: &mut Desk, topic: CreatableTopic) -> (i16, String) {
     )
 }
 
-fn delete(desk: &mut Desk, request: DeleteTopicsRequestData) -> DeleteTopicsResponseData {
-    desk.decide(|image, context, _| delete_topics(image, context, &request, 6))
+fn delete(fixture: &mut Fixture, request: DeleteTopicsRequestData) -> DeleteTopicsResponseData {
+    fixture.decide(|image, context, _| delete_topics(image, context, &request, 6))
 }
 
-fn grow(desk: &mut Desk, name: &str, count: i32, assignments: Option<&[&[i32]]>) -> (i16, String) {
+fn grow(
+    fixture: &mut Fixture,
+    name: &str,
+    count: i32,
+    assignments: Option<&[&[i32]]>,
+) -> (i16, String) {
     let assignment = |brokers: &&[i32]| CreatePartitionsAssignment {
         broker_ids: brokers.to_vec(),
         ..CreatePartitionsAssignment::default()
@@ -83,7 +88,7 @@ fn grow(desk: &mut Desk, name: &str, count: i32, assignments: Option<&[&[i32]]>)
         timeout_ms: 1000,
         ..CreatePartitionsRequestData::default()
     };
-    let reply = desk.decide(|image, _, rng| create_partitions(image, rng, &request));
+    let reply = fixture.decide(|image, _, rng| create_partitions(image, rng, &request));
     let message = reply.results[0].error_message.as_ref();
     (
         reply.results[0].error_code,
@@ -93,13 +98,13 @@ fn grow(desk: &mut Desk, name: &str, count: i32, assignments: Option<&[&[i32]]>)
 
 #[test]
 fn created_topic_is_described_in_full() {
-    let mut desk = Desk::alone().setting("log.retention.hours", "100");
+    let mut fixture = Fixture::alone().setting("log.retention.hours", "100");
     let reply = create(
-        &mut desk,
+        &mut fixture,
         vec![with_config("t", &[("retention.bytes", Some(" 5 "))])],
     );
     let result = &reply.topics[0];
-    let image = desk.image.topic("t").unwrap();
+    let image = fixture.image.topic("t").unwrap();
     assert_eq!(result.topic_id, wire_uuid(image.id()));
     assert_eq!((result.num_partitions, result.replication_factor), (1, 1));
     let configs = result.configs.as_ref().unwrap();
@@ -121,9 +126,9 @@ fn created_topic_is_described_in_full() {
 
 #[test]
 #[expect(clippy::too_many_lines, reason = "a table of cases")]
-fn refusals_carry_kafkas_codes_and_words() {
-    let mut desk = Desk::alone();
-    create(&mut desk, vec![topic("a.b", 1, 1)]);
+fn errors_carry_kafkas_codes_and_messages() {
+    let mut fixture = Fixture::alone();
+    create(&mut fixture, vec![topic("a.b", 1, 1)]);
     let long = "x".repeat(250);
     let cases: Vec<(CreatableTopic, i16, String)> = vec![
         (topic("a.b", 1, 1), 36, "Topic 'a.b' already exists.".into()),
@@ -189,20 +194,20 @@ fn refusals_carry_kafkas_codes_and_words() {
     ];
     for (topic, code, message) in cases {
         assert_eq!(
-            outcome(&mut desk, topic.clone()),
+            outcome(&mut fixture, topic.clone()),
             (code, message),
             "{topic:?}"
         );
-        assert_eq!(desk.image.topic_count(), 1);
+        assert_eq!(fixture.image.topic_count(), 1);
     }
-    assert_eq!(outcome(&mut desk, topic("t", 9_999, 1)).0, 0);
-    assert_eq!(desk.image.topic("t").unwrap().partition_count(), 9_999);
+    assert_eq!(outcome(&mut fixture, topic("t", 9_999, 1)).0, 0);
+    assert_eq!(fixture.image.topic("t").unwrap().partition_count(), 9_999);
 }
 
 #[test]
 fn manual_assignments_are_checked_one_by_one() {
-    let mut desk = Desk::with_brokers(&[(1, None), (2, None)]);
-    desk.replay(&[broker(3, None, true).into()]);
+    let mut fixture = Fixture::with_brokers(&[(1, None), (2, None)]);
+    fixture.replay(&[broker(3, None, true).into()]);
     let cases: [(CreatableTopic, i16, &str); 8] = [
         (
             assigned("t", &[(0, &[1]), (2, &[1])]),
@@ -251,13 +256,13 @@ fn manual_assignments_are_checked_one_by_one() {
         ),
     ];
     for (topic, code, message) in cases {
-        assert_eq!(outcome(&mut desk, topic), (code, message.to_owned()));
+        assert_eq!(outcome(&mut fixture, topic), (code, message.to_owned()));
     }
     assert_eq!(
-        outcome(&mut desk, assigned("t", &[(1, &[2, 3]), (0, &[3, 1])])).0,
+        outcome(&mut fixture, assigned("t", &[(1, &[2, 3]), (0, &[3, 1])])).0,
         0
     );
-    let created = desk.image.topic("t").unwrap();
+    let created = fixture.image.topic("t").unwrap();
     assert_eq!(
         created.partition(0).unwrap().replicas,
         [NodeId(3), NodeId(1)]
@@ -272,17 +277,17 @@ fn manual_assignments_are_checked_one_by_one() {
 
 #[test]
 fn duplicates_fail_and_the_rest_succeeds() {
-    let mut desk = Desk::alone();
+    let mut fixture = Fixture::alone();
     let reply = create(
-        &mut desk,
+        &mut fixture,
         vec![topic("a", 1, 1), topic("b", 1, 1), topic("a", 2, 1)],
     );
-    let answers: Vec<_> = reply
+    let results: Vec<_> = reply
         .topics
         .iter()
         .map(|topic| (topic.name.as_str(), topic.error_code))
         .collect();
-    assert_eq!(answers, [("b", 0), ("a", 42)]);
+    assert_eq!(results, [("b", 0), ("a", 42)]);
     assert_eq!(
         reply.topics[1].error_message.as_ref().unwrap().as_str(),
         "Duplicate topic name."
@@ -290,19 +295,19 @@ fn duplicates_fail_and_the_rest_succeeds() {
 }
 
 #[test]
-fn validation_alone_answers_the_same_and_changes_nothing() {
-    let mut desk = Desk::alone();
+fn validate_only_responds_the_same_and_changes_nothing() {
+    let mut fixture = Fixture::alone();
     let request = CreateTopicsRequestData {
         topics: vec![topic("a", 3, -1)],
         validate_only: true,
         ..CreateTopicsRequestData::default()
     };
-    let reply = desk.decide(|image, context, rng| create_topics(image, context, rng, &request));
+    let reply = fixture.decide(|image, context, rng| create_topics(image, context, rng, &request));
     assert_eq!(
         (reply.topics[0].error_code, reply.topics[0].num_partitions),
         (0, 3)
     );
-    assert_eq!(desk.image.topic_count(), 0);
+    assert_eq!(fixture.image.topic_count(), 0);
 }
 
 #[test]
@@ -310,10 +315,10 @@ fn replicas_spread_over_racks_and_leaders_over_brokers() {
     let brokers: Vec<(i32, Option<&str>)> = (0..9)
         .map(|id| (id, Some(["a", "b", "c"][usize::try_from(id).unwrap() / 3])))
         .collect();
-    let mut desk = Desk::with_brokers(&brokers);
-    create(&mut desk, vec![topic("t", 9, 3)]);
+    let mut fixture = Fixture::with_brokers(&brokers);
+    create(&mut fixture, vec![topic("t", 9, 3)]);
     let mut leaders = BTreeSet::new();
-    for partition in desk.image.topic("t").unwrap().partitions() {
+    for partition in fixture.image.topic("t").unwrap().partitions() {
         let racks: BTreeSet<i32> = partition.replicas.iter().map(|id| id.0 / 3).collect();
         assert_eq!(racks.len(), 3, "{partition:?}");
         leaders.insert(partition.leader);
@@ -325,16 +330,16 @@ fn replicas_spread_over_racks_and_leaders_over_brokers() {
 fn any_mix_of_live_and_fenced_brokers_gives_distinct_replicas_and_a_live_leader() {
     for brokers in 1..6_i32 {
         for fenced in 0..brokers {
-            let mut desk = Desk::with_brokers(&[]);
+            let mut fixture = Fixture::with_brokers(&[]);
             for id in 0..brokers {
                 let rack = ["a", "b"][usize::try_from(id % 2).unwrap()];
-                desk.replay(&[broker(id, Some(rack), id < fenced).into()]);
+                fixture.replay(&[broker(id, Some(rack), id < fenced).into()]);
             }
             for factor in 1..=brokers {
                 let name = format!("t{factor}");
                 let factor = i16::try_from(factor).unwrap();
-                assert_eq!(outcome(&mut desk, topic(&name, 20, factor)).0, 0);
-                for partition in desk.image.topic(&name).unwrap().partitions() {
+                assert_eq!(outcome(&mut fixture, topic(&name, 20, factor)).0, 0);
+                for partition in fixture.image.topic(&name).unwrap().partitions() {
                     let distinct: BTreeSet<_> = partition.replicas.iter().collect();
                     assert_eq!(distinct.len(), usize::try_from(factor).unwrap());
                     assert!(partition.leader.0 >= fenced);
@@ -346,15 +351,15 @@ fn any_mix_of_live_and_fenced_brokers_gives_distinct_replicas_and_a_live_leader(
 
 #[test]
 fn broker_that_has_stopped_is_placed_upon_but_none_that_is_about_to() {
-    let mut desk = Desk::with_brokers(&[(1, None), (2, None)]);
+    let mut fixture = Fixture::with_brokers(&[(1, None), (2, None)]);
     let stopping = |fenced| RegisterBrokerV1 {
         in_controlled_shutdown: true,
         ..broker(3, None, fenced)
     };
-    desk.replay(&[stopping(false).into()]);
-    let refused = outcome(&mut desk, topic("t", 1, 3));
+    fixture.replay(&[stopping(false).into()]);
+    let rejected = outcome(&mut fixture, topic("t", 1, 3));
     assert_eq!(
-        refused,
+        rejected,
         (
             ErrorCode::InvalidReplicationFactor.code(),
             "Unable to replicate the partition 3 time(s): The target replication factor of 3 cannot be reached because \
@@ -362,9 +367,9 @@ fn broker_that_has_stopped_is_placed_upon_but_none_that_is_about_to() {
                 .into()
         )
     );
-    desk.replay(&[stopping(true).into()]);
-    assert_eq!(outcome(&mut desk, topic("t", 3, 3)).0, 0);
-    let led_by_it = desk.image.topic("t").unwrap().partitions().iter();
+    fixture.replay(&[stopping(true).into()]);
+    assert_eq!(outcome(&mut fixture, topic("t", 3, 3)).0, 0);
+    let led_by_it = fixture.image.topic("t").unwrap().partitions().iter();
     assert!(
         led_by_it
             .map(|partition| partition.leader)
@@ -373,11 +378,11 @@ fn broker_that_has_stopped_is_placed_upon_but_none_that_is_about_to() {
 }
 
 #[test]
-fn same_seed_places_and_names_alike() {
+fn same_seed_gives_the_same_assignments_and_ids() {
     let run = || {
-        let mut desk = Desk::with_brokers(&[(1, None), (2, None), (3, None)]);
-        create(&mut desk, vec![topic("t", 50, 2)]);
-        desk.image.state_hash()
+        let mut fixture = Fixture::with_brokers(&[(1, None), (2, None), (3, None)]);
+        create(&mut fixture, vec![topic("t", 50, 2)]);
+        fixture.image.state_hash()
     };
     assert_eq!(run(), run());
 }
@@ -385,13 +390,13 @@ fn same_seed_places_and_names_alike() {
 #[test]
 #[expect(clippy::too_many_lines, reason = "a table of cases")]
 fn topics_are_deleted_by_name_and_by_id_but_not_by_both() {
-    let mut desk = Desk::alone();
+    let mut fixture = Fixture::alone();
     create(
-        &mut desk,
+        &mut fixture,
         ["a", "b", "c", "d"].map(|name| topic(name, 1, 1)).to_vec(),
     );
-    let id = |desk: &Desk, name: &str| wire_uuid(desk.image.topic(name).unwrap().id());
-    let (a, b, c) = (id(&desk, "a"), id(&desk, "b"), id(&desk, "c"));
+    let id = |fixture: &Fixture, name: &str| wire_uuid(fixture.image.topic(name).unwrap().id());
+    let (a, b, c) = (id(&fixture, "a"), id(&fixture, "b"), id(&fixture, "c"));
     let by_name = |name: &str| DeleteTopicState {
         name: Some(wire_string(name)),
         topic_id: wire_uuid(Uuid::ZERO),
@@ -419,8 +424,8 @@ fn topics_are_deleted_by_name_and_by_id_but_not_by_both() {
         timeout_ms: 1000,
         ..DeleteTopicsRequestData::default()
     };
-    let reply = delete(&mut desk, request);
-    let mut answers: Vec<(String, i16, String)> = reply
+    let reply = delete(&mut fixture, request);
+    let mut results: Vec<(String, i16, String)> = reply
         .responses
         .iter()
         .map(|topic| {
@@ -432,7 +437,7 @@ fn topics_are_deleted_by_name_and_by_id_but_not_by_both() {
             )
         })
         .collect();
-    answers.sort();
+    results.sort();
     let expected = [
         ("a", 0, "null"),
         ("b", 0, "null"),
@@ -451,11 +456,12 @@ fn topics_are_deleted_by_name_and_by_id_but_not_by_both() {
         ("null", 100, "This server does not host this topic ID."),
     ];
     assert_eq!(
-        answers,
+        results,
         expected.map(|(name, code, text)| (name.to_owned(), code, text.to_owned()))
     );
     assert_eq!(
-        desk.image
+        fixture
+            .image
             .topics()
             .map(|t| t.name().to_string())
             .collect::<Vec<_>>(),
@@ -465,8 +471,8 @@ fn topics_are_deleted_by_name_and_by_id_but_not_by_both() {
 
 #[test]
 fn deletion_can_be_switched_off() {
-    let mut desk = Desk::alone().setting("delete.topic.enable", "false");
-    create(&mut desk, vec![topic("a", 1, 1)]);
+    let mut fixture = Fixture::alone().setting("delete.topic.enable", "false");
+    create(&mut fixture, vec![topic("a", 1, 1)]);
     let request = DeleteTopicsRequestData {
         topic_names: vec![wire_string("a")],
         timeout_ms: 1000,
@@ -474,37 +480,37 @@ fn deletion_can_be_switched_off() {
     };
     for (version, code) in [(1, 42), (2, 42), (3, 73), (5, 73)] {
         let reply =
-            desk.decide(|image, context, _| delete_topics(image, context, &request, version));
+            fixture.decide(|image, context, _| delete_topics(image, context, &request, version));
         assert_eq!(reply.responses[0].error_code, code);
         assert_eq!(reply.responses[0].error_message, None);
     }
-    assert_eq!(desk.image.topic_count(), 1);
+    assert_eq!(fixture.image.topic_count(), 1);
 }
 
 #[test]
 fn partitions_can_only_be_added() {
-    let mut desk = Desk::with_brokers(&[(1, None), (2, None)]);
-    create(&mut desk, vec![topic("t", 2, 1)]);
+    let mut fixture = Fixture::with_brokers(&[(1, None), (2, None)]);
+    create(&mut fixture, vec![topic("t", 2, 1)]);
     let ok = (0, String::new());
-    assert_eq!(grow(&mut desk, "t", 3, None), ok);
+    assert_eq!(grow(&mut fixture, "t", 3, None), ok);
     assert_eq!(
-        grow(&mut desk, "t", 3, None),
+        grow(&mut fixture, "t", 3, None),
         (37, "Topic already has 3 partition(s).".into())
     );
     assert_eq!(
-        grow(&mut desk, "t", 1, None),
+        grow(&mut fixture, "t", 1, None),
         (
             37,
             "The topic t currently has 3 partition(s); 1 would not be an increase.".into()
         )
     );
-    assert_eq!(grow(&mut desk, "nosuch", 3, None), (3, String::new()));
+    assert_eq!(grow(&mut fixture, "nosuch", 3, None), (3, String::new()));
     assert_eq!(
-        grow(&mut desk, "t", i32::MAX, None),
+        grow(&mut fixture, "t", i32::MAX, None),
         (-1, "One request can add at most 10000 partitions.".into())
     );
     assert_eq!(
-        grow(&mut desk, "t", 5, Some(&[&[1]])),
+        grow(&mut fixture, "t", 5, Some(&[&[1]])),
         (
             39,
             "Attempted to add 2 additional partition(s), but only 1 assignment(s) were specified."
@@ -512,7 +518,7 @@ fn partitions_can_only_be_added() {
         )
     );
     assert_eq!(
-        grow(&mut desk, "t", 4, Some(&[&[1, 2]])),
+        grow(&mut fixture, "t", 4, Some(&[&[1, 2]])),
         (
             39,
             "The manual partition assignment includes a partition with 2 replica(s), but this is not consistent with \
@@ -520,26 +526,32 @@ fn partitions_can_only_be_added() {
                 .into()
         )
     );
-    assert_eq!(grow(&mut desk, "t", 4, Some(&[&[2]])), ok);
+    assert_eq!(grow(&mut fixture, "t", 4, Some(&[&[2]])), ok);
     assert_eq!(
-        desk.image.topic("t").unwrap().partition(3).unwrap().leader,
+        fixture
+            .image
+            .topic("t")
+            .unwrap()
+            .partition(3)
+            .unwrap()
+            .leader,
         NodeId(2)
     );
 }
 
 #[test]
-fn asked_for_topics_are_created_with_the_brokers_numbers() {
-    let mut desk = Desk::alone().setting("num.partitions", "4");
+fn auto_created_topics_use_the_broker_defaults() {
+    let mut fixture = Fixture::alone().setting("num.partitions", "4");
     let names = [
         "t".to_owned(),
         "bad name".to_owned(),
         "__consumer_offsets".to_owned(),
     ];
-    let answers =
-        desk.decide(|image, context, rng| auto_create_topics(image, context, rng, &names));
-    let codes: Vec<(&str, ErrorCode)> = answers
+    let results =
+        fixture.decide(|image, context, rng| auto_create_topics(image, context, rng, &names));
+    let codes: Vec<(&str, ErrorCode)> = results
         .iter()
-        .map(|answer| (answer.name.as_str(), answer.error))
+        .map(|response| (response.name.as_str(), response.error))
         .collect();
     assert_eq!(
         codes,
@@ -549,13 +561,13 @@ fn asked_for_topics_are_created_with_the_brokers_numbers() {
             ("__consumer_offsets", ErrorCode::UnknownTopicOrPartition),
         ]
     );
-    assert_eq!(desk.image.topic("t").unwrap().partition_count(), 4);
+    assert_eq!(fixture.image.topic("t").unwrap().partition_count(), 4);
     assert!(
-        desk.image.topic("__consumer_offsets").is_none(),
+        fixture.image.topic("__consumer_offsets").is_none(),
         "three replicas on one broker"
     );
     assert!(
-        answers[2]
+        results[2]
             .message
             .as_ref()
             .unwrap()
@@ -566,8 +578,8 @@ fn asked_for_topics_are_created_with_the_brokers_numbers() {
 /// In Kafka such a request has expired by the time it is dequeued, and has no effect.
 #[test]
 fn request_that_gives_no_time_is_timed_out_unless_there_is_nothing_to_do() {
-    let mut desk = Desk::alone();
-    create(&mut desk, vec![topic("t", 1, 1)]);
+    let mut fixture = Fixture::alone();
+    create(&mut fixture, vec![topic("t", 1, 1)]);
     for timeout_ms in [0, -1] {
         let names = |names: &[&str]| names.iter().map(|name| topic(name, 1, 1)).collect();
         let mut creation = |topics| {
@@ -577,7 +589,7 @@ fn request_that_gives_no_time_is_timed_out_unless_there_is_nothing_to_do() {
                 ..CreateTopicsRequestData::default()
             };
             let reply =
-                desk.decide(|image, context, rng| create_topics(image, context, rng, &request));
+                fixture.decide(|image, context, rng| create_topics(image, context, rng, &request));
             reply
                 .topics
                 .iter()
@@ -592,7 +604,7 @@ fn request_that_gives_no_time_is_timed_out_unless_there_is_nothing_to_do() {
                 timeout_ms,
                 ..DeleteTopicsRequestData::default()
             };
-            let reply = delete(&mut desk, request);
+            let reply = delete(&mut fixture, request);
             reply
                 .responses
                 .iter()
@@ -611,8 +623,8 @@ fn request_that_gives_no_time_is_timed_out_unless_there_is_nothing_to_do() {
             timeout_ms,
             ..CreatePartitionsRequestData::default()
         };
-        let reply = desk.decide(|image, _, rng| create_partitions(image, rng, &request));
+        let reply = fixture.decide(|image, _, rng| create_partitions(image, rng, &request));
         assert_eq!(reply.results[0].error_code, 7);
     }
-    assert_eq!(desk.image.partition_count(), 1);
+    assert_eq!(fixture.image.partition_count(), 1);
 }

@@ -3,7 +3,7 @@ use crate::controller::{
     Evidence,
     image::NO_LEADER,
     log_report::{LogReport, tests::log},
-    messages::{AlterPartitionRequestData, alter_partition_request as asked},
+    messages::{AlterPartitionRequestData, alter_partition_request as wire_request},
     records::NoOpV1,
 };
 use crate::protocol::{
@@ -36,7 +36,7 @@ fn leaders(quorum: &Quorum, leader: i32) -> usize {
 fn silent_broker_is_fenced_when_its_session_is_over() {
     let mut quorum = Quorum::ready();
     let start = quorum.now;
-    quorum.ask(10, create("t"));
+    quorum.submit(10, create("t"));
     quorum.commit();
     let deadline = quorum.controller.deadline().unwrap();
     assert_eq!(deadline, start.plus_millis(9000));
@@ -115,8 +115,8 @@ fn fencing_a_broker_with_many_partitions_lets_requests_through() {
         want_fence: true,
         ..heartbeat_of(2, two, 9999)
     };
-    quorum.ask_only(10, ControllerRequest::BrokerHeartbeat(fence));
-    quorum.ask_only(11, create("u"));
+    quorum.submit_only(10, ControllerRequest::BrokerHeartbeat(fence));
+    quorum.submit_only(11, create("u"));
     quorum.commit();
     assert_eq!(
         quorum.tickets(),
@@ -138,7 +138,7 @@ fn next_controller_goes_on_where_the_log_ends() {
         want_fence: true,
         ..heartbeat_of(2, two, 9999)
     };
-    quorum.ask_only(10, ControllerRequest::BrokerHeartbeat(fence));
+    quorum.submit_only(10, ControllerRequest::BrokerHeartbeat(fence));
     quorum.commit();
     quorum.controller.resign();
     assert_eq!(leaders(&quorum, 3), 1000);
@@ -157,11 +157,11 @@ fn next_controller_goes_on_where_the_log_ends() {
 }
 
 #[test]
-fn registration_that_is_not_through_is_refused_when_the_controller_resigns() {
+fn pending_registration_fails_when_the_controller_resigns() {
     let (mut quorum, _) = three(1500);
     quorum.now = quorum.now.plus_millis(9000);
     let restarted = ControllerRequest::RegisterBroker(registration_of(2, 99));
-    quorum.ask_only(10, restarted.clone());
+    quorum.submit_only(10, restarted.clone());
     quorum.commit();
     assert!(quorum.replies.is_empty(), "its partitions come first");
     quorum.controller.resign();
@@ -170,7 +170,7 @@ fn registration_that_is_not_through_is_refused_when_the_controller_resigns() {
     quorum.replies.clear();
     quorum.lead();
     quorum.settle();
-    quorum.ask(11, restarted);
+    quorum.submit(11, restarted);
     quorum.commit();
     match quorum.replies.pop() {
         Some((11, ControllerReply::RegisterBroker(reply))) => {
@@ -216,7 +216,7 @@ fn stopping_broker_waits_until_all_others_have_read_that_it_leads_nothing() {
 }
 
 #[test]
-fn controller_that_takes_over_a_shutdown_asks_the_others_anew() {
+fn controlled_shutdown_waits_for_new_heartbeats_after_a_failover() {
     let (mut quorum, [one, two, three]) = three(1);
     let stop = BrokerHeartbeatRequestData {
         want_shut_down: true,
@@ -271,12 +271,12 @@ fn preferred_leader_gets_its_partitions_back_in_time() {
     let two = quorum.join(2, 40);
     let rejoined = (0..3).map(|number| {
         let partition = quorum.partition(number);
-        let member = |(id, epoch): &(i32, i64)| asked::BrokerState {
+        let member = |(id, epoch): &(i32, i64)| wire_request::BrokerState {
             broker_id: *id,
             broker_epoch: *epoch,
-            ..asked::BrokerState::default()
+            ..wire_request::BrokerState::default()
         };
-        asked::PartitionData {
+        wire_request::PartitionData {
             partition_index: number,
             leader_epoch: partition.leader_epoch.0,
             partition_epoch: partition.partition_epoch,
@@ -284,20 +284,20 @@ fn preferred_leader_gets_its_partitions_back_in_time() {
                 .iter()
                 .map(member)
                 .collect(),
-            ..asked::PartitionData::default()
+            ..wire_request::PartitionData::default()
         }
     });
     let request = AlterPartitionRequestData {
         broker_id: 3,
         broker_epoch: three,
-        topics: vec![asked::TopicData {
+        topics: vec![wire_request::TopicData {
             topic_id: wire_uuid(quorum.controller.committed().topic("t").unwrap().id()),
             partitions: rejoined.collect(),
-            ..asked::TopicData::default()
+            ..wire_request::TopicData::default()
         }],
         ..AlterPartitionRequestData::default()
     };
-    quorum.ask(12, ControllerRequest::AlterPartition(request, 3));
+    quorum.submit(12, ControllerRequest::AlterPartition(request, 3));
     quorum.commit();
     assert_eq!(leaders(&quorum, 3), 3);
     // All brokers keep heartbeating until the periodic check is due.
@@ -338,11 +338,11 @@ fn allowing_unclean_leaders_elects_one_at_once() {
         NO_LEADER,
         "not in sync, not eligible"
     );
-    quorum.ask(13, set_config("t", UNCLEAN_LEADER_ELECTION, "true"));
+    quorum.submit(13, set_config("t", UNCLEAN_LEADER_ELECTION, "true"));
     let changes = quorum.commit();
     assert_eq!(quorum.partition(0).leader, NodeId(3));
-    let told = |change: &Change| matches!(change, Change::LeaderElectedUncleanly { .. });
-    assert!(changes.iter().any(told));
+    let reported = |change: &Change| matches!(change, Change::LeaderElectedUncleanly { .. });
+    assert!(changes.iter().any(reported));
 }
 
 #[test]

@@ -85,8 +85,8 @@ impl Quorum {
         let epoch = self
             .register(&registration_of(id, incarnation))
             .broker_epoch;
-        let heard = self.beat(&heartbeat_of(id, epoch, self.end()));
-        assert!(!heard.is_fenced);
+        let outcome = self.beat(&heartbeat_of(id, epoch, self.end()));
+        assert!(!outcome.is_fenced);
         epoch
     }
 
@@ -94,7 +94,7 @@ impl Quorum {
         &mut self,
         request: &BrokerRegistrationRequestData,
     ) -> BrokerRegistrationResponseData {
-        self.ask(u64::MAX, ControllerRequest::RegisterBroker(request.clone()));
+        self.submit(u64::MAX, ControllerRequest::RegisterBroker(request.clone()));
         self.commit();
         match self.replies.pop() {
             Some((u64::MAX, ControllerReply::RegisterBroker(reply))) => reply,
@@ -103,7 +103,7 @@ impl Quorum {
     }
 
     fn beat(&mut self, request: &BrokerHeartbeatRequestData) -> BrokerHeartbeatResponseData {
-        self.ask(
+        self.submit(
             u64::MAX,
             ControllerRequest::BrokerHeartbeat(request.clone()),
         );
@@ -132,7 +132,7 @@ impl Quorum {
             }],
             ..CreateTopicsRequestData::default()
         };
-        self.ask(u64::MAX, ControllerRequest::CreateTopics(request));
+        self.submit(u64::MAX, ControllerRequest::CreateTopics(request));
         self.commit();
         let reply = self.replies.pop().unwrap().1;
         assert_eq!(code(&reply), 0);
@@ -170,13 +170,13 @@ impl Quorum {
         self.controller.become_leader(self.now, Epoch(1), end);
     }
 
-    fn ask(&mut self, ticket: u64, request: ControllerRequest) {
-        self.ask_only(ticket, request);
+    fn submit(&mut self, ticket: u64, request: ControllerRequest) {
+        self.submit_only(ticket, request);
         self.settle();
     }
 
     /// Sends a request without running further turns.
-    fn ask_only(&mut self, ticket: u64, request: ControllerRequest) {
+    fn submit_only(&mut self, ticket: u64, request: ControllerRequest) {
         self.controller.handle(self.now, Ticket(ticket), request);
         self.drain();
     }
@@ -300,7 +300,7 @@ fn code(reply: &ControllerReply) -> i16 {
 #[test]
 fn reply_waits_until_its_records_are_committed() {
     let mut quorum = Quorum::ready();
-    quorum.ask(10, create("t"));
+    quorum.submit(10, create("t"));
     assert!(quorum.replies.is_empty());
     assert!(quorum.controller.committed().topic("t").is_none());
     let changes = quorum.commit();
@@ -310,16 +310,16 @@ fn reply_waits_until_its_records_are_committed() {
 }
 
 #[test]
-fn refusal_that_rests_on_an_uncommitted_decision_waits_for_it() {
+fn error_that_depends_on_uncommitted_records_waits_for_them() {
     let mut quorum = Quorum::ready();
-    quorum.ask(10, create("t"));
-    quorum.ask(11, create("t"));
+    quorum.submit(10, create("t"));
+    quorum.submit(11, create("t"));
     assert!(quorum.replies.is_empty());
     quorum.commit();
     assert_eq!(quorum.tickets(), [10, 11]);
     assert_eq!(code(&quorum.replies[1].1), 36, "topic already exists");
     quorum.replies.clear();
-    quorum.ask(12, create("t"));
+    quorum.submit(12, create("t"));
     assert_eq!(
         quorum.tickets(),
         [12],
@@ -330,7 +330,7 @@ fn refusal_that_rests_on_an_uncommitted_decision_waits_for_it() {
 #[test]
 fn batch_is_committed_as_a_whole() {
     let mut quorum = Quorum::ready();
-    quorum.ask(10, create("t"));
+    quorum.submit(10, create("t"));
     let part = quorum.end() - 1;
     assert!(quorum.controller.on_committed(part).unwrap().is_empty());
     quorum.drain();
@@ -339,10 +339,10 @@ fn batch_is_committed_as_a_whole() {
 }
 
 #[test]
-fn resigning_forgets_what_is_not_committed_and_says_so() {
+fn resigning_discards_uncommitted_state_and_fails_parked_requests() {
     let mut quorum = Quorum::ready();
     let before = quorum.controller.committed().state_hash();
-    quorum.ask(10, create("t"));
+    quorum.submit(10, create("t"));
     quorum
         .controller
         .handle(quorum.now, Ticket(11), create("u"));
@@ -366,7 +366,7 @@ fn resigning_forgets_what_is_not_committed_and_says_so() {
             .all(|(_, reply)| *reply == ControllerReply::NotController)
     );
     assert_eq!(quorum.controller.committed().state_hash(), before);
-    quorum.ask(12, create("v"));
+    quorum.submit(12, create("v"));
     assert_eq!(quorum.replies[2], (12, ControllerReply::NotController));
 }
 
@@ -374,7 +374,7 @@ fn resigning_forgets_what_is_not_committed_and_says_so() {
 fn decision_of_a_resigned_leader_may_still_come_into_force() {
     let mut quorum = Quorum::ready();
     let base = quorum.end();
-    quorum.ask(10, create("t"));
+    quorum.submit(10, create("t"));
     quorum.controller.resign();
     let records = quorum.log.split_off(usize::try_from(base).unwrap());
     let changes = quorum.controller.replay_committed(base, &records).unwrap();
@@ -388,14 +388,14 @@ fn decision_of_a_resigned_leader_may_still_come_into_force() {
 fn replayed_log_and_snapshot_agree_with_the_leader() {
     let mut quorum = Quorum::ready();
     for (ticket, name) in (10..).zip(["a", "b.c", "d"]) {
-        quorum.ask(ticket, create(name));
+        quorum.submit(ticket, create(name));
     }
     let delete = DeleteTopicsRequestData {
         topic_names: vec![wire_string("a")],
         timeout_ms: 1000,
         ..DeleteTopicsRequestData::default()
     };
-    quorum.ask(20, ControllerRequest::DeleteTopics(delete, 5));
+    quorum.submit(20, ControllerRequest::DeleteTopics(delete, 5));
     quorum.commit();
     let leader = quorum.controller.committed();
     let mut follower = Quorum::new().controller;
@@ -414,7 +414,7 @@ fn offset_prediction_holds_across_requests() {
     let mut quorum = Quorum::ready();
     // The harness asserts each base offset; broker epochs depend on it.
     for ticket in 10..30 {
-        quorum.ask(ticket, create(&format!("t{ticket}")));
+        quorum.submit(ticket, create(&format!("t{ticket}")));
         if ticket % 3 == 0 {
             quorum.commit();
         }

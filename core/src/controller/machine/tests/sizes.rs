@@ -2,7 +2,7 @@
 
 use super::{brokers::three, *};
 use crate::{
-    controller::messages::{AlterPartitionRequestData, alter_partition_request as asked},
+    controller::messages::{AlterPartitionRequestData, alter_partition_request as wire_request},
     protocol::messages::{BrokerListener, CreatePartitionsRequestData, CreatePartitionsTopic},
 };
 
@@ -40,19 +40,19 @@ fn outcome(quorum: &mut Quorum) -> (i16, Option<String>) {
 }
 
 #[test]
-fn request_that_no_batch_can_hold_is_refused_as_a_whole() {
+fn request_that_exceeds_a_batch_is_rejected() {
     let mut quorum = Quorum::ready();
     let before = (quorum.end(), quorum.controller.committed().state_hash());
     let message = "Unable to perform excessively large batch operation. The limit is 10000 metadata records (one per topic, partition and config) or 8 MiB per request.".to_owned();
-    let refused = (44, Some(message));
+    let rejected = (44, Some(message));
     let one_record = set_config("", &"n".repeat(300_000), "v");
     for request in [
         unknown_configs(140, 31_000),
         unknown_configs(10_001, 8),
         one_record,
     ] {
-        quorum.ask(10, request);
-        assert_eq!(outcome(&mut quorum), refused);
+        quorum.submit(10, request);
+        assert_eq!(outcome(&mut quorum), rejected);
     }
     let after = (quorum.end(), quorum.controller.committed().state_hash());
     assert_eq!(after, before);
@@ -66,9 +66,9 @@ fn large_request_shares_no_batch_with_what_else_its_turn_decides() {
         ..heartbeat_of(2, two, 9999)
     };
     quorum.batches.clear();
-    quorum.ask_only(10, ControllerRequest::BrokerHeartbeat(fence));
+    quorum.submit_only(10, ControllerRequest::BrokerHeartbeat(fence));
     // Almost 8 MiB: no room for the next thousand partitions. The harness measures each batch.
-    quorum.ask(11, unknown_configs(135, 31_000));
+    quorum.submit(11, unknown_configs(135, 31_000));
     quorum.commit();
     assert_eq!(quorum.batches, [1001, 135, 1000, 500]);
     assert_eq!(outcome(&mut quorum), (0, None));
@@ -88,40 +88,40 @@ fn leader_of_more_partitions_than_one_batch_holds_may_change_them_all() {
         timeout_ms: 1000,
         ..CreatePartitionsRequestData::default()
     });
-    quorum.ask(10, added);
+    quorum.submit(10, added);
     quorum.commit();
     quorum.batches.clear();
     let topic = quorum.controller.committed().topic("t").unwrap();
     let led = (0..12_000).filter(|number| topic.partition(*number).unwrap().leader == NodeId(1));
-    let alone = led.map(|partition_index| asked::PartitionData {
+    let alone = led.map(|partition_index| wire_request::PartitionData {
         partition_index,
-        new_isr_with_epochs: vec![asked::BrokerState {
+        new_isr_with_epochs: vec![wire_request::BrokerState {
             broker_id: 1,
             broker_epoch: epochs[0],
-            ..asked::BrokerState::default()
+            ..wire_request::BrokerState::default()
         }],
-        ..asked::PartitionData::default()
+        ..wire_request::PartitionData::default()
     });
     let request = AlterPartitionRequestData {
         broker_id: 1,
         broker_epoch: epochs[0],
-        topics: vec![asked::TopicData {
+        topics: vec![wire_request::TopicData {
             topic_id: wire_uuid(topic.id()),
             partitions: alone.collect(),
-            ..asked::TopicData::default()
+            ..wire_request::TopicData::default()
         }],
         ..AlterPartitionRequestData::default()
     };
     let count = request.topics[0].partitions.len();
     assert!(count > 10_000, "{count}");
-    quorum.ask(11, ControllerRequest::AlterPartition(request, 3));
+    quorum.submit(11, ControllerRequest::AlterPartition(request, 3));
     quorum.commit();
     assert_eq!(quorum.batches, [10_000, count - 10_000]);
     assert_eq!(quorum.partition(0).isr, [NodeId(1)]);
 }
 
 #[test]
-fn registration_that_no_record_can_hold_is_refused_before_anything_is_decided() {
+fn oversized_registration_is_rejected_without_side_effects() {
     let mut quorum = Quorum::ready();
     let end = quorum.end();
     let listener = |length: usize| BrokerListener {
@@ -161,10 +161,10 @@ fn min_isr_change_over_more_than_a_batch_of_partitions_keeps_the_elr_of_other_to
             .with_num_partitions(5_001)
             .with_replication_factor(3);
         let request = CreateTopicsRequestData::default().with_topics(vec![topic]);
-        quorum.ask(10, ControllerRequest::CreateTopics(request));
+        quorum.submit(10, ControllerRequest::CreateTopics(request));
     }
-    quorum.ask(11, set_config("t", MIN_ISR, "3"));
-    quorum.ask(12, set_config("", MIN_ISR, "3"));
+    quorum.submit(11, set_config("t", MIN_ISR, "3"));
+    quorum.submit(12, set_config("", MIN_ISR, "3"));
     quorum.beat(&heartbeat_of(2, two, quorum.end()).with_want_fence(true));
     let eligible = |quorum: &Quorum| {
         let image = quorum.controller.committed();
@@ -172,7 +172,7 @@ fn min_isr_change_over_more_than_a_batch_of_partitions_keeps_the_elr_of_other_to
     };
     assert_eq!(eligible(&quorum), 10_003);
 
-    quorum.ask(13, set_config("", MIN_ISR, "2"));
+    quorum.submit(13, set_config("", MIN_ISR, "2"));
     quorum.commit();
     assert_eq!(outcome(&mut quorum), (0, None));
     assert!(matches!(quorum.log.last(), Some(Record::Config(_))));

@@ -12,7 +12,7 @@ use super::*;
 use crate::controller::{
     image::{ConfigResource, NO_LEADER},
     messages::{
-        AlterPartitionRequestData, ElectLeadersRequestData, alter_partition_request as asked,
+        AlterPartitionRequestData, ElectLeadersRequestData, alter_partition_request as wire_request,
     },
     records::PartitionChangeV1,
 };
@@ -35,7 +35,7 @@ struct Process {
 }
 
 /// The request that a reply belongs to.
-enum Asked {
+enum RequestKind {
     Registration(i32),
     Heartbeat(i32),
     Other,
@@ -45,7 +45,7 @@ struct Walk {
     quorum: Quorum,
     rng: ChaCha12Rng,
     processes: BTreeMap<i32, Process>,
-    waiting: BTreeMap<u64, Asked>,
+    waiting: BTreeMap<u64, RequestKind>,
     next_ticket: u64,
     next_incarnation: u8,
     /// Incarnations whose predecessor shut down cleanly.
@@ -54,13 +54,13 @@ struct Walk {
     delayed: Vec<AlterPartitionRequestData>,
     /// The broker epoch and partition epoch at which a leader reported a replica as caught up.
     caught_up: BTreeSet<(Key, NodeId, i64, i32)>,
-    asked_unclean: BTreeSet<Key>,
+    requested_unclean: BTreeSet<Key>,
     shadow: MetadataImage,
     checked: usize,
     /// The replicas that hold every committed record.
     complete: BTreeMap<Key, BTreeSet<NodeId>>,
     unclean: usize,
-    refused: usize,
+    rejected: usize,
 }
 
 impl Walk {
@@ -78,12 +78,12 @@ impl Walk {
             clean: BTreeSet::new(),
             delayed: Vec::new(),
             caught_up: BTreeSet::new(),
-            asked_unclean: BTreeSet::new(),
+            requested_unclean: BTreeSet::new(),
             shadow: MetadataImage::new(),
             checked: 0,
             complete: BTreeMap::new(),
             unclean: 0,
-            refused: 0,
+            rejected: 0,
         }
     }
 
@@ -95,7 +95,10 @@ impl Walk {
         self.commit();
         self.time_goes_on();
         self.commit();
-        self.ask(Asked::Other, set_config("", "min.insync.replicas", "2"));
+        self.submit(
+            RequestKind::Other,
+            set_config("", "min.insync.replicas", "2"),
+        );
         for _ in 0..6 {
             self.change_topics();
         }
@@ -115,11 +118,11 @@ impl Walk {
         1 + i32::try_from(self.below(5)).unwrap()
     }
 
-    fn ask(&mut self, asked: Asked, request: ControllerRequest) {
+    fn submit(&mut self, requested: RequestKind, request: ControllerRequest) {
         let ticket = self.next_ticket;
         self.next_ticket += 1;
-        self.waiting.insert(ticket, asked);
-        self.quorum.ask_only(ticket, request);
+        self.waiting.insert(ticket, requested);
+        self.quorum.submit_only(ticket, request);
     }
 
     fn step(&mut self) {
@@ -152,12 +155,12 @@ impl Walk {
     fn take_replies(&mut self) {
         for (ticket, reply) in std::mem::take(&mut self.quorum.replies) {
             match (self.waiting.remove(&ticket).unwrap(), reply) {
-                (Asked::Registration(id), ControllerReply::RegisterBroker(reply))
+                (RequestKind::Registration(id), ControllerReply::RegisterBroker(reply))
                     if reply.error_code == 0 =>
                 {
                     self.processes.get_mut(&id).unwrap().epoch = Some(reply.broker_epoch);
                 }
-                (Asked::Heartbeat(id), ControllerReply::BrokerHeartbeat(reply)) => {
+                (RequestKind::Heartbeat(id), ControllerReply::BrokerHeartbeat(reply)) => {
                     let process = self.processes.get_mut(&id).unwrap();
                     if reply.error_code == 0 && reply.should_shut_down && process.wants_to_stop {
                         process.is_alive = false;
@@ -166,7 +169,7 @@ impl Walk {
                 }
                 (_, ControllerReply::AlterPartition(reply)) => {
                     let partitions = reply.topics.iter().flat_map(|topic| &topic.partitions);
-                    self.refused += partitions.filter(|it| it.error_code != 0).count();
+                    self.rejected += partitions.filter(|it| it.error_code != 0).count();
                 }
                 _ => {}
             }
@@ -185,8 +188,8 @@ impl Walk {
                     want_shut_down: self.processes[&id].wants_to_stop,
                     ..heartbeat_of(id, epoch, self.quorum.controller.committed_end() - 1)
                 };
-                self.ask(
-                    Asked::Heartbeat(id),
+                self.submit(
+                    RequestKind::Heartbeat(id),
                     ControllerRequest::BrokerHeartbeat(request),
                 );
             }
@@ -238,8 +241,8 @@ impl Walk {
             previous_broker_epoch: process.clean_epoch.unwrap_or(-1),
             ..registration_of(id, 0)
         };
-        self.ask(
-            Asked::Registration(id),
+        self.submit(
+            RequestKind::Registration(id),
             ControllerRequest::RegisterBroker(request),
         );
     }
@@ -288,25 +291,25 @@ impl Walk {
             }
         }
         let recovering = partition.leader_recovering && self.chance(30);
-        let member = |(id, epoch): &(NodeId, i64)| asked::BrokerState {
+        let member = |(id, epoch): &(NodeId, i64)| wire_request::BrokerState {
             broker_id: id.0,
             broker_epoch: *epoch,
-            ..asked::BrokerState::default()
+            ..wire_request::BrokerState::default()
         };
         let request = AlterPartitionRequestData {
             broker_id: leader.0,
             broker_epoch: leader_epoch,
-            topics: vec![asked::TopicData {
+            topics: vec![wire_request::TopicData {
                 topic_id: key.0.into(),
-                partitions: vec![asked::PartitionData {
+                partitions: vec![wire_request::PartitionData {
                     partition_index: key.1,
                     leader_epoch: partition.leader_epoch.0,
                     partition_epoch: partition.partition_epoch,
                     new_isr_with_epochs: isr.iter().map(member).collect(),
                     leader_recovery_state: i8::from(recovering),
-                    ..asked::PartitionData::default()
+                    ..wire_request::PartitionData::default()
                 }],
-                ..asked::TopicData::default()
+                ..wire_request::TopicData::default()
             }],
             ..AlterPartitionRequestData::default()
         };
@@ -328,7 +331,10 @@ impl Walk {
             } else {
                 self.delayed[at].clone()
             };
-            self.ask(Asked::Other, ControllerRequest::AlterPartition(request, 3));
+            self.submit(
+                RequestKind::Other,
+                ControllerRequest::AlterPartition(request, 3),
+            );
         }
     }
 
@@ -352,7 +358,7 @@ impl Walk {
             ),
             _ => set_config(&name, "min.insync.replicas", &min_isr),
         };
-        self.ask(Asked::Other, request);
+        self.submit(RequestKind::Other, request);
     }
 
     fn change_topics(&mut self) {
@@ -376,20 +382,20 @@ impl Walk {
                 ..CreateTopicsRequestData::default()
             })
         };
-        self.ask(Asked::Other, request);
+        self.submit(RequestKind::Other, request);
     }
 
     fn elect(&mut self) {
         let election_type = i8::from(self.chance(10));
         if election_type == 1 {
-            self.asked_unclean = self.keys().into_iter().collect();
+            self.requested_unclean = self.keys().into_iter().collect();
         }
         let request = ElectLeadersRequestData {
             election_type,
             topic_partitions: None,
             ..ElectLeadersRequestData::default()
         };
-        self.ask(Asked::Other, ControllerRequest::ElectLeaders(request));
+        self.submit(RequestKind::Other, ControllerRequest::ElectLeaders(request));
     }
 
     /// Fails over the controller; uncommitted records are either lost or committed.
@@ -420,8 +426,8 @@ impl Walk {
         let text = own
             .get("min.insync.replicas")
             .or_else(|| all.get("min.insync.replicas"));
-        let asked = text.map_or(1, |text| text.parse().unwrap());
-        asked.min(topic.partitions()[0].replicas.len())
+        let requested = text.map_or(1, |text| text.parse().unwrap());
+        requested.min(topic.partitions()[0].replicas.len())
     }
 
     /// Replays and checks each newly committed record.
@@ -468,7 +474,7 @@ impl Walk {
     fn check_change(&mut self, change: &PartitionChangeV1) {
         let key = (change.topic_id, change.partition_id);
         let before = Self::partition_of(&self.shadow, &key).unwrap().clone();
-        let told = self.shadow.replay(&change.clone().into()).unwrap();
+        let reported = self.shadow.replay(&change.clone().into()).unwrap();
         let after = Self::partition_of(&self.shadow, &key).unwrap().clone();
         let min_isr = self.min_isr(&key);
         let context = format!("{before:?}\n{change:?}\n{after:?}\nmin ISR {min_isr}");
@@ -505,7 +511,7 @@ impl Walk {
             let is_active = self.shadow.broker(leader).is_some_and(|it| it.is_active());
             assert!(is_active, "LeaderElected: {context}");
         }
-        self.check_completeness(key, &before, &after, &told);
+        self.check_completeness(key, &before, &after, &reported);
     }
 
     /// Every ISR and ELR member holds all committed records, except those lost in an unclean election.
@@ -514,7 +520,7 @@ impl Walk {
         key: Key,
         before: &PartitionImage,
         after: &PartitionImage,
-        told: &Change,
+        reported: &Change,
     ) {
         let context = format!("{before:?}\n{after:?}");
         let isr: BTreeSet<NodeId> = after.isr.iter().copied().collect();
@@ -523,14 +529,14 @@ impl Walk {
             .complete
             .entry(key)
             .or_insert_with(|| before.isr.iter().copied().collect());
-        if matches!(told, Change::LeaderElectedUncleanly { .. }) {
+        if matches!(reported, Change::LeaderElectedUncleanly { .. }) {
             let allowed = self
                 .shadow
                 .topic_configs(self.shadow.topic_by_id(key.0).unwrap().name().as_str());
             let is_allowed = allowed
                 .get(UNCLEAN_LEADER_ELECTION)
                 .is_some_and(|it| it == "true")
-                || self.asked_unclean.contains(&key)
+                || self.requested_unclean.contains(&key)
                 || before.last_known_elr == [after.leader];
             assert!(is_allowed, "UncleanExclusion: {context}");
             *complete = BTreeSet::from([after.leader]);
@@ -608,18 +614,18 @@ fn walk(seed: u64, planted: PlantedSet) -> Walk {
 
 #[test]
 fn rules_of_in_sync_sets_hold_on_every_walk() {
-    let (mut unclean, mut refused, mut changes) = (0, 0, 0);
+    let (mut unclean, mut rejected, mut changes) = (0, 0, 0);
     for seed in 0..WALKS {
         let walk = walk(seed, PlantedSet::NONE);
         let is_change = |record: &&Record| matches!(record, Record::PartitionChange(_));
         changes += walk.quorum.log.iter().filter(is_change).count();
         unclean += walk.unclean;
-        refused += walk.refused;
+        rejected += walk.rejected;
     }
     // The walks must cover these cases.
     assert!(
-        changes > 1000 && unclean > 40 && refused > 200,
-        "{changes} changes, {unclean} unclean elections, {refused} rejections"
+        changes > 1000 && unclean > 40 && rejected > 200,
+        "{changes} changes, {unclean} unclean elections, {rejected} rejections"
     );
 }
 

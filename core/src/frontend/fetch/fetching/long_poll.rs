@@ -1,6 +1,6 @@
 //! Decides when a long poll ends. An update of one partition must not scan the others: a group commit updates thousands.
 
-use super::{Fetching, Key, Place};
+use super::{Fetching, Key, PartitionFetch};
 use crate::{
     frontend::Services,
     log::{ReadId, ReadOutcome, ReadRequest},
@@ -11,42 +11,42 @@ use crate::{
 impl Fetching {
     /// Returns whether to respond now instead of waiting for more records.
     pub(in crate::frontend::fetch) fn is_enough(&self, reads_near: bool) -> bool {
-        let is_empty = self.places.is_empty() && self.session().is_none();
+        let is_empty = self.entries.is_empty() && self.session().is_none();
         self.last_round
-            || self.is_telling
+            || self.must_respond
             || is_empty
-            || self.bytes + self.padding >= self.least()
-            || (reads_near && self.tells_high_watermark(&self.places))
+            || self.bytes + self.padding >= self.effective_min_bytes()
+            || (reads_near && self.has_new_high_watermark(&self.entries))
     }
 
     /// Returns whether the response would give a follower a new high watermark. As in Kafka, that ends a long poll only if
     /// consumers may fetch from followers.
-    fn tells_high_watermark(&self, places: &[Place]) -> bool {
+    fn has_new_high_watermark(&self, entries: &[PartitionFetch]) -> bool {
         self.sender.follower().is_some()
-            && places.iter().any(|place| {
-                let readable = place.response.high_watermark.min(place.wanted.fetch_offset);
-                readable > place.wanted.high_watermark
+            && entries.iter().any(|entry| {
+                let readable = entry.response.high_watermark.min(entry.wanted.fetch_offset);
+                readable > entry.wanted.high_watermark
             })
     }
 
     /// Returns `min_bytes`, capped at the maximum response size.
-    fn least(&self) -> usize {
-        let least = self.sender.least_bytes.min(self.sender.most_bytes);
-        if self.places.is_empty() {
-            return least;
+    fn effective_min_bytes(&self) -> usize {
+        let effective_min_bytes = self.sender.least_bytes.min(self.sender.most_bytes);
+        if self.entries.is_empty() {
+            return effective_min_bytes;
         }
         let mut room: usize = 0;
-        for place in &self.places {
+        for entry in &self.entries {
             room =
-                room.saturating_add(usize::try_from(place.wanted.partition_max_bytes).unwrap_or(0));
-            if room >= least {
-                return least;
+                room.saturating_add(usize::try_from(entry.wanted.partition_max_bytes).unwrap_or(0));
+            if room >= effective_min_bytes {
+                return effective_min_bytes;
             }
         }
         room
     }
 
-    /// Returns a partition's position in `places`. One that was not due in the last round is added from the session.
+    /// Returns a partition's position in `entries`. One that was not due in the last round is added from the session.
     pub(in crate::frontend::fetch) fn locate(
         &mut self,
         sessions: &FetchSessions<Key, FetchPartition>,
@@ -54,18 +54,18 @@ impl Fetching {
         keys: &[Key],
     ) -> Option<usize> {
         if self.by_slot.is_empty() {
-            let places = self.places.iter().enumerate().rev();
+            let entries = self.entries.iter().enumerate().rev();
             self.by_slot
-                .extend(places.filter_map(|(at, place)| Some((place.slot.ok()?, at))));
+                .extend(entries.filter_map(|(at, entry)| Some((entry.slot.ok()?, at))));
         }
         if !self.by_slot.contains_key(&slot) {
             let session = self.session()?;
             let (key, wanted) = keys
                 .iter()
                 .find_map(|key| Some((key, sessions.wanted(session, key)?)))?;
-            self.by_slot.insert(slot, self.places.len());
+            self.by_slot.insert(slot, self.entries.len());
             // The round that builds the response authorises it.
-            self.places.push(Place::new(
+            self.entries.push(PartitionFetch::new(
                 Ok(slot),
                 key.clone(),
                 wanted.clone(),
@@ -87,13 +87,13 @@ impl Fetching {
         let Some(partition) = partitions.get(slot) else {
             return true;
         };
-        let claim = self.places[at].claim(self.sender.reader);
+        let claim = self.entries[at].claim(self.sender.reader);
         let Ok(FetchGrant::Read { limit }) = partition.check_fetch(&claim, planted) else {
             return true;
         };
-        let limit = self.places[at].isolate(partition, limit);
-        self.places[at].set_positions(partition);
-        if self.least() <= 1 && claim.fetch_offset < limit {
+        let limit = self.entries[at].isolate(partition, limit);
+        self.entries[at].set_positions(partition);
+        if self.effective_min_bytes() <= 1 && claim.fetch_offset < limit {
             // Any record will do: the next round reads it.
             return true;
         }
@@ -116,10 +116,10 @@ impl Fetching {
             // Any other outcome needs a full round.
             Some(ReadOutcome::Pending | ReadOutcome::Failed(_)) | None => return true,
         };
-        self.bytes = self.bytes - self.places[at].bytes + ahead;
-        self.places[at].bytes = ahead;
-        self.padding -= std::mem::take(&mut self.places[at].padding);
-        self.bytes + self.padding >= self.least()
-            || (services.reads_near && self.tells_high_watermark(&self.places[at..=at]))
+        self.bytes = self.bytes - self.entries[at].bytes + ahead;
+        self.entries[at].bytes = ahead;
+        self.padding -= std::mem::take(&mut self.entries[at].padding);
+        self.bytes + self.padding >= self.effective_min_bytes()
+            || (services.reads_near && self.has_new_high_watermark(&self.entries[at..=at]))
     }
 }

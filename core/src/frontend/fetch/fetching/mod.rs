@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use std::sync::Arc;
 
-use super::{Key, NodeId, Place, READ_COMMITTED, empty_batches, preferred};
+use super::{Key, NodeId, PartitionFetch, READ_COMMITTED, empty_batches, preferred};
 use crate::{
     acl::Subject,
     frontend::{Call, Services, quotas::Quota},
@@ -104,14 +104,14 @@ pub(super) struct Fetching {
     pub(super) call: Call,
     pub(super) sender: Sender,
     pub(super) context: FetchContext<Key, FetchPartition>,
-    pub(super) places: Vec<Place>,
-    /// Positions in `places`; built on the first partition update while the request is parked.
+    pub(super) entries: Vec<PartitionFetch>,
+    /// Positions in `entries`; built on the first partition update while the request is parked.
     by_slot: BTreeMap<SlotId, usize>,
     pub(super) deadline: Instant,
     /// The long poll has ended, so the response is sent regardless of `min_bytes`.
     pub(super) last_round: bool,
     /// The follower's fetch positions have been recorded.
-    is_noted: bool,
+    is_position_recorded: bool,
     /// The index of the partition being read, or to be read next.
     cursor: usize,
     bytes: usize,
@@ -120,7 +120,7 @@ pub(super) struct Fetching {
     /// How many of those bytes are in memory rather than file ranges.
     memory: usize,
     /// The response must be sent without waiting for `min_bytes`.
-    is_telling: bool,
+    must_respond: bool,
     /// This round has waited for a disk read.
     pub(super) has_waited: bool,
     /// The rate limit of the read at the cursor.
@@ -139,23 +139,23 @@ impl Fetching {
             call,
             sender,
             context,
-            places: Vec::new(),
+            entries: Vec::new(),
             by_slot: BTreeMap::new(),
             deadline,
             last_round,
-            is_noted: false,
+            is_position_recorded: false,
             cursor: 0,
             bytes: 0,
             padding: 0,
             memory: 0,
-            is_telling: false,
+            must_respond: false,
             has_waited: false,
             limit: None,
         }
     }
 
     pub(super) fn slots(&self) -> impl Iterator<Item = SlotId> {
-        self.places.iter().filter_map(|place| place.slot.ok())
+        self.entries.iter().filter_map(|entry| entry.slot.ok())
     }
 
     pub(super) const fn session(&self) -> Option<i32> {
@@ -176,7 +176,7 @@ impl Fetching {
         self.bytes = 0;
         self.padding = 0;
         self.memory = 0;
-        self.is_telling = false;
+        self.must_respond = false;
         self.has_waited = false;
         let due = sessions.due(&self.context).into_iter();
         let committed = self.sender.is_read_committed;
@@ -186,10 +186,10 @@ impl Fetching {
             key.authorize(services, subject, self.sender.reader)?;
             key.slot(services)
         };
-        self.places = due
-            .map(|(key, wanted)| Place::new(slot(&key), key, wanted, committed))
+        self.entries = due
+            .map(|(key, wanted)| PartitionFetch::new(slot(&key), key, wanted, committed))
             .collect();
-        self.is_telling = self.places.iter().any(|place| place.slot.is_err());
+        self.must_respond = self.entries.iter().any(|entry| entry.slot.is_err());
     }
 
     /// Returns whether a partition changed while this round waited for the disk. Such a request gets no notification.
@@ -198,34 +198,34 @@ impl Fetching {
         services: &Services<'_>,
         sessions: &FetchSessions<Key, FetchPartition>,
     ) -> bool {
-        let mut places = self.places.iter();
+        let mut entries = self.entries.iter();
         self.has_waited
             && services.now.instant < self.deadline
-            && (places.any(|place| place.has_moved(services, self.sender.reader))
-                || sessions.due(&self.context).len() != self.places.len())
+            && (entries.any(|entry| entry.has_moved(services, self.sender.reader))
+                || sessions.due(&self.context).len() != self.entries.len())
     }
 
     /// Returns whether this round has read all partitions.
     pub(super) const fn is_read(&self) -> bool {
-        self.cursor >= self.places.len()
+        self.cursor >= self.entries.len()
     }
 
     /// Advances to the next partition, unless the last read found only empty batches.
-    pub(super) fn next_place(&mut self, now: Instant, throttle: &mut Throttle) {
-        if std::mem::take(&mut self.places[self.cursor].reads_on) {
+    pub(super) fn next_partition(&mut self, now: Instant, throttle: &mut Throttle) {
+        if std::mem::take(&mut self.entries[self.cursor].reads_on) {
             return;
         }
         if let Some(limit) = self.limit.take() {
-            let bytes = self.places[self.cursor].bytes;
+            let bytes = self.entries[self.cursor].bytes;
             throttle.charge(now, limit, bytes);
             // Waiting for `min_bytes` would read and charge them again.
-            self.is_telling |= bytes > 0;
+            self.must_respond |= bytes > 0;
         }
         self.cursor += 1;
     }
 
     /// Reads the partition at the cursor. `listener` is set if a preferred read replica may be selected.
-    pub(super) fn read_place(
+    pub(super) fn read_partition(
         &mut self,
         services: &mut Services<'_>,
         id: ReadId,
@@ -234,18 +234,18 @@ impl Fetching {
         throttle: &mut Throttle,
     ) -> Progress {
         let at = self.cursor;
-        let Ok(slot) = self.places[at].slot else {
+        let Ok(slot) = self.entries[at].slot else {
             return Progress::Done;
         };
         let (limit, settled) = match self.grant(services, slot, listener) {
             Ok(Some(granted)) => granted,
             Ok(None) => return Progress::Done,
             Err(code) => {
-                self.refuse(code);
+                self.reject(code);
                 return Progress::Done;
             }
         };
-        self.places[at].limit = limit;
+        self.entries[at].limit = limit;
         let mut request = ReadRequest {
             limit,
             settled,
@@ -262,12 +262,12 @@ impl Fetching {
         if self.memory > room.response_bytes || (must_queue && self.memory > 0) {
             // Respond with the records so far: waiting while holding them would defeat the budget.
             request.max_bytes = 0;
-            self.is_telling = true;
+            self.must_respond = true;
         } else if must_queue {
             return Progress::NoMemory;
         }
         match partitions.read(&mut context, slot, request) {
-            None => self.refuse(ErrorCode::NotLeaderOrFollower),
+            None => self.reject(ErrorCode::NotLeaderOrFollower),
             Some(ReadOutcome::Pending) => return Progress::Reading,
             Some(ReadOutcome::Ready(slice)) => self.fill(services, Ok(slice)),
             Some(ReadOutcome::Failed(error)) => self.fill(services, Err(error)),
@@ -282,8 +282,8 @@ impl Fetching {
 
     /// Frees the records before a long poll: the round that ends it reads them again.
     pub(super) fn drop_records(&mut self) {
-        for place in &mut self.places {
-            place.parts = Vec::new();
+        for entry in &mut self.entries {
+            entry.parts = Vec::new();
         }
     }
 
@@ -295,13 +295,14 @@ impl Fetching {
         slot: SlotId,
         listener: Option<&str>,
     ) -> Result<Option<(i64, i64)>, ErrorCode> {
-        let place = &mut self.places[self.cursor];
+        let entry = &mut self.entries[self.cursor];
         // A fetch that queued for memory comes here twice.
-        let is_new = !self.is_noted && !std::mem::replace(&mut place.is_noted, true);
+        let is_new =
+            !self.is_position_recorded && !std::mem::replace(&mut entry.is_position_recorded, true);
         let planted = services.planted;
         let (partitions, mut context) = services.partitions();
         let partition = partitions.get(slot).ok_or(ErrorCode::NotLeaderOrFollower)?;
-        let claim = place.claim(self.sender.reader);
+        let claim = entry.claim(self.sender.reader);
         let granted = partition.check_fetch(&claim, planted);
         if granted.is_err() && partition.state() == PartitionState::Closed {
             // An incremental fetch does not name its partitions again, so no request opens this log.
@@ -311,8 +312,8 @@ impl Fetching {
             FetchGrant::Read { limit } => limit,
             FetchGrant::Diverging(end) => {
                 let partition = partitions.get(slot).ok_or(ErrorCode::NotLeaderOrFollower)?;
-                place.diverge(partition, end);
-                self.is_telling = true;
+                entry.diverge(partition, end);
+                self.must_respond = true;
                 return Ok(None);
             }
         };
@@ -323,7 +324,7 @@ impl Fetching {
                 node,
                 broker_epoch: self.sender.replica_epoch,
                 fetch_offset: claim.fetch_offset,
-                log_start: place.wanted.log_start_offset,
+                log_start: entry.wanted.log_start_offset,
             };
             if let Some(noted) = partitions.note_fetch(&mut context, slot, &fetch) {
                 noted?;
@@ -333,23 +334,23 @@ impl Fetching {
             .partitions
             .get(slot)
             .ok_or(ErrorCode::NotLeaderOrFollower)?;
-        place.set_positions(partition);
-        place.set_removals(partition, self.sender.reader);
+        entry.set_positions(partition);
+        entry.set_removals(partition, self.sender.reader);
         let nearer = listener
             .filter(|_| services.reads_near)
             .and_then(|listener| {
                 preferred::find(services, partition, &claim, &self.sender.rack, listener)
             });
         if let Some(nearer) = nearer {
-            place.response.preferred_read_replica = nearer.0;
-            self.is_telling = true;
+            entry.response.preferred_read_replica = nearer.0;
+            self.must_respond = true;
             return Ok(None);
         }
-        let limit = place.isolate(partition, limit);
-        place.hides_empty_batches =
+        let limit = entry.isolate(partition, limit);
+        entry.hides_empty_batches =
             self.sender.follower().is_none() && partition.log().may_have_gaps();
         // With `settled` at 0, the log returns bytes and never a file range, so a follower only gets verified batches.
-        let settled = if place.hides_empty_batches || self.sender.follower().is_some() {
+        let settled = if entry.hides_empty_batches || self.sender.follower().is_some() {
             0
         } else {
             partition.high_watermark()
@@ -359,17 +360,17 @@ impl Fetching {
 
     /// Ends the first round; returns whether it had already ended.
     pub(super) const fn first_round_is_over(&mut self) -> bool {
-        std::mem::replace(&mut self.is_noted, true)
+        std::mem::replace(&mut self.is_position_recorded, true)
     }
 
     /// Builds the read of one partition. The caller sets its offset limit.
     fn read_request(&self, at: usize, id: ReadId) -> ReadRequest {
-        let wanted = &self.places[at].wanted;
+        let wanted = &self.entries[at].wanted;
         let left = self.sender.most_bytes.saturating_sub(self.bytes);
         let partition = usize::try_from(wanted.partition_max_bytes).unwrap_or(0);
         ReadRequest {
             id,
-            offset: self.places[at].position,
+            offset: self.entries[at].position,
             max_bytes: u32::try_from(left.min(partition)).unwrap_or(u32::MAX),
             // KIP-74: the first batch of a response is returned whole, however large.
             min_one_batch: self.bytes == 0 && !self.sender.is_over_quota,
@@ -381,8 +382,8 @@ impl Fetching {
     /// Stores the read result of the partition at the cursor.
     pub(super) fn fill(&mut self, services: &Services<'_>, result: Result<FetchSlice, ReadError>) {
         let max_bytes = self.read_request(self.cursor, ReadId(0)).max_bytes as usize;
-        let place = &mut self.places[self.cursor];
-        let partition = place
+        let entry = &mut self.entries[self.cursor];
+        let partition = entry
             .slot
             .ok()
             .and_then(|slot| services.partitions.get(slot));
@@ -393,11 +394,11 @@ impl Fetching {
                 next_offset,
                 ..
             }) => {
-                if place.hides_empty_batches
+                if entry.hides_empty_batches
                     && let Some(last) = empty_batches::remove(&mut parts)
                 {
-                    if parts.is_empty() && next_offset < place.limit {
-                        (place.position, place.reads_on) = (next_offset, true);
+                    if parts.is_empty() && next_offset < entry.limit {
+                        (entry.position, entry.reads_on) = (next_offset, true);
                         return;
                     }
                     // Only an empty batch can take the consumer to the end of the log.
@@ -407,41 +408,41 @@ impl Fetching {
                     size = parts.iter().map(Part::len).sum();
                 }
                 if size > 0
-                    && let Err(code) = place.list_aborted(partition, next_offset)
+                    && let Err(code) = entry.list_aborted(partition, next_offset)
                 {
-                    return self.refuse(code);
+                    return self.reject(code);
                 }
                 if let Some(partition) = partition {
                     // The records may be from before or after a removal that happened during the read.
-                    if place.set_removals(partition, self.sender.reader) {
-                        return self.refuse(ErrorCode::NotLeaderOrFollower);
+                    if entry.set_removals(partition, self.sender.reader) {
+                        return self.reject(ErrorCode::NotLeaderOrFollower);
                     }
-                    place.set_positions(partition);
+                    entry.set_positions(partition);
                     // As in Kafka, a reader that is a segment behind does not wait for `min_bytes`.
-                    self.is_telling |= size > 0
+                    self.must_respond |= size > 0
                         && partition
                             .log()
-                            .is_in_earlier_segment(place.wanted.fetch_offset, place.limit);
+                            .is_in_earlier_segment(entry.wanted.fetch_offset, entry.limit);
                 }
-                place.bytes = size;
+                entry.bytes = size;
                 self.memory += parts.iter().map(Part::memory).sum::<usize>();
-                place.parts = parts;
+                entry.parts = parts;
                 self.bytes += size;
-                if self.bytes > 0 && next_offset < place.limit {
-                    place.padding = max_bytes.saturating_sub(size);
-                    self.padding += place.padding;
+                if self.bytes > 0 && next_offset < entry.limit {
+                    entry.padding = max_bytes.saturating_sub(size);
+                    self.padding += entry.padding;
                 }
             }
-            Err(ReadError::OutOfRange { .. }) => self.refuse(ErrorCode::OffsetOutOfRange),
-            Err(ReadError::NotOpen) => self.refuse(ErrorCode::NotLeaderOrFollower),
+            Err(ReadError::OutOfRange { .. }) => self.reject(ErrorCode::OffsetOutOfRange),
+            Err(ReadError::NotOpen) => self.reject(ErrorCode::NotLeaderOrFollower),
             Err(ReadError::Offline | ReadError::Unreadable) => {
-                self.refuse(ErrorCode::KafkaStorageError);
+                self.reject(ErrorCode::KafkaStorageError);
             }
         }
     }
 
-    fn refuse(&mut self, code: ErrorCode) {
-        self.places[self.cursor].refuse(code);
-        self.is_telling = true;
+    fn reject(&mut self, code: ErrorCode) {
+        self.entries[self.cursor].reject(code);
+        self.must_respond = true;
     }
 }

@@ -5,7 +5,7 @@ use crate::{
     raft::{
         CallId, LogPosition, PeerRequest, RaftEvent, VoteRequest,
         quorum_state::ElectionState,
-        tests::{disk::Disk, host::FOLDER},
+        tests::{disk::Disk, host::DIRECTORY},
     },
 };
 
@@ -22,14 +22,14 @@ fn others(leader: usize) -> [usize; 2] {
 
 fn durable_state(quorum: &Quorum, id: usize) -> ElectionState {
     let disk = &quorum.nodes[id - 1].disk;
-    let content = disk.durable_content(&format!("{FOLDER}/quorum-state"));
+    let content = disk.durable_content(&format!("{DIRECTORY}/quorum-state"));
     ElectionState::decode(content.expect("a vote")).unwrap()
 }
 
 #[test]
 fn voters_found_a_cluster_with_one_id_and_all_their_directories() {
     for seed in 0..20 {
-        let mut quorum = Quorum::founded(seed, 3, 1);
+        let mut quorum = Quorum::bootstrapped(seed, 3, 1);
         assert!(
             quorum.run_until(3_000, Quorum::is_settled),
             "{:?}",
@@ -47,7 +47,7 @@ fn voters_found_a_cluster_with_one_id_and_all_their_directories() {
 }
 
 #[test]
-fn cluster_is_not_founded_while_a_voter_is_missing() {
+fn cluster_is_not_bootstrapped_while_a_voter_is_missing() {
     let mut quorum = Quorum::new(1, 3, 0);
     quorum.start(1);
     quorum.start(3);
@@ -60,8 +60,8 @@ fn cluster_is_not_founded_while_a_voter_is_missing() {
 }
 
 #[test]
-fn voter_with_an_emptied_disk_is_refused_by_name_and_gives_no_vote() {
-    let mut quorum = Quorum::founded(2, 3, 0);
+fn voter_with_an_emptied_disk_is_rejected_and_gives_no_vote() {
+    let mut quorum = Quorum::bootstrapped(2, 3, 0);
     quorum.run_until(3_000, Quorum::is_settled);
     let leader = quorum.leader().unwrap();
     let [emptied, _] = others(leader);
@@ -74,35 +74,35 @@ fn voter_with_an_emptied_disk_is_refused_by_name_and_gives_no_vote() {
     assert_eq!(quorum.live(emptied).raft.probe().voted, None);
     assert!(quorum.append(leader));
     quorum.run(2_000);
-    assert_eq!(quorum.ghost.violation, None);
+    assert_eq!(quorum.model.violation, None);
     assert_eq!(
         quorum.live(leader).raft.probe().high_watermark,
-        quorum.ghost.end
+        quorum.model.end
     );
 }
 
 #[test]
-fn founder_whose_first_entries_were_never_durable_starts_again() {
+fn bootstrap_voter_whose_first_entries_were_never_durable_starts_again() {
     for seed in 0..10 {
         let mut quorum = Quorum::new(seed, 3, 0);
         for id in 1..=3 {
             quorum.start(id);
         }
         let leads = |quorum: &Quorum, id: &usize| quorum.live(*id).raft.probe().role == "Leader";
-        let founder = |quorum: &Quorum| (1..=3).find(|id| leads(quorum, id));
-        assert!(quorum.run_until(20_000, |quorum| founder(quorum).is_some()));
-        let first = founder(&quorum).unwrap();
+        let bootstrap_voter = |quorum: &Quorum| (1..=3).find(|id| leads(quorum, id));
+        assert!(quorum.run_until(20_000, |quorum| bootstrap_voter(quorum).is_some()));
+        let first = bootstrap_voter(&quorum).unwrap();
         let [slow, _] = others(first);
         quorum.at(slow).log_sync_us = 60_000_000;
         assert!(quorum.run_until(5_000, |quorum| quorum.leader().is_some()));
-        let founded_in = quorum.epoch();
+        let bootstrap_epoch = quorum.epoch();
         let has_entries = |quorum: &Quorum| quorum.live(slow).raft.probe().log_end > 0;
         assert!(quorum.run_until(5_000, has_entries));
         quorum.act(first, |node, moment| {
             node.call(moment, |raft, cx| raft.close(cx))
         });
         // The next epoch is on its disk, the entries of the first one are not.
-        let is_in_next = |quorum: &Quorum| durable_state(quorum, slow).epoch > founded_in;
+        let is_in_next = |quorum: &Quorum| durable_state(quorum, slow).epoch > bootstrap_epoch;
         assert!(quorum.run_until(10_000, is_in_next));
         assert_eq!(quorum.live(slow).raft.probe().flushed_end, 0);
         quorum.end(slow, End::TotalPower);
@@ -118,9 +118,9 @@ fn founder_whose_first_entries_were_never_durable_starts_again() {
 }
 
 #[test]
-fn emptied_voters_neither_elect_a_stale_one_nor_found_the_cluster_anew() {
+fn emptied_voters_neither_elect_a_stale_one_nor_bootstrap_again() {
     for keeps_directory in [true, false] {
-        let mut quorum = Quorum::founded(4, 3, 0);
+        let mut quorum = Quorum::bootstrapped(4, 3, 0);
         let leader = quorum.leader().unwrap();
         let [first, second] = others(leader);
         quorum.end(first, End::Kill);
@@ -142,13 +142,13 @@ fn emptied_voters_neither_elect_a_stale_one_nor_found_the_cluster_anew() {
         }
         quorum.run(20_000);
         assert_eq!(quorum.leader(), None, "{:?}", quorum.probes());
-        assert_eq!(quorum.ghost.violation, None);
+        assert_eq!(quorum.model.violation, None);
     }
 }
 
 #[test]
-fn node_of_another_cluster_is_refused_by_name() {
-    let mut quorum = Quorum::founded(5, 3, 1);
+fn node_of_another_cluster_is_rejected() {
+    let mut quorum = Quorum::bootstrapped(5, 3, 1);
     quorum.end(4, End::Kill);
     quorum.at(4).disk = Disk::default();
     quorum.at(4).cluster_id = Some("somewhere-else".into());
@@ -161,7 +161,7 @@ fn node_of_another_cluster_is_refused_by_name() {
 #[test]
 fn stranger_at_a_voters_address_does_not_stop_an_observer() {
     for seed in 0..10 {
-        let mut quorum = Quorum::founded(seed, 3, 1);
+        let mut quorum = Quorum::bootstrapped(seed, 3, 1);
         assert!(quorum.run_until(3_000, Quorum::is_settled));
         let leader = quorum.leader().unwrap();
         let [stranger, _] = others(leader);
@@ -169,8 +169,8 @@ fn stranger_at_a_voters_address_does_not_stop_an_observer() {
         quorum.at(stranger).disk = Disk::default();
         quorum.at(stranger).cluster_id = Some("somewhere-else".into());
         quorum.start(stranger);
-        quorum.cut(leader, 4);
-        quorum.cut(4, leader);
+        quorum.partitioned(leader, 4);
+        quorum.partitioned(4, leader);
         // Long enough for leader discovery to try every voter.
         quorum.run(10_000);
         quorum.heal();
@@ -184,14 +184,14 @@ fn stranger_at_a_voters_address_does_not_stop_an_observer() {
         let mut events = quorum.live(4).events.iter();
         let has_warned = events.any(|event| matches!(event, RaftEvent::Warning { .. }));
         assert!(has_warned, "seed {seed}: no request to the foreign node");
-        assert_eq!(quorum.ghost.violation, None);
+        assert_eq!(quorum.model.violation, None);
     }
 }
 
 #[test]
 fn survivors_elect_a_leader_and_the_old_one_comes_back_as_a_follower() {
     for seed in 0..10 {
-        let mut quorum = Quorum::founded(seed, 3, 0);
+        let mut quorum = Quorum::bootstrapped(seed, 3, 0);
         let old = quorum.leader().unwrap();
         quorum.append(old);
         quorum.run(500);
@@ -210,9 +210,9 @@ fn survivors_elect_a_leader_and_the_old_one_comes_back_as_a_follower() {
 }
 
 #[test]
-fn replica_that_was_cut_off_does_not_depose_the_leader() {
+fn partitioned_replica_does_not_depose_the_leader() {
     for seed in 0..10 {
-        let mut quorum = Quorum::founded(seed, 3, 0);
+        let mut quorum = Quorum::bootstrapped(seed, 3, 0);
         quorum.run_until(3_000, Quorum::is_settled);
         let (leader, epoch) = (quorum.leader().unwrap(), quorum.epoch());
         let [lonely, _] = others(leader);
@@ -227,12 +227,12 @@ fn replica_that_was_cut_off_does_not_depose_the_leader() {
 }
 
 #[test]
-fn replica_that_only_itself_cannot_hear_the_leader_disturbs_nobody() {
-    let mut quorum = Quorum::founded(7, 3, 0);
+fn replica_partitioned_from_the_leader_is_not_disruptive() {
+    let mut quorum = Quorum::bootstrapped(7, 3, 0);
     quorum.run_until(3_000, Quorum::is_settled);
     let (leader, epoch) = (quorum.leader().unwrap(), quorum.epoch());
     let [deaf, _] = others(leader);
-    quorum.cut(leader, deaf);
+    quorum.partitioned(leader, deaf);
     for _ in 0..20 {
         quorum.append(leader);
         quorum.run(1_000);
@@ -246,10 +246,10 @@ fn replica_that_only_itself_cannot_hear_the_leader_disturbs_nobody() {
 
 #[test]
 fn leader_without_a_majority_resigns_and_commits_nothing_more() {
-    let mut quorum = Quorum::founded(8, 3, 0);
+    let mut quorum = Quorum::bootstrapped(8, 3, 0);
     quorum.run_until(3_000, Quorum::is_settled);
     let old = quorum.leader().unwrap();
-    let (epoch, end) = (quorum.epoch(), quorum.ghost.end);
+    let (epoch, end) = (quorum.epoch(), quorum.model.end);
     quorum.isolate(old);
     assert!(quorum.append(old));
     quorum.run(4_000);
@@ -268,12 +268,12 @@ fn leader_without_a_majority_resigns_and_commits_nothing_more() {
 }
 
 #[test]
-fn vote_asked_for_in_an_epoch_that_has_a_leader_changes_nothing() {
-    let mut quorum = Quorum::founded(12, 3, 0);
+fn vote_requested_in_an_epoch_that_has_a_leader_changes_nothing() {
+    let mut quorum = Quorum::bootstrapped(12, 3, 0);
     quorum.run_until(3_000, Quorum::is_settled);
     let (leader, epoch) = (quorum.leader().unwrap(), quorum.epoch());
     let [follower, rival] = others(leader);
-    for asked in [leader, follower] {
+    for requested in [leader, follower] {
         let candidate = quorum.at(rival).key;
         let request = PeerRequest::Vote(VoteRequest {
             cluster_id: None,
@@ -286,11 +286,11 @@ fn vote_asked_for_in_an_epoch_that_has_a_leader_changes_nothing() {
             },
             is_pre_vote: false,
         });
-        let role = quorum.live(asked).raft.probe().role;
-        quorum.act(asked, |node, moment| {
+        let role = quorum.live(requested).raft.probe().role;
+        quorum.act(requested, |node, moment| {
             node.take_request(moment, (candidate.id, CallId(1)), request)
         });
-        assert_eq!(quorum.live(asked).raft.probe().role, role);
+        assert_eq!(quorum.live(requested).raft.probe().role, role);
     }
     quorum.run(5_000);
     assert_eq!((quorum.leader(), quorum.epoch()), (Some(leader), epoch));
@@ -300,7 +300,7 @@ fn vote_asked_for_in_an_epoch_that_has_a_leader_changes_nothing() {
 #[test]
 fn closed_leader_hands_over_without_a_timeout() {
     for seed in 0..10 {
-        let mut quorum = Quorum::founded(seed, 3, 0);
+        let mut quorum = Quorum::bootstrapped(seed, 3, 0);
         quorum.run_until(3_000, Quorum::is_settled);
         let old = quorum.leader().unwrap();
         quorum.act(old, |node, moment| {
@@ -317,7 +317,7 @@ fn closed_leader_hands_over_without_a_timeout() {
 
 #[test]
 fn closed_leader_whose_peers_are_silent_closes_all_the_same() {
-    let mut quorum = Quorum::founded(9, 3, 0);
+    let mut quorum = Quorum::bootstrapped(9, 3, 0);
     let old = quorum.leader().unwrap();
     quorum.isolate(old);
     quorum.act(old, |node, moment| {
@@ -329,7 +329,7 @@ fn closed_leader_whose_peers_are_silent_closes_all_the_same() {
 
 #[test]
 fn five_voters_elect_with_two_missing_and_not_with_three() {
-    let mut quorum = Quorum::founded(10, 5, 0);
+    let mut quorum = Quorum::bootstrapped(10, 5, 0);
     quorum.run_until(3_000, Quorum::is_settled);
     let leader = quorum.leader().unwrap();
     let other = leader % 5 + 1;

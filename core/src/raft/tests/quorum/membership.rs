@@ -8,7 +8,7 @@ use crate::{
 use super::{End, Quorum};
 
 fn settled(seed: u64, voters: usize, observers: usize) -> (Quorum, usize) {
-    let mut quorum = Quorum::founded(seed, voters, observers);
+    let mut quorum = Quorum::bootstrapped(seed, voters, observers);
     let leader = settle(&mut quorum);
     (quorum, leader)
 }

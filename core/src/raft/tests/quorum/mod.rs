@@ -1,8 +1,8 @@
 //! Simulates a quorum deterministically, with failing disks and a network that drops, delays, duplicates and reorders messages.
 
 mod elections;
-mod ghost;
 mod membership;
+mod model;
 #[cfg(feature = "planted-bugs")]
 mod mutants;
 mod node;
@@ -21,8 +21,8 @@ use crate::{
 };
 
 use super::{disk::Dice, host::check};
-use ghost::Ghost;
-use node::{Live, Moment, Node, Outcome};
+use model::ReferenceModel;
+use node::{Incarnation, Node, Outcome, StepContext};
 
 /// The network's faults.
 #[derive(Clone, Debug)]
@@ -37,7 +37,7 @@ struct Net {
     /// One in how many voters loses power right after a Vote request, and restarts immediately.
     strike: usize,
     /// The partitioned links, by direction.
-    cut: BTreeSet<(NodeId, NodeId)>,
+    partitioned: BTreeSet<(NodeId, NodeId)>,
 }
 
 #[derive(Clone, Debug)]
@@ -62,7 +62,7 @@ struct Quorum {
     now_us: u64,
     dice: Dice,
     planted: PlantedSet,
-    ghost: Ghost,
+    model: ReferenceModel,
     appended: u32,
 }
 
@@ -93,14 +93,14 @@ impl Quorum {
                 delay_us: 2_000,
                 stray: 0,
                 strike: 0,
-                cut: BTreeSet::new(),
+                partitioned: BTreeSet::new(),
             },
             messages: BTreeMap::new(),
             sent: 0,
             now_us: 1_000_000,
             dice: Dice::new(seed + 1),
             planted: PlantedSet::NONE,
-            ghost: Ghost::default(),
+            model: ReferenceModel::default(),
             appended: 0,
         }
     }
@@ -113,7 +113,7 @@ impl Quorum {
     }
 
     /// Starts a quorum and runs it until the cluster is bootstrapped.
-    fn founded(seed: u64, voters: usize, observers: usize) -> Self {
+    fn bootstrapped(seed: u64, voters: usize, observers: usize) -> Self {
         Self::new(seed, voters, observers).found()
     }
 
@@ -130,7 +130,7 @@ impl Quorum {
         &mut self.nodes[id - 1]
     }
 
-    fn live(&self, id: usize) -> &Live {
+    fn live(&self, id: usize) -> &Incarnation {
         self.nodes[id - 1].live.as_ref().expect("it runs")
     }
 
@@ -173,9 +173,9 @@ impl Quorum {
     }
 
     /// Runs one step of a replica, sends its messages, and checks the invariants.
-    fn act(&mut self, id: usize, act: impl FnOnce(&mut Node, &mut Moment<'_>) -> Outcome) {
+    fn act(&mut self, id: usize, act: impl FnOnce(&mut Node, &mut StepContext<'_>) -> Outcome) {
         let node = &mut self.nodes[id - 1];
-        let mut moment = Moment {
+        let mut moment = StepContext {
             now_us: self.now_us,
             dice: &mut self.dice,
             planted: self.planted,
@@ -183,7 +183,7 @@ impl Quorum {
         let outcome = act(node, &mut moment);
         let key = node.key;
         for event in outcome.events {
-            self.ghost.on_event(key.id, &event);
+            self.model.on_event(key.id, &event);
             if let Some(live) = &mut self.nodes[id - 1].live {
                 live.events.push(event);
             }
@@ -192,18 +192,24 @@ impl Quorum {
             if let PeerRequest::Vote(vote) = &request
                 && !vote.is_pre_vote
             {
-                self.ghost.on_vote(key, vote.epoch, key);
+                self.model.on_vote(key, vote.epoch, key);
             }
             self.post(Message::Request(key.id, to, call, request));
         }
-        for (asked, reply) in outcome.replies {
-            if let (Some(vote), ReplyBody::Vote { granted: true }) = (&asked.vote, &reply.body) {
-                self.ghost.on_vote(key, vote.epoch, vote.candidate);
+        for (requested, reply) in outcome.replies {
+            if let (Some(vote), ReplyBody::Vote { granted: true }) = (&requested.vote, &reply.body)
+            {
+                self.model.on_vote(key, vote.epoch, vote.candidate);
             }
-            self.post(Message::Reply(key.id, asked.from, asked.call, Ok(reply)));
+            self.post(Message::Reply(
+                key.id,
+                requested.from,
+                requested.call,
+                Ok(reply),
+            ));
         }
-        self.ghost.on_step(&mut self.nodes[id - 1]);
-        self.ghost.check_commit(&self.nodes);
+        self.model.on_step(&mut self.nodes[id - 1]);
+        self.model.check_commit(&self.nodes);
     }
 
     fn post(&mut self, message: Message) {
@@ -211,7 +217,7 @@ impl Quorum {
             Message::Request(from, to, ..) | Message::Reply(from, to, ..) => (*from, *to),
         };
         let rolls = |dice: &mut Dice, one_in: usize| one_in > 0 && dice.roll(one_in) == 0;
-        if self.net.cut.contains(&(from, to)) || rolls(&mut self.dice, self.net.lose) {
+        if self.net.partitioned.contains(&(from, to)) || rolls(&mut self.dice, self.net.lose) {
             // The sender may notice, or not.
             if let Message::Request(from, to, call, _) = message
                 && self.dice.roll(2) == 0
@@ -237,23 +243,23 @@ impl Quorum {
     }
 
     fn deliver(&mut self, message: Message) {
-        let place = |id: NodeId| usize::try_from(id.0).unwrap();
+        let index = |id: NodeId| usize::try_from(id.0).unwrap();
         match message {
             Message::Request(from, to, call, request) => {
-                if self.is_up(place(to)) {
+                if self.is_up(index(to)) {
                     let is_vote = matches!(&request, PeerRequest::Vote(vote) if !vote.is_pre_vote);
-                    self.act(place(to), |node, moment| {
+                    self.act(index(to), |node, moment| {
                         node.take_request(moment, (from, call), request)
                     });
                     if is_vote && self.net.strike > 0 && self.dice.roll(self.net.strike) == 0 {
-                        self.end(place(to), End::Power);
-                        self.start(place(to));
+                        self.end(index(to), End::Power);
+                        self.start(index(to));
                     }
                 } else {
                     self.put(Message::Reply(to, from, call, Err(LinkLost)));
                 }
             }
-            Message::Reply(from, to, call, reply) => self.act(place(to), |node, moment| {
+            Message::Reply(from, to, call, reply) => self.act(index(to), |node, moment| {
                 node.call(moment, |raft, cx| raft.on_peer_reply(cx, from, call, reply))
             }),
         }
@@ -291,7 +297,7 @@ impl Quorum {
 
     fn run(&mut self, millis: u64) {
         let until_us = self.now_us + millis * 1_000;
-        while self.ghost.violation.is_none() && self.step(until_us) {}
+        while self.model.violation.is_none() && self.step(until_us) {}
         self.now_us = self.now_us.max(until_us);
     }
 
@@ -299,7 +305,7 @@ impl Quorum {
     fn run_until(&mut self, millis: u64, holds: impl Fn(&Self) -> bool) -> bool {
         let until_us = self.now_us + millis * 1_000;
         while !holds(self) {
-            if self.ghost.violation.is_some() || !self.step(until_us) {
+            if self.model.violation.is_some() || !self.step(until_us) {
                 self.now_us = self.now_us.max(until_us);
                 return holds(self);
             }
@@ -310,19 +316,19 @@ impl Quorum {
     fn isolate(&mut self, id: usize) {
         for other in 1..=self.nodes.len() {
             if other != id {
-                self.cut(id, other);
-                self.cut(other, id);
+                self.partitioned(id, other);
+                self.partitioned(other, id);
             }
         }
     }
 
-    fn cut(&mut self, from: usize, to: usize) {
+    fn partitioned(&mut self, from: usize, to: usize) {
         let pair = [from, to].map(|id| self.nodes[id - 1].key.id);
-        self.net.cut.insert((pair[0], pair[1]));
+        self.net.partitioned.insert((pair[0], pair[1]));
     }
 
     fn heal(&mut self) {
-        self.net.cut.clear();
+        self.net.partitioned.clear();
     }
 
     fn epoch(&self) -> Epoch {
@@ -347,7 +353,7 @@ impl Quorum {
     }
 
     fn probes(&self) -> Vec<(usize, Option<crate::raft::RaftProbe>, Option<String>)> {
-        if let Some(violation) = &self.ghost.violation {
+        if let Some(violation) = &self.model.violation {
             println!("{violation:?}");
         }
         (1..=self.nodes.len())
@@ -361,7 +367,7 @@ impl Quorum {
 
     /// Fails the test if anything was violated.
     fn check(&self) {
-        assert_eq!(self.ghost.violation, None, "{:#?}", self.probes());
+        assert_eq!(self.model.violation, None, "{:#?}", self.probes());
         for (id, _, fatal) in self.probes() {
             assert_eq!(fatal, None, "node {id}");
         }

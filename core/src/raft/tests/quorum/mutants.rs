@@ -24,7 +24,7 @@ fn is_caught_by(bug: Planted, names: &[&str]) {
 }
 
 #[test]
-fn vote_answered_before_it_is_durable_is_caught() {
+fn vote_granted_before_it_is_durable_is_caught() {
     // A bootstrap voter that lost its vote cannot rejoin.
     is_caught_by(Planted::B23, &["VoteOnce", "ElectionSafety", "Rejoin"]);
 }
@@ -38,7 +38,7 @@ fn candidate_with_a_shorter_log_is_caught() {
 }
 
 #[test]
-fn commit_of_older_entries_by_counting_copies_is_caught() {
+fn commit_of_older_entries_by_counting_replicas_is_caught() {
     is_caught_by(Planted::B27, &["CommitRule", "LeaderCompleteness"]);
 }
 
@@ -60,7 +60,7 @@ fn progress_of_a_diverging_log_is_caught() {
 }
 
 #[test]
-fn copies_counted_before_their_sync_are_caught() {
+fn replicas_counted_before_their_sync_are_caught() {
     is_caught_by(Planted::B33, &["CommitRule", "LeaderCompleteness"]);
 }
 

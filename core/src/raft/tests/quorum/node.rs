@@ -15,8 +15,8 @@ use crate::{
     time::{Instant, Now, Timestamp},
 };
 
-use super::super::disk::{Dice, Disk, Promise};
-use super::super::host::FOLDER;
+use super::super::disk::{Dice, Disk, SyncScope};
+use super::super::host::DIRECTORY;
 
 const OWNER: Owner = Owner(7);
 
@@ -28,7 +28,7 @@ pub(super) struct Node {
     pub(super) config: RaftConfig,
     /// The cluster id in `meta.properties`.
     pub(super) cluster_id: Option<String>,
-    pub(super) live: Option<Box<Live>>,
+    pub(super) live: Option<Box<Incarnation>>,
     pub(super) incarnations: u64,
     pub(super) paused_until: u64,
     /// How much longer than usual a sync of the log takes.
@@ -38,12 +38,12 @@ pub(super) struct Node {
 
 /// One incarnation.
 #[derive(Debug)]
-pub(super) struct Live {
+pub(super) struct Incarnation {
     pub(super) raft: Raft,
     storage: StorageQueue,
     queue: Vec<Queued>,
     paths: BTreeMap<FileId, String>,
-    pub(super) tickets: BTreeMap<PeerTicket, Asked>,
+    pub(super) tickets: BTreeMap<PeerTicket, PendingRequest>,
     next_ticket: u64,
     /// The state machine: all committed records.
     pub(super) state: Vec<Bytes>,
@@ -59,7 +59,7 @@ pub(super) struct Live {
 
 /// An inbound request that awaits its response.
 #[derive(Clone, Debug)]
-pub(super) struct Asked {
+pub(super) struct PendingRequest {
     pub(super) from: NodeId,
     pub(super) call: CallId,
     /// Set for a binding vote, but not for a pre-vote.
@@ -71,7 +71,7 @@ struct Queued {
     id: OpId,
     op: FileOp,
     key: Option<String>,
-    promise: Promise,
+    sync_scope: SyncScope,
     ready_at: u64,
 }
 
@@ -79,10 +79,10 @@ struct Queued {
 pub(super) struct Outcome {
     pub(super) events: Vec<RaftEvent>,
     pub(super) sends: Vec<(NodeId, CallId, PeerRequest)>,
-    pub(super) replies: Vec<(Asked, PeerReply)>,
+    pub(super) replies: Vec<(PendingRequest, PeerReply)>,
 }
 
-pub(super) struct Moment<'a> {
+pub(super) struct StepContext<'a> {
     pub(super) now_us: u64,
     pub(super) dice: &'a mut Dice,
     pub(super) planted: PlantedSet,
@@ -106,7 +106,7 @@ impl Node {
         }
     }
 
-    pub(super) fn start(&mut self, moment: &mut Moment<'_>) -> Outcome {
+    pub(super) fn start(&mut self, moment: &mut StepContext<'_>) -> Outcome {
         self.incarnations += 1;
         let mut config = self.config.clone();
         config.cluster_id.clone_from(&self.cluster_id);
@@ -120,7 +120,7 @@ impl Node {
             log_dir: LogDirId(0),
             owner: OWNER,
         };
-        self.live = Some(Box::new(Live {
+        self.live = Some(Box::new(Incarnation {
             raft: Raft::new(config, local),
             storage: StorageQueue::default(),
             queue: Vec::new(),
@@ -141,7 +141,7 @@ impl Node {
     /// Delivers an input and collects its outputs.
     pub(super) fn call(
         &mut self,
-        moment: &mut Moment<'_>,
+        moment: &mut StepContext<'_>,
         act: impl FnOnce(&mut Raft, &mut RaftContext<'_>),
     ) -> Outcome {
         let mut outcome = Outcome::default();
@@ -157,9 +157,9 @@ impl Node {
             outcome.sends.push(send);
         }
         while let Some((ticket, reply)) = live.raft.poll_reply() {
-            let asked = live.tickets.remove(&ticket).expect("one reply per request");
+            let requested = live.tickets.remove(&ticket).expect("one reply per request");
             let reply = read_files(&mut self.disk, reply);
-            outcome.replies.push((asked, reply));
+            outcome.replies.push((requested, reply));
         }
         live.submit(&self.disk, moment, self.log_sync_us);
         outcome
@@ -167,7 +167,7 @@ impl Node {
 
     pub(super) fn take_request(
         &mut self,
-        moment: &mut Moment<'_>,
+        moment: &mut StepContext<'_>,
         (from, call): (NodeId, CallId),
         request: PeerRequest,
     ) -> Outcome {
@@ -180,7 +180,8 @@ impl Node {
             PeerRequest::Vote(vote) if !vote.is_pre_vote => Some(vote.clone()),
             _ => None,
         };
-        live.tickets.insert(ticket, Asked { from, call, vote });
+        live.tickets
+            .insert(ticket, PendingRequest { from, call, vote });
         self.call(moment, |raft, cx| raft.on_peer_request(cx, request, ticket))
     }
 
@@ -194,7 +195,7 @@ impl Node {
     }
 
     /// Completes the next operation or fires the next timer.
-    pub(super) fn act(&mut self, moment: &mut Moment<'_>) -> Outcome {
+    pub(super) fn act(&mut self, moment: &mut StepContext<'_>) -> Outcome {
         let Some(live) = &mut self.live else {
             return Outcome::default();
         };
@@ -205,7 +206,7 @@ impl Node {
             return self.call(moment, |raft, cx| raft.on_timeout(cx));
         };
         let queued = live.queue.remove(at);
-        let result = self.disk.run(queued.op, queued.promise);
+        let result = self.disk.run(queued.op, queued.sync_scope);
         let id = queued.id;
         if id.owner != OWNER {
             return Outcome::default();
@@ -217,7 +218,7 @@ impl Node {
 
     /// Returns the batches that are durable here, as epoch and end of each, and the end of the latest durable snapshot.
     pub(super) fn durable_log(&self) -> (Vec<(crate::ids::Epoch, Offset)>, Offset) {
-        let mut files = self.disk.files(FOLDER);
+        let mut files = self.disk.files(DIRECTORY);
         files.sort();
         let mut batches = Vec::new();
         let mut snapshot = 0;
@@ -245,10 +246,10 @@ impl Node {
     }
 }
 
-impl Live {
+impl Incarnation {
     fn on_event(
         &mut self,
-        moment: &Moment<'_>,
+        moment: &StepContext<'_>,
         event: &RaftEvent,
         cluster_id: &mut Option<String>,
     ) {
@@ -295,7 +296,7 @@ impl Live {
     }
 
     /// Queues the submitted operations. Those on one file keep their order, even across file ids.
-    fn submit(&mut self, disk: &Disk, moment: &mut Moment<'_>, log_sync_us: u64) {
+    fn submit(&mut self, disk: &Disk, moment: &mut StepContext<'_>, log_sync_us: u64) {
         while let Some(submitted) = self.storage.pop() {
             let key = match &submitted.op {
                 FileOp::Open { file, path, .. } => {
@@ -324,7 +325,7 @@ impl Live {
             };
             self.queue.push(Queued {
                 id: submitted.id,
-                promise: disk.promise(&submitted.op),
+                sync_scope: disk.sync_scope(&submitted.op),
                 op: submitted.op,
                 key,
                 ready_at: moment.now_us + takes_us as u64 + held_us,
@@ -362,7 +363,7 @@ impl Live {
 /// Reads the ranges of files in a reply, as a link does when it sends them.
 fn read_files(disk: &mut Disk, mut reply: PeerReply) -> PeerReply {
     if let ReplyBody::Fetch(fetch) = &mut reply.body
-        && let crate::raft::FetchNews::Records(parts) = &mut fetch.news
+        && let crate::raft::FetchOutcome::Records(parts) = &mut fetch.news
     {
         for part in parts {
             if let Part::File(range) = part {
@@ -371,7 +372,7 @@ fn read_files(disk: &mut Disk, mut reply: PeerReply) -> PeerReply {
                     at: range.at,
                     len: range.len,
                 };
-                let read = disk.run(op, Promise::default()).map(OpResult::into_data);
+                let read = disk.run(op, SyncScope::default()).map(OpResult::into_data);
                 let bytes = read.expect("a readable file range");
                 assert_eq!(bytes.len(), range.len as usize, "a range is whole");
                 *part = Part::Bytes(bytes);
@@ -381,7 +382,7 @@ fn read_files(disk: &mut Disk, mut reply: PeerReply) -> PeerReply {
     reply
 }
 
-fn context<'a>(moment: &Moment<'_>, storage: &'a mut StorageQueue) -> RaftContext<'a> {
+fn context<'a>(moment: &StepContext<'_>, storage: &'a mut StorageQueue) -> RaftContext<'a> {
     RaftContext {
         now: Now {
             instant: Instant::from_nanos(moment.now_us * 1_000),

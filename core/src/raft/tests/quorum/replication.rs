@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::{
-    raft::{FetchNews, ReplyBody},
+    raft::{FetchOutcome, ReplyBody},
     storage::Part,
 };
 
@@ -17,7 +17,7 @@ fn states(quorum: &Quorum) -> Vec<Vec<Bytes>> {
 
 #[test]
 fn record_is_committed_on_every_replica_and_observer() {
-    let mut quorum = Quorum::founded(1, 3, 2);
+    let mut quorum = Quorum::bootstrapped(1, 3, 2);
     quorum.run_until(3_000, Quorum::is_settled);
     let leader = quorum.leader().unwrap();
     for _ in 0..50 {
@@ -33,7 +33,7 @@ fn record_is_committed_on_every_replica_and_observer() {
 
 #[test]
 fn commit_reaches_followers_without_waiting_for_a_poll() {
-    let mut quorum = Quorum::founded(2, 3, 0);
+    let mut quorum = Quorum::bootstrapped(2, 3, 0);
     quorum.run_until(3_000, Quorum::is_settled);
     quorum.run(700);
     let leader = quorum.leader().unwrap();
@@ -47,9 +47,9 @@ fn commit_reaches_followers_without_waiting_for_a_poll() {
 }
 
 #[test]
-fn what_an_isolated_leader_wrote_is_cut_off_and_what_others_committed_stays() {
+fn uncommitted_entries_of_an_isolated_leader_are_truncated() {
     for seed in 0..20 {
-        let mut quorum = Quorum::founded(seed, 3, 0);
+        let mut quorum = Quorum::bootstrapped(seed, 3, 0);
         quorum.run_until(3_000, Quorum::is_settled);
         let old = quorum.leader().unwrap();
         quorum.isolate(old);
@@ -81,7 +81,7 @@ fn what_an_isolated_leader_wrote_is_cut_off_and_what_others_committed_stays() {
 #[test]
 fn power_loss_of_all_replicas_at_once_loses_nothing_committed() {
     for seed in 0..20 {
-        let mut quorum = Quorum::founded(seed, 3, 0);
+        let mut quorum = Quorum::bootstrapped(seed, 3, 0);
         let leader = quorum.leader().unwrap();
         for _ in 0..5 {
             quorum.append(leader);
@@ -105,27 +105,27 @@ fn power_loss_of_all_replicas_at_once_loses_nothing_committed() {
             "{:?}",
             quorum.probes()
         );
-        assert_eq!(quorum.live(1).state.len(), quorum.ghost.committed.len());
+        assert_eq!(quorum.live(1).state.len(), quorum.model.committed.len());
         quorum.check();
     }
 }
 
 #[test]
-fn damaged_answer_is_dropped_and_fetched_again() {
-    let mut quorum = Quorum::founded(4, 3, 0);
+fn corrupt_response_is_dropped_and_fetched_again() {
+    let mut quorum = Quorum::bootstrapped(4, 3, 0);
     quorum.run_until(3_000, Quorum::is_settled);
     let leader = quorum.leader().unwrap();
-    let mut damaged = 0;
+    let mut corrupt = 0;
     for _ in 0..40 {
         quorum.append(leader);
         for _ in 0..60 {
             quorum.step(u64::MAX);
             for message in quorum.messages.values_mut() {
-                damaged += usize::from(damaged < 30 && damage(message));
+                corrupt += usize::from(corrupt < 30 && flip_bit(message));
             }
         }
     }
-    assert!(damaged >= 30, "only {damaged} responses were corrupted");
+    assert!(corrupt >= 30, "only {corrupt} responses were corrupted");
     assert!(
         quorum.run_until(5_000, Quorum::is_settled),
         "{:?}",
@@ -135,14 +135,14 @@ fn damaged_answer_is_dropped_and_fetched_again() {
 }
 
 /// Flips a bit in the records of a response.
-fn damage(message: &mut Message) -> bool {
+fn flip_bit(message: &mut Message) -> bool {
     let Message::Reply(_, _, _, Ok(reply)) = message else {
         return false;
     };
     let ReplyBody::Fetch(fetch) = &mut reply.body else {
         return false;
     };
-    let FetchNews::Records(parts) = &mut fetch.news else {
+    let FetchOutcome::Records(parts) = &mut fetch.news else {
         return false;
     };
     let Some(Part::Bytes(bytes)) = parts.first_mut() else {
@@ -157,7 +157,7 @@ fn damage(message: &mut Message) -> bool {
 
 #[test]
 fn single_voter_commits_alone_and_its_observers_follow() {
-    let mut quorum = Quorum::founded(5, 1, 2);
+    let mut quorum = Quorum::bootstrapped(5, 1, 2);
     quorum.run_until(3_000, Quorum::is_settled);
     quorum.append(1);
     assert!(
@@ -177,7 +177,7 @@ fn single_voter_commits_alone_and_its_observers_follow() {
 
 #[test]
 fn idle_quorum_sends_a_few_messages_a_second() {
-    let mut quorum = Quorum::founded(6, 3, 0);
+    let mut quorum = Quorum::bootstrapped(6, 3, 0);
     quorum.run_until(3_000, Quorum::is_settled);
     quorum.run(1_000);
     let before = quorum.sent;

@@ -94,7 +94,7 @@ fn crash_at_any_moment_of_an_installation_is_survived() {
         quorum.end(away, End::Power);
         busy(&mut quorum, 20);
         quorum.start(away);
-        let begins = |quorum: &Quorum| quorum.live(away).raft.is_busy();
+        let begins = |quorum: &Quorum| quorum.live(away).raft.is_truncating_or_installing();
         quorum.run_until(5_000, begins);
         for _ in 0..quorum.dice.roll(60) {
             quorum.step(u64::MAX);
@@ -111,7 +111,7 @@ fn crash_at_any_moment_of_an_installation_is_survived() {
 }
 
 #[test]
-fn snapshot_takes_the_place_of_a_conflicting_log() {
+fn snapshot_replaces_a_conflicting_log() {
     for seed in 0..10 {
         let mut quorum = Quorum::new(seed, 3, 0).with(eager).found();
         quorum.run_until(3_000, Quorum::is_settled);

@@ -57,7 +57,7 @@ fn happen(quorum: &mut Quorum) {
         4 => quorum.isolate(target),
         5 => {
             let to = quorum.dice.roll(nodes) + 1;
-            quorum.cut(target, to);
+            quorum.partitioned(target, to);
         }
         6 | 7 => quorum.heal(),
         8 => {
@@ -77,7 +77,7 @@ fn happen(quorum: &mut Quorum) {
 pub(super) fn run(seed: u64, planted: PlantedSet) -> (Quorum, Result<(), (&'static str, String)>) {
     let mut quorum = drawn(seed, planted);
     let end = quorum.now_us + FAULTS_MS * 1_000;
-    while quorum.now_us < end && quorum.ghost.violation.is_none() {
+    while quorum.now_us < end && quorum.model.violation.is_none() {
         happen(&mut quorum);
         for _ in 0..quorum.dice.roll(6) {
             let id = match quorum.leader() {
@@ -108,7 +108,7 @@ fn judge(quorum: &mut Quorum) -> Result<(), (&'static str, String)> {
         }
     }
     let is_elected = quorum.run_until(RECOVERY_MS, |quorum| quorum.leader().is_some());
-    if let Some(violation) = quorum.ghost.violation.clone() {
+    if let Some(violation) = quorum.model.violation.clone() {
         return Err(violation);
     }
     if let Some((id, _, Some(fatal))) = quorum
@@ -128,7 +128,7 @@ fn judge(quorum: &mut Quorum) -> Result<(), (&'static str, String)> {
         quorum.append(leader);
     }
     quorum.run(3_000);
-    if let Some(violation) = quorum.ghost.violation.clone() {
+    if let Some(violation) = quorum.model.violation.clone() {
         return Err(violation);
     }
     if !is_settled || !quorum.is_settled() {
@@ -138,7 +138,7 @@ fn judge(quorum: &mut Quorum) -> Result<(), (&'static str, String)> {
         return Err(("StableLeader", state(quorum)));
     }
     for id in 1..=quorum.nodes.len() {
-        if quorum.live(id).state.len() != quorum.ghost.committed.len() {
+        if quorum.live(id).state.len() != quorum.model.committed.len() {
             return Err(("ReplayEqual", state(quorum)));
         }
     }
@@ -146,7 +146,7 @@ fn judge(quorum: &mut Quorum) -> Result<(), (&'static str, String)> {
 }
 
 #[test]
-fn quorum_keeps_its_promises_under_many_seeds() {
+fn quorum_keeps_its_guarantees_under_many_seeds() {
     let mut elections = 0;
     let mut committed = 0;
     for seed in 0..SEEDS {
@@ -155,7 +155,7 @@ fn quorum_keeps_its_promises_under_many_seeds() {
             panic!("seed {seed}: {name}: {what}");
         }
         elections += u64::from(quorum.epoch().0.unsigned_abs());
-        committed += quorum.ghost.committed.len();
+        committed += quorum.model.committed.len();
     }
     assert!(elections > 2 * SEEDS, "only {elections} elections");
     assert!(committed > 1_000, "only {committed} records");

@@ -251,10 +251,10 @@ impl<'a> Evidence<'a> {
                 .or_default()
                 .push(write);
         }
-        let mut copies: BTreeMap<_, usize> = BTreeMap::new();
+        let mut occurrences: BTreeMap<_, usize> = BTreeMap::new();
         for (partition, log) in self.logs {
             log.committed()
-                .for_each(|(_, it)| *copies.entry(identity(partition, it)).or_default() += 1);
+                .for_each(|(_, it)| *occurrences.entry(identity(partition, it)).or_default() += 1);
         }
         let retried = attempts.iter().filter_map(|(record, attempts)| {
             let first = attempts.iter().find(|write| write.acknowledged.is_none())?;
@@ -266,7 +266,7 @@ impl<'a> Evidence<'a> {
                         .history
                         .has_restarted(first.instance, first.at..write.at)
             });
-            (is_retried && *copies.get(record)? > acknowledged.count()).then_some(*first)
+            (is_retried && *occurrences.get(record)? > acknowledged.count()).then_some(*first)
         });
         let mut retried: Vec<&Write> = retried.collect();
         retried.sort_by_key(|write| write.at);

@@ -198,10 +198,10 @@ impl<'a> Output<'a> {
                     .get(id)
                     .filter(|_| !is_retry)
                     .map_or(&[][..], Vec::as_slice);
-                for copies in outputs.chunk_by(|a, b| a.0.topic == b.0.topic) {
-                    let before = last.get(&(key, &*copies[0].0.topic)).copied();
+                for occurrences in outputs.chunk_by(|a, b| a.0.topic == b.0.topic) {
+                    let before = last.get(&(key, &*occurrences[0].0.topic)).copied();
                     has_compared |= before.is_some();
-                    match copies
+                    match occurrences
                         .iter()
                         .find(|it| before.is_none_or(|before| it.0 == before.1 && it.1 >= before.2))
                     {

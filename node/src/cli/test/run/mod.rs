@@ -28,7 +28,7 @@ use super::{
     scenarios,
 };
 use crate::{
-    cli::output::remark,
+    cli::output::print_note,
     client::{Admin, Client, connect},
     embedded::Cluster,
 };
@@ -176,7 +176,7 @@ impl<'a> Run<'a> {
     }
 
     fn progress(&self, what: impl Display) {
-        remark(format_args!("{:6.1} s  {what}", self.now().as_secs_f64()));
+        print_note(format_args!("{:6.1} s  {what}", self.now().as_secs_f64()));
     }
 
     pub(super) fn instance(&mut self, number: u16) -> &mut Instance {

@@ -42,7 +42,7 @@ fn requests(name: &str, new: &str) -> [(&'static str, i16, Value); 5] {
 }
 
 fn settled(run: &mut Run<'_>, label: &str) -> [String; 2] {
-    let name = run.place(label, &[&[1, 2]], &[]);
+    let name = run.create_assigned(label, &[&[1, 2]], &[]);
     [name, run.topic(&format!("{label}-new"))]
 }
 

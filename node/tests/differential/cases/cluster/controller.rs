@@ -4,14 +4,14 @@ use serde_json::{Value, json};
 
 use super::{
     super::{Cases, UNKNOWN_ID},
-    places,
+    record_metadata,
 };
 use crate::{
-    ghosts::{heartbeat, registration},
+    fake_brokers::{heartbeat, registration},
     run::Run,
 };
 
-const GHOST: i32 = 7;
+const FAKE_BROKER: i32 = 7;
 
 pub(super) fn add(cases: &mut Cases<'_>) {
     registrations(cases);
@@ -42,8 +42,8 @@ fn registrations(cases: &mut Cases<'_>) {
             let mut epochs = Vec::new();
             for node in [2, 3, 1, 1] {
                 let run = run.at_controller(node);
-                let answer = run.send("BrokerRegistration", version, body.clone());
-                epochs.push(answer["brokerEpoch"].clone());
+                let response = run.send("BrokerRegistration", version, body.clone());
+                epochs.push(response["brokerEpoch"].clone());
             }
             run.note("the same epoch again", (epochs[2] == epochs[3]).into());
             run.send("BrokerRegistration", version, registration(&own, id, 2));
@@ -94,8 +94,8 @@ fn registrations(cases: &mut Cases<'_>) {
         "id_of_a_broker_that_serves",
         |run| {
             let own = run.cluster_id();
-            run.enlist(GHOST);
-            for id in [2, GHOST] {
+            run.register_fake(FAKE_BROKER);
+            for id in [2, FAKE_BROKER] {
                 run.at_controller(1)
                     .send("BrokerRegistration", 4, registration(&own, id, 9));
             }
@@ -108,8 +108,8 @@ fn heartbeats(cases: &mut Cases<'_>) {
         let own = run.cluster_id();
         let id = 40 + i32::from(version);
         let body = registration(&own, id, 1);
-        let answer = run.at_controller(1).quietly("BrokerRegistration", 4, body);
-        let epoch = answer["brokerEpoch"].as_i64().expect("an epoch");
+        let response = run.at_controller(1).quietly("BrokerRegistration", 4, body);
+        let epoch = response["brokerEpoch"].as_i64().expect("an epoch");
         let mut behind = heartbeat(id, epoch, false);
         behind["currentMetadataOffset"] = (epoch - 1).into();
         let mut leaving = heartbeat(id, epoch, false);
@@ -139,13 +139,13 @@ fn heartbeats(cases: &mut Cases<'_>) {
         1..=2,
         "directory_that_fails",
         |run, version| {
-            let epoch = run.enlist(GHOST);
-            let name = run.place_anywhere("t", &[&[GHOST, 1], &[1, GHOST]]);
+            let epoch = run.register_fake(FAKE_BROKER);
+            let name = run.create_with_fakes("t", &[&[FAKE_BROKER, 1], &[1, FAKE_BROKER]]);
             let own = run.cluster_id();
-            let mut body = heartbeat(GHOST, epoch, false);
-            body["offlineLogDirs"] = registration(&own, GHOST, 0)["logDirs"].clone();
+            let mut body = heartbeat(FAKE_BROKER, epoch, false);
+            body["offlineLogDirs"] = registration(&own, FAKE_BROKER, 0)["logDirs"].clone();
             run.at_controller(1).send("BrokerHeartbeat", version, body);
-            places(run, &name, &[(1, 1, 1), (1, 0, 1)]);
+            record_metadata(run, &name, &[(1, 1, 1), (1, 0, 1)]);
         },
     );
 }
@@ -174,7 +174,7 @@ impl Proposal<'_> {
             partition["newIsrWithEpochs"] = self.isr.iter().map(member).collect();
         }
         let topic = json!({ "topicId": self.topic, "partitions": [partition] });
-        json!({ "brokerId": GHOST, "brokerEpoch": self.epoch, "topics": [topic] })
+        json!({ "brokerId": FAKE_BROKER, "brokerEpoch": self.epoch, "topics": [topic] })
     }
 }
 
@@ -183,9 +183,17 @@ fn alterations(cases: &mut Cases<'_>) {
         "AlterPartition",
         "leader_proposes_who_is_in_sync",
         |run, version| {
-            let epoch = run.enlist(GHOST);
-            let ghosts = &[GHOST, 1, 2][..];
-            let name = run.place_anywhere("t", &[ghosts, &[1, GHOST, 2], ghosts, ghosts]);
+            let epoch = run.register_fake(FAKE_BROKER);
+            let fake_brokers = &[FAKE_BROKER, 1, 2][..];
+            let name = run.create_with_fakes(
+                "t",
+                &[
+                    fake_brokers,
+                    &[1, FAKE_BROKER, 2],
+                    fake_brokers,
+                    fake_brokers,
+                ],
+            );
             let id = run.topic_id(&name);
             let unknown = json!(UNKNOWN_ID);
             let sound = || Proposal {
@@ -194,133 +202,133 @@ fn alterations(cases: &mut Cases<'_>) {
                 partition: 0,
                 leader_epoch: 0,
                 partition_epoch: 0,
-                isr: &[(GHOST, -1), (1, -1)],
+                isr: &[(FAKE_BROKER, -1), (1, -1)],
                 recovering: 0,
             };
-            let ask = |run: &mut Run<'_>, proposal: Proposal<'_>| {
+            let propose = |run: &mut Run<'_>, proposal: Proposal<'_>| {
                 run.send("AlterPartition", version, proposal.body(version));
             };
             for node in [2, 3] {
-                ask(run.at_controller(node), sound());
+                propose(run.at_controller(node), sound());
             }
             run.at_controller(1);
-            ask(
+            propose(
                 run,
                 Proposal {
                     epoch: epoch - 1,
                     ..sound()
                 },
             );
-            ask(
+            propose(
                 run,
                 Proposal {
                     epoch: -1,
                     ..sound()
                 },
             );
-            ask(
+            propose(
                 run,
                 Proposal {
                     topic: &unknown,
                     ..sound()
                 },
             );
-            ask(
+            propose(
                 run,
                 Proposal {
                     partition: 5,
                     ..sound()
                 },
             );
-            ask(
+            propose(
                 run,
                 Proposal {
                     partition: 1,
                     ..sound()
                 },
             );
-            ask(
+            propose(
                 run,
                 Proposal {
                     leader_epoch: 1,
                     ..sound()
                 },
             );
-            ask(
+            propose(
                 run,
                 Proposal {
                     leader_epoch: -1,
                     ..sound()
                 },
             );
-            ask(
+            propose(
                 run,
                 Proposal {
                     partition_epoch: 1,
                     ..sound()
                 },
             );
-            ask(
+            propose(
                 run,
                 Proposal {
                     partition_epoch: -1,
                     ..sound()
                 },
             );
-            ask(
+            propose(
                 run,
                 Proposal {
                     recovering: 1,
                     ..sound()
                 },
             );
-            ask(
+            propose(
                 run,
                 Proposal {
                     recovering: 1,
-                    isr: &[(GHOST, -1)],
+                    isr: &[(FAKE_BROKER, -1)],
                     ..sound()
                 },
             );
             for isr in [
                 &[][..],
-                &[(GHOST, -1), (3, -1)],
-                &[(GHOST, -1), (GHOST, -1)],
-                &[(GHOST, -1), (99, -1)],
+                &[(FAKE_BROKER, -1), (3, -1)],
+                &[(FAKE_BROKER, -1), (FAKE_BROKER, -1)],
+                &[(FAKE_BROKER, -1), (99, -1)],
             ] {
-                ask(run, Proposal { isr, ..sound() });
+                propose(run, Proposal { isr, ..sound() });
             }
-            ask(run, sound());
-            ask(run, sound());
-            ask(
+            propose(run, sound());
+            propose(run, sound());
+            propose(
                 run,
                 Proposal {
                     partition_epoch: 1,
                     ..sound()
                 },
             );
-            ask(
+            propose(
                 run,
                 Proposal {
                     partition_epoch: 1,
-                    isr: &[(GHOST, epoch)],
+                    isr: &[(FAKE_BROKER, epoch)],
                     ..sound()
                 },
             );
-            ask(
+            propose(
                 run,
                 Proposal {
                     partition_epoch: 2,
-                    isr: &[(1, -1), (2, -1), (GHOST, epoch)],
+                    isr: &[(1, -1), (2, -1), (FAKE_BROKER, epoch)],
                     ..sound()
                 },
             );
             // Rejecting an ISR member bumps the partition epoch, so these run last, one per partition.
             for (partition, isr) in [
-                (2, &[(GHOST, epoch - 1), (1, -1)]),
-                (3, &[(GHOST, epoch), (1, 999_999)]),
+                (2, &[(FAKE_BROKER, epoch - 1), (1, -1)]),
+                (3, &[(FAKE_BROKER, epoch), (1, 999_999)]),
             ] {
-                ask(
+                propose(
                     run,
                     Proposal {
                         partition,
@@ -335,8 +343,8 @@ fn alterations(cases: &mut Cases<'_>) {
         "AlterPartition",
         "leader_leaves_itself_out",
         |run, version| {
-            let epoch = run.enlist(GHOST);
-            let name = run.place_anywhere("t", &[&[GHOST, 1, 2]]);
+            let epoch = run.register_fake(FAKE_BROKER);
+            let name = run.create_with_fakes("t", &[&[FAKE_BROKER, 1, 2]]);
             let proposal = Proposal {
                 epoch,
                 topic: &run.topic_id(&name),

@@ -19,7 +19,7 @@ pub(super) fn add(cases: &mut Cases<'_>) {
         6,
         "keys_hash_to_the_same_brokers",
         |run| {
-            place_offsets(run);
+            create_offsets_topic(run);
             Group::new(run);
             // The Java hash code of the last key is `i32::MIN`.
             let keys = [
@@ -66,7 +66,7 @@ pub(super) fn add(cases: &mut Cases<'_>) {
             *versions.end(),
             "not_coordinator_in_every_version",
             move |run| {
-                place_offsets(run);
+                create_offsets_topic(run);
                 let mut group = Group::new(run);
                 // Partition 1, which node 2 leads and node 1 follows.
                 group.id = "a".to_owned();
@@ -87,7 +87,7 @@ pub(super) fn add(cases: &mut Cases<'_>) {
         },
     );
     cases.one("DescribeProducers", 0, "followers_track_producers", |run| {
-        let topic = run.place("t", &[&[1, 2]], &[]);
+        let topic = run.create_assigned("t", &[&[1, 2]], &[]);
         produce(run, &topic, (0, 0, 2));
         for node in 1..=3 {
             run.at(node)
@@ -99,7 +99,7 @@ pub(super) fn add(cases: &mut Cases<'_>) {
 }
 
 /// Set-up: the offsets topic with fixed leaders, unless an earlier case created it.
-fn place_offsets(run: &mut Run<'_>) {
+fn create_offsets_topic(run: &mut Run<'_>) {
     let replicas: [&[i32]; 3] = [&[1, 2], &[2, 1], &[3, 1]];
     let assignments =
         [0, 1, 2].map(|index| json!({ "partitionIndex": index, "brokerIds": replicas[index] }));
@@ -112,5 +112,5 @@ fn place_offsets(run: &mut Run<'_>) {
         5,
         json!({ "topics": [topic], "timeoutMs": 30_000 }),
     );
-    run.await_places("__consumer_offsets", &replicas);
+    run.await_assigned("__consumer_offsets", &replicas);
 }

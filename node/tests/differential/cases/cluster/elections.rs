@@ -4,11 +4,11 @@ use serde_json::json;
 
 use super::{
     super::{Cases, list_body},
-    election, places,
+    election, record_metadata,
 };
 use crate::batch::Batch;
 
-const GHOST: i32 = 7;
+const FAKE_BROKER: i32 = 7;
 const OTHER: i32 = 8;
 
 pub(super) fn add(cases: &mut Cases<'_>) {
@@ -16,19 +16,19 @@ pub(super) fn add(cases: &mut Cases<'_>) {
         "ElectLeaders",
         "preferred_leader_takes_over",
         |run, version| {
-            let epoch = run.enlist(GHOST);
-            let name = run.place_anywhere("t", &[&[GHOST, 1], &[1, GHOST], &[2, 1]]);
-            run.beat(GHOST, epoch, true);
-            places(run, &name, &[(1, 1, 1), (1, 0, 1), (2, 0, 2)]);
+            let epoch = run.register_fake(FAKE_BROKER);
+            let name = run.create_with_fakes("t", &[&[FAKE_BROKER, 1], &[1, FAKE_BROKER], &[2, 1]]);
+            run.beat(FAKE_BROKER, epoch, true);
+            record_metadata(run, &name, &[(1, 1, 1), (1, 0, 1), (2, 0, 2)]);
             run.send(
                 "ElectLeaders",
                 version,
                 election(0, &[(&name, &[0, 1, 2, 3])]),
             );
-            run.beat(GHOST, epoch, false);
+            run.beat(FAKE_BROKER, epoch, false);
             // The broker is back, but the state of its log is unknown.
             run.send("ElectLeaders", version, election(0, &[(&name, &[0, 1])]));
-            places(run, &name, &[(1, 1, 1), (1, 0, 1), (2, 0, 2)]);
+            record_metadata(run, &name, &[(1, 1, 1), (1, 0, 1), (2, 0, 2)]);
         },
     );
     cases.versions(
@@ -36,12 +36,27 @@ pub(super) fn add(cases: &mut Cases<'_>) {
         1..=2,
         "last_replica_in_sync_is_gone",
         |run, version| {
-            let (epoch, other) = (run.enlist(GHOST), run.enlist(OTHER));
-            let name = run.place_anywhere("t", &[&[GHOST, 1], &[GHOST, OTHER], &[OTHER, GHOST]]);
+            let (epoch, other) = (run.register_fake(FAKE_BROKER), run.register_fake(OTHER));
+            let name = run.create_with_fakes(
+                "t",
+                &[
+                    &[FAKE_BROKER, 1],
+                    &[FAKE_BROKER, OTHER],
+                    &[OTHER, FAKE_BROKER],
+                ],
+            );
             run.beat(OTHER, other, true);
-            places(run, &name, &[(GHOST, 0, 2), (GHOST, 0, 1), (GHOST, 1, 1)]);
-            run.beat(GHOST, epoch, true);
-            places(run, &name, &[(1, 1, 1), (-1, 1, 0), (-1, 2, 0)]);
+            record_metadata(
+                run,
+                &name,
+                &[
+                    (FAKE_BROKER, 0, 2),
+                    (FAKE_BROKER, 0, 1),
+                    (FAKE_BROKER, 1, 1),
+                ],
+            );
+            run.beat(FAKE_BROKER, epoch, true);
+            record_metadata(run, &name, &[(1, 1, 1), (-1, 1, 0), (-1, 2, 0)]);
             for kind in [0, 1] {
                 run.send(
                     "ElectLeaders",
@@ -50,14 +65,14 @@ pub(super) fn add(cases: &mut Cases<'_>) {
                 );
             }
             run.beat(OTHER, other, false);
-            places(run, &name, &[(1, 1, 1), (-1, 1, 0), (-1, 2, 0)]);
+            record_metadata(run, &name, &[(1, 1, 1), (-1, 1, 0), (-1, 2, 0)]);
             for kind in [0, 1] {
                 run.send("ElectLeaders", version, election(kind, &[(&name, &[1, 2])]));
             }
-            places(run, &name, &[(1, 1, 1), (OTHER, 2, 1), (OTHER, 3, 1)]);
-            run.beat(GHOST, epoch, false);
+            record_metadata(run, &name, &[(1, 1, 1), (OTHER, 2, 1), (OTHER, 3, 1)]);
+            run.beat(FAKE_BROKER, epoch, false);
             run.send("ElectLeaders", version, election(1, &[(&name, &[0, 1, 2])]));
-            places(run, &name, &[(1, 1, 1), (OTHER, 2, 1), (OTHER, 3, 1)]);
+            record_metadata(run, &name, &[(1, 1, 1), (OTHER, 2, 1), (OTHER, 3, 1)]);
         },
     );
     cases.one(
@@ -65,53 +80,53 @@ pub(super) fn add(cases: &mut Cases<'_>) {
         2,
         "eligible_replica_leads_when_it_is_back",
         |run| {
-            let (epoch, other) = (run.enlist(GHOST), run.enlist(OTHER));
-            let replicas: &[&[i32]] = &[&[GHOST, OTHER], &[OTHER, GHOST]];
-            let name = run.create_placed("t", replicas, &[("min.insync.replicas", "2")]);
+            let (epoch, other) = (run.register_fake(FAKE_BROKER), run.register_fake(OTHER));
+            let replicas: &[&[i32]] = &[&[FAKE_BROKER, OTHER], &[OTHER, FAKE_BROKER]];
+            let name = run.create_without_waiting("t", replicas, &[("min.insync.replicas", "2")]);
             run.await_leaders(&name, replicas);
             run.beat(OTHER, other, true);
-            places(run, &name, &[(GHOST, 0, 1), (GHOST, 1, 1)]);
-            run.beat(GHOST, epoch, true);
-            places(run, &name, &[(-1, 1, 0), (-1, 2, 0)]);
+            record_metadata(run, &name, &[(FAKE_BROKER, 0, 1), (FAKE_BROKER, 1, 1)]);
+            run.beat(FAKE_BROKER, epoch, true);
+            record_metadata(run, &name, &[(-1, 1, 0), (-1, 2, 0)]);
             run.beat(OTHER, other, false);
-            places(run, &name, &[(OTHER, 2, 1), (OTHER, 3, 1)]);
-            run.beat(GHOST, epoch, false);
+            record_metadata(run, &name, &[(OTHER, 2, 1), (OTHER, 3, 1)]);
+            run.beat(FAKE_BROKER, epoch, false);
             run.send("ElectLeaders", 2, election(0, &[(&name, &[0, 1])]));
-            places(run, &name, &[(OTHER, 2, 1), (OTHER, 3, 1)]);
+            record_metadata(run, &name, &[(OTHER, 2, 1), (OTHER, 3, 1)]);
         },
     );
     cases.one("ElectLeaders", 2, "unclean_leader_begins_anew", |run| {
-        let epoch = run.enlist(GHOST);
+        let epoch = run.register_fake(FAKE_BROKER);
         for min_isr in ["1", "2"] {
             let label = format!("min-{min_isr}");
-            let name = run.create_placed(
+            let name = run.create_without_waiting(
                 &label,
-                &[&[GHOST, 1, 2]],
+                &[&[FAKE_BROKER, 1, 2]],
                 &[("min.insync.replicas", min_isr)],
             );
-            run.await_leaders(&name, &[&[GHOST, 1, 2]]);
+            run.await_leaders(&name, &[&[FAKE_BROKER, 1, 2]]);
             let id = run.topic_id(&name);
             // The leader shrinks the ISR to itself, and then goes offline.
             let partition = json!({
                 "partitionIndex": 0, "leaderEpoch": 0, "partitionEpoch": 0,
-                "newIsrWithEpochs": [{ "brokerId": GHOST, "brokerEpoch": epoch }],
+                "newIsrWithEpochs": [{ "brokerId": FAKE_BROKER, "brokerEpoch": epoch }],
             });
             let topic = json!({ "topicId": id, "partitions": [partition] });
-            let body = json!({ "brokerId": GHOST, "brokerEpoch": epoch, "topics": [topic] });
+            let body = json!({ "brokerId": FAKE_BROKER, "brokerEpoch": epoch, "topics": [topic] });
             run.at_controller(1).send("AlterPartition", 3, body);
-            run.beat(GHOST, epoch, true);
+            run.beat(FAKE_BROKER, epoch, true);
             // With a minimum of two, both followers were still eligible.
             let (before, after) = if min_isr == "1" {
                 ((-1, 1, 0), (1, 2, 2))
             } else {
                 ((1, 1, 2), (1, 1, 2))
             };
-            places(run, &name, &[before]);
+            record_metadata(run, &name, &[before]);
             for kind in [0, 1] {
                 run.send("ElectLeaders", 2, election(kind, &[(&name, &[0])]));
             }
-            places(run, &name, &[after]);
-            run.await_places(&name, &[&[1, 2]]);
+            record_metadata(run, &name, &[after]);
+            run.await_assigned(&name, &[&[1, 2]]);
             run.produce(&name, 0, &Batch::with_records(1));
             run.send("ListOffsets", 7, list_body(&name, 0, -1));
             let partition = json!({ "partition": 0, "leaderEpoch": 9 });
@@ -121,11 +136,11 @@ pub(super) fn add(cases: &mut Cases<'_>) {
                 4,
                 json!({ "replicaId": -1, "topics": [topic] }),
             );
-            run.beat(GHOST, epoch, false);
+            run.beat(FAKE_BROKER, epoch, false);
         }
     });
     cases.one("ElectLeaders", 2, "at_another_node", |run| {
-        let name = run.place("t", &[&[2, 1]], &[]);
+        let name = run.create_assigned("t", &[&[2, 1]], &[]);
         for node in [2, 3] {
             run.at(node)
                 .send("ElectLeaders", 2, election(0, &[(&name, &[0, 1])]));

@@ -11,11 +11,11 @@ const LED_BY_2: &[&[i32]] = &[&[2, 1, 3]];
 /// A topic that node 2 leads in epoch 4. Epoch 0 wrote the offsets 0 and 1, epoch 1 the next three, epoch 2 one, epoch 3 none
 /// and epoch 4 one.
 fn with_history(run: &mut Run<'_>) -> (String, Value) {
-    let name = run.place("t", LED_BY_2, &[]);
+    let name = run.create_assigned("t", LED_BY_2, &[]);
     run.at(2).produce(&name, 0, &Batch::with_records(2));
     for records in [3, 0] {
         run.depose(2);
-        run.await_places(&name, FOLLOWED_BY_2);
+        run.await_assigned(&name, FOLLOWED_BY_2);
         if records > 0 {
             run.produce(&name, 0, &Batch::with_records(records));
         }
@@ -129,7 +129,7 @@ pub(super) fn add(cases: &mut Cases<'_>) {
         18,
         "session_goes_on_where_the_leader_changes",
         |run| {
-            let name = run.place("t", FOLLOWED_BY_2, &[]);
+            let name = run.create_assigned("t", FOLLOWED_BY_2, &[]);
             run.produce(&name, 0, &Batch::with_records(2));
             let id = run.topic_id(&name);
             let mut body = fetch_body(&name, &id, 0, 2);
@@ -138,7 +138,7 @@ pub(super) fn add(cases: &mut Cases<'_>) {
             // A new leader starts with a stale, lower high watermark, which the fetch session would report.
             run.await_visible(&name, 0, 2, 2);
             run.depose(1);
-            run.await_places(&name, LED_BY_2);
+            run.await_assigned(&name, LED_BY_2);
             body["sessionId"] = session;
             body["topics"] = json!([]);
             for epoch in [1, 2] {

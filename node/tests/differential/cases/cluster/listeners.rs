@@ -4,11 +4,11 @@ use serde_json::json;
 
 use super::{
     super::{Cases, fetch_body, produce_body},
-    places,
+    record_metadata,
 };
-use crate::{batch::Batch, ghosts::registration};
+use crate::{batch::Batch, fake_brokers::registration};
 
-const GHOST: i32 = 9;
+const FAKE_BROKER: i32 = 9;
 
 pub(super) fn add(cases: &mut Cases<'_>) {
     cases.one(
@@ -16,7 +16,7 @@ pub(super) fn add(cases: &mut Cases<'_>) {
         12,
         "addresses_are_those_of_the_listener_that_is_asked",
         |run| {
-            let name = run.place("t", &[&[1, 2]], &[]);
+            let name = run.create_assigned("t", &[&[1, 2]], &[]);
             let id = run.topic_id(&name);
             // Once this batch is replicated, the follower has opened its replica.
             run.produce(&name, 0, &Batch::with_records(1));
@@ -40,14 +40,14 @@ pub(super) fn add(cases: &mut Cases<'_>) {
         "Metadata",
         "leader_without_the_listener_that_is_asked",
         |run, version| {
-            let mut body = registration(&run.cluster_id(), GHOST, 0);
+            let mut body = registration(&run.cluster_id(), FAKE_BROKER, 0);
             body["listeners"]
                 .as_array_mut()
                 .expect("a list")
                 .retain(|listener| listener["name"] == "PLAINTEXT");
-            run.enlist_as(GHOST, body);
-            let name = run.place_anywhere("t", &[&[GHOST, 1], &[1, GHOST]]);
-            places(run, &name, &[(GHOST, 0, 2), (1, 0, 2)]);
+            run.register_fake_with(FAKE_BROKER, body);
+            let name = run.create_with_fakes("t", &[&[FAKE_BROKER, 1], &[1, FAKE_BROKER]]);
+            record_metadata(run, &name, &[(FAKE_BROKER, 0, 2), (1, 0, 2)]);
             run.at_inside(2);
             let body =
                 json!({ "topics": [{ "name": name }], "allowAutoTopicCreation": version < 4 });

@@ -4,11 +4,11 @@ use serde_json::{Value, json};
 
 use super::{
     super::{Cases, fetch_body, list_body, produce_body},
-    election, places,
+    election, record_metadata,
 };
-use crate::{batch::Batch, ghosts::follower_fetch, run::Run};
+use crate::{batch::Batch, fake_brokers::follower_fetch, run::Run};
 
-const GHOST: i32 = 7;
+const FAKE_BROKER: i32 = 7;
 
 fn deletion(name: &str, offset: i64, timeout_ms: i32) -> Value {
     let partition = json!({ "partitionIndex": 0, "offset": offset });
@@ -26,8 +26,8 @@ fn service_within(run: &mut Run<'_>, name: &str, visible: i64, timeout_ms: i32) 
         let mut body = produce_body(name, &Value::Null, 0, Batch::with_records(1).hex());
         body["acks"] = acks.into();
         // acks=1 always succeeds, but its flush may be slow.
-        let patience = if acks == 1 { 30_000 } else { timeout_ms };
-        body["timeoutMs"] = patience.into();
+        let timeout = if acks == 1 { 30_000 } else { timeout_ms };
+        body["timeoutMs"] = timeout.into();
         run.send("Produce", 9, body);
     }
     run.await_visible(name, 0, visible, 1);
@@ -46,8 +46,8 @@ fn service_within(run: &mut Run<'_>, name: &str, visible: i64, timeout_ms: i32) 
 
 pub(super) fn add(cases: &mut Cases<'_>) {
     cases.one("Produce", 9, "fewer_in_sync_than_the_topic_wants", |run| {
-        let epoch = run.enlist(GHOST);
-        let name = run.place("t", &[&[1, GHOST]], &[("min.insync.replicas", "2")]);
+        let epoch = run.register_fake(FAKE_BROKER);
+        let name = run.create_assigned("t", &[&[1, FAKE_BROKER]], &[("min.insync.replicas", "2")]);
         let id = run.topic_id(&name);
         for _ in 0..2 {
             run.append(&name, 0, &Batch::with_records(1));
@@ -55,23 +55,23 @@ pub(super) fn add(cases: &mut Cases<'_>) {
         run.quietly(
             "Fetch",
             12,
-            follower_fetch(12, (GHOST, epoch), &name, &id, 1),
+            follower_fetch(12, (FAKE_BROKER, epoch), &name, &id, 1),
         );
         service(run, &name, 1);
-        run.beat(GHOST, epoch, true);
-        places(run, &name, &[(1, 0, 1)]);
+        run.beat(FAKE_BROKER, epoch, true);
+        record_metadata(run, &name, &[(1, 0, 1)]);
         // Kafka updates the leader's own state after the metadata that it serves.
         run.settle();
         service(run, &name, 1);
         // The leader is re-elected, as it is still the only candidate.
         run.depose(1);
-        places(run, &name, &[(1, 2, 1)]);
+        record_metadata(run, &name, &[(1, 2, 1)]);
         run.await_served(&name, 0, 1);
         service(run, &name, 1);
     });
     cases.one("DeleteRecords", 2, "replica_that_does_not_follow", |run| {
-        let epoch = run.enlist(GHOST);
-        let name = run.place("t", &[&[1, GHOST]], &[]);
+        let epoch = run.register_fake(FAKE_BROKER);
+        let name = run.create_assigned("t", &[&[1, FAKE_BROKER]], &[]);
         let id = run.topic_id(&name);
         for _ in 0..3 {
             run.append(&name, 0, &Batch::with_records(1));
@@ -79,11 +79,11 @@ pub(super) fn add(cases: &mut Cases<'_>) {
         run.quietly(
             "Fetch",
             12,
-            follower_fetch(12, (GHOST, epoch), &name, &id, 3),
+            follower_fetch(12, (FAKE_BROKER, epoch), &name, &id, 3),
         );
         run.send("DeleteRecords", 2, deletion(&name, 1, 300));
-        run.beat(GHOST, epoch, true);
-        places(run, &name, &[(1, 0, 1)]);
+        run.beat(FAKE_BROKER, epoch, true);
+        record_metadata(run, &name, &[(1, 0, 1)]);
         run.send("DeleteRecords", 2, deletion(&name, 2, 30_000));
         run.send("ListOffsets", 7, list_body(&name, 0, -2));
     });
@@ -92,11 +92,12 @@ pub(super) fn add(cases: &mut Cases<'_>) {
         2,
         "leader_keeps_what_it_had_before_another_led",
         |run| {
-            let epoch = run.enlist(GHOST);
+            let epoch = run.register_fake(FAKE_BROKER);
             for min_in_sync in ["1", "2"] {
-                let replicas: &[&[i32]] = &[&[1, GHOST]];
+                let replicas: &[&[i32]] = &[&[1, FAKE_BROKER]];
                 let label = format!("min-{min_in_sync}");
-                let name = run.place(&label, replicas, &[("min.insync.replicas", min_in_sync)]);
+                let name =
+                    run.create_assigned(&label, replicas, &[("min.insync.replicas", min_in_sync)]);
                 let id = run.topic_id(&name);
                 for _ in 0..3 {
                     run.append(&name, 0, &Batch::with_records(1));
@@ -104,25 +105,25 @@ pub(super) fn add(cases: &mut Cases<'_>) {
                 run.quietly(
                     "Fetch",
                     12,
-                    follower_fetch(12, (GHOST, epoch), &name, &id, 1),
+                    follower_fetch(12, (FAKE_BROKER, epoch), &name, &id, 1),
                 );
                 run.await_visible(&name, 0, 1, 1);
                 run.depose(1);
-                places(run, &name, &[(GHOST, 1, 1)]);
-                run.beat(GHOST, epoch, true);
+                record_metadata(run, &name, &[(FAKE_BROKER, 1, 1)]);
+                run.beat(FAKE_BROKER, epoch, true);
                 if min_in_sync == "1" {
-                    places(run, &name, &[(-1, 2, 0)]);
+                    record_metadata(run, &name, &[(-1, 2, 0)]);
                     run.send("ElectLeaders", 2, election(1, &[(&name, &[0])]));
-                    places(run, &name, &[(1, 3, 1)]);
+                    record_metadata(run, &name, &[(1, 3, 1)]);
                     run.await_served(&name, 0, 1);
                     service_within(run, &name, 5, 30_000);
                 } else {
                     // With `min.insync.replicas=2` it was still eligible.
-                    places(run, &name, &[(1, 2, 1)]);
+                    record_metadata(run, &name, &[(1, 2, 1)]);
                     run.await_served(&name, 0, 1);
                     service(run, &name, 1);
                 }
-                run.beat(GHOST, epoch, false);
+                run.beat(FAKE_BROKER, epoch, false);
             }
         },
     );
@@ -130,16 +131,16 @@ pub(super) fn add(cases: &mut Cases<'_>) {
 
 pub(super) fn add_a_stop(cases: &mut Cases<'_>) {
     cases.one("Metadata", 12, "broker_that_stops", |run| {
-        let name = run.place("t", &[&[3, 1, 2], &[1, 3, 2], &[2, 3, 1]], &[]);
-        let strict = run.place("strict", &[&[3, 1]], &[("min.insync.replicas", "2")]);
+        let name = run.create_assigned("t", &[&[3, 1, 2], &[1, 3, 2], &[2, 3, 1]], &[]);
+        let strict = run.create_assigned("strict", &[&[3, 1]], &[("min.insync.replicas", "2")]);
         run.at(3).produce(&name, 0, &Batch::with_records(2));
         run.at(3).produce(&strict, 0, &Batch::with_records(2));
         for (topic, offset) in [(&name, 2), (&strict, 2)] {
             run.await_visible(topic, 0, offset, 1);
         }
         run.stop(3);
-        places(run, &name, &[(1, 1, 2), (1, 0, 2), (2, 0, 2)]);
-        places(run, &strict, &[(1, 1, 1)]);
+        record_metadata(run, &name, &[(1, 1, 2), (1, 0, 2), (2, 0, 2)]);
+        record_metadata(run, &strict, &[(1, 1, 1)]);
         run.send(
             "DescribeCluster",
             2,

@@ -16,7 +16,7 @@ mod wrong_node;
 use serde_json::{Value, json};
 
 use super::Cases;
-use crate::{ghosts::brokers, run::Run};
+use crate::{fake_brokers::brokers, run::Run};
 
 pub(super) fn add(cases: &mut Cases<'_>) {
     wrong_node::add(cases);
@@ -46,7 +46,7 @@ fn election(kind: i8, topics: &[(&str, &[i32])]) -> Value {
 
 /// Records every node's metadata for a topic, once it shows the expected live brokers and each partition's `wanted` leader, epoch
 /// and ISR size.
-fn places(run: &mut Run<'_>, name: &str, wanted: &[(i32, i32, usize)]) {
+fn record_metadata(run: &mut Run<'_>, name: &str, wanted: &[(i32, i32, usize)]) {
     let body = json!({ "topics": [{ "name": name }], "allowAutoTopicCreation": false });
     let serving = run.serving();
     // Kafka reads the topics and the brokers of a response at different moments, so it can list an unfenced broker as offline.
@@ -61,8 +61,8 @@ fn places(run: &mut Run<'_>, name: &str, wanted: &[(i32, i32, usize)]) {
     };
     for node in run.cluster.up() {
         run.at(node)
-            .send_until("Metadata", 12, body.clone(), |answer| {
-                let all = answer["topics"][0]["partitions"].as_array();
+            .send_until("Metadata", 12, body.clone(), |response| {
+                let all = response["topics"][0]["partitions"].as_array();
                 let found = |(index, &(leader, epoch, in_sync)): (i32, &(i32, i32, usize))| {
                     all.into_iter().flatten().any(|partition| {
                         partition["partitionIndex"] == index
@@ -72,7 +72,7 @@ fn places(run: &mut Run<'_>, name: &str, wanted: &[(i32, i32, usize)]) {
                             && !is_stale(partition)
                     })
                 };
-                (0..).zip(wanted).all(found) && brokers(answer) == serving
+                (0..).zip(wanted).all(found) && brokers(response) == serving
             });
     }
     run.at(1);

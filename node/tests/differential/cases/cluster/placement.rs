@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::super::Cases;
 use crate::run::Run;
 
-const GHOST: i32 = 7;
+const FAKE_BROKER: i32 = 7;
 
 fn creation(name: &str, partitions: i32, factor: i32, assignments: &[&[i32]]) -> Value {
     let assignments: Vec<_> = (0..)
@@ -21,8 +21,8 @@ fn creation(name: &str, partitions: i32, factor: i32, assignments: &[&[i32]]) ->
 /// Records on how many brokers each partition has replicas: each broker is a rack of its own.
 fn spread(run: &mut Run<'_>, name: &str, partitions: usize) {
     let body = json!({ "topics": [{ "name": name }], "allowAutoTopicCreation": false });
-    let outcome = run.exchange_until("Metadata", 12, &body, |answer| {
-        answer["topics"][0]["partitions"]
+    let outcome = run.exchange_until("Metadata", 12, &body, |response| {
+        response["topics"][0]["partitions"]
             .as_array()
             .is_some_and(|all| all.len() == partitions)
     });
@@ -70,21 +70,21 @@ pub(super) fn add(cases: &mut Cases<'_>) {
         },
     );
     cases.one("CreateTopics", 7, "fenced_brokers_and_new_topics", |run| {
-        let epoch = run.enlist(GHOST);
-        run.beat(GHOST, epoch, true);
+        let epoch = run.register_fake(FAKE_BROKER);
+        run.beat(FAKE_BROKER, epoch, true);
         let four = run.topic("four");
         run.send("CreateTopics", 7, creation(&four, 1, 4, &[]));
         for (label, brokers) in [
-            ("some", &[GHOST, 1][..]),
-            ("all", &[GHOST]),
+            ("some", &[FAKE_BROKER, 1][..]),
+            ("all", &[FAKE_BROKER]),
             ("unheard", &[1, 99]),
             ("twice", &[2, 2]),
         ] {
             let name = run.topic(label);
             run.send("CreateTopics", 7, creation(&name, -1, -1, &[brokers]));
             let body = json!({ "topics": [{ "name": name }], "allowAutoTopicCreation": false });
-            run.send_until("Metadata", 12, body, |answer| {
-                answer["topics"][0]["errorCode"] == 0 || label != "some"
+            run.send_until("Metadata", 12, body, |response| {
+                response["topics"][0]["errorCode"] == 0 || label != "some"
             });
         }
     });
@@ -93,7 +93,7 @@ pub(super) fn add(cases: &mut Cases<'_>) {
         3,
         "replicas_are_spread_like_those_before",
         |run| {
-            let name = run.place("t", &[&[1, 2], &[2, 3]], &[]);
+            let name = run.create_assigned("t", &[&[1, 2], &[2, 3]], &[]);
             for (count, assignments) in [
                 (6, Value::Null),
                 (7, json!([{ "brokerIds": [3, 99] }])),

@@ -12,8 +12,8 @@ const NODES: [usize; 3] = [1, 2, 3];
 fn quorum(run: &mut Run<'_>) -> Value {
     let partition = json!({ "partitionIndex": 0 });
     let body = json!({ "topics": [{ "topicName": METADATA, "partitions": [partition] }] });
-    let mut answer = run.at(1).quietly("DescribeQuorum", 2, body);
-    answer["topics"][0]["partitions"][0].take()
+    let mut response = run.at(1).quietly("DescribeQuorum", 2, body);
+    response["topics"][0]["partitions"][0].take()
 }
 
 /// Returns the quorum's leader epoch. Epochs in responses are recorded relative to it.

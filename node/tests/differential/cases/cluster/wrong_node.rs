@@ -7,7 +7,7 @@ use crate::{batch::Batch, run::Run};
 
 /// A topic that node 1 leads, node 2 follows, and node 3 only knows of; it holds two records.
 fn filled(run: &mut Run<'_>) -> (String, Value) {
-    let name = run.place("t", &[&[1, 2]], &[]);
+    let name = run.create_assigned("t", &[&[1, 2]], &[]);
     run.produce(&name, 0, &Batch::with_records(2));
     let id = run.topic_id(&name);
     (name, id)

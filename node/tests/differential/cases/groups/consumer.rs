@@ -21,7 +21,7 @@ fn await_assignment(run: &mut Run<'_>, full_request: &Value, count: usize) {
     let outcome = run.exchange_until(API, 1, full_request, |response| {
         assigned(response).len() == count
     });
-    run.note_answer(API, outcome.body["assignment"].clone());
+    run.note_response(API, outcome.body["assignment"].clone());
 }
 
 pub(super) fn add(cases: &mut Cases<'_>) {

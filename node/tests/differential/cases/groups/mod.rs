@@ -50,7 +50,7 @@ impl Group {
         let topic = if run.cluster.size() == 1 {
             run.create_topic("t", 2)
         } else {
-            run.place("t", &[&[1], &[1]], &[])
+            run.create_assigned("t", &[&[1], &[1]], &[])
         };
         let id = run.topic("g");
         let lookup = json!({ "key": id });

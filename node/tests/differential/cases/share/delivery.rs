@@ -134,7 +134,7 @@ pub(super) fn add(cases: &mut Cases<'_>) {
         let waiting = with(share.fetch("a", 0), json!({ "maxWaitMs": 2_000 }));
         run.send_timed(FETCH, 2, waiting, 2_000);
         let produce = produce_body(&share.topic, &Value::Null, 0, Batch::with_records(2).hex());
-        run.send_timed_beside(
+        run.send_timed_with(
             FETCH,
             2,
             share.fetch("a", 1),

@@ -52,7 +52,7 @@ pub(super) fn add(cases: &mut Cases<'_>) {
         let share = Share::filled(run, &[], &[]);
         let topics = json!([{ "topicName": share.topic, "partitions": [7] }]);
         let body = json!({ "groups": [{ "groupId": share.id, "topics": topics }] });
-        run.send_oddity(DESCRIBE, 1, &body);
+        run.send_maybe_ignored(DESCRIBE, 1, &body);
     });
     cases.one(ALTER, 0, "creates_the_group_and_sets_its_start", |run| {
         let share = Share::new(run);

@@ -65,7 +65,7 @@ impl Batch {
     }
 
     /// The bytes that a broker must not modify.
-    pub fn kept_bytes(&self) -> &[u8] {
+    pub fn immutable_bytes(&self) -> &[u8] {
         &self.bytes[16..]
     }
 

@@ -60,7 +60,9 @@ impl<'a> Input<'a> {
     }
 
     pub(super) fn array<const N: usize>(&mut self) -> [u8; N] {
-        self.take(N).try_into().expect("the requested number of bytes")
+        self.take(N)
+            .try_into()
+            .expect("the requested number of bytes")
     }
 
     pub fn i16(&mut self) -> i16 {

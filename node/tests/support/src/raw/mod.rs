@@ -76,10 +76,10 @@ impl Connection {
         Ok((correlation, body))
     }
 
-    fn ask(&mut self, api: i16, version: i16, body: &Output) -> io::Result<Vec<u8>> {
+    fn request(&mut self, api: i16, version: i16, body: &Output) -> io::Result<Vec<u8>> {
         let sent = self.send(api, version, &body.bytes)?;
-        let (answered, body) = self.receive()?;
-        assert_eq!(answered, sent, "responses are in request order");
+        let (received, body) = self.receive()?;
+        assert_eq!(received, sent, "responses are in request order");
         Ok(body)
     }
 
@@ -90,14 +90,14 @@ impl Connection {
 
     /// The number of live brokers in the metadata.
     pub fn brokers(&mut self) -> io::Result<usize> {
-        let answer = self.ask(3, 1, Output::default().i32(0))?;
-        Ok(usize::try_from(Input::of(&answer).i32()).unwrap_or(0))
+        let response = self.request(3, 1, Output::default().i32(0))?;
+        Ok(usize::try_from(Input::of(&response).i32()).unwrap_or(0))
     }
 
     /// The names of all topics.
     pub fn topics(&mut self) -> io::Result<Vec<String>> {
-        let answer = self.ask(3, 1, Output::default().i32(-1))?;
-        let mut input = Input::of(&answer);
+        let response = self.request(3, 1, Output::default().i32(-1))?;
+        let mut input = Input::of(&response);
         for _broker in 0..input.i32() {
             let (_id, _host, _port, _rack) = (input.i32(), input.text(), input.i32(), input.text());
         }
@@ -119,8 +119,8 @@ impl Connection {
     }
 
     /// Waits until the socket is readable or closed.
-    pub fn wait(&self, patience: Duration) -> io::Result<bool> {
-        self.stream.set_read_timeout(Some(patience))?;
+    pub fn wait(&self, timeout: Duration) -> io::Result<bool> {
+        self.stream.set_read_timeout(Some(timeout))?;
         let peeked = self.stream.peek(&mut [0]);
         self.stream
             .set_read_timeout(Some(Duration::from_secs(60)))?;
@@ -139,14 +139,14 @@ impl Connection {
     }
 
     /// Requests a topic's metadata. Fails if the broker does not respond in time.
-    pub fn places(&mut self, topic: &str, patience: Duration) -> io::Result<Places> {
+    pub fn metadata(&mut self, topic: &str, timeout: Duration) -> io::Result<TopicMetadata> {
         let sent = self.send(3, 1, &Output::default().i32(1).text(topic).bytes)?;
-        if !self.wait(patience)? {
+        if !self.wait(timeout)? {
             return Err(io::ErrorKind::TimedOut.into());
         }
-        let (answered, body) = self.receive()?;
-        assert_eq!(answered, sent, "responses are in request order");
-        Ok(Places::read(&body))
+        let (received, body) = self.receive()?;
+        assert_eq!(received, sent, "responses are in request order");
+        Ok(TopicMetadata::read(&body))
     }
 
     /// Creates a topic and returns the error code.
@@ -173,16 +173,16 @@ impl Connection {
             body.text(name).text(value);
         }
         body.i32(30_000).bytes.push(0);
-        let answer = self.ask(19, 2, &body)?;
-        let mut input = Input::of(&answer);
+        let response = self.request(19, 2, &body)?;
+        let mut input = Input::of(&response);
         let (_throttle, _topics, _name) = (input.i32(), input.i32(), input.text());
         Ok(input.i16())
     }
 
     /// Deletes a topic and returns the error code.
     pub fn delete_topic(&mut self, topic: &str) -> io::Result<i16> {
-        let answer = self.ask(20, 1, Output::default().i32(1).text(topic).i32(30_000))?;
-        let mut input = Input::of(&answer);
+        let response = self.request(20, 1, Output::default().i32(1).text(topic).i32(30_000))?;
+        let mut input = Input::of(&response);
         let (_throttle, _topics, _name) = (input.i32(), input.i32(), input.text());
         Ok(input.i16())
     }
@@ -218,8 +218,8 @@ impl Connection {
         batches: &[(i32, Vec<u8>)],
     ) -> io::Result<Vec<Produced>> {
         let sent = self.send_produce(topic, acks, batches)?;
-        let (answered, body) = self.receive()?;
-        assert_eq!(answered, sent, "responses are in request order");
+        let (received, body) = self.receive()?;
+        assert_eq!(received, sent, "responses are in request order");
         Ok(produced(&body))
     }
 
@@ -245,8 +245,8 @@ impl Connection {
             .i64(-1)
             .i32(FETCH_BYTES);
         body.i32(0).text("");
-        let answer = self.ask(1, 11, &body)?;
-        let mut input = Input::of(&answer);
+        let response = self.request(1, 11, &body)?;
+        let mut input = Input::of(&response);
         let (_throttle, error, _session) = (input.i32(), input.i16(), input.i32());
         assert_eq!(error, 0, "an error of the whole fetch");
         assert_eq!(input.i32(), 1, "the request had one topic");
@@ -305,8 +305,8 @@ impl Connection {
             .i32(1)
             .i32(partition)
             .i64(time);
-        let answer = self.ask(2, 1, &body)?;
-        let mut input = Input::of(&answer);
+        let response = self.request(2, 1, &body)?;
+        let mut input = Input::of(&response);
         let (_topics, _name, _partitions, _index) =
             (input.i32(), input.text(), input.i32(), input.i32());
         Ok((input.i16(), input.i64(), input.i64()))
@@ -326,8 +326,8 @@ impl Connection {
             .i32(partition)
             .i64(offset)
             .i32(30_000);
-        let answer = self.ask(21, 0, &body)?;
-        let mut input = Input::of(&answer);
+        let response = self.request(21, 0, &body)?;
+        let mut input = Input::of(&response);
         let (_throttle, _topics, _name, _partitions) =
             (input.i32(), input.i32(), input.text(), input.i32());
         let _index = input.i32();
@@ -365,28 +365,28 @@ pub fn produced(body: &[u8]) -> Vec<Produced> {
 
 /// One broker's metadata for a topic.
 #[derive(Debug, Clone, Default)]
-pub struct Places {
+pub struct TopicMetadata {
     /// The ports of the brokers that are up.
     pub brokers: BTreeMap<i32, u16>,
-    pub partitions: BTreeMap<i32, Place>,
+    pub partitions: BTreeMap<i32, PartitionMetadata>,
 }
 
 /// The metadata of one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Place {
+pub struct PartitionMetadata {
     /// Its leader, if it has one.
     pub leader: Option<i32>,
     pub replicas: Vec<i32>,
     pub in_sync: Vec<i32>,
 }
 
-impl Places {
+impl TopicMetadata {
     fn read(body: &[u8]) -> Self {
         let mut input = Input::of(body);
-        let mut places = Self::default();
+        let mut metadata = Self::default();
         for _broker in 0..input.i32() {
             let (id, _host, port, _rack) = (input.i32(), input.text(), input.i32(), input.text());
-            places
+            metadata
                 .brokers
                 .insert(id, u16::try_from(port).expect("a port"));
         }
@@ -399,14 +399,14 @@ impl Places {
                     let count = input.i32();
                     (0..count).map(|_| input.i32()).collect()
                 };
-                let place = Place {
+                let state = PartitionMetadata {
                     leader: (leader >= 0).then_some(leader),
                     replicas: list(),
                     in_sync: list(),
                 };
-                places.partitions.insert(index, place);
+                metadata.partitions.insert(index, state);
             }
         }
-        places
+        metadata
     }
 }

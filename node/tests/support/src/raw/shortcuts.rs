@@ -22,7 +22,7 @@ impl Connection {
     pub fn await_topic(&mut self, topic: &str) {
         let deadline = Instant::now() + TIMEOUT;
         loop {
-            let metadata = self.places(topic, TIMEOUT).expect("a Metadata response");
+            let metadata = self.metadata(topic, TIMEOUT).expect("a Metadata response");
             if metadata
                 .partitions
                 .get(&0)
@@ -43,7 +43,7 @@ impl Connection {
         body.i32(1).bytes.push(BROKER);
         body.text("").i32(1).text(key).bytes.push(SET);
         body.text(value).bytes.push(0);
-        let response = self.ask(44, 0, &body).expect("a response");
+        let response = self.request(44, 0, &body).expect("a response");
         let mut input = Input::of(&response);
         let (_throttle, _resources) = (input.i32(), input.i32());
         assert_eq!(input.i16(), 0, "{key}={value}");

@@ -10,8 +10,8 @@ use self::history::{Delivery, History};
 use super::{Context, StateCheck, Violation, is_available, may_have_lost_data};
 use crate::{
     checker::Cause,
-    ghost::Ghost,
     history::Place,
+    model::ReferenceModel,
     share::{ShareObservation, SharePlan},
     time::SimTime,
     transaction::FinalState,
@@ -73,7 +73,7 @@ impl ShareGroup {
                 sent,
             } => {
                 let leader_epoch =
-                    cause.and_then(|cause| context.ghost.leadership(cause.node, place, cause.left));
+                    cause.and_then(|cause| context.model.leadership(cause.node, place, cause.left));
                 let delivery = Delivery {
                     client,
                     leader_epoch,
@@ -107,12 +107,12 @@ impl ShareGroup {
         }
     }
 
-    pub(super) fn has_settled(&self, model: &Ghost) -> bool {
+    pub(super) fn has_settled(&self, model: &ReferenceModel) -> bool {
         self.is_final || self.is_stuck(model)
     }
 
     /// Whether a fault outlasts the run, or has destroyed records that the group cannot do without.
-    fn is_stuck(&self, model: &Ghost) -> bool {
+    fn is_stuck(&self, model: &ReferenceModel) -> bool {
         let coordinators = [self.plan.state.place, self.plan.offsets.place];
         let data = self.plan.data.iter().map(|target| target.place);
         // An open transaction holds the group back too.
@@ -124,7 +124,7 @@ impl ShareGroup {
     }
 
     pub(super) fn judge(&self, context: &mut Context<'_>) {
-        let (model, limit) = (context.ghost, self.plan.delivery_limit);
+        let (model, limit) = (context.model, self.plan.delivery_limit);
         if !self.is_final {
             let mut verdict = context.verdict("ShareDelivery");
             return if self.is_stuck(model) {
@@ -179,7 +179,7 @@ impl ShareGroup {
         else {
             return;
         };
-        let model = context.ghost;
+        let model = context.model;
         let mut verdict = context.verdict(checker);
         if may_have_lost_data(model, place, SimTime::START) {
             verdict.allow("share partition whose offsets may be reused after an allowed loss");

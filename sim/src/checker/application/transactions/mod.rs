@@ -8,8 +8,8 @@ use self::history::History;
 use super::{Context, Violation, is_available, is_from_leader, may_have_lost_data};
 use crate::{
     checker::Cause,
-    ghost::Ghost,
     history::Place,
+    model::ReferenceModel,
     time::SimTime,
     transaction::{LoopPlan, TransactionObservation},
 };
@@ -35,7 +35,7 @@ impl Transactions {
         cause: Option<&Cause<'_>>,
     ) {
         if let TransactionObservation::Resumed { index, offset } = *observation
-            && !is_from_leader(context.ghost, self.plans[index].offsets.place, cause)
+            && !is_from_leader(context.model, self.plans[index].offsets.place, cause)
         {
             self.history.stale_offsets.insert((index, offset));
             context
@@ -51,19 +51,19 @@ impl Transactions {
         } = &mut observation
             && last_stable <= high_watermark
         {
-            *high_watermark = context.ghost.committed_end(*place).max(*high_watermark);
+            *high_watermark = context.model.committed_end(*place).max(*high_watermark);
         }
         if let Err(violation) = self.history.observe(&observation) {
             self.report(context, violation);
         }
     }
 
-    pub(super) fn have_settled(&self, ghost: &Ghost) -> bool {
-        self.plans.is_empty() || self.history.is_final || !self.are_available(ghost)
+    pub(super) fn have_settled(&self, model: &ReferenceModel) -> bool {
+        self.plans.is_empty() || self.history.is_final || !self.are_available(model)
     }
 
     pub(super) fn judge(&self, context: &mut Context<'_>) {
-        if !self.have_settled(context.ghost) {
+        if !self.have_settled(context.model) {
             self.report(context, Violation {
                 checker: "TxnCompletes",
                 guarantee: "once the faults are over, every transaction ends and the last stable offset reaches the high watermark",
@@ -84,12 +84,12 @@ impl Transactions {
         targets.map(|target| target.place)
     }
 
-    fn are_available(&self, ghost: &Ghost) -> bool {
-        self.places().all(|place| is_available(ghost, place))
+    fn are_available(&self, model: &ReferenceModel) -> bool {
+        self.places().all(|place| is_available(model, place))
     }
 
     fn report(&self, context: &mut Context<'_>, violation: Violation) {
-        let has_lost = |place| may_have_lost_data(context.ghost, place, SimTime::START);
+        let has_lost = |place| may_have_lost_data(context.model, place, SimTime::START);
         let is_exempt = self.plans.iter().any(|plan| {
             plan.data.iter().any(|target| has_lost(target.place))
                 || match violation.checker {

@@ -1,0 +1,33 @@
+//! Reports connection errors once per broker instead of on every retry.
+
+use std::{collections::BTreeMap, io};
+
+use seedlog_core::client::Address;
+
+use super::output::print_error;
+
+/// The errors reported since the last success.
+#[derive(Debug, Default)]
+pub(super) struct ConnectErrors {
+    reported: BTreeMap<Address, io::ErrorKind>,
+    last: Option<io::Error>,
+}
+
+impl ConnectErrors {
+    /// Prints the error, unless the broker's previous one was of the same kind.
+    pub(super) fn report(&mut self, to: &Address, error: io::Error) {
+        if self.reported.insert(to.clone(), error.kind()) != Some(error.kind()) {
+            print_error(format_args!("cannot connect to {to}: {error}; retrying"));
+        }
+        self.last = Some(error);
+    }
+
+    /// Resets after a success, so that the next error is printed.
+    pub(super) fn end(&mut self) {
+        self.reported.clear();
+    }
+
+    pub(super) fn take_last(&mut self) -> Option<io::Error> {
+        self.last.take()
+    }
+}

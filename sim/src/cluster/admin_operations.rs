@@ -1,0 +1,106 @@
+//! Starts admin operations and audits during a run, and pauses producers.
+
+use super::{Cluster, inject::Effect};
+use crate::{
+    admin_operation::Order,
+    client::ClientInput,
+    history::Place,
+    plan::{Audit, Fault},
+    random::Stream,
+    workload::AuditPlan,
+    workload::{AdminCommand, Recreation, Target, TopicPlan},
+};
+
+impl Cluster {
+    /// Starts an admin client. The operation counts as effective once it succeeds.
+    pub(super) fn order(&mut self, order: &Order) -> Effect {
+        let Some((target, number, stream)) = self.new_admin_client(order.place()) else {
+            return Effect::None;
+        };
+        let command = AdminCommand::new(number, self.hosts.len(), order.clone(), target, stream);
+        self.add_client(Box::new(command));
+        Effect::Later
+    }
+
+    /// Starts an admin client that deletes and recreates a topic.
+    pub(super) fn recreate(&mut self, place: usize, pause_ms: u64) -> Effect {
+        // With one broker, clients request no topic ids and could not distinguish the two topics.
+        let nodes = self.hosts.len();
+        let Some((target, number, stream)) = self.new_admin_client(place).filter(|_| nodes > 1)
+        else {
+            return Effect::None;
+        };
+        let mut topics = self.topics.iter();
+        let Some(topic) = topics.find(|topic| topic.name == target.topic).cloned() else {
+            return Effect::None;
+        };
+        let recreation = Recreation::new((number, nodes), (topic, target), pause_ms, stream);
+        self.add_client(Box::new(recreation));
+        Effect::Later
+    }
+
+    pub(crate) fn audit(&mut self, audit: Audit, place: usize, must_complete: bool) {
+        if let Some((target, number, stream)) = self.new_admin_client(place) {
+            let nodes = self.hosts.len();
+            let model = self.checkers.model_mut();
+            if audit == Audit::Voters {
+                model.expect_voter_removals();
+            }
+            let voters = (0..nodes).filter(|node| model.is_voter(*node)).count();
+            let has_fixed_voters = !model.starts_with_one_voter()
+                && !self
+                    .plan
+                    .faults
+                    .iter()
+                    .any(|fault| changes_voters(&fault.planned.what));
+            let plan = AuditPlan {
+                audit,
+                number,
+                nodes,
+                voters,
+                has_fixed_voters,
+                target,
+                must_complete,
+            };
+            self.add_application(plan.start(stream));
+        }
+    }
+
+    /// Stores the scenario's topic definitions, for recreating topics.
+    pub fn know_topics(&mut self, topics: Vec<TopicPlan>) {
+        self.topics = topics;
+    }
+
+    /// Allocates the target, number and random stream of a new admin client. The partition index wraps around.
+    fn new_admin_client(&mut self, place: usize) -> Option<(Target, usize, Stream)> {
+        let places = self.checkers.ghost().places();
+        let place = place.checked_rem(places.len())?;
+        let target = Target::new(places, Place(place));
+        self.orders += 1;
+        let stream = u64::try_from(self.orders).unwrap_or(u64::MAX);
+        let stream = self.streams.numbered("order", stream);
+        Some((target, self.orders, stream))
+    }
+
+    /// Pauses all producers.
+    pub(super) fn rest(&mut self, for_ms: u64) -> Effect {
+        for client in 0..self.visitors.len() {
+            self.feed_client(client, ClientInput::Rest(for_ms));
+        }
+        Effect::Now
+    }
+}
+
+fn changes_voters(fault: &Fault) -> bool {
+    match fault {
+        Fault::Aimed { fault, .. } => changes_voters(fault),
+        _ => matches!(
+            fault,
+            Fault::Wipe { .. }
+                | Fault::Audit {
+                    audit: Audit::Voters,
+                    ..
+                }
+        ),
+    }
+}

@@ -1,0 +1,148 @@
+//! Decides whether an acknowledged record may be missing.
+
+use seedlog_core::ids::Epoch;
+
+use super::{ReferenceModel, Write};
+use crate::{
+    batch::SeenRecord,
+    history::{Acks, Place},
+    time::SimTime,
+};
+
+/// The reason why an acknowledged record may be missing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Excuse {
+    /// It was unsynced at a power loss, and no fsync was guaranteed.
+    Unsynced,
+    /// It was corrupted at rest, and the broker reports that.
+    Damaged,
+    /// Recovery truncated it at a corruption above the checkpointed flushed offset.
+    PastMark,
+    /// The disk lied or was replaced, so no guarantee holds.
+    Beyond,
+    /// Retention or DeleteRecords removed it.
+    Trimmed,
+    /// Only the leader acknowledged it, and was deposed before the commit.
+    Failover,
+    /// An unclean election removed it, on request or as the topic's config allows.
+    Unclean,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct AckDetails {
+    /// When it left the broker.
+    at: SimTime,
+    /// In which leader epoch, if that is known.
+    epoch: Option<Epoch>,
+    /// It guarantees fsynced replicas.
+    on_disks: bool,
+}
+
+impl ReferenceModel {
+    /// Whether an allowed loss may have taken something that was written at or after `written`.
+    pub(crate) fn may_have_lost(&self, place: Place, written: SimTime) -> bool {
+        self.known[place.0]
+            .losses_of(written, None)
+            .next()
+            .is_some()
+    }
+
+    /// Returns why the record at an offset may be missing though it was acknowledged at `acked`.
+    #[must_use]
+    pub fn excuse(&self, place: Place, offset: i64, acked: SimTime) -> Option<Excuse> {
+        let ack = AckDetails {
+            at: acked,
+            epoch: None,
+            on_disks: false,
+        };
+        self.excuse_in(place, offset, ack)
+    }
+
+    /// Like [`Self::excuse`], for a fetched record. A stale replica may still serve records that an unclean election removed.
+    #[must_use]
+    pub fn excuse_of_record(
+        &self,
+        place: Place,
+        record: &SeenRecord,
+        read: SimTime,
+    ) -> Option<Excuse> {
+        let ack = AckDetails {
+            at: read,
+            epoch: Some(Epoch(record.leader_epoch)),
+            on_disks: false,
+        };
+        self.excuse_in(place, record.offset, ack)
+    }
+
+    /// Like [`Self::excuse`], with the details of the acknowledgement.
+    fn excuse_in(&self, place: Place, offset: i64, ack: AckDetails) -> Option<Excuse> {
+        let known = &self.known[place.0];
+        if self.lied.len() >= known.guarantee.min_isr {
+            return Some(Excuse::Beyond);
+        }
+        if offset < known.start {
+            return Some(Excuse::Trimmed);
+        }
+        if self.is_corrupt_everywhere(place) && self.is_offline(place) {
+            return Some(Excuse::Damaged);
+        }
+        let mut past_checkpoint = known.past_checkpoint.iter();
+        if past_checkpoint.any(|(at, from)| ack.at <= *at && *from <= offset) {
+            return Some(Excuse::PastMark);
+        }
+        let mut lost = known.losses_of(ack.at, ack.epoch);
+        let loss = lost.find(|loss| (loss.by_disk || !ack.on_disks) && loss.from <= offset)?;
+        Some(if loss.is_unclean {
+            Excuse::Unclean
+        } else {
+            Excuse::Unsynced
+        })
+    }
+
+    /// Returns why a record that only the leader of an epoch acknowledged may be missing.
+    #[must_use]
+    pub fn excuse_of_leader(
+        &self,
+        place: Place,
+        offset: i64,
+        acked: SimTime,
+        epoch: Option<Epoch>,
+    ) -> Option<Excuse> {
+        let ack = AckDetails {
+            at: acked,
+            epoch,
+            on_disks: false,
+        };
+        self.excuse_of_one(place, offset, ack)
+    }
+
+    fn excuse_of_one(&self, place: Place, offset: i64, ack: AckDetails) -> Option<Excuse> {
+        let epoch = ack.epoch;
+        let excuse = self.excuse_in(place, offset, ack);
+        let known = &self.known[place.0];
+        let Some(epoch) = epoch.filter(|_| excuse.is_none() && known.guarantee.copies > 1) else {
+            return excuse;
+        };
+        // A record that was eventually committed is guaranteed, regardless of `acks`.
+        let mut covering = known.replicas.covering(offset).into_iter();
+        let is_committed = covering.any(|batch| batch.epoch == epoch.0);
+        let is_deposed = known.replicas.newest().is_some_and(|newest| newest > epoch);
+        (is_deposed && !is_committed).then_some(Excuse::Failover)
+    }
+
+    /// Returns why a record of an acknowledged write may be missing.
+    #[must_use]
+    pub fn excuse_of(&self, write: &Write, offset: i64) -> Option<Excuse> {
+        let (_, at) = write.acked?;
+        let ack = AckDetails {
+            at,
+            epoch: write.acked_in,
+            on_disks: write.on_disks,
+        };
+        if write.acks == Acks::Leader {
+            self.excuse_of_one(write.place, offset, ack)
+        } else {
+            self.excuse_in(write.place, offset, ack)
+        }
+    }
+}

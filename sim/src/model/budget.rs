@@ -1,0 +1,61 @@
+//! Tracks whether a run and its partitions are within the fault budget.
+
+use super::ReferenceModel;
+use crate::{history::Place, time::SimTime};
+
+impl ReferenceModel {
+    /// The injector keeps the budget from now on, so no disk fault or outage allows a loss of fsynced records.
+    pub(crate) fn make_strict(&mut self) {
+        self.known
+            .iter_mut()
+            .for_each(|it| it.losses.is_strict = true);
+    }
+
+    pub(crate) fn is_strict(&self) -> bool {
+        self.known.first().is_some_and(|it| it.losses.is_strict)
+    }
+
+    /// Whether a partition must recover by itself, whatever its replicas went through.
+    pub(super) fn must_recover(&self, place: Place) -> bool {
+        self.is_strict() && self.left_behind.is_empty() && !self.is_lossy(place)
+    }
+
+    /// Returns the lowest offset that may have left the log.
+    pub(crate) fn first_lost(&self, place: Place) -> Option<i64> {
+        if self.is_beyond_any() || self.is_corrupt_everywhere(place) {
+            return Some(0);
+        }
+        self.lost_since(place, SimTime::START)
+    }
+
+    pub(crate) fn is_lossy(&self, place: Place) -> bool {
+        self.first_lost(place).is_some()
+    }
+
+    /// Whether no fault has changed what a replica fsynced.
+    pub(crate) fn is_intact(&self, node: usize, place: Place) -> bool {
+        !self.is_beyond(node) && !self.is_corrupt_on(node, place)
+    }
+
+    /// Whether two disks, or the only one, have lost segments. This bounds the audits' topics, which have no model.
+    pub(crate) fn has_exceeded_one_disk(&self) -> bool {
+        let is_hit = |node: &usize| {
+            let health = self.health.of(*node);
+            health.was_wiped
+                || self.has_lied(*node)
+                || health.corrupted.iter().any(|it| it.ends_with(".log"))
+        };
+        !self.is_strict() && (0..self.nodes()).filter(is_hit).count() >= self.nodes().min(2)
+    }
+
+    pub(crate) fn in_sync_at_last_commit(&self, place: Place) -> Vec<usize> {
+        self.known[place.0].holders.nodes()
+    }
+
+    /// A node's permanent fault ends after all.
+    pub(crate) fn see_return(&mut self, at: SimTime, node: usize) {
+        self.left_behind.remove(&node);
+        self.health.end_faults(at);
+        self.health.of_mut(node).disk = Default::default();
+    }
+}

@@ -1,0 +1,218 @@
+//! The prefix of a log that may be deleted, computed from its configs, its batches, the clocks and DeleteRecords requests.
+//!
+//! The bound is per batch and ignores segments, so it does not depend on where a broker rolls them. Batches that were
+//! truncated or written by a deposed leader still count, which can only raise it.
+
+use std::collections::BTreeMap;
+
+use seedlog_core::config::OverrideMap;
+
+use super::{ReferenceModel, setting::Setting};
+use crate::{batch::HEADER, history::Place};
+
+/// Negative limits are unlimited.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Retention {
+    ms: i64,
+    bytes: i64,
+}
+
+impl Retention {
+    const FOREVER: Self = Self { ms: -1, bytes: -1 };
+
+    pub(super) fn of(topic: &OverrideMap, broker: &OverrideMap) -> Self {
+        let number = |configs: &OverrideMap, name: &str| configs.get(name)?.parse::<i64>().ok();
+        let policy = topic
+            .get("cleanup.policy")
+            .or_else(|| broker.get("log.cleanup.policy"));
+        if policy.is_some_and(|policy| !policy.contains("delete")) {
+            return Self::FOREVER;
+        }
+        let times = [
+            (topic, "retention.ms", 1),
+            (broker, "log.retention.ms", 1),
+            (broker, "log.retention.minutes", 60_000),
+            (broker, "log.retention.hours", 3_600_000),
+        ];
+        let ms = times
+            .into_iter()
+            .find_map(|(configs, name, unit)| Some(number(configs, name)?.saturating_mul(unit)));
+        let bytes =
+            number(topic, "retention.bytes").or_else(|| number(broker, "log.retention.bytes"));
+        Self {
+            ms: ms.unwrap_or(7 * 86_400_000),
+            bytes: bytes.unwrap_or(-1),
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Batch {
+    end: i64,
+    bytes: i64,
+    timestamp: i64,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Deletion {
+    /// By node.
+    retention: BTreeMap<usize, Setting<Retention>>,
+    /// Batches that reach past `bound`, by base offset, leader epoch and checksum.
+    retained: BTreeMap<(i64, i64, i64), Batch>,
+    bytes: i64,
+    pub(super) bound: i64,
+    /// The highest log end that any replica ever had.
+    pub(super) end: i64,
+}
+
+impl Deletion {
+    pub(super) fn configure(&mut self, node: usize, retention: Retention, metadata_end: i64) {
+        self.retention
+            .entry(node)
+            .or_insert_with(|| Setting::new(retention))
+            .change(retention, metadata_end);
+    }
+
+    fn append(&mut self, header: &[u8; HEADER], wall_ms: i64) {
+        let field = |at: usize, len: usize| {
+            header[at..at + len]
+                .iter()
+                .fold(0, |value, byte| value << 8 | i64::from(*byte))
+        };
+        let (base, timestamp) = (field(0, 8), field(35, 8));
+        let batch = Batch {
+            end: base + field(23, 4) + 1,
+            bytes: field(8, 4) + 12,
+            timestamp: if timestamp < 0 { wall_ms } else { timestamp },
+        };
+        self.end = self.end.max(batch.end);
+        if batch.end > self.bound
+            && self
+                .retained
+                .insert((base, field(12, 4), field(17, 4)), batch)
+                .is_none()
+        {
+            self.bytes += batch.bytes;
+        }
+    }
+
+    /// Applies any retention config that may be in effect on a node that has read the metadata log up to `metadata_end`.
+    fn expire(&mut self, node: usize, metadata_end: i64, wall_ms: i64) {
+        while let Some(setting) = self.retention.get(&node) {
+            let is_due = |batch: &&Batch| {
+                setting.possible(metadata_end).any(|limit| {
+                    (0..wall_ms - batch.timestamp).contains(&limit.ms)
+                        || (0..=self.bytes - batch.bytes).contains(&limit.bytes)
+                })
+            };
+            let first = self
+                .retained
+                .iter()
+                .take_while(|((base, ..), _)| *base <= self.bound);
+            let Some(batch) = first.map(|(_, batch)| batch).find(is_due) else {
+                return;
+            };
+            self.allow(batch.end);
+        }
+    }
+
+    fn allow(&mut self, offset: i64) {
+        self.bound = self.bound.max(offset);
+        let below = self.retained.range(..(offset, 0, 0));
+        let deleted: Vec<_> = below
+            .filter(|(_, batch)| batch.end <= offset)
+            .map(|(key, _)| *key)
+            .collect();
+        for key in deleted {
+            self.bytes -= self.retained.remove(&key).map_or(0, |batch| batch.bytes);
+        }
+    }
+}
+
+impl ReferenceModel {
+    /// Returns the offset below which retention or a DeleteRecords request allows records to be deleted.
+    pub(crate) fn deletable(&self, place: Place) -> i64 {
+        self.known[place.0].deletion.bound
+    }
+
+    /// A node submits the write of a batch.
+    pub(crate) fn see_append(&mut self, node: usize, place: Place, batch: &[u8], wall_ms: i64) {
+        self.known[place.0].replicas.batches.see_append(node, batch);
+        let header = batch.first_chunk().expect("a batch has a header");
+        let deletion = &mut self.known[place.0].deletion;
+        deletion.append(header, wall_ms);
+        deletion.expire(node, self.health.of(node).metadata_end, wall_ms);
+    }
+
+    /// A node's timer fires, so it may run retention with this reading of its clock.
+    pub(crate) fn see_clock(&mut self, node: usize, wall_ms: i64) {
+        for known in &mut self.known {
+            known
+                .deletion
+                .expire(node, self.health.of(node).metadata_end, wall_ms);
+        }
+    }
+
+    /// A DeleteRecords request reaches a broker; -1 stands for the high watermark.
+    pub(crate) fn see_delete_records(&mut self, place: Place, offset: i64) {
+        let deletion = &mut self.known[place.0].deletion;
+        if offset <= deletion.end {
+            deletion.allow(if offset == -1 { deletion.end } else { offset });
+        }
+    }
+
+    /// A replica reports its log start. Only the part that the model allows counts as deleted.
+    pub(super) fn see_start(&mut self, place: Place, start: i64) {
+        let known = &mut self.known[place.0];
+        known.start = known.start.max(start.min(known.deletion.bound));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::batch::{ValueId, encode};
+
+    /// Three batches of 76 bytes and one record, with timestamps 100, 300 and 200.
+    fn log(ms: i64, bytes: i64) -> Deletion {
+        let mut deletion = Deletion::default();
+        deletion.configure(0, Retention { ms, bytes }, 0);
+        for (base, timestamp) in [(0, 100), (1, 300), (2, 200)] {
+            let mut header: [u8; HEADER] =
+                *encode(&[ValueId(0)], 0, timestamp).first_chunk().unwrap();
+            header[7] = base;
+            // The leader's write and a follower's.
+            deletion.append(&header, 0);
+            deletion.append(&header, 0);
+        }
+        deletion
+    }
+
+    #[test]
+    fn only_an_expired_or_excess_prefix_may_be_deleted() {
+        for (ms, bytes, now, bound) in [
+            (-1, -1, 999, 0),
+            (50, -1, 150, 0),
+            (50, -1, 151, 1),
+            (50, -1, 350, 1),
+            (50, -1, 351, 3),
+            (-1, 153, 0, 0),
+            (-1, 152, 0, 1),
+            (-1, 0, 0, 3),
+        ] {
+            let mut deletion = log(ms, bytes);
+            deletion.expire(0, 0, now);
+            assert_eq!(deletion.bound, bound, "{ms} ms, {bytes} bytes at {now}");
+        }
+    }
+
+    #[test]
+    fn an_old_limit_ends_when_the_node_has_read_the_change() {
+        let mut deletion = log(50, -1);
+        deletion.configure(0, Retention::FOREVER, 10);
+        deletion.expire(0, 10, 999);
+        assert_eq!(deletion.bound, 0);
+        deletion.expire(0, 9, 999);
+        assert_eq!(deletion.bound, 3);
+    }
+}

@@ -1,0 +1,187 @@
+//! The replicas that acknowledged a partition's committed records. The fault budget and the liveness guarantee count these.
+//!
+//! Only a running leader can commit without a replica, so only a running leader narrows the set. An outage never does.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use seedlog_core::ids::{Epoch, NodeId};
+
+use super::ReferenceModel;
+use crate::{history::Place, node::PartitionProbe};
+
+/// What happened to a replica since it was last in sync.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Since {
+    /// At most a clean shutdown.
+    Nothing,
+    /// A crash or an I/O error. Its own disk cannot show that it lost nothing.
+    Interrupted,
+    /// Its log is gone.
+    Emptied,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Holders {
+    /// The replicas without which no leader has committed, or proposed to.
+    sure: BTreeMap<usize, Since>,
+    /// All replicas that were in sync at the last commit or later.
+    possible: BTreeSet<usize>,
+    high_watermark: (Epoch, i64),
+    was_led: bool,
+}
+
+impl Holders {
+    pub(super) fn nodes(&self) -> Vec<usize> {
+        self.sure.keys().copied().collect()
+    }
+
+    pub(super) fn record(&mut self, node: usize, since: Since) {
+        self.sure
+            .entry(node)
+            .and_modify(|known| *known = since.max(*known));
+    }
+
+    /// The committed ISR is now `isr`; the other replicas cannot know that they missed nothing.
+    pub(super) fn leave(&mut self, isr: &[usize]) {
+        for node in self.nodes().into_iter().filter(|node| !isr.contains(node)) {
+            self.record(node, Since::Interrupted);
+        }
+    }
+
+    /// After an unclean election, the committed records are whatever the leader has.
+    pub(super) fn replace(&mut self, leader: usize) {
+        self.sure = BTreeMap::from([(leader, Since::Interrupted)]);
+        self.possible.insert(leader);
+    }
+
+    /// A new leader may commit with this ISR.
+    pub(super) fn create(&mut self, isr: Vec<usize>) {
+        self.possible.extend(isr);
+    }
+
+    /// From now on, records may be committed by these nodes alone.
+    pub(super) fn narrow(&mut self, nodes: &[usize]) {
+        self.sure.retain(|node, _| nodes.contains(node));
+    }
+}
+
+impl ReferenceModel {
+    /// The newest leader shows its ISR.
+    pub(super) fn see_holders(&mut self, place: Place, leader: &PartitionProbe, metadata_end: i64) {
+        let (isr, maximal) = (
+            self.nodes_of(&leader.isr),
+            self.nodes_of(&leader.maximal_isr),
+        );
+        let committed = self
+            .committed_state(place)
+            .map(|state| self.nodes_of(&state.isr));
+        let has_min_isr = isr.len() >= self.min_isr(place, metadata_end).0;
+        let known = &mut self.known[place.0];
+        let holders = &mut known.holders;
+        let now = (leader.leader_epoch, leader.high_watermark);
+        let before = std::mem::replace(&mut holders.high_watermark, now);
+        // Below min ISR, the commit came under an earlier ISR of the same step.
+        if before.0 == now.0 && before.1 < now.1 && has_min_isr {
+            holders.possible.clear();
+        }
+        holders.was_led = true;
+        holders.possible.extend(isr.iter().chain(&maximal));
+        // A proposal of the unchanged ISR also says that the leader goes on without the others.
+        if has_min_isr {
+            holders.narrow(&maximal);
+        }
+        if leader.is_isr_changing {
+            return;
+        }
+        for node in isr {
+            let since = holders.sure.entry(node).or_insert(Since::Interrupted);
+            // The leader's ISR may predate the node's restart.
+            if self.health.of(node).is_ready()
+                && !known.offline.contains(&node)
+                && committed.as_ref().is_none_or(|isr| isr.contains(&node))
+            {
+                *since = Since::Nothing;
+            }
+        }
+    }
+
+    /// A leader proposes an ISR. The controller may accept it even if the leader dies now.
+    pub(super) fn see_proposal(
+        &mut self,
+        leader: usize,
+        place: Place,
+        epoch: Epoch,
+        isr: &[NodeId],
+    ) {
+        let (min_isr, _) = self.min_isr(place, self.health.of(leader).metadata_end);
+        if isr.len() >= min_isr && self.agreed_epoch(place) <= Some(epoch) {
+            let isr = self.nodes_of(isr);
+            self.known[place.0].holders.narrow(&isr);
+        }
+    }
+
+    /// Whether a replica that was in sync at the last commit is missing from an ISR.
+    pub(crate) fn has_dropped_holder(&self, place: Place, isr: &[usize]) -> bool {
+        self.known[place.0]
+            .holders
+            .possible
+            .iter()
+            .any(|node| !isr.contains(node))
+    }
+
+    /// Whether the replicas that are not gone for good show, by themselves, that one of them has every guaranteed record.
+    pub(crate) fn must_have_leader(&self, place: Place) -> bool {
+        let known = &self.known[place.0];
+        let Holders { sure, possible, .. } = &known.holders;
+        let is_intact = |node: &usize| !known.offline.contains(node);
+        let live: Vec<Since> = sure
+            .iter()
+            .filter(|(node, since)| {
+                **since != Since::Emptied && is_intact(node) && !self.is_left_behind(**node)
+            })
+            .map(|(_, since)| *since)
+            .collect();
+        // Under `durable`, at most one disk has lost anything.
+        let has_two = known.guarantee.durable && live.len() >= 2 && !self.have_diverged(place);
+        // Records behind an I/O error are intact, and out of reach until a restart.
+        let is_unreadable = |node: &usize| !is_intact(node) && known.io_errors.contains(node);
+        let is_reachable = |node: &usize| !self.is_left_behind(*node) && !is_unreadable(node);
+        let has_all = !live.is_empty() && possible.iter().all(is_reachable);
+        let is_new = !known.holders.was_led && self.left_behind.is_empty();
+        self.must_recover(place) || live.contains(&Since::Nothing) || has_two || has_all || is_new
+    }
+
+    /// Whether two logs continue differently after the committed records, so that neither need contain the other.
+    fn have_diverged(&self, place: Place) -> bool {
+        let live = || self.copies(place).values().filter(|replica| replica.runs);
+        live().any(|one| {
+            one.end > one.holds
+                && live().any(|other| other.end > one.holds && other.last_epoch > one.last_epoch)
+        })
+    }
+
+    /// Whether a replica has committed records that left the log in a loss beyond the fault budget. It need not follow a leader.
+    /// A fault that changes its segments can undo a truncation, and the replica cannot tell the records that return from such records.
+    pub(crate) fn is_stranded(&self, node: usize, place: Place) -> bool {
+        self.copies(place).get(&node).is_some_and(|replica| {
+            replica.high_watermark > replica.holds.max(self.start(place))
+                && (self.is_corrupt_on(node, place) && !self.is_strict()
+                    || self
+                        .lost_unsynced(place)
+                        .is_some_and(|from| from < replica.high_watermark))
+        })
+    }
+
+    /// Returns whether a partition must accept writes once the faults are over: it must have a leader, and min ISR replicas can
+    /// follow.
+    #[must_use]
+    pub fn can_go_on(&self, place: Place) -> bool {
+        let nodes = || self.copies(place).keys();
+        let is_away =
+            |node: &&usize| self.is_left_behind(**node) || self.is_stranded(**node, place);
+        let away = nodes().filter(is_away).count();
+        let is_complete = away == 0 && self.left_behind.is_empty();
+        self.must_have_leader(place)
+            && (is_complete || nodes().count() - away >= self.min_isr_now(place).1)
+    }
+}

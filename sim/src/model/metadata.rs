@@ -1,0 +1,258 @@
+//! Replays the metadata log as soon as any node reports it committed, to see every ISR change and election in order.
+//!
+//! Brokers report neither before they register, and all of them may be down or starting at once.
+
+use seedlog_core::{
+    batch::Records,
+    config::OverrideMap,
+    controller::{
+        image::{Change, ConfigResource, MetadataImage, PartitionImage, ResourceKind},
+        records::Record,
+    },
+    ids::{Epoch, NodeId, TopicPartition, Uuid},
+};
+
+use super::{InSync, ReferenceModel, deletion::Retention};
+use crate::{batch::BatchHeader, disk::Disk, history::Place, time::SimTime};
+
+/// The directory of the metadata log.
+pub const METADATA_FOLDER: &str = "__cluster_metadata-0";
+
+/// No batch of the metadata log is larger.
+const BATCH_BYTES_MAX: usize = 8 << 20;
+
+/// Reads a disk's metadata records in `from..until`, each with its batch's end offset.
+#[must_use]
+pub fn metadata_records(disk: &Disk, from: i64, until: i64) -> Vec<(i64, Record)> {
+    let mut found = Vec::new();
+    for segment in disk.segments(METADATA_FOLDER) {
+        let batches = disk.batches(segment);
+        let first = batches.partition_point(|stored| stored.last < from);
+        let Some((content, _)) = disk.content(segment).filter(|_| first < batches.len()) else {
+            continue;
+        };
+        for stored in batches[first..]
+            .iter()
+            .take_while(|stored| stored.last < until)
+        {
+            let batch = &content[stored.at..stored.end];
+            let is_control = BatchHeader::read(batch).is_none_or(|header| header.is_control());
+            let opened = Records::open(batch, BATCH_BYTES_MAX).ok();
+            let Some(opened) = opened.filter(|_| !is_control) else {
+                continue;
+            };
+            let values = opened.iter().filter_map(|record| record.ok()?.value);
+            let records = values.filter_map(|value| Record::decode(value).ok());
+            found.extend(records.map(|record| (stored.last + 1, record)));
+        }
+    }
+    found
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Metadata {
+    pub(super) image: MetadataImage,
+    /// One past the last record that was replayed.
+    end: i64,
+}
+
+/// A committed metadata change.
+enum CommittedChange {
+    InSync {
+        partition: TopicPartition,
+        topic_id: Uuid,
+        partition_epoch: i32,
+        leader: NodeId,
+        epoch: Epoch,
+        isr: Vec<NodeId>,
+        is_unclean: bool,
+    },
+    Configs(Uuid, OverrideMap),
+    BrokerConfigs,
+}
+
+impl Metadata {
+    /// Reads the newly committed records from a node's disk.
+    fn read(&mut self, committed: i64, disk: &Disk) -> Vec<(i64, Record)> {
+        if committed <= self.end {
+            return Vec::new();
+        }
+        let records = metadata_records(disk, self.end, committed);
+        // The node may still be writing records that other voters have fsynced.
+        let held = disk.segments(METADATA_FOLDER).into_iter().rev();
+        let last = held
+            .filter_map(|segment| disk.batches(segment).last())
+            .next();
+        self.end = committed
+            .min(last.map_or(self.end, |batch| batch.last + 1))
+            .max(self.end);
+        records
+    }
+
+    fn replay(&mut self, record: &Record) -> Option<CommittedChange> {
+        let change = self.image.replay(record).ok()?;
+        let is_unclean = matches!(change, Change::LeaderElectedUncleanly { .. });
+        match change {
+            Change::PartitionCreated {
+                topic_id,
+                partition_id,
+            }
+            | Change::PartitionChanged {
+                topic_id,
+                partition_id,
+            }
+            | Change::LeaderElectedUncleanly {
+                topic_id,
+                partition_id,
+            } => {
+                let topic = self.image.topic_by_id(topic_id)?;
+                let partition = topic.partition(partition_id)?;
+                Some(CommittedChange::InSync {
+                    partition: TopicPartition {
+                        topic: topic.name().clone(),
+                        partition: partition_id,
+                    },
+                    topic_id,
+                    partition_epoch: partition.partition_epoch,
+                    leader: partition.leader,
+                    epoch: partition.leader_epoch,
+                    isr: partition.isr.clone(),
+                    is_unclean,
+                })
+            }
+            Change::Config(resource) if resource.kind == ResourceKind::Topic => {
+                let topic = self.image.topic(&resource.name)?;
+                let configs = self.image.topic_configs(&resource.name).clone();
+                Some(CommittedChange::Configs(topic.id(), configs))
+            }
+            Change::Config(_) => Some(CommittedChange::BrokerConfigs),
+            _ => None,
+        }
+    }
+}
+
+impl ReferenceModel {
+    /// Replays the metadata log up to a node's high watermark.
+    pub(super) fn see_metadata(&mut self, at: SimTime, committed: i64, disk: &Disk) {
+        for (end, record) in self.metadata.read(committed, disk) {
+            self.replica_sets
+                .before_replay(&self.metadata.image, &record);
+            match self.metadata.replay(&record) {
+                Some(CommittedChange::InSync {
+                    partition,
+                    topic_id,
+                    partition_epoch,
+                    leader,
+                    epoch,
+                    isr,
+                    is_unclean,
+                }) => {
+                    let place = self.admit(&partition, topic_id);
+                    let Some(place) = place.filter(|place| !self.places.is_gone(*place)) else {
+                        continue;
+                    };
+                    self.see_retention(place, topic_id, end);
+                    self.see_replicas(at, place, is_unclean, end);
+                    if is_unclean {
+                        self.elect_uncleanly(at, place, leader, epoch);
+                    }
+                    self.see_in_sync(place, (partition_epoch, epoch), &isr);
+                }
+                Some(CommittedChange::Configs(topic_id, configs)) => {
+                    for place in self.places.all() {
+                        if self.places.topic_id(place) == Some(topic_id) {
+                            self.known[place.0].configure(&configs, end);
+                            self.see_retention(place, topic_id, end);
+                        }
+                    }
+                }
+                Some(CommittedChange::BrokerConfigs) => {
+                    for place in self.places.all() {
+                        if let Some(topic_id) = self.places.topic_id(place) {
+                            self.see_retention(place, topic_id, end);
+                        }
+                    }
+                }
+                None => {}
+            }
+        }
+    }
+
+    /// Returns a partition's committed leader, ISR and ELR.
+    pub(crate) fn committed_state(&self, place: Place) -> Option<&PartitionImage> {
+        let topic = self
+            .metadata
+            .image
+            .topic_by_id(self.places.topic_id(place)?)?;
+        topic.partition(self.places.partition(place).partition)
+    }
+
+    /// Whether the metadata puts a replica in a directory that is not online.
+    pub(crate) fn is_listed_offline(&self, node: usize, place: Place) -> bool {
+        let id = self.nodes[node];
+        let directory = self
+            .committed_state(place)
+            .and_then(|state| state.directory(id));
+        self.metadata
+            .image
+            .broker(id)
+            .zip(directory)
+            .is_some_and(|(broker, directory)| !broker.is_online(directory))
+    }
+
+    fn see_retention(&mut self, place: Place, topic_id: Uuid, end: i64) {
+        let image = &self.metadata.image;
+        let Some(topic) = image.topic_by_id(topic_id) else {
+            return;
+        };
+        for (node, id) in self.nodes.iter().enumerate() {
+            let mut broker = self.health.of(node).properties.clone();
+            for resource in [ConfigResource::all_brokers(), ConfigResource::broker(*id)] {
+                broker.extend(image.configs(&resource).clone());
+            }
+            let retention = Retention::of(image.topic_configs(topic.name().as_str()), &broker);
+            self.known[place.0].deletion.configure(node, retention, end);
+        }
+    }
+
+    pub(crate) fn elect_uncleanly(
+        &mut self,
+        at: SimTime,
+        place: Place,
+        leader: NodeId,
+        epoch: Epoch,
+    ) {
+        let leader = self.node(leader);
+        self.known[place.0].elect_uncleanly(at, leader, epoch);
+    }
+
+    /// Records an observed ISR with its partition epoch and leader epoch.
+    pub(super) fn see_in_sync(
+        &mut self,
+        place: Place,
+        (partition_epoch, epoch): (i32, Epoch),
+        isr: &[NodeId],
+    ) {
+        let members = self.nodes_of(isr);
+        let known = &mut self.known[place.0];
+        let newest = known
+            .replicas
+            .agreed_epoch()
+            .and_then(|epoch| known.replicas.isr_under(epoch));
+        // Before any ISR is known, an empty one means that the node does not know the partition.
+        if newest.map_or(!members.is_empty(), |isr| {
+            isr.partition_epoch < partition_epoch
+        }) {
+            if members.len() >= known.settings.newest_min_isr() {
+                known.holders.leave(&members);
+            }
+            known.replicas.agree(
+                epoch,
+                InSync {
+                    partition_epoch,
+                    members,
+                },
+            );
+        }
+    }
+}
