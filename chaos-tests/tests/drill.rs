@@ -67,185 +67,67 @@ fn look_for(family: Family, clients: Clients, bug: Planted, likely: u64) {
     assert!(is_found, "no seed of {MAX_SEEDS} finds {}", bug.id());
 }
 
-fn drill(bug: Planted) {
-    look_for(Family::Single, Clients::Plain, bug, 0);
+/// Defines one test per row, from the arguments of [`look_for`]. The `slow-tests` stage finds names by their `fn`.
+macro_rules! drills {
+    ($($(#[$attribute:meta])* fn $name:ident: $family:ident, $clients:ident, $bug:ident, $likely:literal;)*) => {$(
+        #[test]
+        $(#[$attribute])*
+        fn $name() {
+            look_for(Family::$family, Clients::$clients, Planted::$bug, $likely);
+        }
+    )*};
 }
 
-fn drill_cluster(bug: Planted) {
-    look_for(Family::Cluster, Clients::Plain, bug, 0);
-}
-
-fn drill_applications(bug: Planted, likely: u64) {
-    look_for(Family::Single, Clients::Applications, bug, likely);
-}
-
-/// A replica counts towards an acknowledgement only after its fsync.
-#[test]
-fn b33_response_before_fsync_is_found() {
-    drill(Planted::B33);
-}
-
-/// A checkpoint becomes durable after the data that it refers to.
-#[test]
-fn b34_checkpoint_saved_before_its_data_is_found() {
-    drill(Planted::B34);
-}
-
-/// A failed fsync is fatal; a later successful one proves nothing.
-#[test]
-fn b43_failed_sync_believed_is_found() {
-    drill(Planted::B43);
-}
-
-/// A new file is durable only once its directory is fsynced.
-#[test]
-fn b44_missing_directory_fsync_is_found() {
-    drill(Planted::B44);
-}
-
-/// The clean shutdown marker is valid only for the shutdown that wrote it.
-#[test]
-fn b45_stale_clean_marker_is_found() {
-    drill(Planted::B45);
-}
-
-/// Recovery fsyncs the records that it keeps before treating them as durable.
-#[test]
-fn b46_recovery_without_a_sync_is_found() {
-    drill(Planted::B46);
-}
-
-/// Corruption in the middle of a log is not a torn tail.
-#[test]
-#[ignore = "slow: .ci/long slow-tests"]
-fn b47_corruption_truncated_like_a_torn_tail_is_found() {
-    drill(Planted::B47);
-}
-
-/// Stray logs can be identified only after the metadata is loaded.
-#[test]
-fn b76_logs_put_aside_before_the_metadata_are_read_are_found() {
-    drill(Planted::B76);
-}
-
-/// An ISR shrink takes effect only once the controller has committed it.
-#[test]
-fn b04_high_watermark_over_a_proposed_isr_is_found() {
-    drill_cluster(Planted::B04);
-}
-
-/// The high watermark does not advance while the ISR is below `min.insync.replicas`.
-#[test]
-fn b05_commit_below_min_isr_is_found() {
-    drill_cluster(Planted::B05);
-}
-
-/// Consumers see only committed records.
-#[test]
-fn b09_records_visible_too_early_are_found() {
-    drill_cluster(Planted::B09);
-}
-
-/// A new leader does not report a high watermark from before its epoch.
-#[test]
-fn b10_end_offset_that_goes_back_is_found() {
-    drill_cluster(Planted::B10);
-}
-
-/// A follower truncates to where it diverges from the leader, not to its own high watermark.
-#[test]
-fn b13_truncation_to_the_own_high_watermark_is_found() {
-    drill_cluster(Planted::B13);
-}
-
-/// Entries of older epochs are committed only through an entry of the current epoch.
-#[test]
-fn b27_commit_by_counting_old_epoch_replicas_is_found() {
-    drill_cluster(Planted::B27);
-}
-
-/// A directory belongs to a topic by topic id, not by name.
-#[test]
-#[ignore = "slow: .ci/long slow-tests"]
-fn b77_log_matched_by_topic_name_is_found() {
-    drill_cluster(Planted::B77);
-}
-
-#[test]
-fn b53_producer_state_that_is_not_rebuilt_is_found() {
-    drill_applications(Planted::B53, 0);
-}
-
-#[test]
-fn b55_accepted_sequence_gap_is_found() {
-    drill_applications(Planted::B55, 0);
-}
-
-#[test]
-fn b56_wrong_offset_for_a_duplicate_is_found() {
-    drill_applications(Planted::B56, 0);
-}
-
-#[test]
-fn b57_reissued_producer_id_is_found() {
-    drill_applications(Planted::B57, 0);
-}
-
-#[test]
-fn b66_coordinator_that_serves_while_loading_is_found() {
-    drill_applications(Planted::B66, 0);
-}
-
-#[test]
-fn b67_assignment_before_revocation_is_found() {
-    drill_applications(Planted::B67, 1);
-}
-
-#[test]
-fn b69_rebalance_that_waits_for_a_dead_member_is_found() {
-    drill_applications(Planted::B69, 7);
-}
-
-#[test]
-fn b70_replay_that_drops_offsets_is_found() {
-    drill_applications(Planted::B70, 5);
-}
-
-#[test]
-fn b72_expiry_in_a_live_group_is_found() {
-    drill_applications(Planted::B72, 4);
-}
-
-#[test]
-#[ignore = "slow: .ci/long slow-tests"]
-fn b73_commit_acknowledged_at_append_is_found() {
-    look_for(Family::Cluster, Clients::Applications, Planted::B73, 0);
-}
-
-#[test]
-fn b73c_commit_by_a_stale_member_is_found() {
-    drill_applications(Planted::B73c, 7);
-}
-
-#[test]
-fn b78_renumbered_batch_is_found() {
-    drill_applications(Planted::B78, 1);
-}
-
-#[test]
-#[ignore = "slow: .ci/long slow-tests"]
-fn b180_expired_lock_that_archives_is_found() {
-    look_for(Family::Single, Clients::ShareGroup, Planted::B180, 18);
-}
-
-#[test]
-fn b181_release_of_another_members_records_is_found() {
-    look_for(Family::Single, Clients::ShareGroup, Planted::B181, 18);
-}
-
-#[test]
-fn b182_snapshot_without_batches_is_found() {
-    look_for(Family::Single, Clients::ShareGroup, Planted::B182, 14);
+drills! {
+    /// A replica counts towards an acknowledgement only after its fsync.
+    fn b33_response_before_fsync_is_found: Single, Plain, B33, 0;
+    /// A checkpoint becomes durable after the data that it refers to.
+    fn b34_checkpoint_saved_before_its_data_is_found: Single, Plain, B34, 0;
+    /// A failed fsync is fatal; a later successful one proves nothing.
+    fn b43_failed_sync_believed_is_found: Single, Plain, B43, 0;
+    /// A new file is durable only once its directory is fsynced.
+    fn b44_missing_directory_fsync_is_found: Single, Plain, B44, 0;
+    /// The clean shutdown marker is valid only for the shutdown that wrote it.
+    fn b45_stale_clean_marker_is_found: Single, Plain, B45, 0;
+    /// Recovery fsyncs the records that it keeps before treating them as durable.
+    fn b46_recovery_without_a_sync_is_found: Single, Plain, B46, 0;
+    /// Corruption in the middle of a log is not a torn tail.
+    #[ignore = "slow: .ci/long slow-tests"]
+    fn b47_corruption_truncated_like_a_torn_tail_is_found: Single, Plain, B47, 0;
+    /// Stray logs can be identified only after the metadata is loaded.
+    fn b76_logs_put_aside_before_the_metadata_are_read_are_found: Single, Plain, B76, 0;
+    /// An ISR shrink takes effect only once the controller has committed it.
+    fn b04_high_watermark_over_a_proposed_isr_is_found: Cluster, Plain, B04, 0;
+    /// The high watermark does not advance while the ISR is below `min.insync.replicas`.
+    fn b05_commit_below_min_isr_is_found: Cluster, Plain, B05, 0;
+    /// Consumers see only committed records.
+    fn b09_records_visible_too_early_are_found: Cluster, Plain, B09, 0;
+    /// A new leader does not report a high watermark from before its epoch.
+    fn b10_end_offset_that_goes_back_is_found: Cluster, Plain, B10, 0;
+    /// A follower truncates to where it diverges from the leader, not to its own high watermark.
+    fn b13_truncation_to_the_own_high_watermark_is_found: Cluster, Plain, B13, 0;
+    /// Entries of older epochs are committed only through an entry of the current epoch.
+    fn b27_commit_by_counting_old_epoch_replicas_is_found: Cluster, Plain, B27, 0;
+    /// A directory belongs to a topic by topic id, not by name.
+    #[ignore = "slow: .ci/long slow-tests"]
+    fn b77_log_matched_by_topic_name_is_found: Cluster, Plain, B77, 0;
+    fn b53_producer_state_that_is_not_rebuilt_is_found: Single, Applications, B53, 0;
+    fn b55_accepted_sequence_gap_is_found: Single, Applications, B55, 0;
+    fn b56_wrong_offset_for_a_duplicate_is_found: Single, Applications, B56, 0;
+    fn b57_reissued_producer_id_is_found: Single, Applications, B57, 0;
+    fn b66_coordinator_that_serves_while_loading_is_found: Single, Applications, B66, 0;
+    fn b67_assignment_before_revocation_is_found: Single, Applications, B67, 1;
+    fn b69_rebalance_that_waits_for_a_dead_member_is_found: Single, Applications, B69, 7;
+    fn b70_replay_that_drops_offsets_is_found: Single, Applications, B70, 5;
+    fn b72_expiry_in_a_live_group_is_found: Single, Applications, B72, 4;
+    #[ignore = "slow: .ci/long slow-tests"]
+    fn b73_commit_acknowledged_at_append_is_found: Cluster, Applications, B73, 0;
+    fn b73c_commit_by_a_stale_member_is_found: Single, Applications, B73c, 7;
+    fn b78_renumbered_batch_is_found: Single, Applications, B78, 1;
+    #[ignore = "slow: .ci/long slow-tests"]
+    fn b180_expired_lock_that_archives_is_found: Single, ShareGroup, B180, 18;
+    fn b181_release_of_another_members_records_is_found: Single, ShareGroup, B181, 18;
+    fn b182_snapshot_without_batches_is_found: Single, ShareGroup, B182, 14;
 }
 
 #[test]

@@ -14,6 +14,7 @@ use seedlog_core::batch::{BatchBuilder, Compression, NewRecord, ProducerState};
 use seedlog_test_support::{
     broker::Site,
     client::{CODECS, Client as _, Produce, Record},
+    data::now_ms,
     program::Program,
     raw::{Batch, Connection},
     tools,
@@ -100,10 +101,7 @@ fn check_producer_snapshot(site: &Site, tools: &Path) {
 
 /// Produces to each partition with two clients and each codec, with out-of-order timestamps. Returns the records per partition.
 fn fill(site: &Site, tools: &Path, work: &Path, run: usize) -> usize {
-    let now = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .expect("the clock is past 1970");
-    let now = i64::try_from(now.as_millis()).expect("a time");
+    let now = now_ms();
     let mut clients = Program::all(tools, &site.address().to_string(), work);
     let mut produced = 0;
     for client in clients

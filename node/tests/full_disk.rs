@@ -14,6 +14,7 @@ use std::{
 
 use seedlog_test_support::{
     broker::{Process, Site},
+    data::now_ms,
     paths,
     raw::{Batch, Connection},
 };
@@ -87,7 +88,7 @@ fn fill(dir: &Path) {
     let mut written = Vec::new();
     fill_up(&mut client, &mut written);
     println!("full after {} batches of 256 KiB", written.len());
-    let log = fs::read_to_string(site.log()).expect("the broker has a log");
+    let log = site.read_log();
     assert!(log.contains("no space left"), "{log}");
     check(&mut client, &written, 0);
     process.kill();
@@ -193,9 +194,7 @@ fn value(number: usize) -> Vec<u8> {
 
 /// Sends one batch; returns its offset and whether it was accepted.
 fn produce(client: &mut Connection, topic: &str, number: usize) -> (i64, bool) {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH);
-    let now = now.expect("the clock is past 1970").as_millis();
-    let batch = Batch::of(&[value(number)], i64::try_from(now).expect("a time"));
+    let batch = Batch::of(&[value(number)], now_ms());
     let responses = client
         .produce(topic, -1, &[(0, batch.bytes)])
         .expect("a response");

@@ -17,6 +17,7 @@ use std::{
 
 use seedlog_test_support::{
     broker::Site,
+    data::{Rng, now_ms},
     raw::{self, Batch, Connection},
 };
 
@@ -335,11 +336,8 @@ fn id(producer: u64, number: u64) -> u64 {
 }
 
 fn batch(ids: &[u64]) -> Vec<u8> {
-    let now = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .expect("the clock is past 1970");
     let values: Vec<Vec<u8>> = ids.iter().map(|id| value(*id)).collect();
-    Batch::of(&values, i64::try_from(now.as_millis()).expect("a time")).bytes
+    Batch::of(&values, now_ms()).bytes
 }
 
 /// Returns a record's value: its id and up to a kilobyte derived from it.
@@ -356,18 +354,4 @@ fn checked_id(found: &[u8]) -> u64 {
     let id = u64::from_be_bytes(found[..8].try_into().expect("eight bytes"));
     assert!(found == value(id), "record {id:x} was changed");
     id
-}
-
-/// A seeded pseudorandom generator.
-struct Rng(u64);
-
-impl Rng {
-    fn roll(&mut self) -> u64 {
-        // SplitMix64.
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
-    }
 }

@@ -12,6 +12,7 @@ use seedlog_core::{
         },
     },
 };
+use seedlog_test_support::data::now_ms;
 
 /// A Produce request and the position of its batch. The partition index is a few bytes before the batch.
 #[derive(Clone, Debug)]
@@ -60,8 +61,7 @@ pub(crate) fn batch(request_bytes: usize) -> Bytes {
 }
 
 pub(crate) fn batch_of(request_bytes: usize, records: usize, producer: ProducerState) -> Bytes {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
-    let timestamp = i64::try_from(now.as_millis()).unwrap();
+    let timestamp = now_ms();
     // A record has about ten bytes around its value, a batch and a request about 150.
     let value_bytes = (request_bytes - 150) / records - 10;
     let value: Vec<u8> = (0..=250).cycle().take(value_bytes).collect();

@@ -20,6 +20,7 @@ use seedlog_core::protocol::{
         sync_group_request::SyncGroupRequestAssignment,
     },
 };
+use seedlog_test_support::features::text;
 
 use crate::{
     Plan,
@@ -140,8 +141,4 @@ fn millis(work: impl FnOnce()) -> f64 {
     let begin = Instant::now();
     work();
     begin.elapsed().as_secs_f64() * 1e3
-}
-
-fn text(text: &str) -> KafkaString {
-    KafkaString::from(text.to_owned())
 }

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use seedlog_core::batch::{BatchBuilder, Compression, NewRecord};
 use seedlog_test_support::{
     broker::Site,
+    data::now_ms,
     raw::{self, Connection},
 };
 
@@ -50,10 +51,7 @@ pub(crate) fn run(plan: &Plan, scratch: &Path) {
 
 /// Text from a vocabulary of 500 words, like that of the kafka benchmark.
 fn batch(seed: i32) -> Bytes {
-    let timestamp = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap()
-        .as_millis() as i64;
+    let timestamp = now_ms();
     let words = (0..).map(|index: i32| {
         let word = u64::from(crc32c::crc32c(&(index * PARTITIONS + seed).to_be_bytes()) % 500);
         format!("{:x} ", word * 0x9e_3779_b97f)

@@ -2,7 +2,10 @@
 
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
-use seedlog_test_support::raw::{self, Batch, Connection};
+use seedlog_test_support::{
+    data::now_ms,
+    raw::{self, Batch, Connection},
+};
 
 use crate::{cluster::Cluster, report::sorted, workloads::Flush};
 
@@ -17,10 +20,7 @@ pub(crate) fn run(cluster: &Cluster) {
     cluster.with_topic(1, Flush::Always, |topic| {
         let mut connection = Connection::to(cluster.address);
         connection.await_topic(topic);
-        let now = SystemTime::now()
-            .duration_since(UNIX_EPOCH)
-            .unwrap()
-            .as_millis() as i64;
+        let now = now_ms();
         let batch = [(0, Batch::of(&[vec![7; BATCH_BYTES as usize]], now).bytes)];
         let mut end = 0;
         for gigabytes in [1, 20] {

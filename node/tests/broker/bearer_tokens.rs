@@ -75,7 +75,7 @@ impl Setup {
     }
 
     fn log(&self) -> String {
-        let log = fs::read_to_string(self.site.log()).unwrap();
+        let log = self.site.read_log();
         assert!(!log.contains("eyJ"), "the log contains a token");
         log
     }

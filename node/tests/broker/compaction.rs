@@ -16,7 +16,8 @@ use seedlog_core::{
     },
 };
 use seedlog_test_support::{
-    application::wait_until, broker::Site, paths, raw::Connection, security::Certificates,
+    application::wait_until, broker::Site, data::now_ms, features::eventually, paths,
+    raw::Connection, security::Certificates,
 };
 
 fn site(name: &str) -> Site {
@@ -24,17 +25,6 @@ fn site(name: &str) -> Site {
                     offsets.topic.num.partitions=1\noffsets.topic.replication.factor=1\n\
                     transaction.state.log.num.partitions=1\ntransaction.state.log.replication.factor=1\n";
     Site::standalone(&Path::new(env!("CARGO_TARGET_TMPDIR")).join(name), settings)
-}
-
-fn until<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    loop {
-        if let Some(result) = attempt() {
-            return result;
-        }
-        assert!(Instant::now() < deadline, "timed out: {what}");
-        thread::sleep(Duration::from_millis(20));
-    }
 }
 
 /// Reads until the position equals the high watermark, and returns the offsets of the data records.
@@ -65,10 +55,7 @@ fn idle_topic_is_compacted_and_a_consumer_steps_over_its_removed_tail() {
         0
     );
     client.await_topic("table");
-    let timestamp = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap()
-        .as_millis() as i64;
+    let timestamp = now_ms();
     for (key, value, error) in [
         (Some("a"), Some("1"), 0),
         (Some("a"), Some("2"), 0),
@@ -94,14 +81,14 @@ fn idle_topic_is_compacted_and_a_consumer_steps_over_its_removed_tail() {
             error
         );
     }
-    until("compaction", || {
+    eventually("compaction", || {
         (offsets(&mut client, "table") == [1]).then_some(())
     });
     broker.kill();
     let broker = site.start();
     let mut client = Connection::to(broker.address());
     client.await_topic("table");
-    until("compaction", || {
+    eventually("compaction", || {
         (offsets(&mut client, "table") == [1]).then_some(())
     });
     assert_eq!(
@@ -188,7 +175,7 @@ fn compaction_starts_only_when_the_upgrade_is_finalized() {
         .args(["cluster", "upgrade", "-b", &broker.address().to_string()])
         .output();
     assert!(upgrade.unwrap().status.success());
-    until("compaction", || {
+    eventually("compaction", || {
         (offsets(&mut client, "table") == [1]).then_some(())
     });
 }
@@ -211,7 +198,7 @@ fn commit_in_transaction(
         group_id: name(),
         ..Default::default()
     };
-    until("AddOffsetsToTxn", || {
+    eventually("AddOffsetsToTxn", || {
         (client.call(3, &add).unwrap().error_code == 0).then_some(())
     });
     let partitions = vec![commit::TxnOffsetCommitRequestPartition {
@@ -232,7 +219,7 @@ fn commit_in_transaction(
         topics,
         ..Default::default()
     };
-    until("TxnOffsetCommit", || {
+    eventually("TxnOffsetCommit", || {
         (client.call(3, &request).unwrap().topics[0].partitions[0].error_code == 0).then_some(())
     });
     let end = m::EndTxnRequestData {
@@ -257,7 +244,7 @@ fn transactional_offset_committed_once_survives_compaction_of_the_internal_topic
             key_type,
             ..Default::default()
         };
-        until("FindCoordinator", || {
+        eventually("FindCoordinator", || {
             (client.call(3, &find).unwrap().error_code == 0).then_some(())
         });
     }
@@ -267,7 +254,7 @@ fn transactional_offset_committed_once_survives_compaction_of_the_internal_topic
         ..Default::default()
     };
     let init = |client: &mut Connection| {
-        until("InitProducerId", || {
+        eventually("InitProducerId", || {
             client
                 .call(2, &init)
                 .ok()
@@ -284,7 +271,7 @@ fn transactional_offset_committed_once_survives_compaction_of_the_internal_topic
             offset,
         );
     }
-    until("compaction", || {
+    eventually("compaction", || {
         // The first transaction and the producer's last five batches keep their markers.
         let batches = client.read_all("__consumer_offsets", 0, 0).unwrap().len();
         let records = ["__consumer_offsets", "__transaction_state"]
@@ -300,7 +287,7 @@ fn transactional_offset_committed_once_survives_compaction_of_the_internal_topic
         require_stable: true,
         ..Default::default()
     };
-    let fetched = until("OffsetFetch", || {
+    let fetched = eventually("OffsetFetch", || {
         client
             .call(7, &fetch)
             .ok()

@@ -36,7 +36,7 @@ impl Node {
             &format!("seedlog.http.listener=127.0.0.1:0\n{settings}"),
         );
         let process = site.start();
-        let log = fs::read_to_string(site.log()).unwrap();
+        let log = site.read_log();
         let line = log
             .lines()
             .find_map(|line| line.split_once("HTTP listener started address="));
@@ -141,7 +141,7 @@ fn scrub_keeps_its_rate_and_reports_the_only_replica_without_taking_it_offline()
             && value(&metrics, "scrub_failures_total") > 0.0
     );
     wait_until("the log lines", || {
-        let log = fs::read_to_string(node.site.log()).unwrap();
+        let log = node.site.read_log();
         log.contains("the replica stays in service") && log.contains("scrub completed")
     });
     assert_eq!(node.client.append("t", b"new").unwrap(), 100);
@@ -247,7 +247,7 @@ fn settings_without_effect_are_named_and_their_values_are_not_logged() {
         .unwrap();
     node.process.stop();
     node.site.start().stop();
-    let log = fs::read_to_string(node.site.log()).unwrap();
+    let log = node.site.read_log();
     let named = |message: &str| -> Vec<&str> {
         let lines = log.lines().filter(|line| line.contains(message));
         lines.map(|line| line.split('"').nth(1).unwrap()).collect()
@@ -282,7 +282,7 @@ fn a_burst_of_changes_is_summarised_and_none_goes_uncounted() {
         )
         .unwrap();
     node.process.stop();
-    let log = fs::read_to_string(node.site.log()).unwrap();
+    let log = node.site.read_log();
     assert_eq!(log.matches(" partitions=3\n").count(), 20, "{log}");
     assert!(
         log.contains("kind=topic_changed total=50 omitted=30"),
@@ -306,7 +306,7 @@ fn denied_requests_are_logged_and_counted() {
         30.0
     );
     node.process.stop();
-    let log = fs::read_to_string(node.site.log()).unwrap();
+    let log = node.site.read_log();
     assert!(
         log.contains("denied request api=DescribeLogDirs") && log.contains("kind=request_denied"),
         "{log}"

@@ -8,17 +8,7 @@ use std::{
 use seedlog_core::batch::{
     Batch, BatchBuilder, Compression, NewRecord, ProducerState, TimestampType,
 };
-use seedlog_test_support::{broker::Site, paths::temp_dir, raw::Connection};
-
-fn now_ms() -> i64 {
-    i64::try_from(
-        SystemTime::now()
-            .duration_since(UNIX_EPOCH)
-            .unwrap()
-            .as_millis(),
-    )
-    .unwrap()
-}
+use seedlog_test_support::{broker::Site, data::now_ms, paths::temp_dir, raw::Connection};
 
 fn batch(producer: ProducerState, timestamps: &[i64]) -> Batch {
     let mut builder = BatchBuilder::new(Compression::None).producer(producer);

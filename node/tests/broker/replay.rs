@@ -385,8 +385,7 @@ fn replay_shows_no_password_and_no_record() {
     ));
     assert!(broker.stop().success());
     assert!(
-        fs::read_to_string(site.log())
-            .unwrap()
+        site.read_log()
             .contains("including records and credentials")
     );
 
@@ -422,7 +421,7 @@ async fn the_broker_serves_on_beyond_the_limits_of_a_file_and_the_directory() {
         &format!("seedlog.record.dir={}\n{limits}", records.display()),
     );
     fs::write(&records, "in the way").unwrap();
-    let logs = |text: &str| fs::read_to_string(site.log()).unwrap().contains(text);
+    let logs = |text: &str| site.read_log().contains(text);
     assert!(site.start().stop().success() && logs("cannot record"));
     fs::remove_file(&records).unwrap();
 

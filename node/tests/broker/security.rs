@@ -99,7 +99,7 @@ fn records_of_all_sizes_pass_through_tls_and_scram() {
                 == lines
         );
     }
-    let log = fs::read_to_string(site.log()).unwrap();
+    let log = site.read_log();
     assert!(
         log.contains("wrong password for user alice") && !log.contains(PASSWORD),
         "{log}"
@@ -193,9 +193,7 @@ fn certificates_reload_and_the_client_verifies_them() {
     let list = |more: &str| files.run(address, &files.client("SSL", more), "topic list", "");
     fs::write(files.pem("node"), "half a file").unwrap();
     wait_until("the failed reload", || {
-        fs::read_to_string(site.log())
-            .unwrap()
-            .contains("keeping the previous")
+        site.read_log().contains("keeping the previous")
     });
     list("").unwrap();
     for (name, cause) in [
@@ -235,7 +233,7 @@ fn a_plaintext_broker_stores_security_configs_and_warns_at_every_start() {
         ("listener.name.secure.plain.sasl.jaas.config", PASSWORD),
         ("listener.name.secure.ssl.keystore.password", PASSWORD),
     ];
-    let log = || fs::read_to_string(site.log()).unwrap();
+    let log = || site.read_log();
     let warnings = || log().matches("dynamic broker config has no effect").count();
     let broker = site.start();
     for (name, value) in configs {
@@ -295,11 +293,7 @@ async fn a_client_that_was_not_polled_renews_its_session_before_it_sends() {
         admin.call(now, AdminCall::DescribeTopics { topics: None });
         assert!(matches!(driver.next().await, DriverEvent::Event(event) if event.result.is_ok()));
     }
-    assert!(
-        !fs::read_to_string(site.log())
-            .unwrap()
-            .contains("session expired")
-    );
+    assert!(!site.read_log().contains("session expired"));
 }
 
 #[test]

@@ -37,7 +37,7 @@ fn trickle(address: SocketAddr, announced: u32, sent: usize) -> mpsc::Sender<()>
 }
 
 fn has_logged(site: &Site, text: &str) -> bool {
-    fs::read_to_string(site.log()).unwrap().contains(text)
+    site.read_log().contains(text)
 }
 
 /// Connects and sends a request, without waiting for the response.

@@ -7,7 +7,10 @@ use std::{
 };
 
 use rustix::process::Signal;
-use seedlog_test_support::{broker::Site, paths::temp_dir};
+use seedlog_test_support::{
+    broker::{Site, http},
+    paths::temp_dir,
+};
 
 use crate::{
     Broker,
@@ -96,16 +99,7 @@ fn metrics_and_status_page_show_share_groups() {
     let data = temp_dir();
     let site = Site::standalone(data.path(), "seedlog.http.listener=127.0.0.1:0\n");
     let process = site.start();
-    let log = fs::read_to_string(site.log()).unwrap();
-    let (_, rest) = log.split_once("HTTP listener started address=").unwrap();
-    let get = |path: &str| {
-        let mut stream = TcpStream::connect(rest.lines().next().unwrap()).unwrap();
-        let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n");
-        stream.write_all(request.as_bytes()).unwrap();
-        let mut response = String::new();
-        stream.read_to_string(&mut response).unwrap();
-        response
-    };
+    let get = |path: &str| http(&site, path);
     let broker = Broker {
         address: process.address().to_string(),
         _process: process,

@@ -342,7 +342,7 @@ fn files_in(directory: &Path, suffix: &str) -> Vec<PathBuf> {
 }
 
 fn assert_logged(site: &Site, text: &str) {
-    let log = fs::read_to_string(site.log()).expect("a log");
+    let log = site.read_log();
     assert!(
         log.contains(text),
         "{} lacks {text:?}",

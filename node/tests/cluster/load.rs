@@ -13,6 +13,9 @@ use std::{
     time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
 
+pub(crate) use seedlog_test_support::data::Rng;
+use seedlog_test_support::data::now_ms;
+
 use crate::{
     raw::{self, Batch, Connection},
     trio::{Addresses, PARTITIONS, TOPIC, metadata_at},
@@ -231,11 +234,8 @@ impl Producer {
             .map(|number| self.number << 32 | number)
             .collect();
         self.next += records;
-        let now = SystemTime::now()
-            .duration_since(UNIX_EPOCH)
-            .expect("the clock is past 1970");
         let values: Vec<Vec<u8>> = ids.iter().map(|id| value(*id)).collect();
-        let batch = Batch::of(&values, i64::try_from(now.as_millis()).expect("a time"));
+        let batch = Batch::of(&values, now_ms());
         (ids, batch.bytes)
     }
 }
@@ -257,19 +257,4 @@ pub(crate) fn checked_id(found: &[u8]) -> u64 {
     let id = u64::from_be_bytes(found[..8].try_into().expect("eight bytes"));
     assert!(found == value(id), "record {id:x} was changed");
     id
-}
-
-/// A seeded pseudorandom generator.
-#[derive(Debug)]
-pub(crate) struct Rng(pub(crate) u64);
-
-impl Rng {
-    pub(crate) fn roll(&mut self) -> u64 {
-        // SplitMix64.
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
-    }
 }

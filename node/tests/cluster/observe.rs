@@ -7,6 +7,7 @@ use std::{
     process::Command,
 };
 
+pub(crate) use seedlog_test_support::broker::http;
 use seedlog_test_support::{broker::Site, paths};
 
 /// The setting that [`http`] needs.
@@ -26,21 +27,7 @@ pub(crate) fn check(broker: SocketAddr) -> Result<(), String> {
 }
 
 pub(crate) fn log(site: &Site) -> String {
-    fs::read_to_string(site.log()).expect("the node has a log")
-}
-
-/// Returns the response to a GET request, with its head.
-pub(crate) fn http(site: &Site, path: &str) -> String {
-    let log = log(site);
-    let mut lines = log.lines().rev();
-    let line = lines.find_map(|line| line.split_once("HTTP listener started address="));
-    let mut stream =
-        TcpStream::connect(line.expect("the listener has started").1).expect("it accepts");
-    let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n");
-    stream.write_all(request.as_bytes()).expect("it reads");
-    let mut response = String::new();
-    stream.read_to_string(&mut response).expect("it responds");
-    response
+    site.read_log()
 }
 
 /// Returns a gauge without labels.

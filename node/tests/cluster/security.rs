@@ -131,11 +131,7 @@ impl Cluster {
     }
 
     fn logs(&self) -> String {
-        let logs: String = self
-            .sites
-            .iter()
-            .map(|site| fs::read_to_string(site.log()).expect("a log"))
-            .collect();
+        let logs: String = self.sites.iter().map(Site::read_log).collect();
         assert!(!logs.contains(PASSWORD), "a log contains the password");
         logs
     }

@@ -101,7 +101,7 @@ pub(crate) fn slow_links(setting: &Setting) -> String {
     wait_until("no lag", || has_no_lag(broker, 1));
     let deliveries = members.deliveries();
     let first = deliveries.iter().filter(|it| it.value == "1").count();
-    let log = fs::read_to_string(site.log()).expect("the log is text");
+    let log = site.read_log();
     let evictions = log.matches("slowest connection").count();
     assert_eq!((deliveries.len(), first, evictions), (RECORDS, RECORDS, 0));
     run(broker, "topic delete jobs");

@@ -149,10 +149,7 @@ fn busy_coordinator(trio: &Trio) -> usize {
 }
 
 fn changelog_leader(trio: &Trio) -> usize {
-    trio.wait_for("a changelog leader", || {
-        let metadata = metadata_of(CHANGELOG, trio.addresses()[0]).ok()?;
-        metadata.partitions.get(&0)?.leader?.try_into().ok()
-    })
+    crate::share_groups::leader(trio, CHANGELOG, 0)
 }
 
 /// Whether whole batches are missing from partition 0 of the changelog.

@@ -258,7 +258,7 @@ fn old_controller(setting: &Setting) -> String {
     sites[2].install(&old_binary());
     let mut third = sites[2].launch();
     eventually("the old release to exit", || (!third.alive()).then_some(()));
-    let log = fs::read_to_string(sites[2].log()).expect("a log");
+    let log = sites[2].read_log();
     let message = format!("this release knows up to {}", OLD_LEVELS[0]);
     assert!(log.contains(&message), "{log}");
     sites[2].install(&paths::binary());

@@ -9,6 +9,7 @@ use std::{
 };
 
 use seedlog_test_support::application::Applications;
+pub(crate) use seedlog_test_support::data::now_ms;
 
 use crate::{
     broker::{Process, Site},
@@ -154,10 +155,3 @@ impl Suite {
 
 /// Checks retention twice a second from startup.
 const OFTEN: &str = "log.retention.check.interval.ms=500\nlog.initial.task.delay.ms=500\n";
-
-pub(crate) fn now_ms() -> i64 {
-    let since = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .expect("the clock is past 1970");
-    i64::try_from(since.as_millis()).expect("the clock is before the year 292 million")
-}

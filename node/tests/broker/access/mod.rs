@@ -146,7 +146,7 @@ impl Node {
     }
 
     fn log(&self) -> String {
-        fs::read_to_string(self.site.log()).unwrap()
+        self.site.read_log()
     }
 }
 

@@ -8,7 +8,7 @@ use crate::{batch::Batch, run::Run};
 const API: &str = "DeleteRecords";
 
 /// A topic whose first partition holds batches of offsets 0–2, 3 and 4–8.
-fn filled(run: &mut Run<'_>) -> String {
+pub(super) fn filled(run: &mut Run<'_>) -> String {
     let name = run.create_topic("t", 2);
     for count in [3, 1, 5] {
         run.produce(&name, 0, &Batch::with_records(count));

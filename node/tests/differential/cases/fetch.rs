@@ -21,10 +21,7 @@ pub(crate) fn add(cases: &mut Cases<'_>) {
 
 /// A topic with two partitions; the first holds three batches: offsets 0–2, 3 and 4–8.
 fn filled(run: &mut Run<'_>) -> (String, Value) {
-    let name = run.create_topic("t", 2);
-    for count in [3, 1, 5] {
-        run.produce(&name, 0, &Batch::with_records(count));
-    }
+    let name = super::delete_records::filled(run);
     let id = run.topic_id(&name);
     (name, id)
 }

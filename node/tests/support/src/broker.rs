@@ -2,8 +2,8 @@
 
 use std::{
     fs::{self, File},
-    io::{BufRead as _, BufReader},
-    net::{Ipv4Addr, SocketAddr, TcpListener},
+    io::{BufRead as _, BufReader, Read as _, Write as _},
+    net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream},
     path::{Path, PathBuf},
     process::{Child, Command, ExitStatus, Stdio},
     sync::{Mutex, mpsc},
@@ -128,7 +128,7 @@ impl Site {
         assert!(!process.ready(START_TIMEOUT), "the start was accepted");
         crate::application::wait_until("the node to exit", || !process.alive());
         let status = process.child.wait().expect("a child can be waited for");
-        let mut log = fs::read_to_string(self.log()).expect("the node has a log");
+        let mut log = self.read_log();
         (status.code(), log.split_off(before))
     }
 
@@ -249,6 +249,10 @@ impl Site {
         self.dir.join("broker.log")
     }
 
+    pub fn read_log(&self) -> String {
+        fs::read_to_string(self.log()).expect("the node has a log")
+    }
+
     fn log_file(&self) -> File {
         File::options()
             .create(true)
@@ -256,6 +260,20 @@ impl Site {
             .open(self.log())
             .expect("a file below target/ can be opened")
     }
+}
+
+/// Returns the response to a GET request, with its head.
+pub fn http(site: &Site, path: &str) -> String {
+    let log = site.read_log();
+    let mut lines = log.lines().rev();
+    let line = lines.find_map(|line| line.split_once("HTTP listener started address="));
+    let mut stream =
+        TcpStream::connect(line.expect("the listener has started").1).expect("it accepts");
+    let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n");
+    stream.write_all(request.as_bytes()).expect("it reads");
+    let mut response = String::new();
+    stream.read_to_string(&mut response).expect("it responds");
+    response
 }
 
 /// Returns addresses with unused ports.

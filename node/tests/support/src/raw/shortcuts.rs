@@ -9,6 +9,7 @@ use std::{
 };
 
 use super::{Batch, Connection, Input, Output};
+use crate::data::now_ms;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -51,9 +52,7 @@ impl Connection {
 
     /// Produces one record with acks=1 and returns its offset.
     pub fn append(&mut self, topic: &str, value: &[u8]) -> io::Result<i64> {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH);
-        let now = now.expect("the clock is past 1970").as_millis();
-        let batch = Batch::of(&[value.to_vec()], now.try_into().expect("a timestamp"));
+        let batch = Batch::of(&[value.to_vec()], now_ms());
         let produced = self.produce(topic, 1, &[(0, batch.bytes)])?[0];
         assert_eq!(produced.error, 0, "the batch was rejected");
         Ok(produced.base_offset)
