@@ -161,6 +161,13 @@ pub struct TopicPartition {
     pub partition: i32,
 }
 
+impl TopicPartition {
+    pub(crate) fn new(topic: &str, partition: i32) -> Self {
+        let topic = TopicName::new(topic);
+        Self { topic, partition }
+    }
+}
+
 impl fmt::Display for TopicPartition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}-{}", self.topic, self.partition)

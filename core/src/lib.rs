@@ -45,6 +45,7 @@ pub mod config;
 pub mod controller;
 mod coordinator;
 pub mod event;
+mod fnv;
 #[doc(hidden)]
 pub mod forwarding;
 #[doc(hidden)]

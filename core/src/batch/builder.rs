@@ -59,6 +59,22 @@ pub struct NewRecord<'a> {
     pub headers: &'a [RecordHeader<'a>],
 }
 
+impl<'a> NewRecord<'a> {
+    /// Makes a record without headers.
+    pub(crate) const fn new(
+        timestamp: i64,
+        key: Option<&'a [u8]>,
+        value: Option<&'a [u8]>,
+    ) -> Self {
+        Self {
+            timestamp,
+            key,
+            value,
+            headers: &[],
+        }
+    }
+}
+
 /// Why a batch cannot be built.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum BuildError {

@@ -48,12 +48,8 @@ impl Marker {
         // Version 0, then the coordinator epoch.
         let mut value = [0; 6];
         value[2..].copy_from_slice(&self.coordinator_epoch.to_be_bytes());
-        let record = NewRecord {
-            timestamp: now_ms.max(0),
-            key: Some(&kind.key()),
-            value: Some(&value),
-            headers: &[],
-        };
+        let key = kind.key();
+        let record = NewRecord::new(now_ms.max(0), Some(&key), Some(&value));
         let producer = ProducerState {
             producer_id: self.producer_id,
             producer_epoch: self.producer_epoch,

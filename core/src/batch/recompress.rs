@@ -88,12 +88,7 @@ pub(super) async fn rebuild(
     for (index, record) in (0..).zip(records) {
         let record = record.map_err(|fault| RecompressError::Record { index, fault })?;
         let start = builder.size();
-        let new = NewRecord {
-            timestamp: record.timestamp,
-            key: record.key,
-            value: record.value,
-            headers: &[],
-        };
+        let new = NewRecord::new(record.timestamp, record.key, record.value);
         let delta = if has_no_gaps {
             index
         } else {

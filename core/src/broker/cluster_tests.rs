@@ -354,13 +354,7 @@ impl Net {
         self.correlation_id += 1;
         let frame = encode_request(version, self.correlation_id, "test", request).unwrap();
         self.nodes[at].responses.clear();
-        self.feed(
-            at,
-            Input::Frame {
-                connection,
-                bytes: frame.slice(4..),
-            },
-        );
+        self.feed(at, Input::request(connection, &frame));
         assert!(
             self.run(30_000, |net| !net.nodes[at].responses.is_empty()),
             "no response"

@@ -25,11 +25,7 @@ fn host(topics: &[&str]) -> Host {
     }
     for connection in [FIRST, SECOND] {
         let peer = ([127, 0, 0, 1], 5009).into();
-        host.handle(Input::Connected {
-            connection,
-            peer,
-            listener: 0,
-        });
+        host.handle(Input::connected(connection, peer));
     }
     host
 }

@@ -9,13 +9,14 @@ use crate::{
     forwarding::{self, ForwardOutcome, Principal},
     ids::{Epoch, NodeId, Uuid},
     protocol::{
-        ApiKey, ClientRequest, ErrorCode, KafkaString, decode_response, encode_request,
+        ApiKey, ClientRequest, ErrorCode, decode_response, encode_request,
         messages::{
             ApiVersionsRequestData, BrokerFeature, BrokerHeartbeatRequestData, BrokerListener,
             BrokerRegistrationRequestData, CreatableReplicaAssignment, CreatableTopic,
             CreateTopicsRequestData, DescribeClusterRequestData, DescribeQuorumRequestData,
             MetadataRequestData, MetadataRequestTopic, quorum::describe_quorum_request,
         },
+        text,
     },
     raft::{
         FetchLogRequest, FetchOutcome, LogPosition, PeerReply, ReplicaKey, ReplyBody, VoteRequest,
@@ -25,10 +26,6 @@ use crate::{
 
 fn host() -> Host {
     Host::start(Disk::default(), 1, &[])
-}
-
-fn text(text: &str) -> KafkaString {
-    KafkaString::from(text.to_owned())
 }
 
 fn metadata_quorum() -> DescribeQuorumRequestData {

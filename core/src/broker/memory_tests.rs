@@ -69,14 +69,8 @@ impl Stalled {
             .slice(4..);
         let peer = ([127, 0, 0, 1], 5000).into();
         for connection in (100..100 + CLIENTS).map(ConnectionId) {
-            host.broker.handle(
-                host.now,
-                Input::Connected {
-                    connection,
-                    peer,
-                    listener: 0,
-                },
-            );
+            host.broker
+                .handle(host.now, Input::connected(connection, peer));
             host.broker.handle(
                 host.now,
                 Input::Frame {

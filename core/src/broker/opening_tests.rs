@@ -26,11 +26,10 @@ fn restarted() -> Host {
         host.produce(topic, -1, &["old"]);
     }
     let mut host = Host::start(host.stop(), 2, &[]);
-    host.handle(Input::Connected {
-        connection: OTHER,
-        peer: std::net::SocketAddr::from(([127, 0, 0, 1], 5001)),
-        listener: 0,
-    });
+    host.handle(Input::connected(
+        OTHER,
+        std::net::SocketAddr::from(([127, 0, 0, 1], 5001)),
+    ));
     host.hold_reads();
     host
 }

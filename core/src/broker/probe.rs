@@ -2,6 +2,7 @@
 
 use super::Broker;
 use crate::{
+    fnv::Fnv,
     ids::{Epoch, NodeId, Offset, TopicPartition, Uuid},
     log::LogState,
     raft::Raft,
@@ -172,7 +173,7 @@ fn of(partition: &Partition) -> PartitionProbe {
 /// Folds the probe and the committed metadata into one number: FNV-1a over their printed form, which names every field.
 pub(super) fn hash(broker: &Broker) -> u64 {
     use std::fmt::Write;
-    let mut fold = Fold(0xcbf2_9ce4_8422_2325);
+    let mut fold = Fnv::default();
     // Writing to a hash cannot fail.
     let _ = write!(fold, "{:?}", take(broker));
     let image = broker
@@ -180,16 +181,5 @@ pub(super) fn hash(broker: &Broker) -> u64 {
         .as_ref()
         .map_or(0, |cluster| cluster.image().state_hash());
     let _ = write!(fold, "{image:x}");
-    fold.0
-}
-
-struct Fold(u64);
-
-impl std::fmt::Write for Fold {
-    fn write_str(&mut self, text: &str) -> std::fmt::Result {
-        for byte in text.bytes() {
-            self.0 = (self.0 ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
-        }
-        Ok(())
-    }
+    fold.finish()
 }

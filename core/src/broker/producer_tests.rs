@@ -101,11 +101,7 @@ fn duplicate_waits_for_its_original_and_not_for_later_batches() {
     let mut pair = Pair::new();
     let retry = ConnectionId(9);
     let peer = ([127, 0, 0, 1], 5009).into();
-    pair.host.handle(Input::Connected {
-        connection: retry,
-        peer,
-        listener: 0,
-    });
+    pair.host.handle(Input::connected(retry, peer));
     pair.begin(CLIENT, 9, 700, &request(0, 0, 1));
     pair.begin(CLIENT, 9, 701, &request(0, 1, 1));
     pair.begin(retry, 9, 702, &request(0, 0, 1).with_acks(1));

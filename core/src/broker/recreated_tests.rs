@@ -66,11 +66,7 @@ impl Machine {
         };
         machine.run();
         let peer = std::net::SocketAddr::from(([127, 0, 0, 1], 5000));
-        machine.handle(Input::Connected {
-            connection: CLIENT,
-            peer,
-            listener: 0,
-        });
+        machine.handle(Input::connected(CLIENT, peer));
         machine
     }
 
@@ -122,10 +118,7 @@ impl Machine {
     fn round_trip<R: ClientRequest>(&mut self, version: i16, request: &R) -> R::Response {
         self.next_call += 1;
         let frame = encode_request(version, self.next_call, "test", request).unwrap();
-        self.handle(Input::Frame {
-            connection: CLIENT,
-            bytes: frame.slice(4..),
-        });
+        self.handle(Input::request(CLIENT, &frame));
         let response = self.sent.pop_front().expect("a response");
         decode_response::<R>(version, &response.slice(4..))
             .unwrap()

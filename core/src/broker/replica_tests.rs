@@ -12,7 +12,7 @@ use crate::{
     },
     ids::{ConnectionId, Uuid},
     protocol::{
-        ClientRequest, ErrorCode, KafkaString, KafkaUuid, decode_response, encode_request,
+        ClientRequest, ErrorCode, KafkaUuid, decode_response, encode_request,
         messages::{
             AlterPartitionReassignmentsRequestData, BrokerFeature, BrokerHeartbeatRequestData,
             BrokerListener, BrokerRegistrationRequestData, CreatableReplicaAssignment,
@@ -25,15 +25,12 @@ use crate::{
                 fetch_response::PartitionData,
             },
         },
+        text,
     },
 };
 
 const FOLLOWER: ConnectionId = ConnectionId(5);
 const FETCH: i16 = 17;
-
-fn text(text: &str) -> KafkaString {
-    KafkaString::from(text.to_owned())
-}
 
 /// A broker that leads `orders`, and its follower's identity.
 pub(super) struct Pair {
@@ -46,11 +43,7 @@ impl Pair {
     pub(super) fn new() -> Self {
         let mut host = Host::start(Disk::default(), 1, &[]);
         let peer = std::net::SocketAddr::from(([127, 0, 0, 1], 5002));
-        host.handle(Input::Connected {
-            connection: FOLLOWER,
-            peer,
-            listener: 0,
-        });
+        host.handle(Input::connected(FOLLOWER, peer));
         let epoch = register(&mut host);
         let topic = CreatableTopic {
             name: text("orders"),
@@ -115,10 +108,7 @@ impl Pair {
         request: &R,
     ) {
         let frame = encode_request(version, correlation_id, "test", request).unwrap();
-        self.host.handle(Input::Frame {
-            connection,
-            bytes: frame.slice(4..),
-        });
+        self.host.handle(Input::request(connection, &frame));
     }
 
     pub(super) fn take<R: ClientRequest>(

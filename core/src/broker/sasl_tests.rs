@@ -58,11 +58,7 @@ fn reconnect(host: &mut Host) {
     host.wait(100);
     host.sent.clear();
     host.handle(Input::Closed { connection: CLIENT });
-    host.handle(Input::Connected {
-        connection: CLIENT,
-        peer: ([127, 0, 0, 1], 1).into(),
-        listener: 0,
-    });
+    host.handle(Input::connected(CLIENT, ([127, 0, 0, 1], 1).into()));
 }
 
 fn send(host: &mut Host, bytes: Bytes) -> Option<Bytes> {

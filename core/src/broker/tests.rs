@@ -181,6 +181,23 @@ pub(super) struct Host {
     held: Option<Vec<Completion>>,
 }
 
+impl Input {
+    /// A connection to the first listener.
+    pub(super) const fn connected(connection: ConnectionId, peer: std::net::SocketAddr) -> Self {
+        Self::Connected {
+            connection,
+            peer,
+            listener: 0,
+        }
+    }
+
+    /// An encoded request, with its size prefix removed.
+    pub(super) fn request(connection: ConnectionId, frame: &Bytes) -> Self {
+        let bytes = frame.slice(4..);
+        Self::Frame { connection, bytes }
+    }
+}
+
 impl Host {
     pub(super) fn start(disk: Disk, seed: u8, properties: &[(&str, &str)]) -> Self {
         let now = Now {
@@ -318,10 +335,7 @@ impl Host {
     ) -> Option<R::Response> {
         self.correlation_id += 1;
         let frame = encode_request(version, self.correlation_id, "test", request).unwrap();
-        self.handle(Input::Frame {
-            connection,
-            bytes: frame.slice(4..),
-        });
+        self.handle(Input::request(connection, &frame));
         let response = self.sent.pop_front()?;
         Some(
             decode_response::<R>(version, &response.slice(4..))
@@ -484,12 +498,7 @@ pub(super) fn lone_broker(now: Now, seed: u8, properties: &[(&str, &str)]) -> Br
 pub(super) fn produce_request(topic: &str, acks: i16, values: &[&str]) -> ProduceRequestData {
     let mut batch = BatchBuilder::new(Compression::None);
     for value in values {
-        let record = NewRecord {
-            timestamp: 1_700_000_000_000,
-            key: None,
-            value: Some(value.as_bytes()),
-            headers: &[],
-        };
+        let record = NewRecord::new(1_700_000_000_000, None, Some(value.as_bytes()));
         batch.append(&record).unwrap();
     }
     let partition = PartitionProduceData {
@@ -543,10 +552,7 @@ fn writes_that_end_together_share_a_sync() {
     for number in 0..5 {
         let request = produce_request("orders", 1, &["b"]);
         let frame = encode_request(9, 100 + number, "test", &request).unwrap();
-        let input = Input::Frame {
-            connection: CLIENT,
-            bytes: frame.slice(4..),
-        };
+        let input = Input::request(CLIENT, &frame);
         host.broker.handle(host.now, input);
     }
     host.drain();

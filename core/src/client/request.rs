@@ -7,6 +7,7 @@ use super::{
     backoff::Backoff,
     network::{Network, Peer, Reply, Tag},
 };
+pub(super) use crate::protocol::text as wire;
 use crate::{
     protocol::{ApiKey, ClientRequest, EncodeError, ErrorCode, KafkaString, encode_call},
     time::Instant,
@@ -150,10 +151,6 @@ pub(super) fn check(code: i16, message: Option<&KafkaString>) -> Result<(), ApiE
             .map(KafkaString::as_str)
             .filter(|text| !text.is_empty()),
     )
-}
-
-pub(super) fn wire(text: &str) -> KafkaString {
-    KafkaString::from(text.to_owned())
 }
 
 pub(super) fn wire_millis(millis: u64) -> i32 {

@@ -26,10 +26,7 @@ pub(super) use crate::protocol::{
 };
 
 use crate::ids::Uuid;
-
-pub(super) fn wire_string(text: &str) -> KafkaString {
-    KafkaString::from(text.to_owned())
-}
+pub(super) use crate::protocol::text as wire_string;
 
 pub(super) fn wire_uuid(id: Uuid) -> KafkaUuid {
     id.into()

@@ -53,12 +53,7 @@ impl ShardRecord {
     }
 
     pub(crate) fn at(&self, timestamp: i64) -> NewRecord<'_> {
-        NewRecord {
-            timestamp,
-            key: Some(&self.key),
-            value: self.value.as_deref(),
-            headers: &[],
-        }
+        NewRecord::new(timestamp, Some(&self.key), self.value.as_deref())
     }
 }
 

@@ -6,6 +6,7 @@ use std::{
 };
 
 use super::{Call, Frontend, RequestContext, Services};
+pub(super) use crate::protocol::text;
 use crate::{
     cluster::{Cluster, ReplyTo},
     controller::{
@@ -268,10 +269,6 @@ fn brokers(cluster: &Cluster, listener: &str) -> Vec<MetadataResponseBroker> {
             ..MetadataResponseBroker::default()
         })
         .collect()
-}
-
-pub(super) fn text(text: &str) -> KafkaString {
-    KafkaString::from(text.to_owned())
 }
 
 pub(super) const fn cluster_operations() -> i32 {

@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use crate::ids::{Epoch, Offset, TopicName, TopicPartition};
+use crate::ids::{Epoch, Offset, TopicPartition};
 
 pub(crate) const LOG_START_FILE: &str = "log-start-offset-checkpoint";
 
@@ -66,10 +66,7 @@ pub fn parse_offsets(bytes: &[u8]) -> Result<BTreeMap<TopicPartition, Offset>, C
         if topic.starts_with('#') {
             return None;
         }
-        let partition = TopicPartition {
-            topic: TopicName::new(topic),
-            partition: partition.parse().ok()?,
-        };
+        let partition = TopicPartition::new(topic, partition.parse().ok()?);
         offsets.insert(partition, offset.parse().ok()?);
         Some(())
     })?;
@@ -192,10 +189,7 @@ mod tests {
     use super::*;
 
     fn partition(topic: &str, partition: i32) -> TopicPartition {
-        TopicPartition {
-            topic: TopicName::new(topic),
-            partition,
-        }
+        TopicPartition::new(topic, partition)
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use super::{Log, producers::ProducerTable};
 use crate::{
+    fnv::Fnv,
     ids::{Epoch, Offset, TopicPartition},
     time::Instant,
 };
@@ -156,27 +157,5 @@ impl Log {
             hash.add(&start.to_be_bytes());
         }
         hash.finish()
-    }
-}
-
-/// 64-bit FNV-1a: stable across releases, and never used where collisions would help a peer.
-#[derive(Debug)]
-pub(super) struct Fnv(u64);
-
-impl Default for Fnv {
-    fn default() -> Self {
-        Self(0xcbf2_9ce4_8422_2325)
-    }
-}
-
-impl Fnv {
-    pub(super) fn add(&mut self, bytes: &[u8]) {
-        for byte in bytes {
-            self.0 = (self.0 ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
-        }
-    }
-
-    pub(super) const fn finish(&self) -> u64 {
-        self.0
     }
 }

@@ -43,10 +43,7 @@ impl MarkerRemoval {
         {
             return Err(fault);
         }
-        let sync = FileOp::Sync {
-            files: Vec::new(),
-            dirs: vec![self.root.clone()],
-        };
+        let sync = FileOp::sync_dir(self.root.clone());
         self.awaited = storage.submit(completion.id.owner, sync);
         self.is_unlinked = true;
         Ok(false)

@@ -1,6 +1,6 @@
 //! Recognises the directory names that Seedlog writes. A log directory may hold anything else as well.
 
-use crate::ids::{TopicName, TopicPartition, Uuid};
+use crate::ids::{TopicPartition, Uuid};
 
 /// The directory of the metadata log.
 pub(crate) const METADATA_LOG: &str = "__cluster_metadata-0";
@@ -11,10 +11,7 @@ pub(crate) fn partition(name: &str) -> Option<TopicPartition> {
     let partition: i32 = digits.parse().ok()?;
     let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
     let is_topic = !topic.is_empty() && topic.bytes().all(is_legal);
-    (is_topic && partition.to_string() == digits).then(|| TopicPartition {
-        topic: TopicName::new(topic),
-        partition,
-    })
+    (is_topic && partition.to_string() == digits).then(|| TopicPartition::new(topic, partition))
 }
 
 /// Returns whether a name is `TOPIC-PARTITION.ID-delete`, with an id of 32 hexadecimal digits.

@@ -89,10 +89,7 @@ impl Repair {
                 from: from.clone(),
                 to: to.clone(),
             },
-            Some(Step::SyncDir(dir)) => FileOp::Sync {
-                files: Vec::new(),
-                dirs: vec![dir.clone()],
-            },
+            Some(Step::SyncDir(dir)) => FileOp::sync_dir(dir.clone()),
         };
         storage.submit(owner, op);
         true

@@ -9,7 +9,7 @@ pub(crate) use kacrab_protocol::RawTaggedField;
 use super::messages::{
     AlterPartitionReassignmentsRequestData, AlterPartitionReassignmentsResponseData,
 };
-use crate::ids::{NodeId, TopicName, TopicPartition};
+use crate::ids::{NodeId, TopicPartition};
 
 /// Far above Kafka's own tags, which count up from 0.
 const TAG: u32 = 21_324;
@@ -220,10 +220,7 @@ pub(super) fn brokers(data: &mut Bytes) -> Option<Vec<NodeId>> {
 }
 
 fn planned_move(data: &mut Bytes) -> Option<PlannedMove> {
-    let partition = TopicPartition {
-        topic: TopicName::new(&text(data)?),
-        partition: data.try_get_i32().ok()?,
-    };
+    let partition = TopicPartition::new(&text(data)?, data.try_get_i32().ok()?);
     Some(PlannedMove {
         partition,
         from: brokers(data)?,

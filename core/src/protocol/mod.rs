@@ -86,3 +86,8 @@ pub use self::{
 // Released names.
 #[doc(hidden)]
 pub use self::SmallArray as Few;
+
+/// Copies a string into a message field.
+pub(crate) fn text(value: &str) -> KafkaString {
+    KafkaString::from(value.to_owned())
+}

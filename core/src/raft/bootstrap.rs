@@ -90,10 +90,7 @@ impl Raft {
     }
 
     pub(super) fn sync_discarded(&mut self, cx: &mut RaftContext<'_>) {
-        let sync = FileOp::Sync {
-            files: vec![],
-            dirs: vec![self.log.dir().parent()],
-        };
+        let sync = FileOp::sync_dir(self.log.dir().parent());
         let sync = cx.storage.submit(self.local.owner, sync);
         if let Phase::Loading(loading) = &mut self.phase {
             loading.step = Step::SyncingDiscarded(sync);

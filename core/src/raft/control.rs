@@ -163,12 +163,11 @@ pub(super) fn control_batch(
 ) -> Result<BatchBuilder, BuildError> {
     builder = builder.control(true);
     for record in records {
-        builder.append(&NewRecord {
-            timestamp: now.as_millis(),
-            key: Some(&record.kind().key()),
-            value: Some(&record.value()),
-            headers: &[],
-        })?;
+        builder.append(&NewRecord::new(
+            now.as_millis(),
+            Some(&record.kind().key()),
+            Some(&record.value()),
+        ))?;
     }
     Ok(builder)
 }

@@ -133,12 +133,7 @@ impl Entry {
 
 /// A metadata record: a value without a key.
 pub(super) fn data_record(timestamp: Timestamp, value: &Bytes) -> NewRecord<'_> {
-    NewRecord {
-        timestamp: timestamp.as_millis(),
-        key: None,
-        value: Some(value),
-        headers: &[],
-    }
+    NewRecord::new(timestamp.as_millis(), None, Some(value))
 }
 
 #[cfg(test)]

@@ -269,11 +269,10 @@ mod tests {
     }
 
     fn voters(ids: impl IntoIterator<Item = i32>) -> VoterSet {
-        VoterSet::new(ids.into_iter().map(|id| Voter {
-            id: NodeId(id),
-            directory: Some(key(id).directory),
-            endpoints: vec![],
-        }))
+        VoterSet::new(
+            ids.into_iter()
+                .map(|id| Voter::without_endpoints(NodeId(id), Some(key(id).directory))),
+        )
     }
 
     #[test]

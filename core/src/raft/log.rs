@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crate::{
     batch::Batch,
     event::StartReason,
-    ids::{Epoch, Offset, TopicName, TopicPartition, Uuid},
+    ids::{Epoch, Offset, TopicPartition, Uuid},
     log::{
         AppendBatch, AppendError, FetchSlice, FlushSet, Log, LogConfig, LogContext, LogEvent,
         OpenHint, PendingFlush, ReadError, ReadId, ReadOutcome, ReadRequest, Replicas,
@@ -62,10 +62,7 @@ pub(super) enum Progress {
 
 impl MetadataLog {
     pub(super) fn partition() -> TopicPartition {
-        TopicPartition {
-            topic: TopicName::new(TOPIC),
-            partition: 0,
-        }
+        TopicPartition::new(TOPIC, 0)
     }
 
     pub(super) fn new(

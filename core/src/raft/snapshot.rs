@@ -244,11 +244,7 @@ mod tests {
     fn snapshot(records: usize, size: usize) -> Snapshot {
         Snapshot {
             last_timestamp: Timestamp::from_millis(77),
-            voters: VoterSet::new([Voter {
-                id: NodeId(1),
-                directory: Some(Uuid([7; 16])),
-                endpoints: vec![],
-            }]),
+            voters: VoterSet::new([Voter::without_endpoints(NodeId(1), Some(Uuid([7; 16])))]),
             records: (0..records).map(|_| Bytes::from(vec![9; size])).collect(),
         }
     }

@@ -282,10 +282,7 @@ impl Raft {
 
     /// Fsyncs the parent directory. The metadata directory may be new, or its creator may have crashed before this fsync.
     fn sync_parent_directory(&mut self, cx: &mut RaftContext<'_>) {
-        let sync = FileOp::Sync {
-            files: vec![],
-            dirs: vec![self.log.dir().parent()],
-        };
+        let sync = FileOp::sync_dir(self.log.dir().parent());
         let sync = cx.storage.submit(self.local.owner, sync);
         self.bootstrap.await_directory_sync(sync);
     }

@@ -43,6 +43,15 @@ pub struct Voter {
 }
 
 impl Voter {
+    #[cfg(test)]
+    pub(super) const fn without_endpoints(id: NodeId, directory: Option<Uuid>) -> Self {
+        Self {
+            id,
+            directory,
+            endpoints: Vec::new(),
+        }
+    }
+
     /// Returns the replica that is this voter; its directory is zero where unknown.
     #[must_use]
     pub fn key(&self) -> ReplicaKey {

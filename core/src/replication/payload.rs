@@ -117,12 +117,7 @@ mod tests {
         let mut builder = BatchBuilder::new(Compression::of(CompressionType::None));
         for at in 0..records {
             builder
-                .append(&NewRecord {
-                    timestamp: 1_000 + at,
-                    key: None,
-                    value: Some(b"value"),
-                    headers: &[],
-                })
+                .append(&NewRecord::new(1_000 + at, None, Some(b"value")))
                 .unwrap();
         }
         let mut batch = Batch::split(&builder.build().unwrap()).unwrap();

@@ -153,13 +153,7 @@ impl AtomicFile {
                     },
                 )
             }
-            Step::Rename => (
-                Step::SyncDir,
-                FileOp::Sync {
-                    files: vec![],
-                    dirs: vec![self.path.parent()],
-                },
-            ),
+            Step::Rename => (Step::SyncDir, FileOp::sync_dir(self.path.parent())),
             Step::SyncDir | Step::Done => {
                 self.step = Step::Done;
                 return Ok(true);

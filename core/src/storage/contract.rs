@@ -486,10 +486,7 @@ fn sync_finds_a_moved_folder(host: &mut dyn Host) {
     let (from, to) = (root().join("orders-0"), root().join("orders-0.deleted"));
     bench.done(FileOp::CreateDir { dir: from.clone() });
     bench.file(&from.join("log"), b"bytes");
-    let sync = |dir: &FilePath| FileOp::Sync {
-        files: Vec::new(),
-        dirs: vec![dir.clone()],
-    };
+    let sync = |dir: &FilePath| FileOp::sync_dir(dir.clone());
     let ops = vec![
         sync(&from),
         FileOp::Rename {

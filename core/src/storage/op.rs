@@ -94,6 +94,14 @@ pub enum FileOp {
 }
 
 impl FileOp {
+    /// Makes the fsync of one directory.
+    pub(crate) fn sync_dir(dir: FilePath) -> Self {
+        Self::Sync {
+            files: Vec::new(),
+            dirs: vec![dir],
+        }
+    }
+
     /// Returns the one file whose content an operation reads or changes; `None` for a sync or a directory operation.
     #[must_use]
     pub const fn file(&self) -> Option<FileId> {

@@ -170,12 +170,11 @@ fn control_batches_equal_kafkas() {
         .transactional(true)
         .control(true);
     commit
-        .append(&NewRecord {
-            timestamp: 1_700_000_000_000,
-            key: Some(&ControlRecordType::Commit.key()),
-            value: Some(&[0, 0, 0, 0, 0, 12]),
-            headers: &[],
-        })
+        .append(&NewRecord::new(
+            1_700_000_000_000,
+            Some(&ControlRecordType::Commit.key()),
+            Some(&[0, 0, 0, 0, 0, 12]),
+        ))
         .unwrap();
     assert_eq!(commit.build().unwrap(), all["control.commit-marker"]);
 

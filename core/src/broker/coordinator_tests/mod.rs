@@ -23,6 +23,7 @@ use crate::{
             join_group_request::JoinGroupRequestProtocol,
             offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic},
         },
+        text,
     },
 };
 
@@ -32,10 +33,6 @@ const NOT_AVAILABLE: i16 = 15;
 const NOT_COORDINATOR: i16 = 16;
 /// A second client.
 const OTHER: ConnectionId = ConnectionId(7);
-
-fn text(text: &str) -> KafkaString {
-    KafkaString::from(text.to_owned())
-}
 
 fn find(group: &str) -> FindCoordinatorRequestData {
     FindCoordinatorRequestData::default().with_key(text(group))
@@ -87,11 +84,7 @@ fn join(group: &str) -> JoinGroupRequestData {
 fn start(disk: Disk, seed: u8) -> Host {
     let mut host = Host::start(disk, seed, &[("offsets.topic.replication.factor", "1")]);
     let peer = ([127, 0, 0, 1], 5001).into();
-    host.handle(Input::Connected {
-        connection: OTHER,
-        peer,
-        listener: 0,
-    });
+    host.handle(Input::connected(OTHER, peer));
     host
 }
 

@@ -21,11 +21,7 @@ impl Worker {
     fn connect(host: &mut Host, topic: KafkaUuid, number: u64) -> Self {
         let connection = ConnectionId(100 + number);
         let peer = ([127, 0, 0, 1], 5000).into();
-        host.handle(Input::Connected {
-            connection,
-            peer,
-            listener: 0,
-        });
+        host.handle(Input::connected(connection, peer));
         let member = Member {
             id: number.to_string().leak(),
             topic,

@@ -14,6 +14,7 @@ use crate::{
             share_fetch_request::{AcknowledgementBatch, FetchPartition, FetchTopic},
             write_share_group_state_request as write, *,
         },
+        text,
     },
     share::JobPosition,
 };
@@ -27,10 +28,6 @@ const PROPERTIES: [(&str, &str); 6] = [
     ("share.coordinator.state.topic.num.partitions", "1"),
     ("group.share.max.share.sessions", "2"),
 ];
-
-fn text(text: &str) -> KafkaString {
-    KafkaString::from(text.to_owned())
-}
 
 /// A member of the group `jobs`, which consumes `orders`.
 struct Member {

@@ -11,12 +11,13 @@ use super::{
 use crate::{
     batch::{BatchBuilder, BatchIter, Compression, NewRecord, ProducerState},
     protocol::{
-        ClientRequest, ErrorCode, KafkaString,
+        ClientRequest, ErrorCode,
         messages::{
             add_partitions_to_txn_request::AddPartitionsToTxnTopic,
             fetch_request::{FetchPartition, FetchTopic},
             *,
         },
+        text,
     },
 };
 
@@ -33,10 +34,6 @@ const PROPERTIES: [(&str, &str); 7] = [
     ("transaction.state.log.min.isr", "1"),
     ("transactional.id.expiration.ms", "200000"),
 ];
-
-fn text(text: &str) -> KafkaString {
-    KafkaString::from(text.to_owned())
-}
 
 fn result(code: i16) -> Result<(), ErrorCode> {
     match ErrorCode::from_code(code).unwrap() {

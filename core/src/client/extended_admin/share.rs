@@ -8,7 +8,7 @@ use crate::{
         ApiError, group_requests,
         request::{check, wire},
     },
-    ids::{NodeId, Offset, TopicName, TopicPartition},
+    ids::{NodeId, Offset, TopicPartition},
     protocol::{
         ErrorCode,
         messages::{
@@ -73,10 +73,7 @@ pub(super) fn offsets(
         for it in &topic.partitions {
             check(it.error_code, it.error_message.as_ref())?;
             if it.start_offset >= 0 {
-                let partition = TopicPartition {
-                    topic: TopicName::new(topic.topic_name.as_str()),
-                    partition: it.partition_index,
-                };
+                let partition = TopicPartition::new(topic.topic_name.as_str(), it.partition_index);
                 offsets.insert(
                     partition,
                     ShareOffset {
@@ -116,10 +113,7 @@ pub(super) fn altered(
     check(response.error_code, response.error_message.as_ref())?;
     let results = response.responses.iter().flat_map(|topic| {
         topic.partitions.iter().map(|it| {
-            let partition = TopicPartition {
-                topic: TopicName::new(topic.topic_name.as_str()),
-                partition: it.partition_index,
-            };
+            let partition = TopicPartition::new(topic.topic_name.as_str(), it.partition_index);
             (
                 partition,
                 ErrorCode::from_code(it.error_code).unwrap_or(ErrorCode::UnknownServerError),

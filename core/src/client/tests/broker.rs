@@ -158,10 +158,7 @@ pub(super) struct MockCluster {
 }
 
 pub(super) fn topic_partition(topic: &str, partition: i32) -> TopicPartition {
-    TopicPartition {
-        topic: TopicName::new(topic),
-        partition,
-    }
+    TopicPartition::new(topic, partition)
 }
 
 impl MockCluster {

@@ -5,6 +5,7 @@ use crate::controller::records::{
     ClusterIdV1, ConfigV1, FeatureLevelV1, GroupConfigV1, METADATA_VERSION, ProducerIdsV1, Record,
     TopicV1, VotersV1,
 };
+use crate::fnv::Fnv;
 
 impl MetadataImage {
     /// Returns the shortest list of records that builds this image from nothing, in an order fixed by names.
@@ -19,14 +20,9 @@ impl MetadataImage {
     /// the same record versions.
     #[must_use]
     pub fn state_hash(&self) -> u64 {
-        // FNV-1a: this hash need not resist attacks, and needs no table, seed or crate.
-        let mut hash = 0xcbf2_9ce4_8422_2325_u64;
-        self.for_each_record(&mut |record| {
-            for byte in record.encode().unwrap_or_default() {
-                hash = (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
-            }
-        });
-        hash
+        let mut hash = Fnv::default();
+        self.for_each_record(&mut |record| hash.add(&record.encode().unwrap_or_default()));
+        hash.finish()
     }
 
     fn for_each_record(&self, emit: &mut dyn FnMut(Record)) {

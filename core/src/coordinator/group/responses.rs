@@ -2,6 +2,7 @@
 
 use super::{consumer::ConsumerGroup, offsets, share};
 use crate::coordinator::markers_response;
+pub(super) use crate::protocol::text;
 use crate::protocol::{
     ErrorCode, KafkaString, RequestBody, ResponseBody,
     messages::{
@@ -20,10 +21,6 @@ use crate::protocol::{
 
 /// Messages quote client input, and must still fit a protocol string.
 const MAX_MESSAGE_BYTES: usize = 1024;
-
-pub(super) fn text(value: &str) -> KafkaString {
-    KafkaString::from(value.to_owned())
-}
 
 pub(super) fn truncated(value: &str, max_bytes: usize) -> &str {
     &value[..value.floor_char_boundary(max_bytes)]

@@ -42,6 +42,7 @@ use crate::{
         messages::add_partitions_to_txn_request::{
             AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
         },
+        text,
     },
     replica_manager::{Env, Origin, ReplicaManager},
     request::Call,
@@ -241,10 +242,6 @@ impl TransactionCoordinator {
             .chain(self.sender.deadline())
             .min()
     }
-}
-
-fn text(value: &str) -> KafkaString {
-    KafkaString::from(value.to_owned())
 }
 
 fn by_topic(partitions: &BTreeSet<TopicPartition>) -> std::vec::IntoIter<(KafkaString, Vec<i32>)> {

@@ -27,12 +27,7 @@ pub(in crate::log) fn swap_steps(
     remove_old: Vec<FileOp>,
     rename_new: Vec<FileOp>,
 ) -> Steps {
-    let sync = || {
-        vec![FileOp::Sync {
-            files: Vec::new(),
-            dirs: vec![dir.clone()],
-        }]
-    };
+    let sync = || vec![FileOp::sync_dir(dir.clone())];
     [sync(), remove_old, sync(), rename_new, sync()].into()
 }
 

@@ -19,7 +19,6 @@ use super::{
     env::Env,
     memory_index::{IndexSavepoint, relative},
     offset_index::OFFSET_ENTRY_BYTES,
-    probe::Fnv,
     producers::Producers,
     scan::BatchMetadata,
     segment::{FileKind, Segment, index_batch},
@@ -27,6 +26,7 @@ use super::{
 };
 use crate::{
     event::Event,
+    fnv::Fnv,
     ids::{Offset, TopicPartition},
     storage::{FileOp, FilePath, WriteData},
 };

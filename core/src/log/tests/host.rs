@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use crate::{
     batch::{BatchBuilder, Compression, CompressionType, NewRecord},
-    ids::{Epoch, Offset, TopicName, TopicPartition, Uuid},
+    ids::{Epoch, Offset, TopicPartition, Uuid},
     log::{
         AppendBatch, AppendError, Appended, FetchSlice, FlushSet, FoundOffset, Log, LogConfig,
         LogContext, LogEvent, LookupOutcome, LookupTarget, OpenHint, PendingFlush, ReadError,
@@ -51,10 +51,7 @@ pub(super) struct Host {
 }
 
 pub(super) fn partition() -> TopicPartition {
-    TopicPartition {
-        topic: TopicName::new("orders"),
-        partition: 0,
-    }
+    TopicPartition::new("orders", 0)
 }
 
 pub(super) fn dir() -> FilePath {
@@ -82,12 +79,7 @@ pub(super) fn batch_of(timestamps: &[i64], seed: i64, codec: CompressionType) ->
     for (at, timestamp) in timestamps.iter().enumerate() {
         let value = format!("value {seed} {at}");
         builder
-            .append(&NewRecord {
-                timestamp: *timestamp,
-                key: None,
-                value: Some(value.as_bytes()),
-                headers: &[],
-            })
+            .append(&NewRecord::new(*timestamp, None, Some(value.as_bytes())))
             .unwrap();
     }
     builder.build().unwrap()

@@ -133,12 +133,7 @@ fn template() -> Vec<u8> {
     let build = |value_bytes: usize| {
         let value = vec![b'v'; value_bytes];
         let mut builder = BatchBuilder::new(Compression::None);
-        let record = NewRecord {
-            timestamp: TIMESTAMP,
-            key: None,
-            value: Some(&value),
-            headers: &[],
-        };
+        let record = NewRecord::new(TIMESTAMP, None, Some(&value));
         builder.append(&record).unwrap();
         builder.build().unwrap().to_vec()
     };

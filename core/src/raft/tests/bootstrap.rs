@@ -121,11 +121,7 @@ fn append_without_leadership_without_records_or_too_large_changes_nothing() {
 #[test]
 fn node_outside_the_voters_only_observes() {
     let mut world = World::new(4);
-    let voter = Voter {
-        id: NodeId(2),
-        directory: None,
-        endpoints: vec![],
-    };
+    let voter = Voter::without_endpoints(NodeId(2), None);
     let mut other = config();
     other.voters = VoterSet::new([voter]);
     let mut host = world.start(other);
@@ -139,11 +135,7 @@ fn node_outside_the_voters_only_observes() {
 fn one_of_three_voters_never_leads_alone() {
     let mut world = World::new(5);
     let mut three = config();
-    three.voters = VoterSet::new((1..=3).map(|id| Voter {
-        id: NodeId(id),
-        directory: None,
-        endpoints: vec![],
-    }));
+    three.voters = VoterSet::new((1..=3).map(|id| Voter::without_endpoints(NodeId(id), None)));
     let mut host = world.start(three);
     host.settle(&mut world);
     assert_eq!(host.fatal, None);
@@ -179,11 +171,7 @@ fn voter_by_setting_that_the_cluster_does_not_know_is_rejected() {
     let mut world = World::new(8);
     world.start_well(config()).end(&mut world);
     let mut other = config();
-    other.voters = VoterSet::new([Voter {
-        id: NodeId(9),
-        directory: None,
-        endpoints: vec![],
-    }]);
+    other.voters = VoterSet::new([Voter::without_endpoints(NodeId(9), None)]);
     world.node = NodeId(9);
     let message = world.start_failing(other);
     assert!(

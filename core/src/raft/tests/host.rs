@@ -83,11 +83,7 @@ pub(super) fn check(cluster_id: &str, record: &[u8]) -> Result<(), String> {
 
 /// Settings of a voter that is alone.
 pub(super) fn config() -> RaftConfig {
-    let voters = VoterSet::new([Voter {
-        id: NODE,
-        directory: None,
-        endpoints: vec![],
-    }]);
+    let voters = VoterSet::new([Voter::without_endpoints(NODE, None)]);
     RaftConfig {
         bootstrap_records: vec![
             Bytes::from(format!("cluster={CLUSTER}")),
@@ -306,22 +302,7 @@ impl Host {
         }
         while let Some(submitted) = self.storage.pop() {
             // Operations on one file keep their order, whatever id names it.
-            let key = match &submitted.op {
-                FileOp::Open { file, path, .. } => {
-                    self.paths.insert(*file, path.relative().to_owned());
-                    Some(path.relative().to_owned())
-                }
-                FileOp::Write { file, .. }
-                | FileOp::Read { file, .. }
-                | FileOp::Truncate { file, .. }
-                | FileOp::Close { file } => self.paths.get(file).cloned(),
-                FileOp::Remove { path } => Some(path.relative().to_owned()),
-                FileOp::List { .. }
-                | FileOp::CreateDir { .. }
-                | FileOp::Sync { .. }
-                | FileOp::Rename { .. }
-                | FileOp::RemoveDir { .. } => None,
-            };
+            let key = ordering_key(&mut self.paths, &submitted.op);
             self.queue.push(Queued {
                 id: submitted.id,
                 sync_scope: world.disk.sync_scope(&submitted.op),
@@ -426,5 +407,25 @@ fn context<'a>(world: &World, storage: &'a mut StorageQueue) -> RaftContext<'a> 
         },
         storage,
         planted: world.planted,
+    }
+}
+
+/// Returns the path whose operations must stay in order, and records the paths of opened files.
+pub(super) fn ordering_key(paths: &mut BTreeMap<FileId, String>, op: &FileOp) -> Option<String> {
+    match op {
+        FileOp::Open { file, path, .. } => {
+            paths.insert(*file, path.relative().to_owned());
+            Some(path.relative().to_owned())
+        }
+        FileOp::Write { file, .. }
+        | FileOp::Read { file, .. }
+        | FileOp::Truncate { file, .. }
+        | FileOp::Close { file } => paths.get(file).cloned(),
+        FileOp::Remove { path } => Some(path.relative().to_owned()),
+        FileOp::List { .. }
+        | FileOp::CreateDir { .. }
+        | FileOp::Sync { .. }
+        | FileOp::Rename { .. }
+        | FileOp::RemoveDir { .. } => None,
     }
 }

@@ -22,6 +22,71 @@ use super::{
     topic,
 };
 
+// The three APIs have the same fields in unrelated generated types, so macros convert them.
+macro_rules! metadata_partition {
+    ($data:ident) => {
+        only(
+            &$data.topics,
+            |topic| (topic.topic_name.as_str() == TOPIC, &topic.partitions[..]),
+            |partition| partition.partition_index,
+        )
+    };
+}
+
+macro_rules! response_head {
+    ($data:ident, $partition:ident) => {
+        Head {
+            error: $data.error_code,
+            partition: $partition.map(|partition| HeadPartition {
+                error: partition.error_code,
+                leader: partition.leader_id,
+                epoch: partition.leader_epoch,
+            }),
+        }
+    };
+}
+
+macro_rules! leader_endpoints {
+    ($data:ident) => {
+        $data
+            .leader_endpoints
+            .iter()
+            .map(|endpoint| Endpoint {
+                name: endpoint.name.as_str().to_owned(),
+                host: endpoint.host.as_str().to_owned(),
+                port: endpoint.port,
+            })
+            .collect()
+    };
+}
+
+macro_rules! election_response {
+    ($schema:ident::$response:ident, $reply:ident, $leader:ident $(, $granted:ident)?) => {{
+        let response = $schema::$response::default();
+        if has_top_level_error($reply) {
+            return response.with_error_code($reply.error.code());
+        }
+        let partition = $schema::PartitionData::default()
+            .with_partition_index(PARTITION)
+            .with_error_code($reply.error.code())
+            .with_leader_id(node_or_nobody($reply.leader))
+            .with_leader_epoch(epoch_or_none($reply.epoch))
+            $(.with_vote_granted($granted))?;
+        let data = $schema::TopicData::default()
+            .with_topic_name(topic())
+            .with_partitions(vec![partition]);
+        let endpoint = $leader.map(|(id, at)| {
+            $schema::NodeEndpoint::default()
+                .with_node_id(id.0)
+                .with_host(text(&at.host))
+                .with_port(at.port)
+        });
+        response
+            .with_topics(vec![data])
+            .with_node_endpoints(endpoint.into_iter().collect())
+    }};
+}
+
 /// Writes a Vote request.
 #[must_use]
 pub fn vote_request(request: &VoteRequest) -> vote::VoteRequestData {
@@ -54,11 +119,7 @@ pub fn vote_request(request: &VoteRequest) -> vote::VoteRequestData {
 /// # Errors
 /// The message names the wrong partition or has an invalid field.
 pub fn read_vote_request(data: &vote::VoteRequestData) -> Result<VoteRequest, WireFault> {
-    let partition = only(
-        &data.topics,
-        |topic| (topic.topic_name.as_str() == TOPIC, &topic.partitions[..]),
-        |partition| partition.partition_index,
-    )?;
+    let partition = metadata_partition!(data)?;
     let end = partition.last_offset;
     if end < 0 {
         return Err(WireFault::Field {
@@ -87,27 +148,8 @@ pub fn vote_response(
     reply: &PeerReply,
     leader: Option<(NodeId, &Endpoint)>,
 ) -> vote_response::VoteResponseData {
-    if has_top_level_error(reply) {
-        return vote_response::VoteResponseData::default().with_error_code(reply.error.code());
-    }
-    let partition = vote_response::PartitionData::default()
-        .with_partition_index(PARTITION)
-        .with_error_code(reply.error.code())
-        .with_leader_id(node_or_nobody(reply.leader))
-        .with_leader_epoch(epoch_or_none(reply.epoch))
-        .with_vote_granted(reply.body == ReplyBody::Vote { granted: true });
-    let data = vote_response::TopicData::default()
-        .with_topic_name(topic())
-        .with_partitions(vec![partition]);
-    let endpoint = leader.map(|(id, at)| {
-        vote_response::NodeEndpoint::default()
-            .with_node_id(id.0)
-            .with_host(text(&at.host))
-            .with_port(at.port)
-    });
-    vote_response::VoteResponseData::default()
-        .with_topics(vec![data])
-        .with_node_endpoints(endpoint.into_iter().collect())
+    let granted = reply.body == ReplyBody::Vote { granted: true };
+    election_response!(vote_response::VoteResponseData, reply, leader, granted)
 }
 
 /// Reads a Vote response.
@@ -115,20 +157,8 @@ pub fn vote_response(
 /// # Errors
 /// The message names the wrong partition or has an invalid field.
 pub fn read_vote_response(data: &vote_response::VoteResponseData) -> Result<PeerReply, WireFault> {
-    let partition = only(
-        &data.topics,
-        |topic| (topic.topic_name.as_str() == TOPIC, &topic.partitions[..]),
-        |partition| partition.partition_index,
-    )
-    .ok();
-    let head = Head {
-        error: data.error_code,
-        partition: partition.map(|partition| HeadPartition {
-            error: partition.error_code,
-            leader: partition.leader_id,
-            epoch: partition.leader_epoch,
-        }),
-    };
+    let partition = metadata_partition!(data).ok();
+    let head = response_head!(data, partition);
     let granted = partition.is_some_and(|partition| partition.vote_granted);
     head.read(ReplyBody::Vote { granted })
 }
@@ -170,26 +200,14 @@ pub fn begin_request(request: &BeginQuorumEpochRequest) -> begin::BeginQuorumEpo
 pub fn read_begin_request(
     data: &begin::BeginQuorumEpochRequestData,
 ) -> Result<BeginQuorumEpochRequest, WireFault> {
-    let partition = only(
-        &data.topics,
-        |topic| (topic.topic_name.as_str() == TOPIC, &topic.partitions[..]),
-        |partition| partition.partition_index,
-    )?;
+    let partition = metadata_partition!(data)?;
     let (leader, epoch) = leader(partition.leader_id, partition.leader_epoch)?;
     Ok(BeginQuorumEpochRequest {
         cluster_id: read_cluster(data.cluster_id.as_ref()),
         voter: maybe_voter(data.voter_id, partition.voter_directory_id),
         leader,
         epoch,
-        endpoints: data
-            .leader_endpoints
-            .iter()
-            .map(|endpoint| Endpoint {
-                name: endpoint.name.as_str().to_owned(),
-                host: endpoint.host.as_str().to_owned(),
-                port: endpoint.port,
-            })
-            .collect(),
+        endpoints: leader_endpoints!(data),
     })
 }
 
@@ -203,27 +221,7 @@ pub fn begin_response(
     reply: &PeerReply,
     leader: Option<(NodeId, &Endpoint)>,
 ) -> begin_answer::BeginQuorumEpochResponseData {
-    let response = begin_answer::BeginQuorumEpochResponseData::default();
-    if has_top_level_error(reply) {
-        return response.with_error_code(reply.error.code());
-    }
-    let partition = begin_answer::PartitionData::default()
-        .with_partition_index(PARTITION)
-        .with_error_code(reply.error.code())
-        .with_leader_id(node_or_nobody(reply.leader))
-        .with_leader_epoch(epoch_or_none(reply.epoch));
-    let data = begin_answer::TopicData::default()
-        .with_topic_name(topic())
-        .with_partitions(vec![partition]);
-    let endpoint = leader.map(|(id, at)| {
-        begin_answer::NodeEndpoint::default()
-            .with_node_id(id.0)
-            .with_host(text(&at.host))
-            .with_port(at.port)
-    });
-    response
-        .with_topics(vec![data])
-        .with_node_endpoints(endpoint.into_iter().collect())
+    election_response!(begin_answer::BeginQuorumEpochResponseData, reply, leader)
 }
 
 /// Reads a BeginQuorumEpoch response.
@@ -233,20 +231,8 @@ pub fn begin_response(
 pub fn read_begin_response(
     data: &begin_answer::BeginQuorumEpochResponseData,
 ) -> Result<PeerReply, WireFault> {
-    let partition = only(
-        &data.topics,
-        |topic| (topic.topic_name.as_str() == TOPIC, &topic.partitions[..]),
-        |partition| partition.partition_index,
-    )
-    .ok();
-    let head = Head {
-        error: data.error_code,
-        partition: partition.map(|partition| HeadPartition {
-            error: partition.error_code,
-            leader: partition.leader_id,
-            epoch: partition.leader_epoch,
-        }),
-    };
+    let partition = metadata_partition!(data).ok();
+    let head = response_head!(data, partition);
     head.read(ReplyBody::BeginQuorumEpoch)
 }
 
@@ -285,11 +271,7 @@ pub fn end_request(request: &EndQuorumEpochRequest) -> end::EndQuorumEpochReques
 pub fn read_end_request(
     data: &end::EndQuorumEpochRequestData,
 ) -> Result<EndQuorumEpochRequest, WireFault> {
-    let partition = only(
-        &data.topics,
-        |topic| (topic.topic_name.as_str() == TOPIC, &topic.partitions[..]),
-        |partition| partition.partition_index,
-    )?;
+    let partition = metadata_partition!(data)?;
     let (leader, epoch) = leader(partition.leader_id, partition.leader_epoch)?;
     let candidates = partition.preferred_candidates.iter().map(|candidate| {
         let directory = directory(candidate.candidate_directory_id);
@@ -308,15 +290,7 @@ pub fn read_end_request(
         leader,
         epoch,
         preferred: preferred.collect::<Result<_, WireFault>>()?,
-        endpoints: data
-            .leader_endpoints
-            .iter()
-            .map(|endpoint| Endpoint {
-                name: endpoint.name.as_str().to_owned(),
-                host: endpoint.host.as_str().to_owned(),
-                port: endpoint.port,
-            })
-            .collect(),
+        endpoints: leader_endpoints!(data),
     })
 }
 
@@ -326,27 +300,7 @@ pub fn end_response(
     reply: &PeerReply,
     leader: Option<(NodeId, &Endpoint)>,
 ) -> end_answer::EndQuorumEpochResponseData {
-    let response = end_answer::EndQuorumEpochResponseData::default();
-    if has_top_level_error(reply) {
-        return response.with_error_code(reply.error.code());
-    }
-    let partition = end_answer::PartitionData::default()
-        .with_partition_index(PARTITION)
-        .with_error_code(reply.error.code())
-        .with_leader_id(node_or_nobody(reply.leader))
-        .with_leader_epoch(epoch_or_none(reply.epoch));
-    let data = end_answer::TopicData::default()
-        .with_topic_name(topic())
-        .with_partitions(vec![partition]);
-    let endpoint = leader.map(|(id, at)| {
-        end_answer::NodeEndpoint::default()
-            .with_node_id(id.0)
-            .with_host(text(&at.host))
-            .with_port(at.port)
-    });
-    response
-        .with_topics(vec![data])
-        .with_node_endpoints(endpoint.into_iter().collect())
+    election_response!(end_answer::EndQuorumEpochResponseData, reply, leader)
 }
 
 /// Reads an EndQuorumEpoch response.
@@ -356,19 +310,7 @@ pub fn end_response(
 pub fn read_end_response(
     data: &end_answer::EndQuorumEpochResponseData,
 ) -> Result<PeerReply, WireFault> {
-    let partition = only(
-        &data.topics,
-        |topic| (topic.topic_name.as_str() == TOPIC, &topic.partitions[..]),
-        |partition| partition.partition_index,
-    )
-    .ok();
-    let head = Head {
-        error: data.error_code,
-        partition: partition.map(|partition| HeadPartition {
-            error: partition.error_code,
-            leader: partition.leader_id,
-            epoch: partition.leader_epoch,
-        }),
-    };
+    let partition = metadata_partition!(data).ok();
+    let head = response_head!(data, partition);
     head.read(ReplyBody::EndQuorumEpoch)
 }

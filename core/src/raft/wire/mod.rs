@@ -11,7 +11,7 @@ mod snapshots;
 
 use crate::{
     ids::{Epoch, NodeId, Uuid},
-    protocol::{ErrorCode, KafkaString, KafkaUuid},
+    protocol::{ErrorCode, KafkaString, KafkaUuid, text},
 };
 
 pub use self::{
@@ -70,10 +70,6 @@ pub enum WireFault {
 const TOPIC: &str = "__cluster_metadata";
 const PARTITION: i32 = 0;
 const NOBODY: i32 = -1;
-
-fn text(value: &str) -> KafkaString {
-    KafkaString::from(value.to_owned())
-}
 
 fn topic() -> KafkaString {
     text(TOPIC)

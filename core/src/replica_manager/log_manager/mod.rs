@@ -35,7 +35,7 @@ use self::{
 };
 use super::{Env, ReplicaEvent};
 use crate::{
-    ids::{Offset, TopicName, TopicPartition, Uuid},
+    ids::{Offset, TopicPartition, Uuid},
     logdir::{CheckpointKind, Checkpoints, FlushedOffsets, Found, IdentityBackup, LogStarts},
     planted::Planted,
     replication::{Partitions, SlotId, TopicIdPartition},
@@ -327,10 +327,7 @@ impl LogManager {
 
 /// Returns the metadata log's name in checkpoints.
 fn metadata_log() -> TopicPartition {
-    TopicPartition {
-        topic: TopicName::new(METADATA_TOPIC),
-        partition: 0,
-    }
+    TopicPartition::new(METADATA_TOPIC, 0)
 }
 
 /// Draws an id. As in Kafka it never starts with a dash, which a command line would take for an option.

@@ -172,14 +172,10 @@ impl Stale {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::TopicName;
 
     #[test]
     fn successor_waits_for_all_checkpoints_and_the_directory() {
-        let name = TopicPartition {
-            topic: TopicName::new("orders"),
-            partition: 0,
-        };
+        let name = TopicPartition::new("orders", 0);
         let successor = (Uuid::from_random([3; 16]), 0);
         let mut stale = StaleNames::default();
         assert!(

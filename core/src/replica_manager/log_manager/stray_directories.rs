@@ -103,10 +103,7 @@ impl StrayDirectories {
         }
         if self.moving.is_empty() && self.syncing.is_none() && !self.moved.is_empty() {
             let directories = std::mem::take(&mut self.moved);
-            let sync = FileOp::Sync {
-                files: Vec::new(),
-                dirs: vec![directories[0].to.parent()],
-            };
+            let sync = FileOp::sync_dir(directories[0].to.parent());
             self.syncing = Some((storage.submit(owner, sync), directories));
         }
         Ok(freed)

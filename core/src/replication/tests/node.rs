@@ -6,7 +6,7 @@ use crate::{
     batch::{
         Batch, BatchBuilder, BatchIter, Compression, CompressionType, NewRecord, ProduceRules,
     },
-    ids::{Epoch, NodeId, Offset, TopicName, TopicPartition, Uuid},
+    ids::{Epoch, NodeId, Offset, TopicPartition, Uuid},
     log::tests::disk::{Disk, Draw},
     log::{LogConfig, OpenHint},
     planted::PlantedSet,
@@ -34,10 +34,7 @@ pub(super) const KEY: TopicIdPartition = TopicIdPartition {
 pub(super) const FLUSHER: Owner = Owner(2);
 
 pub(super) fn name() -> TopicPartition {
-    TopicPartition {
-        topic: TopicName::new("orders"),
-        partition: 0,
-    }
+    TopicPartition::new("orders", 0)
 }
 
 fn dir() -> FilePath {
@@ -602,12 +599,7 @@ fn batch(value: u64) -> Batch {
     for at in 0..=value % 3 {
         let text = format!("value {value} {at}");
         builder
-            .append(&NewRecord {
-                timestamp: 1_000,
-                key: None,
-                value: Some(text.as_bytes()),
-                headers: &[],
-            })
+            .append(&NewRecord::new(1_000, None, Some(text.as_bytes())))
             .unwrap();
     }
     Batch::split(&builder.build().unwrap()).unwrap()

@@ -216,12 +216,7 @@ fn fits_log(records: &[Record]) -> bool {
     let mut batch = BatchBuilder::new(Compression::None);
     records.iter().all(|record| {
         let value = record.encode().unwrap();
-        let record = NewRecord {
-            timestamp: 1,
-            key: None,
-            value: Some(&value),
-            headers: &[],
-        };
+        let record = NewRecord::new(1, None, Some(&value));
         let has_room = batch.has_room_for(&record, raft::BATCH_BYTES_MAX);
         has_room && batch.append(&record).is_ok()
     })

@@ -30,11 +30,7 @@ fn durable_state(quorum: &Quorum, id: usize) -> ElectionState {
 fn voters_found_a_cluster_with_one_id_and_all_their_directories() {
     for seed in 0..20 {
         let mut quorum = Quorum::bootstrapped(seed, 3, 1);
-        assert!(
-            quorum.run_until(3_000, Quorum::is_settled),
-            "{:?}",
-            quorum.probes()
-        );
+        quorum.assert_settles(3_000);
         quorum.check();
         let id = quorum.at(1).cluster_id.clone().expect("a cluster");
         for node in &quorum.nodes {
@@ -199,11 +195,7 @@ fn survivors_elect_a_leader_and_the_old_one_comes_back_as_a_follower() {
         let elected = quorum.run_until(10_000, |quorum| quorum.leader().is_some());
         assert!(elected, "{:?}", quorum.probes());
         quorum.start(old);
-        assert!(
-            quorum.run_until(10_000, Quorum::is_settled),
-            "{:?}",
-            quorum.probes()
-        );
+        quorum.assert_settles(10_000);
         assert_ne!(quorum.leader(), Some(old));
         quorum.check();
     }
@@ -259,11 +251,7 @@ fn leader_without_a_majority_resigns_and_commits_nothing_more() {
     assert_eq!(quorum.live(old).raft.high_watermark(), end);
     assert!(quorum.run_until(6_000, |quorum| quorum.leader().is_some()));
     quorum.heal();
-    assert!(
-        quorum.run_until(10_000, Quorum::is_settled),
-        "{:?}",
-        quorum.probes()
-    );
+    quorum.assert_settles(10_000);
     quorum.check();
 }
 

@@ -14,22 +14,15 @@ fn settled(seed: u64, voters: usize, observers: usize) -> (Quorum, usize) {
 }
 
 fn settle(quorum: &mut Quorum) -> usize {
-    assert!(
-        quorum.run_until(30_000, Quorum::is_settled),
-        "{:?}",
-        quorum.probes()
-    );
+    quorum.assert_settles(30_000);
     quorum.check();
     quorum.leader().unwrap()
 }
 
 fn change(quorum: &mut Quorum, leader: usize, ids: &[usize]) {
     let keys = ids.iter().map(|id| quorum.nodes[id - 1].key);
-    let voters = VoterSet::new(keys.map(|key| Voter {
-        id: key.id,
-        directory: Some(key.directory),
-        endpoints: vec![],
-    }));
+    let voters =
+        VoterSet::new(keys.map(|key| Voter::without_endpoints(key.id, Some(key.directory))));
     quorum.act(leader, |node, moment| {
         node.call(moment, |raft, cx| {
             raft.change_voters(cx, voters);

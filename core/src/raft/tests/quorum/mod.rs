@@ -67,11 +67,9 @@ struct Quorum {
 }
 
 fn settings(voters: usize) -> RaftConfig {
-    let set = VoterSet::new((1..=voters).map(|id| Voter {
-        id: NodeId(i32::try_from(id).unwrap()),
-        directory: None,
-        endpoints: vec![],
-    }));
+    let set = VoterSet::new(
+        (1..=voters).map(|id| Voter::without_endpoints(NodeId(i32::try_from(id).unwrap()), None)),
+    );
     RaftConfig {
         cluster_id: None,
         ..RaftConfig::new(String::new(), check, set)
@@ -299,6 +297,12 @@ impl Quorum {
         let until_us = self.now_us + millis * 1_000;
         while self.model.violation.is_none() && self.step(until_us) {}
         self.now_us = self.now_us.max(until_us);
+    }
+
+    #[track_caller]
+    fn assert_settles(&mut self, millis: u64) {
+        let settled = self.run_until(millis, Self::is_settled);
+        assert!(settled, "{:?}", self.probes());
     }
 
     /// Runs until the condition holds; returns false on timeout.

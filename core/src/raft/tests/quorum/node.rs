@@ -16,7 +16,7 @@ use crate::{
 };
 
 use super::super::disk::{Dice, Disk, SyncScope};
-use super::super::host::DIRECTORY;
+use super::super::host::{DIRECTORY, ordering_key};
 
 const OWNER: Owner = Owner(7);
 
@@ -298,22 +298,7 @@ impl Incarnation {
     /// Queues the submitted operations. Those on one file keep their order, even across file ids.
     fn submit(&mut self, disk: &Disk, moment: &mut StepContext<'_>, log_sync_us: u64) {
         while let Some(submitted) = self.storage.pop() {
-            let key = match &submitted.op {
-                FileOp::Open { file, path, .. } => {
-                    self.paths.insert(*file, path.relative().to_owned());
-                    Some(path.relative().to_owned())
-                }
-                FileOp::Write { file, .. }
-                | FileOp::Read { file, .. }
-                | FileOp::Truncate { file, .. }
-                | FileOp::Close { file } => self.paths.get(file).cloned(),
-                FileOp::Remove { path } => Some(path.relative().to_owned()),
-                FileOp::List { .. }
-                | FileOp::CreateDir { .. }
-                | FileOp::Sync { .. }
-                | FileOp::Rename { .. }
-                | FileOp::RemoveDir { .. } => None,
-            };
+            let key = ordering_key(&mut self.paths, &submitted.op);
             let takes_us = match &submitted.op {
                 FileOp::Sync { .. } => 500 + moment.dice.roll(4_000),
                 _ => moment.dice.roll(150),

@@ -38,11 +38,7 @@ fn commit_reaches_followers_without_waiting_for_a_poll() {
     quorum.run(700);
     let leader = quorum.leader().unwrap();
     quorum.append(leader);
-    assert!(
-        quorum.run_until(60, Quorum::is_settled),
-        "{:?}",
-        quorum.probes()
-    );
+    quorum.assert_settles(60);
     quorum.check();
 }
 
@@ -66,11 +62,7 @@ fn uncommitted_entries_of_an_isolated_leader_are_truncated() {
             quorum.start(old);
         }
         quorum.heal();
-        assert!(
-            quorum.run_until(10_000, Quorum::is_settled),
-            "{:?}",
-            quorum.probes()
-        );
+        quorum.assert_settles(10_000);
         let states = states(&quorum);
         assert!(states.iter().all(|state| *state == states[0]));
         assert_eq!(states[0].len(), 2 + 1);
@@ -100,11 +92,7 @@ fn power_loss_of_all_replicas_at_once_loses_nothing_committed() {
         for id in 1..=3 {
             quorum.start(id);
         }
-        assert!(
-            quorum.run_until(10_000, Quorum::is_settled),
-            "{:?}",
-            quorum.probes()
-        );
+        quorum.assert_settles(10_000);
         assert_eq!(quorum.live(1).state.len(), quorum.model.committed.len());
         quorum.check();
     }
@@ -126,11 +114,7 @@ fn corrupt_response_is_dropped_and_fetched_again() {
         }
     }
     assert!(corrupt >= 30, "only {corrupt} responses were corrupted");
-    assert!(
-        quorum.run_until(5_000, Quorum::is_settled),
-        "{:?}",
-        quorum.probes()
-    );
+    quorum.assert_settles(5_000);
     quorum.check();
 }
 
@@ -160,18 +144,10 @@ fn single_voter_commits_alone_and_its_observers_follow() {
     let mut quorum = Quorum::bootstrapped(5, 1, 2);
     quorum.run_until(3_000, Quorum::is_settled);
     quorum.append(1);
-    assert!(
-        quorum.run_until(3_000, Quorum::is_settled),
-        "{:?}",
-        quorum.probes()
-    );
+    quorum.assert_settles(3_000);
     quorum.end(1, End::TotalPower);
     quorum.start(1);
-    assert!(
-        quorum.run_until(10_000, Quorum::is_settled),
-        "{:?}",
-        quorum.probes()
-    );
+    quorum.assert_settles(10_000);
     quorum.check();
 }
 

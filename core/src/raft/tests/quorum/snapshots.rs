@@ -62,11 +62,7 @@ fn replica_that_was_away_catches_up_from_a_snapshot() {
         assert!(start > 10, "the log was trimmed: {start}");
         quorum.start(away);
         quorum.start(4);
-        assert!(
-            quorum.run_until(10_000, Quorum::is_settled),
-            "{:?}",
-            quorum.probes()
-        );
+        quorum.assert_settles(10_000);
         for id in [away, 4] {
             assert_eq!(quorum.live(id).state, quorum.live(leader).state);
             assert!(quorum.live(id).raft.probe().log_start >= start);
@@ -76,11 +72,7 @@ fn replica_that_was_away_catches_up_from_a_snapshot() {
             quorum.end(id, End::TotalPower);
             quorum.start(id);
         }
-        assert!(
-            quorum.run_until(10_000, Quorum::is_settled),
-            "{:?}",
-            quorum.probes()
-        );
+        quorum.assert_settles(10_000);
         quorum.check();
     }
 }
@@ -101,11 +93,7 @@ fn crash_at_any_moment_of_an_installation_is_survived() {
         }
         quorum.end(away, end);
         quorum.start(away);
-        assert!(
-            quorum.run_until(10_000, Quorum::is_settled),
-            "{:?}",
-            quorum.probes()
-        );
+        quorum.assert_settles(10_000);
         quorum.check();
     }
 }
@@ -124,11 +112,7 @@ fn snapshot_replaces_a_conflicting_log() {
         assert!(quorum.run_until(10_000, is_other));
         busy(&mut quorum, 40);
         quorum.heal();
-        assert!(
-            quorum.run_until(10_000, Quorum::is_settled),
-            "{:?}",
-            quorum.probes()
-        );
+        quorum.assert_settles(10_000);
         let new = quorum.leader().unwrap();
         assert_eq!(quorum.live(old).state, quorum.live(new).state);
         quorum.check();
@@ -155,11 +139,7 @@ fn leader_that_restarted_takes_no_foreign_tail_for_its_own() {
         }
         assert!(quorum.run_until(10_000, is_other));
         quorum.heal();
-        assert!(
-            quorum.run_until(10_000, Quorum::is_settled),
-            "{:?}",
-            quorum.probes()
-        );
+        quorum.assert_settles(10_000);
         let new = quorum.leader().unwrap();
         assert_eq!(quorum.live(old).state, quorum.live(new).state);
         quorum.check();
@@ -185,11 +165,7 @@ fn snapshot_larger_than_a_piece_is_fetched_whole() {
     }
     busy(&mut quorum, 20);
     quorum.start(away);
-    assert!(
-        quorum.run_until(10_000, Quorum::is_settled),
-        "{:?}",
-        quorum.probes()
-    );
+    quorum.assert_settles(10_000);
     assert_eq!(quorum.live(away).state, quorum.live(leader).state);
     quorum.check();
 }
