@@ -53,7 +53,7 @@ pub enum ClientOutput {
     NoteOn(Uuid, Note),
 }
 
-/// A client machine: a workload, a reader of the drain, or an application under test.
+/// A client machine: a workload, a reader of the final read, or an application under test.
 pub trait Client: fmt::Debug {
     /// Feeds one input.
     fn handle(&mut self, now: Now, input: ClientInput);

@@ -163,9 +163,9 @@ mod tests {
         assert_eq!(synced(&disk, &partition()), 12);
         put(&mut disk, &marks, &lines(Uuid::from_random([6; 16]), 30));
         assert_eq!(synced(&disk, &partition()), 12);
-        let mut damaged = lines(topic_id, 30);
-        damaged[64 + 50] ^= 1;
-        put(&mut disk, &marks, &damaged);
+        let mut corrupted = lines(topic_id, 30);
+        corrupted[64 + 50] ^= 1;
+        put(&mut disk, &marks, &corrupted);
         assert_eq!(synced(&disk, &partition()), 12);
     }
 }

@@ -4,7 +4,7 @@ use std::fmt;
 
 use seedlog_core::ids::Uuid;
 
-pub use crate::places::Places;
+pub use crate::partition_table::Places;
 use crate::{
     admin_operation::Order,
     batch::{SeenRecord, ValueId},
@@ -158,7 +158,7 @@ pub enum Note {
         /// When the request was sent, on the clients' clock.
         asked: u64,
     },
-    /// A reader of the drain has read everything up to the high watermark.
+    /// A reader of the final read has read everything up to the high watermark.
     Drained {
         /// The partition read.
         place: Place,

@@ -73,7 +73,7 @@ pub mod network;
 #[doc(hidden)]
 pub mod node;
 #[doc(hidden)]
-pub mod places;
+pub mod partition_table;
 pub mod plan;
 #[doc(hidden)]
 pub mod random;
@@ -99,3 +99,7 @@ pub mod workload;
 // Released names.
 #[doc(hidden)]
 pub use self::{flushed_offsets as marks, model as ghost};
+
+// Released names.
+#[doc(hidden)]
+pub use self::partition_table as places;

@@ -82,7 +82,6 @@ impl LoopPlan {
         &self.data[0]
     }
 
-    /// Draws the writes of a transaction.
     pub(crate) fn draw_writes(
         &self,
         id: TransactionId,

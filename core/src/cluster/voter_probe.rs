@@ -27,7 +27,6 @@ pub(super) struct VoterProbe {
 }
 
 impl VoterProbe {
-    /// Returns the request for one voter.
     pub(super) fn request(
         &mut self,
         id: ControllerRequestId,

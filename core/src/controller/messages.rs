@@ -32,6 +32,6 @@ pub(super) fn wire_uuid(id: Uuid) -> KafkaUuid {
     id.into()
 }
 
-pub(super) fn own_uuid(id: KafkaUuid) -> Uuid {
+pub(super) fn from_wire_uuid(id: KafkaUuid) -> Uuid {
     id.into()
 }

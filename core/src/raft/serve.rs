@@ -51,7 +51,7 @@ impl Raft {
         let error = self
             .validate_leader_epoch(request.epoch)
             .or_else(|| (request.fetch.end < 0).then_some(ErrorCode::InvalidRequest));
-        let news = self.compare(request.fetch);
+        let outcome = self.compare(request.fetch);
         let log_end = self.log.end();
         let Role::Leader(leader) = &mut self.role else {
             let error = error.unwrap_or(ErrorCode::NotLeaderOrFollower);
@@ -64,7 +64,7 @@ impl Raft {
         }
         let now = cx.now.instant;
         leader.on_contact(self.membership.voters(), request.replica, now);
-        let counts = news.is_none() || cx.planted.has(Planted::B30);
+        let counts = outcome.is_none() || cx.planted.has(Planted::B30);
         if counts {
             let (replica, end) = (request.replica, request.fetch.end);
             leader.on_durable(self.membership.voters(), replica, end);
@@ -76,8 +76,8 @@ impl Raft {
             leader.on_fetched(replica, end, log_end, (now, cx.now.wall));
         }
         self.commit_by_majority(cx);
-        if let Some(news) = news {
-            self.respond_to_fetch(ticket, ErrorCode::None, news);
+        if let Some(outcome) = outcome {
+            self.respond_to_fetch(ticket, ErrorCode::None, outcome);
             return Ok(());
         }
         self.maybe_begin(cx)?;
@@ -220,7 +220,7 @@ impl Raft {
     }
 
     fn respond_with_slice(&mut self, fetch: &DelayedFetch, result: Result<FetchSlice, ReadError>) {
-        let (error, news) = match result {
+        let (error, outcome) = match result {
             Ok(slice) => (ErrorCode::None, FetchOutcome::Records(slice.parts)),
             // The log start has moved meanwhile.
             Err(ReadError::OutOfRange { .. }) => (
@@ -231,15 +231,15 @@ impl Raft {
                 (ErrorCode::KafkaStorageError, FetchOutcome::default())
             }
         };
-        self.respond_to_fetch(fetch.ticket, error, news);
+        self.respond_to_fetch(fetch.ticket, error, outcome);
     }
 
-    fn respond_to_fetch(&mut self, ticket: PeerTicket, error: ErrorCode, news: FetchOutcome) {
+    fn respond_to_fetch(&mut self, ticket: PeerTicket, error: ErrorCode, outcome: FetchOutcome) {
         let is_leader = matches!(self.role, Role::Leader(_));
         let body = FetchLogReply {
             high_watermark: is_leader.then_some(self.high_watermark()),
             log_start: self.log.start(),
-            news,
+            news: outcome,
         };
         self.respond(ticket, error, ReplyBody::Fetch(body));
     }

@@ -81,7 +81,7 @@ pub enum Readiness {
 }
 
 impl Readiness {
-    fn asks_the_same(&self, other: &Self) -> bool {
+    fn is_same_request(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Fetch(one), Self::Fetch(other)) => one.asks_the_same(other),
             _ => self == other,
@@ -240,7 +240,7 @@ impl Following {
     pub(super) fn report_readiness(&mut self, readiness: Readiness) -> bool {
         let is_known = self
             .reported
-            .is_some_and(|reported| reported.asks_the_same(&readiness));
+            .is_some_and(|reported| reported.is_same_request(&readiness));
         self.reported = Some(readiness);
         !is_known
     }

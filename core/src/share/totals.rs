@@ -1,4 +1,4 @@
-//! Counts of share fetches, for monitoring.
+//! The metrics of share groups on a leader.
 
 use super::Acknowledgement;
 

@@ -129,8 +129,8 @@ fn responses<R: ClientRequest>(worst: &mut usize) -> usize {
 
 /// What unpacking may give, and a bound of all that it allocates: a vector that doubles until it holds the limit, and the decoder's
 /// own state (zstd's, in C, is not counted).
-const UNPACKED_MAX: usize = 1 << 20;
-const UNPACKING_MAX: usize = 2 * UNPACKED_MAX + (1 << 20);
+const DECOMPRESSED_MAX: usize = 1 << 20;
+const UNPACKING_MAX: usize = 2 * DECOMPRESSED_MAX + (1 << 20);
 
 /// Unpacks bombs, whole and with each of the first bytes damaged: those that say how large all will be.
 fn bombs(worst: &mut usize) {
@@ -154,13 +154,13 @@ fn bombs(worst: &mut usize) {
         });
         for bomb in whole.into_iter().chain(damaged) {
             let bytes = allocated(|| {
-                let unpacked = decompress(codec, &bomb, UNPACKED_MAX);
-                let size = unpacked.map_or(0, |bytes| bytes.len());
-                assert!(size <= UNPACKED_MAX, "{codec:?}: {size} bytes unpacked");
+                let decompressed = decompress(codec, &bomb, DECOMPRESSED_MAX);
+                let size = decompressed.map_or(0, |bytes| bytes.len());
+                assert!(size <= DECOMPRESSED_MAX, "{codec:?}: {size} bytes unpacked");
             });
             assert!(
                 bytes <= UNPACKING_MAX,
-                "{codec:?}: {bytes} bytes allocated to unpack at most {UNPACKED_MAX}"
+                "{codec:?}: {bytes} bytes allocated to unpack at most {DECOMPRESSED_MAX}"
             );
             *worst = bytes.max(*worst);
         }
@@ -209,8 +209,8 @@ fn validation() {
 #[test]
 fn no_frame_and_no_bomb_makes_a_decoder_allocate_beyond_its_bound() {
     let mut worst = 0;
-    let asked = requests(&mut worst);
-    println!("{asked} requests, at most {worst} bytes allocated");
+    let requested = requests(&mut worst);
+    println!("{requested} requests, at most {worst} bytes allocated");
     let mut worst = 0;
     let answered = responses::<messages::ProduceRequestData>(&mut worst)
         + responses::<messages::FetchRequestData>(&mut worst)
@@ -239,5 +239,8 @@ fn no_frame_and_no_bomb_makes_a_decoder_allocate_beyond_its_bound() {
     validation();
     bombs(&mut worst);
     println!("bombs: at most {worst} bytes allocated");
-    assert!(asked > 100_000 && answered > 100_000, "{asked} {answered}");
+    assert!(
+        requested > 100_000 && answered > 100_000,
+        "{requested} {answered}"
+    );
 }

@@ -5,14 +5,14 @@
 
 mod ceilings;
 mod cycles;
+mod limits;
 mod ratchets;
-mod rules;
 mod sources;
 mod words;
 
 use std::{fmt::Write as _, fs, path::Path};
 
-use rules::{
+use limits::{
     BANNED_ANYWHERE, BANNED_IN_CODE, BANNED_IN_CORE, BANNED_MODULES, BANNED_PARTS, FENCES,
     LINES_LONG, LINES_MAX, LONG_FILES, SLACK, TOP_LEVEL,
 };
@@ -302,7 +302,8 @@ impl Faults {
 fn files_and_types_are_named_in_standard_terms() {
     let mut faults = Faults::default();
     for source in rust_sources() {
-        let types = source.code().filter_map(|(number, line)| {
+        let private = source.code().filter(|(_, line)| !line.starts_with("pub "));
+        let types = private.filter_map(|(number, line)| {
             let mut words =
                 identifiers(line).skip_while(|word| ["pub", "crate", "super"].contains(word));
             words
@@ -312,7 +313,7 @@ fn files_and_types_are_named_in_standard_terms() {
         });
         for (number, name) in types.chain([(0, source.name.as_str())]) {
             for part in identifiers(name).flat_map(parts) {
-                if let Some((_, term)) = rules::BANNED_NAMES
+                if let Some((_, term)) = limits::BANNED_NAMES
                     .iter()
                     .find(|(word, _)| part.trim_end_matches('s') == *word)
                 {

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use crate::{
     Faults,
     ceilings::{LARGE_IMPLS, WIDE_STRUCTS},
-    rules::{FIELDS_MAX, IMPL_LINES_MAX, SLACK},
+    limits::{FIELDS_MAX, IMPL_LINES_MAX, SLACK},
     sources::{Source, rust_sources},
     words::identifiers,
 };

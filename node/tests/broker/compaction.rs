@@ -142,12 +142,12 @@ fn compaction_starts_only_when_the_upgrade_is_finalized() {
     let dir = paths::temp_dir();
     let site = Site::standalone(&dir.path().join("stopped"), "log.cleaner.backoff.ms=50\n");
     let archive = paths::workspace().join("node/tests/broker/formats/level-1.tar.gz");
-    let unpacked = Command::new("tar")
+    let decompressed = Command::new("tar")
         .arg("-xzf")
         .arg(archive)
         .current_dir(&dir)
         .status();
-    assert!(unpacked.unwrap().success());
+    assert!(decompressed.unwrap().success());
     let broker = site.start();
     let mut client = Connection::to(broker.address());
     let configs = [

@@ -29,7 +29,6 @@ const TIMEOUT: Duration = Duration::from_millis(250);
 /// The record ids of acknowledged batches, by partition and base offset.
 pub(crate) type Acknowledged = BTreeMap<i32, BTreeMap<i64, Vec<u64>>>;
 
-/// The results of one producer.
 #[derive(Debug, Default)]
 struct ProducerResults {
     partition: i32,

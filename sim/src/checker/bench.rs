@@ -297,7 +297,7 @@ impl<C: Checker> Bench<C> {
         });
     }
 
-    /// The drain reads values from offset 0.
+    /// The final read reads values from offset 0.
     pub(super) fn drain(&mut self, values: &[u64]) {
         self.phase(Phase::Drain);
         self.read(0, values);

@@ -10,7 +10,7 @@ use crate::{
     history::{Acked, Acks, Note, Outcome, Place, WriteId},
     model::{ReferenceModel, Write, safe_ends},
     node::PartitionProbe,
-    places,
+    partition_table,
 };
 
 #[derive(Debug, Default)]
@@ -103,7 +103,7 @@ impl CommitDurable {
         if !durable && model.has_lost_dirty_records(node, place) {
             return;
         }
-        let safe = safe_ends(disk, &places::folder(&probe.partition)).by(durable);
+        let safe = safe_ends(disk, &partition_table::folder(&probe.partition)).by(durable);
         if probe.high_watermark > safe.max(probe.start) {
             verdict.fail(
                 format!(

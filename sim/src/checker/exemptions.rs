@@ -12,7 +12,7 @@ use crate::{
     audit::{Basis, Mismatch},
     group::OFFSETS_TOPIC,
     model::{METADATA_FOLDER, ReferenceModel, health::NodeHealth},
-    places,
+    partition_table,
     time::SimTime,
 };
 
@@ -113,7 +113,7 @@ fn offline_cause(
     reason: OfflineReason,
     now: SimTime,
 ) -> Option<&'static str> {
-    let directory = places::folder(partition);
+    let directory = partition_table::folder(partition);
     let concerns = |path: &String| path.split('/').next() == Some(&directory);
     if model.has_lied(node) || corrupted(model, node).any(concerns) {
         return Some("replica offline after injected corruption");

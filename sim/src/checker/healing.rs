@@ -94,6 +94,6 @@ impl Checker for Healing {
 fn may_look_dead(model: &ReferenceModel, observer: usize, peer: usize, now: SimTime) -> bool {
     let (observer, peer) = (model.health.of(observer), model.health.of(peer));
     let healed = peer.healthy_since().max(observer.undisturbed_since());
-    (peer.has_refused || peer.resets + observer.resets > 1)
+    (peer.has_rejected || peer.resets + observer.resets > 1)
         && now <= healed.plus_millis(REFUSAL_DELAY_MS)
 }

@@ -3,7 +3,7 @@
 use super::{Checker, Seen, Verdict};
 use crate::{
     history::{Acks, Place, WriteId},
-    model::{Excuse, ReferenceModel, ReplicaState, Write},
+    model::{AllowedLoss, ReferenceModel, ReplicaState, Write},
 };
 
 /// Returns the exemption for corruption above the checkpointed flushed offset. `replicated` guarantees no fsync.
@@ -46,7 +46,7 @@ fn waits(model: &ReferenceModel, place: Place, offset: i64) -> bool {
         && model.copies(place).values().any(has)
 }
 
-/// Whether a fault that outlasts the run kept the drain from a record. A replicated one must still be on a disk.
+/// Whether a fault that outlasts the run kept the final read from a record. A replicated one must still be on a disk.
 fn is_unreadable(model: &ReferenceModel, write: &Write, offset: i64) -> bool {
     let place = write.place;
     let is_replicated = write.acks == Acks::All && model.promise(place).copies > 1;
@@ -59,7 +59,7 @@ fn is_unreadable(model: &ReferenceModel, write: &Write, offset: i64) -> bool {
                 .any(|replica| replica.safe.written > offset))
 }
 
-/// Reports the values of an acknowledged write that are missing from the drain without an exemption.
+/// Reports the values of an acknowledged write that are missing from the final read without an exemption.
 fn find(model: &ReferenceModel, id: WriteId, write: &Write, verdict: &mut Verdict<'_>) {
     let Some((acked, at)) = write.acked else {
         return;
@@ -75,15 +75,17 @@ fn find(model: &ReferenceModel, id: WriteId, write: &Write, verdict: &mut Verdic
             continue;
         }
         match model.excuse_of(write, offset) {
-            Some(Excuse::Unsynced) => verdict.allow("unsynced record lost by power loss"),
-            Some(Excuse::Trimmed) => verdict.allow("record deleted by retention or DeleteRecords"),
-            Some(Excuse::Damaged) => verdict.allow("record of a damaged partition"),
-            Some(Excuse::PastMark) => verdict.allow(past_checkpoint(model, place)),
-            Some(Excuse::Beyond) => verdict.allow("record on a disk that broke every promise"),
-            Some(Excuse::Failover) => {
+            Some(AllowedLoss::Unsynced) => verdict.allow("unsynced record lost by power loss"),
+            Some(AllowedLoss::Trimmed) => {
+                verdict.allow("record deleted by retention or DeleteRecords")
+            }
+            Some(AllowedLoss::Damaged) => verdict.allow("record of a damaged partition"),
+            Some(AllowedLoss::PastMark) => verdict.allow(past_checkpoint(model, place)),
+            Some(AllowedLoss::Beyond) => verdict.allow("record on a disk that broke every promise"),
+            Some(AllowedLoss::Failover) => {
                 verdict.allow("record of a deposed leader that nobody else had")
             }
-            Some(Excuse::Unclean) => verdict.allow("record lost by an unclean election"),
+            Some(AllowedLoss::Unclean) => verdict.allow("record lost by an unclean election"),
             None if waits(model, place, offset) => {
                 verdict.allow("record that waits for a node that never comes back");
             }

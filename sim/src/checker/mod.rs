@@ -243,7 +243,7 @@ pub trait Checker: fmt::Debug {
     fn see_disks(&mut self, model: &ReferenceModel, disks: &[&Disk], verdict: &mut Verdict<'_>) {
         let _ = (model, disks, verdict);
     }
-    /// Judges the whole run, after the drain.
+    /// Judges the whole run, after the final read.
     fn judge(&mut self, model: &ReferenceModel, verdict: &mut Verdict<'_>) {
         let _ = (model, verdict);
     }

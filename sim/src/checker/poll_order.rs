@@ -34,7 +34,7 @@ impl Checker for PollOrder {
             return;
         };
         match *note {
-            // The readers of the drain seek.
+            // The readers of the final read seek.
             _ if model.phase().0 == Phase::Drain => {}
             Note::Bounds {
                 place,

@@ -16,7 +16,7 @@ struct State {
     /// Starts in the healed cluster that ended before it was ready.
     failed_starts: u32,
     words: Option<String>,
-    damaged: bool,
+    corrupted: bool,
 }
 
 impl Checker for Rejoin {
@@ -35,9 +35,9 @@ impl Checker for Rejoin {
                 state.failed_starts = 0;
                 state.words = None;
             }
-            NodeChange::Damaged(done) => state.damaged |= !is_rebuilt(&done.path),
-            NodeChange::Wiped => state.damaged |= model.is_quorum_exempt(*node),
-            NodeChange::Lied => state.damaged = true,
+            NodeChange::Damaged(done) => state.corrupted |= !is_rebuilt(&done.path),
+            NodeChange::Wiped => state.corrupted |= model.is_quorum_exempt(*node),
+            NodeChange::Lied => state.corrupted = true,
             NodeChange::GaveUp(words) => {
                 state.ready = false;
                 state.words = Some((*words).to_owned());
@@ -52,7 +52,7 @@ impl Checker for Rejoin {
                     state.failed_starts += 1;
                 }
                 let is_well =
-                    !state.damaged && !model.is_double(*node) && !model.has_lost_majority();
+                    !state.corrupted && !model.is_double(*node) && !model.has_lost_majority();
                 if state.failed_starts > STARTS_MAX && is_well {
                     verdict.fail(
                         "a node whose disk is well starts once the faults are over",
@@ -89,7 +89,7 @@ impl Checker for Rejoin {
 
     fn judge(&mut self, model: &ReferenceModel, verdict: &mut Verdict<'_>) {
         for (node, state) in &self.nodes {
-            let reported = (state.damaged || model.is_double(*node)) && state.words.is_some();
+            let reported = (state.corrupted || model.is_double(*node)) && state.words.is_some();
             if state.ready || reported || model.is_left_behind(*node) {
                 continue;
             }

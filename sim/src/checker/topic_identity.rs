@@ -12,7 +12,7 @@ use crate::{
     history::{Note, Place},
     model::ReferenceModel,
     node::Probe,
-    places,
+    partition_table,
 };
 
 #[derive(Debug, Default)]
@@ -75,7 +75,8 @@ impl TopicIdentity {
             if !self.looked.insert((node, place)) {
                 continue;
             }
-            let named = flushed_offsets::topic_of(disk, &places::real(&partition.partition));
+            let named =
+                flushed_offsets::topic_of(disk, &partition_table::real(&partition.partition));
             let own = model.places().topic_id(place).map(|id| id.to_string());
             if let (Some(named), Some(own)) = (named, own)
                 && named != own

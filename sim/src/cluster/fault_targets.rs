@@ -3,7 +3,7 @@
 use seedlog_core::ids::{Epoch, TopicPartition};
 
 use super::Cluster;
-use crate::{aim::Aim, history::Place, node::Probe, places};
+use crate::{aim::Aim, history::Place, node::Probe, partition_table};
 
 impl Cluster {
     /// Returns the node that has a role now. A stale leader counts until a probe shows a newer one.
@@ -62,6 +62,6 @@ impl Cluster {
     fn place(&self, place: usize) -> Option<TopicPartition> {
         let places = self.checkers.ghost().places();
         let place = place.checked_rem(places.len())?;
-        Some(places::real(places.partition(Place(place))))
+        Some(partition_table::real(places.partition(Place(place))))
     }
 }

@@ -6,7 +6,7 @@ use seedlog_core::{
 };
 
 use super::Cluster;
-use crate::{checker::Seen, history::Note, places};
+use crate::{checker::Seen, history::Note, partition_table};
 
 impl Cluster {
     /// Fills in a probe's partition indexes, and drops topics whose deletion was requested.
@@ -66,7 +66,7 @@ impl Cluster {
         let Some(place) = note.place_mut() else {
             return;
         };
-        let named = places::real(self.checkers.ghost().places().partition(*place));
+        let named = partition_table::real(self.checkers.ghost().places().partition(*place));
         if let Some(own) = self.checkers.admit(&named, topic_id) {
             *place = own;
         }

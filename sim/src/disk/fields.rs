@@ -85,7 +85,7 @@ fn journal(bytes: &[u8]) -> Vec<Vec<usize>> {
     used.map(|at| sample(at..at + 24).into()).collect()
 }
 
-/// Flips that mostly turn a digit into another digit, and one flip in each other word.
+/// Flips that mostly turn a digit into another digit, and one flip in each non-numeric word.
 fn lines(bytes: &[u8]) -> Vec<Vec<usize>> {
     let is_separator = |byte: &u8| b" \n=:,\"{}".contains(byte);
     let (mut groups, mut at) = (Vec::new(), 0);

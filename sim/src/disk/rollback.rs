@@ -129,11 +129,11 @@ impl Disk {
     }
 
     /// Call before a power loss. If it can bring back a flushed offset that the broker has lowered, as it does for a rebuilt
-    /// replica, returns all partitions with their topic ids, which the loss may take too. `known` adds those whose
+    /// replica, returns all partitions with their topic ids, which the loss may take too. `state` adds those whose
     /// replica was removed from this disk.
     pub(crate) fn with_unwritten_offsets(
         &self,
-        known: &crate::places::Places,
+        known: &crate::partition_table::Places,
     ) -> Vec<(TopicPartition, String)> {
         let mut files = self
             .unwritten
@@ -154,7 +154,7 @@ impl Disk {
             .filter(|name| is_unwritten && is_partition(name));
         let removed = known.all().filter(|_| is_unwritten).filter_map(|place| {
             let (partition, topic_id) = (
-                crate::places::real(known.partition(place)),
+                crate::partition_table::real(known.partition(place)),
                 known.topic_id(place)?,
             );
             let is_removed = self.names_in("").all(|name| *name != partition.to_string());

@@ -343,12 +343,12 @@ fn ledger_knows_since_when_a_batch_is_durable() {
     );
     bench.sync(&[], &[root()]).unwrap();
     assert!(durable(&bench).is_some());
-    let damaged = bench.device.disk.damage(
+    let corrupted = bench.device.disk.damage(
         Damage::FlipBit,
         &Glob::new("*.log"),
         &mut Streams::new(1).stream("damage"),
     );
-    assert_eq!(damaged.unwrap().path, "t-0/00000000000000000000.log");
+    assert_eq!(corrupted.unwrap().path, "t-0/00000000000000000000.log");
     let id = bench.device.disk.segments("t-0")[0];
     assert!(bench.device.disk.batches(id).is_empty());
     let end = bench.read(1).len();

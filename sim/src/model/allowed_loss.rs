@@ -11,7 +11,7 @@ use crate::{
 
 /// The reason why an acknowledged record may be missing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Excuse {
+pub enum AllowedLoss {
     /// It was unsynced at a power loss, and no fsync was guaranteed.
     Unsynced,
     /// It was corrupted at rest, and the broker reports that.
@@ -41,7 +41,7 @@ struct AckDetails {
 impl ReferenceModel {
     /// Whether an allowed loss may have taken something that was written at or after `written`.
     pub(crate) fn may_have_lost(&self, place: Place, written: SimTime) -> bool {
-        self.known[place.0]
+        self.partitions[place.0]
             .losses_of(written, None)
             .next()
             .is_some()
@@ -49,7 +49,7 @@ impl ReferenceModel {
 
     /// Returns why the record at an offset may be missing though it was acknowledged at `acked`.
     #[must_use]
-    pub fn excuse(&self, place: Place, offset: i64, acked: SimTime) -> Option<Excuse> {
+    pub fn excuse(&self, place: Place, offset: i64, acked: SimTime) -> Option<AllowedLoss> {
         let ack = AckDetails {
             at: acked,
             epoch: None,
@@ -65,7 +65,7 @@ impl ReferenceModel {
         place: Place,
         record: &SeenRecord,
         read: SimTime,
-    ) -> Option<Excuse> {
+    ) -> Option<AllowedLoss> {
         let ack = AckDetails {
             at: read,
             epoch: Some(Epoch(record.leader_epoch)),
@@ -75,27 +75,27 @@ impl ReferenceModel {
     }
 
     /// Like [`Self::excuse`], with the details of the acknowledgement.
-    fn excuse_in(&self, place: Place, offset: i64, ack: AckDetails) -> Option<Excuse> {
-        let known = &self.known[place.0];
-        if self.lied.len() >= known.guarantee.min_isr {
-            return Some(Excuse::Beyond);
+    fn excuse_in(&self, place: Place, offset: i64, ack: AckDetails) -> Option<AllowedLoss> {
+        let state = &self.partitions[place.0];
+        if self.lied.len() >= state.guarantee.min_isr {
+            return Some(AllowedLoss::Beyond);
         }
-        if offset < known.start {
-            return Some(Excuse::Trimmed);
+        if offset < state.start {
+            return Some(AllowedLoss::Trimmed);
         }
         if self.is_corrupt_everywhere(place) && self.is_offline(place) {
-            return Some(Excuse::Damaged);
+            return Some(AllowedLoss::Damaged);
         }
-        let mut past_checkpoint = known.past_checkpoint.iter();
+        let mut past_checkpoint = state.past_checkpoint.iter();
         if past_checkpoint.any(|(at, from)| ack.at <= *at && *from <= offset) {
-            return Some(Excuse::PastMark);
+            return Some(AllowedLoss::PastMark);
         }
-        let mut lost = known.losses_of(ack.at, ack.epoch);
+        let mut lost = state.losses_of(ack.at, ack.epoch);
         let loss = lost.find(|loss| (loss.by_disk || !ack.on_disks) && loss.from <= offset)?;
         Some(if loss.is_unclean {
-            Excuse::Unclean
+            AllowedLoss::Unclean
         } else {
-            Excuse::Unsynced
+            AllowedLoss::Unsynced
         })
     }
 
@@ -107,7 +107,7 @@ impl ReferenceModel {
         offset: i64,
         acked: SimTime,
         epoch: Option<Epoch>,
-    ) -> Option<Excuse> {
+    ) -> Option<AllowedLoss> {
         let ack = AckDetails {
             at: acked,
             epoch,
@@ -116,23 +116,23 @@ impl ReferenceModel {
         self.excuse_of_one(place, offset, ack)
     }
 
-    fn excuse_of_one(&self, place: Place, offset: i64, ack: AckDetails) -> Option<Excuse> {
+    fn excuse_of_one(&self, place: Place, offset: i64, ack: AckDetails) -> Option<AllowedLoss> {
         let epoch = ack.epoch;
         let excuse = self.excuse_in(place, offset, ack);
-        let known = &self.known[place.0];
-        let Some(epoch) = epoch.filter(|_| excuse.is_none() && known.guarantee.copies > 1) else {
+        let state = &self.partitions[place.0];
+        let Some(epoch) = epoch.filter(|_| excuse.is_none() && state.guarantee.copies > 1) else {
             return excuse;
         };
         // A record that was eventually committed is guaranteed, regardless of `acks`.
-        let mut covering = known.replicas.covering(offset).into_iter();
+        let mut covering = state.replicas.covering(offset).into_iter();
         let is_committed = covering.any(|batch| batch.epoch == epoch.0);
-        let is_deposed = known.replicas.newest().is_some_and(|newest| newest > epoch);
-        (is_deposed && !is_committed).then_some(Excuse::Failover)
+        let is_deposed = state.replicas.newest().is_some_and(|newest| newest > epoch);
+        (is_deposed && !is_committed).then_some(AllowedLoss::Failover)
     }
 
     /// Returns why a record of an acknowledged write may be missing.
     #[must_use]
-    pub fn excuse_of(&self, write: &Write, offset: i64) -> Option<Excuse> {
+    pub fn excuse_of(&self, write: &Write, offset: i64) -> Option<AllowedLoss> {
         let (_, at) = write.acked?;
         let ack = AckDetails {
             at,

@@ -6,13 +6,15 @@ use crate::{history::Place, time::SimTime};
 impl ReferenceModel {
     /// The injector keeps the budget from now on, so no disk fault or outage allows a loss of fsynced records.
     pub(crate) fn make_strict(&mut self) {
-        self.known
+        self.partitions
             .iter_mut()
             .for_each(|it| it.losses.is_strict = true);
     }
 
     pub(crate) fn is_strict(&self) -> bool {
-        self.known.first().is_some_and(|it| it.losses.is_strict)
+        self.partitions
+            .first()
+            .is_some_and(|it| it.losses.is_strict)
     }
 
     /// Whether a partition must recover by itself, whatever its replicas went through.
@@ -49,7 +51,7 @@ impl ReferenceModel {
     }
 
     pub(crate) fn in_sync_at_last_commit(&self, place: Place) -> Vec<usize> {
-        self.known[place.0].holders.nodes()
+        self.partitions[place.0].holders.nodes()
     }
 
     /// A node's permanent fault ends after all.

@@ -16,10 +16,10 @@ impl ReferenceModel {
     /// Returns a partition's index, registering its topic id if that is new. A recreated topic gets the original's guarantees.
     pub fn admit(&mut self, named: &TopicPartition, topic_id: Uuid) -> Option<Place> {
         let (place, first) = self.places.admit(named, topic_id)?;
-        if place.0 == self.known.len() {
-            self.known
-                .push(PartitionModel::new(self.known[first.0].at_first));
-            self.known[place.0].losses.is_strict = self.is_strict();
+        if place.0 == self.partitions.len() {
+            self.partitions
+                .push(PartitionModel::new(self.partitions[first.0].at_first));
+            self.partitions[place.0].losses.is_strict = self.is_strict();
         }
         Some(place)
     }

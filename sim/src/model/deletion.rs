@@ -132,22 +132,25 @@ impl Deletion {
 impl ReferenceModel {
     /// Returns the offset below which retention or a DeleteRecords request allows records to be deleted.
     pub(crate) fn deletable(&self, place: Place) -> i64 {
-        self.known[place.0].deletion.bound
+        self.partitions[place.0].deletion.bound
     }
 
     /// A node submits the write of a batch.
     pub(crate) fn see_append(&mut self, node: usize, place: Place, batch: &[u8], wall_ms: i64) {
-        self.known[place.0].replicas.batches.see_append(node, batch);
+        self.partitions[place.0]
+            .replicas
+            .batches
+            .see_append(node, batch);
         let header = batch.first_chunk().expect("a batch has a header");
-        let deletion = &mut self.known[place.0].deletion;
+        let deletion = &mut self.partitions[place.0].deletion;
         deletion.append(header, wall_ms);
         deletion.expire(node, self.health.of(node).metadata_end, wall_ms);
     }
 
     /// A node's timer fires, so it may run retention with this reading of its clock.
     pub(crate) fn see_clock(&mut self, node: usize, wall_ms: i64) {
-        for known in &mut self.known {
-            known
+        for state in &mut self.partitions {
+            state
                 .deletion
                 .expire(node, self.health.of(node).metadata_end, wall_ms);
         }
@@ -155,7 +158,7 @@ impl ReferenceModel {
 
     /// A DeleteRecords request reaches a broker; -1 stands for the high watermark.
     pub(crate) fn see_delete_records(&mut self, place: Place, offset: i64) {
-        let deletion = &mut self.known[place.0].deletion;
+        let deletion = &mut self.partitions[place.0].deletion;
         if offset <= deletion.end {
             deletion.allow(if offset == -1 { deletion.end } else { offset });
         }
@@ -163,8 +166,8 @@ impl ReferenceModel {
 
     /// A replica reports its log start. Only the part that the model allows counts as deleted.
     pub(super) fn see_start(&mut self, place: Place, start: i64) {
-        let known = &mut self.known[place.0];
-        known.start = known.start.max(start.min(known.deletion.bound));
+        let state = &mut self.partitions[place.0];
+        state.start = state.start.max(start.min(state.deletion.bound));
     }
 }
 

@@ -22,7 +22,7 @@ pub(crate) struct NodeHealth {
     /// The paths of the files that were corrupted.
     pub(crate) corrupted: BTreeSet<String>,
     /// Whether it was ever down or refused connections.
-    pub(crate) has_refused: bool,
+    pub(crate) has_rejected: bool,
     pub(crate) resets: u32,
     pub(crate) was_wiped: bool,
     pub(crate) down_since: Option<SimTime>,
@@ -150,7 +150,7 @@ impl Health {
 
     pub(super) fn see_change(&mut self, at: SimTime, node: usize, change: &NodeChange<'_>) {
         let health = self.of_mut(node);
-        health.has_refused |= change.ends_process();
+        health.has_rejected |= change.ends_process();
         match change {
             NodeChange::Started => {
                 health.io_errors.clear();
@@ -206,7 +206,7 @@ impl Health {
             }
             Fault::PowerLossAll { down_ms, .. } => self.partition_all(at.plus_millis(down_ms)),
             Fault::Link { node, fault } => {
-                self.of_mut(node).has_refused |= matches!(fault, LinkFault::Refuse { .. });
+                self.of_mut(node).has_rejected |= matches!(fault, LinkFault::Refuse { .. });
                 self.of_mut(node).resets += u32::from(fault == LinkFault::Reset);
                 let for_ms = match fault {
                     LinkFault::Reset | LinkFault::HalfOpen => 0,

@@ -38,7 +38,7 @@ impl Holders {
     pub(super) fn record(&mut self, node: usize, since: Since) {
         self.sure
             .entry(node)
-            .and_modify(|known| *known = since.max(*known));
+            .and_modify(|state| *state = since.max(*state));
     }
 
     /// The committed ISR is now `isr`; the other replicas cannot know that they missed nothing.
@@ -76,8 +76,8 @@ impl ReferenceModel {
             .committed_state(place)
             .map(|state| self.nodes_of(&state.isr));
         let has_min_isr = isr.len() >= self.min_isr(place, metadata_end).0;
-        let known = &mut self.known[place.0];
-        let holders = &mut known.holders;
+        let partition_state = &mut self.partitions[place.0];
+        let holders = &mut partition_state.holders;
         let now = (leader.leader_epoch, leader.high_watermark);
         let before = std::mem::replace(&mut holders.high_watermark, now);
         // Below min ISR, the commit came under an earlier ISR of the same step.
@@ -97,7 +97,7 @@ impl ReferenceModel {
             let since = holders.sure.entry(node).or_insert(Since::Interrupted);
             // The leader's ISR may predate the node's restart.
             if self.health.of(node).is_ready()
-                && !known.offline.contains(&node)
+                && !partition_state.offline.contains(&node)
                 && committed.as_ref().is_none_or(|isr| isr.contains(&node))
             {
                 *since = Since::Nothing;
@@ -116,13 +116,13 @@ impl ReferenceModel {
         let (min_isr, _) = self.min_isr(place, self.health.of(leader).metadata_end);
         if isr.len() >= min_isr && self.agreed_epoch(place) <= Some(epoch) {
             let isr = self.nodes_of(isr);
-            self.known[place.0].holders.narrow(&isr);
+            self.partitions[place.0].holders.narrow(&isr);
         }
     }
 
     /// Whether a replica that was in sync at the last commit is missing from an ISR.
     pub(crate) fn has_dropped_holder(&self, place: Place, isr: &[usize]) -> bool {
-        self.known[place.0]
+        self.partitions[place.0]
             .holders
             .possible
             .iter()
@@ -131,9 +131,9 @@ impl ReferenceModel {
 
     /// Whether the replicas that are not gone for good show, by themselves, that one of them has every guaranteed record.
     pub(crate) fn must_have_leader(&self, place: Place) -> bool {
-        let known = &self.known[place.0];
-        let Holders { sure, possible, .. } = &known.holders;
-        let is_intact = |node: &usize| !known.offline.contains(node);
+        let state = &self.partitions[place.0];
+        let Holders { sure, possible, .. } = &state.holders;
+        let is_intact = |node: &usize| !state.offline.contains(node);
         let live: Vec<Since> = sure
             .iter()
             .filter(|(node, since)| {
@@ -142,12 +142,12 @@ impl ReferenceModel {
             .map(|(_, since)| *since)
             .collect();
         // Under `durable`, at most one disk has lost anything.
-        let has_two = known.guarantee.durable && live.len() >= 2 && !self.have_diverged(place);
+        let has_two = state.guarantee.durable && live.len() >= 2 && !self.have_diverged(place);
         // Records behind an I/O error are intact, and out of reach until a restart.
-        let is_unreadable = |node: &usize| !is_intact(node) && known.io_errors.contains(node);
+        let is_unreadable = |node: &usize| !is_intact(node) && state.io_errors.contains(node);
         let is_reachable = |node: &usize| !self.is_left_behind(*node) && !is_unreadable(node);
         let has_all = !live.is_empty() && possible.iter().all(is_reachable);
-        let is_new = !known.holders.was_led && self.left_behind.is_empty();
+        let is_new = !state.holders.was_led && self.left_behind.is_empty();
         self.must_recover(place) || live.contains(&Since::Nothing) || has_two || has_all || is_new
     }
 

@@ -56,7 +56,6 @@ pub(super) struct Metadata {
     end: i64,
 }
 
-/// A committed metadata change.
 enum CommittedChange {
     InSync {
         partition: TopicPartition,
@@ -161,7 +160,7 @@ impl ReferenceModel {
                 Some(CommittedChange::Configs(topic_id, configs)) => {
                     for place in self.places.all() {
                         if self.places.topic_id(place) == Some(topic_id) {
-                            self.known[place.0].configure(&configs, end);
+                            self.partitions[place.0].configure(&configs, end);
                             self.see_retention(place, topic_id, end);
                         }
                     }
@@ -211,7 +210,9 @@ impl ReferenceModel {
                 broker.extend(image.configs(&resource).clone());
             }
             let retention = Retention::of(image.topic_configs(topic.name().as_str()), &broker);
-            self.known[place.0].deletion.configure(node, retention, end);
+            self.partitions[place.0]
+                .deletion
+                .configure(node, retention, end);
         }
     }
 
@@ -223,7 +224,7 @@ impl ReferenceModel {
         epoch: Epoch,
     ) {
         let leader = self.node(leader);
-        self.known[place.0].elect_uncleanly(at, leader, epoch);
+        self.partitions[place.0].elect_uncleanly(at, leader, epoch);
     }
 
     /// Records an observed ISR with its partition epoch and leader epoch.
@@ -234,19 +235,19 @@ impl ReferenceModel {
         isr: &[NodeId],
     ) {
         let members = self.nodes_of(isr);
-        let known = &mut self.known[place.0];
-        let newest = known
+        let state = &mut self.partitions[place.0];
+        let newest = state
             .replicas
             .agreed_epoch()
-            .and_then(|epoch| known.replicas.isr_under(epoch));
+            .and_then(|epoch| state.replicas.isr_under(epoch));
         // Before any ISR is known, an empty one means that the node does not know the partition.
         if newest.map_or(!members.is_empty(), |isr| {
             isr.partition_epoch < partition_epoch
         }) {
-            if members.len() >= known.settings.newest_min_isr() {
-                known.holders.leave(&members);
+            if members.len() >= state.settings.newest_min_isr() {
+                state.holders.leave(&members);
             }
-            known.replicas.agree(
+            state.replicas.agree(
                 epoch,
                 InSync {
                     partition_epoch,

@@ -37,7 +37,7 @@ mod settings;
 mod voters;
 
 pub use crate::disk::oracle::{SafeEnds, marks_from, safe_ends};
-pub use allowed_loss::Excuse;
+pub use allowed_loss::AllowedLoss;
 pub use guarantee::Guarantee;
 pub use replicas::{Committed, InSync, ReplicaState};
 pub(crate) use voters::Voters;
@@ -50,6 +50,10 @@ pub use partition::{Ruling, UncleanElection};
 // Released names.
 #[doc(hidden)]
 pub use self::{Guarantee as Promise, ReferenceModel as Ghost, ReplicaState as Copy};
+
+// Released names.
+#[doc(hidden)]
+pub use self::AllowedLoss as Excuse;
 
 /// The batches on one disk, by partition and in offset order.
 pub type LogView = BTreeMap<Place, Vec<StoredBatch>>;
@@ -101,7 +105,7 @@ pub struct Write {
 #[derive(Debug)]
 pub struct ReferenceModel {
     places: Places,
-    known: Vec<PartitionModel>,
+    partitions: Vec<PartitionModel>,
     pub(crate) health: health::Health,
     writes: BTreeMap<WriteId, Write>,
     by_value: BTreeMap<ValueId, WriteId>,
@@ -109,8 +113,8 @@ pub struct ReferenceModel {
     deleted_writes: BTreeMap<WriteId, (Place, Values)>,
     phase: Phase,
     phase_since: SimTime,
-    /// Nodes whose disks lied or were replaced.
-    beyond: BTreeSet<usize>,
+    /// Nodes whose disks dropped fsynced writes or were replaced.
+    unreliable: BTreeSet<usize>,
     /// Those whose disks lied.
     lied: BTreeSet<usize>,
     /// Nodes with a permanent fault.
@@ -121,7 +125,7 @@ pub struct ReferenceModel {
     voters: usize,
     quorum: voters::VoterHistory,
     /// By running node, the partitions that lost records to a failed fsync, each with the lowest lost offset.
-    taken: BTreeMap<usize, Vec<(Place, i64)>>,
+    fsync_losses: BTreeMap<usize, Vec<(Place, i64)>>,
     /// The highest metadata offset that any node has reached.
     latest_metadata: i64,
     metadata: Metadata,
@@ -132,11 +136,11 @@ impl ReferenceModel {
     /// Creates a model of these partitions and their guarantees.
     #[must_use]
     pub fn new(places: Places, guarantees: &[Guarantee]) -> Self {
-        let known = guarantees
+        let state = guarantees
             .iter()
             .map(|guarantee| PartitionModel::new(*guarantee));
         Self {
-            known: known.collect(),
+            state: state.collect(),
             health: health::Health::new(1),
             places,
             writes: BTreeMap::new(),
@@ -144,13 +148,13 @@ impl ReferenceModel {
             deleted_writes: BTreeMap::new(),
             phase: Phase::SetUp,
             phase_since: SimTime::START,
-            beyond: BTreeSet::new(),
+            unreliable: BTreeSet::new(),
             lied: BTreeSet::new(),
             left_behind: BTreeSet::new(),
             nodes: vec![NodeId(1)],
             voters: 1,
             quorum: voters::VoterHistory::default(),
-            taken: BTreeMap::new(),
+            fsync_losses: BTreeMap::new(),
             latest_metadata: 0,
             metadata: Metadata::default(),
             replica_sets: replica_sets::ReplicaSets::default(),
@@ -175,8 +179,8 @@ impl ReferenceModel {
             }
             Seen::Note { note, cause, .. } => {
                 // Use the time at which the response was sent, not received.
-                let left = cause.map_or(at, |cause| cause.left);
-                self.note(at, (left, cause.map(|cause| cause.node)), note);
+                let sent_at = cause.map_or(at, |cause| cause.left);
+                self.note(at, (sent_at, cause.map(|cause| cause.node)), note);
             }
             Seen::Event { node, event } => self.event(at, *node, event),
             Seen::Node { node, change, disk } => self.changed(at, *node, change, disk),
@@ -199,19 +203,19 @@ impl ReferenceModel {
     /// Returns whether a partition's flush policy has always been `durable`.
     #[must_use]
     pub fn is_durable(&self, place: Place) -> bool {
-        self.known[place.0].guarantee.durable
+        self.partitions[place.0].guarantee.durable
     }
 
     /// Returns a partition's guarantee.
     #[must_use]
     pub fn promise(&self, place: Place) -> Guarantee {
-        self.known[place.0].guarantee
+        self.partitions[place.0].guarantee
     }
 
     /// Returns the lowest and highest `min.insync.replicas` that may apply on a node at metadata offset `committed`.
     #[must_use]
     pub fn min_isr(&self, place: Place, committed: i64) -> (usize, usize) {
-        self.known[place.0].settings.min_isr(committed)
+        self.partitions[place.0].settings.min_isr(committed)
     }
 
     /// Like [`Self::min_isr`], at the latest metadata offset.
@@ -239,67 +243,67 @@ impl ReferenceModel {
         (value.0 < write.values.first.0 + u64::from(write.values.count)).then_some((*id, write))
     }
 
-    /// Returns what the drain read of a partition.
+    /// Returns what the final read read of a partition.
     #[must_use]
     pub fn drained(&self, place: Place) -> &BTreeMap<i64, SeenRecord> {
-        &self.known[place.0].read
+        &self.partitions[place.0].read
     }
 
     /// Returns start and high watermark of a fully drained partition.
     #[must_use]
     pub fn drained_bounds(&self, place: Place) -> Option<(i64, i64)> {
-        self.known[place.0].drained
+        self.partitions[place.0].drained
     }
 
     /// Returns whether any replica of a partition is corrupt.
     #[must_use]
     pub fn is_damaged(&self, place: Place) -> bool {
-        !self.known[place.0].corrupted.is_empty()
+        !self.partitions[place.0].corrupted.is_empty()
     }
 
     /// Returns whether so many brokers reported the partition as offline that the rest cannot commit anything.
     #[must_use]
     pub fn is_offline(&self, place: Place) -> bool {
         let (_, min_isr) = self.min_isr(place, self.latest_metadata);
-        self.known[place.0].offline.len() + min_isr > self.promise(place).copies
+        self.partitions[place.0].offline.len() + min_isr > self.promise(place).copies
     }
 
     /// Returns whether a node's disk lied or was replaced.
     #[must_use]
     pub fn is_beyond(&self, node: usize) -> bool {
-        self.beyond.contains(&node)
+        self.unreliable.contains(&node)
     }
 
-    /// Returns whether so many disks lied or were replaced that some partition has no guarantee left.
+    /// Returns whether so many disks dropped fsynced writes or were replaced that some partition has no guarantee left.
     #[must_use]
     pub fn is_beyond_any(&self) -> bool {
-        let mut known = self.known.iter();
-        self.has_lost_majority() || known.any(|known| self.lied.len() >= known.guarantee.min_isr)
+        let mut state = self.partitions.iter();
+        self.has_lost_majority() || state.any(|state| self.lied.len() >= state.guarantee.min_isr)
     }
 
-    /// Returns the error that readers of the drain get, if they get one.
+    /// Returns the error that readers of the final read get, if they get one.
     #[must_use]
     pub fn unreadable(&self, place: Place) -> Option<i16> {
-        self.known[place.0].unreadable
+        self.partitions[place.0].unreadable
     }
 
     /// Returns the first offset that retention and DeleteRecords left.
     #[must_use]
     pub fn start(&self, place: Place) -> i64 {
-        self.known[place.0].start
+        self.partitions[place.0].start
     }
 
     /// Returns the lowest offset of any allowed loss since a time.
     #[must_use]
     pub fn lost_since(&self, place: Place, since: SimTime) -> Option<i64> {
-        let lost = self.known[place.0].losses.since(since);
+        let lost = self.partitions[place.0].losses.since(since);
         lost.map(|loss| loss.from).min()
     }
 
     /// Returns the lowest offset that power losses ever took from the unsynced end.
     #[must_use]
     pub fn lost_unsynced(&self, place: Place) -> Option<i64> {
-        let lost = self.known[place.0].losses.since(SimTime::START);
+        let lost = self.partitions[place.0].losses.since(SimTime::START);
         let unsynced = lost.filter(|loss| !loss.is_unclean);
         unsynced.map(|loss| loss.from).min()
     }
@@ -308,13 +312,13 @@ impl ReferenceModel {
     /// tail.
     #[must_use]
     pub fn opened_past(&self, node: usize, place: Place) -> Option<i64> {
-        self.known[place.0].opened_past.get(&node).copied()
+        self.partitions[place.0].opened_past.get(&node).copied()
     }
 
     /// Returns a partition's unclean elections, by leader epoch.
     #[must_use]
     pub fn unclean_elections(&self, place: Place) -> &BTreeMap<Epoch, UncleanElection> {
-        &self.known[place.0].unclean
+        &self.partitions[place.0].unclean
     }
 
     /// `changes` is `probe` without the unchanged replicas.
@@ -344,34 +348,33 @@ impl ReferenceModel {
                 continue;
             };
             self.see_start(place, partition.start);
-            let known = &mut self.known[place.0];
-            known.replicas.lead(at, node, partition);
-            known.see_progress(at, node, probe, partition);
-            if known.guarantee.copies > 1 && !self.beyond.contains(&node) {
-                let places = |isr: &[NodeId]| {
-                    let known = isr.iter();
-                    known
-                        .filter_map(|id| self.nodes.iter().position(|node| node == id))
+            let state = &mut self.partitions[place.0];
+            state.replicas.lead(at, node, partition);
+            state.see_progress(at, node, probe, partition);
+            if state.guarantee.copies > 1 && !self.unreliable.contains(&node) {
+                let indexes = |isr: &[NodeId]| {
+                    isr.iter()
+                        .filter_map(|id| self.nodes.iter().position(|it| it == id))
                         .collect()
                 };
-                let is_corrupt = known.corrupted.contains(&node);
-                known
+                let is_corrupt = state.corrupted.contains(&node);
+                state
                     .replicas
-                    .look(node, partition, places, disk, is_corrupt);
+                    .observe_log(node, partition, indexes, disk, is_corrupt);
             }
-            if let Some(gap) = known.losses.gap(node) {
-                let held = known
+            if let Some(gap) = state.losses.gap(node) {
+                let held = state
                     .replicas
                     .replicas()
                     .get(&node)
                     .map(|replica| replica.holds);
                 if let Some(held) = held.filter(|held| *held > gap) {
-                    known.losses.regain(node, held);
+                    state.losses.regain(node, held);
                 }
             }
             let epoch = partition.leader_epoch;
             if partition.leads
-                && known.replicas.newest() == Some(epoch)
+                && state.replicas.newest() == Some(epoch)
                 && !self.is_overtaken(place, epoch)
             {
                 self.see_holders(place, partition, probe.committed_metadata);
@@ -380,7 +383,7 @@ impl ReferenceModel {
         self.latest_metadata = self.latest_metadata.max(probe.committed_metadata);
     }
 
-    fn note(&mut self, at: SimTime, (left, by): (SimTime, Option<usize>), note: &Note) {
+    fn note(&mut self, at: SimTime, (sent_at, by): (SimTime, Option<usize>), note: &Note) {
         match note {
             Note::Invoked {
                 write,
@@ -416,22 +419,24 @@ impl ReferenceModel {
                     write.transmissions += 1;
                 }
             }
-            Note::Answered { write, outcome } => self.answered(*write, *outcome, (left, by)),
+            Note::Answered { write, outcome } => {
+                self.on_produce_response(*write, *outcome, (sent_at, by))
+            }
             Note::Settled { write, .. } => {
                 if let Some(write) = self.writes.get_mut(write) {
                     write.settled = true;
                 }
             }
             Note::Polled { place, records, .. } if self.phase == Phase::Drain => {
-                let known = &mut self.known[place.0];
-                known
+                let state = &mut self.partitions[place.0];
+                state
                     .read
                     .extend(records.iter().map(|record| (record.offset, *record)));
             }
             Note::Drained { place, start, end } => {
-                self.known[place.0].drained = Some((*start, *end));
+                self.partitions[place.0].drained = Some((*start, *end));
             }
-            Note::Unreadable { place, code } => self.known[place.0].unreadable = Some(*code),
+            Note::Unreadable { place, code } => self.partitions[place.0].unreadable = Some(*code),
             Note::DeletionAsked { topic_id } => self.retire(*topic_id),
             Note::Ordered { .. } | Note::Obeyed { .. } | Note::Declined { .. } => {
                 self.see_admin_operation(note);
@@ -446,16 +451,21 @@ impl ReferenceModel {
         }
     }
 
-    fn answered(&mut self, write: WriteId, outcome: Outcome, (left, by): (SimTime, Option<usize>)) {
+    fn on_produce_response(
+        &mut self,
+        write: WriteId,
+        outcome: Outcome,
+        (sent_at, by): (SimTime, Option<usize>),
+    ) {
         let Some(write) = self.writes.get_mut(&write) else {
             return;
         };
         write.outcome = Some(outcome);
         if let Outcome::Ok(acked) = outcome {
-            let known = &self.known[write.place.0];
-            write.acked = Some((acked, left));
-            write.acked_in = by.and_then(|node| known.replicas.took_in(node, left));
-            write.on_disks = known.rests_on_disks(by, (write.invoked, left), write.acks);
+            let state = &self.partitions[write.place.0];
+            write.acked = Some((acked, sent_at));
+            write.acked_in = by.and_then(|node| state.replicas.append_epoch(node, sent_at));
+            write.on_disks = state.guarantees_fsync(by, (write.invoked, sent_at), write.acks);
         }
     }
 
@@ -465,15 +475,15 @@ impl ReferenceModel {
             Event::VotersChanged { voters } => self.quorum.see_report(node, voters),
             Event::LogOpened { partition, end, .. } => {
                 if let Some(place) = self.places.place(partition) {
-                    let known = &mut self.known[place.0];
-                    known.offline.remove(&node);
-                    known.unseen.remove(&node);
-                    known.opened_past.remove(&node);
-                    if let Some(flushed_offset) = known.flushed_offset.remove(&node) {
+                    let state = &mut self.partitions[place.0];
+                    state.offline.remove(&node);
+                    state.unseen.remove(&node);
+                    state.opened_past.remove(&node);
+                    if let Some(flushed_offset) = state.flushed_offset.remove(&node) {
                         let from = flushed_offset.max(*end);
-                        known.opened_past.insert(node, from);
-                        if known.guarantee.copies == 1 {
-                            known.past_checkpoint.push((at, from));
+                        state.opened_past.insert(node, from);
+                        if state.guarantee.copies == 1 {
+                            state.past_checkpoint.push((at, from));
                         }
                     }
                 }

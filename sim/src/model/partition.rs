@@ -17,7 +17,7 @@ use crate::{
     batch::SeenRecord,
     history::{Acks, Note},
     node::{PartitionProbe, Probe},
-    places,
+    partition_table,
     time::SimTime,
 };
 
@@ -154,10 +154,10 @@ impl PartitionModel {
 
     /// Whether the response to a write guarantees an fsync. A response can wait behind others, so a change of `flush.messages`
     /// covers only the writes that begin after it.
-    pub(super) fn rests_on_disks(
+    pub(super) fn guarantees_fsync(
         &self,
         node: Option<usize>,
-        (invoked, left): (SimTime, SimTime),
+        (invoked, sent_at): (SimTime, SimTime),
         acks: Acks,
     ) -> bool {
         if self.settings.has_fixed_flush_policy() {
@@ -168,7 +168,7 @@ impl PartitionModel {
             return false;
         };
         let began = if acks == Acks::All && self.guarantee.copies > 1 {
-            self.replicas.led_since(node, left)
+            self.replicas.led_since(node, sent_at)
         } else {
             Some(invoked)
         };
@@ -324,10 +324,10 @@ impl ReferenceModel {
             return;
         }
         // The request names its topic, so during a recreation it may reach either incarnation.
-        let named = places::real(self.places.partition(place));
+        let named = partition_table::real(self.places.partition(place));
         for other in self.places.all() {
-            if places::real(self.places.partition(other)) == named {
-                self.known[other.0].order(is_declined);
+            if partition_table::real(self.places.partition(other)) == named {
+                self.partitions[other.0].order(is_declined);
             }
         }
     }
@@ -339,12 +339,12 @@ mod tests {
 
     #[test]
     fn new_flush_policy_covers_only_writes_that_begin_after_it() {
-        let mut known = PartitionModel::new(Guarantee::single(false));
-        known.configure(&[("flush.messages".to_owned(), "1".to_owned())].into(), 5);
+        let mut state = PartitionModel::new(Guarantee::single(false));
+        state.configure(&[("flush.messages".to_owned(), "1".to_owned())].into(), 5);
         let at = SimTime::from_millis;
-        known.settings.see_progress(at(10), 0, 5);
+        state.settings.see_progress(at(10), 0, 5);
         let is_durable =
-            |invoked| known.rests_on_disks(Some(0), (at(invoked), at(20)), Acks::Leader);
+            |invoked| state.guarantees_fsync(Some(0), (at(invoked), at(20)), Acks::Leader);
         assert!(!is_durable(9) && is_durable(11));
     }
 }

@@ -11,44 +11,44 @@ impl ReferenceModel {
     /// Returns the committed batches of a replicated partition, in order.
     #[must_use]
     pub fn committed(&self, place: Place) -> &[Committed] {
-        self.known[place.0].replicas.committed()
+        self.partitions[place.0].replicas.committed()
     }
 
     /// Returns the committed batch that covers an offset.
     #[must_use]
     pub fn committed_at(&self, place: Place, offset: i64) -> Option<&Committed> {
-        self.known[place.0].replicas.covering(offset)
+        self.partitions[place.0].replicas.covering(offset)
     }
 
     /// Returns the committed end offset of a replicated partition.
     #[must_use]
     pub fn committed_end(&self, place: Place) -> i64 {
-        self.known[place.0].replicas.end()
+        self.partitions[place.0].replicas.end()
     }
 
     /// Returns the end offset committed in `epoch` or earlier, which that epoch's leader must have.
     #[must_use]
     pub fn committed_under(&self, place: Place, epoch: Epoch) -> i64 {
-        self.known[place.0].replicas.end_under(epoch)
+        self.partitions[place.0].replicas.end_under(epoch)
     }
 
     /// Returns the leader epoch in which a node led a partition at a time, or believed so.
     #[must_use]
     pub fn leadership(&self, node: usize, place: Place, at: SimTime) -> Option<Epoch> {
-        self.known[place.0].replicas.leadership(node, at)
+        self.partitions[place.0].replicas.leadership(node, at)
     }
 
     /// Returns whether an unclean election has superseded the leader of `epoch`.
     #[must_use]
     pub fn is_overtaken(&self, place: Place, epoch: Epoch) -> bool {
-        let since = self.known[place.0].replicas.since();
+        let since = self.partitions[place.0].replicas.since();
         since.is_some_and(|elected| epoch < elected)
     }
 
     /// Returns a node's index.
     #[must_use]
     pub fn node(&self, id: NodeId) -> Option<usize> {
-        self.nodes.iter().position(|known| *known == id)
+        self.nodes.iter().position(|state| *state == id)
     }
 
     pub(super) fn nodes_of(&self, ids: &[NodeId]) -> Vec<usize> {
@@ -67,23 +67,23 @@ impl ReferenceModel {
 
     /// Whether a failed fsync took unsynced bytes from under the running process.
     pub(crate) fn has_lost_dirty_pages(&self, node: usize) -> bool {
-        self.taken.contains_key(&node)
+        self.fsync_losses.contains_key(&node)
     }
 
     /// Whether a failed fsync has taken records of this log from under the node's running process.
     pub(crate) fn has_lost_dirty_records(&self, node: usize, place: Place) -> bool {
-        let mut lost = self.taken.get(&node).into_iter().flatten();
-        lost.any(|(known, _)| *known == place)
+        let mut lost = self.fsync_losses.get(&node).into_iter().flatten();
+        lost.any(|(state, _)| *state == place)
     }
 
     pub(crate) fn is_offline_on(&self, node: usize, place: Place) -> bool {
-        self.known[place.0].offline.contains(&node)
+        self.partitions[place.0].offline.contains(&node)
     }
 
     /// Whether no fault outlasts the heal.
     pub(crate) fn is_whole(&self) -> bool {
         self.left_behind.is_empty()
-            && self.beyond.is_empty()
+            && self.unreliable.is_empty()
             && self.places.all().all(|place| {
                 (self.is_strict() || !self.is_damaged(place))
                     && self.offline_copies(place) == 0
@@ -101,7 +101,7 @@ impl ReferenceModel {
     /// Returns how many replicas of a partition were reported offline.
     #[must_use]
     pub fn offline_copies(&self, place: Place) -> usize {
-        self.known[place.0].offline.len()
+        self.partitions[place.0].offline.len()
     }
 
     /// Returns how many voters make a majority of the controller quorum.
@@ -125,7 +125,7 @@ impl ReferenceModel {
     /// Returns the last observed state of each replica, by node index.
     #[must_use]
     pub fn copies(&self, place: Place) -> &BTreeMap<usize, ReplicaState> {
-        self.known[place.0].replicas.replicas()
+        self.partitions[place.0].replicas.replicas()
     }
 
     fn replica(&self, node: usize, place: Place) -> Option<&ReplicaState> {
@@ -141,7 +141,7 @@ impl ReferenceModel {
     /// Returns whether all ISR members are known to acknowledge only fsynced records.
     #[must_use]
     pub fn counts_flushed(&self, place: Place) -> bool {
-        self.known[place.0].counts_flushed()
+        self.partitions[place.0].counts_flushed()
     }
 
     /// Returns the offset up to which a replica meets the flush policy of a leader epoch. The policy of a past epoch is unknown,
@@ -151,7 +151,7 @@ impl ReferenceModel {
         let is_over = self
             .agreed_epoch(place)
             .is_some_and(|agreed| agreed > epoch);
-        let durable = !is_over && self.known[place.0].counts_flushed();
+        let durable = !is_over && self.partitions[place.0].counts_flushed();
         self.replica(node, place)
             .map(|replica| replica.safe.by(durable).max(self.start(place)))
     }
@@ -165,7 +165,7 @@ impl ReferenceModel {
     /// Returns the first offset that a replica lost and has not fetched again.
     #[must_use]
     pub fn gap(&self, node: usize, place: Place) -> Option<i64> {
-        self.known[place.0].losses.gap(node)
+        self.partitions[place.0].losses.gap(node)
     }
 
     /// Returns whether a replica lost records and has not fetched them again.
@@ -177,51 +177,51 @@ impl ReferenceModel {
     /// Returns the latest committed ISR that any node knows.
     #[must_use]
     pub fn isr(&self, place: Place) -> Option<&InSync> {
-        self.known[place.0].replicas.isr()
+        self.partitions[place.0].replicas.isr()
     }
 
     /// Returns the last committed ISR of a leader epoch: the candidates to succeed its leader.
     #[must_use]
     pub fn isr_under(&self, place: Place, epoch: Epoch) -> Option<&InSync> {
-        self.known[place.0].replicas.isr_under(epoch)
+        self.partitions[place.0].replicas.isr_under(epoch)
     }
 
     /// Returns the latest committed leader epoch that any node knows.
     #[must_use]
     pub fn agreed_epoch(&self, place: Place) -> Option<Epoch> {
-        self.known[place.0].replicas.agreed_epoch()
+        self.partitions[place.0].replicas.agreed_epoch()
     }
 
     /// Returns whether this node ever appended a batch of these bytes.
     pub(crate) fn was_appended(&self, node: usize, place: Place, digest: u64) -> bool {
-        let batches = &self.known[place.0].replicas.batches;
+        let batches = &self.partitions[place.0].replicas.batches;
         batches.was_appended(node, digest)
     }
 
     /// Returns whether some disk ever held a batch of these bytes.
     #[must_use]
     pub fn was_written(&self, place: Place, digest: u64) -> bool {
-        self.known[place.0].replicas.batches.has(digest)
+        self.partitions[place.0].replicas.batches.has(digest)
     }
 
     /// Describes an illegal difference between two replicas, if there is one.
     #[must_use]
     pub fn mismatch(&self, place: Place) -> Option<&str> {
-        self.known[place.0].replicas.batches.mismatch()
+        self.partitions[place.0].replicas.batches.mismatch()
     }
 
     /// Returns the leader of a partition's latest epoch.
     #[must_use]
     pub fn leader(&self, place: Place) -> Option<usize> {
-        self.known[place.0].replicas.leader()
+        self.partitions[place.0].replicas.leader()
     }
 
     /// Returns the number of epochs that had a leader, over all partitions.
     #[must_use]
     pub fn leaderships(&self) -> usize {
-        self.known
+        self.partitions
             .iter()
-            .map(|known| known.replicas.leaderships())
+            .map(|state| state.replicas.leaderships())
             .sum()
     }
 }

@@ -23,38 +23,38 @@ impl ReferenceModel {
         let Some(place) = self.places.place(partition) else {
             return;
         };
-        let known = &mut self.known[place.0];
+        let state = &mut self.partitions[place.0];
         match event {
             Event::PartitionOffline { reason, .. } => {
                 if matches!(reason, OfflineReason::Fault(_)) {
-                    known.io_errors.insert(node);
+                    state.io_errors.insert(node);
                 } else {
-                    known.io_errors.remove(&node);
+                    state.io_errors.remove(&node);
                 }
-                known.offline.insert(node);
-                known.holders.record(node, Since::Interrupted);
+                state.offline.insert(node);
+                state.holders.record(node, Since::Interrupted);
             }
             Event::ReplicaSetAside { .. } => {
                 // The broker chose this, so it allows no loss.
-                known.reopened.remove(&node);
-                known.holders.record(node, Since::Emptied);
-                known.replicas.truncate(node, 0);
-                known.losses.open_gap(node, (0, known.end()), true);
+                state.reopened.remove(&node);
+                state.holders.record(node, Since::Emptied);
+                state.replicas.truncate(node, 0);
+                state.losses.open_gap(node, (0, state.end()), true);
             }
-            _ if known.corrupted.contains(&node) => {
-                known.reopened.insert(node);
+            _ if state.corrupted.contains(&node) => {
+                state.reopened.insert(node);
             }
             _ => {}
         }
     }
 
     pub(crate) fn is_corrupt_on(&self, node: usize, place: Place) -> bool {
-        self.known[place.0].corrupted.contains(&node)
+        self.partitions[place.0].corrupted.contains(&node)
     }
 
     /// Whether no replica is intact, as when the only one is corrupt.
     pub(crate) fn is_corrupt_everywhere(&self, place: Place) -> bool {
-        self.known[place.0].corrupted.len() >= self.promise(place).copies
+        self.partitions[place.0].corrupted.len() >= self.promise(place).copies
     }
 
     /// A fault changed a replica's segments. It has lost everything from its first hole on, or from a stale batch that a restore
@@ -70,19 +70,19 @@ impl ReferenceModel {
             || intact_end(disk, &directory, self.start(place), false),
             |batch| batch.base,
         );
-        let known = &mut self.known[place.0];
-        known.corrupted.insert(node);
-        known.unseen.insert(node);
-        known.reopened.remove(&node);
-        if known.guarantee.copies > 1 {
-            known.lose(at, node, (from, known.end().max(from + 1)), true);
+        let state = &mut self.partitions[place.0];
+        state.corrupted.insert(node);
+        state.unseen.insert(node);
+        state.reopened.remove(&node);
+        if state.guarantee.copies > 1 {
+            state.lose(at, node, (from, state.end().max(from + 1)), true);
         }
     }
 
     /// Checks a corrupt replica at its first append after it reopened, which is at `base`; returns whether that ends its
     /// exemption.
     pub(crate) fn see_repair(&mut self, node: usize, place: Place, base: i64, disk: &Disk) -> bool {
-        if !self.known[place.0].reopened.remove(&node) {
+        if !self.partitions[place.0].reopened.remove(&node) {
             return false;
         }
         let directory = self.places.folder(place);
@@ -94,20 +94,20 @@ impl ReferenceModel {
                     == disk.content(*id).map_or(0, |(bytes, _)| bytes.len())
         };
 
-        let known = &mut self.known[place.0];
-        let is_only = known.guarantee.copies == 1;
+        let state = &mut self.partitions[place.0];
+        let is_only = state.guarantee.copies == 1;
         // An empty active segment shows a missing predecessor only by the offset of its first batch.
         if base > end
             || !disk.segments(&directory).iter().all(is_intact)
-            || is_only && Some(&end) < known.opened_past.get(&node)
+            || is_only && Some(&end) < state.opened_past.get(&node)
         {
             return false;
         }
-        known.corrupted.remove(&node);
-        known.losses.bound(node, known.deletion.end);
+        state.corrupted.remove(&node);
+        state.losses.bound(node, state.deletion.end);
         // Records that recovery truncated from the only replica become an ordinary loss.
-        for (at, from) in known.past_checkpoint.clone() {
-            known.lose(at, node, (from, i64::MAX), true);
+        for (at, from) in state.past_checkpoint.clone() {
+            state.lose(at, node, (from, i64::MAX), true);
         }
         let corrupted = &mut self.health.of_mut(node).corrupted;
         corrupted.retain(|path| {

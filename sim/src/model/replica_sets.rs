@@ -98,16 +98,16 @@ impl ReferenceModel {
             .clone();
         let Some(before) = self.replica_sets.committed.insert(place, now.clone()) else {
             let isr = self.nodes_of(&now.isr);
-            self.known[place.0].holders.create(isr);
+            self.partitions[place.0].holders.create(isr);
             return None;
         };
         let (replicas, leader) = (self.nodes_of(&now.replicas), self.node(now.leader));
-        let known = &mut self.known[place.0];
-        known.see_assignment(at, &replicas, leader);
+        let state = &mut self.partitions[place.0];
+        state.see_assignment(at, &replicas, leader);
         let factor = now.replicas.len() - now.adding_replicas.len();
         if factor != before.replicas.len() - before.adding_replicas.len() {
-            (known.guarantee.copies, known.settings.copies) = (factor, factor);
-            known.configure(image.topic_configs(topic.name().as_str()), end);
+            (state.guarantee.copies, state.settings.copies) = (factor, factor);
+            state.configure(image.topic_configs(topic.name().as_str()), end);
         }
         if let Some(guarantee) = broken_by(self, place, &before, &now).filter(|_| !is_unclean) {
             let ends = self.copies(place).iter();
@@ -132,7 +132,7 @@ impl ReferenceModel {
             } else if !now.replicas.contains(id) {
                 sets.removed.insert((node, place));
             } else if is_unclean && *id == now.leader && sets.is_removed(node, place) {
-                self.known[place.0].replicas.truncate(node, 0);
+                self.partitions[place.0].replicas.truncate(node, 0);
             }
         }
         Some(())
@@ -154,10 +154,10 @@ impl ReferenceModel {
                 }
                 sets.removed.remove(&(node, place));
             }
-            let known = &mut self.known[place.0];
-            known.replicas.remove(at, node);
-            known.offline.remove(&node);
-            known.losses.regain(node, i64::MAX);
+            let state = &mut self.partitions[place.0];
+            state.replicas.remove(at, node);
+            state.offline.remove(&node);
+            state.losses.regain(node, i64::MAX);
         }
     }
 }
@@ -200,6 +200,6 @@ fn broken_by(
         .iter()
         .chain(&before.elr)
         .any(|id| !now.replicas.contains(id));
-    (shrinks && now.isr.len() < model.known[place.0].settings.newest_min_isr())
+    (shrinks && now.isr.len() < model.partitions[place.0].settings.newest_min_isr())
         .then_some("a reassignment never takes the ISR below the min ISR")
 }

@@ -11,7 +11,7 @@ use crate::{
         oracle::{SafeEnds, safe_ends},
     },
     node::PartitionProbe,
-    places,
+    partition_table,
     time::SimTime,
 };
 
@@ -128,7 +128,7 @@ impl ReplicaStates {
     }
 
     /// Records a replica's log and, for a leader, the newly committed batches.
-    pub(super) fn look(
+    pub(super) fn observe_log(
         &mut self,
         node: usize,
         probe: &PartitionProbe,
@@ -139,7 +139,7 @@ impl ReplicaStates {
         let is_new = self
             .isr
             .as_ref()
-            .is_none_or(|known| known.partition_epoch < probe.partition_epoch);
+            .is_none_or(|state| state.partition_epoch < probe.partition_epoch);
         if is_new && !probe.isr.is_empty() {
             self.isr = Some(InSync {
                 partition_epoch: probe.partition_epoch,
@@ -154,7 +154,7 @@ impl ReplicaStates {
         let has_moved = replica.looked != (probe.written, probe.flushed);
         replica.see(probe);
         if is_truncated || has_moved {
-            let dir = places::folder(&probe.partition);
+            let dir = partition_table::folder(&probe.partition);
             let replica_end = if is_truncated {
                 probe.end
             } else {
@@ -186,7 +186,7 @@ impl ReplicaStates {
             return;
         }
         let from = replica.holds.max(probe.start);
-        let batches = marks_from(disk, &places::folder(&probe.partition), from);
+        let batches = marks_from(disk, &partition_table::folder(&probe.partition), from);
         let mut batches = batches.iter();
         let first = self.committed.partition_point(|batch| batch.last < from);
         replica.holds = from.min(until);
@@ -200,7 +200,7 @@ impl ReplicaStates {
 
     fn commit(&mut self, leader: &PartitionProbe, disk: &Disk) {
         let end = self.end();
-        let batches = marks_from(disk, &places::folder(&leader.partition), end);
+        let batches = marks_from(disk, &partition_table::folder(&leader.partition), end);
         let fresh = batches
             .iter()
             .filter(|batch| batch.base >= end && batch.last < leader.high_watermark);
@@ -300,8 +300,8 @@ impl ReplicaStates {
     /// Returns the epoch in which a node led at a time, or believed so.
     pub(super) fn leadership(&self, node: usize, at: SimTime) -> Option<Epoch> {
         let own = self.leads.get(&node)?;
-        let known = own.partition_point(|(since, _)| *since <= at);
-        let last = known.checked_sub(1)?;
+        let state = own.partition_point(|(since, _)| *since <= at);
+        let last = state.checked_sub(1)?;
         let (since, epoch) = own[last];
         // A response sent in the step that ended a leadership belongs to that leadership.
         let before = (since == at).then(|| last.checked_sub(1)).flatten();
@@ -310,10 +310,10 @@ impl ReplicaStates {
 
     /// Returns the epoch in which a node appended a write that it acknowledged at `at`. It may have been deposed in between,
     /// because responses queue on their connection.
-    pub(super) fn took_in(&self, node: usize, at: SimTime) -> Option<Epoch> {
+    pub(super) fn append_epoch(&self, node: usize, at: SimTime) -> Option<Epoch> {
         let own = self.leads.get(&node)?;
-        let known = own.partition_point(|(since, _)| *since <= at);
-        let mut ended = own[..known].iter().rev();
+        let state = own.partition_point(|(since, _)| *since <= at);
+        let mut ended = own[..state].iter().rev();
         let last = || ended.find_map(|(_, epoch)| *epoch);
         self.leadership(node, at).or_else(last)
     }

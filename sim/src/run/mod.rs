@@ -101,7 +101,7 @@ pub(crate) fn run_around(
             let undrained = drain(&mut cluster, scenario, streams, &targets);
             unfinished = unfinished.or(undrained);
             settle_groups(&mut cluster);
-            // The drain opens and reads every log, which may start repairs.
+            // The final read opens and reads every log, which may start repairs.
             converge(&mut cluster);
             settle_groups(&mut cluster);
             converge(&mut cluster);

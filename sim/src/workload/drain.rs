@@ -14,7 +14,7 @@ use crate::{
     random::Stream,
 };
 
-/// A reader of the drain.
+/// A reader of the final read.
 #[derive(Debug)]
 pub struct Drain {
     target: Target,

@@ -11,7 +11,7 @@ use seedlog_core::{
 };
 
 use super::{
-    session::{SessionEvent, Session},
+    session::{Session, SessionEvent},
     wire::{Described, PartitionMetadata, Target, Versions},
 };
 use crate::{
@@ -269,7 +269,13 @@ impl<T: fmt::Debug> Router<T> {
         sessions.chain(send_request).min()
     }
 
-    fn step(&mut self, now: Now, node: usize, input: ClientInput, events: &mut Vec<RouterEvent<T>>) {
+    fn step(
+        &mut self,
+        now: Now,
+        node: usize,
+        input: ClientInput,
+        events: &mut Vec<RouterEvent<T>>,
+    ) {
         let failures = self.sessions[node].losses();
         let all = self.sessions[node].handle(now, input, &mut self.stream);
         self.collect(node);

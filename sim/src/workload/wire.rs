@@ -19,7 +19,7 @@ use seedlog_core::{
 
 use crate::{
     history::{Acked, Acks, Outcome, Place, Places},
-    places,
+    partition_table,
     random::Stream,
 };
 
@@ -40,7 +40,7 @@ impl Target {
     /// Creates the target for a partition index.
     #[must_use]
     pub fn new(places: &Places, place: Place) -> Self {
-        let partition = places::real(places.partition(place));
+        let partition = partition_table::real(places.partition(place));
         Self {
             place,
             topic: partition.topic.as_str().to_owned(),

@@ -5,7 +5,7 @@ mod hostile;
 mod kafka_bytes;
 mod prevalidated;
 mod round_trip;
-mod rules;
+mod validation;
 mod walk;
 
 use bytes::Bytes;

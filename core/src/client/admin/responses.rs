@@ -36,7 +36,7 @@ impl Admin {
     pub(super) fn on_response(
         &mut self,
         peer: Peer,
-        asked: InFlightRequest,
+        requested: InFlightRequest,
         version: i16,
         frame: &Bytes,
     ) {
@@ -48,7 +48,7 @@ impl Admin {
                     .map($read)
             };
         }
-        let unit_results: Option<UnitResults> = match asked.api {
+        let unit_results: Option<UnitResults> = match requested.api {
             ApiKey::CreateTopics => decode!(CreateTopicsRequestData, created),
             ApiKey::DeleteTopics => decode!(DeleteTopicsRequestData, deleted),
             ApiKey::CreatePartitions => decode!(CreatePartitionsRequestData, grown),
@@ -58,7 +58,7 @@ impl Admin {
             }
             ApiKey::DeleteRecords => decode!(DeleteRecordsRequestData, records_deleted),
             ApiKey::ListOffsets => decode!(ListOffsetsRequestData, listed),
-            ApiKey::DescribeCluster if self.wants_brokers(asked.call) => {
+            ApiKey::DescribeCluster if self.wants_brokers(requested.call) => {
                 decode!(DescribeClusterRequestData, |reply| describe::brokers(
                     reply, version
                 ))
@@ -72,8 +72,8 @@ impl Admin {
             _ => None,
         };
         match unit_results {
-            Some(unit_results) => self.take(asked, unit_results),
-            None => self.on_lost(asked),
+            Some(unit_results) => self.take(requested, unit_results),
+            None => self.on_lost(requested),
         }
     }
 

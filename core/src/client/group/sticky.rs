@@ -11,13 +11,13 @@ use crate::{
     protocol::consumer,
 };
 
-type Share = BTreeSet<TopicPartition>;
+type Assignment = BTreeSet<TopicPartition>;
 
 /// The partitions that a member owns, and its last generation.
 #[derive(Debug, Default)]
 pub(super) struct Claim {
     generation: i32,
-    owned: Share,
+    owned: Assignment,
 }
 
 impl Claim {
@@ -41,9 +41,9 @@ pub(super) fn assign(
     topics: &[&BTreeSet<TopicName>],
     claims: &[Claim],
     counts: &PartitionCounts,
-) -> Vec<Share> {
+) -> Vec<Assignment> {
     let owners = owners(claims);
-    let mut shares = vec![Share::new(); topics.len()];
+    let mut shares = vec![Assignment::new(); topics.len()];
     let mut unowned = Vec::new();
     for (topic, count) in counts {
         for partition in (0..).take(*count).map(|index| partition(topic, index)) {
@@ -98,7 +98,7 @@ fn owners(claims: &[Claim]) -> BTreeMap<&TopicPartition, Option<usize>> {
 /// Finds a partition of the largest share that a member with at least two fewer could take.
 fn next_move(
     topics: &[&BTreeSet<TopicName>],
-    shares: &[Share],
+    shares: &[Assignment],
 ) -> Option<(TopicPartition, usize, usize)> {
     let mut members: Vec<usize> = (0..shares.len()).collect();
     members.sort_by_key(|member| shares[*member].len());

@@ -15,7 +15,7 @@ use crate::{
         messages::{
             AlterPartitionRequestData, AlterPartitionResponseData, ErrorCode,
             alter_partition_request as wire_request, alter_partition_response as wire_response,
-            own_uuid,
+            from_wire_uuid,
         },
         records::PartitionChangeV1,
     },
@@ -43,7 +43,7 @@ pub fn alter_partition(
     let mut election_config = ElectionConfigReader::new(image, context);
     let mut topics = Vec::with_capacity(request.topics.len());
     for of_topic in &request.topics {
-        let topic = image.topic_by_id(own_uuid(of_topic.topic_id));
+        let topic = image.topic_by_id(from_wire_uuid(of_topic.topic_id));
         let mut partitions = Vec::with_capacity(of_topic.partitions.len());
         for requested in &of_topic.partitions {
             let alteration = topic.ok_or(ErrorCode::UnknownTopicId).and_then(|topic| {

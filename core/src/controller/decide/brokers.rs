@@ -15,7 +15,9 @@ use super::{ApiError, Decision, sweep::Sweep};
 use crate::{
     controller::{
         image::{BrokerImage, MetadataImage},
-        messages::{BrokerHeartbeatRequestData, BrokerHeartbeatResponseData, ErrorCode, own_uuid},
+        messages::{
+            BrokerHeartbeatRequestData, BrokerHeartbeatResponseData, ErrorCode, from_wire_uuid,
+        },
         records::{BrokerRegistrationChangeV1, Record},
     },
     ids::{NodeId, Uuid},
@@ -134,7 +136,7 @@ fn still_online(broker: &BrokerImage, request: &BrokerHeartbeatRequestData) -> O
         .offline_log_dirs
         .iter()
         .copied()
-        .map(own_uuid)
+        .map(from_wire_uuid)
         .collect();
     let left: Vec<Uuid> = broker
         .log_dirs

@@ -8,7 +8,7 @@ use crate::{
         image::MetadataImage,
         messages::{
             DeletableTopicResult, DeleteTopicsRequestData, DeleteTopicsResponseData, ErrorCode,
-            own_uuid, wire_string, wire_uuid,
+            from_wire_uuid, wire_string, wire_uuid,
         },
         records::RemoveTopicV1,
     },
@@ -64,7 +64,7 @@ fn reject_all(
     }
     for topic in &request.topics {
         let name = topic.name.as_ref().map(|name| name.as_str());
-        deletion.report(name, own_uuid(topic.topic_id), Some(&error));
+        deletion.report(name, from_wire_uuid(topic.topic_id), Some(&error));
     }
     Decision::answer(DeleteTopicsResponseData {
         responses: deletion.responses,
@@ -99,7 +99,7 @@ impl Deletion {
             self.add_name(name.as_str());
         }
         for topic in &request.topics {
-            let id = own_uuid(topic.topic_id);
+            let id = from_wire_uuid(topic.topic_id);
             match &topic.name {
                 None if id == Uuid::ZERO => {
                     let error = ApiError::new(

@@ -16,7 +16,7 @@ use crate::{
     controller::{
         image::{BrokerImage, MetadataImage, NO_LEADER},
         log_report::LogReport,
-        messages::own_uuid,
+        messages::from_wire_uuid,
         records::Record,
     },
     ids::{Epoch, NodeId, Uuid},
@@ -47,7 +47,7 @@ impl LogReports {
         }
         for topic in request.directories.iter().flat_map(|it| &it.topics) {
             for entry in &topic.partitions {
-                let key = (own_uuid(topic.topic_id), entry.partition_index);
+                let key = (from_wire_uuid(topic.topic_id), entry.partition_index);
                 if let Some(partition) = image.partition_at(key)
                     && let Some(data) = untagged(&entry._unknown_tagged_fields)
                     && let Some(report) = LogReport::decode(&data)
@@ -90,8 +90,10 @@ pub(super) enum Comparison {
     /// A live replica has yet to report.
     Pending,
     /// The replica with the best log among the live ones, and whether no absent replica can have more committed records.
-    Best { replica: NodeId, is_complete: bool },
-    /// No replica is live.
+    Best {
+        replica: NodeId,
+        is_complete: bool,
+    },
     NoLiveReplica,
 }
 

@@ -14,7 +14,8 @@ use crate::{
     controller::{
         image::{BrokerImage, MetadataImage},
         messages::{
-            BrokerRegistrationRequestData, BrokerRegistrationResponseData, ErrorCode, own_uuid,
+            BrokerRegistrationRequestData, BrokerRegistrationResponseData, ErrorCode,
+            from_wire_uuid,
         },
         records::{EndpointV1, FeatureRangeV1, METADATA_VERSION, Record, RegisterBrokerV1},
     },
@@ -44,7 +45,7 @@ pub fn register_broker(
     session: Option<BrokerSession>,
 ) -> Result<RegistrationStep, ApiError> {
     let broker_id = NodeId(request.broker_id);
-    let incarnation_id = own_uuid(request.incarnation_id);
+    let incarnation_id = from_wire_uuid(request.incarnation_id);
     let existing = image.broker(broker_id);
     check_registration(image, request, existing, session)?;
     let amended = existing.filter(|existing| existing.incarnation_id == incarnation_id);
@@ -99,7 +100,7 @@ fn registration_record(
     RegisterBrokerV1 {
         broker_id: NodeId(request.broker_id),
         broker_epoch,
-        incarnation_id: own_uuid(request.incarnation_id),
+        incarnation_id: from_wire_uuid(request.incarnation_id),
         endpoints: request
             .listeners
             .iter()
@@ -111,7 +112,12 @@ fn registration_record(
             })
             .collect(),
         rack: request.rack.as_ref().map(|rack| rack.as_str().to_owned()),
-        log_dirs: request.log_dirs.iter().copied().map(own_uuid).collect(),
+        log_dirs: request
+            .log_dirs
+            .iter()
+            .copied()
+            .map(from_wire_uuid)
+            .collect(),
         features: request
             .features
             .iter()
@@ -138,7 +144,7 @@ fn check_registration(
         let message = format!("Expected cluster ID {own}, but got cluster ID {found}");
         return Err(ApiError::new(ErrorCode::InconsistentClusterId, message));
     }
-    let incarnation_id = own_uuid(request.incarnation_id);
+    let incarnation_id = from_wire_uuid(request.incarnation_id);
     let alive = session.is_some_and(|session| session.is_valid);
     if alive && existing.is_some_and(|existing| existing.incarnation_id != incarnation_id) {
         let message = "Another broker is registered with that broker id. If the broker was recently restarted this \
@@ -192,7 +198,12 @@ fn check_directories(
     request: &BrokerRegistrationRequestData,
 ) -> Result<(), ApiError> {
     let invalid = |message: String| Err(ApiError::new(ErrorCode::InvalidRegistration, message));
-    let directories: Vec<Uuid> = request.log_dirs.iter().copied().map(own_uuid).collect();
+    let directories: Vec<Uuid> = request
+        .log_dirs
+        .iter()
+        .copied()
+        .map(from_wire_uuid)
+        .collect();
     if directories.is_empty() {
         return invalid("No directories specified in request".to_owned());
     }

@@ -18,7 +18,7 @@ use crate::{
             BrokerImage, LOST_DIRECTORY, MetadataImage, NO_LEADER, io_error_marker, is_offline_in,
             offline_marker,
         },
-        messages::{ErrorCode, own_uuid},
+        messages::{ErrorCode, from_wire_uuid},
         records::{PartitionChangeV1, Record},
     },
     ids::{NodeId, Uuid},
@@ -55,7 +55,11 @@ pub(in crate::controller) fn assign_replicas_to_dirs(
         let topics = directory.topics.iter().map(|topic| {
             let partitions = topic.partitions.iter().map(|partition| {
                 let index = partition.partition_index;
-                let result = report.assign(own_uuid(topic.topic_id), index, own_uuid(directory.id));
+                let result = report.assign(
+                    from_wire_uuid(topic.topic_id),
+                    index,
+                    from_wire_uuid(directory.id),
+                );
                 PartitionData::default()
                     .with_partition_index(index)
                     .with_error_code(result.err().map_or(0, ErrorCode::code))

@@ -10,7 +10,7 @@ use crate::{
         image::BrokerImage,
         messages::{
             BrokerHeartbeatRequestData, BrokerHeartbeatResponseData, BrokerRegistrationRequestData,
-            BrokerRegistrationResponseData, own_uuid,
+            BrokerRegistrationResponseData, from_wire_uuid,
         },
         records::Record,
         request::{ControllerReply, Ticket},
@@ -53,7 +53,7 @@ impl Controller {
         let step = register_broker(image, &context, request, leading.log_end, Some(session));
         let is_amended = image
             .broker(id)
-            .is_some_and(|known| own_uuid(request.incarnation_id) == known.incarnation_id);
+            .is_some_and(|known| from_wire_uuid(request.incarnation_id) == known.incarnation_id);
         let leading = self.leading.as_mut()?;
         let reply = match step {
             Ok(RegistrationStep::Cleanup(records)) => return Some(records),
@@ -160,7 +160,7 @@ impl Controller {
 /// Two live processes cannot share both a log directory and their listeners.
 fn is_same_node(known: &BrokerImage, request: &BrokerRegistrationRequestData) -> bool {
     let endpoints = known.endpoints.iter().map(|it| (it.host.as_str(), it.port));
-    let directories = request.log_dirs.iter().copied().map(own_uuid);
+    let directories = request.log_dirs.iter().copied().map(from_wire_uuid);
     endpoints.eq(request
         .listeners
         .iter()

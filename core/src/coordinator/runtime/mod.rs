@@ -57,7 +57,6 @@ pub(super) struct Request {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ShardId {
     pub(super) index: i32,
-    /// The coordinator epoch.
     pub(super) epoch: Epoch,
     load: u64,
     /// The high watermark at that time.
@@ -78,7 +77,6 @@ struct Resources<Task> {
     tasks: VecDeque<(ShardId, Task)>,
 }
 
-/// All shards of one coordinator.
 #[derive(Debug)]
 pub(super) struct Runtime<S: Shard> {
     resources: Resources<S::Task>,

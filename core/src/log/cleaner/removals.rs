@@ -11,7 +11,6 @@ use crate::{
 /// Identifies the set of tombstones and markers that an open log lacks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Removals {
-    /// The removal offset.
     pub(crate) end: Offset,
     /// Counts the swaps that removed any. A marker can expire after later tombstones, which leaves `end` unchanged.
     pub(crate) swaps: i32,

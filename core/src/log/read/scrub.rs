@@ -35,7 +35,6 @@ pub(crate) struct Finding {
 
 #[derive(Debug, Default)]
 pub(super) struct Scrub {
-    /// The offsets that remain.
     remaining: Range<Offset>,
     /// The base offset of the segment being read, and the position in it.
     cursor: Option<(Offset, Cursor)>,

@@ -18,10 +18,10 @@ enum End {
     /// A power loss that preserves some unsynced data.
     Power,
     /// A power loss that drops all unsynced data.
-    TotalPower,
+    TotalPowerLoss,
 }
 
-const ENDS: [End; 3] = [End::Kill, End::Power, End::TotalPower];
+const ENDS: [End; 3] = [End::Kill, End::Power, End::TotalPowerLoss];
 
 /// Snapshots about every four appends, rolls every three, and retains nothing old.
 fn small() -> RaftConfig {
@@ -66,7 +66,7 @@ fn end(world: &mut World, mut host: Host, end: End) {
     match end {
         End::Kill => world.disk.kill(),
         End::Power => world.disk.power_loss(&mut world.dice),
-        End::TotalPower => world.disk.power_loss_total(),
+        End::TotalPowerLoss => world.disk.power_loss_total(),
     }
 }
 
@@ -107,7 +107,7 @@ fn nothing_committed_is_lost_by_a_crash_at_any_operation() {
 fn nothing_committed_is_lost_by_a_crash_of_a_restart_at_any_operation() {
     for (first, second) in [
         (End::Kill, End::Power),
-        (End::Kill, End::TotalPower),
+        (End::Kill, End::TotalPowerLoss),
         (End::Power, End::Power),
     ] {
         for seed in 0..4 {

@@ -217,7 +217,7 @@ pub fn read_fetch_response(data: &FetchResponseData) -> Result<PeerReply, WireFa
 fn body(partition: &wire::fetch_response::PartitionData) -> Result<FetchLogReply, WireFault> {
     let diverging = &partition.diverging_epoch;
     let snapshot = &partition.snapshot_id;
-    let news = if diverging.epoch >= 0 && diverging.end_offset >= 0 {
+    let outcome = if diverging.epoch >= 0 && diverging.end_offset >= 0 {
         FetchOutcome::Diverging(LogPosition {
             epoch: epoch(diverging.epoch, "DivergingEpoch")?,
             end: diverging.end_offset,
@@ -235,6 +235,6 @@ fn body(partition: &wire::fetch_response::PartitionData) -> Result<FetchLogReply
     Ok(FetchLogReply {
         high_watermark: (known >= 0).then_some(known),
         log_start: partition.log_start_offset.max(0),
-        news,
+        news: outcome,
     })
 }

@@ -268,14 +268,14 @@ mod tests {
         let frame = encode_request(FETCH, 9, "n", &wire::fetch_request(&request)).unwrap();
         let (call, read) = requested(&frame);
         assert_eq!(read, Ok(PeerRequest::Fetch(request)));
-        let news = FetchOutcome::Records(vec![
+        let outcome = FetchOutcome::Records(vec![
             Part::Bytes(Bytes::from_static(b"one")),
             Part::Bytes(Bytes::from_static(b"two")),
         ]);
         let answer = reply(ReplyBody::Fetch(FetchLogReply {
             high_watermark: Some(42),
             log_start: 0,
-            news,
+            news: outcome,
         }));
         let frame = whole(call.answer(&answer, None).unwrap());
         let (_, data) = decode_response::<FetchRequestData>(FETCH, &frame).unwrap();

@@ -247,7 +247,7 @@ fn response_to_a_fetch_comes_back_with_its_records() {
         epoch: Epoch(4),
     };
     let records = vec![Part::Bytes(Bytes::from_static(b"batches"))];
-    for news in [
+    for outcome in [
         messages::FetchOutcome::Records(records),
         messages::FetchOutcome::Records(vec![]),
         messages::FetchOutcome::Diverging(position),
@@ -256,7 +256,7 @@ fn response_to_a_fetch_comes_back_with_its_records() {
         let response = reply(ReplyBody::Fetch(messages::FetchLogReply {
             high_watermark: Some(41),
             log_start: 12,
-            news,
+            news: outcome,
         }));
         assert_eq!(round_trip_response(&response), response);
     }

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::{ids::Uuid, replication::SlotId, storage::FULL_DISK_PAUSE_MS, time::Instant};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Checkpoint {
+enum CheckpointState {
     Wanted,
     Writing,
     Written,
@@ -23,7 +23,7 @@ enum Checkpoint {
 #[derive(Clone, Copy, Debug)]
 struct PendingTruncation {
     log: (Uuid, i32),
-    checkpoint: Checkpoint,
+    checkpoint: CheckpointState,
     is_flushed_offset_lowered: bool,
 }
 
@@ -38,7 +38,7 @@ impl PendingTruncations {
     pub(super) fn want(&mut self, slot: SlotId, log: (Uuid, i32)) {
         let truncation = PendingTruncation {
             log,
-            checkpoint: Checkpoint::Wanted,
+            checkpoint: CheckpointState::Wanted,
             is_flushed_offset_lowered: false,
         };
         self.truncations.insert(slot, truncation);
@@ -53,27 +53,27 @@ impl PendingTruncations {
             && self
                 .truncations
                 .values()
-                .any(|truncation| truncation.checkpoint == Checkpoint::Wanted)
+                .any(|truncation| truncation.checkpoint == CheckpointState::Wanted)
     }
 
     pub(super) fn writing(&mut self) {
         self.retry_at = None;
-        self.step(Checkpoint::Wanted, Checkpoint::Writing);
+        self.step(CheckpointState::Wanted, CheckpointState::Writing);
     }
 
     pub(super) fn written(&mut self) {
-        self.step(Checkpoint::Writing, Checkpoint::Written);
+        self.step(CheckpointState::Writing, CheckpointState::Written);
     }
 
     /// Schedules a retry after the write found the disk full.
     pub(super) fn failed(&mut self, now: Instant) {
-        self.step(Checkpoint::Writing, Checkpoint::Wanted);
+        self.step(CheckpointState::Writing, CheckpointState::Wanted);
         if !self.truncations.is_empty() {
             self.retry_at = Some(now.plus_millis(FULL_DISK_PAUSE_MS));
         }
     }
 
-    fn step(&mut self, from: Checkpoint, to: Checkpoint) {
+    fn step(&mut self, from: CheckpointState, to: CheckpointState) {
         for truncation in self.truncations.values_mut() {
             if truncation.checkpoint == from {
                 truncation.checkpoint = to;
@@ -87,10 +87,11 @@ impl PendingTruncations {
         }
     }
 
-    /// Takes a log that may be truncated now. `is_held` is called for every waiting log, so that its release can begin early.
+    /// Takes a log that may be truncated now. `is_held` is called for each log up to that one, so that its release can begin early.
     pub(super) fn pop_due(&mut self, mut is_held: impl FnMut(SlotId) -> bool) -> Option<SlotId> {
         let is_due = |truncation: &PendingTruncation| {
-            truncation.checkpoint == Checkpoint::Written && truncation.is_flushed_offset_lowered
+            truncation.checkpoint == CheckpointState::Written
+                && truncation.is_flushed_offset_lowered
         };
         let slot = *self
             .truncations
@@ -102,7 +103,8 @@ impl PendingTruncations {
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
-        let wanted = |truncation: &PendingTruncation| truncation.checkpoint == Checkpoint::Wanted;
+        let wanted =
+            |truncation: &PendingTruncation| truncation.checkpoint == CheckpointState::Wanted;
         self.retry_at
             .filter(|_| self.truncations.values().any(wanted))
     }

@@ -60,14 +60,14 @@ impl TestNode {
     }
 
     /// Reads the metadata log to its end.
-    fn learn(&mut self, controller: &Controller) {
+    fn apply_metadata(&mut self, controller: &Controller) {
         for record in &controller.log[self.broker.applied..] {
             self.broker.apply(0, &self.disk, record);
         }
     }
 
     /// Completes all disk operations in order, and returns the broker's output.
-    fn work(&mut self) -> Vec<Out> {
+    fn complete_io(&mut self) -> Vec<Out> {
         while !self.broker.waiting.is_empty() {
             let waiting = self.broker.waiting.iter().map(|(_, op)| op.id);
             self.commits
@@ -88,7 +88,7 @@ impl TestNode {
 
     /// Takes the AlterPartition request sent since the last call.
     fn alter_request(&mut self) -> Option<AlterPartitionCall> {
-        self.work().into_iter().find_map(|out| match out {
+        self.complete_io().into_iter().find_map(|out| match out {
             Out::Alter(request) => Some(request),
             _ => None,
         })
@@ -111,11 +111,11 @@ fn replica_that_a_reassignment_adds_reports_only_fsynced_records_under_any_polic
         let mut controller = Controller::new(&REPLICAS[..2], 1);
         let mut follower = TestNode::new(&mut controller, FOLLOWER);
         let mut leader = TestNode::new(&mut controller, LEADER);
-        leader.learn(&controller);
-        leader.work();
+        leader.apply_metadata(&controller);
+        leader.complete_io();
         assert!(leader.broker.produce(0, &leader.disk, Acks::Leader, 0));
-        leader.work();
-        follower.learn(&controller);
+        leader.complete_io();
+        follower.apply_metadata(&controller);
         let mut assigned = assignment(&controller.partition, FOLLOWER, &REPLICAS[..2]);
         assigned.adding = adding;
         follower.broker.step(0, |partitions, context, slot| {
@@ -130,17 +130,20 @@ fn replica_that_a_reassignment_adds_reports_only_fsynced_records_under_any_polic
             broker_epoch: follower.broker.epoch,
         };
         let next_fetch = |follower: &mut TestNode| {
-            let fetch = follower.work().into_iter().find_map(|out| match out {
-                Out::Fetch(LEADER, request) => Some(request),
-                _ => None,
-            });
+            let fetch = follower
+                .complete_io()
+                .into_iter()
+                .find_map(|out| match out {
+                    Out::Fetch(LEADER, request) => Some(request),
+                    _ => None,
+                });
             fetch.expect("a follower goes on fetching")
         };
         leader
             .broker
             .on_fetch(0, &leader.disk, peer, &next_fetch(&mut follower));
-        for response in leader.work() {
-            if let Out::Fetched(_, number, response) = response {
+        for output in leader.complete_io() {
+            if let Out::Fetched(_, number, response) = output {
                 follower
                     .broker
                     .on_fetched(0, &follower.disk, LEADER, number, response);
@@ -176,21 +179,21 @@ fn follower_syncs_once_for_all_that_one_fetch_brought() {
     let mut controller = Controller::new(&REPLICAS[..2], 1);
     let mut follower = TestNode::new(&mut controller, FOLLOWER);
     let mut leader = TestNode::new(&mut controller, LEADER);
-    leader.learn(&controller);
-    leader.work();
+    leader.apply_metadata(&controller);
+    leader.complete_io();
     for request in 0..12 {
         let (broker, disk) = (&mut leader.broker, &leader.disk);
         assert!(broker.produce(0, disk, Acks::Leader, request));
     }
-    leader.work();
-    follower.learn(&controller);
+    leader.complete_io();
+    follower.apply_metadata(&controller);
     let peer = Peer {
         node: FOLLOWER,
         incarnation: 1,
         broker_epoch: follower.broker.epoch,
     };
     let mut fetches = 0;
-    let mut out = follower.work();
+    let mut out = follower.complete_io();
     follower.commits.clear();
     let end = leader.broker.partition().log().end();
     while follower.broker.partition().log().flushed_end() < end {
@@ -200,27 +203,27 @@ fn follower_syncs_once_for_all_that_one_fetch_brought() {
         });
         let call = call.expect("a lagging follower fetches again");
         leader.broker.on_fetch(0, &leader.disk, peer, &call);
-        for response in leader.work() {
-            if let Out::Fetched(_, number, response) = response {
+        for output in leader.complete_io() {
+            if let Out::Fetched(_, number, response) = output {
                 fetches += 1;
                 let (broker, disk) = (&mut follower.broker, &follower.disk);
                 broker.on_fetched(0, disk, LEADER, number, response);
             }
         }
-        out = follower.work();
+        out = follower.complete_io();
     }
     assert!(follower.has_rolled(), "one of them began a segment");
     assert!(fetches < 12, "some brought several batches");
     assert_eq!(follower.commits.len(), fetches);
 }
 
-/// Makes the only broker, which leads and was sent one batch.
+/// Makes the only ISR member, which leads and was sent one batch.
 fn leader_with_a_batch() -> (Controller, TestNode) {
     let mut controller = Controller::new(&REPLICAS[..2], 1);
     let _ = TestNode::new(&mut controller, FOLLOWER);
     let mut leader = TestNode::new(&mut controller, LEADER);
-    leader.learn(&controller);
-    leader.work();
+    leader.apply_metadata(&controller);
+    leader.complete_io();
     let (broker, disk) = (&mut leader.broker, &leader.disk);
     assert!(broker.produce(0, disk, Acks::Leader, 1));
     (controller, leader)
@@ -232,7 +235,7 @@ fn replica_leads_only_once_its_file_holds_what_it_was_sent() {
     leader.assign_leader(&controller, LEADER);
     let partition = leader.broker.partition();
     assert!(partition.leadership().is_none(), "the write may still fail");
-    leader.work();
+    leader.complete_io();
     let partition = leader.broker.partition();
     let leadership = partition.leadership().expect("nothing is under way");
     assert_eq!(leadership.epoch_start(), partition.log().end());
@@ -241,7 +244,7 @@ fn replica_leads_only_once_its_file_holds_what_it_was_sent() {
 #[test]
 fn log_closed_before_its_truncation_checkpoints_its_end() {
     let (controller, mut leader) = leader_with_a_batch();
-    leader.work();
+    leader.complete_io();
     leader.assign_leader(&controller, FOLLOWER);
     let (now, planted) = (Instant::ORIGIN, PlantedSet::NONE);
     let Readiness::Fetch(sent) = leader.broker.partition().readiness(now, planted) else {
@@ -263,14 +266,14 @@ fn log_closed_before_its_truncation_checkpoints_its_end() {
         });
     });
     leader.broker.turn(0, &leader.disk);
-    leader.work();
+    leader.complete_io();
     let partition = leader.broker.partition();
     assert!(partition.log().end() > 0);
     assert_eq!(partition.recovery_point(), partition.log().end());
 }
 
 #[test]
-fn leader_that_cannot_serve_its_log_hands_over_to_who_is_in_sync() {
+fn leader_that_cannot_serve_its_log_hands_over_to_an_isr_member() {
     let mut controller = Controller::new(&REPLICAS[..2], 1);
     // The log is missing although it has a flushed offset.
     let checkpoints = Checkpoints {
@@ -278,7 +281,7 @@ fn leader_that_cannot_serve_its_log_hands_over_to_who_is_in_sync() {
         ..Checkpoints::default()
     };
     let mut leader = TestNode::with_checkpoints(&mut controller, LEADER, checkpoints);
-    leader.work();
+    leader.complete_io();
     let state = leader.broker.partition().state();
     assert!(matches!(state, PartitionState::Offline(_)), "{state:?}");
     controller.partition.isr = vec![LEADER, FOLLOWER];
@@ -311,7 +314,7 @@ fn leader_that_cannot_serve_its_log_hands_over_to_who_is_in_sync() {
     leader.broker.on_timeout(100, &leader.disk);
     let alter_request = leader
         .alter_request()
-        .expect("somebody may be there by now");
+        .expect("it is retried after the backoff");
     assert_eq!(members(&alter_request), [FOLLOWER]);
     assert_eq!(leader.broker.deadline(), None, "awaits the response");
 }
@@ -324,7 +327,7 @@ fn deposed_leader_keeps_no_uncommitted_record_below_the_new_leaders_log_start() 
         assert!(old.broker.produce(0, &old.disk, Acks::Leader, 2));
         controller.partition.isr = vec![FOLLOWER];
         old.assign_leader(&controller, FOLLOWER);
-        old.work();
+        old.complete_io();
         let Readiness::Fetch(sent) = old
             .broker
             .partition()
@@ -346,7 +349,7 @@ fn deposed_leader_keeps_no_uncommitted_record_below_the_new_leaders_log_start() 
             });
         });
         old.broker.turn(0, &old.disk);
-        old.work();
+        old.complete_io();
         let log = old.broker.partition().log();
         assert_eq!((log.start(), log.end()), (log_start, end_offset));
         if is_deleted {
@@ -357,7 +360,7 @@ fn deposed_leader_keeps_no_uncommitted_record_below_the_new_leaders_log_start() 
                 (0, 0)
             );
             old.broker.start_is_durable(0, &old.disk);
-            old.work();
+            old.complete_io();
             assert_eq!(old.broker.partition().synced_mark(), end_offset);
         }
     }
@@ -369,7 +372,7 @@ fn follower_that_ends_at_the_leaders_log_start_drops_its_uncommitted_records() {
     let log_start = old.broker.partition().log().end();
     controller.partition.isr = vec![FOLLOWER];
     old.assign_leader(&controller, FOLLOWER);
-    old.work();
+    old.complete_io();
     let partition = old.broker.partition();
     assert!(partition.high_watermark() < log_start);
     let Readiness::Fetch(sent) = partition.readiness(Instant::ORIGIN, PlantedSet::NONE) else {
@@ -390,7 +393,7 @@ fn follower_that_ends_at_the_leaders_log_start_drops_its_uncommitted_records() {
         });
     });
     old.broker.turn(0, &old.disk);
-    old.work();
+    old.complete_io();
     let log = old.broker.partition().log();
     assert_eq!(
         (log.start(), log.end(), log.latest_epoch()),
@@ -403,10 +406,10 @@ fn follower_with_records_below_the_leaders_log_start_does_not_join_the_isr() {
     let mut controller = Controller::new(&REPLICAS[..2], 1);
     let follower = TestNode::new(&mut controller, FOLLOWER);
     let mut leader = TestNode::new(&mut controller, LEADER);
-    leader.learn(&controller);
-    leader.work();
+    leader.apply_metadata(&controller);
+    leader.complete_io();
     assert!(leader.broker.produce(0, &leader.disk, Acks::Leader, 1));
-    leader.work();
+    leader.complete_io();
     let end = leader.broker.partition().log().end();
     for log_start in [0, end] {
         let fetch = FollowerFetch {

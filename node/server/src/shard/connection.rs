@@ -216,7 +216,7 @@ impl<M: Machine> Shard<M> {
                         connection.unauthenticated_since.is_none() && !id.is_dialled();
                     if connection.inbound.memory() > READ_BYTES {
                         // The next read, which would release the buffer, may be a long time away.
-                        connection.inbound.rest(&mut self.buffers, false);
+                        connection.inbound.shrink(&mut self.buffers, false);
                         self.account(id);
                     }
                     self.end_overdraft(id);
@@ -284,7 +284,7 @@ impl<M: Machine> Shard<M> {
             let scarce = self.memory.is_scarce(&self.limits);
             connection
                 .inbound
-                .rest(&mut self.buffers, scarce || is_unauthenticated);
+                .shrink(&mut self.buffers, scarce || is_unauthenticated);
             self.account(id);
             return Poll::Pending;
         }
@@ -311,7 +311,7 @@ impl<M: Machine> Shard<M> {
         if polled.is_pending() {
             connection
                 .inbound
-                .rest(&mut self.buffers, is_unauthenticated);
+                .shrink(&mut self.buffers, is_unauthenticated);
         }
         self.account(id);
         match polled {

@@ -101,7 +101,7 @@ impl Inbound {
             }
             // The next frame is probably large too, and bytes read with its length must be copied to its buffer.
             if self.was_large && held == 0 {
-                return REST_BYTES_MAX;
+                return IDLE_BYTES_MAX;
             }
             return self.buffer.capacity() - self.buffer.len();
         }
@@ -135,14 +135,14 @@ impl Inbound {
     }
 
     /// Releases an idle connection's buffer: entirely if it is empty, mostly if it holds few bytes.
-    pub(super) fn rest(&mut self, buffers: &mut Buffers, scarce: bool) {
+    pub(super) fn shrink(&mut self, buffers: &mut Buffers, scarce: bool) {
         let held = self.received().len();
         if self.lent == 0
             || held
                 > if scarce {
                     READ_BYTES / 2
                 } else {
-                    REST_BYTES_MAX
+                    IDLE_BYTES_MAX
                 }
         {
             return;
@@ -215,7 +215,7 @@ const SLOW_SWEEPS: u8 = 3;
 const READ_BYTES_MIN: usize = 16 * 1024;
 
 /// An idle connection copies up to this many bytes out of its pooled buffer, to release it.
-const REST_BYTES_MAX: usize = 1024;
+const IDLE_BYTES_MAX: usize = 1024;
 
 #[cfg(test)]
 mod tests {
@@ -253,12 +253,12 @@ mod tests {
                 let count = room.min(stream.len()).min(1 << rng.random_range(0..20));
                 inbound.fill(room, |it| it.put_slice(stream.split_off(..count).unwrap()));
                 if rng.random() {
-                    inbound.rest(&mut buffers, rng.random());
+                    inbound.shrink(&mut buffers, rng.random());
                 }
             };
             assert!(frame == Next::Frame(body.into()));
         }
-        inbound.rest(&mut buffers, false);
+        inbound.shrink(&mut buffers, false);
         assert_eq!(inbound.memory(), 0);
     }
 }

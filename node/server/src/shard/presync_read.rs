@@ -40,7 +40,7 @@ impl<M: Machine> Shard<M> {
         if count > 0 {
             connection.active = self.now.instant;
         } else {
-            inbound.rest(&mut self.buffers, false);
+            inbound.shrink(&mut self.buffers, false);
         }
         self.account(id);
         count > 0

@@ -17,7 +17,7 @@ use seedlog_core::{
 use tokio::{net::TcpStream, sync::Semaphore};
 
 use super::{
-    Tls, configs, principal::MappingRules, rejection, stores::Sources, trust::NO_SYSTEM_CA,
+    Tls, configs, principal::PrincipalMapper, rejection, stores::Sources, trust::NO_SYSTEM_CA,
 };
 use crate::oidc::Issuer;
 
@@ -96,7 +96,7 @@ impl<T> Reloading<T> {
 #[derive(Debug)]
 pub(crate) struct Acceptor {
     config: Reloading<ServerConfig>,
-    rules: MappingRules,
+    rules: PrincipalMapper,
     threads: Semaphore,
 }
 
@@ -104,13 +104,13 @@ impl Acceptor {
     fn load(properties: &OverrideMap, listener: &str) -> Result<Self, String> {
         let rules = listener_setting(properties, listener, "ssl.principal.mapping.rules")
             .unwrap_or("DEFAULT");
-        let mut rules = MappingRules::parse(rules)
+        let mut rules = PrincipalMapper::parse(rules)
             .map_err(|error| format!("ssl.principal.mapping.rules: {error}"))?;
         let mut properties = properties.clone();
         if SecurityProtocol::of_listener(&properties, listener).uses_sasl() {
             // As in Kafka, only the listener's own setting makes SASL clients present a certificate, and it names no principal.
             properties.remove("ssl.client.auth");
-            rules = MappingRules::parse("DEFAULT")?;
+            rules = PrincipalMapper::parse("DEFAULT")?;
         }
         Ok(Self {
             config: Reloading::load(properties, listener, configs::server)?,

@@ -11,17 +11,17 @@ const RULE: &str = r"^(?:DEFAULT|RULE:((?:\\.|[^\\/])*)/((?:\\.|[^\\/])*)/([LU]?
 
 /// The first matching rule decides. `None` is `DEFAULT`, which keeps the subject.
 #[derive(Debug)]
-pub(super) struct MappingRules(Vec<Option<Rule>>);
+pub(super) struct PrincipalMapper(Vec<Option<Mapping>>);
 
 #[derive(Debug)]
-struct Rule {
+struct Mapping {
     whole: Regex,
     pattern: Regex,
     replacement: String,
     convert_case: fn(&str) -> String,
 }
 
-impl MappingRules {
+impl PrincipalMapper {
     pub(super) fn parse(mut text: &str) -> Result<Self, String> {
         let compile = |pattern: &str| {
             Regex::new(pattern).map_err(|error| format!("pattern {pattern}: {error}"))
@@ -41,7 +41,7 @@ impl MappingRules {
                 continue;
             }
             let pattern = compile(&parts[1])?;
-            rules.push(Some(Rule {
+            rules.push(Some(Mapping {
                 whole: compile(&format!("^(?:{})$", &parts[1]))?,
                 replacement: replacement(&parts[2], pattern.captures_len()),
                 pattern,
@@ -175,12 +175,12 @@ mod tests {
     fn the_first_rule_that_matches_the_whole_subject_decides() {
         let rules =
             r"RULE:^CN=(.*?),OU=Apps.*$/$1/L, RULE:CN=(\w+),O=(\w+)/$1_x@$2\/$3/U,RULE:O=a\/b/\$1/";
-        let strict = MappingRules::parse(rules).unwrap();
+        let strict = PrincipalMapper::parse(rules).unwrap();
         assert_eq!(strict.apply("CN=Billing,OU=Apps,C=DE").unwrap(), "billing");
         assert_eq!(strict.apply("CN=a,O=b").unwrap(), "A_X@B/$3");
         assert_eq!(strict.apply("O=a/b").unwrap(), "$1");
         assert_eq!(strict.apply("CN=a,O=b,C=DE"), None);
-        let lenient = MappingRules::parse(&format!("{rules}, DEFAULT")).unwrap();
+        let lenient = PrincipalMapper::parse(&format!("{rules}, DEFAULT")).unwrap();
         assert_eq!(lenient.apply("CN=a,O=b,C=DE").unwrap(), "CN=a,O=b,C=DE");
         for invalid in [
             "",
@@ -190,7 +190,7 @@ mod tests {
             "RULE:(/b/",
             "RULE:(?=a)/b/",
         ] {
-            assert!(MappingRules::parse(invalid).is_err(), "{invalid}");
+            assert!(PrincipalMapper::parse(invalid).is_err(), "{invalid}");
         }
     }
 

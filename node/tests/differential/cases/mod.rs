@@ -264,7 +264,6 @@ fn list_body(topic: &str, partition: i32, timestamp: i64) -> Value {
     ] }] })
 }
 
-/// A Produce body for one partition.
 fn produce_body(topic: &str, id: &Value, partition: i32, records: Value) -> Value {
     json!({
         "acks": -1, "timeoutMs": 10_000,

@@ -117,7 +117,7 @@ impl ApplicationCheckers {
         }
     }
 
-    /// Whether every group is stable and has consumed what the drain read, no transaction is open, and the share group has no lag.
+    /// Whether every group is stable and has consumed what the final read read, no transaction is open, and the share group has no lag.
     pub(super) fn have_settled(&self, model: &ReferenceModel, now: SimTime) -> bool {
         self.groups
             .iter()

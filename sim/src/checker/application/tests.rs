@@ -111,7 +111,7 @@ impl History {
         );
     }
 
-    /// The values 0 to 9 are acknowledged, and the drain reads `values`.
+    /// The values 0 to 9 are acknowledged, and the final read reads `values`.
     fn drain(&mut self, values: &[u64]) {
         let (write, end) = (WriteId(0), i64::try_from(values.len()).unwrap());
         self.model.see(self.now, &Seen::Phase(Phase::Drain));

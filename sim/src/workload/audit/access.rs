@@ -14,7 +14,7 @@ use seedlog_core::protocol::{
 use super::{
     Auditor,
     partition::{FETCH_VERSION, Partition, fetched},
-    script::{Connection, Step, check, only, rejected, require, succeeded},
+    script::{Connection, Step, check, expect_error, only, require, succeeded},
     text,
     writes::plain,
 };
@@ -48,7 +48,7 @@ pub(super) async fn run(auditor: &mut Auditor) -> Step {
             session_id: session.session_id,
             session_epoch: 1
         });
-        rejected(
+        expect_error(
             fetched(log.broker.call(FETCH_VERSION, &request).await?)?.error_code,
             denied,
             "a DENY applies to an existing fetch session",
@@ -60,7 +60,7 @@ pub(super) async fn run(auditor: &mut Auditor) -> Step {
     auditor.io.sleep(1_500).await;
     (log.broker, log.epoch) = (auditor.io.connect(log.broker.node).await?, -1);
     if is_enforced {
-        rejected(
+        expect_error(
             log.fetch(0, 1).await?.error_code,
             denied,
             "a DENY holds until it is deleted",

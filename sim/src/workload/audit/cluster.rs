@@ -9,7 +9,7 @@ use seedlog_core::protocol::{
 
 use super::{
     Auditor,
-    script::{Connection, Step, check, equal, only, rejected, require, succeeded},
+    script::{Connection, Step, check, equal, expect_error, only, require, succeeded},
     text,
 };
 
@@ -108,7 +108,7 @@ async fn features(broker: &Connection) -> Step {
         if max_version_level == level {
             succeeded(code)?;
         } else {
-            rejected(
+            expect_error(
                 code,
                 ErrorCode::InvalidUpdateVersion,
                 "an upgrade to a lower or unsupported level is rejected",

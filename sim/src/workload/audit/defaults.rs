@@ -6,11 +6,10 @@ use seedlog_core::protocol::{ErrorCode, messages as m};
 
 use super::{
     Auditor,
-    script::{Connection, Step, equal, only, rejected, succeeded},
+    script::{Connection, Step, equal, expect_error, only, succeeded},
     text, topics,
 };
 
-/// A resource type and name.
 type Resource<'a> = (i8, &'a str);
 
 const TOPIC: i8 = 2;
@@ -30,12 +29,12 @@ pub(super) async fn run(auditor: &mut Auditor) -> Step {
     for (resource, key, value) in settings {
         succeeded(set(broker, resource, key, value).await?)?;
     }
-    rejected(
+    expect_error(
         set(broker, (BROKER, id), "node.id", "9").await?,
         ErrorCode::InvalidRequest,
         "a read-only config is not changed",
     )?;
-    rejected(
+    expect_error(
         set(broker, (GROUP, name), SESSION, "1").await?,
         ErrorCode::InvalidConfig,
         "a group's config stays within the broker's bounds",

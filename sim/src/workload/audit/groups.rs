@@ -8,7 +8,7 @@ use seedlog_core::protocol::{
 
 use super::{
     Auditor,
-    script::{Connection, Step, equal, only, rejected, require, succeeded},
+    script::{Connection, Step, equal, expect_error, only, require, succeeded},
     text,
 };
 use crate::audit::Basis;
@@ -240,7 +240,7 @@ impl Group {
             .call(3, &request.with_generation_id(generation_id - 1))
             .await?
             .error_code;
-        rejected(
+        expect_error(
             code,
             ErrorCode::IllegalGeneration,
             "a stale generation is fenced",
@@ -264,18 +264,18 @@ impl Group {
     }
 
     async fn fence_and_leave(&self, member_id: KafkaString, generation_id: i32) -> Step {
-        rejected(
+        expect_error(
             self.commit(member_id.as_str(), generation_id - 1, 9)
                 .await?,
             ErrorCode::IllegalGeneration,
             "a stale generation is fenced",
         )?;
-        rejected(
+        expect_error(
             self.commit("", -1, 9).await?,
             ErrorCode::UnknownMemberId,
             "only members commit while a group has any",
         )?;
-        rejected(
+        expect_error(
             self.delete().await?,
             ErrorCode::NonEmptyGroup,
             "a group with members is not deleted",
@@ -327,12 +327,12 @@ impl Group {
             ("member", joined.member_epoch),
             "a group is described with its members",
         )?;
-        rejected(
+        expect_error(
             stale,
             ErrorCode::StaleMemberEpoch,
             "a stale member epoch is fenced",
         )?;
-        rejected(
+        expect_error(
             deleted,
             ErrorCode::NonEmptyGroup,
             "a group with members is not deleted",

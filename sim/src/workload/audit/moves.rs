@@ -17,7 +17,7 @@ use seedlog_core::{
 
 use super::{
     Auditor,
-    script::{Connection, Step, Stop, check, equal, only, rejected, require, succeeded},
+    script::{Connection, Step, Stop, check, equal, expect_error, only, require, succeeded},
     text, topics,
 };
 use crate::workload::Target;
@@ -86,13 +86,13 @@ async fn checked_reassignment(broker: &Connection, target: &Target, replicas: Ve
         Ok(topic.is_none())
     })
     .await?;
-    rejected(
+    expect_error(
         reassign(broker, target, None).await?,
         ErrorCode::NoReassignmentInProgress,
         "a completed reassignment cannot be cancelled",
     )?;
     for invalid in [vec![], vec![1, 1], vec![99]] {
-        rejected(
+        expect_error(
             reassign(broker, target, Some(invalid)).await?,
             ErrorCode::InvalidReplicaAssignment,
             "an invalid target is rejected",
@@ -104,7 +104,7 @@ async fn checked_reassignment(broker: &Connection, target: &Target, replicas: Ve
             &message!(m::UnregisterBrokerRequestData { broker_id: 99 }),
         )
         .await?;
-    rejected(
+    expect_error(
         response.error_code,
         ErrorCode::BrokerIdNotRegistered,
         "an unknown broker cannot be unregistered",

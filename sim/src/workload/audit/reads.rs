@@ -7,7 +7,7 @@ use seedlog_core::protocol::{ErrorCode, messages as m};
 use super::{
     Auditor,
     partition::Partition,
-    script::{Step, check, equal, only, rejected, require, succeeded},
+    script::{Step, check, equal, expect_error, only, require, succeeded},
     text, topics,
 };
 use crate::{
@@ -81,7 +81,7 @@ async fn lookups_from(auditor: &mut Auditor, log: &mut Partition, start: i64) ->
     }
     auditor.basis = Basis::Nothing;
     let code = log.fetch(UNREACHED_OFFSET, 1).await?.error_code;
-    rejected(
+    expect_error(
         code,
         ErrorCode::OffsetOutOfRange,
         "a fetch past the log end is rejected",
@@ -92,7 +92,7 @@ async fn lookups_from(auditor: &mut Auditor, log: &mut Partition, start: i64) ->
     ] {
         if epoch >= 0 {
             log.epoch = epoch;
-            rejected(
+            expect_error(
                 log.fetch(end, 1).await?.error_code,
                 error,
                 "a fetch in another leader epoch is rejected",
@@ -210,7 +210,7 @@ pub(super) async fn delete_records(auditor: &mut Auditor) -> Step {
     let mut log = Partition::target(auditor).await?;
     let (start, end) = (log.start().await?, log.end().await?);
     let code = delete_before(&log, UNREACHED_OFFSET).await?.error_code;
-    rejected(
+    expect_error(
         code,
         ErrorCode::OffsetOutOfRange,
         "records past the high watermark cannot be deleted",
@@ -230,7 +230,7 @@ pub(super) async fn delete_records(auditor: &mut Auditor) -> Step {
         guarantee,
         format_args!("the log starts at {start}, below {offset}"),
     )?;
-    rejected(
+    expect_error(
         log.fetch(offset - 1, 1).await?.error_code,
         ErrorCode::OffsetOutOfRange,
         guarantee,

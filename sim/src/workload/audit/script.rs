@@ -66,7 +66,7 @@ pub(super) fn succeeded(code: i16) -> Step {
     require(code == 0, &format!("error {code}"))
 }
 
-pub(super) fn rejected(code: i16, expected: ErrorCode, guarantee: &'static str) -> Step {
+pub(super) fn expect_error(code: i16, expected: ErrorCode, guarantee: &'static str) -> Step {
     check(
         code != 0,
         guarantee,

@@ -9,7 +9,7 @@ use super::{
     Auditor,
     partition::{FETCH_VERSION, Partition},
     reads::records_from,
-    script::{Step, check, equal, rejected, require, succeeded},
+    script::{Step, check, equal, expect_error, require, succeeded},
     text,
 };
 
@@ -72,7 +72,7 @@ async fn close(log: &Partition, mut request: FetchRequestData) -> Step {
         .clone()
         .with_session_epoch(request.session_epoch - 1);
     let code = log.broker.call(FETCH_VERSION, &stale).await?.error_code;
-    rejected(
+    expect_error(
         code,
         ErrorCode::InvalidFetchSessionEpoch,
         "a stale session epoch is rejected",

@@ -13,7 +13,7 @@ use seedlog_core::protocol::{
 
 use super::{
     Auditor,
-    script::{Connection, Step, check, equal, only, rejected, succeeded},
+    script::{Connection, Step, check, equal, expect_error, only, succeeded},
     text,
 };
 
@@ -44,7 +44,7 @@ pub(super) async fn run(auditor: &mut Auditor) -> Step {
             ErrorCode::InvalidConfig,
         ),
     ] {
-        rejected(
+        expect_error(
             create(broker, &request).await?,
             error,
             "an invalid topic is not created",
@@ -52,7 +52,7 @@ pub(super) async fn run(auditor: &mut Auditor) -> Step {
     }
     configure(broker, name).await?;
     succeeded(grow(broker, name, 2).await?)?;
-    rejected(
+    expect_error(
         grow(broker, name, 1).await?,
         ErrorCode::InvalidPartitions,
         "a topic cannot shrink",
@@ -66,7 +66,7 @@ pub(super) async fn run(auditor: &mut Auditor) -> Step {
     check_configs(broker, name, &["retention.bytes=7000", "retention.ms=9000"]).await?;
     check_partitions(broker, name, factor).await?;
     succeeded(delete(broker, name).await?)?;
-    rejected(
+    expect_error(
         delete(broker, name).await?,
         ErrorCode::UnknownTopicOrPartition,
         "a deleted topic is gone",

@@ -13,14 +13,14 @@ use seedlog_core::{
 use super::{
     Auditor,
     cluster::describe_quorum,
-    script::{Connection, Step, rejected, require, succeeded},
+    script::{Connection, Step, expect_error, require, succeeded},
     text,
 };
 
 pub(super) async fn run(auditor: &mut Auditor) -> Step {
     let broker = &auditor.any_broker().await?;
     let controllers = auditor.plan.voters;
-    add_observers(broker, controllers).await?;
+    promote_observers(broker, controllers).await?;
     let state = describe_quorum(broker).await?;
     let leader = state
         .current_voters
@@ -36,7 +36,7 @@ pub(super) async fn run(auditor: &mut Auditor) -> Step {
     });
     let code = broker.call(0, &removal).await?.error_code;
     if controllers == 1 {
-        rejected(code, ErrorCode::VoterNotFound, "the last voter stays")?;
+        expect_error(code, ErrorCode::VoterNotFound, "the last voter stays")?;
     } else {
         succeeded(code)?;
         // Under faults, another operator or a delayed request may have added it again.
@@ -48,7 +48,7 @@ pub(super) async fn run(auditor: &mut Auditor) -> Step {
             "the removed voter is still listed",
         )?;
         auditor.io.sleep(auditor.stream.magnitude(10..=3_000)).await;
-        add_observers(broker, controllers).await?;
+        promote_observers(broker, controllers).await?;
     }
     let code = broker.call(1, &addition(voter)).await?.error_code;
     require(
@@ -71,7 +71,7 @@ pub(super) async fn run(auditor: &mut Auditor) -> Step {
             ErrorCode::InconsistentClusterId,
         ),
     ] {
-        rejected(
+        expect_error(
             broker.call(0, &request).await?.error_code,
             error,
             "a removal must name the cluster and the voter's directory",
@@ -81,7 +81,7 @@ pub(super) async fn run(auditor: &mut Auditor) -> Step {
 }
 
 /// Makes every controller a voter.
-async fn add_observers(broker: &Connection, controllers: usize) -> Step {
+async fn promote_observers(broker: &Connection, controllers: usize) -> Step {
     let is_complete = async || {
         let state = describe_quorum(broker).await?;
         for observer in &state.observers {

@@ -10,7 +10,7 @@ use super::{
     Auditor,
     partition::{FETCH_VERSION, Partition, fetched},
     reads,
-    script::{Step, Stop, check, equal, only, rejected, require, succeeded},
+    script::{Step, Stop, check, equal, expect_error, only, require, succeeded},
     text,
 };
 use crate::{
@@ -150,7 +150,7 @@ async fn invalid_batches(log: &Partition) -> Step {
             ErrorCode::InvalidTimestamp,
         ),
     ] {
-        rejected(
+        expect_error(
             log.produce(batch).await?.0,
             error,
             "an invalid batch is rejected",
@@ -267,7 +267,7 @@ async fn producers(log: &Partition) -> Step<Vec<(i64, i32, i32)>> {
 /// The topic appears between a new producer's first two batches.
 async fn create_between_batches(auditor: &mut Auditor, log: &Partition, id: i64) -> Step {
     let (began, error) = (auditor.io.now(), ErrorCode::UnknownTopicOrPartition);
-    rejected(
+    expect_error(
         log.produce(sequenced(id, 0, 0)).await?.0,
         error,
         "a write to a missing topic is rejected",
@@ -277,7 +277,7 @@ async fn create_between_batches(auditor: &mut Auditor, log: &Partition, id: i64)
         auditor.io.now() < began.plus_millis(20_000),
         "the broker may have stopped waiting for the retry",
     )?;
-    rejected(
+    expect_error(
         log.produce(sequenced(id, 0, 2)).await?.0,
         error,
         "a batch does not overtake one that must be retried",
@@ -296,7 +296,7 @@ pub(super) async fn sequences(auditor: &mut Auditor) -> Step {
         )?;
     }
     for (epoch, base) in [(0, 11), (0, 9), (1, 10)] {
-        rejected(
+        expect_error(
             log.produce(sequenced(id, epoch, base)).await?.0,
             ErrorCode::OutOfOrderSequenceNumber,
             "a batch out of sequence is rejected",
@@ -310,7 +310,7 @@ pub(super) async fn sequences(auditor: &mut Auditor) -> Step {
         )?;
     }
     for base in [0, 4, 10] {
-        rejected(
+        expect_error(
             log.produce(sequenced(id, 0, base)).await?.0,
             ErrorCode::InvalidProducerEpoch,
             "an old producer epoch is fenced",

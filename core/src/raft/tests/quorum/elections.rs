@@ -27,7 +27,7 @@ fn durable_state(quorum: &Quorum, id: usize) -> ElectionState {
 }
 
 #[test]
-fn voters_found_a_cluster_with_one_id_and_all_their_directories() {
+fn voters_bootstrap_a_cluster_with_one_id_and_all_their_directories() {
     for seed in 0..20 {
         let mut quorum = Quorum::bootstrapped(seed, 3, 1);
         quorum.assert_settles(3_000);
@@ -49,7 +49,7 @@ fn cluster_is_not_bootstrapped_while_a_voter_is_missing() {
     quorum.start(3);
     quorum.run(20_000);
     assert_eq!(quorum.leader(), None);
-    assert_eq!(quorum.epoch(), Epoch(0), "nobody is disturbed");
+    assert_eq!(quorum.epoch(), Epoch(0), "the epoch is not bumped");
     quorum.start(2);
     assert!(quorum.run_until(20_000, |quorum| quorum.leader().is_some()));
     quorum.check();
@@ -85,9 +85,9 @@ fn bootstrap_voter_whose_first_entries_were_never_durable_starts_again() {
             quorum.start(id);
         }
         let leads = |quorum: &Quorum, id: &usize| quorum.live(*id).raft.probe().role == "Leader";
-        let bootstrap_voter = |quorum: &Quorum| (1..=3).find(|id| leads(quorum, id));
-        assert!(quorum.run_until(20_000, |quorum| bootstrap_voter(quorum).is_some()));
-        let first = bootstrap_voter(&quorum).unwrap();
+        let find_leader = |quorum: &Quorum| (1..=3).find(|id| leads(quorum, id));
+        assert!(quorum.run_until(20_000, |quorum| find_leader(quorum).is_some()));
+        let first = find_leader(&quorum).unwrap();
         let [slow, _] = others(first);
         quorum.at(slow).log_sync_us = 60_000_000;
         assert!(quorum.run_until(5_000, |quorum| quorum.leader().is_some()));
@@ -101,7 +101,7 @@ fn bootstrap_voter_whose_first_entries_were_never_durable_starts_again() {
         let is_in_next = |quorum: &Quorum| durable_state(quorum, slow).epoch > bootstrap_epoch;
         assert!(quorum.run_until(10_000, is_in_next));
         assert_eq!(quorum.live(slow).raft.probe().flushed_end, 0);
-        quorum.end(slow, End::TotalPower);
+        quorum.end(slow, End::TotalPowerLoss);
         quorum.at(slow).log_sync_us = 0;
         quorum.start(slow);
         quorum.end(first, End::Kill);
@@ -165,8 +165,8 @@ fn stranger_at_a_voters_address_does_not_stop_an_observer() {
         quorum.at(stranger).disk = Disk::default();
         quorum.at(stranger).cluster_id = Some("somewhere-else".into());
         quorum.start(stranger);
-        quorum.partitioned(leader, 4);
-        quorum.partitioned(4, leader);
+        quorum.block_link(leader, 4);
+        quorum.block_link(4, leader);
         // Long enough for leader discovery to try every voter.
         quorum.run(10_000);
         quorum.heal();
@@ -224,7 +224,7 @@ fn replica_partitioned_from_the_leader_is_not_disruptive() {
     quorum.run_until(3_000, Quorum::is_settled);
     let (leader, epoch) = (quorum.leader().unwrap(), quorum.epoch());
     let [deaf, _] = others(leader);
-    quorum.partitioned(leader, deaf);
+    quorum.block_link(leader, deaf);
     for _ in 0..20 {
         quorum.append(leader);
         quorum.run(1_000);
@@ -261,7 +261,7 @@ fn vote_requested_in_an_epoch_that_has_a_leader_changes_nothing() {
     quorum.run_until(3_000, Quorum::is_settled);
     let (leader, epoch) = (quorum.leader().unwrap(), quorum.epoch());
     let [follower, rival] = others(leader);
-    for requested in [leader, follower] {
+    for recipient in [leader, follower] {
         let candidate = quorum.at(rival).key;
         let request = PeerRequest::Vote(VoteRequest {
             cluster_id: None,
@@ -274,11 +274,11 @@ fn vote_requested_in_an_epoch_that_has_a_leader_changes_nothing() {
             },
             is_pre_vote: false,
         });
-        let role = quorum.live(requested).raft.probe().role;
-        quorum.act(requested, |node, moment| {
+        let role = quorum.live(recipient).raft.probe().role;
+        quorum.act(recipient, |node, moment| {
             node.take_request(moment, (candidate.id, CallId(1)), request)
         });
-        assert_eq!(quorum.live(requested).raft.probe().role, role);
+        assert_eq!(quorum.live(recipient).raft.probe().role, role);
     }
     quorum.run(5_000);
     assert_eq!((quorum.leader(), quorum.epoch()), (Some(leader), epoch));

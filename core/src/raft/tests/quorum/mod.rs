@@ -37,7 +37,7 @@ struct Net {
     /// One in how many voters loses power right after a Vote request, and restarts immediately.
     strike: usize,
     /// The partitioned links, by direction.
-    partitioned: BTreeSet<(NodeId, NodeId)>,
+    block_link: BTreeSet<(NodeId, NodeId)>,
 }
 
 #[derive(Clone, Debug)]
@@ -50,7 +50,7 @@ enum Message {
 enum End {
     Kill,
     Power,
-    TotalPower,
+    TotalPowerLoss,
 }
 
 #[derive(Debug)]
@@ -91,7 +91,7 @@ impl Quorum {
                 delay_us: 2_000,
                 stray: 0,
                 strike: 0,
-                partitioned: BTreeSet::new(),
+                block_link: BTreeSet::new(),
             },
             messages: BTreeMap::new(),
             sent: 0,
@@ -146,7 +146,7 @@ impl Quorum {
         match end {
             End::Kill => node.disk.kill(),
             End::Power => node.disk.power_loss(&mut self.dice),
-            End::TotalPower => node.disk.power_loss_total(),
+            End::TotalPowerLoss => node.disk.power_loss_total(),
         }
     }
 
@@ -215,7 +215,7 @@ impl Quorum {
             Message::Request(from, to, ..) | Message::Reply(from, to, ..) => (*from, *to),
         };
         let rolls = |dice: &mut Dice, one_in: usize| one_in > 0 && dice.roll(one_in) == 0;
-        if self.net.partitioned.contains(&(from, to)) || rolls(&mut self.dice, self.net.lose) {
+        if self.net.block_link.contains(&(from, to)) || rolls(&mut self.dice, self.net.lose) {
             // The sender may notice, or not.
             if let Message::Request(from, to, call, _) = message
                 && self.dice.roll(2) == 0
@@ -320,19 +320,19 @@ impl Quorum {
     fn isolate(&mut self, id: usize) {
         for other in 1..=self.nodes.len() {
             if other != id {
-                self.partitioned(id, other);
-                self.partitioned(other, id);
+                self.block_link(id, other);
+                self.block_link(other, id);
             }
         }
     }
 
-    fn partitioned(&mut self, from: usize, to: usize) {
+    fn block_link(&mut self, from: usize, to: usize) {
         let pair = [from, to].map(|id| self.nodes[id - 1].key.id);
-        self.net.partitioned.insert((pair[0], pair[1]));
+        self.net.block_link.insert((pair[0], pair[1]));
     }
 
     fn heal(&mut self) {
-        self.net.partitioned.clear();
+        self.net.block_link.clear();
     }
 
     fn epoch(&self) -> Epoch {

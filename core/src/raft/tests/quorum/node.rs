@@ -36,7 +36,6 @@ pub(super) struct Node {
     pub(super) seed: u64,
 }
 
-/// One incarnation.
 #[derive(Debug)]
 pub(super) struct Incarnation {
     pub(super) raft: Raft,

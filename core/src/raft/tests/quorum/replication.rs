@@ -83,7 +83,7 @@ fn power_loss_of_all_replicas_at_once_loses_nothing_committed() {
             quorum.end(
                 id,
                 if seed % 2 == 0 {
-                    End::TotalPower
+                    End::TotalPowerLoss
                 } else {
                     End::Power
                 },
@@ -145,7 +145,7 @@ fn single_voter_commits_alone_and_its_observers_follow() {
     quorum.run_until(3_000, Quorum::is_settled);
     quorum.append(1);
     quorum.assert_settles(3_000);
-    quorum.end(1, End::TotalPower);
+    quorum.end(1, End::TotalPowerLoss);
     quorum.start(1);
     quorum.assert_settles(10_000);
     quorum.check();

@@ -69,7 +69,7 @@ fn replica_that_was_away_catches_up_from_a_snapshot() {
         }
         busy(&mut quorum, 10);
         for id in [away, 4] {
-            quorum.end(id, End::TotalPower);
+            quorum.end(id, End::TotalPowerLoss);
             quorum.start(id);
         }
         quorum.assert_settles(10_000);
@@ -79,7 +79,11 @@ fn replica_that_was_away_catches_up_from_a_snapshot() {
 
 #[test]
 fn crash_at_any_moment_of_an_installation_is_survived() {
-    for (seed, end) in (0..60).zip([End::Kill, End::Power, End::TotalPower].into_iter().cycle()) {
+    for (seed, end) in (0..60).zip(
+        [End::Kill, End::Power, End::TotalPowerLoss]
+            .into_iter()
+            .cycle(),
+    ) {
         let mut quorum = Quorum::new(seed, 3, 0).with(eager).found();
         quorum.run_until(3_000, Quorum::is_settled);
         let away = quorum.leader().unwrap() % 3 + 1;

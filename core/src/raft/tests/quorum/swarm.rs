@@ -44,7 +44,7 @@ fn happen(quorum: &mut Quorum) {
     let target = if quorum.dice.roll(2) == 0 { leader } else { id };
     match quorum.dice.roll(10) {
         0 | 1 if quorum.is_up(target) => {
-            let end = [End::Kill, End::Power, End::TotalPower][quorum.dice.roll(3)];
+            let end = [End::Kill, End::Power, End::TotalPowerLoss][quorum.dice.roll(3)];
             quorum.end(target, end);
         }
         2 | 3 => {
@@ -57,7 +57,7 @@ fn happen(quorum: &mut Quorum) {
         4 => quorum.isolate(target),
         5 => {
             let to = quorum.dice.roll(nodes) + 1;
-            quorum.partitioned(target, to);
+            quorum.block_link(target, to);
         }
         6 | 7 => quorum.heal(),
         8 => {

@@ -24,7 +24,7 @@ use self::{
 use super::{
     Auditor,
     partition::Partition,
-    script::{Step, Stop, rejected, require, succeeded},
+    script::{Step, Stop, expect_error, require, succeeded},
     topics,
     writes::CODECS,
 };
@@ -240,7 +240,7 @@ impl Writer<'_> {
         let (code, _) = leader
             .produce(encode(BatchBuilder::new(Compression::None), &[keyless]))
             .await?;
-        rejected(
+        expect_error(
             code,
             ErrorCode::InvalidRecord,
             "a compacted topic rejects a null key",

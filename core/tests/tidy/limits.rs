@@ -28,7 +28,7 @@ pub(crate) const FIELDS_MAX: usize = 15;
 /// The most lines of code in all `impl` blocks of a type, unless `ceilings.rs` lists it.
 pub(crate) const IMPL_LINES_MAX: usize = 1000;
 
-/// Words that no file or type is named with, and the standard term. A released name stays as a hidden alias.
+/// Words that no file or private type is named with, and the standard term.
 pub(crate) const BANNED_NAMES: &[(&str, &str)] = &[
     ("answer", "response"),
     ("ask", "request"),
