@@ -28,8 +28,6 @@ use crate::{
 };
 
 // Released names.
-#[doc(hidden)]
-pub use self::AdminResult as AdminAnswer;
 
 /// The part of a call that is routed and retried independently.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

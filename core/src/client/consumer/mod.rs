@@ -50,8 +50,6 @@ use crate::{
 };
 
 // Released names.
-#[doc(hidden)]
-pub use self::FetchSummary as FetchAnswer;
 
 /// The context of an in-flight request.
 #[derive(Debug)]

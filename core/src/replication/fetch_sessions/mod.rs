@@ -23,8 +23,6 @@ mod exchange;
 pub use exchange::{FetchContext, ReadPartition, SessionError, SessionRequest, SessionResponse};
 
 // Released names.
-#[doc(hidden)]
-pub use self::SessionResponse as SessionAnswer;
 
 const INITIAL_EPOCH: i32 = 0;
 const FINAL_EPOCH: i32 = -1;

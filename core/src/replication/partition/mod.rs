@@ -43,8 +43,6 @@ use crate::{
 };
 
 // Released names.
-#[doc(hidden)]
-pub use self::{AppendRejection as AppendRefusal, PartitionAction as PartitionDuty};
 
 /// The flush policy: when a replica may acknowledge a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
