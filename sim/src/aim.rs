@@ -53,21 +53,7 @@ impl Fault {
                     }
                 }
             }
-            Self::PowerLossAll { .. }
-            | Self::Limit { .. }
-            | Self::Aimed { .. }
-            | Self::Ordered { .. }
-            | Self::Recreate { .. }
-            | Self::Member { .. }
-            | Self::AtStep(..)
-            | Self::AtAcknowledgement(..)
-            | Self::AtRare { .. }
-            | Self::After(..)
-            | Self::SmallLimits { .. }
-            | Self::BatchCompletions { .. }
-            | Self::Audit { .. }
-            | Self::LoseMajority { .. }
-            | Self::Lull { .. } => {}
+            other => assert!(other.node().is_none(), "{other:?} keeps its node"),
         }
         self
     }

@@ -114,6 +114,11 @@ mod tests {
     use super::*;
     use crate::{disk::Damage, plan::Glob};
 
+    const WIPE: Fault = Fault::Wipe {
+        node: 0,
+        down_ms: 1,
+    };
+
     fn damage(file: &str) -> Fault {
         Fault::Damage {
             node: 0,
@@ -130,13 +135,7 @@ mod tests {
         assert!(budget.allows(&damage("*.index"), 0));
         assert!(!budget.allows(&damage("*.log"), 0));
         assert!(!budget.allows(&damage("*"), 0));
-        assert!(!budget.allows(
-            &Fault::Wipe {
-                node: 0,
-                down_ms: 1
-            },
-            0
-        ));
+        assert!(!budget.allows(&WIPE, 0));
         let beyond = Budget {
             beyond: true,
             ..budget
@@ -152,11 +151,7 @@ mod tests {
             durable: true,
             beyond: false,
         };
-        let wipe = Fault::Wipe {
-            node: 0,
-            down_ms: 1,
-        };
-        assert!(budget.allows(&wipe, 0));
-        assert!(!budget.allows(&wipe, 1));
+        assert!(budget.allows(&WIPE, 0));
+        assert!(!budget.allows(&WIPE, 1));
     }
 }

@@ -72,10 +72,7 @@ mod tests {
     use super::*;
 
     fn partition() -> TopicPartition {
-        TopicPartition {
-            topic: TopicName::new("orders"),
-            partition: 3,
-        }
+        crate::partition_table::topic_partition("orders", 3)
     }
 
     fn put(disk: &mut Disk, path: &FilePath, content: &[u8]) {

@@ -162,10 +162,10 @@ impl Places {
         };
         let number = self.partitions.iter().filter(same).count() + 1;
         self.partitions.push(Entry {
-            partition: TopicPartition {
-                topic: TopicName::new(&format!("{}{INCARNATION_SEPARATOR}{number}", named.topic)),
-                partition: named.partition,
-            },
+            partition: topic_partition(
+                &format!("{}{INCARNATION_SEPARATOR}{number}", named.topic),
+                named.partition,
+            ),
             topic_id: Some(topic_id),
         });
         Some((Place(self.partitions.len() - 1), first))
@@ -209,10 +209,7 @@ pub fn real(partition: &TopicPartition) -> TopicPartition {
     let name = name
         .split_once(INCARNATION_SEPARATOR)
         .map_or(name, |(name, _)| name);
-    TopicPartition {
-        topic: TopicName::new(name),
-        partition: partition.partition,
-    }
+    topic_partition(name, partition.partition)
 }
 
 /// Returns the directory name of a partition, as checkers name it.
@@ -228,15 +225,17 @@ pub fn folder(partition: &TopicPartition) -> String {
     [topic, "-", &partition.partition.to_string()].concat()
 }
 
+pub(crate) fn topic_partition(topic: &str, partition: i32) -> TopicPartition {
+    let topic = TopicName::new(topic);
+    TopicPartition { topic, partition }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn named(partition: i32) -> TopicPartition {
-        TopicPartition {
-            topic: TopicName::new("orders"),
-            partition,
-        }
+        topic_partition("orders", partition)
     }
 
     #[test]

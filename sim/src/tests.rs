@@ -21,14 +21,7 @@ fn scenario() -> Scenario {
 
 fn losing_power(times: u64) -> Scenario {
     (1..=times).fold(scenario(), |scenario, time| {
-        scenario.fault_at(
-            time * 700,
-            Fault::PowerLoss {
-                node: 0,
-                down_ms: 20,
-                survival: Survival::Mixed,
-            },
-        )
+        scenario.fault_at(time * 700, Fault::power_loss(0, 20, Survival::Mixed))
     })
 }
 
@@ -59,14 +52,7 @@ fn replicated_policy_loses_unsynced_records_and_the_loss_is_counted() {
             .producers(Producers::new(2, Acks::All))
             .readers(1)
             .lasting_ms(3_000)
-            .fault_at(
-                2_000,
-                Fault::PowerLoss {
-                    node: 0,
-                    down_ms: 5,
-                    survival: Survival::Nothing,
-                },
-            );
+            .fault_at(2_000, Fault::power_loss(0, 5, Survival::Nothing));
         let report = scenario.run(seed, &release(Bug::None));
         report.assert_ok();
         lost += report.findings.allowed.values().sum::<u64>();
@@ -90,10 +76,7 @@ fn missing_directory_sync_is_found() {
 
 #[test]
 fn truncation_at_startup_is_found_by_the_recovery_oracle() {
-    let crash = Fault::Crash {
-        node: 0,
-        down_ms: 10,
-    };
+    let crash = Fault::crash(0, 10);
     let report = hunt(&scenario().fault_at(2_000, crash), Bug::TruncatesAtStart);
     assert_eq!(report.failed_checker(), Some("RecoveryOracle"), "{report}");
 }
@@ -115,10 +98,7 @@ fn offset_given_twice_is_found() {
 
 #[test]
 fn unresponsive_broker_is_found() {
-    let crash = Fault::Crash {
-        node: 0,
-        down_ms: 10,
-    };
+    let crash = Fault::crash(0, 10);
     let report = hunt(&scenario().fault_at(2_000, crash), Bug::Mute);
     assert_eq!(report.failed_checker(), Some("ProduceAnswered"), "{report}");
 }
@@ -135,11 +115,7 @@ fn crash_at_each_storage_operation_is_survived() {
                     nth,
                     moment,
                 },
-                Fault::PowerLoss {
-                    node: 0,
-                    down_ms: 1,
-                    survival: Survival::Scattered,
-                },
+                Fault::power_loss(0, 1, Survival::Scattered),
             );
             let report = scenario.run(nth, &release(Bug::None));
             report.assert_ok();
@@ -161,10 +137,7 @@ fn crash_whose_operation_comes_after_the_faults_takes_no_completion_with_it() {
                 nth,
                 moment,
             };
-            let crash = Fault::Crash {
-                node: 0,
-                down_ms: 1,
-            };
+            let crash = Fault::crash(0, 1);
             let report = scenario().fault(when, crash);
             report.run(1, &release(Bug::None)).assert_ok();
         }
@@ -260,11 +233,7 @@ fn async_scenario_drives_the_cluster_on_virtual_time() {
             let some = |cluster: &crate::cluster::Cluster| cluster.tally().acknowledged >= 20;
             assert!(kit.until(Duration::from_secs(20), some).await);
             kit.with(|cluster| {
-                cluster.strike(Fault::PowerLoss {
-                    node: 0,
-                    down_ms: 300,
-                    survival: Survival::Nothing,
-                });
+                cluster.strike(Fault::power_loss(0, 300, Survival::Nothing));
             });
             assert!(!kit.with(|cluster| cluster.all_ready()));
             kit.pass(Duration::from_secs(1)).await;

@@ -140,10 +140,10 @@ impl Toy {
                 self.starting = 0;
                 for entry in entries.iter().filter(|entry| entry.kind == EntryKind::Dir) {
                     if let Some((topic, number)) = entry.name.rsplit_once('-') {
-                        let partition = TopicPartition {
-                            topic: TopicName::new(topic),
-                            partition: number.parse().unwrap_or_default(),
-                        };
+                        let partition = crate::partition_table::topic_partition(
+                            topic,
+                            number.parse().unwrap_or_default(),
+                        );
                         self.restarted = true;
                         self.starting += 1;
                         let dir = directory(&partition);
@@ -547,10 +547,8 @@ impl Toy {
             });
             for partition in (0..topic.num_partitions).filter(|_| !known) {
                 made += 1;
-                let partition = TopicPartition {
-                    topic: TopicName::new(topic.name.as_str()),
-                    partition,
-                };
+                let partition =
+                    crate::partition_table::topic_partition(topic.name.as_str(), partition);
                 let dir = directory(&partition);
                 self.submit(
                     PendingOperation::MakeFolder(partition),

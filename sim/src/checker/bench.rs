@@ -370,10 +370,7 @@ pub(super) fn sound() -> PartitionProbe {
 }
 
 pub(super) fn partition() -> TopicPartition {
-    TopicPartition {
-        topic: TopicName::new("t"),
-        partition: 0,
-    }
+    crate::partition_table::topic_partition("t", 0)
 }
 
 const fn moment(at: SimTime) -> Moment {

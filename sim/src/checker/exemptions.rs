@@ -245,10 +245,7 @@ mod tests {
             ("t-0/0.index", false),
         ] {
             let mut bench = Bench::new(Exemptions, true);
-            bench.node(NodeChange::Damaged(&CorruptionSite {
-                path: path.to_owned(),
-                at: 0,
-            }));
+            bench.node(NodeChange::Damaged(&CorruptionSite::new(path, 0)));
             bench.event(Event::PartitionOffline {
                 partition: partition(),
                 file: FilePath::root(LogDirId(0)),

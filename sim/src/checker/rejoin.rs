@@ -145,10 +145,7 @@ mod tests {
     #[test]
     fn named_fatal_error_is_accepted_after_corruption() {
         let mut bench = Bench::new(Rejoin::default(), true);
-        let done = CorruptionSite {
-            path: "meta.properties".to_owned(),
-            at: 3,
-        };
+        let done = CorruptionSite::new("meta.properties", 3);
         bench.node(NodeChange::Damaged(&done));
         bench.node(NodeChange::Started);
         bench.node(NodeChange::GaveUp("meta.properties is unreadable"));
@@ -159,10 +156,7 @@ mod tests {
     #[test]
     fn corrupt_index_does_not_excuse_a_failed_restart() {
         let mut bench = Bench::new(Rejoin::default(), true);
-        let done = CorruptionSite {
-            path: "t-0/00000000000000000000.timeindex".to_owned(),
-            at: 3,
-        };
+        let done = CorruptionSite::new("t-0/00000000000000000000.timeindex", 3);
         bench.node(NodeChange::Damaged(&done));
         bench.node(NodeChange::Started);
         bench.node(NodeChange::GaveUp("quorum-state is from an older disk"));

@@ -113,10 +113,7 @@ mod tests {
         let id_of = |node| NodeId(i32::try_from(node).unwrap() + 1);
         let probes = views.iter().enumerate().map(|(node, (epoch, leader))| {
             let replica = PartitionProbe {
-                partition: TopicPartition {
-                    topic: TopicName::new("orders"),
-                    partition: 0,
-                },
+                partition: crate::partition_table::topic_partition("orders", 0),
                 topic_id: Uuid::ZERO,
                 place: None,
                 start: 0,

@@ -338,11 +338,7 @@ impl Cluster {
             self.schedule_arrival(at, arrival);
         } else if !self.network.is_cut(now, link, at.other()) {
             let delay = self.chance.magnitude(50_000..=2_000_000);
-            let arrival = Arrival {
-                link,
-                to: at.other(),
-                what: Packet::Closed,
-            };
+            let arrival = Arrival::new(link, at.other(), Packet::Closed);
             self.schedule_arrival(now.plus_nanos(delay), arrival);
         }
     }

@@ -360,11 +360,7 @@ mod tests {
             let (mut cluster, seen) = pair(seed, None, 8);
             run_ms(&mut cluster, 100);
             cluster.enter(Phase::Safety);
-            let cut = Cut {
-                from: Ends::Node(0),
-                to: Ends::Node(1),
-                listener: None,
-            };
+            let cut = Cut::all_listeners(Ends::Node(0), Ends::Node(1));
             let faults = vec![PlannedFault {
                 when: Trigger::At(10),
                 what: Fault::Cut { cut, for_ms: 500 },

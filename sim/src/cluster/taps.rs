@@ -82,10 +82,10 @@ impl Cluster {
 
     fn place_named(&self, topic: &str, partition: i32) -> Option<Place> {
         let places = self.checkers.ghost().places();
-        Some(places.newest(places.place(&TopicPartition {
-            topic: TopicName::new(topic),
-            partition,
-        })?))
+        Some(
+            places
+                .newest(places.place(&crate::partition_table::topic_partition(topic, partition))?),
+        )
     }
 
     fn place_of_segment(&self, path: &str) -> Option<Place> {

@@ -48,6 +48,13 @@ pub struct CorruptionSite {
     pub at: usize,
 }
 
+impl CorruptionSite {
+    pub(crate) fn new(path: impl Into<String>, at: usize) -> Self {
+        let path = path.into();
+        Self { path, at }
+    }
+}
+
 impl Disk {
     /// Corrupts a random matching file; `None` if no non-empty file matches. Data that is only in the page cache is not affected.
     pub fn damage(
@@ -123,10 +130,7 @@ impl Disk {
             .flip_bit(bit / 8, bit.to_le_bytes()[0]);
         self.step += 1;
         self.ledger.drop_corrupted(&self.tree, *id);
-        Some(CorruptionSite {
-            path: path.clone(),
-            at: bit / 8,
-        })
+        Some(CorruptionSite::new(path.clone(), bit / 8))
     }
 
     fn lose_directory_of(&mut self, path: &str, file: InodeId) {

@@ -55,10 +55,7 @@ impl Disk {
             .expect("an unlimited disk accepts the copy");
         self.capacity = capacity;
         let last = self.names_in(name).rfind(|file| Ledger::is_log(file))?;
-        Some(CorruptionSite {
-            path: format!("{name}/{last}"),
-            at: 0,
-        })
+        Some(CorruptionSite::new(format!("{name}/{last}"), 0))
     }
 
     fn copy_directory(&mut self, from: &Self, name: &str) -> Result<(), StorageFault> {
@@ -121,10 +118,7 @@ impl Disk {
             .filter_map(|id| self.directory_and_name(*id))
             .filter(|(_, name)| Ledger::is_log(name))
             .collect();
-        let done = |(directory, name)| CorruptionSite {
-            path: format!("{directory}/{name}"),
-            at: 0,
-        };
+        let done = |(directory, name)| CorruptionSite::new(format!("{directory}/{name}"), 0);
         segments.into_iter().map(done).collect()
     }
 
@@ -142,10 +136,7 @@ impl Disk {
         let is_unwritten = files.any(|(_, name)| name == "synced-marks");
         let identify = |directory: &String| {
             let (topic, index) = directory.rsplit_once('-')?;
-            let partition = TopicPartition {
-                topic: TopicName::new(topic),
-                partition: index.parse().ok()?,
-            };
+            let partition = crate::partition_table::topic_partition(topic, index.parse().ok()?);
             let topic_id = crate::flushed_offsets::topic_of(self, &partition)?.to_owned();
             Some((partition, topic_id))
         };
@@ -177,10 +168,8 @@ impl Disk {
                 .rfind(|file| Ledger::is_log(file))?;
             let last = self.batches(*self.segments(&directory).last()?).last();
             let base = name.strip_suffix(".log")?.parse().ok()?;
-            (last.map_or(base, |batch| batch.last + 1) < flushed).then(|| CorruptionSite {
-                path: format!("{directory}/{name}"),
-                at: 0,
-            })
+            (last.map_or(base, |batch| batch.last + 1) < flushed)
+                .then(|| CorruptionSite::new(format!("{directory}/{name}"), 0))
         };
         logs.iter().filter_map(short).collect()
     }

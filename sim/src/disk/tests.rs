@@ -83,6 +83,16 @@ impl Bench {
         };
         self.run(read).unwrap().into_data().to_vec()
     }
+
+    fn create_synced_segment(&mut self, bytes: &[u8]) {
+        let directory = root().join("t-0");
+        let dir = directory.clone();
+        self.run(FileOp::CreateDir { dir }).unwrap();
+        self.open(1, &directory.join("00000000000000000000.log"))
+            .unwrap();
+        self.write(1, 0, bytes).unwrap();
+        self.sync(&[1], &[directory, root()]).unwrap();
+    }
 }
 
 fn write(file: u64, at: u64, bytes: &[u8]) -> FileOp {
@@ -364,15 +374,8 @@ fn ledger_knows_since_when_a_batch_is_durable() {
 #[test]
 fn batch_that_is_written_again_stays_durable_and_a_changed_one_does_not() {
     let mut bench = Bench::new(1);
-    let directory = root().join("t-0");
-    let dir = directory.clone();
-    bench.run(FileOp::CreateDir { dir }).unwrap();
-    bench
-        .open(1, &directory.join("00000000000000000000.log"))
-        .unwrap();
     let bytes = batch::encode(&[ValueId(7)], 10, 1);
-    bench.write(1, 0, &bytes).unwrap();
-    bench.sync(&[1], &[directory, root()]).unwrap();
+    bench.create_synced_segment(&bytes);
     let id = bench.device.disk.segments("t-0")[0];
     let before = bench.device.disk.batches(id).to_vec();
     assert!(before[0].durable.is_some());
@@ -388,15 +391,8 @@ fn batch_that_is_written_again_stays_durable_and_a_changed_one_does_not() {
 fn failed_sync_that_reverts_leaves_durable_batches_their_stamps() {
     let mut bench = Bench::new(1);
     bench.device.disk.revert_on_failed_sync(true);
-    let directory = root().join("t-0");
-    let dir = directory.clone();
-    bench.run(FileOp::CreateDir { dir }).unwrap();
-    bench
-        .open(1, &directory.join("00000000000000000000.log"))
-        .unwrap();
     let first = batch::encode(&[ValueId(7)], 10, 1);
-    bench.write(1, 0, &first).unwrap();
-    bench.sync(&[1], &[directory, root()]).unwrap();
+    bench.create_synced_segment(&first);
     let id = bench.device.disk.segments("t-0")[0];
     let before = bench.device.disk.batches(id).to_vec();
     let second = batch::encode(&[ValueId(8)], 10, 1);

@@ -322,8 +322,5 @@ fn known_partition(topic: &str, partition: i32) -> TopicPartition {
         (0..=*last).contains(&partition),
         "unknown partition {partition}: topic {topic:?} has partitions 0 to {last}"
     );
-    TopicPartition {
-        topic: TopicName::new(topic),
-        partition,
-    }
+    crate::partition_table::topic_partition(topic, partition)
 }

@@ -77,11 +77,11 @@ fn silence_or_end(node: usize, stream: &mut Stream) -> Vec<Fault> {
             vec![jam(path, stream)]
         }
         6 => vec![crash(node, stream)],
-        _ => vec![Fault::PowerLoss {
+        _ => vec![Fault::power_loss(
             node,
-            down_ms: stream.magnitude(1..=2_000),
-            survival: survival(stream),
-        }],
+            stream.magnitude(1..=2_000),
+            survival(stream),
+        )],
     }
 }
 
@@ -118,11 +118,7 @@ fn strike(node: usize, nodes: usize, stream: &mut Stream) -> Fault {
     };
     let fault = match stream.below(5) {
         0 | 1 => crash(whom, stream),
-        2 | 3 => Fault::PowerLoss {
-            node: whom,
-            down_ms: stream.magnitude(1..=4_000),
-            survival: survival(stream),
-        },
+        2 | 3 => Fault::power_loss(whom, stream.magnitude(1..=4_000), survival(stream)),
         _ => Fault::Pause {
             node: whom,
             for_ms: stream.magnitude(500..=15_000),

@@ -328,11 +328,7 @@ pub(super) fn aimed(at: Aim, stream: &mut Stream) -> Fault {
             down_ms: stream.magnitude(1..=2_000),
         },
         _ => Fault::Cut {
-            cut: Cut {
-                from: Ends::Node(0),
-                to: Ends::Nodes,
-                listener: None,
-            },
+            cut: Cut::all_listeners(Ends::Node(0), Ends::Nodes),
             for_ms: stream.magnitude(500..=15_000),
         },
     };
@@ -345,11 +341,7 @@ pub(super) fn aimed(at: Aim, stream: &mut Stream) -> Fault {
 fn cuts(kind: ClusterKind, node: usize, nodes: usize, stream: &mut Stream) -> Vec<Cut> {
     let own = Ends::Node(node);
     let other = Ends::Node((node + 1 + stream.index(nodes - 1)) % nodes);
-    let cut = |from, to| Cut {
-        from,
-        to,
-        listener: None,
-    };
+    let cut = Cut::all_listeners;
     match kind {
         ClusterKind::Isolated => vec![cut(own, Ends::All), cut(Ends::All, own)],
         ClusterKind::Alone => vec![cut(own, Ends::Nodes), cut(Ends::Nodes, own)],

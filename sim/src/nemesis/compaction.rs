@@ -41,11 +41,7 @@ pub(super) fn with_compaction(mut scenario: Scenario, seed: u64) -> Scenario {
         let fault = if stream.one_in(2) {
             Fault::Crash { node, down_ms }
         } else {
-            Fault::PowerLoss {
-                node,
-                down_ms,
-                survival: Survival::Scattered,
-            }
+            Fault::power_loss(node, down_ms, Survival::Scattered)
         };
         scenario = scenario.fault(when, fault);
     }

@@ -111,11 +111,7 @@ fn with_lying_fsync(scenario: Scenario, node: usize, stream: &mut Stream) -> Sce
     let power_loss = if stream.one_in(2) {
         Fault::PowerLossAll { down_ms, survival }
     } else {
-        Fault::PowerLoss {
-            node,
-            down_ms,
-            survival,
-        }
+        Fault::power_loss(node, down_ms, survival)
     };
     let fault = PlannedDiskFault::LieAboutLogs { for_ms };
     scenario

@@ -275,11 +275,7 @@ pub(super) fn leave_behind(seed: u64, nodes: usize, plan: &mut Plan) {
     }
     let node = stream.index(nodes);
     let cut = |from, to| Fault::Cut {
-        cut: Cut {
-            from,
-            to,
-            listener: None,
-        },
+        cut: Cut::all_listeners(from, to),
         for_ms: FOREVER_MS,
     };
     let fault = match stream.below(4) {
@@ -292,10 +288,7 @@ pub(super) fn leave_behind(seed: u64, nodes: usize, plan: &mut Plan) {
                 for_ms: FOREVER_MS,
             },
         },
-        _ => Fault::Crash {
-            node,
-            down_ms: FOREVER_MS,
-        },
+        _ => Fault::crash(node, FOREVER_MS),
     };
     let at = match stream.below(3) {
         0 => Some(Aim::Controller),

@@ -49,14 +49,7 @@ fn add(mut scenario: Scenario, stream: &mut Stream) -> Scenario {
             LOCAL
         };
         let (down_ms, survival) = (stream.magnitude(1..=300), survival(stream));
-        faults.push((
-            operations,
-            Fault::PowerLoss {
-                node: 0,
-                down_ms,
-                survival,
-            },
-        ));
+        faults.push((operations, Fault::power_loss(0, down_ms, survival)));
     }
     if scenario.brokers > 1 {
         // The leader is deposed before its requests arrive.

@@ -388,10 +388,7 @@ fn fault(kind: Kind, node: usize, stream: &mut Stream) -> Fault {
 }
 
 fn crash(node: usize, stream: &mut Stream) -> Fault {
-    Fault::Crash {
-        node,
-        down_ms: stream.magnitude(1..=2_000),
-    }
+    Fault::crash(node, stream.magnitude(1..=2_000))
 }
 
 fn power_loss(node: usize, stream: &mut Stream) -> Fault {

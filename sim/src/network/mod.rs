@@ -188,11 +188,7 @@ impl Network {
         lane.paused = false;
         let held = std::mem::take(&mut lane.held);
         held.into_iter()
-            .map(|what| Arrival {
-                link,
-                to: receiver,
-                what,
-            })
+            .map(|what| Arrival::new(link, receiver, what))
             .collect()
     }
 
@@ -217,11 +213,7 @@ impl Network {
             };
             let to = side.other();
             self.forget(link, side);
-            let arrival = Arrival {
-                link,
-                to,
-                what: Packet::Closed,
-            };
+            let arrival = Arrival::new(link, to, Packet::Closed);
             if self.is_blocked(now, link, to) {
                 self.block(now, link, to, arrival.what);
             } else {
@@ -245,11 +237,7 @@ impl Network {
                 }
                 link.lanes[side.index()].held.clear();
                 let delay = self.stream.magnitude(1_000..=5_000_000);
-                let arrival = Arrival {
-                    link: id,
-                    to: side,
-                    what: Packet::Closed,
-                };
+                let arrival = Arrival::new(id, side, Packet::Closed);
                 notifications.push((now.plus_nanos(delay), arrival));
             }
         }

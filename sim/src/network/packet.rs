@@ -55,6 +55,12 @@ pub struct Arrival {
     pub what: Packet,
 }
 
+impl Arrival {
+    pub(crate) const fn new(link: LinkId, to: Side, what: Packet) -> Self {
+        Self { link, to, what }
+    }
+}
+
 /// A unit of delivery on a connection.
 #[derive(Clone, Debug)]
 pub enum Packet {

@@ -43,6 +43,16 @@ pub struct Cut {
     pub listener: Option<u16>,
 }
 
+impl Cut {
+    pub(crate) const fn all_listeners(from: Ends, to: Ends) -> Self {
+        Self {
+            from,
+            to,
+            listener: None,
+        }
+    }
+}
+
 /// The delay and bandwidth of a congested path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Jam {

@@ -37,11 +37,7 @@ fn paused_receiver_gets_everything_later_and_in_order() {
     let (link, _) = network.dial(SimTime::START, CLIENT, BROKER, 0);
     network.pause(link, Side::Acceptor);
     for byte in 0..3 {
-        let arrival = Arrival {
-            link,
-            to: Side::Acceptor,
-            what: frame(byte),
-        };
+        let arrival = Arrival::new(link, Side::Acceptor, frame(byte));
         assert!(matches!(network.arrive(arrival), Outcome::Nothing));
     }
     let held = network.resume(link, Side::Acceptor);
@@ -80,11 +76,7 @@ fn dead_process_is_noticed_soon_and_dead_machine_late() {
     let (link, _) = network.dial(SimTime::START, CLIENT, BROKER, 0);
     let late = network.lose(SimTime::START, BROKER, true);
     assert!(late[0].0 >= SimTime::from_millis(1000));
-    let knock = Arrival {
-        link,
-        to: Side::Acceptor,
-        what: frame(1),
-    };
+    let knock = Arrival::new(link, Side::Acceptor, frame(1));
     assert!(matches!(
         network.arrive(knock),
         Outcome::NobodyThere(BROKER)
@@ -97,11 +89,7 @@ fn reset_drops_in_flight_data_and_notifies_both_ends() {
     let (link, _) = network.dial(SimTime::START, CLIENT, BROKER, 0);
     let notifications = network.reset(SimTime::START, BROKER);
     assert_eq!(notifications.len(), 2);
-    let arrival = Arrival {
-        link,
-        to: Side::Acceptor,
-        what: frame(1),
-    };
+    let arrival = Arrival::new(link, Side::Acceptor, frame(1));
     assert!(matches!(network.arrive(arrival), Outcome::Nothing));
 }
 

@@ -269,6 +269,18 @@ pub(crate) const RECREATION: &str = "recreation";
 pub(crate) const SNAPSHOT: &str = "snapshot";
 
 impl Fault {
+    pub(crate) const fn crash(node: usize, down_ms: u64) -> Self {
+        Self::Crash { node, down_ms }
+    }
+
+    pub(crate) const fn power_loss(node: usize, down_ms: u64, survival: Survival) -> Self {
+        Self::PowerLoss {
+            node,
+            down_ms,
+            survival,
+        }
+    }
+
     /// Returns the counter name.
     #[must_use]
     pub fn kind(&self) -> &'static str {
@@ -442,11 +454,7 @@ mod tests {
             faults: vec![
                 PlannedFault {
                     when: Trigger::At(1_500),
-                    what: Fault::PowerLoss {
-                        node: 0,
-                        down_ms: 20,
-                        survival: Survival::Scattered,
-                    },
+                    what: Fault::power_loss(0, 20, Survival::Scattered),
                 },
                 PlannedFault {
                     when: Trigger::Storage {
@@ -456,10 +464,7 @@ mod tests {
                         nth: 3,
                         moment: Moment::After,
                     },
-                    what: Fault::Crash {
-                        node: 0,
-                        down_ms: 5,
-                    },
+                    what: Fault::crash(0, 5),
                 },
             ],
         };

@@ -90,10 +90,7 @@ fn lose_tail<C: Checker>(bench: &mut Bench<C>, node: usize, cause: Cause) {
     let before = &bench.view();
     bench.disk = Disk::new(1);
     log(&mut bench.disk, &[(0, 5)]);
-    let done = CorruptionSite {
-        path: "t-0/0.log".to_owned(),
-        at: 0,
-    };
+    let done = CorruptionSite::new("t-0/0.log", 0);
     match cause {
         Cause::Power => bench.lose_power(before),
         Cause::Restore => bench.node(NodeChange::Restored { before }),
@@ -196,10 +193,7 @@ fn restored_directory_loses_the_records_that_a_longer_stale_tail_replaces() {
         let mut bench = acknowledged(LostWrite, policy(true, 1), isr);
         bench.disk = Disk::new(1);
         log(&mut bench.disk, &[(0, 5), (5, 12)]);
-        bench.node(NodeChange::Damaged(&CorruptionSite {
-            path: "t-0/0.log".to_owned(),
-            at: 0,
-        }));
+        bench.node(NodeChange::Damaged(&CorruptionSite::new("t-0/0.log", 0)));
         bench.drain(FIRST_HALF);
         assert_eq!(!bench.rejects("at offset 5"), is_allowed);
     }

@@ -302,18 +302,12 @@ impl World {
                 return Some(Due::Reconnect(index));
             }
             Action::Crash(victim @ Victim::Broker(node)) => {
-                self.cluster.apply(&Fault::Crash {
-                    node,
-                    down_ms: for_ms,
-                });
+                self.cluster.apply(&Fault::crash(node, for_ms));
                 return Some(Due::Start(victim));
             }
             Action::PowerLoss(node) => {
-                self.cluster.apply(&Fault::PowerLoss {
-                    node,
-                    down_ms: for_ms,
-                    survival: Survival::Scattered,
-                });
+                self.cluster
+                    .apply(&Fault::power_loss(node, for_ms, Survival::Scattered));
                 return Some(Due::Start(Victim::Broker(node)));
             }
             Action::Pause(Victim::Broker(node)) => {
@@ -333,11 +327,7 @@ impl World {
     fn cut(&mut self, node: usize, others: Ends, for_ms: u64) {
         for (from, to) in [(Ends::Node(node), others), (others, Ends::Node(node))] {
             self.cluster.apply(&Fault::Cut {
-                cut: Cut {
-                    from,
-                    to,
-                    listener: None,
-                },
+                cut: Cut::all_listeners(from, to),
                 for_ms,
             });
         }

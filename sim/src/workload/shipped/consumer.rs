@@ -60,10 +60,7 @@ impl ShippedConsumer {
     ) -> Self {
         let named = |target: &Target| {
             (
-                TopicPartition {
-                    topic: TopicName::new(&target.topic),
-                    partition: target.partition,
-                },
+                crate::partition_table::topic_partition(&target.topic, target.partition),
                 target.place,
             )
         };

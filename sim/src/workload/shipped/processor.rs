@@ -221,10 +221,7 @@ impl ShippedProcessor {
                 .expect("the transaction has just begun");
             process.writes.push((target.place, value));
         }
-        let input = TopicPartition {
-            topic: TopicName::new(INPUT_TOPIC),
-            partition: 0,
-        };
+        let input = crate::partition_table::topic_partition(INPUT_TOPIC, 0);
         process
             .producer
             .send_offsets(owner, [(input, process.input.end)].into())
