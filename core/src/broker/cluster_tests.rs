@@ -1,5 +1,6 @@
 //! Tests a cluster of brokers on in-memory disks, over a network that only delays.
 
+use crate::protocol::test_requests::{creatable_topic, create_topics_request, metadata_topic};
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
@@ -239,33 +240,13 @@ impl Net {
     }
 
     fn carry(&mut self, at: usize, connection: ConnectionId, frame: Frame) {
-        let bytes = self.bytes(at, frame).slice(4..);
+        let bytes = self.nodes[at].disk.bytes(frame).slice(4..);
         if [CLIENT, REPLICA].contains(&connection) {
             self.nodes[at].responses.push_back(bytes);
         } else if let Some((other, theirs)) = self.nodes[at].links.get(&connection).copied() {
             let connection = theirs;
             self.send(other, Input::Frame { connection, bytes });
         }
-    }
-
-    fn bytes(&mut self, at: usize, frame: Frame) -> Bytes {
-        let parts = match frame {
-            Frame::Whole(bytes) => return bytes,
-            Frame::Parts(parts) => parts,
-        };
-        let mut whole = Vec::new();
-        for part in parts {
-            match part {
-                Part::Bytes(bytes) => whole.extend_from_slice(&bytes),
-                Part::File(range) => {
-                    let content = self.nodes[at].disk.content(range.file);
-                    let from = usize::try_from(range.at).unwrap();
-                    let len = usize::try_from(range.len).unwrap();
-                    whole.extend_from_slice(&content[from..from + len]);
-                }
-            }
-        }
-        Bytes::from(whole)
     }
 
     /// Runs until `done`, for at most `millis`; returns whether it got there.
@@ -375,25 +356,13 @@ impl Net {
     }
 
     pub(super) fn create(&mut self, at: usize, topic: &str) -> CreateTopicsResponseData {
-        let topic = CreatableTopic {
-            name: KafkaString::from(topic.to_owned()),
-            num_partitions: 1,
-            replication_factor: 3,
-            ..CreatableTopic::default()
-        };
-        let request = CreateTopicsRequestData {
-            topics: vec![topic],
-            timeout_ms: 10_000,
-            ..CreateTopicsRequestData::default()
-        };
+        let topic = creatable_topic(topic, 1, 3);
+        let request = create_topics_request(vec![topic], 10_000);
         self.round_trip(at, 7, &request)
     }
 
     pub(super) fn describe(&mut self, at: usize, topic: &str) -> MetadataResponseData {
-        let topic = MetadataRequestTopic {
-            name: Some(KafkaString::from(topic.to_owned())),
-            ..MetadataRequestTopic::default()
-        };
+        let topic = metadata_topic(topic);
         let request = MetadataRequestData {
             topics: Some(vec![topic]),
             ..MetadataRequestData::default()

@@ -1,5 +1,6 @@
 //! The memory budget, against clients that send requests and never read.
 
+use crate::protocol::test_requests::fetch_topic;
 use std::collections::{BTreeMap, VecDeque};
 
 use super::{
@@ -44,10 +45,11 @@ fn restarted(record_bytes: usize) -> Host {
 }
 
 fn fetch_all() -> FetchRequestData {
-    let topic = |number| FetchTopic {
-        topic: KafkaString::from(format!("t{number}")),
-        partitions: vec![FetchPartition::default().with_partition_max_bytes(1 << 20)],
-        ..FetchTopic::default()
+    let topic = |number| {
+        fetch_topic(
+            &format!("t{number}"),
+            vec![FetchPartition::default().with_partition_max_bytes(1 << 20)],
+        )
     };
     FetchRequestData::default()
         .with_min_bytes(1)

@@ -4,6 +4,7 @@ use super::{
     Input,
     tests::{CLIENT, Disk, Host, produce_request},
 };
+use crate::protocol::test_requests::fetch_topic;
 use crate::{
     event::Event,
     ids::ConnectionId,
@@ -87,11 +88,7 @@ fn long_poll(topic: &str, session: (i32, i32)) -> FetchRequestData {
         partition_max_bytes: 1 << 20,
         ..FetchPartition::default()
     };
-    let topic = FetchTopic {
-        topic: KafkaString::from(topic.to_owned()),
-        partitions: vec![partition],
-        ..FetchTopic::default()
-    };
+    let topic = fetch_topic(topic, vec![partition]);
     FetchRequestData {
         max_wait_ms: i32::MAX,
         min_bytes: 1,

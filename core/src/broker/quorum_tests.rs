@@ -1,5 +1,6 @@
 //! DescribeQuorum, leader discovery, and brokers without a controller.
 
+use crate::protocol::test_requests::{creatable_topic, create_topics_request, metadata_topic};
 use std::{collections::BTreeSet, time::Duration};
 
 use super::{
@@ -48,16 +49,7 @@ fn every_broker_forwards_describe_quorum_to_the_leader() {
 fn forwarded_requests_do_not_delay_heartbeats() {
     let mut net = Net::new(3);
     net.await_ready();
-    let request = CreateTopicsRequestData {
-        topics: vec![CreatableTopic {
-            name: KafkaString::from("orders".to_owned()),
-            num_partitions: -1,
-            replication_factor: -1,
-            ..CreatableTopic::default()
-        }],
-        timeout_ms: 1_000,
-        ..CreateTopicsRequestData::default()
-    };
+    let request = create_topics_request(vec![creatable_topic("orders", -1, -1)], 1_000);
     for at in 0..3 {
         net.round_trip(at, 7, &request);
     }
@@ -160,10 +152,7 @@ fn metadata_lists_existing_topics_without_a_controller() {
     net.run(1_000, |_| false);
     net.kill(0);
     net.kill(1);
-    let [there, missing] = ["there", "missing"].map(|name| MetadataRequestTopic {
-        name: Some(KafkaString::from(name.to_owned())),
-        ..MetadataRequestTopic::default()
-    });
+    let [there, missing] = ["there", "missing"].map(metadata_topic);
     let request = MetadataRequestData {
         topics: Some(vec![there, missing]),
         allow_auto_topic_creation: true,

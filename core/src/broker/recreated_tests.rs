@@ -1,5 +1,6 @@
 //! Topics that are deleted and recreated under the same name before the deletion reaches a broker's disk.
 
+use crate::protocol::test_requests::{creatable_topic, create_topics_request, fetch_topic};
 use std::collections::VecDeque;
 
 use bytes::Bytes;
@@ -137,17 +138,8 @@ impl Machine {
     }
 
     pub(super) fn create(&mut self) -> KafkaUuid {
-        let topic = CreatableTopic {
-            name: KafkaString::from("orders".to_owned()),
-            num_partitions: 1,
-            replication_factor: 1,
-            ..CreatableTopic::default()
-        };
-        let request = CreateTopicsRequestData {
-            topics: vec![topic],
-            timeout_ms: 1000,
-            ..CreateTopicsRequestData::default()
-        };
+        let topic = creatable_topic("orders", 1, 1);
+        let request = create_topics_request(vec![topic], 1000);
         let response = self.round_trip(7, &request);
         assert_eq!(response.topics[0].error_code, 0);
         response.topics[0].topic_id
@@ -174,11 +166,7 @@ impl Machine {
             partition_max_bytes: 1 << 20,
             ..FetchPartition::default()
         };
-        let topic = FetchTopic {
-            topic: KafkaString::from("orders".to_owned()),
-            partitions: vec![partition],
-            ..FetchTopic::default()
-        };
+        let topic = fetch_topic("orders", vec![partition]);
         let request = FetchRequestData {
             max_bytes: 1 << 20,
             topics: vec![topic],

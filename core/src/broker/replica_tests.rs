@@ -1,5 +1,6 @@
 //! Tests a leader against a scripted follower: fetch offsets, and the requests that wait for them.
 
+use crate::protocol::test_requests::create_topics_request;
 use bytes::Bytes;
 
 use super::{
@@ -56,11 +57,7 @@ impl Pair {
             }],
             ..CreatableTopic::default()
         };
-        let request = CreateTopicsRequestData {
-            topics: vec![topic],
-            timeout_ms: 1000,
-            ..CreateTopicsRequestData::default()
-        };
+        let request = create_topics_request(vec![topic], 1000);
         let response = host.round_trip(7, &request);
         assert_eq!(response.topics[0].error_code, 0, "{response:?}");
         Self {

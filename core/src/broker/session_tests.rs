@@ -1,5 +1,6 @@
 //! Fetch sessions and OffsetForLeaderEpoch, through a whole broker.
 
+use crate::protocol::test_requests::fetch_topic;
 use bytes::Bytes;
 
 use super::{
@@ -31,11 +32,7 @@ fn wanting_of(topic: &str, offsets: &[i64]) -> Vec<FetchTopic> {
         partition_max_bytes: 1 << 20,
         ..FetchPartition::default()
     };
-    let topic = FetchTopic {
-        topic: KafkaString::from(topic.to_owned()),
-        partitions: offsets.iter().map(partition).collect(),
-        ..FetchTopic::default()
-    };
+    let topic = fetch_topic(topic, offsets.iter().map(partition).collect());
     if offsets.is_empty() {
         Vec::new()
     } else {

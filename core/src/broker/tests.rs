@@ -1,5 +1,6 @@
 //! Tests a single broker on an in-memory disk without latency.
 
+use crate::protocol::test_requests::{create_topics_request, fetch_topic, metadata_topic};
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
@@ -46,6 +47,25 @@ pub(super) struct Disk {
 }
 
 impl Disk {
+    pub(super) fn bytes(&mut self, frame: Frame) -> Bytes {
+        let parts = match frame {
+            Frame::Whole(bytes) => return bytes,
+            Frame::Parts(parts) => parts,
+        };
+        let mut whole = Vec::new();
+        for part in parts {
+            match part {
+                Part::Bytes(bytes) => whole.extend_from_slice(&bytes),
+                Part::File(range) => {
+                    let content = self.content(range.file);
+                    let from = range.at as usize;
+                    whole.extend_from_slice(&content[from..from + range.len as usize]);
+                }
+            }
+        }
+        Bytes::from(whole)
+    }
+
     pub(super) fn perform(&mut self, op: FileOp) -> Result<OpResult, StorageFault> {
         match op {
             FileOp::List { dir } => Ok(OpResult::Listing(self.list(dir.relative())?)),
@@ -269,7 +289,7 @@ impl Host {
                             .push(Completion { id: op.id, result });
                     }
                     Output::Send { connection, frame } => {
-                        let bytes = self.bytes(frame);
+                        let bytes = self.disk.bytes(frame);
                         self.sent.push_back(bytes);
                         sent.extend((!self.is_congested).then_some(connection));
                     }
@@ -296,25 +316,6 @@ impl Host {
             }
             self.broker.handle(self.now, Input::StorageMany(done));
         }
-    }
-
-    fn bytes(&mut self, frame: Frame) -> Bytes {
-        let parts = match frame {
-            Frame::Whole(bytes) => return bytes,
-            Frame::Parts(parts) => parts,
-        };
-        let mut whole = Vec::new();
-        for part in parts {
-            match part {
-                Part::Bytes(bytes) => whole.extend_from_slice(&bytes),
-                Part::File(range) => {
-                    let content = self.disk.content(range.file);
-                    let from = range.at as usize;
-                    whole.extend_from_slice(&content[from..from + range.len as usize]);
-                }
-            }
-        }
-        Bytes::from(whole)
     }
 
     pub(super) fn round_trip<R: ClientRequest>(
@@ -398,11 +399,7 @@ impl Host {
             partition_max_bytes: 1 << 20,
             ..FetchPartition::default()
         };
-        let topic = FetchTopic {
-            topic: KafkaString::from(topic.to_owned()),
-            partitions: vec![partition],
-            ..FetchTopic::default()
-        };
+        let topic = fetch_topic(topic, vec![partition]);
         let request = FetchRequestData {
             max_wait_ms: 0,
             min_bytes: 1,
@@ -433,11 +430,7 @@ impl Host {
             configs: configs.iter().map(config).collect(),
             ..CreatableTopic::default()
         };
-        let request = CreateTopicsRequestData {
-            topics: vec![wanted],
-            timeout_ms: 1000,
-            ..CreateTopicsRequestData::default()
-        };
+        let request = create_topics_request(vec![wanted], 1000);
         let response = self.round_trip(5, &request);
         assert_eq!(response.topics[0].error_code, 0);
     }
@@ -628,10 +621,7 @@ fn killed_process_recovers_what_it_acknowledged() {
 #[test]
 fn metadata_request_creates_a_missing_topic_and_returns_its_leader() {
     let mut host = Host::start(Disk::default(), 1, &[]);
-    let topic = MetadataRequestTopic {
-        name: Some(KafkaString::from("fresh".to_owned())),
-        ..MetadataRequestTopic::default()
-    };
+    let topic = metadata_topic("fresh");
     let request = MetadataRequestData {
         topics: Some(vec![topic]),
         allow_auto_topic_creation: true,

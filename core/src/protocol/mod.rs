@@ -51,6 +51,8 @@ mod schemas;
 mod sink;
 mod table;
 #[cfg(test)]
+pub(crate) mod test_requests;
+#[cfg(test)]
 mod tests;
 mod uuid;
 

@@ -1,4 +1,5 @@
 use super::*;
+use crate::protocol::test_requests::{alter_partition_of, isr_member};
 use crate::{
     controller::messages::{
         AlterPartitionRequestData, alter_partition_request as wire_request,
@@ -17,13 +18,14 @@ fn fixture() -> Fixture {
 /// Proposes an ISR with the current broker and partition epochs.
 fn proposal(fixture: &Fixture, isr: &[i32]) -> wire_request::PartitionData {
     let partition = partition(fixture);
-    let member = |id: &i32| wire_request::BrokerState {
-        broker_id: *id,
-        broker_epoch: fixture
-            .image
-            .broker(NodeId(*id))
-            .map_or(-1, |known| known.epoch),
-        ..wire_request::BrokerState::default()
+    let member = |id: &i32| {
+        isr_member(
+            *id,
+            fixture
+                .image
+                .broker(NodeId(*id))
+                .map_or(-1, |known| known.epoch),
+        )
     };
     wire_request::PartitionData {
         partition_index: 0,
@@ -37,16 +39,12 @@ fn proposal(fixture: &Fixture, isr: &[i32]) -> wire_request::PartitionData {
 }
 
 fn request(leader: i32, partitions: Vec<wire_request::PartitionData>) -> AlterPartitionRequestData {
-    AlterPartitionRequestData {
-        broker_id: leader,
-        broker_epoch: i64::from(leader) * 10,
-        topics: vec![wire_request::TopicData {
-            topic_id: wire_uuid(directory(99)),
-            partitions,
-            ..wire_request::TopicData::default()
-        }],
-        ..AlterPartitionRequestData::default()
-    }
+    alter_partition_of(
+        leader,
+        i64::from(leader) * 10,
+        wire_uuid(directory(99)),
+        partitions,
+    )
 }
 
 fn submit(

@@ -224,10 +224,7 @@ fn unclean_election_happens_only_where_a_topic_allows_it() {
 fn broker_stops_once_it_leads_nothing() {
     let mut fixture = Fixture::with_brokers(&[(1, None), (2, None)]);
     add_topic(&mut fixture, &[1, 2]);
-    let stop = BrokerHeartbeatRequestData {
-        want_shut_down: true,
-        ..heartbeat(1, 10, 99)
-    };
+    let stop = heartbeat(1, 10, 99).with_want_shut_down(true);
     let first = beat(&mut fixture, &stop);
     assert!(!first.should_shut_down && !first.is_fenced);
     assert_eq!(state(&fixture), (2, vec![2], vec![], 1));
@@ -337,10 +334,7 @@ fn broker_must_understand_what_the_cluster_has_agreed_on() {
 fn follower_stops_once_its_leaders_know() {
     let mut fixture = Fixture::with_brokers(&[(1, None), (2, None)]);
     add_topic(&mut fixture, &[1, 2]);
-    let stop = BrokerHeartbeatRequestData {
-        want_shut_down: true,
-        ..heartbeat(2, 20, 99)
-    };
+    let stop = heartbeat(2, 20, 99).with_want_shut_down(true);
     let unseen = BrokerSession {
         is_valid: true,
         shutdown_seen: false,

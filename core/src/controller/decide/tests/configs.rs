@@ -1,4 +1,5 @@
 use super::*;
+use crate::protocol::test_requests::creatable_topic;
 use crate::{
     controller::messages::{
         AlterConfigsResource, CreatableTopic, CreateTopicsRequestData, DescribeConfigsRequestData,
@@ -17,12 +18,7 @@ const SUBTRACT: i8 = 3;
 
 fn fixture() -> Fixture {
     let mut fixture = Fixture::alone();
-    let topics = vec![CreatableTopic {
-        name: wire_string("t"),
-        num_partitions: 1,
-        replication_factor: 1,
-        ..CreatableTopic::default()
-    }];
+    let topics = vec![creatable_topic("t", 1, 1)];
     let request = CreateTopicsRequestData {
         topics,
         ..CreateTopicsRequestData::default()

@@ -1,3 +1,4 @@
+use crate::protocol::test_requests::{creatable_topic, create_topics_request};
 use std::collections::BTreeSet;
 
 use super::*;
@@ -13,12 +14,7 @@ use crate::{
 };
 
 fn topic(name: &str, partitions: i32, factor: i16) -> CreatableTopic {
-    CreatableTopic {
-        name: wire_string(name),
-        num_partitions: partitions,
-        replication_factor: factor,
-        ..CreatableTopic::default()
-    }
+    creatable_topic(name, partitions, factor)
 }
 
 fn with_config(name: &str, configs: &[(&str, Option<&str>)]) -> CreatableTopic {
@@ -583,11 +579,7 @@ fn request_that_gives_no_time_is_timed_out_unless_there_is_nothing_to_do() {
     for timeout_ms in [0, -1] {
         let names = |names: &[&str]| names.iter().map(|name| topic(name, 1, 1)).collect();
         let mut creation = |topics| {
-            let request = CreateTopicsRequestData {
-                topics,
-                timeout_ms,
-                ..CreateTopicsRequestData::default()
-            };
+            let request = create_topics_request(topics, timeout_ms);
             let reply =
                 fixture.decide(|image, context, rng| create_topics(image, context, rng, &request));
             reply

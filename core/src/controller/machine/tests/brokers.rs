@@ -6,6 +6,7 @@ use crate::controller::{
     messages::{AlterPartitionRequestData, alter_partition_request as wire_request},
     records::NoOpV1,
 };
+use crate::protocol::test_requests::{alter_partition_of, isr_member};
 use crate::protocol::{
     balancing::tagged,
     messages::{
@@ -111,10 +112,7 @@ fn evidence_applies_to_one_incarnation_and_a_reset_admits_only_the_same_node() {
 fn fencing_a_broker_with_many_partitions_lets_requests_through() {
     let (mut quorum, [_, two, _]) = three(2500);
     quorum.batches.clear();
-    let fence = BrokerHeartbeatRequestData {
-        want_fence: true,
-        ..heartbeat_of(2, two, 9999)
-    };
+    let fence = heartbeat_of(2, two, 9999).with_want_fence(true);
     quorum.submit_only(10, ControllerRequest::BrokerHeartbeat(fence));
     quorum.submit_only(11, create("u"));
     quorum.commit();
@@ -134,10 +132,7 @@ fn fencing_a_broker_with_many_partitions_lets_requests_through() {
 #[test]
 fn next_controller_goes_on_where_the_log_ends() {
     let (mut quorum, [_, two, _]) = three(2500);
-    let fence = BrokerHeartbeatRequestData {
-        want_fence: true,
-        ..heartbeat_of(2, two, 9999)
-    };
+    let fence = heartbeat_of(2, two, 9999).with_want_fence(true);
     quorum.submit_only(10, ControllerRequest::BrokerHeartbeat(fence));
     quorum.commit();
     quorum.controller.resign();
@@ -189,10 +184,7 @@ fn pending_registration_fails_when_the_controller_resigns() {
 fn stopping_broker_waits_until_all_others_have_read_that_it_leads_nothing() {
     let (mut quorum, [one, two, three]) = three(2);
     let end = quorum.end();
-    let stop = |offset| BrokerHeartbeatRequestData {
-        want_shut_down: true,
-        ..heartbeat_of(2, two, offset)
-    };
+    let stop = |offset| heartbeat_of(2, two, offset).with_want_shut_down(true);
     for (id, epoch) in [(1, one), (3, three)] {
         let _ = quorum.beat(&heartbeat_of(id, epoch, end));
     }
@@ -218,10 +210,7 @@ fn stopping_broker_waits_until_all_others_have_read_that_it_leads_nothing() {
 #[test]
 fn controlled_shutdown_waits_for_new_heartbeats_after_a_failover() {
     let (mut quorum, [one, two, three]) = three(1);
-    let stop = BrokerHeartbeatRequestData {
-        want_shut_down: true,
-        ..heartbeat_of(2, two, 99)
-    };
+    let stop = heartbeat_of(2, two, 99).with_want_shut_down(true);
     let _ = quorum.beat(&stop);
     quorum.controller.resign();
     quorum.lead();
@@ -236,10 +225,7 @@ fn controlled_shutdown_waits_for_new_heartbeats_after_a_failover() {
 #[test]
 fn record_that_a_new_controller_leads_with_holds_up_no_shutdown() {
     let (mut quorum, [one, two, three]) = three(1);
-    let stop = BrokerHeartbeatRequestData {
-        want_shut_down: true,
-        ..heartbeat_of(2, two, 99)
-    };
+    let stop = heartbeat_of(2, two, 99).with_want_shut_down(true);
     let _ = quorum.beat(&stop);
     quorum.controller.resign();
     // This offset holds a Raft control record, which brokers never report.
@@ -271,11 +257,7 @@ fn preferred_leader_gets_its_partitions_back_in_time() {
     let two = quorum.join(2, 40);
     let rejoined = (0..3).map(|number| {
         let partition = quorum.partition(number);
-        let member = |(id, epoch): &(i32, i64)| wire_request::BrokerState {
-            broker_id: *id,
-            broker_epoch: *epoch,
-            ..wire_request::BrokerState::default()
-        };
+        let member = |(id, epoch): &(i32, i64)| isr_member(*id, *epoch);
         wire_request::PartitionData {
             partition_index: number,
             leader_epoch: partition.leader_epoch.0,
@@ -287,16 +269,12 @@ fn preferred_leader_gets_its_partitions_back_in_time() {
             ..wire_request::PartitionData::default()
         }
     });
-    let request = AlterPartitionRequestData {
-        broker_id: 3,
-        broker_epoch: three,
-        topics: vec![wire_request::TopicData {
-            topic_id: wire_uuid(quorum.controller.committed().topic("t").unwrap().id()),
-            partitions: rejoined.collect(),
-            ..wire_request::TopicData::default()
-        }],
-        ..AlterPartitionRequestData::default()
-    };
+    let request = alter_partition_of(
+        3,
+        three,
+        wire_uuid(quorum.controller.committed().topic("t").unwrap().id()),
+        rejoined.collect(),
+    );
     quorum.submit(12, ControllerRequest::AlterPartition(request, 3));
     quorum.commit();
     assert_eq!(leaders(&quorum, 3), 3);
@@ -316,17 +294,11 @@ fn preferred_leader_gets_its_partitions_back_in_time() {
 fn allowing_unclean_leaders_elects_one_at_once() {
     let (mut quorum, [one, two, three]) = three(1);
     for (id, epoch) in [(3, three), (2, two)] {
-        let fence = BrokerHeartbeatRequestData {
-            want_fence: true,
-            ..heartbeat_of(id, epoch, 9999)
-        };
+        let fence = heartbeat_of(id, epoch, 9999).with_want_fence(true);
         let _ = quorum.beat(&fence);
     }
     assert_eq!(quorum.partition(0).leader, NodeId(1));
-    let leave = BrokerHeartbeatRequestData {
-        want_fence: true,
-        ..heartbeat_of(1, one, 9999)
-    };
+    let leave = heartbeat_of(1, one, 9999).with_want_fence(true);
     let _ = quorum.beat(&leave);
     assert_eq!(
         (quorum.partition(0).leader, quorum.partition(0).elr.len()),

@@ -2,6 +2,7 @@ mod brokers;
 mod sizes;
 mod walk;
 
+use crate::protocol::test_requests::creatable_topic;
 use rand::SeedableRng;
 
 use super::*;
@@ -275,12 +276,7 @@ fn set_config(topic: &str, name: &str, value: &str) -> ControllerRequest {
 
 fn create(name: &str) -> ControllerRequest {
     ControllerRequest::CreateTopics(CreateTopicsRequestData {
-        topics: vec![CreatableTopic {
-            name: wire_string(name),
-            num_partitions: 1,
-            replication_factor: 1,
-            ..CreatableTopic::default()
-        }],
+        topics: vec![creatable_topic(name, 1, 1)],
         ..CreateTopicsRequestData::default()
     })
 }

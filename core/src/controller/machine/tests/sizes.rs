@@ -1,6 +1,7 @@
 //! Tests that a request's records stay within the metadata log's size limits.
 
 use super::{brokers::three, *};
+use crate::protocol::test_requests::{alter_partition_of, isr_member};
 use crate::{
     controller::messages::{AlterPartitionRequestData, alter_partition_request as wire_request},
     protocol::messages::{BrokerListener, CreatePartitionsRequestData, CreatePartitionsTopic},
@@ -61,10 +62,7 @@ fn request_that_exceeds_a_batch_is_rejected() {
 #[test]
 fn large_request_shares_no_batch_with_what_else_its_turn_decides() {
     let (mut quorum, [_, two, _]) = three(2500);
-    let fence = BrokerHeartbeatRequestData {
-        want_fence: true,
-        ..heartbeat_of(2, two, 9999)
-    };
+    let fence = heartbeat_of(2, two, 9999).with_want_fence(true);
     quorum.batches.clear();
     quorum.submit_only(10, ControllerRequest::BrokerHeartbeat(fence));
     // Almost 8 MiB: no room for the next thousand partitions. The harness measures each batch.
@@ -95,23 +93,10 @@ fn leader_of_more_partitions_than_one_batch_holds_may_change_them_all() {
     let led = (0..12_000).filter(|number| topic.partition(*number).unwrap().leader == NodeId(1));
     let alone = led.map(|partition_index| wire_request::PartitionData {
         partition_index,
-        new_isr_with_epochs: vec![wire_request::BrokerState {
-            broker_id: 1,
-            broker_epoch: epochs[0],
-            ..wire_request::BrokerState::default()
-        }],
+        new_isr_with_epochs: vec![isr_member(1, epochs[0])],
         ..wire_request::PartitionData::default()
     });
-    let request = AlterPartitionRequestData {
-        broker_id: 1,
-        broker_epoch: epochs[0],
-        topics: vec![wire_request::TopicData {
-            topic_id: wire_uuid(topic.id()),
-            partitions: alone.collect(),
-            ..wire_request::TopicData::default()
-        }],
-        ..AlterPartitionRequestData::default()
-    };
+    let request = alter_partition_of(1, epochs[0], wire_uuid(topic.id()), alone.collect());
     let count = request.topics[0].partitions.len();
     assert!(count > 10_000, "{count}");
     quorum.submit(11, ControllerRequest::AlterPartition(request, 3));

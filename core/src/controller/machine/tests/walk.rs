@@ -4,6 +4,7 @@
 //! step, so all other replicas fall behind. An unclean restart loses a broker's data. A leader adds to the ISR only replicas that
 //! caught up in its current epoch.
 
+use crate::protocol::test_requests::{alter_partition_of, creatable_topic, isr_member};
 use std::collections::{BTreeMap, BTreeSet};
 
 use rand::Rng;
@@ -291,28 +292,20 @@ impl Walk {
             }
         }
         let recovering = partition.leader_recovering && self.chance(30);
-        let member = |(id, epoch): &(NodeId, i64)| wire_request::BrokerState {
-            broker_id: id.0,
-            broker_epoch: *epoch,
-            ..wire_request::BrokerState::default()
-        };
-        let request = AlterPartitionRequestData {
-            broker_id: leader.0,
-            broker_epoch: leader_epoch,
-            topics: vec![wire_request::TopicData {
-                topic_id: key.0.into(),
-                partitions: vec![wire_request::PartitionData {
-                    partition_index: key.1,
-                    leader_epoch: partition.leader_epoch.0,
-                    partition_epoch: partition.partition_epoch,
-                    new_isr_with_epochs: isr.iter().map(member).collect(),
-                    leader_recovery_state: i8::from(recovering),
-                    ..wire_request::PartitionData::default()
-                }],
-                ..wire_request::TopicData::default()
+        let member = |(id, epoch): &(NodeId, i64)| isr_member(id.0, *epoch);
+        let request = alter_partition_of(
+            leader.0,
+            leader_epoch,
+            key.0.into(),
+            vec![wire_request::PartitionData {
+                partition_index: key.1,
+                leader_epoch: partition.leader_epoch.0,
+                partition_epoch: partition.partition_epoch,
+                new_isr_with_epochs: isr.iter().map(member).collect(),
+                leader_recovery_state: i8::from(recovering),
+                ..wire_request::PartitionData::default()
             }],
-            ..AlterPartitionRequestData::default()
-        };
+        );
         let caught_up = isr
             .into_iter()
             .map(|(id, epoch)| (key, id, epoch, partition.partition_epoch));
@@ -373,12 +366,7 @@ impl Walk {
         } else {
             let replication_factor = 1 + i16::try_from(self.below(3)).unwrap();
             ControllerRequest::CreateTopics(CreateTopicsRequestData {
-                topics: vec![CreatableTopic {
-                    name: wire_string(name),
-                    num_partitions: 3,
-                    replication_factor,
-                    ..CreatableTopic::default()
-                }],
+                topics: vec![creatable_topic(name, 3, replication_factor)],
                 ..CreateTopicsRequestData::default()
             })
         };
