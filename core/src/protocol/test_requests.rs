@@ -4,12 +4,10 @@ use super::{
     KafkaString, KafkaUuid,
     messages::{
         CreatableTopic, CreateTopicsRequestData, MetadataRequestTopic,
-        wire::{
-            alter_partition_request::{
-                AlterPartitionRequestData, BrokerState, PartitionData, TopicData,
-            },
-            fetch_request::{FetchPartition, FetchTopic},
+        alter_partition_request::{
+            AlterPartitionRequestData, BrokerState, PartitionData, TopicData,
         },
+        wire::fetch_request::{FetchPartition, FetchTopic},
     },
 };
 

@@ -1,4 +1,4 @@
-use crate::protocol::test_requests::{creatable_topic, create_topics_request};
+use crate::protocol::test_requests::{creatable_topic as topic, create_topics_request};
 use std::collections::BTreeSet;
 
 use super::*;
@@ -12,10 +12,6 @@ use crate::{
         CreatableReplicaAssignment, CreatePartitionsAssignment, DeleteTopicState,
     },
 };
-
-fn topic(name: &str, partitions: i32, factor: i16) -> CreatableTopic {
-    creatable_topic(name, partitions, factor)
-}
 
 fn with_config(name: &str, configs: &[(&str, Option<&str>)]) -> CreatableTopic {
     let config = |(name, value): &(&str, Option<&str>)| CreatableTopicConfig {
