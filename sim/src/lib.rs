@@ -98,8 +98,4 @@ pub mod workload;
 
 // Released names.
 #[doc(hidden)]
-pub use self::{flushed_offsets as marks, model as ghost};
-
-// Released names.
-#[doc(hidden)]
-pub use self::partition_table as places;
+pub use self::{flushed_offsets as marks, model as ghost, partition_table as places};

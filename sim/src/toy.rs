@@ -67,13 +67,13 @@ struct Log {
 type Slot = (ConnectionId, u64);
 
 #[derive(Debug)]
-enum PendingOperation {
+enum Pending {
     ListRoot,
-    ListFolder(TopicPartition),
-    MakeFolder(TopicPartition),
+    ListDir(TopicPartition),
+    MakeDir(TopicPartition),
     Open(usize),
     Load(usize),
-    Cut(usize),
+    Truncate(usize),
     Write(usize, i64),
     Sync(Vec<(usize, i64)>),
 }
@@ -82,7 +82,7 @@ enum PendingOperation {
 pub(crate) struct Toy {
     bug: Bug,
     queue: StorageQueue,
-    doing: BTreeMap<u64, PendingOperation>,
+    pending: BTreeMap<u64, Pending>,
     out: VecDeque<Output>,
     logs: Vec<Log>,
     starting: usize,
@@ -105,7 +105,7 @@ impl Toy {
         let mut toy = Self {
             bug,
             queue: StorageQueue::default(),
-            doing: BTreeMap::new(),
+            pending: BTreeMap::new(),
             out: VecDeque::new(),
             logs: Vec::new(),
             starting: 1,
@@ -118,25 +118,25 @@ impl Toy {
             restarted: false,
             failed: false,
         };
-        toy.submit(PendingOperation::ListRoot, FileOp::List { dir: root() });
+        toy.submit(Pending::ListRoot, FileOp::List { dir: root() });
         toy
     }
 
-    fn submit(&mut self, doing: PendingOperation, op: FileOp) {
+    fn submit(&mut self, pending: Pending, op: FileOp) {
         let id = self.queue.submit(Owner(0), op);
-        self.doing.insert(id.seq, doing);
+        self.pending.insert(id.seq, pending);
     }
 
     fn stored(&mut self, done: Completion) {
-        let Some(doing) = self.doing.remove(&done.id.seq) else {
+        let Some(pending) = self.pending.remove(&done.id.seq) else {
             return;
         };
         let result = match done.result {
             Ok(result) => result,
-            Err(fault) => return self.fail(&format!("{doing:?}: {fault}")),
+            Err(fault) => return self.fail(&format!("{pending:?}: {fault}")),
         };
-        match (doing, result) {
-            (PendingOperation::ListRoot, OpResult::Listing(entries)) => {
+        match (pending, result) {
+            (Pending::ListRoot, OpResult::Listing(entries)) => {
                 self.starting = 0;
                 for entry in entries.iter().filter(|entry| entry.kind == EntryKind::Dir) {
                     if let Some((topic, number)) = entry.name.rsplit_once('-') {
@@ -147,31 +147,24 @@ impl Toy {
                         self.restarted = true;
                         self.starting += 1;
                         let dir = directory(&partition);
-                        self.submit(
-                            PendingOperation::ListFolder(partition),
-                            FileOp::List { dir },
-                        );
+                        self.submit(Pending::ListDir(partition), FileOp::List { dir });
                     }
                 }
                 self.maybe_ready();
             }
-            (PendingOperation::ListFolder(partition), _)
-            | (PendingOperation::MakeFolder(partition), _) => {
+            (Pending::ListDir(partition), _) | (Pending::MakeDir(partition), _) => {
                 self.open(partition);
             }
-            (PendingOperation::Open(log), OpResult::Opened { len }) => {
+            (Pending::Open(log), OpResult::Opened { len }) => {
                 let file = self.logs[log].file;
                 let len = u32::try_from(len).unwrap_or(u32::MAX);
-                self.submit(
-                    PendingOperation::Load(log),
-                    FileOp::Read { file, at: 0, len },
-                );
+                self.submit(Pending::Load(log), FileOp::Read { file, at: 0, len });
             }
-            (PendingOperation::Load(log), OpResult::Data(bytes)) => self.load(log, bytes),
-            (PendingOperation::Cut(log), _) => self.sync(vec![log]),
-            (PendingOperation::Write(log, end), _) => self.wrote(log, end),
-            (PendingOperation::Sync(covered), _) => self.synced(covered),
-            (doing, result) => self.fail(&format!("{doing:?} answered by {result:?}")),
+            (Pending::Load(log), OpResult::Data(bytes)) => self.load(log, bytes),
+            (Pending::Truncate(log), _) => self.sync(vec![log]),
+            (Pending::Write(log, end), _) => self.wrote(log, end),
+            (Pending::Sync(covered), _) => self.synced(covered),
+            (pending, result) => self.fail(&format!("{pending:?} answered by {result:?}")),
         }
     }
 
@@ -192,10 +185,7 @@ impl Toy {
             open: false,
         });
         let create = true;
-        self.submit(
-            PendingOperation::Open(log),
-            FileOp::Open { file, path, create },
-        );
+        self.submit(Pending::Open(log), FileOp::Open { file, path, create });
     }
 
     fn load(&mut self, log: usize, bytes: Bytes) {
@@ -215,7 +205,7 @@ impl Toy {
         }
         known.bytes = bytes[..at].to_vec();
         let (file, len) = (known.file, u64::try_from(at).unwrap_or(u64::MAX));
-        self.submit(PendingOperation::Cut(log), FileOp::Truncate { file, len });
+        self.submit(Pending::Truncate(log), FileOp::Truncate { file, len });
     }
 
     fn sync(&mut self, logs: Vec<usize>) {
@@ -239,17 +229,14 @@ impl Toy {
             (*log, end)
         });
         let covered = covered.collect();
-        self.submit(
-            PendingOperation::Sync(covered),
-            FileOp::Sync { files, dirs },
-        );
+        self.submit(Pending::Sync(covered), FileOp::Sync { files, dirs });
     }
 
     fn wrote(&mut self, log: usize, end: i64) {
         let known = &mut self.logs[log];
         known.written = known.written.max(end);
         if !known.durable || self.bug == Bug::AckBeforeSync {
-            self.response(log);
+            self.respond(log);
         }
         self.maybe_sync();
     }
@@ -273,7 +260,7 @@ impl Toy {
                 }));
                 self.maybe_ready();
             }
-            self.response(log);
+            self.respond(log);
         }
         let (done, waiting): (Vec<_>, Vec<_>) = std::mem::take(&mut self.creating)
             .into_iter()
@@ -300,7 +287,7 @@ impl Toy {
         }
     }
 
-    fn response(&mut self, log: usize) {
+    fn respond(&mut self, log: usize) {
         let counted = self.high_watermark(log);
         while let Some((end, ..)) = self.logs[log].waiting.front()
             && *end <= counted
@@ -432,10 +419,7 @@ impl Toy {
         known.ends.push((known.end, known.bytes.len()));
         let (file, end) = (known.file, known.end);
         let data = WriteData::from_body(bytes.into());
-        self.submit(
-            PendingOperation::Write(log, end),
-            FileOp::Write { file, at, data },
-        );
+        self.submit(Pending::Write(log, end), FileOp::Write { file, at, data });
         (base, end)
     }
 
@@ -550,10 +534,7 @@ impl Toy {
                 let partition =
                     crate::partition_table::topic_partition(topic.name.as_str(), partition);
                 let dir = directory(&partition);
-                self.submit(
-                    PendingOperation::MakeFolder(partition),
-                    FileOp::CreateDir { dir },
-                );
+                self.submit(Pending::MakeDir(partition), FileOp::CreateDir { dir });
             }
         }
         let response = CreateTopicsResponseData {

@@ -11,13 +11,10 @@ use crate::{
     ids::{ConnectionId, NodeId, Uuid},
     planted::PlantedSet,
     protocol::{
-        self, ClientRequest, KafkaString, decode_response, encode_request,
-        messages::{
-            CreatableTopic, CreateTopicsRequestData, CreateTopicsResponseData, MetadataRequestData,
-            MetadataRequestTopic, MetadataResponseData,
-        },
+        self, ClientRequest, decode_response, encode_request,
+        messages::{CreateTopicsResponseData, MetadataRequestData, MetadataResponseData},
     },
-    storage::{Completion, Frame, Part},
+    storage::{Completion, Frame},
     time::Timestamp,
 };
 

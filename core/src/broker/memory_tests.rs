@@ -11,10 +11,10 @@ use crate::{
     event::Event,
     ids::ConnectionId,
     protocol::{
-        ClientRequest, KafkaString, encode_request,
+        ClientRequest, encode_request,
         messages::{
             FetchRequestData, MetadataRequestData, MetadataRequestTopic,
-            wire::fetch_request::{FetchPartition, FetchTopic},
+            wire::fetch_request::FetchPartition,
         },
     },
     storage::{Completion, FileOp, Frame, StorageOp},

@@ -9,11 +9,8 @@ use crate::{
     event::Event,
     ids::ConnectionId,
     protocol::{
-        ClientRequest, KafkaString, decode_response, encode_request,
-        messages::{
-            FetchRequestData, ProduceRequestData,
-            wire::fetch_request::{FetchPartition, FetchTopic},
-        },
+        ClientRequest, decode_response, encode_request,
+        messages::{FetchRequestData, ProduceRequestData, wire::fetch_request::FetchPartition},
     },
 };
 

@@ -14,8 +14,7 @@ use crate::{
     protocol::{
         KafkaString,
         messages::{
-            CreatableTopic, CreateTopicsRequestData, DescribeQuorumRequestData,
-            MetadataRequestData, MetadataRequestTopic, quorum::describe_quorum_request,
+            DescribeQuorumRequestData, MetadataRequestData, quorum::describe_quorum_request,
         },
     },
     raft::{FetchLogRequest, LogPosition, ReplicaKey, VoteRequest, wire},

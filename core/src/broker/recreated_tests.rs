@@ -15,7 +15,7 @@ use crate::{
     protocol::{
         ClientRequest, ErrorCode, KafkaString, KafkaUuid, decode_response, encode_request,
         messages::{
-            CreatableTopic, CreateTopicsRequestData, DeleteTopicsRequestData, FetchRequestData,
+            DeleteTopicsRequestData, FetchRequestData,
             wire::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic},
         },
     },

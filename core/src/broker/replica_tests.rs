@@ -17,9 +17,9 @@ use crate::{
         messages::{
             AlterPartitionReassignmentsRequestData, BrokerFeature, BrokerHeartbeatRequestData,
             BrokerListener, BrokerRegistrationRequestData, CreatableReplicaAssignment,
-            CreatableTopic, CreateTopicsRequestData, DeleteRecordsPartition,
-            DeleteRecordsRequestData, DeleteRecordsTopic, FetchRequestData, ListOffsetsPartition,
-            ListOffsetsRequestData, ListOffsetsTopic, MetadataRequestData, ProduceRequestData,
+            CreatableTopic, DeleteRecordsPartition, DeleteRecordsRequestData, DeleteRecordsTopic,
+            FetchRequestData, ListOffsetsPartition, ListOffsetsRequestData, ListOffsetsTopic,
+            MetadataRequestData, ProduceRequestData,
             alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic},
             wire::{
                 fetch_request::{FetchPartition, FetchTopic, ReplicaState},

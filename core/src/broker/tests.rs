@@ -13,9 +13,9 @@ use crate::{
     protocol::{
         KafkaString,
         messages::{
-            CreatableTopic, CreatableTopicConfig, CreateTopicsRequestData, DeleteTopicsRequestData,
-            FetchRequestData, ListOffsetsPartition, ListOffsetsRequestData, ListOffsetsTopic,
-            MetadataRequestData, MetadataRequestTopic, ProduceRequestData,
+            CreatableTopic, CreatableTopicConfig, DeleteTopicsRequestData, FetchRequestData,
+            ListOffsetsPartition, ListOffsetsRequestData, ListOffsetsTopic, MetadataRequestData,
+            ProduceRequestData,
             wire::{
                 fetch_request::{FetchPartition, FetchTopic},
                 produce_request::{PartitionProduceData, TopicProduceData},

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use seedlog_core::{
     broker::Input,
     event::{Event, StartReason},
-    ids::{Epoch, NodeId, TopicName, TopicPartition},
+    ids::{Epoch, NodeId, TopicPartition},
     protocol::{ApiKey, messages::DeleteRecordsRequestData},
     storage::{Completion, FileId, FileOp},
 };

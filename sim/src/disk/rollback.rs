@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use seedlog_core::{
-    ids::{TopicName, TopicPartition},
+    ids::TopicPartition,
     storage::{FileId, FileOp, FilePath, LogDirId, StorageFault, WriteData},
 };
 

@@ -7,7 +7,7 @@ use std::{
 };
 
 use seedlog_client::Client;
-use seedlog_core::ids::{TopicName, TopicPartition};
+use seedlog_core::ids::TopicPartition;
 
 use super::{
     execution::LocalFuture,

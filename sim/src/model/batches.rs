@@ -10,7 +10,7 @@ use crate::{
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Batches {
-    state: BTreeMap<(i64, i32), Known>,
+    known: BTreeMap<(i64, i32), Known>,
     digests: BTreeSet<u64>,
     /// The digests of the batches that each node appended.
     appended: BTreeSet<(usize, u64)>,
@@ -67,23 +67,23 @@ impl Batches {
             node,
         };
         self.digests.insert(batch.digest);
-        let state = self
-            .partitions
+        let known = self
+            .known
             .entry((batch.base, batch.leader_epoch))
             .or_insert(now);
-        let same_before = state.before == now.before || state.before.is_none() || before.is_none();
-        if state.digest != now.digest || !same_before {
+        let same_before = known.before == now.before || known.before.is_none() || before.is_none();
+        if known.digest != now.digest || !same_before {
             let what = if same_before {
                 "differs"
             } else {
                 "follows another batch"
             };
             self.mismatch = Some(format!(
-                "the batch at offset {} of epoch {} {what} on node {} and node {node}: {state:?}, {now:?}",
-                batch.base, batch.leader_epoch, state.node
+                "the batch at offset {} of epoch {} {what} on node {} and node {node}: {known:?}, {now:?}",
+                batch.base, batch.leader_epoch, known.node
             ));
-        } else if state.before.is_none() {
-            state.before = now.before;
+        } else if known.before.is_none() {
+            known.before = now.before;
         }
     }
 

@@ -49,11 +49,9 @@ pub use partition::{Ruling, UncleanElection};
 
 // Released names.
 #[doc(hidden)]
-pub use self::{Guarantee as Promise, ReferenceModel as Ghost, ReplicaState as Copy};
-
-// Released names.
-#[doc(hidden)]
-pub use self::AllowedLoss as Excuse;
+pub use self::{
+    AllowedLoss as Excuse, Guarantee as Promise, ReferenceModel as Ghost, ReplicaState as Copy,
+};
 
 /// The batches on one disk, by partition and in offset order.
 pub type LogView = BTreeMap<Place, Vec<StoredBatch>>;
@@ -136,11 +134,9 @@ impl ReferenceModel {
     /// Creates a model of these partitions and their guarantees.
     #[must_use]
     pub fn new(places: Places, guarantees: &[Guarantee]) -> Self {
-        let state = guarantees
-            .iter()
-            .map(|guarantee| PartitionModel::new(*guarantee));
+        let partitions = guarantees.iter().copied().map(PartitionModel::new);
         Self {
-            state: state.collect(),
+            partitions: partitions.collect(),
             health: health::Health::new(1),
             places,
             writes: BTreeMap::new(),
@@ -352,26 +348,9 @@ impl ReferenceModel {
             state.replicas.lead(at, node, partition);
             state.see_progress(at, node, probe, partition);
             if state.guarantee.copies > 1 && !self.unreliable.contains(&node) {
-                let indexes = |isr: &[NodeId]| {
-                    isr.iter()
-                        .filter_map(|id| self.nodes.iter().position(|it| it == id))
-                        .collect()
-                };
-                let is_corrupt = state.corrupted.contains(&node);
-                state
-                    .replicas
-                    .observe_log(node, partition, indexes, disk, is_corrupt);
+                state.observe_log(node, &self.nodes, partition, disk);
             }
-            if let Some(gap) = state.losses.gap(node) {
-                let held = state
-                    .replicas
-                    .replicas()
-                    .get(&node)
-                    .map(|replica| replica.holds);
-                if let Some(held) = held.filter(|held| *held > gap) {
-                    state.losses.regain(node, held);
-                }
-            }
+            state.shrink_gap(node);
             let epoch = partition.leader_epoch;
             if partition.leads
                 && state.replicas.newest() == Some(epoch)
@@ -383,7 +362,7 @@ impl ReferenceModel {
         self.latest_metadata = self.latest_metadata.max(probe.committed_metadata);
     }
 
-    fn note(&mut self, at: SimTime, (sent_at, by): (SimTime, Option<usize>), note: &Note) {
+    fn note(&mut self, at: SimTime, sent: (SimTime, Option<usize>), note: &Note) {
         match note {
             Note::Invoked {
                 write,
@@ -397,41 +376,35 @@ impl ReferenceModel {
                     self.deleted_writes.insert(*write, (*place, *values));
                     return;
                 }
-                self.writes.insert(
-                    *write,
-                    Write {
-                        place: *place,
-                        acks: *acks,
-                        values: *values,
-                        timestamp: *timestamp,
-                        invoked: at,
-                        transmissions: 0,
-                        outcome: None,
-                        acked: None,
-                        acked_in: None,
-                        on_disks: false,
-                        settled: false,
-                    },
-                );
+                let invoked = Write {
+                    place: *place,
+                    acks: *acks,
+                    values: *values,
+                    timestamp: *timestamp,
+                    invoked: at,
+                    transmissions: 0,
+                    outcome: None,
+                    acked: None,
+                    acked_in: None,
+                    on_disks: false,
+                    settled: false,
+                };
+                self.writes.insert(*write, invoked);
             }
             Note::Transmitted { write } => {
                 if let Some(write) = self.writes.get_mut(write) {
                     write.transmissions += 1;
                 }
             }
-            Note::Answered { write, outcome } => {
-                self.on_produce_response(*write, *outcome, (sent_at, by))
-            }
+            Note::Answered { write, outcome } => self.on_produce_response(*write, *outcome, sent),
             Note::Settled { write, .. } => {
                 if let Some(write) = self.writes.get_mut(write) {
                     write.settled = true;
                 }
             }
             Note::Polled { place, records, .. } if self.phase == Phase::Drain => {
-                let state = &mut self.partitions[place.0];
-                state
-                    .read
-                    .extend(records.iter().map(|record| (record.offset, *record)));
+                let read = &mut self.partitions[place.0].read;
+                read.extend(records.iter().map(|record| (record.offset, *record)));
             }
             Note::Drained { place, start, end } => {
                 self.partitions[place.0].drained = Some((*start, *end));
@@ -475,17 +448,7 @@ impl ReferenceModel {
             Event::VotersChanged { voters } => self.quorum.see_report(node, voters),
             Event::LogOpened { partition, end, .. } => {
                 if let Some(place) = self.places.place(partition) {
-                    let state = &mut self.partitions[place.0];
-                    state.offline.remove(&node);
-                    state.unseen.remove(&node);
-                    state.opened_past.remove(&node);
-                    if let Some(flushed_offset) = state.flushed_offset.remove(&node) {
-                        let from = flushed_offset.max(*end);
-                        state.opened_past.insert(node, from);
-                        if state.guarantee.copies == 1 {
-                            state.past_checkpoint.push((at, from));
-                        }
-                    }
+                    self.partitions[place.0].on_log_opened(at, node, *end);
                 }
             }
             Event::IsrProposed {

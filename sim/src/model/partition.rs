@@ -2,7 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use seedlog_core::{config::OverrideMap, ids::Epoch};
+use seedlog_core::{
+    config::OverrideMap,
+    ids::{Epoch, NodeId},
+};
 
 use super::{
     ReferenceModel,
@@ -15,6 +18,7 @@ use super::{
 use crate::{
     admin_operation::Order,
     batch::SeenRecord,
+    disk::Disk,
     history::{Acks, Note},
     node::{PartitionProbe, Probe},
     partition_table,
@@ -309,6 +313,50 @@ impl PartitionModel {
         };
         self.unclean
             .insert(epoch, UncleanElection { leader, ruling });
+    }
+
+    pub(super) fn observe_log(
+        &mut self,
+        node: usize,
+        nodes: &[NodeId],
+        partition: &PartitionProbe,
+        disk: &Disk,
+    ) {
+        let indexes = |isr: &[NodeId]| {
+            isr.iter()
+                .filter_map(|id| nodes.iter().position(|it| it == id))
+                .collect()
+        };
+        let is_corrupt = self.corrupted.contains(&node);
+        self.replicas
+            .observe_log(node, partition, indexes, disk, is_corrupt);
+    }
+
+    /// Accounts for lost records that a replica has fetched again.
+    pub(super) fn shrink_gap(&mut self, node: usize) {
+        if let Some(gap) = self.losses.gap(node) {
+            let held = self
+                .replicas
+                .replicas()
+                .get(&node)
+                .map(|replica| replica.holds);
+            if let Some(held) = held.filter(|held| *held > gap) {
+                self.losses.regain(node, held);
+            }
+        }
+    }
+
+    pub(super) fn on_log_opened(&mut self, at: SimTime, node: usize, end: i64) {
+        self.offline.remove(&node);
+        self.unseen.remove(&node);
+        self.opened_past.remove(&node);
+        if let Some(flushed_offset) = self.flushed_offset.remove(&node) {
+            let from = flushed_offset.max(end);
+            self.opened_past.insert(node, from);
+            if self.guarantee.copies == 1 {
+                self.past_checkpoint.push((at, from));
+            }
+        }
     }
 }
 

@@ -4,13 +4,13 @@
 #[derive(Clone, Debug)]
 pub(super) struct Setting<T> {
     /// Each value with the metadata offset at which it takes effect, in order.
-    state: Vec<(i64, T)>,
+    history: Vec<(i64, T)>,
 }
 
 impl<T: Copy + Ord> Setting<T> {
     pub(super) fn new(value: T) -> Self {
         Self {
-            state: vec![(i64::MIN, value)],
+            history: vec![(i64::MIN, value)],
         }
     }
 
@@ -18,22 +18,22 @@ impl<T: Copy + Ord> Setting<T> {
     pub(super) fn change(&mut self, value: T, end: i64) -> bool {
         let is_new = self.newest() != value;
         if is_new {
-            self.partitions.push((end, value));
+            self.history.push((end, value));
         }
         is_new
     }
 
     pub(super) fn newest(&self) -> T {
-        self.partitions[self.partitions.len() - 1].1
+        self.history[self.history.len() - 1].1
     }
 
     /// Returns the values that may apply on a node last seen at metadata offset `committed`.
     pub(super) fn possible(&self, committed: i64) -> impl Iterator<Item = T> {
         let later = self
-            .partitions
+            .history
             .partition_point(|(since, _)| *since <= committed);
-        let state = &self.partitions[later.saturating_sub(1)..];
-        state.iter().map(|(_, value)| *value)
+        let history = &self.history[later.saturating_sub(1)..];
+        history.iter().map(|(_, value)| *value)
     }
 
     /// Returns whether `value` is the only possible one at metadata offset `committed`.
@@ -43,7 +43,7 @@ impl<T: Copy + Ord> Setting<T> {
 
     /// Returns whether it ever changed.
     pub(super) const fn has_moved(&self) -> bool {
-        self.partitions.len() > 1
+        self.history.len() > 1
     }
 }
 

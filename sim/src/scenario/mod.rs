@@ -240,9 +240,7 @@ impl Scenario {
     /// Derives the fault budget from the topic with the weakest guarantee.
     fn update_budget(&mut self) {
         let topics = self.topics.iter();
-        self.budget.durable = topics
-            .clone()
-            .all(|(_, policy)| *policy == FlushPolicy::Durable);
+        self.budget.durable = topics.clone().all(|topic| topic.1 == FlushPolicy::Durable);
         let factors = topics
             .clone()
             .map(|(topic, _)| usize::try_from(topic.replication_factor).unwrap_or(1));

@@ -27,8 +27,6 @@ use crate::{
     time::{Instant, Now},
 };
 
-// Released names.
-
 /// The part of a call that is routed and retried independently.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Unit {

@@ -49,8 +49,6 @@ use crate::{
     time::{Instant, Now},
 };
 
-// Released names.
-
 /// The context of an in-flight request.
 #[derive(Debug)]
 enum InFlightRequest {

@@ -22,8 +22,6 @@ mod exchange;
 
 pub use exchange::{FetchContext, ReadPartition, SessionError, SessionRequest, SessionResponse};
 
-// Released names.
-
 const INITIAL_EPOCH: i32 = 0;
 const FINAL_EPOCH: i32 = -1;
 /// `max.incremental.fetch.session.cache.slots`.

@@ -42,8 +42,6 @@ use crate::{
     time::{Instant, Timestamp},
 };
 
-// Released names.
-
 /// The flush policy: when a replica may acknowledge a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FlushPolicy {

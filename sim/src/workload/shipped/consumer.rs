@@ -7,7 +7,7 @@ use seedlog_core::{
         Address, ClientMachine, ConsumerConfig, ConsumerEvent, GroupConfig, GroupConsumer,
         GroupEvent, OffsetReset,
     },
-    ids::{TopicName, TopicPartition},
+    ids::TopicPartition,
     time::{Instant, Now},
 };
 

@@ -9,7 +9,7 @@ use seedlog_core::{
         GroupConsumer, GroupEvent, GroupMetadata, IsolationLevel, OffsetReset, ProduceRecord,
         ProducerConfig, TransactionConfig, TransactionEvent, TransactionalProducer,
     },
-    ids::{TopicName, TopicPartition},
+    ids::TopicName,
     time::{Instant, Now},
 };
 

@@ -2,7 +2,7 @@ use super::*;
 use crate::protocol::test_requests::creatable_topic;
 use crate::{
     controller::messages::{
-        AlterConfigsResource, CreatableTopic, CreateTopicsRequestData, DescribeConfigsRequestData,
+        AlterConfigsResource, CreateTopicsRequestData, DescribeConfigsRequestData,
         DescribeConfigsResource, DescribeConfigsResourceResult, DescribeConfigsResult,
         IncrementalAlterConfigsRequestData,
     },
@@ -552,12 +552,8 @@ fn unset_configs_are_described_as_kafka_describes_them() {
     // 360 definitions less 20 internal ones: what a Kafka 4.3.1 broker shows.
     assert_eq!(describe(&fixture, BROKER, "1", None).configs.len(), 340);
     assert_eq!(describe(&fixture, BROKER, "", Some(&[])).configs.len(), 0);
-    assert_eq!(
-        describe(&fixture, TOPIC, "t", Some(&["nope"]))
-            .configs
-            .len(),
-        0
-    );
+    let unknown = describe(&fixture, TOPIC, "t", Some(&["nope"]));
+    assert_eq!(unknown.configs.len(), 0);
     assert_eq!(describe(&fixture, TOPIC, "t", Some(&[])).configs.len(), 33);
 }
 

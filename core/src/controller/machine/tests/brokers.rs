@@ -3,7 +3,7 @@ use crate::controller::{
     Evidence,
     image::NO_LEADER,
     log_report::{LogReport, tests::log},
-    messages::{AlterPartitionRequestData, alter_partition_request as wire_request},
+    messages::alter_partition_request as wire_request,
     records::NoOpV1,
 };
 use crate::protocol::test_requests::{alter_partition_of, isr_member};

@@ -3,7 +3,7 @@
 use super::{brokers::three, *};
 use crate::protocol::test_requests::{alter_partition_of, isr_member};
 use crate::{
-    controller::messages::{AlterPartitionRequestData, alter_partition_request as wire_request},
+    controller::messages::alter_partition_request as wire_request,
     protocol::messages::{BrokerListener, CreatePartitionsRequestData, CreatePartitionsTopic},
 };
 
