@@ -76,10 +76,8 @@ impl Cluster {
             }
         }
         self.heal();
-        self.checkers
-            .model_mut()
-            .health
-            .end_faults(self.engine.now());
+        let health = &mut self.checkers.model_mut().health;
+        health.end_faults(self.engine.now());
     }
 
     /// Returns the partitions of the scenario and those that a running broker knows.

@@ -73,11 +73,8 @@ impl Cluster {
         }
         self.hosts[node].device.outage.hang(syncs_only);
         self.hosts[node].is_left_behind = true;
-        self.checkers
-            .model_mut()
-            .health
-            .of_mut(node)
-            .slow_for_good();
+        let health = &mut self.checkers.model_mut().health;
+        health.of_mut(node).slow_for_good();
         self.node_changed(node, NodeChange::LeftBehind);
         Effect::Now
     }

@@ -627,10 +627,8 @@ impl Cluster {
     }
 
     pub(super) fn log_view(&self, node: usize) -> model::LogView {
-        model::view(
-            self.checkers.ghost().places(),
-            &self.hosts[node].device.disk,
-        )
+        let disk = &self.hosts[node].device.disk;
+        model::view(self.checkers.ghost().places(), disk)
     }
 }
 
