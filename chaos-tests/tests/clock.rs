@@ -41,7 +41,7 @@ fn jumping_wall_clock_harms_nothing() {
 
 #[test]
 fn drifting_or_frozen_clock_only_delays() {
-    let scenario = scenario("drifting_and_standing_clock_only_delays")
+    let scenario = scenario("drifting_or_frozen_clock_only_delays")
         .fault_at(1_000, clock(ClockFault::Drift { ppm: 80_000 }))
         .fault_at(4_000, clock(ClockFault::Stall { for_ms: 2_000 }))
         .fault_at(7_000, clock(ClockFault::Drift { ppm: -80_000 }));

@@ -138,7 +138,7 @@ fn crash_at_every_flushed_offset_file_operation_is_survived() {
                 nth,
                 moment,
             };
-            let name = "death_at_every_storage_operation_of_the_synced_marks_is_survived";
+            let name = "crash_at_every_flushed_offset_file_operation_is_survived";
             let scenario = scenario(name).fault(when, death.clone());
             for seed in seeds(1) {
                 let report = scenario.run(seed ^ nth, &today());
@@ -189,7 +189,7 @@ fn shutdown_during_recovery_leaves_unclosed_logs_unclean() {
         node: 0,
         down_ms: 5,
     };
-    let name = "stop_during_a_recovery_vouches_for_no_log_that_was_not_closed";
+    let name = "shutdown_during_recovery_leaves_unclosed_logs_unclean";
     let scenario = Scenario::new("crash_points", name)
         .topic("orders", 6, FlushPolicy::Durable)
         .producers(Producers::new(3, Acks::All))
@@ -239,7 +239,7 @@ fn only_the_torn_tail_is_truncated() {
         node: 0,
         down_ms: 5,
     };
-    let scenario = scenario("torn_tail_is_cut_and_nothing_else")
+    let scenario = scenario("only_the_torn_tail_is_truncated")
         .fault(torn(5, 900), kill.clone())
         .fault(torn(9, 500), kill.clone())
         .fault(torn(14, 10), kill);

@@ -138,7 +138,7 @@ fn slow_disk_only_delays() {
 #[test]
 fn corrupt_index_is_rebuilt() {
     let kinds = [Damage::FlipBit, Damage::Cut, Damage::Zero, Damage::Remove];
-    let scenario = (0..8u64).fold(scenario("damaged_index_is_made_again"), |scenario, n| {
+    let scenario = (0..8u64).fold(scenario("corrupt_index_is_rebuilt"), |scenario, n| {
         let file = if n % 2 == 0 { "*.index" } else { "*.timeindex" };
         let fault = damage(kinds[n as usize / 2], file, n % 3 == 0);
         scenario.fault_at(800 + 800 * n, fault)
@@ -152,7 +152,7 @@ fn corrupt_index_is_rebuilt() {
 /// here.
 #[test]
 fn corrupt_log_is_reported_and_not_truncated() {
-    let scenario = Scenario::new("disk", "damaged_log_is_reported_and_not_cut")
+    let scenario = Scenario::new("disk", "corrupt_log_is_reported_and_not_truncated")
         .property("log.flush.offset.checkpoint.interval.ms", "50")
         .topic("orders", 1, FlushPolicy::Durable)
         .producers(Producers::new(2, Acks::All))
@@ -174,7 +174,7 @@ fn corruption_of_just_acknowledged_records_is_reported() {
     for kind in kinds {
         let scenario = Scenario::new(
             "disk",
-            "damage_to_what_was_just_acknowledged_is_reported_and_not_cut",
+            "corruption_of_just_acknowledged_records_is_reported",
         )
         .topic("orders", 1, FlushPolicy::Durable)
         .producers(Producers::new(2, Acks::All))
@@ -203,7 +203,7 @@ fn corruption_below_the_flushed_offset_is_reported_after_power_loss() {
     for kind in [Damage::FlipBit, Damage::Cut, Damage::Zero] {
         let scenario = Scenario::new(
             "disk",
-            "damage_after_a_power_loss_is_reported_but_for_the_last_moment",
+            "corruption_below_the_flushed_offset_is_reported_after_power_loss",
         )
         .topic("orders", 1, FlushPolicy::Durable)
         .producers(Producers::new(2, Acks::All))

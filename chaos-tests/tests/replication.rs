@@ -147,7 +147,7 @@ fn partitioned_control_plane_moves_leaderships_and_loses_nothing() {
         },
         for_ms: 7_000,
     };
-    let name = "cut_control_plane_moves_leaderships_and_loses_nothing";
+    let name = "partitioned_control_plane_moves_leaderships_and_loses_nothing";
     let scenario = (0..3).fold(scenario(name, FlushPolicy::Replicated), |s, node| {
         let at = 3_000 + 9_000 * node as u64;
         s.fault_at(at, control(Ends::Node(node), Ends::Nodes))
@@ -253,7 +253,7 @@ fn leaders_in_a_row_without_a_write_lose_nothing() {
 /// Below `min.insync.replicas`, acks=-1 is rejected and no acknowledged record is lost. Writes resume when the replicas return.
 #[test]
 fn writes_are_rejected_below_min_isr_and_resume_above_it() {
-    let name = "writes_are_refused_below_min_isr_and_go_on_above_it";
+    let name = "writes_are_rejected_below_min_isr_and_resume_above_it";
     let scenario = scenario(name, FlushPolicy::Replicated)
         .property("replica.lag.time.max.ms", "1000")
         .fault_at(5_000, without_fetches(0, 8_000))
@@ -267,7 +267,7 @@ fn writes_are_rejected_below_min_isr_and_resume_above_it() {
 /// ISR member dies, the eligible replica is elected and nothing is lost.
 #[test]
 fn eligible_replica_takes_over_from_the_last_isr_member() {
-    let name = "eligible_replica_takes_over_from_the_last_copy_in_sync";
+    let name = "eligible_replica_takes_over_from_the_last_isr_member";
     let scenario = scenario(name, FlushPolicy::Replicated)
         .property("replica.lag.time.max.ms", "1000")
         .fault_at(4_000, without_fetches(0, 8_000))
@@ -338,7 +338,7 @@ fn configure(name: &str, value: &str) -> Fault {
 /// the requirement.
 #[test]
 fn lowered_min_isr_lets_the_last_replica_accept_writes() {
-    let name = "lowered_min_isr_lets_the_last_copy_take_writes";
+    let name = "lowered_min_isr_lets_the_last_replica_accept_writes";
     let scenario = scenario(name, FlushPolicy::Replicated)
         .property("replica.lag.time.max.ms", "1000")
         .fault_at(5_000, without_fetches(0, 12_000))
@@ -527,7 +527,7 @@ fn topic_created_after_a_broker_joined_loses_nothing() {
 /// A node with a duplicate `node.id` is rejected with a specific error, and does not affect the cluster.
 #[test]
 fn duplicate_node_id_is_rejected() {
-    let name = "second_node_of_one_id_is_refused_by_name";
+    let name = "duplicate_node_id_is_rejected";
     let scenario = scenario(name, FlushPolicy::Replicated)
         .double_of(1)
         .lasting_ms(70_000)
