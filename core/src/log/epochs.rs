@@ -91,6 +91,9 @@ impl Epochs {
     pub(super) fn assign(&mut self, env: &mut Env<'_>, epoch: Epoch, log_end: Offset) {
         if self.cache.assign(epoch, log_end) {
             self.on_changed(env, log_end);
+        } else if env.integrity.needs_start_witness() {
+            // Retries after a full disk: until then, a crash lowers the log start offset.
+            self.maybe_write(env, log_end);
         }
     }
 

@@ -11,6 +11,7 @@ use crate::{
         checkpoint::{parse_offsets, with_checksum},
         recorded_start,
     },
+    storage::{FaultKind, FileOp},
 };
 
 fn open(disk: Disk, hint: OpenHint, integrity: Integrity) -> Host {
@@ -115,6 +116,25 @@ fn no_power_loss_lowers_a_recorded_log_start_offset_at_level_4() {
             break;
         }
     }
+}
+
+#[test]
+fn append_retries_the_log_start_witness_after_a_full_disk() {
+    let integrity = Integrity {
+        is_start_unverified: true,
+        ..Integrity::default()
+    };
+    let (disk, mut hint) = stopped(integrity);
+    let mut host = open(disk, hint, integrity);
+    host.fail = Some((|op| matches!(op, FileOp::Write { .. }), FaultKind::NoSpace));
+    host.with(|log, cx| log.delete_before(cx, 45, StartReason::DeleteRecords));
+    host.run();
+    assert!(host.fail.take().is_some() && host.failed > 0);
+    host.append(&batch(0)).unwrap();
+    host.run();
+    host.disk.crash(Keep::None);
+    (hint.clean, hint.log_start) = (false, 45);
+    assert_eq!(open(host.disk, hint, integrity).log.start(), 45);
 }
 
 #[test]
