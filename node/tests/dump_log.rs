@@ -7,7 +7,6 @@ use std::{
     fs,
     path::{Path, PathBuf},
     process::Command,
-    time::{SystemTime, UNIX_EPOCH},
 };
 
 use seedlog_core::batch::{BatchBuilder, Compression, NewRecord, ProducerState};

@@ -59,7 +59,7 @@ fn from_checkpoint(disk: &Disk, partition: &TopicPartition) -> Option<i64> {
 mod tests {
     use bytes::Bytes;
     use seedlog_core::{
-        ids::{TopicName, Uuid},
+        ids::Uuid,
         log::{checkpoint, partition_metadata},
         logdir::FlushedOffsets,
         storage::{

@@ -8,7 +8,7 @@ use bytes::{Bytes, BytesMut};
 use seedlog_core::{
     broker::{Input, Output},
     event::Event,
-    ids::{ConnectionId, Epoch, NodeId, TopicName, TopicPartition, Uuid},
+    ids::{ConnectionId, Epoch, NodeId, TopicPartition, Uuid},
     protocol::{
         DecodeLimits, ErrorCode, FetchPartitionResponse, FetchRecords, FetchResponse,
         FetchTopicResponse, FramePart, Listener, ProducePartitionResponse, ProduceResponse,

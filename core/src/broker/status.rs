@@ -68,7 +68,7 @@ pub struct ShareStatus {
     pub totals: ShareTotals,
 }
 
-/// A local replica. Its offsets and size are valid only if its state is [`PartitionState::PendingCall`].
+/// A local replica. Its offsets and size are valid only if its state is [`PartitionState::Open`].
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct ReplicaStatus {

@@ -1,7 +1,5 @@
 //! Pre-encoded Produce requests.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
 use bytes::Bytes;
 use seedlog_core::{
     batch::{BatchBuilder, Compression, NewRecord, ProducerState},

@@ -13,7 +13,7 @@ use std::{
 
 use bytes::Bytes;
 use seedlog_core::protocol::{
-    ErrorCode, KafkaString,
+    ErrorCode,
     messages::{
         FindCoordinatorRequestData, HeartbeatRequestData, JoinGroupRequestData,
         OffsetFetchRequestData, SyncGroupRequestData, join_group_request::JoinGroupRequestProtocol,

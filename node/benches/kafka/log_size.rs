@@ -1,6 +1,6 @@
 //! Fetch latency at scattered offsets of one partition, from the page cache, as its log grows from 1 GB to 20 GB.
 
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+use std::time::Instant;
 
 use seedlog_test_support::{
     data::now_ms,

@@ -5,7 +5,7 @@ use std::{
     path::Path,
     process::Command,
     thread,
-    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
+    time::{Duration, Instant},
 };
 
 use seedlog_core::{

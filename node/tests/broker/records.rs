@@ -2,7 +2,7 @@
 
 use std::{
     fs, thread,
-    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
+    time::{Duration, Instant},
 };
 
 use seedlog_core::batch::{

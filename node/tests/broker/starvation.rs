@@ -1,7 +1,6 @@
 //! One client cannot take the memory or the connections that others need.
 
 use std::{
-    fs,
     net::SocketAddr,
     sync::mpsc,
     thread,

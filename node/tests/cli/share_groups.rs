@@ -1,10 +1,6 @@
 //! `seedlog consume --share-group`, and share groups in `seedlog group`, the metrics and the status page.
 
-use std::{
-    fs,
-    io::{BufRead, BufReader, Read as _, Write as _},
-    net::TcpStream,
-};
+use std::io::{BufRead, BufReader, Read as _};
 
 use rustix::process::Signal;
 use seedlog_test_support::{

@@ -230,7 +230,7 @@ pub(crate) fn truncated(setting: &Setting) -> String {
     let (node, other) = (table.node, table.node % 3 + 1);
     let await_isr = |trio: &Trio, isr: &[usize]| {
         trio.wait_for("the ISR", || {
-            let mut metadata = trio.record_metadata()?.partitions;
+            let mut metadata = trio.metadata()?.partitions;
             let mut found = metadata.remove(&0)?.in_sync;
             found.retain(|id| !isr.contains(&(id.unsigned_abs() as usize)));
             found.is_empty().then_some(())
@@ -252,7 +252,7 @@ pub(crate) fn truncated(setting: &Setting) -> String {
     table.stop();
     table.trio.start(&[other]);
     table.trio.wait_for("the unclean election", || {
-        let leader = table.trio.record_metadata()?.partitions.get(&0)?.leader?;
+        let leader = table.trio.metadata()?.partitions.get(&0)?.leader?;
         (leader.unsigned_abs() as usize == other).then_some(())
     });
     table.trio.start(&[node]);

@@ -286,6 +286,6 @@ fn unregister_added_broker(trio: &mut Trio, applications: &Applications) {
 
 fn await_isr(trio: &Trio, size: usize) {
     trio.wait_for("the new ISR", || {
-        (trio.record_metadata()?.partitions[&0].in_sync.len() == size).then_some(())
+        (trio.metadata()?.partitions[&0].in_sync.len() == size).then_some(())
     });
 }

@@ -1,11 +1,6 @@
 //! Reads a node's state as an operator would: from `cluster status`, its log and its HTTP listener.
 
-use std::{
-    fs,
-    io::{Read as _, Write as _},
-    net::{SocketAddr, TcpStream},
-    process::Command,
-};
+use std::{net::SocketAddr, process::Command};
 
 pub(crate) use seedlog_test_support::broker::http;
 use seedlog_test_support::{broker::Site, paths};

@@ -229,7 +229,7 @@ pub(crate) fn return_old_disks(setting: &Setting, mut trio: Trio, on_return: fn(
     Host::of(setting, 3).run("Force a quorum", 1);
     trio.start(&[3]);
     trio.wait_for("node 3 to lead every partition", || {
-        let partitions = trio.record_metadata()?.partitions;
+        let partitions = trio.metadata()?.partitions;
         partitions
             .values()
             .all(|it| it.leader == Some(3))

@@ -328,7 +328,7 @@ fn one_way_partitions(setting: &Setting) -> String {
         run.round(
             &format!("nothing from {} to {}", way.0, way.1),
             |_, load| {
-                links.truncate(way);
+                links.block(way);
                 thread::sleep(length);
                 links.heal();
                 load.await_acks(20);

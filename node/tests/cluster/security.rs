@@ -1,7 +1,7 @@
 //! Third-party clients and Kafka's tools against three nodes without any open listener.
 
 use std::{
-    collections::BTreeSet, fs, net::SocketAddr, path::PathBuf, process::Command, time::Duration,
+    collections::BTreeSet, net::SocketAddr, path::PathBuf, process::Command, time::Duration,
 };
 
 use seedlog_test_support::{

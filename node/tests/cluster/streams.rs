@@ -21,7 +21,7 @@ use crate::{
     java,
     raw::Connection,
     scenarios::Setting,
-    trio::{PARTITIONS, TOPIC, Trio, metadata_of},
+    trio::{PARTITIONS, TOPIC, Trio},
 };
 
 const GROUP: &str = "words";

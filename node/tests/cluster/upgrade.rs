@@ -1,7 +1,7 @@
 //! Upgrades from the binary of an earlier release.
 
 use std::{
-    env, fs,
+    env,
     net::SocketAddr,
     path::{Path, PathBuf},
     process::Command,

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use seedlog_core::{
     batch::{BatchBuilder, Compression, NewRecord},
     event::Event,
-    ids::{Epoch, NodeId, TopicName, TopicPartition, Uuid},
+    ids::{Epoch, NodeId, TopicPartition, Uuid},
     storage::{FileId, FileOp, FilePath, LogDirId, OpResult, WriteData},
 };
 

@@ -151,17 +151,14 @@ impl RecoveryOracle {
         let name = model.places().partition(place);
         // Unsynced records after a corruption are not guaranteed.
         let only_synced = by_power || is_corrupt;
-        let contiguous_prefix = contiguous_prefix(left, model.start(place), only_synced);
+        let prefix = contiguous_prefix(left, model.start(place), only_synced);
         let mut now = model::view(model.places(), disk)
             .remove(&place)
             .unwrap_or_default();
         let there: BTreeSet<u64> = now.iter().map(|batch| batch.digest).collect();
         // A follower may have crashed while it dropped records that retention had deleted on its leader.
         let deleted = start.max(model.start(place));
-        for batch in contiguous_prefix
-            .iter()
-            .filter(|batch| batch.last >= deleted)
-        {
+        for batch in prefix.iter().filter(|batch| batch.last >= deleted) {
             let truncated = batch.last >= end;
             // If a fault undid a truncation, the log may end inside the range of the batch that it lost.
             if truncated

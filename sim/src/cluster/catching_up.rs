@@ -104,7 +104,7 @@ const FETCH_BYTES: usize = 1 << 20;
 
 #[cfg(test)]
 mod tests {
-    use seedlog_core::ids::{Epoch, TopicName, Uuid};
+    use seedlog_core::ids::{Epoch, Uuid};
 
     use super::*;
 

@@ -5,7 +5,7 @@ use std::{
     io,
     net::SocketAddr,
     thread,
-    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
+    time::{Duration, Instant},
 };
 
 use super::{Batch, Connection, Input, Output};
