@@ -445,10 +445,6 @@ fn links_and_stores(setting: &Setting) -> String {
         assert_eq!(output.status.code(), Some(2));
         String::from_utf8_lossy(&output.stderr).into_owned()
     };
-    assert!(
-        start_error(store("keystore", "node.p12") + "ssl.keystore.password=wrong")
-            .contains("password does not open")
-    );
     let error = start_error(store("keystore", "node's.jks"));
     let (_, conversion) = error.split_once("with: ").expect("a command");
     shell(&format!(
@@ -457,9 +453,10 @@ fn links_and_stores(setting: &Setting) -> String {
     ));
     let jks = store("keystore", "node.jks").replace("PKCS12", "JKS");
     assert!(start_error(jks.clone()).contains("ssl.key.password does not decrypt"));
-    assert!(
-        start_error(jks.clone() + "ssl.keystore.password=wrong").contains("password does not open")
-    );
+    for store in [store("keystore", "node.p12"), jks.clone()] {
+        let error = start_error(store + "ssl.keystore.password=wrong");
+        assert!(error.contains("password does not open"));
+    }
     let stores = [
         jks + &store("truststore", "ca.jks")
             + "ssl.key.password=key-secret\nssl.truststore.password=\n",
