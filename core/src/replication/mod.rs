@@ -79,7 +79,7 @@ use crate::ids::Uuid;
 #[doc(hidden)]
 pub use self::{
     AlterPartitionCall as AlterPartitionAsk, AppendRejection as AppendRefusal,
-    FetchRejection as FetchRefusal, FetcherRequest as FetcherAsk,
+    FetchRejection as FetchRefusal, FetcherRequest as FetcherAsk, FlushPolicy as FlushRule,
     ForeignDirectory as ForeignFolder, IsrResponse as IsrAnswer,
     LeaderOffsetQuery as OffsetQuestion, LeaderOffsetRequest as OffsetAsk,
     PartitionAction as PartitionDuty, ReplicaFetchPartition as FetchWant,
