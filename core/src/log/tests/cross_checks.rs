@@ -122,6 +122,7 @@ fn no_power_loss_lowers_a_recorded_log_start_offset_at_level_4() {
 fn append_retries_the_log_start_witness_after_a_full_disk() {
     let integrity = Integrity {
         is_start_unverified: true,
+        replicas: Some(Replicas::One),
         ..Integrity::default()
     };
     let (disk, mut hint) = stopped(integrity);
