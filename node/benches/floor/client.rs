@@ -172,7 +172,7 @@ pub(crate) fn topic() -> KafkaString {
     KafkaString::from(TOPIC.to_owned())
 }
 
-fn fetch(offset: i64, chunk: usize) -> FetchRequestData {
+pub(crate) fn fetch(offset: i64, chunk: usize) -> FetchRequestData {
     let chunk = i32::try_from(chunk).unwrap();
     FetchRequestData {
         replica_id: -1,
@@ -196,4 +196,4 @@ fn fetch(offset: i64, chunk: usize) -> FetchRequestData {
     }
 }
 
-const FETCH_VERSION: i16 = 11;
+pub(crate) const FETCH_VERSION: i16 = 11;

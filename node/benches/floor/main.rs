@@ -4,13 +4,13 @@
 //! how often its threads slept. Ratios within one run hold on any machine; absolute figures do not.
 //!
 //! ```text
-//! cargo bench -p seedlog --bench floor [-- produce|durable|fetch|fsync|threads|records|monitoring|start|embedded|memory|groups|compaction|scrub|move|replicated|failover …]
+//! cargo bench -p seedlog --bench floor [-- produce|durable|fetch|fsync|threads|tls|records|monitoring|start|embedded|memory|groups|compaction|scrub|move|replicated|failover …]
 //!     [--rounds N] [--mebibytes N] [--request BYTES] [--partitions N] [--idle N]
 //!     [--gate RATIO]
 //! ```
 //!
 //! `replicated` compares three brokers with one, and then runs `failover`, which times partition creation, idling and a leader
-//! kill.
+//! kill. `tls` also measures the binary in `SEEDLOG_BENCH_BASELINE`. `SEEDLOG_BENCH_ROUNDS` is the default of `--rounds`.
 
 #![expect(
     clippy::unwrap_used,
@@ -36,10 +36,13 @@ mod moving;
 mod records;
 mod replicated;
 mod report;
+#[path = "../kafka/rounds.rs"]
+mod rounds;
 mod scrub;
 mod start;
 mod subject;
 mod threads;
+mod tls;
 mod work;
 
 use measure::Sample;
@@ -60,6 +63,9 @@ fn main() -> ExitCode {
     }
     if plan.selects("threads") {
         threads::run(&plan, &scratch());
+    }
+    if plan.selects("tls") {
+        tls::run(&plan, &scratch());
     }
     if plan.selects("records") {
         records::run(&plan, &scratch());

@@ -60,6 +60,7 @@ pub(crate) struct Plan {
     pub(crate) rounds: usize,
     pub(crate) bytes: u64,
     pub(crate) request_bytes: usize,
+    pub(crate) tls_request_bytes: Vec<usize>,
     /// The partition counts of the durable workload.
     pub(crate) partitions: Vec<usize>,
     /// The partition count of the failover workload.
@@ -74,9 +75,10 @@ pub(crate) struct Plan {
 impl Plan {
     pub(crate) fn from_arguments() -> Self {
         let mut plan = Self {
-            rounds: 7,
+            rounds: std::env::var("SEEDLOG_BENCH_ROUNDS").map_or(7, |it| it.parse().unwrap()),
             bytes: 512 << 20,
             request_bytes: 16 << 10,
+            tls_request_bytes: vec![16 << 10, 256 << 10],
             partitions: vec![1, 10, 100, 1000],
             failover: 1000,
             idle: 0,
@@ -92,7 +94,10 @@ impl Plan {
             match name.as_str() {
                 "--rounds" => plan.rounds = number() as usize,
                 "--mebibytes" => plan.bytes = (number() as u64) << 20,
-                "--request" => plan.request_bytes = number() as usize,
+                "--request" => {
+                    plan.request_bytes = number() as usize;
+                    plan.tls_request_bytes = vec![plan.request_bytes];
+                }
                 "--partitions" => {
                     plan.partitions = vec![number() as usize];
                     plan.failover = plan.partitions[0];

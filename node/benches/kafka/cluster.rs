@@ -4,6 +4,7 @@ use std::{
     cell::Cell,
     fs,
     net::SocketAddr,
+    os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
     process::Command,
 };
@@ -34,7 +35,18 @@ pub(crate) enum Product {
     Baseline(PathBuf),
 }
 
+impl Product {
+    pub(crate) fn name(&self) -> &'static str {
+        match self {
+            Self::Seedlog => "Seedlog",
+            Self::Kafka => "Kafka",
+            Self::Baseline(_) => "Baseline",
+        }
+    }
+}
+
 pub(crate) struct Cluster {
+    pub(crate) is_kafka: bool,
     pub(crate) address: SocketAddr,
     pub(crate) tls_address: SocketAddr,
     /// A self-signed certificate and its key.
@@ -45,12 +57,8 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    pub(crate) fn start(product: &Product, brokers: i16, root: &Path) -> Self {
-        let dir = root.join(match product {
-            Product::Seedlog => "seedlog",
-            Product::Kafka => "kafka",
-            Product::Baseline(_) => "baseline",
-        });
+    pub(crate) fn start(product: &Product, brokers: i16, root: &Path, more: &str) -> Self {
+        let dir = root.join(product.name().to_lowercase());
         let pem = self_signed(&dir);
         let ports: [SocketAddr; 9] = free_ports();
         let nodes = || (1..=brokers).zip(ports.as_chunks::<3>().0);
@@ -65,7 +73,7 @@ impl Cluster {
                  transaction.state.log.replication.factor=1\ntransaction.state.log.min.isr=1\ntransaction.state.log.num.partitions=1\n\
                  offsets.topic.replication.factor=1\noffsets.topic.num.partitions=1\nshare.coordinator.state.topic.num.partitions=1\n\
                  share.coordinator.state.topic.replication.factor=1\nshare.coordinator.state.topic.min.isr=1\n\
-                 log.segment.delete.delay.ms=100\nlog.initial.task.delay.ms=100\n",
+                 log.segment.delete.delay.ms=100\nlog.initial.task.delay.ms=100\n{more}",
                 voters.join(","),
                 pem.display()
             );
@@ -85,6 +93,7 @@ impl Cluster {
             seen.is_ok_and(|seen| seen == processes.len())
         });
         Self {
+            is_kafka: matches!(product, Product::Kafka),
             address: ports[0],
             tls_address: ports[1],
             pem,
@@ -101,6 +110,19 @@ impl Cluster {
         flush: Flush,
         work: impl FnOnce(&str) -> T,
     ) -> T {
+        let topic = self.create_topic(partitions, flush, &[]);
+        let result = work(&topic);
+        self.delete_topic(&topic);
+        rustix::fs::sync();
+        result
+    }
+
+    pub(crate) fn create_topic(
+        &self,
+        partitions: i32,
+        flush: Flush,
+        configs: &[(&str, &str)],
+    ) -> String {
         let topic = format!("bench{}", self.topics.replace(self.topics.get() + 1));
         let mut admin = Connection::to(self.address);
         // Set on the brokers, to cover the transaction log too.
@@ -109,26 +131,31 @@ impl Cluster {
         let replicas = self.processes.len().try_into().unwrap();
         assert_eq!(
             admin
-                .create_replicated(&topic, (partitions, replicas), &[])
+                .create_replicated(&topic, (partitions, replicas), configs)
                 .unwrap(),
             0
         );
-        let result = work(&topic);
-        assert_eq!(admin.delete_topic(&topic).unwrap(), 0);
-        for id in 1..=replicas {
+        topic
+    }
+
+    /// Deletes a topic and waits until its space is free.
+    pub(crate) fn delete_topic(&self, topic: &str) {
+        assert_eq!(Connection::to(self.address).delete_topic(topic).unwrap(), 0);
+        let prefix = format!("{topic}-");
+        for (id, process) in (1..).zip(&self.processes) {
             wait_until("the removal of the topic", || {
-                let mut entries = fs::read_dir(self.dir.join(format!("{id}/data"))).unwrap();
-                !entries.any(|entry| {
-                    entry
-                        .unwrap()
-                        .file_name()
-                        .to_string_lossy()
-                        .starts_with(&topic)
-                })
+                let entries = fs::read_dir(self.log_dir(id)).unwrap();
+                let mut names = entries.map(|entry| entry.unwrap().file_name());
+                !names.any(|name| name.to_string_lossy().starts_with(&prefix))
+            });
+            wait_until("the release of deleted files", || {
+                self.is_kafka || !holds_large_deleted_file(process.pid())
             });
         }
-        rustix::fs::sync();
-        result
+    }
+
+    pub(crate) fn log_dir(&self, id: i16) -> PathBuf {
+        self.dir.join(format!("{id}/data"))
     }
 
     /// User and system time of all brokers.
@@ -157,6 +184,14 @@ impl Cluster {
             .map(|text| find(&text).unwrap().parse::<f64>().unwrap())
             .sum()
     }
+}
+
+/// Seedlog keeps a large file open after unlinking it, and shrinks it in steps.
+fn holds_large_deleted_file(pid: u32) -> bool {
+    let descriptors = fs::read_dir(format!("/proc/{pid}/fd")).unwrap();
+    descriptors
+        .filter_map(|entry| fs::metadata(entry.ok()?.path()).ok())
+        .any(|file| file.nlink() == 0 && file.len() > 1 << 20)
 }
 
 fn self_signed(dir: &Path) -> PathBuf {

@@ -34,6 +34,10 @@ impl Sample {
         self.cpu_seconds / self.bytes.max(self.millis.len() as f64)
     }
 
+    pub(crate) fn max_millis(&self) -> f64 {
+        self.millis[self.millis.len() - 1]
+    }
+
     pub(crate) fn quantile(&self, share: f64) -> f64 {
         self.millis[(self.millis.len() as f64 * share) as usize]
     }
@@ -46,41 +50,53 @@ pub(crate) fn measure(
     seconds: usize,
 ) -> Sample {
     cluster.with_topic(workload.partitions, flush, |topic| {
-        let mut command = Command::new(&*GENERATOR);
-        command.args(workload.flags).args(["-topic", topic]);
-        command.args([
-            format!("-partitions={}", workload.partitions),
-            format!("-duration={seconds}s"),
-        ]);
-        if workload.uses_tls {
-            command
-                .arg(format!("-brokers={}", cluster.tls_address))
-                .arg("-ca")
-                .arg(&cluster.pem);
-        } else {
-            command.arg(format!("-brokers={}", cluster.address));
-        }
-        let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
-        let mut lines = BufReader::new(child.stdout.take().unwrap())
-            .lines()
-            .map(Result::unwrap);
-        assert_eq!(lines.next().as_deref(), Some("ready"));
-        let cpu_before = cluster.cpu_seconds();
-        let line = lines.next();
-        let (cpu_seconds, rss_mib) = (cluster.cpu_seconds() - cpu_before, cluster.rss_mib());
-        assert!(child.wait().unwrap().success());
-        let result: Value = serde_json::from_str(&line.unwrap()).unwrap();
-        Sample {
-            bytes: result["bytes"].as_f64().unwrap(),
-            seconds: result["seconds"].as_f64().unwrap(),
-            millis: result["millis"]
-                .as_array()
-                .into_iter()
-                .flatten()
-                .filter_map(Value::as_f64)
-                .collect(),
-            rss_mib,
-            cpu_seconds,
-        }
+        run(cluster, workload, topic, seconds, || ())
     })
+}
+
+/// Loads an existing topic, and calls `meanwhile` when the measurement begins.
+pub(crate) fn run(
+    cluster: &Cluster,
+    workload: &Workload,
+    topic: &str,
+    seconds: usize,
+    meanwhile: impl FnOnce(),
+) -> Sample {
+    let mut command = Command::new(&*GENERATOR);
+    command.args(workload.flags).args(["-topic", topic]);
+    command.args([
+        format!("-partitions={}", workload.partitions),
+        format!("-duration={seconds}s"),
+    ]);
+    if workload.uses_tls {
+        command
+            .arg(format!("-brokers={}", cluster.tls_address))
+            .arg("-ca")
+            .arg(&cluster.pem);
+    } else {
+        command.arg(format!("-brokers={}", cluster.address));
+    }
+    let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(child.stdout.take().unwrap())
+        .lines()
+        .map(Result::unwrap);
+    assert_eq!(lines.next().as_deref(), Some("ready"));
+    let cpu_before = cluster.cpu_seconds();
+    meanwhile();
+    let line = lines.next();
+    let (cpu_seconds, rss_mib) = (cluster.cpu_seconds() - cpu_before, cluster.rss_mib());
+    assert!(child.wait().unwrap().success());
+    let result: Value = serde_json::from_str(&line.unwrap()).unwrap();
+    Sample {
+        bytes: result["bytes"].as_f64().unwrap(),
+        seconds: result["seconds"].as_f64().unwrap(),
+        millis: result["millis"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter_map(Value::as_f64)
+            .collect(),
+        rss_mib,
+        cpu_seconds,
+    }
 }

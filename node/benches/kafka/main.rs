@@ -6,18 +6,22 @@
 //!
 //! Each word selects the workloads whose name contains it. `SEEDLOG_BENCH_ROUNDS` (default 4) and `SEEDLOG_BENCH_SECONDS` (default 10)
 //! set the effort. `SEEDLOG_BENCH_BASELINE` names an earlier `seedlog` binary to measure as well. It prints a Markdown table and writes `target/kafka-bench/chart.svg`.
+//!
+//! `deletion`, `compaction`, `cleaner lag`, `scale` and `log size` have their own tables. `restart` is the `kill -9` part of `scale`.
 
 #![expect(clippy::unwrap_used, reason = "a benchmark stops at the first error")]
 
+mod background;
 mod cluster;
 mod disk;
 mod load;
 mod log_size;
 mod report;
+mod rounds;
 mod scale;
 mod workloads;
 
-use std::{env, fs, time::Duration};
+use std::{env, fs, path::Path, time::Duration};
 
 use seedlog_test_support::paths;
 
@@ -25,6 +29,7 @@ use crate::{
     cluster::{Cluster, Product},
     load::Sample,
     report::Report,
+    scale::Scope,
     workloads::{Flush, Policy, WORKLOADS, Workload},
 };
 
@@ -60,7 +65,7 @@ fn main() {
     };
     for workloads in selected.chunk_by(|a, b| a.brokers == b.brokers) {
         measure_disk();
-        let start = |product| Cluster::start(product, workloads[0].brokers, &dir);
+        let start = |product| Cluster::start(product, workloads[0].brokers, &dir, "");
         let clusters: Vec<Cluster> = products.iter().map(start).collect();
         // A new JVM compiles for so long that two rounds can agree before it is warm.
         for _ in 0..WARM_UP_ROUNDS_MAX {
@@ -80,12 +85,34 @@ fn main() {
         println!("\nThe disk alone: {least:.0}–{most:.0} MB/s");
         fs::write(dir.join("chart.svg"), report.chart()).unwrap();
     }
+    run_scenarios(&products, &dir, is_selected);
+}
+
+fn run_scenarios(products: &[Product], dir: &Path, is_selected: impl Fn(&str) -> bool) {
+    let all: Vec<&Product> = products.iter().collect();
+    let mut seedlogs = all.clone();
+    seedlogs.remove(KAFKA);
+    if is_selected("deletion") {
+        background::deletion(&seedlogs, dir);
+    }
+    if is_selected("compaction") {
+        background::compaction(&all, dir);
+    }
+    if is_selected("cleaner lag") {
+        background::cleaner_lag(&seedlogs, dir);
+    }
     if is_selected("scale") {
-        scale::run(&dir);
+        scale::run(&seedlogs, dir, Scope::Full);
+    } else if is_selected("restart") {
+        scale::run(&seedlogs, dir, Scope::Restart);
     }
     if is_selected("log size") {
-        log_size::run(&Cluster::start(&Product::Seedlog, 1, &dir));
+        log_size::run(&Cluster::start(&Product::Seedlog, 1, dir, ""));
     }
+}
+
+fn round_count() -> usize {
+    setting("SEEDLOG_BENCH_ROUNDS", 4)
 }
 
 fn setting(name: &str, default: usize) -> usize {
@@ -125,7 +152,7 @@ fn compare(clusters: &[Cluster], workload: &Workload, report: &mut Report) {
     let measure =
         |(side, flush): (usize, Flush)| load::measure(&clusters[side], workload, flush, seconds());
     let mut samples = Vec::new();
-    for round in 0..setting("SEEDLOG_BENCH_ROUNDS", 4) {
+    for round in 0..round_count() {
         // The host's speed drifts, and a virtual machine reuses just-freed memory faster than fresh memory. The two
         // Seedlog binaries therefore run back to back, and each is first in every other round.
         subjects

@@ -76,7 +76,7 @@ pub(crate) struct Workload {
     pub(crate) metrics: &'static [Metric],
 }
 
-const BASE: Workload = Workload {
+pub(crate) const BASE: Workload = Workload {
     name: "",
     brokers: 1,
     partitions: 6,

@@ -2,14 +2,21 @@
 
 use std::{
     fs,
-    net::SocketAddr,
+    net::{SocketAddr, TcpStream},
     path::{Path, PathBuf},
     process::{Command, Stdio},
+    sync::Arc,
+    time::Duration,
 };
 
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DistinguishedName, DnType, IsCa, KeyPair,
     date_time_ymd,
+};
+use rustls::{
+    ClientConfig, ClientConnection, RootCertStore, StreamOwned,
+    crypto::ring::default_provider,
+    pki_types::{CertificateDer, ServerName, pem::PemObject as _},
 };
 use tempfile::{NamedTempFile, TempDir};
 
@@ -17,6 +24,8 @@ use crate::paths;
 
 /// The password of every test user and store.
 pub const PASSWORD: &str = "hunter2-secret";
+
+pub type TlsStream = StreamOwned<ClientConnection, TcpStream>;
 
 /// PEM files in a temporary directory: the authorities `ca` and `other-ca`, and keys with their certificates.
 ///
@@ -100,6 +109,23 @@ impl Certificates {
             key.serialize_pem() + &admin.pem(),
         )?;
         Ok(())
+    }
+
+    /// Opens a blocking TLS connection that trusts `ca`, and completes the handshake.
+    pub fn connect(&self, address: SocketAddr) -> Result<TlsStream, Box<dyn std::error::Error>> {
+        let mut roots = RootCertStore::empty();
+        roots.add(CertificateDer::from_pem_file(self.pem("ca"))?)?;
+        let config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
+            .with_safe_default_protocol_versions()?
+            .with_root_certificates(roots)
+            .with_no_client_auth();
+        let name = ServerName::IpAddress(address.ip().into());
+        let mut session = ClientConnection::new(Arc::new(config), name)?;
+        let mut socket = TcpStream::connect(address)?;
+        socket.set_nodelay(true)?;
+        socket.set_read_timeout(Some(Duration::from_secs(60)))?;
+        session.complete_io(&mut socket)?;
+        Ok(StreamOwned::new(session, socket))
     }
 
     pub fn directory(&self) -> &Path {

@@ -39,10 +39,20 @@ impl Connection {
     /// Sets a cluster-wide broker config with IncrementalAlterConfigs.
     pub fn configure_brokers(&mut self, key: &str, value: &str) {
         const BROKER: u8 = 4;
+        self.configure(BROKER, "", key, value);
+    }
+
+    /// Sets a topic config with IncrementalAlterConfigs.
+    pub fn configure_topic(&mut self, topic: &str, key: &str, value: &str) {
+        const TOPIC: u8 = 2;
+        self.configure(TOPIC, topic, key, value);
+    }
+
+    fn configure(&mut self, resource_type: u8, name: &str, key: &str, value: &str) {
         const SET: u8 = 0;
         let mut body = Output::default();
-        body.i32(1).bytes.push(BROKER);
-        body.text("").i32(1).text(key).bytes.push(SET);
+        body.i32(1).bytes.push(resource_type);
+        body.text(name).i32(1).text(key).bytes.push(SET);
         body.text(value).bytes.push(0);
         let response = self.request(44, 0, &body).expect("a response");
         let mut input = Input::of(&response);
