@@ -7,7 +7,7 @@ use super::{Call, Frontend, Services, TopicRef};
 use crate::{
     controller::decide::is_internal_topic,
     ids::Offset,
-    log::recorded_start,
+    
     planted::Planted,
     protocol::{
         ErrorCode,
@@ -145,7 +145,7 @@ fn low_watermark(services: &Services<'_>, partition: &Partition) -> Offset {
         .flat_map(|leadership| leadership.followers())
         .filter(|(node, _)| is_alive(*node))
         .map(|(_, follower)| follower.log_start().unwrap_or(NO_LOW_WATERMARK))
-        .fold(recorded_start(partition.log()), Offset::min)
+        .fold(partition.log().start(), Offset::min)
 }
 
 fn check(

@@ -3,20 +3,10 @@
 //! The file is replaced atomically: write, fsync, rename, fsync the directory. The first checkpoint of an empty log is written in
 //! place with one fsync: nothing depends on it yet, and a crash leaves either an unreadable file or its single entry.
 
-use std::ops::{Deref, Range};
+use std::{ops::{Deref, Range}, borrow::{Cow}};
 
-use super::{
-    Log, LogContext, LogEvent,
-    checkpoint::{encode_epochs, with_checksum},
-    durability::Durability,
-    env::{Env, Pending, overwrite},
-    epoch_cache::EpochCache,
-    side_files::Failure,
-};
-use crate::{
-    ids::{Epoch, Offset},
-    storage::{FaultKind, FileId, FileOp, Generation, OpResult, StorageFault, SyncTarget},
-};
+use super::{Log, LogContext, LogEvent, checkpoint::{encode_epochs, with_checksum}, durability::{Durability}, env::{Env, Pending, overwrite}, epoch_cache::{EpochCache}, side_files::{Failure}, retention::{apply_recorded_start}};
+use crate::{ids::{Epoch, Offset}, storage::{FaultKind, FileId, FileOp, Generation, OpResult, StorageFault, SyncTarget}, event::{StartReason}};
 
 pub(crate) const EPOCH_FILE: &str = "leader-epoch-checkpoint";
 const TEMPORARY_FILE: &str = "leader-epoch-checkpoint.tmp";
@@ -30,6 +20,8 @@ pub(super) struct Epochs {
     /// The cache changed since the last write started, or that write failed on a full disk.
     is_dirty: bool,
     is_file_missing: bool,
+/// A log start offset that takes effect once the file has it. Below feature level 5, recovery needs this second witness.
+pending_start: Option<(Offset, StartReason)>,
 }
 
 #[derive(Debug)]
@@ -91,9 +83,6 @@ impl Epochs {
     pub(super) fn assign(&mut self, env: &mut Env<'_>, epoch: Epoch, log_end: Offset) {
         if self.cache.assign(epoch, log_end) {
             self.on_changed(env, log_end);
-        } else if env.integrity.needs_start_witness() {
-            // Retries after a full disk: until then, a crash lowers the log start offset.
-            self.maybe_write(env, log_end);
         }
     }
 
@@ -109,7 +98,45 @@ impl Epochs {
         }
     }
 
-    pub(super) fn clear(&mut self, env: &mut Env<'_>, log_end: Offset) {
+    /// Writes the file as if the log began at `log.start`. Repeating this retries a write that found the disk full.
+pub(super) fn record_start(&mut self, env: &mut Env<'_>, log: Range<Offset>, reason: StartReason) {
+    if self.pending_start() < Some(log.start) {
+        self.pending_start = Some((log.start, reason));
+        self.is_dirty = true;
+    }
+    self.maybe_write(env, log.end);
+}
+
+pub(super) fn pending_start(&self) -> Option<Offset> {
+    self.pending_start.map(|(start, _)| start)
+}
+
+pub(super) fn cancel_start(&mut self, env: &mut Env<'_>, log_end: Offset) {
+    if self.pending_start.take().is_some() {
+        self.on_changed(env, log_end);
+    }
+}
+
+/// Trims the cache to as much of the pending log start offset as is durable, and returns that.
+pub(super) fn take_recorded_start(&mut self) -> Option<(Offset, StartReason)> {
+    let (pending, reason) = self.pending_start?;
+    let start = if self.is_idle() { pending } else { pending.min(self.durable.first()?.1) };
+    self.pending_start.take_if(|_| start == pending);
+    self.cache.truncate_from_start(start);
+    Some((start, reason))
+}
+
+/// Returns what the file should contain.
+fn to_write(&self) -> Cow<'_, EpochCache> {
+    let mut cache = Cow::Borrowed(&self.cache);
+    if let Some(start) = self.pending_start() {
+        cache.to_mut().truncate_from_start(start);
+    }
+    cache
+}
+
+pub(super) fn clear(&mut self, env: &mut Env<'_>, log_end: Offset) {
+self.pending_start = None;
         self.cache.clear();
         self.on_changed(env, log_end);
     }
@@ -124,7 +151,7 @@ impl Epochs {
             return;
         }
         self.is_dirty = false;
-        let (file, entries) = (env.storage.new_file(), self.entries().to_vec());
+        let (file, entries) = (env.storage.new_file(), self.to_write().entries().to_vec());
         let is_in_place = std::mem::take(&mut self.is_file_missing)
             && log_end == 0
             && matches!(entries[..], [(_, 0)]);
@@ -203,7 +230,8 @@ impl Epochs {
             .iter()
             .map(|write| &write.entries)
             .chain([&self.durable]);
-        files.filter_map(|file| self.first_difference(file)).min()
+        let wanted = self.to_write();
+files.filter_map(|file| wanted.first_difference(file)).min()
     }
 
     /// Limits a flushed offset to the batches that recovery may check against the file.
@@ -272,13 +300,9 @@ impl Log {
     }
 }
 
-/// Returns the log start offset that a crash cannot lower. Below feature level 5, that takes this checkpoint as a second witness.
-/// Nothing waits for a write that found the disk full, since deletion is what frees space.
-pub(crate) fn recorded_start(log: &Log) -> Offset {
-    let epochs = log.epochs();
-    let is_awaited = log.integrity.needs_start_witness() && epochs.write.is_some();
-    let witness = epochs.durable.first().filter(|_| is_awaited);
-    witness.map_or_else(|| log.start(), |(_, start)| log.start().min(*start))
+/// Returns the log start offset that waits for this checkpoint.
+pub(crate) fn pending_start(log: &Log) -> Option<Offset> {
+    log.epochs().pending_start()
 }
 
 pub(super) fn on_write_step(
@@ -286,16 +310,9 @@ pub(super) fn on_write_step(
     cx: &mut LogContext<'_>,
     result: Result<OpResult, StorageFault>,
 ) -> Result<(), Failure> {
-    let before = recorded_start(log);
     let mut w = log.writer(cx);
-    let is_durable = w.epochs.on_completion(&mut w.env, w.durability, result)?;
-    if recorded_start(log) > before && log.is_open() {
-        if !is_durable {
-            log.epochs().report_durable(cx.events);
-        }
-        log.delete_below_start(cx);
-    }
-    if is_durable {
+if w.epochs.on_completion(&mut w.env, w.durability, result)? {
+apply_recorded_start(log, cx);
         log.poll_close(cx);
     }
     Ok(())

@@ -3,7 +3,7 @@
 //! As in Kafka, a segment's age is that of its largest timestamp, so a record from the future retains its segment and all later
 //! ones. `message.timestamp.after.max.ms` bounds that, and [`Event::FutureTimestamp`] reports it.
 
-use super::{Log, LogContext, LogEvent, recorded_start, set_aside_name, write_times::LastRecord};
+use super::{Log, LogContext, LogEvent, set_aside_name, write_times::LastRecord};
 use crate::{
     batch::NO_LEADER_EPOCH,
     event::{Event, StartReason},
@@ -26,18 +26,15 @@ impl Log {
         if !self.is_open() || offset <= self.start() || offset > self.written_end() {
             return;
         }
-        let (mut w, start) = (self.writer(cx), offset);
-        w.segments.advance_start(start);
-        w.epochs
-            .truncate_from_start(&mut w.env, start..w.durability.end());
-        w.env.events.push(LogEvent::StartMoved { start, reason });
-        let partition = w.env.partition.clone();
-        w.env.emit(Event::LogStartMoved {
-            partition,
-            start,
-            reason,
-        });
-        self.delete_below_start(cx);
+        let mut w = self.writer(cx);
+let retained = offset..w.durability.end();
+if w.env.integrity.needs_start_witness() {
+    w.epochs.record_start(&mut w.env, retained, reason);
+    apply_recorded_start(self, cx);
+} else {
+    w.epochs.truncate_from_start(&mut w.env, retained);
+    advance_start(self, cx, offset, reason);
+}
     }
 
     /// Deletes the whole log in any state: its directory is renamed to `<topic>-<partition>.<id>-delete`, then removed after
@@ -89,8 +86,8 @@ impl Log {
     }
 
     pub(super) fn delete_below_start(&mut self, cx: &mut LogContext<'_>) {
-        if self.cleaner().has_pass() || recorded_start(self) < self.start() {
-            // The end of the pass or of the write calls this again.
+        if self.cleaner().has_pass()  {
+            // The end of the pass calls this again.
             return;
         }
         let mut w = self.writer(cx);
@@ -214,4 +211,20 @@ impl Log {
         let mut side = self.side_files(cx);
         side.write_times.save(&mut side.io, times);
     }
+}
+
+pub(super) fn apply_recorded_start(log: &mut Log, cx: &mut LogContext<'_>) {
+    if log.is_open() && let Some((start, reason)) = log.writer(cx).epochs.take_recorded_start() && start > log.start() {
+        advance_start(log, cx, start, reason);
+    }
+}
+
+fn advance_start(log: &mut Log, cx: &mut LogContext<'_>, start: Offset, reason: StartReason) {
+    debug_assert!(start <= log.written_end(), "a truncation cancels a pending log start offset");
+    let mut w = log.writer(cx);
+    w.segments.advance_start(start);
+    w.env.events.push(LogEvent::StartMoved { start, reason });
+    let partition = w.env.partition.clone();
+    w.env.emit(Event::LogStartMoved { partition, start, reason });
+    log.delete_below_start(cx);
 }

@@ -9,7 +9,7 @@ use crate::{
     log::{
         Integrity, OpenHint, Replicas,
         checkpoint::{parse_offsets, with_checksum},
-        recorded_start,
+        
     },
     storage::{FaultKind, FileOp},
 };
@@ -87,7 +87,7 @@ fn unverified_log_start_offset_stays_inside_a_log_without_epochs() {
 }
 
 #[test]
-fn no_power_loss_lowers_a_recorded_log_start_offset_at_level_4() {
+fn no_power_loss_lowers_a_visible_log_start_offset_at_level_4() {
     let integrity = Integrity {
         is_start_unverified: true,
         replicas: Some(Replicas::One),
@@ -99,7 +99,7 @@ fn no_power_loss_lowers_a_recorded_log_start_offset_at_level_4() {
         host.budget = budget;
         host.with(|log, cx| log.delete_before(cx, 45, StartReason::DeleteRecords));
         let is_done = host.run();
-        let recorded = recorded_start(&host.log);
+        let recorded = host.log.start();
         host.disk.crash(Keep::None);
         let crashed = OpenHint {
             clean: false,
@@ -119,7 +119,7 @@ fn no_power_loss_lowers_a_recorded_log_start_offset_at_level_4() {
 }
 
 #[test]
-fn append_retries_the_log_start_witness_after_a_full_disk() {
+fn log_start_offset_stays_until_a_full_disk_takes_its_witness() {
     let integrity = Integrity {
         is_start_unverified: true,
         replicas: Some(Replicas::One),
@@ -131,8 +131,10 @@ fn append_retries_the_log_start_witness_after_a_full_disk() {
     host.with(|log, cx| log.delete_before(cx, 45, StartReason::DeleteRecords));
     host.run();
     assert!(host.fail.take().is_some() && host.failed > 0);
-    host.append(&batch(0)).unwrap();
-    host.run();
+assert_eq!(host.log.start(), 4);
+host.with(|log, cx| log.delete_before(cx, 45, StartReason::DeleteRecords));
+host.run();
+assert_eq!(host.log.start(), 45);
     host.disk.crash(Keep::None);
     (hint.clean, hint.log_start) = (false, 45);
     assert_eq!(open(host.disk, hint, integrity).log.start(), 45);

@@ -204,7 +204,6 @@ impl Partition {
     ) {
         let reason = self.checkpoints.take_start_reason();
         self.log.delete_before(log, offset, reason);
-        self.high_watermark = self.high_watermark.max(self.log.start());
         self.settle(log, effects);
     }
 
@@ -440,8 +439,11 @@ impl Partition {
                     self.log.close(log);
                 }
             }
-            LogEvent::EpochRecorded { .. } => effects.moved |= self.log.start() > 0,
-            LogEvent::StartMoved { .. } => {}
+            LogEvent::EpochRecorded { .. } => {}
+LogEvent::StartMoved { start, .. } => {
+self.high_watermark = self.high_watermark.max(start);
+effects.moved = true;
+}
         }
     }
 
