@@ -343,3 +343,7 @@ mod tests;
 mod transaction_tests;
 #[cfg(test)]
 mod watermark_tests;
+
+// The first release had these auto traits.
+impl std::panic::UnwindSafe for Broker {}
+impl std::panic::RefUnwindSafe for Broker {}
