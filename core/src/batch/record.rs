@@ -299,7 +299,7 @@ pub struct RecordHeader<'a> {
 
 /// Reads a length, count or offset delta. Sets `irregular` for values below -1 and for bits beyond
 /// the 32nd, which Kafka tolerates and other clients decode differently.
-#[inline]
+#[inline(always)]
 fn take_int(bytes: &mut &[u8], irregular: &mut bool) -> Option<i32> {
     let before = *bytes;
     let value = varint::read_i32(bytes)?;
@@ -308,6 +308,7 @@ fn take_int(bytes: &mut &[u8], irregular: &mut bool) -> Option<i32> {
 }
 
 /// Reads a length-prefixed field; any negative length means null, as in Kafka.
+#[inline(always)]
 fn take_field<'a>(
     body: &mut &'a [u8],
     irregular: &mut bool,
@@ -329,20 +330,31 @@ pub(super) fn write_record<'h>(
     value: Option<&[u8]>,
     (count, headers): (usize, impl Iterator<Item = RecordHeader<'h>>),
 ) -> Option<()> {
-    let mut body =
-        Vec::with_capacity(key.map_or(0, <[u8]>::len) + value.map_or(0, <[u8]>::len) + 32);
-    body.push(0);
-    varint::write_i64(&mut body, timestamp_delta);
-    varint::write_i32(&mut body, offset_delta);
-    write_field(&mut body, key)?;
-    write_field(&mut body, value)?;
-    varint::write_i32(&mut body, i32::try_from(count).ok()?);
+    let mut tail = Vec::new();
     for header in headers {
-        write_field(&mut body, Some(header.key))?;
-        write_field(&mut body, header.value)?;
+        write_field(&mut tail, Some(header.key))?;
+        write_field(&mut tail, header.value)?;
     }
-    varint::write_i32(out, i32::try_from(body.len()).ok()?);
-    out.extend_from_slice(&body);
+    let count = i32::try_from(count).ok()?;
+    let field_size = |field: Option<&[u8]>| {
+        let len = field.map_or(0, <[u8]>::len);
+        Some(len + varint::size_of(len.try_into().ok()?))
+    };
+    let size = 1
+        + varint::size_of(timestamp_delta)
+        + varint::size_of(offset_delta.into())
+        + field_size(key)?
+        + field_size(value)?
+        + varint::size_of(count.into())
+        + tail.len();
+    varint::write_i32(out, i32::try_from(size).ok()?);
+    out.push(0);
+    varint::write_i64(out, timestamp_delta);
+    varint::write_i32(out, offset_delta);
+    write_field(out, key)?;
+    write_field(out, value)?;
+    varint::write_i32(out, count);
+    out.extend_from_slice(&tail);
     Some(())
 }
 

@@ -24,7 +24,7 @@ impl Batch {
         delete_horizon: Option<i64>,
     ) -> Option<Self> {
         let (mut base_timestamp, mut max_timestamp) = (delete_horizon, NO_TIMESTAMP);
-        let mut body: Vec<u8> = Vec::new();
+        let mut body: Vec<u8> = Vec::with_capacity(header.total_size());
         let mut count: i32 = 0;
         for record in records {
             let offset_delta = i32::try_from(record.offset - header.base_offset()).ok()?;

@@ -2,12 +2,20 @@
 //!
 //! Surplus bits in the last byte are dropped, as in Kafka, so that the broker decodes the same record as consumers do.
 
+#[inline(always)]
 pub(super) fn read_i32(bytes: &mut &[u8]) -> Option<i32> {
-    let raw = read_u32(bytes)?;
+    let raw = match read_short(bytes) {
+        Some(raw) => raw,
+        None => read_u32(bytes)?,
+    };
     Some(i32::from_ne_bytes((raw >> 1).to_ne_bytes()) ^ -i32::from(raw & 1 == 1))
 }
 
+#[inline(always)]
 pub(super) fn read_i64(bytes: &mut &[u8]) -> Option<i64> {
+    if let Some(raw) = read_short(bytes) {
+        return Some(i64::from(raw >> 1) ^ -i64::from(raw & 1));
+    }
     let mut raw: u64 = 0;
     for shift in (0..=63).step_by(7) {
         let (&byte, rest) = bytes.split_first()?;
@@ -19,6 +27,18 @@ pub(super) fn read_i64(bytes: &mut &[u8]) -> Option<i64> {
         }
     }
     None
+}
+
+/// Nearly every varint of a record has one or two bytes.
+#[inline(always)]
+fn read_short(bytes: &mut &[u8]) -> Option<u32> {
+    let (raw, rest) = match *bytes {
+        [low @ ..0x80, rest @ ..] => (u32::from(*low), rest),
+        [low, high @ ..0x80, rest @ ..] => (u32::from(low & 0x7f) | u32::from(*high) << 7, rest),
+        _ => return None,
+    };
+    *bytes = rest;
+    Some(raw)
 }
 
 fn read_u32(bytes: &mut &[u8]) -> Option<u32> {

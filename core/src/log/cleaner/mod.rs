@@ -7,6 +7,7 @@ mod checkpoint;
 mod filter;
 mod offset_map;
 mod output;
+mod pace;
 mod pass;
 mod removals;
 mod selection;

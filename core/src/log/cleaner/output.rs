@@ -11,12 +11,13 @@ use crate::{
         scan::BatchMetadata,
         segment::{FileKind, Indexes, Segment, file_name},
     },
+    planted::PlantedSet,
     storage::{FileId, FileOp, FilePath, Generation, SyncTarget, WriteData},
     time::Timestamp,
 };
 
 /// One fsync of a whole segment would stall the fsyncs of producers.
-const UNSYNCED_BYTES_MAX: u64 = 4 << 20;
+const UNSYNCED_BYTES_MAX: usize = 512 << 10;
 
 /// Sets of file operations. Each set completes before the next starts.
 pub(in crate::log) type Steps = VecDeque<Vec<FileOp>>;
@@ -126,11 +127,11 @@ impl Output {
     }
 
     /// Writes the buffered batches.
-    pub(super) fn drain(&mut self) -> Steps {
+    pub(super) fn drain(&mut self, planted: PlantedSet) -> Steps {
         let (at, bytes) = (self.written, std::mem::take(&mut self.buffer));
         self.written += bytes.len() as u64;
         let mut steps: Steps = [Vec::from_iter(write(self.files[0], at, bytes))].into();
-        if self.written - self.synced >= UNSYNCED_BYTES_MAX {
+        if self.written - self.synced >= planted.limit(UNSYNCED_BYTES_MAX) as u64 {
             self.synced = self.written;
             steps.push_back(sync(&self.files[..1], Vec::new()));
         }

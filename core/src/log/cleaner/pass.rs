@@ -3,7 +3,7 @@
 //! The order matters. A tombstone or marker is removed only after the swaps that removed its records are durable.
 //! Segment indexes stay valid during a pass, because deletion waits for it and truncation cancels it.
 
-use std::{collections::BTreeMap, ops::Range};
+use std::{collections::BTreeMap, ops::Range, time::Duration};
 
 use bytes::Bytes;
 
@@ -11,6 +11,7 @@ use super::{
     Retired,
     filter::{BatchRetention, Filter},
     output::{Output, Steps},
+    pace::Pace,
     selection,
 };
 use crate::{
@@ -29,12 +30,13 @@ use crate::{
     time::Instant,
 };
 
-/// The work between two pauses; a batch is never split. The clock does not advance within an event loop iteration, so
-/// the limit is in bytes.
-const CHUNK_BYTES: u32 = 128 << 10;
-const PAUSE_MS: u64 = 1;
+/// Long enough to end the event loop's turn, and over by the time that the chunk is processed.
+const PAUSE_MIN: Duration = Duration::from_micros(1);
 /// A cancellation waits for the end of a pause.
-const PAUSE_MS_MAX: u64 = 1_000;
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+const SWAP_RETRY_MS: u64 = 1;
+/// Keeps a small segment from taking several turns.
+const WORK_BYTES_MIN: usize = 64 << 10;
 
 #[derive(Debug)]
 enum Stage {
@@ -64,10 +66,14 @@ pub(super) struct Pass {
     /// Index of the segment being read.
     source: usize,
     cursor: Cursor,
-    read_bytes: u32,
+    pace: Pace,
+    /// The size of a batch that the last chunk held only in part.
+    read_bytes_min: u32,
     chunk: Option<Bytes>,
     steps: Steps,
     in_flight: BTreeMap<OpId, FileOp>,
+    /// An fsync of the unfinished output, during which the copy continues.
+    overlapped: Option<OpId>,
     paused_until: Option<Instant>,
     io_bytes_per_second: u64,
     is_cancelled: bool,
@@ -91,10 +97,12 @@ impl Pass {
             cursor: log
                 .walker()
                 .exact(log.segments()[first_dirty_segment].base, 0),
-            read_bytes: CHUNK_BYTES,
+            pace: Pace::default(),
+            read_bytes_min: 0,
             chunk: None,
             steps: Steps::new(),
             in_flight: BTreeMap::new(),
+            overlapped: None,
             paused_until: None,
             is_cancelled: false,
             bytes_before: 0,
@@ -111,7 +119,11 @@ impl Pass {
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
-        self.paused_until.filter(|_| self.in_flight.is_empty())
+        self.paused_until.filter(|_| !self.is_blocked())
+    }
+
+    fn is_blocked(&self) -> bool {
+        self.in_flight.len() > usize::from(self.overlapped.is_some())
     }
 
     pub(super) fn awaits(&self, id: OpId) -> bool {
@@ -147,6 +159,7 @@ impl Pass {
             .in_flight
             .remove(&completion.id)
             .expect("the completion was awaited");
+        self.overlapped.take_if(|id| *id == completion.id);
         match (completion.result, op) {
             (Ok(OpResult::Data(chunk)), _) => self.chunk = Some(chunk),
             (Ok(_), _) => {}
@@ -183,7 +196,7 @@ impl Pass {
     ) -> Result<Status, Failure> {
         // The aborted transactions are incomplete while the producer state reloads.
         self.is_cancelled |= !log.config().compact || log.producer_state().is_loading();
-        while self.in_flight.is_empty() {
+        while !self.is_blocked() {
             self.paused_until.take_if(|until| *until <= cx.now.instant);
             if self.paused_until.is_some() {
                 break;
@@ -191,11 +204,21 @@ impl Pass {
             if self.is_cancelled && !matches!(self.stage, Stage::Swap(_) | Stage::Cancelled) {
                 self.steps.clear();
             }
+            let is_sync = self
+                .steps
+                .front()
+                .is_some_and(|step| matches!(step[..], [FileOp::Sync { .. }]));
+            if is_sync && self.overlapped.is_some() {
+                break;
+            }
             if let Some(step) = self.steps.pop_front() {
-                self.in_flight.extend(
-                    step.into_iter()
-                        .map(|op| (cx.storage.submit(log.owner(), op.clone()), op)),
-                );
+                for op in step {
+                    let id = cx.storage.submit(log.owner(), op.clone());
+                    self.in_flight.insert(id, op);
+                    if is_sync && matches!(self.stage, Stage::Copy(_)) {
+                        self.overlapped = Some(id);
+                    }
+                }
                 continue;
             }
             let is_reading = match self.stage {
@@ -205,6 +228,8 @@ impl Pass {
             };
             if is_reading {
                 self.read(log, cx)?;
+            } else if self.overlapped.is_some() {
+                break;
             } else if let Some(status) = self.next_stage(log, cx) {
                 return Ok(status);
             }
@@ -282,7 +307,7 @@ impl Pass {
             || !is_covered
             || log.is_opening_below(log.segments()[self.group.end].base)
         {
-            self.paused_until = Some(cx.now.instant.plus_millis(PAUSE_MS));
+            self.paused_until = Some(cx.now.instant.plus_millis(SWAP_RETRY_MS));
             return Stage::Finished(output, removal_offset);
         }
         if removal_offset > 0 {
@@ -314,6 +339,15 @@ impl Pass {
         self.cursor = log.walker().exact(log.segments()[source].base, 0);
     }
 
+    fn next_read_bytes(&mut self, log: &Log) -> u32 {
+        let segments = log.segments();
+        let active = segments.len() - 1;
+        let first_dirty = segments.floor(log.first_dirty_offset()).unwrap_or(0);
+        self.pace
+            .next_chunk_bytes(segments[active].size, active - first_dirty)
+            .max(self.read_bytes_min)
+    }
+
     /// Requests the next chunk of the source segment, or processes the one that has arrived.
     fn read(&mut self, log: &mut Log, cx: &mut LogContext<'_>) -> Result<(), Failure> {
         let (base, size) = (
@@ -321,11 +355,8 @@ impl Pass {
             log.segments()[self.source].size,
         );
         let Some(chunk) = self.chunk.take() else {
-            match log
-                .source(cx)
-                .1
-                .data_read(base, &mut self.cursor, self.read_bytes)
-            {
+            let len = self.next_read_bytes(log);
+            match log.source(cx).1.data_read(base, &mut self.cursor, len) {
                 Some(read) => self.steps.push_back(vec![read]),
                 None if log.walker().ends_early(self.source, &self.cursor) => {
                     return Err(self.failure(log, Failure::Missing));
@@ -337,7 +368,7 @@ impl Pass {
         let now_ms = cx.now.wall.as_millis();
         let left_in_group =
             (self.source + 1 == self.group.end).then_some((size - self.cursor.at) as usize);
-        let work_max = self.filter.work() + CHUNK_BYTES as usize;
+        let work_max = self.filter.work() + 2 * chunk.len().max(WORK_BYTES_MIN);
         let mut is_corrupt = false;
         let walker = log.walker();
         let end = walker.walk(base, &mut self.cursor, &chunk, |facts, at, batch| {
@@ -366,23 +397,24 @@ impl Pass {
                 Walk::StopAfter
             }
         });
-        self.read_bytes = match end {
-            WalkEnd::More(need) => need.max(CHUNK_BYTES),
-            WalkEnd::Stopped | WalkEnd::EndOfSegment if !is_corrupt => CHUNK_BYTES,
+        self.read_bytes_min = match end {
+            WalkEnd::More(need) => need,
+            WalkEnd::Stopped | WalkEnd::EndOfSegment if !is_corrupt => 0,
             WalkEnd::Short => return Err(self.failure(log, Failure::Missing)),
             _ => return Err(self.failure(log, Failure::Corrupt)),
         };
-        self.end_chunk(cx.now.instant, chunk.len());
+        self.end_chunk(cx, chunk.len());
         Ok(())
     }
 
     /// Writes what the chunk has added to the output, and pauses for as long as the rate limit requires.
-    fn end_chunk(&mut self, now: Instant, mut bytes: usize) {
+    fn end_chunk(&mut self, cx: &LogContext<'_>, mut bytes: usize) {
         if let Stage::Copy(output) = &mut self.stage {
             bytes += output.buffered();
-            self.steps = output.drain();
+            self.steps = output.drain(cx.planted);
         }
-        let pause_ms = (bytes as u64 * 1_000).div_ceil(self.io_bytes_per_second.max(1));
-        self.paused_until = Some(now.plus_millis(pause_ms.clamp(PAUSE_MS, PAUSE_MS_MAX)));
+        let pause =
+            Duration::from_micros(bytes as u64 * 1_000_000 / self.io_bytes_per_second.max(1));
+        self.paused_until = Some(cx.now.instant + pause.clamp(PAUSE_MIN, PAUSE_MAX));
     }
 }

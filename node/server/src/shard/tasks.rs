@@ -227,7 +227,7 @@ async fn timer<M: Machine>(shard: Shared<M>) {
             let due = shard.machine.deadline().unwrap_or(Instant::NEVER);
             if due <= shard.clock.instant() {
                 shard.turn(Shard::on_timeout);
-                if shard.clock.instant().since(began) >= shard.files.turn_max() {
+                if shard.clock.instant().since(began) >= TIMEOUTS_SHARE {
                     break;
                 }
                 continue;
@@ -299,6 +299,9 @@ impl<M: Machine> Shard<M> {
 
 /// The most timeouts fed before yielding.
 const TIMEOUTS_MAX: u32 = 16;
+
+/// Background work such as compaction is due again at once, so sockets are polled after this long.
+const TIMEOUTS_SHARE: Duration = Duration::from_micros(50);
 
 const SWEEP: Duration = Duration::from_secs(1);
 
