@@ -7,7 +7,6 @@ use super::{Call, Frontend, Services, TopicRef};
 use crate::{
     controller::decide::is_internal_topic,
     ids::Offset,
-    
     planted::Planted,
     protocol::{
         ErrorCode,

@@ -3,15 +3,30 @@
 //! The file is replaced atomically: write, fsync, rename, fsync the directory. The first checkpoint of an empty log is written in
 //! place with one fsync: nothing depends on it yet, and a crash leaves either an unreadable file or its single entry.
 
-use std::{ops::{Deref, Range}, borrow::{Cow}};
+use std::{
+    borrow::Cow,
+    ops::{Deref, Range},
+};
 
-use super::{Log, LogContext, LogEvent, checkpoint::{encode_epochs, with_checksum}, durability::{Durability}, env::{Env, Pending, overwrite}, epoch_cache::{EpochCache}, side_files::{Failure}, retention::{apply_recorded_start}};
-use crate::{ids::{Epoch, Offset}, storage::{FaultKind, FileId, FileOp, Generation, OpResult, StorageFault, SyncTarget}, event::{StartReason}};
+use super::{
+    Log, LogContext, LogEvent,
+    checkpoint::{encode_epochs, with_checksum},
+    durability::Durability,
+    env::{Env, Pending, overwrite},
+    epoch_cache::EpochCache,
+    retention::apply_recorded_start,
+    side_files::Failure,
+};
+use crate::{
+    event::StartReason,
+    ids::{Epoch, Offset},
+    storage::{FaultKind, FileId, FileOp, Generation, OpResult, StorageFault, SyncTarget},
+};
 
 pub(crate) const EPOCH_FILE: &str = "leader-epoch-checkpoint";
 const TEMPORARY_FILE: &str = "leader-epoch-checkpoint.tmp";
 
-/// Dereferences to the cache. Outside recovery, every change to it schedules a checkpoint.
+/// Dereferences to the cache. Outside recovery and [`start_leader_epoch`], every change to it schedules a checkpoint.
 #[derive(Debug, Default)]
 pub(super) struct Epochs {
     cache: EpochCache,
@@ -19,9 +34,11 @@ pub(super) struct Epochs {
     write: Option<Write>,
     /// The cache changed since the last write started, or that write failed on a full disk.
     is_dirty: bool,
+    /// The latest epoch is empty, and its first batch schedules the checkpoint.
+    is_deferred: bool,
     is_file_missing: bool,
-/// A log start offset that takes effect once the file has it. Below feature level 5, recovery needs this second witness.
-pending_start: Option<(Offset, StartReason)>,
+    /// A log start offset that takes effect once the file has it. Below feature level 5, recovery needs this second witness.
+    pending_start: Option<(Offset, StartReason)>,
 }
 
 #[derive(Debug)]
@@ -81,7 +98,7 @@ impl Epochs {
 
     /// Starts `epoch` at the log end.
     pub(super) fn assign(&mut self, env: &mut Env<'_>, epoch: Epoch, log_end: Offset) {
-        if self.cache.assign(epoch, log_end) {
+        if self.cache.assign(epoch, log_end) || self.is_deferred {
             self.on_changed(env, log_end);
         }
     }
@@ -99,44 +116,53 @@ impl Epochs {
     }
 
     /// Writes the file as if the log began at `log.start`. Repeating this retries a write that found the disk full.
-pub(super) fn record_start(&mut self, env: &mut Env<'_>, log: Range<Offset>, reason: StartReason) {
-    if self.pending_start() < Some(log.start) {
-        self.pending_start = Some((log.start, reason));
-        self.is_dirty = true;
+    pub(super) fn record_start(
+        &mut self,
+        env: &mut Env<'_>,
+        log: Range<Offset>,
+        reason: StartReason,
+    ) {
+        if self.pending_start() < Some(log.start) {
+            self.pending_start = Some((log.start, reason));
+            self.is_dirty = true;
+        }
+        self.maybe_write(env, log.end);
     }
-    self.maybe_write(env, log.end);
-}
 
-pub(super) fn pending_start(&self) -> Option<Offset> {
-    self.pending_start.map(|(start, _)| start)
-}
-
-pub(super) fn cancel_start(&mut self, env: &mut Env<'_>, log_end: Offset) {
-    if self.pending_start.take().is_some() {
-        self.on_changed(env, log_end);
+    pub(super) fn pending_start(&self) -> Option<Offset> {
+        self.pending_start.map(|(start, _)| start)
     }
-}
 
-/// Trims the cache to as much of the pending log start offset as is durable, and returns that.
-pub(super) fn take_recorded_start(&mut self) -> Option<(Offset, StartReason)> {
-    let (pending, reason) = self.pending_start?;
-    let start = if self.is_idle() { pending } else { pending.min(self.durable.first()?.1) };
-    self.pending_start.take_if(|_| start == pending);
-    self.cache.truncate_from_start(start);
-    Some((start, reason))
-}
-
-/// Returns what the file should contain.
-fn to_write(&self) -> Cow<'_, EpochCache> {
-    let mut cache = Cow::Borrowed(&self.cache);
-    if let Some(start) = self.pending_start() {
-        cache.to_mut().truncate_from_start(start);
+    pub(super) fn cancel_start(&mut self, env: &mut Env<'_>, log_end: Offset) {
+        if self.pending_start.take().is_some() {
+            self.on_changed(env, log_end);
+        }
     }
-    cache
-}
 
-pub(super) fn clear(&mut self, env: &mut Env<'_>, log_end: Offset) {
-self.pending_start = None;
+    /// Trims the cache to as much of the pending log start offset as is durable, and returns that.
+    pub(super) fn take_recorded_start(&mut self) -> Option<(Offset, StartReason)> {
+        let (pending, reason) = self.pending_start?;
+        let start = if self.is_idle() {
+            pending
+        } else {
+            pending.min(self.durable.first()?.1)
+        };
+        self.pending_start.take_if(|_| start == pending);
+        self.cache.truncate_from_start(start);
+        Some((start, reason))
+    }
+
+    /// Returns what the file should contain.
+    fn to_write(&self) -> Cow<'_, EpochCache> {
+        let mut cache = Cow::Borrowed(&self.cache);
+        if let Some(start) = self.pending_start() {
+            cache.to_mut().truncate_from_start(start);
+        }
+        cache
+    }
+
+    pub(super) fn clear(&mut self, env: &mut Env<'_>, log_end: Offset) {
+        self.pending_start = None;
         self.cache.clear();
         self.on_changed(env, log_end);
     }
@@ -150,7 +176,7 @@ self.pending_start = None;
         if self.write.is_some() || !self.is_dirty || !env.is_open {
             return;
         }
-        self.is_dirty = false;
+        (self.is_dirty, self.is_deferred) = (false, false);
         let (file, entries) = (env.storage.new_file(), self.to_write().entries().to_vec());
         let is_in_place = std::mem::take(&mut self.is_file_missing)
             && log_end == 0
@@ -231,7 +257,7 @@ self.pending_start = None;
             .map(|write| &write.entries)
             .chain([&self.durable]);
         let wanted = self.to_write();
-files.filter_map(|file| wanted.first_difference(file)).min()
+        files.filter_map(|file| wanted.first_difference(file)).min()
     }
 
     /// Limits a flushed offset to the batches that recovery may check against the file.
@@ -300,6 +326,18 @@ impl Log {
     }
 }
 
+/// As [`Log::assign_epoch`], but the checkpoint waits for the epoch's first batch, so an election writes nothing to idle logs.
+/// A replica that forgets an empty epoch has the same log as one that never led in it.
+pub(crate) fn start_leader_epoch(log: &mut Log, cx: &mut LogContext<'_>, epoch: Epoch) {
+    let end = log.end();
+    if log.is_open() && log.start() < end && log.latest_epoch() < Some(epoch) {
+        let epochs = log.writer(cx).epochs;
+        epochs.is_deferred |= epochs.cache.assign(epoch, end);
+    } else {
+        log.assign_epoch(cx, epoch);
+    }
+}
+
 /// Returns the log start offset that waits for this checkpoint.
 pub(crate) fn pending_start(log: &Log) -> Option<Offset> {
     log.epochs().pending_start()
@@ -311,8 +349,8 @@ pub(super) fn on_write_step(
     result: Result<OpResult, StorageFault>,
 ) -> Result<(), Failure> {
     let mut w = log.writer(cx);
-if w.epochs.on_completion(&mut w.env, w.durability, result)? {
-apply_recorded_start(log, cx);
+    if w.epochs.on_completion(&mut w.env, w.durability, result)? {
+        apply_recorded_start(log, cx);
         log.poll_close(cx);
     }
     Ok(())

@@ -207,9 +207,12 @@ impl Log {
                 let owner = self.identity.topic_id;
                 cx.events.push(LogEvent::Foreign { owner, is_empty });
             }
-            Progress::Done { end, is_clean } => {
+            Progress::Done {
+                end,
+                is_listing_durable,
+            } => {
                 self.producers
-                    .reload(&self.segments, end, is_clean, cx.planted);
+                    .reload(&self.segments, end, is_listing_durable, cx.planted);
                 self.poll_producers(cx);
                 self.maybe_finish_recovery(cx);
             }

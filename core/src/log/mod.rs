@@ -73,7 +73,7 @@ pub(crate) mod tests;
 
 pub(crate) use cleaner::{PassBudget, Removals};
 pub use config::{LogConfig, OpenHint};
-pub(crate) use epochs::{EPOCH_FILE, pending_start};
+pub(crate) use epochs::{EPOCH_FILE, pending_start, start_leader_epoch};
 pub use event::{
     AppendBatch, AppendError, Appended, FetchSlice, FoundOffset, LogContext, LogEvent,
     LookupOutcome, LookupTarget, ReadError, ReadId, ReadOutcome, ReadRequest,

@@ -27,14 +27,14 @@ impl Log {
             return;
         }
         let mut w = self.writer(cx);
-let retained = offset..w.durability.end();
-if w.env.integrity.needs_start_witness() {
-    w.epochs.record_start(&mut w.env, retained, reason);
-    apply_recorded_start(self, cx);
-} else {
-    w.epochs.truncate_from_start(&mut w.env, retained);
-    advance_start(self, cx, offset, reason);
-}
+        let retained = offset..w.durability.end();
+        if w.env.integrity.needs_start_witness() {
+            w.epochs.record_start(&mut w.env, retained, reason);
+            apply_recorded_start(self, cx);
+        } else {
+            w.epochs.truncate_from_start(&mut w.env, retained);
+            advance_start(self, cx, offset, reason);
+        }
     }
 
     /// Deletes the whole log in any state: its directory is renamed to `<topic>-<partition>.<id>-delete`, then removed after
@@ -86,7 +86,7 @@ if w.env.integrity.needs_start_witness() {
     }
 
     pub(super) fn delete_below_start(&mut self, cx: &mut LogContext<'_>) {
-        if self.cleaner().has_pass()  {
+        if self.cleaner().has_pass() {
             // The end of the pass calls this again.
             return;
         }
@@ -214,17 +214,27 @@ if w.env.integrity.needs_start_witness() {
 }
 
 pub(super) fn apply_recorded_start(log: &mut Log, cx: &mut LogContext<'_>) {
-    if log.is_open() && let Some((start, reason)) = log.writer(cx).epochs.take_recorded_start() && start > log.start() {
+    if log.is_open()
+        && let Some((start, reason)) = log.writer(cx).epochs.take_recorded_start()
+        && start > log.start()
+    {
         advance_start(log, cx, start, reason);
     }
 }
 
 fn advance_start(log: &mut Log, cx: &mut LogContext<'_>, start: Offset, reason: StartReason) {
-    debug_assert!(start <= log.written_end(), "a truncation cancels a pending log start offset");
+    debug_assert!(
+        start <= log.written_end(),
+        "a truncation cancels a pending log start offset"
+    );
     let mut w = log.writer(cx);
     w.segments.advance_start(start);
     w.env.events.push(LogEvent::StartMoved { start, reason });
     let partition = w.env.partition.clone();
-    w.env.emit(Event::LogStartMoved { partition, start, reason });
+    w.env.emit(Event::LogStartMoved {
+        partition,
+        start,
+        reason,
+    });
     log.delete_below_start(cx);
 }

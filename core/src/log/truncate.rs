@@ -28,7 +28,7 @@ impl Log {
             return cx.events.push(LogEvent::Truncated { end });
         }
         w.epochs.cancel_start(&mut w.env, end);
-let oldest_write = w.durability.write_segments().next();
+        let oldest_write = w.durability.write_segments().next();
         let floor = self.end_after_truncation(offset, true);
         self.cancel_work(cx, offset);
         let mut w = self.writer(cx);

@@ -209,7 +209,7 @@ impl ReplicaManager {
                 }
                 Outcome::Moved(slot) => {
                     self.logs.on_high_watermark_moved();
-self.logs.report_late_start(&self.partitions, slot);
+                    self.logs.report_late_start(&self.partitions, slot);
                     return changed(slot, PartitionChange::HighWatermark);
                 }
                 Outcome::Changed(slot) => return changed(slot, PartitionChange::Role),

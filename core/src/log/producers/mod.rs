@@ -217,18 +217,18 @@ impl Producers {
         self.table.expire(cutoff_ms);
     }
 
-    /// Starts to rebuild the state of a log that now ends at `end`. `is_clean` means that it follows a clean shutdown.
+    /// Starts to rebuild the state of a log that now ends at `end`.
     pub(super) fn reload(
         &mut self,
         segments: &[Segment],
         end: Offset,
-        is_clean: bool,
+        is_listing_durable: bool,
         planted: PlantedSet,
     ) {
         if !self.is_used() {
             return;
         }
-        if !is_clean || self.store.latest() > Some(end) {
+        if !is_listing_durable || self.store.latest() > Some(end) {
             self.store.sync_removals();
         }
         // A snapshot before the first segment would miss the deleted batches in between, and reject valid sequences.

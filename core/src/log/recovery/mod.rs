@@ -165,7 +165,7 @@ pub(super) enum Progress {
     /// Reload the producer state, then call [`Recovery::finish`].
     Done {
         end: Offset,
-        is_clean: bool,
+        is_listing_durable: bool,
     },
 }
 
@@ -364,7 +364,11 @@ impl Recovery {
         let segments = w.segments.iter().skip(self.first.min(unflushed));
         let logs = segments.filter_map(|segment| segment.log.sync_target());
         let files = logs.chain(w.durability.metadata_sync_target()).collect();
-        let dirs = vec![w.env.dir.clone(), w.env.dir.parent()];
+        let mut dirs = vec![w.env.dir.clone()];
+        // The first flush of a record covered the parent.
+        if self.hint.synced <= w.segments.start() {
+            dirs.push(w.env.dir.parent());
+        }
         self.submit(&mut w.env, FileOp::Sync { files, dirs }, Slot::Sync);
         None
     }
@@ -416,10 +420,11 @@ impl Recovery {
         self.metadata_file
     }
 
-    const fn done(&self) -> Progress {
+    fn done(&self) -> Progress {
+        let has_synced = self.step == Step::Sync && self.stop_at.is_none();
         Progress::Done {
             end: self.end,
-            is_clean: self.hint.clean && !self.is_recovered,
+            is_listing_durable: has_synced || (self.hint.clean && !self.is_recovered),
         }
     }
 

@@ -9,7 +9,6 @@ use crate::{
     log::{
         Integrity, OpenHint, Replicas,
         checkpoint::{parse_offsets, with_checksum},
-        
     },
     storage::{FaultKind, FileOp},
 };
@@ -131,10 +130,10 @@ fn log_start_offset_stays_until_a_full_disk_takes_its_witness() {
     host.with(|log, cx| log.delete_before(cx, 45, StartReason::DeleteRecords));
     host.run();
     assert!(host.fail.take().is_some() && host.failed > 0);
-assert_eq!(host.log.start(), 4);
-host.with(|log, cx| log.delete_before(cx, 45, StartReason::DeleteRecords));
-host.run();
-assert_eq!(host.log.start(), 45);
+    assert_eq!(host.log.start(), 4);
+    host.with(|log, cx| log.delete_before(cx, 45, StartReason::DeleteRecords));
+    host.run();
+    assert_eq!(host.log.start(), 45);
     host.disk.crash(Keep::None);
     (hint.clean, hint.log_start) = (false, 45);
     assert_eq!(open(host.disk, hint, integrity).log.start(), 45);

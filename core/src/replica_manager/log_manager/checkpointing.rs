@@ -5,7 +5,15 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::{Env, LogManager, metadata_log};
-use crate::{controller::{features::{Capability}}, ids::{Offset, TopicPartition}, log::{Log, checkpoint, pending_start}, logdir::{CheckpointKind}, replica_manager::{PartitionChange, ReplicaEvent}, replication::{Partition, PartitionState, Partitions, SlotId}, storage::{Completion, FaultKind, StorageFault}};
+use crate::{
+    controller::features::Capability,
+    ids::{Offset, TopicPartition},
+    log::{Log, checkpoint, pending_start},
+    logdir::CheckpointKind,
+    replica_manager::{PartitionChange, ReplicaEvent},
+    replication::{Partition, PartitionState, Partitions, SlotId},
+    storage::{Completion, FaultKind, StorageFault},
+};
 
 impl LogManager {
     pub(super) fn on_checkpoint_completion(
@@ -125,7 +133,8 @@ impl LogManager {
         for (slot, start) in self.log_starts.finish() {
             partitions.with(&mut env.io, slot, |partition, log, effects| {
                 partition.delete_before(log, start, effects);
-self.late_starts.extend(pending_start(partition.log()).map(|_| slot));
+                self.late_starts
+                    .extend(pending_start(partition.log()).map(|_| slot));
             });
             self.events
                 .push_back(ReplicaEvent::Partition(slot, PartitionChange::LogStart));
@@ -139,14 +148,24 @@ self.late_starts.extend(pending_start(partition.log()).map(|_| slot));
             .on_checkpoint_ended(CheckpointKind::LogStart, true);
     }
 
-    pub(in crate::replica_manager) fn report_late_start(&mut self, partitions: &Partitions, slot: SlotId) {
-if self.late_starts.contains(&slot) && partitions.get(slot).and_then(|it| pending_start(it.log())).is_none() {
-self.late_starts.remove(&slot);
-self.events.push_back(ReplicaEvent::Partition(slot, PartitionChange::LogStart));
-}
-}
+    pub(in crate::replica_manager) fn report_late_start(
+        &mut self,
+        partitions: &Partitions,
+        slot: SlotId,
+    ) {
+        if self.late_starts.contains(&slot)
+            && partitions
+                .get(slot)
+                .and_then(|it| pending_start(it.log()))
+                .is_none()
+        {
+            self.late_starts.remove(&slot);
+            self.events
+                .push_back(ReplicaEvent::Partition(slot, PartitionChange::LogStart));
+        }
+    }
 
-/// Applies retention to every open log, and opens the logs that have not been checked yet.
+    /// Applies retention to every open log, and opens the logs that have not been checked yet.
     pub(super) fn apply_retention(&mut self, env: &mut Env<'_>, partitions: &mut Partitions) {
         let now = env.io.now.wall;
         let slots: Vec<SlotId> = partitions.iter().map(|(slot, _)| slot).collect();

@@ -4,7 +4,7 @@ use super::{Acknowledged, Partition, PartitionAction, PartitionState, Role};
 use crate::{
     event::Event,
     ids::NodeId,
-    log::LogContext,
+    log::{LogContext, start_leader_epoch},
     planted::{Planted, PlantedSet},
     protocol::ErrorCode,
     replication::{
@@ -18,9 +18,9 @@ use crate::{
 impl Partition {
     pub(super) fn lead(&mut self, log: &mut LogContext<'_>, effects: &mut Effects) {
         debug_assert!(matches!(self.role, Role::Idle) && !self.is_writing());
-        // Record the epoch before its first append: a follower may look up an epoch that stayed empty.
+        // Start the epoch before its first append: a follower may look up an epoch that stayed empty.
         if !log.planted.has(Planted::B18) {
-            self.log.assign_epoch(log, self.assignment.epoch);
+            start_leader_epoch(&mut self.log, log, self.assignment.epoch);
         }
         self.log.limit_removal_offset();
         let flush_policy = self.settings.rule;

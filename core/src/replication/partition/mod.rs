@@ -440,10 +440,10 @@ impl Partition {
                 }
             }
             LogEvent::EpochRecorded { .. } => {}
-LogEvent::StartMoved { start, .. } => {
-self.high_watermark = self.high_watermark.max(start);
-effects.moved = true;
-}
+            LogEvent::StartMoved { start, .. } => {
+                self.high_watermark = self.high_watermark.max(start);
+                effects.moved = true;
+            }
         }
     }
 

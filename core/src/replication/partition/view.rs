@@ -1,7 +1,14 @@
 //! Read-only accessors of a partition, including the offsets to checkpoint.
 
 use super::{FlushPolicy, FlushState, Partition, PartitionState, Role};
-use crate::{controller::{LogReport}, ids::{Epoch, NodeId, Offset, TopicPartition, Uuid}, log::{Log, pending_start}, planted::{Planted, PlantedSet}, replication::{LeaderAssignment, Leadership, TopicSettings}, time::{Instant}};
+use crate::{
+    controller::LogReport,
+    ids::{Epoch, NodeId, Offset, TopicPartition, Uuid},
+    log::{Log, pending_start},
+    planted::{Planted, PlantedSet},
+    replication::{LeaderAssignment, Leadership, TopicSettings},
+    time::Instant,
+};
 
 impl Partition {
     /// Returns the partition's name.
@@ -176,7 +183,8 @@ impl Partition {
     #[must_use]
     pub fn log_start_mark(&self) -> Offset {
         let pending = pending_start(&self.log).unwrap_or(0);
-self.checkpoints.log_start_entry(self.log.start().max(pending))
+        self.checkpoints
+            .log_start_entry(self.log.start().max(pending))
     }
 
     /// Caps an offset at the pending truncation, if there is one.
