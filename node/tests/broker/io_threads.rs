@@ -1,13 +1,14 @@
-//! Validation of Produce requests on I/O threads, off the event loop.
+//! Validation of Produce requests and TLS on I/O threads, off the event loop.
 
 use std::fs;
 
 use seedlog_core::batch::{BatchBuilder, Compression, NewRecord};
 use seedlog_test_support::{
-    broker::{Process, Site},
+    broker::{Process, Site, free_ports},
     features::eventually,
     paths::temp_dir,
     raw::{self, Batch, Connection},
+    security::Certificates,
 };
 
 const REQUESTS: u32 = 200;
@@ -113,4 +114,71 @@ fn small_requests_start_no_thread() {
     let broker = Site::standalone(dir.path(), "").start();
     let produced = connect(&broker).produce("t", -1, &[(0, batch(0))]).unwrap();
     assert_eq!((produced[0].error, io_threads(&broker)), (0, 0));
+}
+
+/// Pipelines uncompressed batches of many sizes, and reads them back.
+fn round_trip(client: &mut Connection, partition: i32) {
+    let sent: Vec<Vec<u8>> = (0..48_u8)
+        .map(|number| {
+            let value = vec![
+                number;
+                [10, 20_000, 60_000, 70_000, 300_000, 900_000][usize::from(number % 6)]
+            ];
+            let mut builder = BatchBuilder::new(Compression::None);
+            let record = NewRecord {
+                timestamp: 1_700_000_000_000,
+                key: Some(&partition.to_be_bytes()),
+                value: Some(&value),
+                headers: &[],
+            };
+            builder.append(&record).unwrap();
+            builder.build().unwrap().to_vec()
+        })
+        .collect();
+    let start = client.offset_at("t", partition, -1).unwrap().2;
+    for batch in &sent {
+        client
+            .send_produce("t", -1, &[(partition, batch.clone())])
+            .unwrap();
+    }
+    for offset in (start..).take(sent.len()) {
+        assert_eq!(
+            raw::produced(&client.receive().unwrap().1)[0].base_offset,
+            offset
+        );
+    }
+    let (sent, stored) = (
+        Batch::split(&sent.concat()),
+        client.read_all("t", partition, start).unwrap(),
+    );
+    assert!(
+        stored
+            .iter()
+            .map(Batch::immutable_bytes)
+            .eq(sent.iter().map(Batch::immutable_bytes))
+    );
+}
+
+#[test]
+fn several_busy_tls_connections_use_an_io_thread_and_a_single_one_does_not() {
+    let cores = std::thread::available_parallelism().unwrap().get();
+    let (dir, certificates, [plain, tls]) = (temp_dir(), Certificates::generate(), free_ports());
+    let settings = format!(
+        "listeners=PLAINTEXT://{plain},SSL://{tls}\nnum.network.threads=2\nnum.partitions=4\n{}",
+        certificates.key_store("node")
+    );
+    let broker = Site::with(dir.path(), plain, &settings).start();
+    connect(&broker);
+    let mut clients =
+        [(); 4].map(|()| Connection::over_tls(certificates.connect(tls).unwrap()).unwrap());
+    round_trip(&mut clients[0], 0);
+    assert_eq!(io_threads(&broker), 0);
+    eventually("an I/O thread", || {
+        std::thread::scope(|scope| {
+            for (client, partition) in clients.iter_mut().zip(0..) {
+                scope.spawn(move || round_trip(client, partition));
+            }
+        });
+        (io_threads(&broker) == cores.min(2) - 1).then_some(())
+    });
 }

@@ -37,9 +37,9 @@ pub(super) struct Creator {
     _thread: Joined,
 }
 
-/// Joins on drop: nothing may be created once the log directory is unlocked.
+/// Joins on drop: nothing may change once the log directory is unlocked.
 #[derive(Debug)]
-struct Joined(Option<JoinHandle<()>>);
+pub(super) struct Joined(pub(super) Option<JoinHandle<()>>);
 
 impl Drop for Joined {
     fn drop(&mut self) {

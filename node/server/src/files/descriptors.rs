@@ -22,6 +22,7 @@ use rustix::{
 pub(crate) struct OpenFile {
     file: File,
     count: Arc<AtomicUsize>,
+    protected: Once,
 }
 
 impl OpenFile {
@@ -30,7 +31,15 @@ impl OpenFile {
         Arc::new(Self {
             file,
             count: Arc::clone(count),
+            protected: Once::new(),
         })
+    }
+
+    /// Keeps the content readable after a deletion, until this descriptor is closed.
+    pub(super) fn protect(&self) {
+        // Where locks do not work, no deleted file is shrunk.
+        self.protected
+            .call_once(|| drop(self.file.try_lock_shared()));
     }
 }
 

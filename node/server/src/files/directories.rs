@@ -81,8 +81,11 @@ impl Files {
         self.tracked_paths
             .remove(path, || fs::remove_file(os_path))?;
         self.table.removed(&detached);
-        if let Some(held) = held {
-            self.workers.submit([Job::CloseUnlinked(held)]);
+        match held {
+            // A power loss can undo the unlink but not the shrinking, so recovery must have no use for the file.
+            Some(held) if path.name().ends_with(".deleted") => self.workers.reclaim(held),
+            Some(held) => self.workers.submit([Job::CloseUnlinked(held)]),
+            None => {}
         }
         Ok(())
     }

@@ -32,12 +32,14 @@ pub mod private;
 mod queue;
 mod range;
 mod reading;
+mod reclaimer;
 mod reserve;
 mod sync_set;
 mod syncing;
 mod table;
 mod tracked_paths;
 mod workers;
+mod writer;
 
 #[doc(hidden)]
 pub use fault::fault;
@@ -69,6 +71,7 @@ pub struct Files {
     workers: Workers,
     /// `None` if its thread could not start; the event loop then creates files itself.
     creator: Option<creator::Creator>,
+    writer: writer::Writer,
     pending: PendingWrites,
     reserve: Reserve,
     above: UnsyncedAncestors,
@@ -124,6 +127,7 @@ impl Files {
             table: Table::new(dirs.to_vec(), open_max),
             tracked_paths: TrackedPaths::default(),
             workers,
+            writer: writer::Writer::new(done.clone()),
             creator: creator::Creator::start(done).ok(),
             pending: PendingWrites::default(),
             reserve: Reserve::default(),
@@ -203,7 +207,9 @@ impl Files {
         if op.file().is_some_and(|file| self.waiting.writes_to(file)) {
             self.write_waiting(completed);
         }
-        if let FileOp::Write { file, data, .. } = &op {
+        if let FileOp::Write { file, data, .. } = &op
+            && !self.is_background(*file)
+        {
             self.hot.on_write(*file, data.len());
         }
         match op {
@@ -212,6 +218,7 @@ impl Files {
             {
                 // Earlier writes to the file must complete first.
                 self.write_pending(completed);
+                self.finish_writes(file, completed);
                 let result = Err(fault(&Errno::NOSPC.into()));
                 completed.push(Completion { id, result });
             }
@@ -219,15 +226,19 @@ impl Files {
                 self.write_pending(completed);
                 self.waiting.push_write(id, file, at, data);
             }
-            FileOp::Write { file, at, data } if data.len() <= WAITING_BYTES_MAX => {
+            FileOp::Write { file, at, data }
+                if data.len() <= WAITING_BYTES_MAX || self.writer.is_wanted() =>
+            {
                 if !self.pending.continues(file, at, &data) {
                     self.write_pending(completed);
                 }
                 self.pending.push(id, file, at, data);
             }
             op => {
-                // Every later operation, on any file, must see the pending writes.
                 self.write_pending(completed);
+                if let Some(file) = file_of(&op) {
+                    self.finish_writes(file, completed);
+                }
                 if let Some(result) = self.perform(id, op) {
                     let result = result.map_err(|error| fault(&error));
                     completed.push(Completion { id, result });
@@ -237,12 +248,19 @@ impl Files {
     }
 
     pub(crate) fn write_pending(&mut self, completed: &mut Vec<Completion>) {
+        self.offload_pending(completed);
         self.with_pending(|pending, file| pending.perform(file, completed));
     }
 
     /// Performs the pending writes, but holds their completions until [`write_pending`](Self::write_pending).
     pub(crate) fn write_early(&mut self) {
-        self.with_pending(PendingWrites::perform_early);
+        if self
+            .pending
+            .file()
+            .is_some_and(|file| !self.writer.has(file))
+        {
+            self.with_pending(PendingWrites::perform_early);
+        }
     }
 
     fn with_pending(&mut self, act: impl FnOnce(&mut PendingWrites, io::Result<&OpenFile>)) {

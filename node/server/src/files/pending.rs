@@ -32,6 +32,10 @@ impl PendingWrites {
         self.file
     }
 
+    pub(super) const fn bytes(&self) -> usize {
+        self.len
+    }
+
     pub(super) fn continues(&self, file: FileId, at: u64, data: &WriteData) -> bool {
         let end = self.at.checked_add(to_u64(self.len));
         self.file == Some(file) && end == Some(at) && self.has_room(data.len())

@@ -1,10 +1,8 @@
 //! Pins the file ranges of unsent responses, and detects their truncation.
 
 use std::{
-    cell::{Cell, RefCell},
     io,
-    rc::Rc,
-    sync::Arc,
+    sync::{Arc, Mutex},
 };
 
 use seedlog_core::{
@@ -12,7 +10,12 @@ use seedlog_core::{
     storage::{FileId, FileRange, StorageFault},
 };
 
-use super::{Files, descriptors::OpenFile, fault::fault, workers::Job};
+use super::{
+    Files,
+    descriptors::OpenFile,
+    fault::fault,
+    workers::{Job, locked},
+};
 
 /// An unsent file range. It keeps the file open.
 #[derive(Debug)]
@@ -25,12 +28,12 @@ pub(crate) struct OpenRange {
     pub(crate) left: usize,
     /// A worker has read the range into the page cache up to this position.
     pub(crate) warm_up_to: u64,
-    truncations: Rc<Truncations>,
+    truncations: Arc<Truncations>,
     truncations_seen: u64,
 }
 
 impl OpenRange {
-    /// Returns whether no truncation has reached the unsent bytes.
+    /// Returns whether no truncation has reached the unsent bytes. An I/O thread must check this after its read.
     pub(crate) fn is_intact(&self) -> bool {
         let left = u64::try_from(self.left).unwrap_or(u64::MAX);
         self.truncations
@@ -52,8 +55,9 @@ impl Files {
             .table
             .handle(range.file)
             .map_err(|error| fault(&error))?;
+        source.protect();
         let entry = self.table.entry(range.file);
-        let truncations = entry.map(|entry| Rc::clone(&entry.truncations));
+        let truncations = entry.map(|entry| Arc::clone(&entry.truncations));
         let truncations = truncations.ok_or_else(|| fault(&io::ErrorKind::NotFound.into()))?;
         Ok(OpenRange {
             id: range.file,
@@ -86,30 +90,25 @@ impl Files {
 /// The truncations of a file since it was opened.
 #[derive(Debug, Default)]
 pub(crate) struct Truncations {
-    count: Cell<u64>,
     /// The sequence number and length of each truncation that no later one went below. Both ascend.
-    lowest: RefCell<Vec<(u64, u64)>>,
+    lowest: Mutex<Vec<(u64, u64)>>,
 }
 
 impl Truncations {
     pub(super) fn truncate(&self, len: u64) {
-        let number = self.count.get() + 1;
-        self.count.set(number);
-        let mut lowest = self.lowest.borrow_mut();
+        let number = self.count() + 1;
+        let mut lowest = locked(&self.lowest);
         while lowest.pop_if(|(_, before)| *before >= len).is_some() {}
         lowest.push((number, len));
     }
 
     fn count(&self) -> u64 {
-        self.count.get()
+        locked(&self.lowest).last().map_or(0, |(number, _)| *number)
     }
 
     /// Returns whether the bytes below `end` have survived every truncation after the first `count`.
     fn is_intact_since(&self, count: u64, end: u64) -> bool {
-        if self.count.get() == count {
-            return true;
-        }
-        let lowest = self.lowest.borrow();
+        let lowest = locked(&self.lowest);
         let since = lowest.iter().find(|(number, _)| *number > count);
         since.is_none_or(|(_, len)| end <= *len)
     }

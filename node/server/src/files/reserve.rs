@@ -98,6 +98,11 @@ impl Reserve {
         })
     }
 
+    /// Returns whether this much can be written before the next check of the free space.
+    pub(super) const fn is_clear_for(&self, bytes: usize) -> bool {
+        self.left >= bytes as u64
+    }
+
     /// Makes the next write check the free space, which other processes use too.
     pub(super) const fn force_recheck(&mut self) {
         self.left = 0;

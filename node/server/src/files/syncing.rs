@@ -76,6 +76,13 @@ impl Files {
             && self.table.path(file).map(FilePath::relative) == Some(JOURNAL)
     }
 
+    /// No request waits for the cleaner's output, so the event loop must not either.
+    pub(super) fn is_background(&self, file: FileId) -> bool {
+        self.table
+            .path(file)
+            .is_some_and(|path| path.relative().ends_with(".cleaned"))
+    }
+
     /// Performs the queued direct write. Returns whether there was one.
     pub(super) fn write_waiting(&mut self, completed: &mut Vec<Completion>) -> bool {
         let Some((id, file, at, data)) = self.waiting.write.take() else {
@@ -159,7 +166,7 @@ impl Files {
             ([target], []) => Some(target.file),
             _ => None,
         };
-        let is_hot = self.hot.note(only);
+        let is_hot = !only.is_some_and(|file| self.is_background(file)) && self.hot.note(only);
         if !self.is_serving || (self.is_single_client && is_hot) {
             self.waiting.syncs.push((id, targets));
             return None;

@@ -5,7 +5,6 @@ use std::{
     fs::File,
     io,
     path::{Path, PathBuf},
-    rc::Rc,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering},
@@ -68,7 +67,7 @@ pub(crate) struct Entry {
     pub(super) is_new: bool,
     pub(super) order: Order,
     /// Shared with unsent ranges.
-    pub(super) truncations: Rc<Truncations>,
+    pub(super) truncations: Arc<Truncations>,
 }
 
 impl Entry {
@@ -154,7 +153,7 @@ impl Table {
                 dirty: false,
                 is_new,
                 order: Order::default(),
-                truncations: Rc::default(),
+                truncations: Arc::default(),
             },
         );
         self.ring.push_back(id);
@@ -228,7 +227,7 @@ impl Table {
         if self.open.load(Ordering::Relaxed) >= self.open_max {
             return None;
         }
-        let file = File::open(os_path).ok()?;
+        let file = File::options().write(true).open(os_path).ok()?;
         Some(OpenFile::new(file, &self.open))
     }
 
@@ -237,7 +236,10 @@ impl Table {
         let mut detached = Detached::default();
         for id in self.below(path) {
             match self.handle(id) {
-                Ok(handle) => detached.open.push(handle),
+                Ok(handle) => {
+                    handle.protect();
+                    detached.open.push(handle);
+                }
                 Err(error) if is_shortage(&error) => return Err(error),
                 // The file is gone already; there is nothing to keep.
                 Err(_) => {}

@@ -25,6 +25,7 @@ use super::{
     descriptors::{OpenFile, retry_on_shortage},
     fault::fault,
     queue::{Kind, Queue},
+    reclaimer::{Reclaimer, STEP_BYTES},
     sync_set::SyncSet,
     tracked_paths::TrackedPath,
 };
@@ -81,6 +82,8 @@ pub(crate) enum Done {
     Storage(Completion, Option<FileId>),
     /// The creator thread has finished an entry.
     Created,
+    /// The writer thread has results.
+    Written,
     /// Bytes are in the page cache, or cannot be read.
     Warmed(ConnectionId, Result<(), StorageFault>),
 }
@@ -96,6 +99,7 @@ struct Shared {
     queue: Mutex<Queue>,
     wake: Condvar,
     log_dirs: Vec<PathBuf>,
+    reclaimer: Arc<Reclaimer>,
     fsyncs: OnceLock<Histogram>,
     /// The time of direct writes that the histogram has not counted yet.
     direct_time: Mutex<Duration>,
@@ -110,6 +114,7 @@ impl Workers {
             shared: Arc::new(Shared {
                 queue: Mutex::default(),
                 wake: Condvar::new(),
+                reclaimer: Reclaimer::new(log_dirs.clone()),
                 log_dirs,
                 fsyncs: OnceLock::new(),
                 direct_time: Mutex::default(),
@@ -156,6 +161,10 @@ impl Workers {
             // Without any thread, the caller runs the jobs.
             self.shared.drain(Queue::take_any);
         }
+    }
+
+    pub(super) fn reclaim(&self, file: Arc<OpenFile>) {
+        self.shared.reclaimer.push(file);
     }
 
     pub(crate) fn prestart(&self) {
@@ -262,6 +271,7 @@ impl Shared {
     }
 
     fn time_fsync(&self, fsync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+        self.reclaimer.on_commit();
         let Some(histogram) = self.fsyncs.get() else {
             return fsync();
         };
@@ -312,7 +322,8 @@ impl Shared {
                 len,
             } => Some(Done::Warmed(connection, warm(&source, at, len))),
             Job::RemoveDir { id, path } => {
-                let result = retry_on_shortage(|| remove_dir(&path)).map_err(|error| fault(&error));
+                let result = retry_on_shortage(|| remove_dir(&path, &self.reclaimer))
+                    .map_err(|error| fault(&error));
                 let result = result.map(|()| OpResult::Done);
                 Some(Done::Storage(Completion { id, result }, None))
             }
@@ -354,7 +365,22 @@ fn warm(source: &File, at: u64, len: usize) -> Result<(), StorageFault> {
     Ok(())
 }
 
-fn remove_dir(path: &Path) -> io::Result<()> {
+fn remove_dir(path: &Path, reclaimer: &Arc<Reclaimer>) -> io::Result<()> {
+    // The removal below follows no link either, and reports any error.
+    let entries = fs::read_dir(path).ok().filter(|_| !path.is_symlink());
+    for entry in entries.into_iter().flatten().flatten() {
+        if entry
+            .metadata()
+            .is_ok_and(|it| it.is_file() && it.len() >= STEP_BYTES)
+        {
+            reclaimer.wait_for_room();
+            if let Ok(file) = File::options().write(true).open(entry.path())
+                && fs::remove_file(entry.path()).is_ok()
+            {
+                reclaimer.push(OpenFile::new(file, &Arc::default()));
+            }
+        }
+    }
     match fs::remove_dir_all(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => Ok(()),

@@ -12,6 +12,7 @@ use super::{
     connection::{Connection, Origin},
     listener_limits::{ListenerLimits, Permit},
     security::handshake,
+    tls_offload::Transport,
 };
 use crate::{machine::Machine, tls::Tls};
 
@@ -104,7 +105,7 @@ fn serve<M: Machine + 'static>(
         shard.next_connection += 1;
         let now = shard.now.instant;
         let mut connection = Connection::new(write, peer, now);
-        connection.tls = tls;
+        connection.transport = Transport::new(tls);
         if shard.limits.listeners_of_nodes.contains(&listener) {
             connection.origin = Origin::NodeListener;
         }

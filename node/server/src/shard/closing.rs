@@ -6,7 +6,7 @@ use seedlog_core::{
     storage::{FileId, StorageFault},
 };
 
-use super::Shard;
+use super::{Shard, tls_offload::Transport};
 use crate::machine::Machine;
 
 impl<M: Machine> Shard<M> {
@@ -48,8 +48,8 @@ impl<M: Machine> Shard<M> {
         if !connection.is_dialled() {
             self.release_address(connection.peer());
         }
-        if let Some(tls) = &mut connection.tls {
-            tls.close(connection.write.as_ref());
+        if let Transport::Tls(tls) = &mut connection.transport {
+            tls.close((*connection.write).as_ref());
         }
         self.end_overdraft(id);
         if connection.memory > 0 {

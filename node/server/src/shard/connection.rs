@@ -2,8 +2,10 @@
 
 use std::{
     future::Future,
+    io,
     net::SocketAddr,
     pin::pin,
+    sync::Arc,
     task::{Context, Poll, Waker},
 };
 
@@ -28,14 +30,17 @@ use super::{
     inbound::{Expected, Inbound, Next},
     outbound::{Flushed, Outbound},
     tasks::wake_after_io,
+    tls_offload::Transport,
 };
-use crate::{machine::Machine, tls::Tls};
+use crate::machine::Machine;
 
 /// The shard's state of a connection. Its task owns the socket's read half.
 pub(super) struct Connection {
-    pub(super) write: OwnedWriteHalf,
+    pub(super) write: Arc<OwnedWriteHalf>,
     peer: SocketAddr,
-    pub(super) tls: Option<Box<Tls>>,
+    pub(super) transport: Transport,
+    /// Until then, its reads are expected to be large.
+    pub(super) reads_much_until: Instant,
     /// Set on a SASL listener until the machine has authenticated the peer.
     pub(super) unauthenticated_since: Option<Instant>,
     pub(super) inbound: Inbound,
@@ -79,9 +84,10 @@ enum Step {
 impl Connection {
     pub(super) fn new(write: OwnedWriteHalf, peer: SocketAddr, now: Instant) -> Self {
         Self {
-            write,
+            write: Arc::new(write),
             peer,
-            tls: None,
+            transport: Transport::Plain,
+            reads_much_until: now,
             unauthenticated_since: None,
             inbound: Inbound::default(),
             outbound: Outbound::default(),
@@ -142,13 +148,13 @@ impl Connection {
         }
     }
 
-    fn socket(&self) -> &TcpStream {
-        self.write.as_ref()
+    pub(super) fn socket(&self) -> &TcpStream {
+        (*self.write).as_ref()
     }
 
     /// Returns whether sending is blocked only by a full socket buffer.
-    fn waits_for_socket(&self) -> bool {
-        !self.outbound.is_empty() && !self.outbound.is_warming()
+    pub(super) const fn waits_for_socket(&self) -> bool {
+        !self.transport.is_lent() && !self.outbound.is_empty() && !self.outbound.is_warming()
     }
 }
 
@@ -163,6 +169,7 @@ impl<M: Machine> Shard<M> {
         self.current = Some(id);
         let step = self.turn(|shard| shard.step(id, read, context));
         self.current = None;
+        self.start_transfer();
         let Some(connection) = self.connections.get_mut(&id) else {
             return Poll::Ready(());
         };
@@ -273,13 +280,20 @@ impl<M: Machine> Shard<M> {
         read: &mut OwnedReadHalf,
         context: &mut Context<'_>,
     ) -> Poll<Received> {
-        let Some(connection) = self.connections.get_mut(&id) else {
+        let Some(connection) = self
+            .connections
+            .get_mut(&id)
+            .filter(|it| !it.transport.is_lent())
+        else {
             return Poll::Pending;
         };
         // An unauthenticated peer never keeps a whole read buffer.
         let is_unauthenticated = connection.unauthenticated_since.is_some();
         // Check readiness first, so that an idle connection needs no buffer.
-        let has_input = connection.tls.as_deref().is_some_and(Tls::has_input);
+        let has_input = connection
+            .transport
+            .tls()
+            .is_some_and(|tls| tls.has_input());
         if !has_input && read.as_ref().poll_read_ready(context).is_pending() {
             let scarce = self.memory.is_scarce(&self.limits);
             connection
@@ -299,11 +313,15 @@ impl<M: Machine> Shard<M> {
         let mut room = connection
             .inbound
             .make_room(&mut self.buffers, total, trusted);
-        if connection.tls.is_some() {
+        if !connection.transport.is_plain() {
             room = room.min(SHARE_BYTES);
+            if !is_unauthenticated && self.plan_read(id, room) {
+                self.account(id);
+                return Poll::Pending;
+            }
         }
-        let peer = connection.peer;
-        let tls = &mut connection.tls;
+        let connection = self.connections.get_mut(&id).expect("it was just found");
+        let tls = connection.transport.tls();
         let polled = connection.inbound.fill(room, |mut target| match tls {
             Some(tls) => tls.poll_read(read.as_ref(), context, &mut target),
             None => pin!(read.read_buf(target)).poll(context),
@@ -314,35 +332,40 @@ impl<M: Machine> Shard<M> {
                 .shrink(&mut self.buffers, is_unauthenticated);
         }
         self.account(id);
-        match polled {
-            Poll::Pending => Poll::Pending,
+        match self.on_received(id, std::task::ready!(polled)) {
+            None => Poll::Pending,
+            // A short read has emptied the socket, and the event loop knows it.
+            Some(count) if count < room => Poll::Ready(Received::All),
+            Some(count) => Poll::Ready(Received::Some(count)),
+        }
+    }
+
+    /// Returns the size of a read, unless the stream has ended.
+    pub(super) fn on_received(
+        &mut self,
+        id: ConnectionId,
+        result: io::Result<usize>,
+    ) -> Option<usize> {
+        match result {
             // EOF is read again after the last frame has been fed.
-            Poll::Ready(Ok(0)) if self.validation.has_frames(id) => Poll::Pending,
-            Poll::Ready(Ok(0)) => {
+            Ok(0) if self.validation.has_frames(id) => {}
+            Ok(0) => {
                 // A peer that half-closes after its request still gets a response that is ready.
-                self.flush(id);
+                self.flush_inline(id);
                 self.drop_connection(id);
-                Poll::Pending
             }
-            Poll::Ready(Ok(count)) => {
-                if let Some(connection) = self.connections.get_mut(&id) {
-                    connection.active = self.now.instant;
-                }
-                self.note_activity(id);
-                // A short read has emptied the socket, and the event loop knows it.
-                Poll::Ready(if count < room {
-                    Received::All
-                } else {
-                    Received::Some(count)
-                })
+            Ok(count) => {
+                self.on_read(id, count);
+                return Some(count);
             }
-            Poll::Ready(Err(error)) => {
+            Err(error) => {
+                let peer = self.connections.get(&id)?.peer;
                 self.log_tls_failure(None, &peer.to_string(), &error);
                 tracing::debug!(%error, connection = id.0, "connection failed");
                 self.drop_connection(id);
-                Poll::Pending
             }
         }
+        None
     }
 
     /// Queues a frame, to be sent at the end of the turn.
@@ -390,25 +413,34 @@ impl<M: Machine> Shard<M> {
     }
 
     fn flush(&mut self, id: ConnectionId) {
-        let Some(connection) = self.connections.get_mut(&id) else {
+        if !self.offload_flush(id) {
+            self.flush_inline(id);
+        }
+    }
+
+    fn flush_inline(&mut self, id: ConnectionId) {
+        let Some(connection) = self
+            .connections
+            .get_mut(&id)
+            .filter(|it| !it.transport.is_lent())
+        else {
             return;
         };
         let before = connection.outbound.bytes();
         let was_held_up = !connection.may_read();
         let flushed = connection
             .outbound
-            .flush(connection.write.as_ref(), connection.tls.as_deref_mut());
-        let moved = connection.outbound.bytes() != before;
-        if moved {
-            connection.active = self.now.instant;
-        }
+            .flush((*connection.write).as_ref(), connection.transport.tls());
+        let sent = before - connection.outbound.bytes();
         if was_held_up && connection.may_read() && self.current != Some(id) {
             connection.wake();
         }
-        let is_closing = connection.closing;
-        if moved {
-            self.note_activity(id);
-        }
+        self.on_traffic(id, sent);
+        self.on_flushed(id, flushed);
+    }
+
+    pub(super) fn on_flushed(&mut self, id: ConnectionId, flushed: Flushed) {
+        let is_closing = self.connections[&id].closing;
         match flushed {
             Flushed::All if is_closing => self.remove_connection(id),
             Flushed::All => self.feed(Input::Sent { connection: id }),

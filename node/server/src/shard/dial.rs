@@ -15,7 +15,7 @@ use tokio::{
     task::{AbortHandle, spawn_local},
 };
 
-use super::{Shard, connection::Connection};
+use super::{Shard, connection::Connection, tls_offload::Transport};
 use crate::{
     machine::Machine,
     resolver,
@@ -91,7 +91,7 @@ fn admit<M: Machine + 'static>(
         shard.dials.under_way.remove(&id);
         let now = shard.now.instant;
         let mut connection = Connection::dialled(write, peer, now, request.frame_bytes_max);
-        connection.tls = tls;
+        connection.transport = Transport::new(tls);
         shard.connections.insert(id, connection);
         shard.feed(Input::Dialled { connection: id });
     });

@@ -11,6 +11,8 @@ use std::{
 use seedlog_core::{batch::Validator, broker::CompressedProduce, ids::ConnectionId};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
+use super::tls_offload::Transfer;
+
 /// A request is checked here before it is authorized, so it gets work only in proportion to its size.
 const COMPRESSION_RATIO_MAX: usize = 64;
 
@@ -45,28 +47,29 @@ impl Job {
     }
 }
 
-#[derive(Debug)]
 pub(super) enum Message {
     Done(Job),
+    Transferred(Box<Transfer>),
     /// More jobs wait than the threads will take next.
     Backlog,
 }
 
-#[derive(Debug, Default)]
+#[derive(Default)]
 struct Queue {
+    /// These run first.
+    transfers: VecDeque<Box<Transfer>>,
     jobs: VecDeque<Job>,
     started: usize,
     idle: usize,
     is_closed: bool,
 }
 
-#[derive(Debug, Default)]
+#[derive(Default)]
 struct Shared {
     queue: Mutex<Queue>,
     wake: Condvar,
 }
 
-#[derive(Debug)]
 pub(super) struct IoThreads {
     threads_max: usize,
     shared: Arc<Shared>,
@@ -93,12 +96,8 @@ impl IoThreads {
     pub(super) fn submit(&self, job: Job) {
         let mut queue = self.shared.lock();
         queue.jobs.push_back(job);
-        if queue.jobs.len() > queue.idle && queue.started < self.threads_max {
-            let (shared, messages) = (Arc::clone(&self.shared), self.messages.clone());
-            let thread = thread::Builder::new().name("seedlog-io".to_owned());
-            // Without any thread every job is a backlog, so it still gets done.
-            queue.started += usize::from(thread.spawn(move || shared.work(&messages)).is_ok());
-        }
+        // Without any thread every job is a backlog, so it still gets done.
+        self.grow(&mut queue);
         let (has_backlog, has_idle) = (queue.has_backlog(), queue.idle > 0);
         drop(queue);
         if has_idle {
@@ -107,6 +106,34 @@ impl IoThreads {
         if has_backlog {
             // The receiver is gone only when the shard is.
             let _ = self.messages.send(Message::Backlog);
+        }
+    }
+
+    pub(super) fn transfer(&self, transfer: Box<Transfer>) {
+        let mut queue = self.shared.lock();
+        queue.transfers.push_back(transfer);
+        self.grow(&mut queue);
+        let (has_thread, has_idle) = (queue.started > 0, queue.idle > 0);
+        let own = queue.transfers.pop_front_if(|_| !has_thread);
+        drop(queue);
+        if let Some(transfer) = own {
+            run_transfer(transfer, &self.messages);
+        } else if has_idle {
+            self.shared.wake.notify_one();
+        }
+    }
+
+    /// Returns whether every thread has its next transfer waiting.
+    pub(super) fn is_saturated(&self) -> bool {
+        self.shared.lock().transfers.len() >= self.threads_max
+    }
+
+    fn grow(&self, queue: &mut Queue) {
+        if queue.jobs.len() + queue.transfers.len() > queue.idle && queue.started < self.threads_max
+        {
+            let (shared, messages) = (Arc::clone(&self.shared), self.messages.clone());
+            let thread = thread::Builder::new().name("seedlog-io".to_owned());
+            queue.started += usize::from(thread.spawn(move || shared.work(&messages)).is_ok());
         }
     }
 
@@ -144,7 +171,11 @@ impl Shared {
         let mut validator = Validator::default();
         let mut queue = self.lock();
         while !queue.is_closed {
-            if let Some(job) = queue.jobs.pop_front() {
+            if let Some(transfer) = queue.transfers.pop_front() {
+                drop(queue);
+                run_transfer(transfer, messages);
+                queue = self.lock();
+            } else if let Some(job) = queue.jobs.pop_front() {
                 drop(queue);
                 let _ = messages.send(Message::Done(job.run(&mut validator, usize::MAX)));
                 queue = self.lock();
@@ -158,4 +189,9 @@ impl Shared {
             }
         }
     }
+}
+
+fn run_transfer(mut transfer: Box<Transfer>, messages: &UnboundedSender<Message>) {
+    transfer.run();
+    let _ = messages.send(Message::Transferred(transfer));
 }

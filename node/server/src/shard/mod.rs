@@ -45,6 +45,7 @@ mod presync_read;
 mod security;
 mod tasks;
 mod throttle;
+mod tls_offload;
 mod validation;
 
 pub(crate) use buffers::{Buffers, READ_BYTES};
@@ -165,6 +166,7 @@ pub fn serve<M: Machine + 'static>(
         current: None,
         last_active: (None, Instant::default()),
         validation: Validation::new(threads),
+        offload: tls_offload::TlsOffload::default(),
         completed: Vec::new(),
         deferred: DeferredOps::default(),
         later: None,
@@ -217,6 +219,7 @@ struct Shard<M> {
     /// The last connection to transfer bytes, and since when no other has.
     last_active: (Option<ConnectionId>, Instant),
     validation: Validation,
+    offload: tls_offload::TlsOffload,
     completed: Vec<Completion>,
     deferred: DeferredOps,
     /// Wakes the task that runs deferred storage operations.
@@ -240,6 +243,7 @@ impl<M: Machine> Shard<M> {
         self.now = self.clock.now();
         let begin = self.now.instant;
         self.files.begin_turn();
+        self.files.set_offloading(self.offload.is_reading(begin));
         self.files.set_single_client(self.is_single_client());
         let result = act(self);
         self.settle();
@@ -408,6 +412,8 @@ impl<M: Machine> Shard<M> {
             }
             // The end of the turn wakes the task that runs the operation.
             Done::Created => {}
+            // The end of the turn feeds the completions together.
+            Done::Written => self.files.on_written(&mut self.completed),
             Done::Warmed(id, result) => {
                 let Some(connection) = self.connections.get_mut(&id) else {
                     return;

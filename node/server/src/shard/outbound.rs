@@ -21,6 +21,7 @@ use crate::{
 pub(super) struct Outbound {
     pieces: VecDeque<Piece>,
     bytes: usize,
+    lent_bytes: usize,
     /// A worker brings the first range into the page cache.
     warming: bool,
 }
@@ -75,8 +76,29 @@ impl Outbound {
         self.bytes
     }
 
-    pub(super) fn is_empty(&self) -> bool {
-        self.pieces.is_empty()
+    pub(super) const fn is_empty(&self) -> bool {
+        self.bytes == 0
+    }
+
+    /// Takes the queued pieces for an I/O thread. They count as unsent until [`Self::restore`].
+    pub(super) fn lend(&mut self) -> Self {
+        assert!(
+            !self.warming && self.lent_bytes == 0,
+            "one thread sends at a time"
+        );
+        self.lent_bytes = self.bytes;
+        Self {
+            pieces: std::mem::take(&mut self.pieces),
+            bytes: self.bytes,
+            ..Self::default()
+        }
+    }
+
+    /// Puts what the I/O thread has not sent before the pieces that were queued meanwhile.
+    pub(super) fn restore(&mut self, mut unsent: Self) {
+        unsent.pieces.append(&mut self.pieces);
+        unsent.bytes += self.bytes - self.lent_bytes;
+        *self = unsent;
     }
 
     pub(super) const fn is_warming(&self) -> bool {
@@ -198,15 +220,15 @@ impl Outbound {
             let Piece::Range(range) = piece else {
                 continue;
             };
-            if range.left > COPIED_BYTES_MAX || copied > CHUNK_BYTES || !range.is_intact() {
+            if range.left > COPIED_BYTES_MAX || copied > CHUNK_BYTES {
                 return;
             }
             let mut bytes = vec![0; range.left];
             copied += bytes.len();
             match fill_cached(&range.source, range.at, &mut bytes) {
-                Ok(true) => *piece = Piece::Bytes(Bytes::from(bytes)),
+                Ok(true) if range.is_intact() => *piece = Piece::Bytes(Bytes::from(bytes)),
                 // The error recurs, and is handled, when the range is sent.
-                Ok(false) | Err(_) => return,
+                Ok(_) | Err(_) => return,
             }
         }
     }
@@ -278,9 +300,7 @@ impl Outbound {
             unreachable!("the front piece is a range");
         };
         let mut bytes = vec![0; range.left.min(RECORDS_BYTES_MAX)];
-        let is_read = if !range.is_intact() {
-            Err(io::ErrorKind::UnexpectedEof.into())
-        } else if range.at + bytes.len() as u64 <= range.warm_up_to {
+        let mut is_read = if range.at + bytes.len() as u64 <= range.warm_up_to {
             range
                 .source
                 .read_exact_at(&mut bytes, range.at)
@@ -288,6 +308,9 @@ impl Outbound {
         } else {
             fill_cached(&range.source, range.at, &mut bytes)
         };
+        if !range.is_intact() {
+            is_read = Err(io::ErrorKind::UnexpectedEof.into());
+        }
         if !is_read.map_err(|error| Flushed::Unreadable(range.id, fault(&error)))? {
             let (at, len) = (range.at, range.left.min(CHUNK_BYTES));
             range.warm_up_to = at + len as u64;

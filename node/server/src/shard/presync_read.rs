@@ -23,7 +23,7 @@ impl<M: Machine> Shard<M> {
         let Some(connection) = self
             .connections
             .get_mut(&id)
-            .filter(|connection| connection.tls.is_none())
+            .filter(|connection| connection.transport.is_plain())
         else {
             return false;
         };
@@ -31,7 +31,7 @@ impl<M: Machine> Shard<M> {
         let inbound = &mut connection.inbound;
         let room = inbound.make_room(&mut self.buffers, total, false);
         let target = &mut self.presync_read[..room.min(READ_BYTES)];
-        let seen = rustix::net::recv(connection.write.as_ref(), target, RecvFlags::DONTWAIT);
+        let seen = rustix::net::recv((*connection.write).as_ref(), target, RecvFlags::DONTWAIT);
         // The next turn detects an EOF or an error.
         let count = seen.map_or(0, |(count, _)| count);
         inbound.fill(count, |target| {

@@ -38,9 +38,8 @@ struct Waiting {
     result: Option<CompressedProduce>,
 }
 
-#[derive(Debug)]
 pub(super) struct Validation {
-    threads: IoThreads,
+    pub(super) threads: IoThreads,
     /// No queue is empty.
     queues: HashMap<ConnectionId, VecDeque<Waiting>>,
     bytes: usize,
@@ -134,6 +133,12 @@ pub(super) async fn run<M: Machine>(
     while let Some(message) = messages.recv().await {
         let job = match message {
             Message::Done(job) => Some(job),
+            Message::Transferred(transfer) => {
+                shard
+                    .borrow_mut()
+                    .turn(|shard| shard.on_transferred(*transfer));
+                None
+            }
             Message::Backlog => {
                 // Sockets come first: only the event loop can serve them.
                 tokio::task::yield_now().await;

@@ -15,7 +15,6 @@ use rcgen::{
 };
 use rustls::{
     ClientConfig, ClientConnection, RootCertStore, StreamOwned,
-    crypto::ring::default_provider,
     pki_types::{CertificateDer, ServerName, pem::PemObject as _},
 };
 use tempfile::{NamedTempFile, TempDir};
@@ -115,7 +114,9 @@ impl Certificates {
     pub fn connect(&self, address: SocketAddr) -> Result<TlsStream, Box<dyn std::error::Error>> {
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_file(self.pem("ca"))?)?;
-        let config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
+        #[expect(deprecated, reason = "the node uses the same provider")]
+        let provider = rustls::crypto::ring::default_provider();
+        let config = ClientConfig::builder_with_provider(Arc::new(provider))
             .with_safe_default_protocol_versions()?
             .with_root_certificates(roots)
             .with_no_client_auth();

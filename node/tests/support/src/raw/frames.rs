@@ -1,10 +1,6 @@
 //! Frame-level access, for tests that send malformed input or expect no response.
 
-use std::{
-    io::{self, Read as _, Write as _},
-    net::Shutdown,
-    time::Duration,
-};
+use std::{io, net::Shutdown, time::Duration};
 
 use super::Connection;
 
@@ -22,7 +18,7 @@ pub enum Reply {
 impl Connection {
     /// Sends bytes unchanged.
     pub fn send_bytes(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.stream.write_all(bytes)
+        self.writer().write_all(bytes)
     }
 
     /// Half-closes the connection.
@@ -46,9 +42,9 @@ impl Connection {
 
     pub fn read_frame(&mut self) -> io::Result<Vec<u8>> {
         let mut size = [0; 4];
-        self.stream.read_exact(&mut size)?;
+        self.reader().read_exact(&mut size)?;
         let mut frame = vec![0; u32::from_be_bytes(size) as usize];
-        self.stream.read_exact(&mut frame)?;
+        self.reader().read_exact(&mut frame)?;
         Ok(frame)
     }
 }

@@ -20,6 +20,7 @@ pub use self::{
     bytes::{Input, Output},
     frames::{Reply, framed},
 };
+use crate::security::TlsStream;
 
 /// The Fetch response for one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -34,16 +35,40 @@ pub struct Fetched {
 #[derive(Debug)]
 pub struct Connection {
     stream: TcpStream,
+    tls: Option<Box<TlsStream>>,
     correlation: i32,
 }
 
 impl Connection {
+    pub fn over_tls(tls: TlsStream) -> io::Result<Self> {
+        Ok(Self {
+            stream: tls.sock.try_clone()?,
+            tls: Some(Box::new(tls)),
+            correlation: 0,
+        })
+    }
+
+    fn reader(&mut self) -> &mut dyn io::Read {
+        match &mut self.tls {
+            Some(tls) => tls,
+            None => &mut self.stream,
+        }
+    }
+
+    fn writer(&mut self) -> &mut dyn io::Write {
+        match &mut self.tls {
+            Some(tls) => tls,
+            None => &mut self.stream,
+        }
+    }
+
     pub fn open(address: SocketAddr) -> io::Result<Self> {
         let stream = TcpStream::connect_timeout(&address, Duration::from_secs(5))?;
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(Duration::from_secs(60)))?;
         Ok(Self {
             stream,
+            tls: None,
             correlation: 0,
         })
     }
