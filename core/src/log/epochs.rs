@@ -145,7 +145,8 @@ impl Epochs {
         let start = if self.is_idle() {
             pending
         } else {
-            pending.min(self.durable.first()?.1)
+            let next = self.write.as_ref().map_or(&self.durable, |it| &it.entries);
+            pending.min(self.durable.first()?.1).min(next.first()?.1)
         };
         self.pending_start.take_if(|_| start == pending);
         self.cache.truncate_from_start(start);
@@ -257,7 +258,12 @@ impl Epochs {
             .map(|write| &write.entries)
             .chain([&self.durable]);
         let wanted = self.to_write();
-        files.filter_map(|file| wanted.first_difference(file)).min()
+        let difference = |file: &Vec<(Epoch, Offset)>| match wanted.first_difference(file)? {
+            // The epoch may have begun below the pending start, among batches that are still in the log.
+            offset if Some(offset) <= self.pending_start() => self.first_difference(file),
+            offset => Some(offset),
+        };
+        files.filter_map(difference).min()
     }
 
     /// Limits a flushed offset to the batches that recovery may check against the file.

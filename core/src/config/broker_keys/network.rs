@@ -31,7 +31,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
     key("max.incremental.fetch.session.cache.slots", Int, Some("1000"), AtLeast(0), ReadOnly, "The most incremental fetch sessions kept."),
     key("max.request.partition.size.limit", Int, Some("2000"), AtLeast(1), ReadOnly, "The maximum number of partitions in a DescribeTopicPartitions response."),
     known("num.io.threads", Int, Some("8"), AtLeast(1), ClusterWide),
-    key("num.network.threads", Int, Some("3"), AtLeast(1), ClusterWide, "Threads that decompress and validate Produce requests, including the event loop; at most one per core. Only the static value applies."),
+    key("num.network.threads", Int, Some("3"), AtLeast(1), ClusterWide, "Threads that run TLS and decompress Produce requests, including the event loop; at most one per core. Only the static value applies."),
     key("queued.max.request.bytes", Long, Some("-1"), Any, ReadOnly, "Bytes of partly received requests and pending Produce requests before reading stops; -1 for half of seedlog.memory.budget.bytes."),
     key("queued.max.requests", Int, Some("500"), AtLeast(1), ReadOnly, "Requests held at once before reading stops.").without_effect(),
     key("request.timeout.ms", Int, Some("30000"), Any, ReadOnly, "How long this node waits for a peer's response.").without_effect(),

@@ -2,7 +2,7 @@
 //!
 //! The clock does not advance within an event loop turn, so the work of one turn is limited in bytes. A batch is never split.
 
-const CHUNK_BYTES_MIN: u32 = 64 << 10;
+pub(super) const CHUNK_BYTES_MIN: u32 = 64 << 10;
 const CHUNK_BYTES_MAX: u32 = 1 << 20;
 /// Bounds how long chunks stay large after a burst.
 const OWED_BYTES_MAX: u32 = 8 << 20;

@@ -11,7 +11,7 @@ use super::{
     Retired,
     filter::{BatchRetention, Filter},
     output::{Output, Steps},
-    pace::Pace,
+    pace::{CHUNK_BYTES_MIN, Pace},
     selection,
 };
 use crate::{
@@ -35,8 +35,6 @@ const PAUSE_MIN: Duration = Duration::from_micros(1);
 /// A cancellation waits for the end of a pause.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 const SWAP_RETRY_MS: u64 = 1;
-/// Keeps a small segment from taking several turns.
-const WORK_BYTES_MIN: usize = 64 << 10;
 
 #[derive(Debug)]
 enum Stage {
@@ -343,8 +341,13 @@ impl Pass {
         let segments = log.segments();
         let active = segments.len() - 1;
         let first_dirty = segments.floor(log.first_dirty_offset()).unwrap_or(0);
+        // Reading and writing a chunk must fit the longest pause.
+        let limit = u32::try_from(self.io_bytes_per_second / 2)
+            .unwrap_or(u32::MAX)
+            .max(CHUNK_BYTES_MIN);
         self.pace
             .next_chunk_bytes(segments[active].size, active - first_dirty)
+            .min(limit)
             .max(self.read_bytes_min)
     }
 
@@ -368,7 +371,7 @@ impl Pass {
         let now_ms = cx.now.wall.as_millis();
         let left_in_group =
             (self.source + 1 == self.group.end).then_some((size - self.cursor.at) as usize);
-        let work_max = self.filter.work() + 2 * chunk.len().max(WORK_BYTES_MIN);
+        let work_max = self.filter.work() + 2 * chunk.len().max(CHUNK_BYTES_MIN as usize);
         let mut is_corrupt = false;
         let walker = log.walker();
         let end = walker.walk(base, &mut self.cursor, &chunk, |facts, at, batch| {

@@ -264,21 +264,27 @@ fn crash_at_every_operation_of_a_truncation_keeps_earlier_records() {
 
 #[test]
 fn recovery_point_waits_for_an_unrecorded_epoch_that_the_log_start_has_passed() {
-    let mut host = filled(small_config(), 3);
-    let epoch_start = host.log.end();
-    let is_rename = |op: &FileOp| matches!(op, FileOp::Rename { .. });
-    host.fail = Some((is_rename, FaultKind::NoSpace));
-    for at in 0..2 {
-        let batch = AppendBatch::split(&batch(at)).unwrap();
-        host.with(|log, cx| log.append(cx, batch, Epoch(2)))
-            .unwrap();
+    for needs_witness in [false, true] {
+        let mut host = filled(small_config(), 3);
+        host.log.integrity.replicas = needs_witness.then_some(crate::log::Replicas::One);
+        let epoch_start = host.log.end();
+        let is_rename = |op: &FileOp| matches!(op, FileOp::Rename { .. });
+        host.fail = Some((is_rename, FaultKind::NoSpace));
+        for at in 0..2 {
+            let batch = AppendBatch::split(&batch(at)).unwrap();
+            host.with(|log, cx| log.append(cx, batch, Epoch(2)))
+                .unwrap();
+        }
+        host.flush_all();
+        host.with(|log, cx| log.delete_before(cx, epoch_start + 2, StartReason::DeleteRecords));
+        host.run();
+        assert_eq!(
+            host.log.start(),
+            if needs_witness { 0 } else { epoch_start + 2 }
+        );
+        assert!(!host.log.epochs_recorded());
+        assert!(host.log.recovery_point() <= epoch_start);
     }
-    host.flush_all();
-    host.with(|log, cx| log.delete_before(cx, epoch_start + 2, StartReason::DeleteRecords));
-    host.run();
-    assert_eq!(host.log.start(), epoch_start + 2);
-    assert!(!host.log.epochs_recorded());
-    assert!(host.log.recovery_point() <= epoch_start);
 }
 
 #[test]
@@ -469,4 +475,20 @@ fn sealed_segment_is_not_read_again_by_the_next_start() {
         }
     }
     assert!(host.log.recovery_point() >= active);
+}
+
+#[test]
+fn leader_epoch_is_checkpointed_with_its_first_batch() {
+    let mut host = filled(small_config(), 3);
+    let end = host.log.end();
+    host.with(|log, cx| crate::log::start_leader_epoch(log, cx, Epoch(2)));
+    host.flush_all();
+    assert_eq!(host.log.epoch_end(Epoch(2)), Some((Epoch(2), end)));
+    assert!(!host.log.epochs_recorded());
+    assert_eq!(host.log.synced_mark(), end);
+    let batch = AppendBatch::split(&batch(0)).unwrap();
+    host.with(|log, cx| log.append(cx, batch, Epoch(2)))
+        .unwrap();
+    host.run();
+    assert!(host.log.epochs_recorded());
 }

@@ -422,6 +422,9 @@ fn follower_with_records_below_the_leaders_log_start_does_not_join_the_isr() {
             partitions.with(context, slot, |partition, log, effects| {
                 partition.delete_before(log, end, effects)
             });
+        });
+        leader.complete_io();
+        leader.broker.step(0, |partitions, context, slot| {
             partitions
                 .note_fetch(context, slot, &fetch)
                 .unwrap()
