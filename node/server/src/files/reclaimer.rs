@@ -5,22 +5,25 @@
 
 use std::{
     collections::VecDeque,
-    fs::{File, TryLockError},
+    fs::{self, File, TryLockError},
     io,
     os::unix::fs::MetadataExt,
     path::PathBuf,
     sync::{
-        Arc, Condvar, Mutex,
+        Arc, Mutex,
         atomic::{AtomicBool, Ordering},
     },
     thread,
     time::{Duration, Instant},
 };
 
-use super::{OpenFile, Space, workers::locked};
+use seedlog_core::storage::{Completion, OpId, OpResult};
+use tokio::sync::mpsc::UnboundedSender;
+
+use super::{Done, OpenFile, Space, descriptors::retry_on_shortage, fault, workers::locked};
 
 /// Also the alignment of each new length. A truncation inside a large folio would zero bytes that `sendfile` has queued.
-pub(super) const STEP_BYTES: u64 = 2 << 20;
+const STEP_BYTES: u64 = 2 << 20;
 /// Between commits, each step is followed by a pause of this many times its duration.
 const PAUSE_FACTOR: u32 = 6;
 /// A journaling file system returns at once, and discards the blocks with its next commit.
@@ -30,14 +33,68 @@ const PAUSE_MAX: Duration = Duration::from_millis(100);
 const IDLE_AFTER: Duration = Duration::from_millis(100);
 /// With more files queued, deletion falls behind the writes, and stops pausing.
 const PACED_FILES_MAX: usize = 32;
-/// The removal of a directory opens no more files while this many are queued.
-const DIRECTORY_FILES_MAX: usize = 8;
+
+/// A directory whose files are opened and unlinked one at a time, so that it holds no descriptors.
+#[derive(Debug)]
+pub(super) struct Directory {
+    id: OpId,
+    path: PathBuf,
+    large_files: Vec<PathBuf>,
+    done: UnboundedSender<Done>,
+}
+
+impl Directory {
+    pub(super) fn new(id: OpId, path: PathBuf, done: UnboundedSender<Done>) -> Self {
+        // Only a deleted partition's directory may stay for long. The final removal reports any error.
+        let may_wait = path.to_string_lossy().ends_with("-delete") && !path.is_symlink();
+        let entries = fs::read_dir(&path).ok().filter(|_| may_wait);
+        let large_files = entries
+            .into_iter()
+            .flatten()
+            .flatten()
+            .filter(|entry| {
+                entry
+                    .metadata()
+                    .is_ok_and(|it| it.is_file() && it.len() >= STEP_BYTES)
+            })
+            .map(|entry| entry.path())
+            .collect();
+        Self {
+            id,
+            path,
+            large_files,
+            done,
+        }
+    }
+
+    fn unlink_next(&mut self) -> Option<Arc<OpenFile>> {
+        let path = self.large_files.pop()?;
+        let file = File::options().write(true).open(&path).ok()?;
+        fs::remove_file(path).ok()?;
+        Some(OpenFile::new(file, &Arc::default()))
+    }
+
+    fn remove(self) {
+        let result = match retry_on_shortage(|| fs::remove_dir_all(&self.path)) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(fault(&error)),
+            _ => Ok(OpResult::Done),
+        };
+        let _ = self.done.send(Done::Storage(
+            Completion {
+                id: self.id,
+                result,
+            },
+            None,
+        ));
+    }
+}
 
 #[derive(Debug, Default)]
 struct Queue {
     files: VecDeque<Arc<OpenFile>>,
     /// Files that a reader still has open.
     in_use: VecDeque<Arc<OpenFile>>,
+    directories: VecDeque<Directory>,
     has_thread: bool,
 }
 
@@ -46,7 +103,7 @@ struct Queue {
 pub(super) struct Reclaimer {
     log_dirs: Vec<PathBuf>,
     queue: Mutex<Queue>,
-    changed: Condvar,
+
     has_committed: AtomicBool,
 }
 
@@ -65,20 +122,29 @@ impl Reclaimer {
     /// Takes an unlinked file that is open for writing.
     pub(super) fn push(self: &Arc<Self>, file: Arc<OpenFile>) {
         let mut queue = locked(&self.queue);
-        if !queue.has_thread {
-            let reclaimer = Arc::clone(self);
-            let thread = thread::Builder::new().name("seedlog-reclaim".to_owned());
-            queue.has_thread = thread.spawn(move || reclaimer.work()).is_ok();
-        }
-        if queue.has_thread {
+        if self.start_thread(&mut queue) {
             let retry = queue.in_use.pop_front();
             queue.files.extend(retry.into_iter().chain([file]));
         }
     }
 
-    pub(super) fn wait_for_room(&self) {
-        let is_full = |queue: &mut Queue| queue.files.len() >= DIRECTORY_FILES_MAX;
-        drop(self.changed.wait_while(locked(&self.queue), is_full));
+    /// Removes a directory, on this thread if it has no large file.
+    pub(super) fn remove(self: &Arc<Self>, directory: Directory) {
+        let mut queue = locked(&self.queue);
+        if !directory.large_files.is_empty() && self.start_thread(&mut queue) {
+            return queue.directories.push_back(directory);
+        }
+        drop(queue);
+        directory.remove();
+    }
+
+    fn start_thread(self: &Arc<Self>, queue: &mut Queue) -> bool {
+        if !queue.has_thread {
+            let reclaimer = Arc::clone(self);
+            let thread = thread::Builder::new().name("seedlog-reclaim".to_owned());
+            queue.has_thread = thread.spawn(move || reclaimer.work()).is_ok();
+        }
+        queue.has_thread
     }
 
     fn work(&self) {
@@ -94,17 +160,34 @@ impl Reclaimer {
     }
 
     fn next(&self) -> Option<Arc<OpenFile>> {
-        let mut queue = locked(&self.queue);
-        if queue.files.is_empty() && !queue.in_use.is_empty() {
-            let retries = std::mem::take(&mut queue.in_use);
+        loop {
+            let mut queue = locked(&self.queue);
+            if let Some(file) = queue.files.pop_front() {
+                return Some(file);
+            }
+            let (directory, retries) = (
+                queue.directories.pop_front(),
+                std::mem::take(&mut queue.in_use),
+            );
+            if directory.is_none() && retries.is_empty() {
+                queue.has_thread = false;
+                return None;
+            }
+            queue.files = retries;
             drop(queue);
-            thread::sleep(PAUSE_MAX);
-            queue = locked(&self.queue);
-            queue.files.extend(retries);
+            match directory {
+                // The node has stopped. Its next start removes the rest.
+                Some(directory) if directory.done.is_closed() => {}
+                Some(mut directory) => match directory.unlink_next() {
+                    Some(file) => {
+                        locked(&self.queue).directories.push_front(directory);
+                        return Some(file);
+                    }
+                    None => directory.remove(),
+                },
+                None => thread::sleep(PAUSE_MAX),
+            }
         }
-        queue.has_thread = !queue.files.is_empty();
-        self.changed.notify_all();
-        queue.files.pop_front()
     }
 
     fn shrink(&self, file: &File, last_commit: &mut Instant) -> io::Result<()> {
@@ -144,7 +227,6 @@ fn is_short(space: Space) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use std::fs;
 
     use super::*;
 

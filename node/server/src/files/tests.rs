@@ -542,3 +542,33 @@ fn offloaded_writes_keep_their_order_with_every_operation_on_their_file() {
     assert!(fs::read(dir.path().join("0.log")).unwrap() == expected);
     assert!(matches!(host.done.try_recv(), Ok(Done::Written)));
 }
+
+#[test]
+fn unsent_range_of_a_closed_file_survives_the_removal_of_its_partition() {
+    let (dir, mut queue) = (tempfile::tempdir().unwrap(), StorageQueue::default());
+    let mut host = RealFiles::new(dir.path(), 10);
+    let (os_path, content) = (dir.path().join("t-0.1-delete"), vec![7; 3 << 20]);
+    fs::create_dir(&os_path).unwrap();
+    for name in ["0.log", "1.log"] {
+        fs::write(os_path.join(name), &content).unwrap();
+    }
+    let (file, dir) = (
+        queue.new_file(),
+        FilePath::root(LogDirId(0)).join("t-0.1-delete"),
+    );
+    let (path, create) = (dir.join("0.log"), false);
+    run(&mut host, &mut queue, FileOp::Open { file, path, create }).unwrap();
+    let range = host
+        .files
+        .resolve(&FileRange {
+            file,
+            generation: Generation::default(),
+            at: 0,
+            len: 3 << 20,
+        })
+        .unwrap();
+    run(&mut host, &mut queue, FileOp::Close { file }).unwrap();
+    run(&mut host, &mut queue, FileOp::RemoveDir { dir }).unwrap();
+    assert!(!os_path.exists());
+    assert!(workers::read_at_most(&range.source, 0, 4 << 20).unwrap() == content);
+}

@@ -1,10 +1,10 @@
 //! The thread pool for blocking disk work: fsyncs, uncached reads and directory removals.
 
 use std::{
-    fs::{self, File},
+    fs::File,
     io,
     os::unix::fs::FileExt,
-    path::{Path, PathBuf},
+    path::PathBuf,
     sync::{
         Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError,
         atomic::{AtomicU64, Ordering},
@@ -22,10 +22,10 @@ use seedlog_core::{
 use tokio::sync::mpsc::UnboundedSender;
 
 use super::{
-    descriptors::{OpenFile, retry_on_shortage},
+    descriptors::OpenFile,
     fault::fault,
     queue::{Kind, Queue},
-    reclaimer::{Reclaimer, STEP_BYTES},
+    reclaimer::{Directory, Reclaimer},
     sync_set::SyncSet,
     tracked_paths::TrackedPath,
 };
@@ -322,10 +322,9 @@ impl Shared {
                 len,
             } => Some(Done::Warmed(connection, warm(&source, at, len))),
             Job::RemoveDir { id, path } => {
-                let result = retry_on_shortage(|| remove_dir(&path, &self.reclaimer))
-                    .map_err(|error| fault(&error));
-                let result = result.map(|()| OpResult::Done);
-                Some(Done::Storage(Completion { id, result }, None))
+                self.reclaimer
+                    .remove(Directory::new(id, path, self.done.clone()));
+                None
             }
             Job::CloseUnlinked(file) => {
                 drop(file);
@@ -363,28 +362,6 @@ fn warm(source: &File, at: u64, len: usize) -> Result<(), StorageFault> {
         return Err(fault(&io::ErrorKind::UnexpectedEof.into()));
     }
     Ok(())
-}
-
-fn remove_dir(path: &Path, reclaimer: &Arc<Reclaimer>) -> io::Result<()> {
-    // The removal below follows no link either, and reports any error.
-    let entries = fs::read_dir(path).ok().filter(|_| !path.is_symlink());
-    for entry in entries.into_iter().flatten().flatten() {
-        if entry
-            .metadata()
-            .is_ok_and(|it| it.is_file() && it.len() >= STEP_BYTES)
-        {
-            reclaimer.wait_for_room();
-            if let Ok(file) = File::options().write(true).open(entry.path())
-                && fs::remove_file(entry.path()).is_ok()
-            {
-                reclaimer.push(OpenFile::new(file, &Arc::default()));
-            }
-        }
-    }
-    match fs::remove_dir_all(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => Ok(()),
-    }
 }
 
 /// Locks a mutex, ignoring poisoning.
