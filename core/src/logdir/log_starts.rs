@@ -3,7 +3,7 @@
 //! A log start offset that readers have seen must never decrease, even after a power loss. The checkpoint is therefore fsynced
 //! before the offset becomes visible and the log deletes anything.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::ids::Offset;
 
@@ -12,6 +12,8 @@ use crate::ids::Offset;
 pub struct LogStarts<K> {
     wanted: BTreeMap<K, Offset>,
     writing: BTreeMap<K, Offset>,
+    /// Logs whose checkpointed start still waits for their leader epoch checkpoint.
+    late: BTreeSet<K>,
 }
 
 impl<K: Ord + Copy> Default for LogStarts<K> {
@@ -19,6 +21,7 @@ impl<K: Ord + Copy> Default for LogStarts<K> {
         Self {
             wanted: BTreeMap::new(),
             writing: BTreeMap::new(),
+            late: BTreeSet::new(),
         }
     }
 }
@@ -58,10 +61,19 @@ impl<K: Ord + Copy> LogStarts<K> {
         std::mem::take(&mut self.writing)
     }
 
+    pub(crate) fn mark_late(&mut self, log: K) {
+        self.late.insert(log);
+    }
+
+    pub(crate) fn take_late_if(&mut self, log: K, has_moved: impl FnOnce() -> bool) -> bool {
+        self.late.contains(&log) && has_moved() && self.late.remove(&log)
+    }
+
     /// Drops the entries of a removed log.
     pub fn forget(&mut self, log: K) {
         self.wanted.remove(&log);
         self.writing.remove(&log);
+        self.late.remove(&log);
     }
 }
 

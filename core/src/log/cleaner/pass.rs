@@ -49,6 +49,12 @@ enum Stage {
     Cancelled,
 }
 
+#[derive(Debug, Default)]
+struct Sizes {
+    before: u64,
+    after: u64,
+}
+
 pub(super) enum Status {
     Running,
     Complete,
@@ -75,8 +81,8 @@ pub(super) struct Pass {
     paused_until: Option<Instant>,
     io_bytes_per_second: u64,
     is_cancelled: bool,
-    bytes_before: u64,
-    bytes_after: u64,
+    /// Of the segments that were replaced so far.
+    sizes: Sizes,
 }
 
 impl Pass {
@@ -103,8 +109,7 @@ impl Pass {
             overlapped: None,
             paused_until: None,
             is_cancelled: false,
-            bytes_before: 0,
-            bytes_after: 0,
+            sizes: Sizes::default(),
         }
     }
 
@@ -258,8 +263,8 @@ impl Pass {
                     cx.events.push(LogEvent::Notice(Event::LogCompacted {
                         partition: log.partition().clone(),
                         end: self.filter.end(),
-                        bytes_before: self.bytes_before,
-                        bytes_after: self.bytes_after,
+                        bytes_before: self.sizes.before,
+                        bytes_after: self.sizes.after,
                     }));
                     return Some(Status::Complete);
                 }
@@ -312,9 +317,9 @@ impl Pass {
             log.cleaner_mut().count_removing_swap();
         }
         let new = output.segment(log, self.group.end - 1);
-        self.bytes_after += u64::from(new.size);
+        self.sizes.after += u64::from(new.size);
         let old = log.replace_segments(cx, self.group.clone(), new);
-        self.bytes_before += old.iter().map(|old| u64::from(old.size)).sum::<u64>();
+        self.sizes.before += old.iter().map(|old| u64::from(old.size)).sum::<u64>();
         self.group.end = self.group.start + 1;
         self.steps = output.swap(&old);
         Stage::Swap(

@@ -43,6 +43,14 @@ pub(super) struct Scan {
 }
 
 impl Scan {
+    fn seek(&mut self, base: Offset, entry: Option<(u32, Offset)>, may_have_gaps: bool) {
+        (self.position, self.chain) = match entry {
+            Some((position, last)) => (position, BatchOrder::ending(last, may_have_gaps)),
+            None => (0, BatchOrder::at(base, may_have_gaps)),
+        };
+        self.from_index = entry.is_some();
+    }
+
     pub(super) const fn first_offset(&self) -> Option<Offset> {
         self.first_offset
     }
@@ -230,11 +238,7 @@ impl Recovery {
     fn start_scan(&mut self, w: &mut Writer<'_>, entry: Option<(u32, Offset)>) {
         let (segment, may_have_gaps) = (w.segments.at_mut(self.at), w.env.may_have_gaps);
         (self.step, self.is_recovered, self.end) = (Step::Scan, true, segment.base);
-        (self.scan.position, self.scan.chain) = match entry {
-            Some((position, last)) => (position, BatchOrder::ending(last, may_have_gaps)),
-            None => (0, BatchOrder::at(segment.base, may_have_gaps)),
-        };
-        self.scan.from_index = entry.is_some();
+        self.scan.seek(segment.base, entry, may_have_gaps);
         if self.scan.position == 0 {
             segment.first_timestamp = None;
         }

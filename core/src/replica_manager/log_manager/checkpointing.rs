@@ -133,8 +133,9 @@ impl LogManager {
         for (slot, start) in self.log_starts.finish() {
             partitions.with(&mut env.io, slot, |partition, log, effects| {
                 partition.delete_before(log, start, effects);
-                self.late_starts
-                    .extend(pending_start(partition.log()).map(|_| slot));
+                if pending_start(partition.log()).is_some() {
+                    self.log_starts.mark_late(slot);
+                }
             });
             self.events
                 .push_back(ReplicaEvent::Partition(slot, PartitionChange::LogStart));
@@ -153,13 +154,8 @@ impl LogManager {
         partitions: &Partitions,
         slot: SlotId,
     ) {
-        if self.late_starts.contains(&slot)
-            && partitions
-                .get(slot)
-                .and_then(|it| pending_start(it.log()))
-                .is_none()
-        {
-            self.late_starts.remove(&slot);
+        let pending = || pending_start(partitions.get(slot)?.log());
+        if self.log_starts.take_late_if(slot, || pending().is_none()) {
             self.events
                 .push_back(ReplicaEvent::Partition(slot, PartitionChange::LogStart));
         }

@@ -16,7 +16,7 @@ mod stray_directories;
 mod truncations;
 mod unflushed_topics;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
 use rand_chacha::{ChaCha12Rng, rand_core::Rng};
 
@@ -59,8 +59,6 @@ pub(crate) struct LogManager {
     checkpoints: Checkpoints,
     flushed_offsets: FlushedOffsets,
     log_starts: LogStarts<SlotId>,
-    /// Logs whose new start offset still waits for their leader epoch checkpoint.
-    late_starts: BTreeSet<SlotId>,
     housekeeping: Option<Housekeeping>,
     cleaner: Option<CleanerSchedule>,
     scrub: Option<ScrubSchedule>,
@@ -85,7 +83,6 @@ impl LogManager {
             checkpoints: Checkpoints::new(LOG_DIR, root.clone()),
             flushed_offsets: FlushedOffsets::new(LOG_DIR, &root),
             log_starts: LogStarts::default(),
-            late_starts: BTreeSet::new(),
             housekeeping: None,
             cleaner: None,
             scrub: None,
@@ -313,7 +310,6 @@ impl LogManager {
 
     pub(super) fn forget(&mut self, slot: SlotId) {
         self.log_starts.forget(slot);
-        self.late_starts.remove(&slot);
         self.truncations.forget(slot);
         self.new_starts.forget(slot);
         self.new_watermarks.forget(slot);

@@ -423,6 +423,7 @@ fn follower_with_records_below_the_leaders_log_start_does_not_join_the_isr() {
                 partition.delete_before(log, end, effects)
             });
         });
+        leader.broker.turn(0, &leader.disk);
         leader.complete_io();
         leader.broker.step(0, |partitions, context, slot| {
             partitions

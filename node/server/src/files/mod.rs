@@ -76,8 +76,6 @@ pub struct Files {
     reserve: Reserve,
     above: UnsyncedAncestors,
     is_serving: bool,
-    /// Whether at most one connection is in use.
-    is_single_client: bool,
     hot: HotFile,
     /// The directory that the last operation created, which is known to be empty.
     just_created: Option<FilePath>,
@@ -133,7 +131,6 @@ impl Files {
             reserve: Reserve::default(),
             above,
             is_serving: false,
-            is_single_client: false,
             hot: HotFile::default(),
             just_created: None,
             waiting: Waiting::default(),
@@ -188,7 +185,7 @@ impl Files {
     }
 
     pub(crate) const fn set_single_client(&mut self, is_single_client: bool) {
-        self.is_single_client = is_single_client;
+        self.hot.is_single_client = is_single_client;
     }
 
     /// Runs an operation or submits it to a worker. A write may be buffered until [`write_pending`](Self::write_pending).

@@ -59,7 +59,7 @@ impl Files {
     /// client, and an fsync costs more than a write.
     pub(crate) fn can_batch_writes(&self) -> bool {
         let file = self.pending.file();
-        self.is_single_client
+        self.hot.is_single_client
             && file.is_some()
             && (file == self.hot.file || self.hot.may_be_next())
             && self.pending.has_room(READ_BYTES)
@@ -68,7 +68,7 @@ impl Files {
     /// Returns whether a write should bypass the page cache. That blocks, so it suits only a journal record whose fsync this
     /// thread is about to wait for anyway.
     pub(super) fn is_direct(&self, file: FileId, data: &WriteData) -> bool {
-        self.is_single_client
+        self.hot.is_single_client
             && self.hot.file == Some(file)
             && self.hot.may_be_next()
             && data.len() <= ELSEWHERE_BYTES_MAX
@@ -167,7 +167,7 @@ impl Files {
             _ => None,
         };
         let is_hot = !only.is_some_and(|file| self.is_background(file)) && self.hot.note(only);
-        if !self.is_serving || (self.is_single_client && is_hot) {
+        if !self.is_serving || (self.hot.is_single_client && is_hot) {
             self.waiting.syncs.push((id, targets));
             return None;
         }
@@ -202,6 +202,8 @@ impl Files {
 /// Detects a single file that is fsynced repeatedly. With more active files, other requests can proceed during an fsync.
 #[derive(Debug, Default)]
 pub(super) struct HotFile {
+    /// Whether at most one connection is in use.
+    pub(super) is_single_client: bool,
     file: Option<FileId>,
     /// Consecutive fsyncs of the file.
     in_a_row: u32,

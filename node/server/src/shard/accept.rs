@@ -214,7 +214,7 @@ impl<M: Machine> Shard<M> {
 
     fn reject(&mut self, peer: SocketAddr) {
         let now = self.clock.instant();
-        if let Some(more) = self.rejection_log.admit(now) {
+        if let Some(more) = self.peer_logs.rejections.admit(now) {
             tracing::warn!(%peer, more, "rejected connection: max.connections.per.ip reached");
         }
     }

@@ -39,8 +39,6 @@ pub(super) struct Connection {
     pub(super) write: Arc<OwnedWriteHalf>,
     peer: SocketAddr,
     pub(super) transport: Transport,
-    /// Until then, its reads are expected to be large.
-    pub(super) reads_much_until: Instant,
     /// Set on a SASL listener until the machine has authenticated the peer.
     pub(super) unauthenticated_since: Option<Instant>,
     pub(super) inbound: Inbound,
@@ -87,7 +85,6 @@ impl Connection {
             write: Arc::new(write),
             peer,
             transport: Transport::Plain,
-            reads_much_until: now,
             unauthenticated_since: None,
             inbound: Inbound::default(),
             outbound: Outbound::default(),
@@ -236,7 +233,7 @@ impl<M: Machine> Shard<M> {
                     continue;
                 }
                 Next::Invalid(error) => {
-                    if let Some(more) = self.rejection_log.admit(self.now.instant) {
+                    if let Some(more) = self.peer_logs.rejections.admit(self.now.instant) {
                         tracing::warn!(
                             peer = %connection.peer, more,
                             "closed connection: {error}"

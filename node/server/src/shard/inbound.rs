@@ -1,8 +1,9 @@
 //! Splits a connection's byte stream into frames.
 
 use bytes::{BufMut, Bytes, BytesMut};
-use seedlog_core::protocol::{
-    ApiKey, FRAME_PREFIX_BYTES, FrameError, FrameLimits, FrameStage, frame_len,
+use seedlog_core::{
+    protocol::{ApiKey, FRAME_PREFIX_BYTES, FrameError, FrameLimits, FrameStage, frame_len},
+    time::Instant,
 };
 
 use super::{
@@ -20,6 +21,8 @@ pub(super) struct Inbound {
     lent: usize,
     /// Whether the last frame needed a buffer of its own.
     was_large: bool,
+    /// Until then, reads are expected to be large.
+    pub(super) busy_until: Instant,
     /// The bytes received when the frame last made enough progress, and the sweeps since.
     progress: (usize, u8),
 }

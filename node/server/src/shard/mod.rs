@@ -56,7 +56,7 @@ use io_threads::IoThreads;
 pub use limits::Limits;
 use memory::RequestMemory;
 pub use tasks::{Exit, Stop};
-use throttle::Throttle;
+use throttle::PeerLogs;
 use validation::Validation;
 
 // Released names.
@@ -156,7 +156,6 @@ pub fn serve<M: Machine + 'static>(
         accepted: accept::Accepted::default(),
         security,
         handshakes: 0,
-        tls_failures: Throttle::default(),
         next_connection: 0,
         dials: Dials::default(),
         buffers: Buffers::default(),
@@ -178,7 +177,7 @@ pub fn serve<M: Machine + 'static>(
         armed: Instant::NEVER,
         main: None,
         longest_turn: Duration::ZERO,
-        rejection_log: Throttle::default(),
+        peer_logs: PeerLogs::default(),
     };
     let shard = Rc::new(RefCell::new(shard));
     let tasks = tokio::task::LocalSet::new();
@@ -205,7 +204,6 @@ struct Shard<M> {
     security: NodeSecurity,
     /// Accepted sockets that are still in their TLS handshake.
     handshakes: usize,
-    tls_failures: Throttle,
     next_connection: u64,
     dials: Dials,
     buffers: Buffers,
@@ -233,8 +231,7 @@ struct Shard<M> {
     armed: Instant,
     main: Option<Waker>,
     longest_turn: Duration,
-    /// Rate-limits log lines that any peer can trigger, which could fill the disk.
-    rejection_log: Throttle,
+    peer_logs: PeerLogs,
 }
 
 impl<M: Machine> Shard<M> {

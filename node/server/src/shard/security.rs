@@ -88,7 +88,7 @@ impl<M: Machine> Shard<M> {
         error: &io::Error,
     ) {
         if is_rejection(error)
-            && let Some(more) = self.tls_failures.admit(self.clock.instant())
+            && let Some(more) = self.peer_logs.tls_failures.admit(self.clock.instant())
         {
             tracing::warn!(
                 listener,

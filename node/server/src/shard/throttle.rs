@@ -20,3 +20,10 @@ impl Throttle {
         Some(std::mem::take(&mut self.held_back))
     }
 }
+
+/// Rate-limits log lines that any peer can trigger, which could fill the disk.
+#[derive(Default)]
+pub(super) struct PeerLogs {
+    pub(super) rejections: Throttle,
+    pub(super) tls_failures: Throttle,
+}

@@ -15,6 +15,7 @@ use tokio::{io::Interest, net::tcp::OwnedWriteHalf};
 
 use super::{
     Shard,
+    connection::Connection,
     inbound::Inbound,
     outbound::{Flushed, Outbound},
 };
@@ -98,6 +99,25 @@ pub(super) struct Transfer {
 }
 
 impl Transfer {
+    fn new(id: ConnectionId, connection: &mut Connection, room: Option<usize>) -> Box<Self> {
+        let outbound = connection
+            .waits_for_socket()
+            .then(|| connection.outbound.lend());
+        let Transport::Tls(tls) = std::mem::replace(&mut connection.transport, Transport::Lent)
+        else {
+            unreachable!("the connection has its TLS session");
+        };
+        Box::new(Self {
+            id,
+            socket: Arc::clone(&connection.write),
+            tls,
+            outbound,
+            inbound: room.map(|room| (std::mem::take(&mut connection.inbound), room)),
+            flushed: None,
+            received: Poll::Pending,
+        })
+    }
+
     pub(super) fn run(&mut self) {
         let (socket, tls) = ((*self.socket).as_ref(), &mut *self.tls);
         let work = || {
@@ -136,7 +156,7 @@ impl<M: Machine> Shard<M> {
         if bytes >= BUSY_BYTES
             && let Some(connection) = self.connections.get_mut(&id)
         {
-            connection.reads_much_until = self.now.instant.plus_millis(BUSY_MS);
+            connection.inbound.busy_until = self.now.instant.plus_millis(BUSY_MS);
         }
     }
 
@@ -150,7 +170,7 @@ impl<M: Machine> Shard<M> {
     /// Returns whether an I/O thread will do a TLS connection's next read, for which room was made.
     pub(super) fn plan_read(&mut self, id: ConnectionId, room: usize) -> bool {
         let is_planned = room >= BUSY_BYTES / 2
-            && self.now.instant < self.connections[&id].reads_much_until
+            && self.now.instant < self.connections[&id].inbound.busy_until
             && self.may_offload(id);
         if is_planned {
             self.offload.planned = Some((id, Some(room)));
@@ -160,8 +180,12 @@ impl<M: Machine> Shard<M> {
     }
 
     pub(super) fn start_transfer(&mut self) {
-        if let Some((id, room)) = self.offload.planned.take() {
-            self.lend(id, room);
+        if let Some((id, room)) = self.offload.planned.take()
+            && let Some(connection) = self.connections.get_mut(&id)
+        {
+            self.validation
+                .threads
+                .transfer(Transfer::new(id, connection, room));
         }
     }
 
@@ -180,7 +204,7 @@ impl<M: Machine> Shard<M> {
         // A fetch leaves the event loop little else to do, so it encrypts too while the threads are behind.
         let is_large = connection.outbound.bytes() >= WRITE_BYTES_MIN
             && !self.validation.threads.is_saturated();
-        let pays = (is_large || self.now.instant < connection.reads_much_until)
+        let pays = (is_large || self.now.instant < connection.inbound.busy_until)
             && connection.waits_for_socket()
             && self.may_offload(id)
             && connection
@@ -193,28 +217,6 @@ impl<M: Machine> Shard<M> {
             self.wake(id);
         }
         pays
-    }
-
-    fn lend(&mut self, id: ConnectionId, room: Option<usize>) {
-        let Some(connection) = self.connections.get_mut(&id) else {
-            return;
-        };
-        let outbound = connection
-            .waits_for_socket()
-            .then(|| connection.outbound.lend());
-        let Transport::Tls(tls) = std::mem::replace(&mut connection.transport, Transport::Lent)
-        else {
-            unreachable!("the connection has its TLS session");
-        };
-        self.validation.threads.transfer(Box::new(Transfer {
-            id,
-            socket: Arc::clone(&connection.write),
-            tls,
-            outbound,
-            inbound: room.map(|room| (std::mem::take(&mut connection.inbound), room)),
-            flushed: None,
-            received: Poll::Pending,
-        }));
     }
 
     pub(super) fn on_transferred(&mut self, transfer: Transfer) {
