@@ -285,7 +285,7 @@ fn size(file: &Path) -> u64 {
     fs::metadata(file).expect("the file is there").len()
 }
 
-/// Parses the leader epoch checkpoint in Kafka's text format, and checks each batch's epoch against it.
+/// Parses the leader epoch checkpoint, whose last entry is its checksum, and checks each batch's epoch against it.
 fn check_epochs(dir: &Path, batches: &[Batch]) -> Vec<(i32, i64)> {
     let text =
         fs::read_to_string(dir.join("leader-epoch-checkpoint")).expect("the checkpoint is text");
@@ -302,8 +302,13 @@ fn check_epochs(dir: &Path, batches: &[Batch]) -> Vec<(i32, i64)> {
             offset.parse().expect("an offset"),
         )
     };
+    let checksum = lines.next_back();
+    assert!(
+        checksum.is_some_and(|it| it.starts_with("#crc32c ")),
+        "{text}"
+    );
     let entries: Vec<(i32, i64)> = lines.map(entry).collect();
-    assert_eq!(entries.len(), count, "{text}");
+    assert_eq!(entries.len() + 1, count, "{text}");
     assert!(
         entries.is_sorted_by(|left, right| left.0 < right.0 && left.1 < right.1),
         "{text}"

@@ -195,8 +195,11 @@ pub(crate) fn rejected(setting: &Setting) -> String {
     assert_rejected(&site, 1, "Apache Kafka");
     fs::remove_dir_all(&log).expect("the directory can be removed");
     rename(&meta, &elsewhere.join("meta"));
+    let backup = dir.join("meta.properties.backup");
+    rename(&backup, &elsewhere.join("backup"));
     assert_rejected(&site, 1, "meta.properties is missing");
     rename(&elsewhere.join("meta"), &meta);
+    rename(&elsewhere.join("backup"), &backup);
     rename(&elsewhere, &log);
 
     let _node = site.start();
