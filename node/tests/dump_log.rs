@@ -87,7 +87,11 @@ fn check_producer_snapshot(site: &Site, tools: &Path) {
         &files(&site.partition("idempotent", 0), "snapshot"),
         &[],
     );
-    let last = output.lines().last().unwrap_or_default();
+    // Kafka keeps the last entry of each producer.
+    let last = output
+        .lines()
+        .rfind(|line| line.starts_with("producerId: 42 "))
+        .unwrap_or_default();
     for field in [
         "producerId: 42 ",
         "producerEpoch: 3 ",
