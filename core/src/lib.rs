@@ -66,6 +66,7 @@ pub mod raft;
 pub mod recording;
 #[doc(hidden)]
 pub mod recover;
+pub mod remote;
 mod replica_manager;
 #[doc(hidden)]
 pub mod replication;

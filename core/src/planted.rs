@@ -145,6 +145,15 @@ planted! {
     B180 "expired-lock-archives" "A record whose acquisition lock expires is archived, whatever its delivery count.",
     B181 "session-end-frees-all-locks" "The end of a share session releases the records of all members.",
     B182 "snapshot-drops-batches" "The share coordinator stores only the start offset, and forgets the acknowledgements above it.",
+    B190 "tiers-counted-twice" "Size retention counts records twice while they are in both tiers.",
+    B191 "failed-uploads-counted" "Failed uploads count towards size retention.",
+    B192 "remote-log-ignored" "After an unclean election, a leader continues the remote log although its own differs.",
+    B193 "start-jumps-to-local" "A restarted leader moves the log start offset to its local start.",
+    B194 "objects-deleted-first" "Objects are deleted before the new log start offset is committed.",
+    B195 "overlap-moves-start" "Retention moves the log start past a local segment that overlaps an expired remote one.",
+    B196 "segment-listed-twice" "When a remote segment grows, the cleanup of its earlier entry deletes the objects that both share.",
+    B197 "local-abort-list" "Remote records are served with the aborted transactions of the local log.",
+    B198 "upload-undoes-deletion" "After an upload, the log starts at the first remote segment, whatever DeleteRecords removed.",
 }
 
 /// The bugs switched on in one broker, and the cap on its internal limits.

@@ -59,6 +59,10 @@ fn node_id(at: usize) -> NodeId {
 
 impl Net {
     pub(super) fn new(count: usize) -> Self {
+        Self::configured(count, &[])
+    }
+
+    pub(super) fn configured(count: usize, overrides: &[(&str, &str)]) -> Self {
         let seated = || TestNode {
             broker: None,
             disk: Disk::default(),
@@ -72,7 +76,7 @@ impl Net {
             ("default.replication.factor", "3"),
             ("min.insync.replicas", "2"),
         ];
-        let own = |(name, value): (&str, &str)| (name.to_owned(), value.to_owned());
+        let own = |&(name, value): &(&str, &str)| (name.to_owned(), value.to_owned());
         let mut net = Self {
             nodes: (0..count).map(|_| seated()).collect(),
             parcels: Vec::new(),
@@ -81,7 +85,7 @@ impl Net {
                 wall: Timestamp::from_millis(1_700_000_000_000),
             },
             correlation_id: 0,
-            properties: properties.into_iter().map(own).collect(),
+            properties: properties.iter().chain(overrides).map(own).collect(),
         };
         for at in 0..count {
             net.start(at);
@@ -167,7 +171,7 @@ impl Net {
         }
     }
 
-    fn drain(&mut self, at: usize) {
+    pub(super) fn drain(&mut self, at: usize) {
         let mut sent = VecDeque::new();
         loop {
             let mut done = Vec::new();

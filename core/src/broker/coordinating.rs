@@ -81,7 +81,7 @@ impl Coordinators {
             Origin::GroupCoordinator => self.groups.on_completed(completed),
             Origin::TransactionCoordinator => self.transactions.shards.on_completed(completed),
             Origin::ShareCoordinator => self.shares.shards.on_completed(completed),
-            Origin::Client => unreachable!("the frontend takes its own results"),
+            Origin::Client | Origin::Upload => unreachable!("these take their own results"),
         }
     }
 

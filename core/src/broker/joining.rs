@@ -73,6 +73,7 @@ impl Broker {
                 ClusterEvent::Bootstrapping => repairing::write_first_identity(self),
                 ClusterEvent::Reloaded if self.serves_partitions() => self.reload(),
                 ClusterEvent::Reloaded => {}
+                ClusterEvent::RemoteLog(id, index) => super::tiering::on_committed(self, id, index),
                 ClusterEvent::Bootstrapped(cluster_id) => {
                     self.replicas
                         .logs()
@@ -87,20 +88,7 @@ impl Broker {
                     self.call_controller(way, caller, call);
                 }
                 ClusterEvent::CallController(node, id, call) => {
-                    // These may wait at the controller, and must not hold up heartbeats.
-                    let slow = [
-                        ApiKey::Envelope,
-                        ApiKey::AddRaftVoter,
-                        ApiKey::UpdateRaftVoter,
-                    ];
-                    let lane = if slow.iter().any(|api| api.key() == call.api_key) {
-                        Lane::Clients
-                    } else {
-                        Lane::Controller
-                    };
-                    let way = (node, lane);
-                    let caller = Caller::Controller(id);
-                    self.call_controller(way, caller, call);
+                    self.call_controller((node, lane(call.api_key)), Caller::Controller(id), call);
                 }
                 ClusterEvent::IsrChange(number, response) => {
                     let (replicas, mut env) = self.replicas();
@@ -197,5 +185,19 @@ impl Broker {
         let (replicas, mut env) = self.replicas();
         replicas.apply(&mut env, change);
         self.notify_metadata(Some(change));
+    }
+}
+
+/// Requests that may wait at the controller must not hold up heartbeats.
+fn lane(api_key: i16) -> Lane {
+    let slow = [
+        ApiKey::Envelope,
+        ApiKey::AddRaftVoter,
+        ApiKey::UpdateRaftVoter,
+    ];
+    if slow.iter().any(|api| api.key() == api_key) {
+        Lane::Clients
+    } else {
+        Lane::Controller
     }
 }

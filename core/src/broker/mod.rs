@@ -36,6 +36,7 @@ mod security;
 mod starting;
 mod status;
 mod stopping;
+mod tiering;
 
 use std::collections::VecDeque;
 
@@ -339,6 +340,8 @@ mod session_tests;
 mod share_tests;
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod tiering_tests;
 #[cfg(test)]
 mod transaction_tests;
 #[cfg(test)]

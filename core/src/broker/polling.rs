@@ -57,6 +57,7 @@ impl Broker {
         // After the partitions, or a fetch would carry an outdated offset.
         busy |= self.settle_replication();
         busy |= self.run_requests();
+        busy |= super::tiering::settle(self);
         if polls_control || (busy && self.has_control_work()) {
             busy |= self.settle_coordinator();
         }

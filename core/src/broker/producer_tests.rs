@@ -22,7 +22,7 @@ use crate::{
     time::Timestamp,
 };
 
-fn request(epoch: i16, sequence: i32, count: i32) -> ProduceRequestData {
+pub(super) fn request(epoch: i16, sequence: i32, count: i32) -> ProduceRequestData {
     let mut request = produce_request("orders", -1, &[""]);
     request.topic_data[0].partition_data[0].records =
         Some(sequenced_batch(7, epoch, sequence, count));
@@ -30,7 +30,7 @@ fn request(epoch: i16, sequence: i32, count: i32) -> ProduceRequestData {
 }
 
 /// Returns the base offset or the error code.
-fn outcome(response: ProduceResponseData) -> Result<i64, i16> {
+pub(super) fn outcome(response: ProduceResponseData) -> Result<i64, i16> {
     let partition = &response.responses[0].partition_responses[0];
     match partition.error_code {
         0 => Ok(partition.base_offset),

@@ -14,8 +14,9 @@ use crate::{
     },
     ids::{NodeId, Offset, TopicPartition},
     raft::RaftProbe,
+    remote::RemoteLogStatus,
     replica_manager::ScrubTotals,
-    replication::{Partition, PartitionState},
+    replication::{Partition, PartitionState, Tiers},
     share::ShareTotals,
 };
 
@@ -84,8 +85,10 @@ pub struct ReplicaStatus {
     pub end: Offset,
     /// The high watermark.
     pub high_watermark: Offset,
-    /// The size of all segments.
+    /// The size of all local segments.
     pub bytes: u64,
+    /// The remote tier, if the topic is tiered.
+    pub remote: Option<RemoteLogStatus>,
 }
 
 /// How much of a limited resource is in use.
@@ -151,7 +154,8 @@ fn replica(partition: &Partition) -> ReplicaStatus {
         name: partition.name().clone(),
         state: partition.state(),
         is_in_sync: assignment.isr.contains(&assignment.local),
-        start: log.start(),
+        start: Tiers::of(partition).start(),
+        remote: Tiers::of(partition).status(),
         end: log.end(),
         high_watermark: partition.high_watermark(),
         bytes: log.size_bytes(),

@@ -46,6 +46,8 @@ pub(crate) enum ClusterEvent {
     Changed(Change),
     /// The committed image was replaced as a whole.
     Reloaded,
+    /// The committed remote log of a partition changed.
+    RemoteLog(Uuid, i32),
     /// The cluster id is now known. The broker must persist it, and then call [`Cluster::join`](super::Cluster::join).
     Bootstrapped(String),
     /// This broker has replayed its own registration.

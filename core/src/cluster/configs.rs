@@ -23,6 +23,8 @@ impl Cluster {
         if is_internal_topic(topic) && !config.cleanup_policy.compact {
             config.cleanup_policy.delete = false;
         }
+        // The default policy may change after the topic was validated.
+        config.cleanup_policy.compact &= !config.remote_storage_enable;
         config
     }
 }

@@ -153,22 +153,13 @@ impl Cluster {
                 api_key: api.key(),
                 version,
                 body,
-                timeout_ms: millis_left(now, until).min(self.socket_timeout_ms()),
+                timeout_ms: millis_left(now, until).min(socket_timeout_ms(self)),
                 answer_bytes_max: RESPONSE_BYTES_MAX,
             };
             let event = ClusterEvent::CallController(node, id, call);
             self.events.push_back(event);
         }
         true
-    }
-
-    /// Returns `controller.socket.timeout.ms`. Kafka accepts any value, so one that is not positive means the default.
-    fn socket_timeout_ms(&self) -> u64 {
-        let layers = self.image().layers(&self.fixed, self.node_id);
-        let millis = layers.broker_number("controller.socket.timeout.ms");
-        millis
-            .filter(|millis| *millis > 0)
-            .map_or(REQUEST_TIMEOUT_MS, i64::unsigned_abs)
     }
 
     /// Handles a remote controller's response, or its loss. Even a deposed controller's decision is valid, because it was
@@ -251,7 +242,13 @@ impl Cluster {
             (Purpose::IsrChange(number), _) => {
                 self.events.push_back(ClusterEvent::IsrChange(number, None));
             }
-            (Purpose::Registration | Purpose::Heartbeat | Purpose::OwnVoter, _) => {}
+            (
+                Purpose::Registration
+                | Purpose::Heartbeat
+                | Purpose::OwnVoter
+                | Purpose::RemoteLogs,
+                _,
+            ) => {}
         }
     }
 
@@ -263,7 +260,7 @@ impl Cluster {
                 self.events.push_back(ClusterEvent::Reply(to, reply));
             }
             Purpose::Registration => self.register_again(now),
-            Purpose::OwnVoter | Purpose::Heartbeat => {}
+            Purpose::OwnVoter | Purpose::Heartbeat | Purpose::RemoteLogs => {}
             Purpose::ReplicaReport => self.events.push_back(ClusterEvent::ReplicasReported(false)),
             Purpose::ProducerIds => self
                 .events
@@ -327,4 +324,13 @@ fn allocated_block(reply: &AnyReply) -> Result<Range<i64>, ErrorCode> {
 fn millis_left(now: Now, until: Instant) -> u64 {
     let left = until.since(now.instant).as_millis();
     u64::try_from(left).unwrap_or(u64::MAX).max(1)
+}
+
+/// Returns `controller.socket.timeout.ms`. Kafka accepts any value, so one that is not positive means the default.
+fn socket_timeout_ms(cluster: &Cluster) -> u64 {
+    let layers = cluster.image().layers(&cluster.fixed, cluster.node_id);
+    let millis = layers.broker_number("controller.socket.timeout.ms");
+    millis
+        .filter(|millis| *millis > 0)
+        .map_or(REQUEST_TIMEOUT_MS, i64::unsigned_abs)
 }

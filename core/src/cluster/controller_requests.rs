@@ -37,6 +37,7 @@ pub(super) enum Purpose {
     IsrChange(u64),
     /// Reports offline or recovered replicas.
     ReplicaReport,
+    RemoteLogs,
     ProducerIds,
 }
 
@@ -127,6 +128,7 @@ impl PendingRequests {
             | Purpose::OwnVoter
             | Purpose::Heartbeat
             | Purpose::ReplicaReport
+            | Purpose::RemoteLogs
             | Purpose::IsrChange(_)
             | Purpose::ProducerIds => None,
         }

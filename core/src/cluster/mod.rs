@@ -19,6 +19,7 @@ mod quorum;
 mod quorum_monitor;
 mod quorum_wire;
 mod registration;
+pub(crate) mod remote_logs;
 mod request;
 mod throttles;
 mod tracked;

@@ -185,6 +185,7 @@ impl Cluster {
             changes.map_err(|error| format!("cannot replay the metadata log: {error}"))?;
         self.events
             .extend(changes.into_iter().map(ClusterEvent::Changed));
+        super::remote_logs::report(self, &records);
         self.on_image_changed()
     }
 

@@ -98,7 +98,7 @@ pub struct LogConfig {
     pub unclean_leader_election_enable: bool,
     /// `preallocate`.
     pub preallocate: bool,
-    /// `remote.storage.enable`; always false in a config that was accepted.
+    /// `remote.storage.enable`.
     pub remote_storage_enable: bool,
     internal_segment_bytes: bool,
 }

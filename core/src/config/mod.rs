@@ -21,6 +21,7 @@ mod properties;
 mod security;
 mod static_config;
 mod synonyms;
+pub(crate) mod tiering;
 mod topic_keys;
 mod validation;
 

@@ -99,10 +99,7 @@ pub fn validate_topic_overrides(
         )));
     }
     if config.remote_storage_enable {
-        return Err(ConfigError::new(
-            "Tiered Storage functionality is disabled in the broker. \
-             Topic cannot be configured with remote log storage.",
-        ));
+        super::tiering::validate(layers, overrides, &config)?;
     }
     Ok(())
 }

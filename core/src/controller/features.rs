@@ -154,6 +154,8 @@ pub(crate) enum Capability {
     ShareGroups,
     /// Checksums in checkpoints, offsets in snapshots, filler batches and the backup of `meta.properties`.
     Checksums,
+    /// Remote segments, and local logs that start above the log start offset.
+    TieredStorage,
 }
 
 impl Capability {
@@ -173,6 +175,7 @@ impl Capability {
             Self::RemovalOffset => ("removal offsets", METADATA_VERSION, 4),
             Self::Journal => ("journaled appends", METADATA_VERSION, 4),
             Self::Checksums => ("checksummed checkpoints", METADATA_VERSION, 5),
+            Self::TieredStorage => ("tiered topics", METADATA_VERSION, 5),
             Self::ShareGroups => ("share groups", SHARE_VERSION, 1),
             Self::Groups => ("consumer groups", METADATA_VERSION, 2),
             Self::ConsumerProtocol => ("groups with group.protocol=consumer", GROUP_VERSION, 1),

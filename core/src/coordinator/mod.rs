@@ -19,7 +19,7 @@ pub use self::{
     share::SharePartitionSummary,
 };
 pub(crate) use self::{
-    group::{group_error, txn_commit_error},
+    group::{group_error, offsets::backup::RestoredOffset, txn_commit_error},
     guard::VerificationGuard,
     markers::markers_response,
     partitioning::partition_for,

@@ -86,6 +86,12 @@ impl GroupCoordinator {
         Self::with_config(config)
     }
 
+    pub(crate) fn export_offsets(&self, index: i32) -> Option<Vec<bytes::Bytes>> {
+        self.runtime
+            .active_shard(index)
+            .map(super::group::offsets::backup::export)
+    }
+
     /// Returns the loaded groups that fit into `budget` bytes, and the number of the others.
     pub(crate) fn summaries(&self, mut budget: usize) -> (Vec<GroupSummary>, usize) {
         let mut summaries = Vec::new();

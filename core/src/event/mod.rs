@@ -527,4 +527,11 @@ pub enum Event {
         /// The fallback that the node uses.
         remedy: String,
     },
+    /// Tiered storage cannot do some of its work, and retries.
+    RemoteStorageFailed {
+        /// The operation and its error.
+        message: String,
+    },
+    /// Tiered storage works again.
+    RemoteStorageRecovered,
 }

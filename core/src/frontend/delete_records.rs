@@ -15,7 +15,7 @@ use crate::{
             DeleteRecordsTopicResult,
         },
     },
-    replication::{Partition, SlotId},
+    replication::{Partition, SlotId, Tiers},
     time::Instant,
 };
 
@@ -100,7 +100,7 @@ pub(super) fn execute(
                     };
                     let waiters = frontend.deletes.by_slot.entry(slot).or_default();
                     waiters.push((offset, result_index));
-                    services.log_starts.want(slot, offset);
+                    start_deletion(services, slot, offset);
                 }
                 Err(code) => partition_result.error_code = code.code(),
             }
@@ -144,7 +144,10 @@ fn low_watermark(services: &Services<'_>, partition: &Partition) -> Offset {
         .flat_map(|leadership| leadership.followers())
         .filter(|(node, _)| is_alive(*node))
         .map(|(_, follower)| follower.log_start().unwrap_or(NO_LOW_WATERMARK))
-        .fold(partition.log().start(), Offset::min)
+        .fold(
+            partition.log().start().min(Tiers::of(partition).start()),
+            Offset::min,
+        )
 }
 
 fn check(
@@ -274,5 +277,18 @@ impl Pending {
     ) -> Option<&mut DeleteRecordsPartitionResult> {
         let topic = self.response.topics.get_mut(result_index.topic)?;
         topic.partitions.get_mut(result_index.partition)
+    }
+}
+
+/// The local log of a tiered partition follows once the controller has committed the offset.
+fn start_deletion(services: &mut Services<'_>, slot: SlotId, offset: Offset) {
+    if services
+        .partitions
+        .get(slot)
+        .is_some_and(|it| Tiers::of(it).is_tiered())
+    {
+        services.partitions.delete_remote(slot, offset);
+    } else {
+        services.log_starts.want(slot, offset);
     }
 }

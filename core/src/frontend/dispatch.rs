@@ -47,7 +47,7 @@ impl Frontend {
                 describe_producers::execute(self, services, call, request);
             }
             RequestBody::ListOffsets(request) => {
-                list_offsets::execute(self, services, call, request);
+                list_offsets::execute(self, services, call, context, request);
             }
             RequestBody::OffsetForLeaderEpoch(request) => {
                 leader_epoch::execute(self, services, call, &request);

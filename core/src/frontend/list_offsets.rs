@@ -4,17 +4,20 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::{Call, Frontend, Services, TopicRef};
 use crate::{
-    ids::Epoch,
-    log::{FoundOffset, LookupOutcome, LookupTarget, ReadError, ReadId},
+    acl::{CLUSTER, Operation, Resource},
+    ids::{Epoch, NodeId},
+    log::{FoundOffset, LookupOutcome, LookupTarget, ReadError, ReadId, transfer},
     planted::PlantedSet,
     protocol::{
         ErrorCode,
+        balancing::tagged,
         messages::{
             ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsRequestData,
             ListOffsetsResponseData, ListOffsetsTopic, ListOffsetsTopicResponse,
         },
     },
-    replication::{FetchRejection, Partition, SlotId},
+    replication::{FetchRejection, Partition, SlotId, Tiers},
+    request::RequestContext,
     time::Instant,
 };
 
@@ -91,6 +94,7 @@ pub(super) fn execute(
     frontend: &mut Frontend,
     services: &mut Services<'_>,
     call: Call,
+    context: &RequestContext,
     request: ListOffsetsRequestData,
 ) {
     frontend.lookups.next_request += 1;
@@ -144,6 +148,7 @@ pub(super) fn execute(
         };
         response.topics.push(result);
     }
+    attach_producers(services, context, &request, &mut response);
     if waiting == 0 {
         return frontend.respond(services, call, response);
     }
@@ -221,6 +226,9 @@ fn look_up(
     }
     let known = (wanted.current_leader_epoch >= 0).then_some(Epoch(wanted.current_leader_epoch));
     partition.check_epoch(known, replica_id != DEBUGGING)?;
+    if let Some(found) = tier_boundary(partition, wanted.timestamp) {
+        return Ok(Some(found));
+    }
     let Some(target) = target else {
         return Ok(Some(NOTHING));
     };
@@ -372,5 +380,51 @@ fn target(timestamp: i64, version: i16) -> Result<Option<LookupTarget>, ErrorCod
         EARLIEST_PENDING_UPLOAD => since(EARLIEST_PENDING_UPLOAD_SINCE, None),
         time if time < 0 => Err(ErrorCode::UnsupportedVersion),
         time => Ok(Some(LookupTarget::Timestamp(time))),
+    }
+}
+
+/// Serves the timestamps whose result depends on the remote log.
+fn tier_boundary(partition: &Partition, timestamp: i64) -> Option<FoundOffset> {
+    let tiers = Tiers::of(partition);
+    let offset = match timestamp {
+        // A follower serves only its local log, and its metadata may predate a deletion.
+        EARLIEST if tiers.was_ever_tiered() && partition.leadership().is_some() => tiers.start(),
+        LATEST_TIERED => tiers.manifest().segments().last()?.end - 1,
+        EARLIEST_PENDING_UPLOAD if tiers.is_tiered() => tiers.pending_start(),
+        _ => return None,
+    };
+    Some(FoundOffset {
+        offset,
+        timestamp: -1,
+        epoch: tiers.epoch_at(offset),
+    })
+}
+
+/// Adds the producer state for a follower that restarts at the local start, so that it does not depend on the object store.
+fn attach_producers(
+    services: &Services<'_>,
+    context: &RequestContext,
+    request: &ListOffsetsRequestData,
+    response: &mut ListOffsetsResponseData,
+) {
+    if let [topic] = &request.topics[..]
+        && let [wanted] = &topic.partitions[..]
+        && wanted.timestamp == EARLIEST_LOCAL
+        && let Some(slot) = services
+            .partitions
+            .slot(topic.name.as_str(), wanted.partition_index)
+        && let Some(partition) = services.partitions.get(slot)
+        && Tiers::of(partition).is_tiered()
+        && partition.leads_for(NodeId(request.replica_id))
+        && context.subject.as_ref().is_none_or(|it| {
+            it.may(
+                services.cluster.image().acls(),
+                Operation::ClusterAction,
+                Resource::Cluster,
+                CLUSTER,
+            )
+        })
+    {
+        response._unknown_tagged_fields = tagged(transfer::export(partition.log()).into());
     }
 }

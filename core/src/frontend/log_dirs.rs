@@ -10,7 +10,7 @@ use crate::{
             DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
         },
     },
-    replication::{Partitions, SlotId},
+    replication::{Partitions, SlotId, Tiers},
 };
 
 /// Returns the local replicas that a request names; null names all.
@@ -43,10 +43,14 @@ pub(super) fn execute(
         .filter_map(|slot| services.partitions.get(slot));
     for replica in replicas.filter(|replica| replica.log().is_open()) {
         let (name, log) = (replica.name(), replica.log());
-        let partition = DescribeLogDirsPartition::default()
+        let mut partition = DescribeLogDirsPartition::default()
             .with_partition_index(name.partition)
             .with_partition_size(log.size_bytes().cast_signed())
             .with_offset_lag((replica.high_watermark() - log.end()).max(0));
+        // Earlier versions have no tagged fields.
+        if let Some(remote) = Tiers::of(replica).status().filter(|_| call.version >= 2) {
+            partition._unknown_tagged_fields = remote.to_tagged_fields();
+        }
         topics
             .entry(name.topic.as_str())
             .or_default()

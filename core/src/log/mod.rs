@@ -63,6 +63,7 @@ mod scan;
 mod segment;
 mod segments;
 mod side_files;
+pub(crate) mod tiering;
 mod time_index;
 mod truncate;
 
@@ -85,7 +86,7 @@ pub use machine::Log;
 pub use probe::{LogProbe, LogState};
 #[cfg(test)]
 pub(crate) use producers::tests::sequenced_batch;
-pub(crate) use producers::{SequenceError, Sequenced};
+pub(crate) use producers::{AbortedTxn, SequenceError, Sequenced, transfer};
 pub(crate) use read::{RECORDS_BYTES_MAX, ScrubStep};
 pub use scan::HEADER_BYTES;
 pub(crate) use segment::{is_log_file, segment_base, segment_name};

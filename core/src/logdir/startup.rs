@@ -25,6 +25,8 @@ const META_PROPERTIES_NEW: &str = "meta.properties.tmp";
 
 /// Some file systems create this in their root.
 const LOST_AND_FOUND: &str = "lost+found";
+/// The object store of `seedlog dev --tiered`.
+const DEV_STORE: &str = "remote";
 
 const NAMES: [&str; 7] = [
     files::META_PROPERTIES,
@@ -288,7 +290,11 @@ impl Startup {
         let is_nothing = |name: &str| {
             matches!(
                 name,
-                files::META_PROPERTIES | META_PROPERTIES_NEW | IDENTITY_BACKUP | LOST_AND_FOUND
+                files::META_PROPERTIES
+                    | META_PROPERTIES_NEW
+                    | IDENTITY_BACKUP
+                    | LOST_AND_FOUND
+                    | DEV_STORE
             ) || (self.is_alone && name == METADATA_LOG)
         };
         self.found

@@ -28,6 +28,20 @@ pub(crate) struct StoredLog {
 }
 
 impl StoredLog {
+    /// Returns the log of a new node, whose metadata directory is `dir`.
+    pub(crate) fn empty(dir: &FilePath) -> Self {
+        Self {
+            records: Vec::new(),
+            voters: VoterSet::default(),
+            last: LogPosition {
+                epoch: Epoch(0),
+                end: 0,
+            },
+            epoch: Epoch(0),
+            state_path: dir.join(super::quorum_state::FILE_NAME),
+        }
+    }
+
     /// Reads the log through `perform`, which may drop every write. The error is a message for the operator.
     pub(crate) fn read(
         now: Now,

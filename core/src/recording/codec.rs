@@ -10,6 +10,7 @@ use crate::{
     ids::{ConnectionId, NodeId, Uuid},
     planted::PlantedSet,
     protocol,
+    remote::StoreError,
     storage::{
         Completion, DirEntry, EntryKind, FaultKind, FileId, OpId, OpResult, Owner, StorageFault,
     },
@@ -143,6 +144,14 @@ impl<'a> Encoder<'a> {
                 .bytes(request.frame()),
             Call::PeerCertificate(connection, name) => self.numbers(&[6, connection.0]).bytes(name),
             Call::Volume(total, usable) => self.numbers(&[7, *total, *usable]),
+            Call::Store(now, id, result) => {
+                let out = self.numbers(&[10]).now(*now).numbers(&[*id]);
+                match result {
+                    Ok(bytes) => out.numbers(&[0]).bytes(bytes),
+                    Err(StoreError::Missing) => out.numbers(&[1]),
+                    Err(StoreError::Failed(text)) => out.numbers(&[2]).bytes(text),
+                }
+            }
             Call::FsyncProgress(seq) => self.numbers(&[8, *seq]),
             Call::TokenKeys(now, listener, keys) => self
                 .numbers(&[9, now.as_nanos(), *listener as u64])
@@ -297,6 +306,16 @@ impl Decoder {
                 Instant::from_nanos(self.number()?),
                 self.number()?,
                 self.text()?,
+            ),
+            10 => Call::Store(
+                self.now()?,
+                self.number()?,
+                match self.number::<u8>()? {
+                    0 => Ok(self.bytes()?),
+                    1 => Err(StoreError::Missing),
+                    2 => Err(StoreError::Failed(self.text()?)),
+                    _ => return None,
+                },
             ),
             _ => return None,
         })

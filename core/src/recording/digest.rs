@@ -6,6 +6,7 @@ use twox_hash::XxHash64;
 
 use crate::{
     broker::Output,
+    remote::{StoreOp, StoreRequest},
     storage::{FileOp, FilePath, Frame, Part, StorageOp},
 };
 
@@ -71,6 +72,22 @@ impl Digest {
             }
             Output::Stopped => self.words(&[7]),
             Output::Event(_) => {}
+        }
+    }
+
+    /// Adds a request to the object store, after the outputs of the same call.
+    pub fn add_store_request(&mut self, request: &StoreRequest) {
+        let (name, key) = request.op.describe();
+        self.words(&[8, request.id, key.len() as u64]);
+        self.0.write(name.as_bytes());
+        self.0.write(key.as_bytes());
+        match &request.op {
+            StoreOp::Put { parts, .. } => parts.iter().for_each(|part| self.0.write(part)),
+            StoreOp::Get { range, .. } => self.words(&[range.start, range.end]),
+            StoreOp::List { after: other, .. } | StoreOp::Copy { to: other, .. } => {
+                self.0.write(other.as_bytes())
+            }
+            StoreOp::Delete { .. } => {}
         }
     }
 

@@ -57,6 +57,8 @@ pub enum Call {
     FsyncProgress(u64),
     /// `set_token_keys`, with the keys as a JSON Web Key Set.
     TokenKeys(Instant, usize, String),
+    /// A call of `on_store_result`.
+    Store(Now, u64, crate::remote::StoreResult),
 }
 
 /// Why a recording cannot be read.

@@ -19,7 +19,10 @@ use crate::{
     raft::Voter,
 };
 
-const PRODUCER_ID_SKIP: i64 = 1 << 32;
+pub(super) const PRODUCER_ID_SKIP: i64 = 1 << 32;
+
+const TIERED: &str = "Tiered partitions keep their remote records up to the end of their local logs, and later uploads are deleted. \
+    If the object store is newer than the surviving disks, use --from-remote instead.";
 
 /// The nodes whose disks are not intact.
 #[derive(Debug)]
@@ -76,6 +79,9 @@ impl StoppedNode {
             "Partitions with a surviving in-sync replica, which keep its records: {}.",
             losses.in_sync
         ));
+        if self.image.remote.has_segments() {
+            report.push(TIERED.to_owned());
+        }
         let mut plan = Plan {
             report,
             loses_data: true,
@@ -252,7 +258,7 @@ impl StoppedNode {
 }
 
 /// Records the operator's consent: a replica that returns with more records sets them aside instead of blocking its partition.
-fn unclean_elections(image: &MetadataImage) -> Vec<Record> {
+pub(super) fn unclean_elections(image: &MetadataImage) -> Vec<Record> {
     let mut records = Vec::new();
     for topic in image.topics() {
         for (partition_id, partition) in (0..).zip(topic.partitions()) {

@@ -7,6 +7,7 @@
 
 mod directory;
 mod force;
+mod remote;
 mod replica;
 mod restore;
 mod salvage;
@@ -24,7 +25,11 @@ use crate::{
     time::Now,
 };
 
-pub use self::{replica::ReplicaPlan, salvage::salvage_metadata};
+pub use self::{
+    remote::{PerformAll, RemoteBackup},
+    replica::ReplicaPlan,
+    salvage::salvage_metadata,
+};
 
 /// Why a node cannot be recovered, as a message for the operator.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

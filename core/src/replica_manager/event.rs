@@ -59,6 +59,7 @@ pub(crate) enum Origin {
     GroupCoordinator = 1,
     TransactionCoordinator = 2,
     ShareCoordinator = 3,
+    Upload = 4,
 }
 
 impl Origin {
@@ -80,6 +81,7 @@ impl Origin {
             1 => Self::GroupCoordinator,
             2 => Self::TransactionCoordinator,
             3 => Self::ShareCoordinator,
+            4 => Self::Upload,
             tag => unreachable!("no caller has tag {tag}"),
         };
         (origin, id & !Self::MASK)

@@ -8,21 +8,24 @@ use crate::{
     ids::{NodeId, Offset},
     peer::Call,
     protocol::{
-        ApiKey, ErrorCode, decode_body, encode_body,
+        ApiKey, ErrorCode,
+        balancing::untagged,
+        decode_body, encode_body,
         messages::{
             AlterPartitionRequestData, AlterPartitionResponseData, FetchRequestData,
             ListOffsetsRequestData,
         },
     },
     replication::{
-        FetcherRequest, LeaderOffsetRequest, Readiness, ReplicaFetchRequest,
+        FetcherRequest, LeaderOffset, LeaderOffsetRequest, Readiness, ReplicaFetchRequest, tiers,
         wire::{self, Follower},
     },
 };
 
 /// A Fetch response may exceed the requested size by one batch, which can be as large as a frame.
 const FETCH_RESPONSE_BYTES_MORE: usize = 100 << 20;
-const LIST_OFFSETS_RESPONSE_BYTES_MAX: usize = 1 << 20;
+/// It may have a producer snapshot.
+const LIST_OFFSETS_RESPONSE_BYTES_MAX: usize = 17 << 20;
 
 /// A request to a leader, by its fetcher's request number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -115,7 +118,19 @@ impl ReplicaManager {
                 if let Some((slot, query)) = fetcher.on_offset(number) {
                     self.partitions
                         .with(&mut env.io, slot, |partition, log, effects| {
-                            partition.on_leader_offset(log, query, listed_offset(body), effects);
+                            let listed = listed_offset(body);
+                            if let (Ok((start, producers)), LeaderOffset::Start) =
+                                (&listed, query.which)
+                            {
+                                tiers::on_producers(
+                                    partition,
+                                    log,
+                                    query,
+                                    (*start, producers),
+                                    effects,
+                                );
+                            }
+                            partition.on_leader_offset(log, query, listed.map(|it| it.0), effects);
                         });
                 }
             }
@@ -176,10 +191,16 @@ fn fetch(cluster: &Cluster, request: &ReplicaFetchRequest) -> Option<Call> {
     })
 }
 
-fn listed_offset(body: Option<Bytes>) -> Result<Offset, ErrorCode> {
+/// Returns the offset, and any producer state.
+fn listed_offset(body: Option<Bytes>) -> Result<(Offset, Bytes), ErrorCode> {
     body.and_then(|body| decode_body::<ListOffsetsRequestData>(wire::LIST_OFFSETS, body).ok())
         .ok_or(ErrorCode::NetworkException)
-        .and_then(|response| wire::offset_answer(&response))
+        .and_then(|response| {
+            Ok((
+                wire::offset_answer(&response)?,
+                untagged(&response._unknown_tagged_fields).unwrap_or_default(),
+            ))
+        })
 }
 
 fn socket_timeout_ms(cluster: &Cluster) -> u64 {

@@ -11,6 +11,7 @@ mod reconcile;
 mod repair;
 mod stale;
 mod throttling;
+mod tiering;
 
 use std::collections::VecDeque;
 
@@ -25,12 +26,14 @@ pub(crate) use self::{
 use crate::{
     batch::Batch,
     boundary::Output,
-    cluster::Cluster,
+    cluster::{Cluster, remote_logs},
     config::MemoryBudget,
+    controller::records::RemoteLogV1,
     event::Event,
-    ids::NodeId,
+    ids::{Epoch, NodeId},
     log::{ReadId, ReadOutcome, ReadRequest},
     logdir::LogStarts,
+    remote::{StoreRequest, StoreResult},
     replication::{
         AckToken, Acks, AppendRejection, Context, Fetchers, IsrProposals, Outcome, PartitionAction,
         PartitionState, Partitions, ReplicationConfig, SlotId, TopicIdPartition,
@@ -73,6 +76,7 @@ pub(crate) struct ReplicaManager {
     fetchers: Fetchers,
     throttle: throttling::FetchThrottle,
     isr_proposals: IsrProposals,
+    tiering: tiering::Tiering,
 }
 
 impl ReplicaManager {
@@ -86,6 +90,7 @@ impl ReplicaManager {
             stale: stale::StaleDirectories::default(),
             fetchers: Fetchers::new(ReplicationConfig::default()),
             isr_proposals: IsrProposals::default(),
+            tiering: tiering::Tiering::new(),
         }
     }
 
@@ -165,6 +170,7 @@ impl ReplicaManager {
         }
         self.partitions.on_timeout(&mut env.io);
         self.repairs.on_timeout(env.io.now.instant);
+        self.tiering.on_timeout(env, &mut self.partitions);
     }
 
     /// Runs retention and periodic checkpoints, and retries writes that found the disk full.
@@ -180,6 +186,7 @@ impl ReplicaManager {
             self.fetchers.deadline(),
             self.throttle.deadline(),
             self.isr_proposals.deadline(),
+            self.tiering.deadline(),
         ];
         deadlines.into_iter().flatten().min()
     }
@@ -197,7 +204,10 @@ impl ReplicaManager {
                 }
                 Outcome::Read(id, result) => {
                     let (origin, id) = Origin::untag(id.0);
-                    return completed(origin, Completed::Read(ReadId(id), result));
+                    if origin != Origin::Upload {
+                        return completed(origin, Completed::Read(ReadId(id), result));
+                    }
+                    self.tiering.on_read(ReadId(id), &result);
                 }
                 Outcome::Lookup(id, result) => {
                     return completed(Origin::Client, Completed::Lookup(id, result));
@@ -209,10 +219,14 @@ impl ReplicaManager {
                 }
                 Outcome::Moved(slot) => {
                     self.logs.on_high_watermark_moved();
+                    self.tiering.on_high_watermark(slot);
                     self.logs.report_late_start(&self.partitions, slot);
                     return changed(slot, PartitionChange::HighWatermark);
                 }
-                Outcome::Changed(slot) => return changed(slot, PartitionChange::Role),
+                Outcome::Changed(slot) => {
+                    self.tiering.on_role_changed(slot);
+                    return changed(slot, PartitionChange::Role);
+                }
                 Outcome::Closed(slot) => return Some(ReplicaEvent::LogClosed(slot)),
                 Outcome::SyncFailed(path, fault) => {
                     return Some(ReplicaEvent::LogDirFailed(path, fault));
@@ -232,6 +246,7 @@ impl ReplicaManager {
                     };
                     env.emit(event);
                     if let Some(slot) = elected {
+                        self.tiering.on_role_changed(slot);
                         return changed(slot, PartitionChange::BecameLeader);
                     }
                 }
@@ -297,6 +312,7 @@ impl ReplicaManager {
     pub(crate) fn begin_closing(&mut self) {
         self.partitions.group_commit().close();
         self.partitions.cancel_queued_opens();
+        self.tiering.stop();
     }
 
     /// Returns whether a log is open or opening, so that a clean shutdown must close it.
@@ -324,6 +340,34 @@ impl ReplicaManager {
 
     pub(crate) fn mark_clean(&mut self, env: &mut Env<'_>) -> bool {
         self.logs.mark_clean(env, &self.partitions)
+    }
+
+    pub(crate) const fn has_tiering(&self) -> bool {
+        self.tiering.is_active()
+    }
+
+    /// Returns whether there was work, and the changes of remote logs to propose to the controller.
+    pub(crate) fn run_tiering(
+        &mut self,
+        env: &mut Env<'_>,
+        groups: tiering::GroupOffsets<'_>,
+    ) -> (bool, Vec<(Epoch, RemoteLogV1)>) {
+        let busy = self
+            .tiering
+            .run(env, (&mut self.partitions, self.logs.log_starts()), groups);
+        if !self.tiering.has_proposals() || remote_logs::is_proposing(env.cluster()) {
+            return (busy, Vec::new());
+        }
+        (true, self.tiering.take_proposals(env, &self.partitions))
+    }
+
+    pub(crate) fn poll_store_request(&mut self) -> Option<StoreRequest> {
+        self.partitions.store().poll_request()
+    }
+
+    pub(crate) fn on_store_result(&mut self, env: &Env<'_>, id: u64, result: &StoreResult) {
+        self.tiering
+            .on_result(env, &mut self.partitions, id, result);
     }
 
     /// Drops all pending work for a partition that is gone.

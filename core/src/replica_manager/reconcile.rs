@@ -4,10 +4,14 @@ use std::sync::Arc;
 
 use super::{Env, Provenance, ReplicaManager, random_id};
 use crate::{
-    controller::Capability,
-    controller::image::{
-        Change, ConfigResource, FORCED_EPOCH_SKIP, MetadataImage, NO_LEADER, PartitionImage,
-        ResourceKind,
+    cluster::Cluster,
+    config::{LogConfig, tiering::TierConfig},
+    controller::{
+        Capability,
+        image::{
+            Change, ConfigResource, FORCED_EPOCH_SKIP, MetadataImage, NO_LEADER, PartitionImage,
+            ResourceKind,
+        },
     },
     event::Event,
     ids::{Epoch, NodeId, TopicName, TopicPartition, Uuid},
@@ -15,7 +19,7 @@ use crate::{
     planted::Planted,
     replication::{
         Elections, Fetchers, KnownBroker, LeaderAssignment, NewPartition, Partition,
-        ReplicationConfig, SlotId, TopicSettings,
+        ReplicationConfig, SlotId, Tiers, TopicSettings,
     },
     storage::FilePath,
 };
@@ -33,6 +37,7 @@ impl ReplicaManager {
         self.partitions.set_limits(env.io.planted);
         self.enable_journal(env);
         self.fetchers = Fetchers::new(replication);
+        self.tiering.start(env, &mut self.partitions);
         self.update_brokers(env);
         if env.io.planted.has(Planted::B76) {
             self.logs.clear_strays(env, &self.partitions);
@@ -123,6 +128,17 @@ impl ReplicaManager {
         }
     }
 
+    pub(crate) fn on_remote_log(&mut self, env: &mut Env<'_>, topic_id: Uuid, partition_id: i32) {
+        self.tiering.on_remote_log(env);
+        if let Some(slot) = self.slot_of(topic_id, partition_id) {
+            let config = self
+                .partitions
+                .get(slot)
+                .and_then(|it| Tiers::of(it).config());
+            self.tiering.update(env, &mut self.partitions, slot, config);
+        }
+    }
+
     fn slot_of(&self, topic_id: Uuid, partition_id: i32) -> Option<SlotId> {
         let name = self.partitions.topic_name(topic_id)?;
         self.partitions.slot(name.as_str(), partition_id)
@@ -153,7 +169,7 @@ impl ReplicaManager {
         // `shared_name` is set when the directory may exist from an earlier run.
         let needs_recovery = hint.shared_name && !hint.clean;
         let is_missing = hint.shared_name && !self.logs.was_found(&name);
-        let config = cluster.topic_config(name.topic.as_str());
+        let (config, tiers) = local_config(cluster, name.topic.as_str());
         let new = NewPartition {
             settings: Arc::new(TopicSettings::from(&config)),
             name: name.clone(),
@@ -166,6 +182,7 @@ impl ReplicaManager {
         let Some(slot) = self.partitions.add(new) else {
             return;
         };
+        self.tiering.update(env, &mut self.partitions, slot, tiers);
         let elections = elections(cluster.image(), log, partition);
         self.partitions.with(&mut env.io, slot, |partition, _, _| {
             partition.seed_high_watermark(high_watermark);
@@ -228,6 +245,8 @@ impl ReplicaManager {
         self.partitions.delete_topic(&mut env.io, topic);
         self.logs.unflushed_topics().note(topic_id, true);
         self.logs.on_topic_deleted(topic_id, names);
+        self.tiering
+            .on_topic_deleted(env, &mut self.partitions, topic_id);
     }
 
     fn reassign(&mut self, env: &mut Env<'_>, topic_id: Uuid, partition_id: i32) {
@@ -249,6 +268,8 @@ impl ReplicaManager {
             }
             return;
         }
+        // A new leader must know every upload of its predecessors.
+        self.on_remote_log(env, topic_id, partition_id);
         let assignment = assignment(partition, self.node_id);
 
         let writes_checksums = env.cluster().image().supports(Capability::Checksums);
@@ -293,7 +314,8 @@ impl ReplicaManager {
             self.partitions.iter().map(named).collect()
         };
         for (slot, topic) in affected {
-            let config = env.cluster().topic_config(topic.as_str());
+            let (config, tiers) = local_config(env.cluster(), topic.as_str());
+            self.tiering.update(env, &mut self.partitions, slot, tiers);
             let settings = Arc::new(TopicSettings::from(&config));
             self.partitions
                 .with(&mut env.io, slot, |partition, _, effects| {
@@ -428,4 +450,18 @@ fn assignment(partition: &PartitionImage, local: NodeId) -> LeaderAssignment {
         adding: partition.adding_replicas.len(),
         isr: partition.isr.clone(),
     }
+}
+
+/// Returns the config of a topic's local logs, whose retention limits are the local ones.
+fn local_config(cluster: &Cluster, topic: &str) -> (LogConfig, Option<TierConfig>) {
+    let mut config = cluster.topic_config(topic);
+    let tiers = TierConfig::of(
+        &cluster.layers(),
+        cluster.image().topic_configs(topic),
+        &config,
+    );
+    if let Some(tiers) = tiers {
+        (config.retention_ms, config.retention_bytes) = (tiers.ms.local, tiers.bytes.local);
+    }
+    (config, tiers)
 }

@@ -28,11 +28,12 @@ pub(super) enum Agreement {
 
 pub(super) fn compare(
     log: &Log,
+    epoch_end: Option<(Epoch, Offset)>,
     claimed: Epoch,
     fetch_offset: Offset,
     planted: PlantedSet,
 ) -> Agreement {
-    let Some((epoch, end_offset)) = log.epoch_end(claimed) else {
+    let Some((epoch, end_offset)) = epoch_end else {
         return Agreement::Unknown;
     };
     if fetch_offset == log.end() && planted.has(Planted::B14) {

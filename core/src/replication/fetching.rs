@@ -1,7 +1,7 @@
 //! Validates fetches and offset lookups: leader epochs (KIP-320), divergence (KIP-595) and read limits.
 
 use super::{
-    EpochEnd, Partition, PartitionState,
+    EpochEnd, Partition, PartitionState, Tiers,
     divergence::{self, Agreement},
 };
 use crate::{
@@ -114,12 +114,12 @@ impl Partition {
                 None => FetchRejection::NotLeader,
             });
         }
+        check_start(self, claim)?;
         if let Some(claimed) = claim.last_fetched_epoch {
-            match divergence::compare(self.log(), claimed, claim.fetch_offset, planted) {
+            let end = epoch_end_for(self, claim.reader, claimed);
+            match divergence::compare(self.log(), end, claimed, claim.fetch_offset, planted) {
                 Agreement::Unknown => return Err(FetchRejection::OutOfRange),
-                _ if claim.fetch_offset < self.log().start() => {
-                    return Err(FetchRejection::OutOfRange);
-                }
+
                 Agreement::Diverges(end) => return Ok(FetchGrant::Diverging(end)),
                 // B17: a leader of another epoch only confirms the offset. It serves no records and records no progress.
                 Agreement::Agrees if is_unfenced && known != Some(self.assignment().epoch) => {
@@ -131,9 +131,7 @@ impl Partition {
                 Agreement::Agrees => {}
             }
         }
-        if claim.fetch_offset < self.log().start() {
-            return Err(FetchRejection::OutOfRange);
-        }
+
         let leads = self.leadership().is_some();
         if !leads && claim.fetch_offset > self.high_watermark() && planted.has(Planted::B80) {
             return Err(FetchRejection::OutOfRange);
@@ -197,7 +195,7 @@ impl Partition {
     ) -> Result<Option<EpochEnd>, FetchRejection> {
         let known = known.filter(|_| !planted.has(Planted::B17));
         self.check_epoch(known, true)?;
-        let end = self.log().epoch_end(requested);
+        let end = Tiers::of(self).epoch_end(requested);
         Ok(end.map(|(epoch, end_offset)| EpochEnd { epoch, end_offset }))
     }
 
@@ -223,5 +221,25 @@ impl Partition {
             return Err(FetchRejection::NotAvailable);
         }
         Ok(self.high_watermark())
+    }
+}
+
+/// Only the leader serves remote records, and only to consumers.
+fn check_start(partition: &Partition, claim: &FetchClaim) -> Result<(), FetchRejection> {
+    let (tiers, offset) = (Tiers::of(partition), claim.fetch_offset);
+    match claim.reader {
+        Reader::Follower(_) if offset < partition.log().start() => Err(FetchRejection::OutOfRange),
+        Reader::Consumer { .. } if offset < tiers.start() => Err(FetchRejection::OutOfRange),
+        _ if tiers.is_remote(offset) && partition.leadership().is_none() => {
+            Err(FetchRejection::NotLeader)
+        }
+        _ => Ok(()),
+    }
+}
+
+fn epoch_end_for(partition: &Partition, reader: Reader, epoch: Epoch) -> Option<(Epoch, Offset)> {
+    match reader {
+        Reader::Follower(_) => partition.log().epoch_end(epoch),
+        Reader::Consumer { .. } => Tiers::of(partition).epoch_end(epoch),
     }
 }

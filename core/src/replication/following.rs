@@ -5,6 +5,7 @@
 //! | fetching | Fetch, once the whole log is stored | lowering, on a diverging epoch; leader end, on OFFSET_OUT_OF_RANGE |
 //! | leader end | ListOffsets latest | lowering, if the leader's log is shorter; otherwise leader start |
 //! | leader start | ListOffsets earliest | lowering, if the leader starts past the local end; otherwise fetching |
+//! | saving producers | none, until the leader's producer state of the remote records is durable | fetching |
 //! | saving the tail | none, until possibly acknowledged records are backed up | lowering; fetching, if the backup fails |
 //! | lowering | none, until the checkpoints are at or below the truncation offset | truncating |
 //! | truncating | none, until the log is truncated | fetching |
@@ -54,7 +55,7 @@ impl FetchPosition {
 pub enum LeaderOffset {
     /// The log end: ListOffsets with timestamp -1.
     End,
-    /// The log start: ListOffsets with timestamp -2.
+    /// The local log start: ListOffsets with timestamp -4.
     Start,
 }
 
@@ -155,6 +156,7 @@ pub(super) enum Stage {
     Fetching,
     LeaderEnd,
     LeaderStart,
+    SavingProducers,
     SavingTail,
     Lowering(Truncation),
     Truncating,
@@ -174,6 +176,8 @@ pub(super) struct Following {
     pub(super) restart: Vec<AppendBatch>,
     /// Skips divergence checks for the rest of the epoch. Only planted bugs set this.
     pub(super) is_trusted: bool,
+    /// The leader has sent its producer state since the last truncation.
+    pub(super) has_producers: bool,
     /// The next pause if the leader does not know of this epoch yet.
     early_pause_ms: u64,
     /// The leader's removal state when this replica began to fetch from an empty log.
@@ -191,6 +195,7 @@ impl Following {
             leader_high_watermark: None,
             restart: Vec::new(),
             is_trusted: false,
+            has_producers: false,
             early_pause_ms: 10,
             initial_removals: None,
             reported: None,
@@ -226,7 +231,7 @@ impl Following {
                     high_watermark,
                 })
             }
-            Stage::SavingTail => Readiness::Later,
+            Stage::SavingProducers | Stage::SavingTail => Readiness::Later,
             Stage::Fetching | Stage::Lowering(_) | Stage::Truncating => Readiness::Soon,
         }
     }
@@ -257,6 +262,7 @@ impl Following {
             Stage::Fetching
             | Stage::LeaderEnd
             | Stage::LeaderStart
+            | Stage::SavingProducers
             | Stage::SavingTail
             | Stage::Truncating => None,
         }

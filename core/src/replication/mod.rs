@@ -30,6 +30,7 @@ mod partitions;
 mod payload;
 mod progress;
 mod read_replica;
+mod remote_reader;
 mod settings;
 mod slot;
 mod throttle;
@@ -64,7 +65,7 @@ pub use partition::{
     Acknowledged, AppendFailure, AppendRejection, FlushPolicy, Partition, PartitionAction,
     PartitionState,
 };
-pub(crate) use partition::{Elections, Freshness};
+pub(crate) use partition::{Elections, Freshness, Tiers, tiers};
 pub use partitions::{Context, Partitions};
 pub use progress::{FollowerFetch, FollowerProgress};
 pub use read_replica::{ReadableReplica, preferred_read_replica};

@@ -28,7 +28,7 @@ pub const LIST_OFFSETS: i16 = 11;
 /// ListOffsets' timestamp for the log end.
 const LATEST: i64 = -1;
 /// ListOffsets' timestamp for the log start.
-const EARLIEST: i64 = -2;
+const EARLIEST_LOCAL: i64 = -4;
 const UNKNOWN: i32 = -1;
 
 /// A follower's identity and fetch size limits.
@@ -174,7 +174,7 @@ pub fn offset_request(
 ) -> ListOffsetsRequestData {
     let timestamp = match request.question.which {
         LeaderOffset::End => LATEST,
-        LeaderOffset::Start => EARLIEST,
+        LeaderOffset::Start => EARLIEST_LOCAL,
     };
     let partition = ListOffsetsPartition {
         partition_index: request.partition.partition,

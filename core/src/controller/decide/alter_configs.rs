@@ -281,7 +281,7 @@ fn check_topic(
         let message = format!("The topic '{name}' does not exist.");
         return Err(ApiError::new(ErrorCode::UnknownTopicOrPartition, message));
     }
-    Ok(())
+    super::remote_logs::check_configs(image, name, configs)
 }
 
 fn check_group(

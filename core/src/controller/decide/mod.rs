@@ -26,6 +26,7 @@ mod placement;
 mod producer_ids;
 mod reassignments;
 mod registration;
+pub(crate) mod remote_logs;
 mod replace_configs;
 mod replica_dirs;
 mod replica_set;

@@ -49,7 +49,7 @@ pub(in crate::controller) fn assign_replicas_to_dirs(
         broker,
         election_config: ElectionConfigReader::new(image, context),
         seen: BTreeSet::new(),
-        records: Vec::new(),
+        records: super::remote_logs::commit(image, request),
     };
     for directory in &request.directories {
         let topics = directory.topics.iter().map(|topic| {

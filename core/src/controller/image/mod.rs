@@ -14,6 +14,7 @@ mod index;
 mod offline;
 mod partition;
 mod recovery;
+mod remote;
 mod snapshot;
 mod topics;
 
@@ -23,6 +24,7 @@ pub(crate) use self::access::QuotaKey;
 pub(crate) use self::balancing::without;
 pub(crate) use self::offline::{LOST_DIRECTORY, io_error_marker, is_offline_in, offline_marker};
 pub(crate) use self::recovery::FORCED_EPOCH_SKIP;
+pub(crate) use self::remote::{Manifest, REMOTE_SEGMENTS_MAX};
 pub use self::{
     cluster::BrokerImage,
     configs::{ConfigResource, ResourceKind},
@@ -97,6 +99,7 @@ pub struct MetadataImage {
     topics: Topics,
     balancing: balancing::Balancing,
     recoveries: recovery::Recoveries,
+    pub(crate) remote: remote::RemoteLogs,
     configs: Configs,
     pub(crate) credentials: credentials::Credentials,
     access: access::Access,
@@ -163,6 +166,8 @@ impl MetadataImage {
             }
             Record::PartitionChange(record) => self.replay_partition_change(record),
             Record::LeaderRecovery(record) => Ok(self.recoveries.set(*record)),
+            Record::RemoteLog(record) => Ok(self.remote.replay(record)),
+            Record::RemoteTombstone(record) => Ok(self.remote.add_tombstone(record.topic_id)),
             Record::ManualAssignment(record) => Ok(self.balancing.mark(record)),
             Record::Balancing(record) => Ok(self.balancing.set_goals(record)),
             Record::RemoveTopic(record) => self.replay_remove_topic(record.topic_id),
@@ -283,6 +288,7 @@ impl MetadataImage {
             .forget(&ConfigResource::topic(topic.name().as_str()));
         self.balancing.forget(topic_id);
         self.recoveries.forget(topic_id);
+        self.remote.forget(topic_id);
         Ok(Change::TopicRemoved(topic))
     }
 

@@ -26,6 +26,12 @@ impl MetadataImage {
     }
 
     fn for_each_record(&self, emit: &mut dyn FnMut(Record)) {
+        self.for_each_but_segments(emit);
+        self.remote.for_each_record(emit);
+    }
+
+    /// Emits a snapshot without the remote segments and tombstones.
+    pub(crate) fn for_each_but_segments(&self, emit: &mut dyn FnMut(Record)) {
         // The metadata version comes first, because it gates the other records.
         let first = self.features.get_key_value(METADATA_VERSION);
         let rest = self
@@ -75,6 +81,7 @@ impl MetadataImage {
             }
         }
         self.recoveries.records().for_each(&mut *emit);
+        self.remote.headers().for_each(&mut *emit);
         self.balancing.for_each_record(emit);
         self.credentials.for_each_record(emit);
         self.for_each_config(emit);

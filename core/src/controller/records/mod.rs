@@ -9,6 +9,7 @@ mod balancing;
 mod cluster;
 mod codec;
 mod credentials;
+mod remote;
 mod topics;
 
 pub use self::{
@@ -20,6 +21,7 @@ pub use self::{
         VoterV1, VotersV1,
     },
     credentials::{RemoveScramCredentialV1, ScramCredentialV1},
+    remote::{RemoteLogV1, RemoteSegmentV1, RemoteTombstoneV1},
     topics::{
         ClearElrV1, LeaderRecoveryV1, PartitionChangeV1, PartitionV1, RemoveTopicV1, TopicV1,
     },
@@ -193,6 +195,10 @@ records! {
     ClientQuota(ClientQuotaV1) = 30 v 1 level 3,
     /// A partition's latest elections from outside the ISR and ELR.
     LeaderRecovery(LeaderRecoveryV1) = 31 v 1 level 4,
+    /// A partition's remote log changes.
+    RemoteLog(RemoteLogV1) = 32 v 1 level 5,
+    /// A deleted topic had a remote log.
+    RemoteTombstone(RemoteTombstoneV1) = 33 v 1 level 5,
 }
 
 #[cfg(test)]

@@ -66,6 +66,11 @@ fn access_samples() -> Vec<Record> {
             unclean_epoch: Epoch(2),
         }
         .into(),
+        crate::remote::tests::index(10..20, 3, 7).record().into(),
+        RemoteTombstoneV1 {
+            topic_id: Uuid([0xaa; 16]),
+        }
+        .into(),
     ]
 }
 

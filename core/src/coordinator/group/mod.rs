@@ -17,7 +17,7 @@ mod counts;
 mod identity;
 mod loader;
 mod membership;
-mod offsets;
+pub(super) mod offsets;
 pub(super) mod records;
 mod responses;
 mod settings;

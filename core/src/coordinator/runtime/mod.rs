@@ -135,6 +135,10 @@ impl<S: Shard> Runtime<S> {
         self.shards.values().filter_map(|shard| shard.active())
     }
 
+    pub(super) fn active_shard(&self, index: i32) -> Option<&S> {
+        self.shards.get(&index)?.active()
+    }
+
     pub(super) fn poll_reply(&mut self) -> Option<Reply> {
         self.resources.replies.pop_front()
     }

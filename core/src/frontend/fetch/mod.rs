@@ -160,7 +160,15 @@ fn advance(frontend: &mut Frontend, services: &mut Services<'_>, id: u64, mut fe
             Progress::NoMemory => return frontend.fetches.enqueue(id, fetching),
         }
     }
-    if fetching.sender.follower().is_some() && !fetching.first_round_is_over() {
+    let is_first_round = !fetching.first_round_is_over();
+    if is_first_round
+        && !frontend
+            .connections
+            .is_paused(fetching.call.token.connection)
+    {
+        fetching.await_downloads(services);
+    }
+    if fetching.sender.follower().is_some() && is_first_round {
         // A DeleteRecords request may be waiting for the follower's log start offsets.
         let fetched_slots: Vec<SlotId> = fetching.slots().collect();
         for slot in fetched_slots {

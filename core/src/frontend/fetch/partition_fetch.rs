@@ -8,7 +8,9 @@ use crate::{
         AbortedTransaction, EpochEndOffset, ErrorCode, FetchPartition, FetchPartitionResponse,
         SnapshotId,
     },
-    replication::{EpochEnd, FetchClaim, FetchGrant, Partition, ReadPartition, Reader, SlotId},
+    replication::{
+        EpochEnd, FetchClaim, FetchGrant, Partition, ReadPartition, Reader, SlotId, Tiers,
+    },
     storage::Part,
 };
 
@@ -94,33 +96,34 @@ impl PartitionFetch {
     /// Lists the aborted transactions of the records below `end`. Fails if the log has dropped them since the read began.
     pub(super) fn list_aborted(
         &mut self,
-        partition: Option<&Partition>,
+        services: &Services<'_>,
         end: i64,
     ) -> Result<(), ErrorCode> {
         if !self.is_read_committed {
             return Ok(());
         }
-        let log = partition
-            .map(Partition::log)
-            .filter(|log| log.is_open())
+        let slot = self.slot?;
+        services
+            .partitions
+            .get(slot)
+            .filter(|it| it.log().is_open())
             .ok_or(ErrorCode::NotLeaderOrFollower)?;
-        if self.wanted.fetch_offset < log.start() {
-            return Err(ErrorCode::OffsetOutOfRange);
-        }
-        let aborted = log
-            .aborted_transactions(self.wanted.fetch_offset, end)
-            .map(|aborted| AbortedTransaction {
-                producer_id: aborted.producer_id,
-                first_offset: aborted.first_offset,
-            });
+        let aborted = services
+            .partitions
+            .aborted(slot, self.position..end)
+            .ok_or(ErrorCode::OffsetOutOfRange)?;
+        let aborted = aborted.iter().map(|it| AbortedTransaction {
+            producer_id: it.producer_id,
+            first_offset: it.first_offset,
+        });
         self.response.aborted_transactions = Some(aborted.collect());
         Ok(())
     }
 
-    pub(super) fn set_positions(&mut self, partition: &Partition) {
+    pub(super) fn set_positions(&mut self, partition: &Partition, reader: Reader) {
         self.response.high_watermark = partition.high_watermark();
         self.response.last_stable_offset = partition.last_stable_offset();
-        self.response.log_start_offset = partition.log().start();
+        self.response.log_start_offset = log_start(partition, reader);
     }
 
     /// Gives the removal offset to a follower that fetches from below it; returns whether that changes the response.
@@ -137,12 +140,21 @@ impl PartitionFetch {
     }
 
     /// Sets the diverging epoch, from which the reader's log differs from this one.
-    pub(super) fn diverge(&mut self, partition: &Partition, end: EpochEnd) {
-        self.set_positions(partition);
+    pub(super) fn diverge(&mut self, partition: &Partition, reader: Reader, end: EpochEnd) {
+        self.set_positions(partition, reader);
         self.response.diverging_epoch = EpochEndOffset {
             epoch: end.epoch.0,
             end_offset: end.end_offset,
         };
+    }
+
+    /// Returns whether the next records are only in the remote tier.
+    pub(super) fn is_remote(&self, services: &Services<'_>) -> bool {
+        let partition = self
+            .slot
+            .ok()
+            .and_then(|slot| services.partitions.get(slot));
+        partition.is_some_and(|it| Tiers::of(it).is_remote(self.position))
     }
 
     /// Replaces the response with an error.
@@ -166,7 +178,11 @@ impl PartitionFetch {
             return true;
         };
         let limit = self.isolate(partition, limit);
-        let positions = (limit, partition.high_watermark(), partition.log().start());
+        let positions = (
+            limit,
+            partition.high_watermark(),
+            log_start(partition, reader),
+        );
         let response = &self.response;
         positions
             != (
@@ -196,6 +212,14 @@ fn unread(wanted: &FetchPartition) -> FetchPartitionResponse {
     FetchPartitionResponse {
         partition_index: wanted.partition,
         ..FetchPartitionResponse::default()
+    }
+}
+
+/// Followers replicate only the local tier.
+fn log_start(partition: &Partition, reader: Reader) -> i64 {
+    match reader {
+        Reader::Follower(_) => partition.log().start(),
+        Reader::Consumer { .. } => Tiers::of(partition).start(),
     }
 }
 

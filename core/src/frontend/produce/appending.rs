@@ -21,7 +21,7 @@ use crate::{
         ErrorCode, ProducePartition, ProducePartitionResponse, ProduceRequest, ProduceTopic,
         ProduceTopicResponse, SmallArray,
     },
-    replication::{AckToken, Acks},
+    replication::{AckToken, Acks, Tiers},
     time::Now,
 };
 
@@ -264,7 +264,7 @@ fn append(
     if is_internal_topic(partition.name().topic.as_str()) {
         return Poll::Ready(Err(ProduceError::code(ErrorCode::InvalidTopicException)));
     }
-    let log_start = partition.log().start();
+    let log_start = Tiers::of(partition).start();
     partition
         .check_writable(acks)
         .map_err(|rejection| ProduceError::of_append(rejection, log_start))?;

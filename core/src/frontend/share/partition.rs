@@ -9,7 +9,7 @@ use crate::{
     config::group_keys::OffsetReset,
     ids::{Epoch, Offset},
     planted::PlantedSet,
-    replication::{Partition, SlotId},
+    replication::{Partition, SlotId, Tiers},
     share::{Progress, ShareKey, ShareSettings, StateOp, StateResult, UNSET, Window},
     time::Instant,
 };
@@ -179,7 +179,7 @@ impl SharePartition {
         }
         let latest = partition.latest_offset(None, true, planted).ok()?;
         match settings.offset_reset {
-            OffsetReset::Earliest => self.start_at(partition.log().start()),
+            OffsetReset::Earliest => self.start_at(Tiers::of(partition).start()),
             OffsetReset::Latest => self.start_at(latest),
             OffsetReset::ByDuration(millis) => {
                 self.phase = Phase::LookingUp;

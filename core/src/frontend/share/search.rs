@@ -13,10 +13,10 @@ use super::{
 use crate::{
     batch::{BatchHeader, BatchIter},
     frontend::Services,
-    ids::Offset,
-    log::{FetchSlice, ReadError, ReadId, ReadOutcome, ReadRequest},
+    ids::{Epoch, Offset},
+    log::{AbortedTxn, FetchSlice, ReadError, ReadId, ReadOutcome, ReadRequest},
     protocol::ErrorCode,
-    replication::Partition,
+    replication::{SlotId, Tiers},
     share::{Claim, Isolation, PartitionId, ShareKey, ShareSettings, Window},
     storage::Part,
     time::Instant,
@@ -317,6 +317,12 @@ impl Search {
         let name = target.key.partition;
         let id = target.id.expect("the target was read");
         let slice = match result {
+            // The end of the download wakes the fetch.
+            Ok(FetchSlice { size: 0, .. }) | Err(ReadError::OutOfRange { .. })
+                if is_remote(cx, id, visit.read.0) =>
+            {
+                return false;
+            }
             Ok(slice) => slice,
             Err(error) => {
                 fail_read(cx, name, id, error);
@@ -341,22 +347,15 @@ impl Search {
         let Some(partition) = cx.table.change(id) else {
             return false;
         };
-        // The log forgets the aborted transactions below its start.
-        let replica = cx
-            .services
-            .partitions
-            .get(partition.slot)
-            .filter(|replica| {
-                replica.leader_epoch() == Some(partition.leader_epoch)
-                    && replica.log().is_open()
-                    && replica.log().start() <= visit.read.0
-            });
-        let Some(replica) = replica else {
+        let offsets = visit.read.0..slice.next_offset;
+        let Some(aborted) =
+            list_aborted(cx.services, partition.slot, partition.leader_epoch, offsets)
+        else {
             return false;
         };
         let records = usize::try_from(slice.next_offset - slice.base_offset).unwrap_or(1);
         partition.record_bytes = slice.size.div_ceil(records.max(1));
-        let aborted = Aborted::of(replica, &slice, &cx.settings);
+        let aborted = Aborted::of(&aborted, &cx.settings);
         let window = partition
             .window_mut()
             .expect("only an active share partition is read");
@@ -455,16 +454,10 @@ fn contiguous(slice: &FetchSlice) -> Cow<'_, [u8]> {
 struct Aborted(BTreeMap<(i64, Offset), Offset>);
 
 impl Aborted {
-    fn of(replica: &Partition, slice: &FetchSlice, settings: &ShareSettings) -> Self {
-        let aborted = settings.is_read_committed.then(|| {
-            replica
-                .log()
-                .aborted_transactions(slice.base_offset, slice.next_offset)
-        });
+    fn of(aborted: &[AbortedTxn], settings: &ShareSettings) -> Self {
+        let skipped = aborted.iter().filter(|_| settings.is_read_committed);
         Self(
-            aborted
-                .into_iter()
-                .flatten()
+            skipped
                 .map(|it| ((it.producer_id, it.last_offset), it.first_offset))
                 .collect(),
         )
@@ -478,4 +471,26 @@ impl Aborted {
             .next();
         header.attributes().is_transactional() && next.is_some_and(|(_, first)| *first <= base)
     }
+}
+
+/// Returns `None` if the leader or its log start has changed since the read began.
+fn list_aborted(
+    services: &Services<'_>,
+    slot: SlotId,
+    epoch: Epoch,
+    offsets: std::ops::Range<Offset>,
+) -> Option<Vec<AbortedTxn>> {
+    services
+        .partitions
+        .get(slot)
+        .filter(|it| it.leader_epoch() == Some(epoch) && it.log().is_open())?;
+    services.partitions.aborted(slot, offsets)
+}
+
+fn is_remote(cx: &mut Context<'_, '_>, id: u64, offset: Offset) -> bool {
+    let replica = cx
+        .table
+        .get_mut(id)
+        .and_then(|it| cx.services.partitions.get(it.slot));
+    replica.is_some_and(|it| Tiers::of(it).is_remote(offset))
 }

@@ -15,7 +15,7 @@ use crate::{
     log::{FoundOffset, LookupOutcome, LookupTarget, ReadError, ReadId},
     planted::Planted,
     protocol::ErrorCode,
-    replication::{Partition, SlotId},
+    replication::{Partition, SlotId, Tiers},
     share::{PartitionId, ShareDefaults, ShareKey, ShareSettings, StateOp},
     time::Instant,
 };
@@ -326,7 +326,8 @@ impl Table {
             settings.delivery_limit = 1;
         }
         if let Some(window) = partition.window_mut()
-            && window.advance_start(replica.log().start()) | window.expire(now.instant, &settings)
+            && window.advance_start(Tiers::of(replica).start())
+                | window.expire(now.instant, &settings)
         {
             partition.write(None);
         }

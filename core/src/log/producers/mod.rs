@@ -11,6 +11,7 @@ mod table;
 #[cfg(test)]
 pub(crate) mod tests;
 mod transactions;
+pub(crate) mod transfer;
 mod unstable;
 
 use std::collections::VecDeque;
@@ -26,6 +27,7 @@ use crate::{
     planted::{Planted, PlantedSet},
     storage::{Completion, DirEntry, FileId, FilePath, OpId, ReadFile, ReadProgress, StorageFault},
 };
+pub(crate) use aborted::AbortedTxn;
 use aborted::{AbortedIndex, Digest, IndexFile};
 use replay::Replay;
 use store::{SnapshotStore, index_path, snapshot_path};

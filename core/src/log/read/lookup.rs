@@ -357,7 +357,7 @@ fn respond(
 
 /// Searches the records of one batch. If none is as new as the header claims, the header is trusted: otherwise a producer of
 /// such batches could make every lookup decompress all of them.
-fn search_batch(
+pub(in crate::log) fn search_batch(
     batch: &[u8],
     facts: &BatchMetadata,
     time: Option<i64>,

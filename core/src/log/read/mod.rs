@@ -13,6 +13,8 @@ mod tail_index;
 mod time_check;
 mod walk;
 
+pub(super) use lookup::search_batch;
+
 use std::{collections::BTreeMap, ops::Range};
 
 use bytes::Bytes;

@@ -112,7 +112,7 @@ impl Selection {
 }
 
 impl FetchSlice {
-    pub(super) fn empty(offset: Offset) -> Self {
+    pub(crate) fn empty(offset: Offset) -> Self {
         Self {
             parts: Vec::new(),
             size: 0,

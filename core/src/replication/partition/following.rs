@@ -94,6 +94,9 @@ impl Partition {
                 }
             }
             ErrorCode::OffsetOutOfRange => self.set_stage(Stage::LeaderEnd),
+            ErrorCode::OffsetMovedToTieredStorage if self.tiers.is_some() => {
+                self.set_stage(Stage::LeaderStart)
+            }
             ErrorCode::UnknownLeaderEpoch
             | ErrorCode::UnknownTopicId
             | ErrorCode::NotLeaderOrFollower => self.await_leader(log),
@@ -181,15 +184,14 @@ impl Partition {
             return self.pause_following(log);
         };
         // The leader forgets the epochs below its log start, so uncommitted records that would stay there may have diverged too.
-        let is_unverifiable = truncation.to == leader_start
-            && self.high_watermark < truncation.to
-            && !self.assignment.isr.contains(&self.assignment.local);
+        let is_unverifiable =
+            truncation.to == leader_start && super::staleness::may_differ_below(self, leader_start);
         (truncation.fully, truncation.may_split_batch) =
             (is_unverifiable, truncation.to == leader_start);
         self.request_truncation(log, truncation, effects);
     }
 
-    fn request_truncation(
+    pub(super) fn request_truncation(
         &mut self,
         log: &mut LogContext<'_>,
         truncation: Truncation,
@@ -256,7 +258,7 @@ impl Partition {
             ));
         }
         following.stage = Stage::Truncating;
-        following.leader_high_watermark = None;
+        (following.leader_high_watermark, following.has_producers) = (None, false);
         let restart = std::mem::take(&mut following.restart);
         let old_start = self.log_start_mark();
         if !restart.is_empty() {

@@ -219,7 +219,7 @@ impl Partition {
             let proposal = leadership.maybe_expand(self.high_watermark, &view);
             self.propose(proposal, effects);
         }
-        let log_start = self.log.start();
+        let log_start = super::Tiers::of(self).start();
         while let Role::Leading(_, parked) = &mut self.role
             && let Some((accepted, token)) = parked.pop_done(stored_end, self.high_watermark)
         {

@@ -14,6 +14,7 @@ mod removal;
 mod scrubbing;
 mod staleness;
 pub(super) mod tail_caches;
+pub(crate) mod tiers;
 mod truncated_tail;
 mod truncation_guard;
 mod view;
@@ -22,6 +23,7 @@ mod watermark;
 pub use action::PartitionAction;
 pub use appending::{Acknowledged, AppendFailure, AppendRejection};
 pub(crate) use staleness::Freshness;
+pub(crate) use tiers::Tiers;
 pub(crate) use truncation_guard::Elections;
 
 use std::sync::Arc;
@@ -96,11 +98,10 @@ pub struct Partition {
     checkpoints: Checkpoints,
     flush: FlushState,
     guard: TruncationGuard,
-    /// Outlives the follower role until the end of the step, which closes its file.
-    tail_backup: Option<Box<truncated_tail::TailBackup>>,
     /// The partition epoch and time of the last request for another leader. Its backoff spans leader epochs.
     handed_over: Option<(i32, Instant)>,
     shutdown: Shutdown,
+    tiers: Option<Box<tiers::TierState>>,
 }
 
 impl Partition {
@@ -127,9 +128,9 @@ impl Partition {
             checkpoints: Checkpoints::new(was_clean),
             flush: FlushState::default(),
             guard: TruncationGuard::default(),
-            tail_backup: None,
             handed_over: None,
             shutdown: Shutdown::NotStarted,
+            tiers: None,
         }
     }
 
@@ -191,7 +192,8 @@ impl Partition {
         now: Timestamp,
         effects: &mut Effects,
     ) {
-        self.log.apply_retention(log, now, self.high_watermark);
+        let end = Tiers::of(self).deletable_end();
+        self.log.apply_retention(log, now, end);
         self.settle(log, effects);
     }
 
@@ -303,7 +305,7 @@ impl Partition {
             Some(_) if self.is_writing() => {}
             // Without the checkpoint, a crash would leave a log that seems to have lost its first segment.
             Some(_) if self.checkpoints.awaits_start() => {}
-            Some(_) => self.lead(log, effects),
+            Some(_) => tiers::lead(self, log, effects),
             None => {}
         }
     }
@@ -350,10 +352,12 @@ impl Partition {
 
     /// Ends every step: handles the log's events, advances the role and requests fsyncs.
     fn settle(&mut self, log: &mut LogContext<'_>, effects: &mut Effects) {
+        tiers::advance(self, log, effects);
         while !log.events.is_empty() {
             for event in std::mem::take(log.events) {
                 self.on_log_event(log, event, effects);
             }
+            tiers::advance(self, log, effects);
         }
         self.drop_stale_backup(log);
         match &self.role {
@@ -426,6 +430,8 @@ impl Partition {
                 effects.dirty |= matches!(event, Event::SegmentRolled { .. }) && !waits;
                 effects.events.push(event);
             }
+            // The check may have begun before the topic was tiered.
+            LogEvent::RetentionDue { start, .. } if start > Tiers::of(self).deletable_end() => {}
             LogEvent::RetentionDue { start, reason } => {
                 self.checkpoints.set_start_reason(reason);
                 effects.retention = Some(start.max(effects.retention.unwrap_or(start)));

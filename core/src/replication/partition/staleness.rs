@@ -54,9 +54,7 @@ impl Partition {
 
     /// Returns whether this follower has uncommitted records that a leader whose log starts at `leader_start` cannot verify.
     pub(super) fn ends_unverified_at(&self, leader_start: Offset) -> bool {
-        self.log.end() == leader_start
-            && self.high_watermark < leader_start
-            && !self.assignment.isr.contains(&self.assignment.local)
+        self.log.end() == leader_start && may_differ_below(self, leader_start)
     }
 
     /// Returns whether a follower must not join the ISR before it has dropped its records, which this leader cannot verify.
@@ -65,4 +63,15 @@ impl Partition {
             && (0..fetch.fetch_offset).contains(&fetch.log_start)
             && !self.assignment.isr.contains(&fetch.node)
     }
+}
+
+/// Returns whether a follower's records below the leader's local start may differ from the leader's. In a tiered partition those
+/// are not deleted, so committed ones count too: an unclean election may have replaced them.
+pub(super) fn may_differ_below(follower: &Partition, leader_start: Offset) -> bool {
+    let verified_end = if follower.tiers.is_some() {
+        follower.log.start()
+    } else {
+        follower.high_watermark
+    };
+    verified_end < leader_start && !follower.assignment.isr.contains(&follower.assignment.local)
 }

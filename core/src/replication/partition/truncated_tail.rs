@@ -62,6 +62,7 @@ impl Partition {
         effects: &mut Effects,
     ) -> bool {
         let from = truncation.to.max(self.log.start());
+        let from = first_unuploaded(self, truncation).map_or(from, |at| at.min(from));
         if from >= self.log.end() || log.planted.has(Planted::B151) {
             return false;
         }
@@ -81,7 +82,7 @@ impl Partition {
         } else if is_committed || predates_recovery {
             self.begin_backup(log, truncation, from);
         }
-        self.tail_backup.is_some()
+        self.guard.backup.is_some()
     }
 
     /// Returns whether this log may have acknowledged records that its leader has lost.
@@ -107,7 +108,7 @@ impl Partition {
     }
 
     fn begin_backup(&mut self, log: &mut LogContext<'_>, truncation: Truncation, from: Offset) {
-        debug_assert!(self.tail_backup.is_none() && from < self.log.end());
+        debug_assert!(self.guard.backup.is_none() && from < self.log.end());
         // A retry reuses the name, so crashes and a full disk do not pile up backups.
         let mut id = self.topic_id.0;
         id[4..8].copy_from_slice(&self.assignment.epoch.0.to_be_bytes());
@@ -119,7 +120,7 @@ impl Partition {
             .storage
             .submit(self.log.owner(), FileOp::CreateDir { dir });
         self.set_stage(Stage::SavingTail);
-        self.tail_backup = Some(Box::new(TailBackup {
+        self.guard.backup = Some(Box::new(TailBackup {
             truncation,
             path,
             file: None,
@@ -139,7 +140,7 @@ impl Partition {
     }
 
     fn take_backup(&mut self, log: &mut LogContext<'_>) -> Option<Box<TailBackup>> {
-        let backup = self.tail_backup.take()?;
+        let backup = self.guard.backup.take()?;
         if let Some(file) = backup.file {
             log.storage.submit(Owner::NOBODY, FileOp::Close { file });
         }
@@ -147,7 +148,8 @@ impl Partition {
     }
 
     pub(super) fn awaits_backup(&self, id: OpId) -> bool {
-        self.tail_backup
+        self.guard
+            .backup
             .as_ref()
             .is_some_and(|backup| backup.op == id)
     }
@@ -159,7 +161,8 @@ impl Partition {
         effects: &mut Effects,
     ) {
         let backup = self
-            .tail_backup
+            .guard
+            .backup
             .as_mut()
             .expect("the completion is awaited");
         if let Err(fault) = completion.result {
@@ -191,7 +194,7 @@ impl Partition {
     }
 
     fn read_tail(&mut self, log: &mut LogContext<'_>, effects: &mut Effects) {
-        let backup = self.tail_backup.as_mut().expect("a backup is in progress");
+        let backup = self.guard.backup.as_mut().expect("a backup is in progress");
         if backup.next >= self.log.end() {
             let (file, len) = (backup.file.expect("the file is open"), backup.position);
             return backup.submit(log, Step::Trim, FileOp::Truncate { file, len });
@@ -223,7 +226,7 @@ impl Partition {
         result: Result<FetchSlice, ReadError>,
         effects: &mut Effects,
     ) {
-        let Some(backup) = self.tail_backup.as_mut().filter(|it| it.read_id() == id) else {
+        let Some(backup) = self.guard.backup.as_mut().filter(|it| it.read_id() == id) else {
             return;
         };
         let Some(slice) = result.ok().filter(|slice| slice.next_offset > backup.next) else {
@@ -279,4 +282,21 @@ impl TailBackup {
     const fn read_id(&self) -> ReadId {
         ReadId(READ_TAG | self.op.seq)
     }
+}
+
+/// Returns the first record below a truncation that the remote log may lack. It is lost too if the log restarts above it.
+fn first_unuploaded(partition: &Partition, truncation: Truncation) -> Option<Offset> {
+    let (tiers, guard, log) = (
+        super::Tiers::of(partition),
+        &partition.guard,
+        &partition.log,
+    );
+    // The metadata may not show yet what the leader has uploaded there.
+    let is_unknown = truncation.fully
+        && tiers.uploads()
+        && guard.predates_recovery(log, tiers.pending_start())
+        && guard.may_truncate(log, partition.high_watermark);
+    tiers
+        .divergence()
+        .or_else(|| is_unknown.then(|| tiers.pending_start()))
 }

@@ -25,6 +25,8 @@ pub(super) struct TruncationGuard {
     rejected_epoch: Option<Epoch>,
     /// The last leader epoch in which a fetch found this log to be a prefix of the leader's.
     matched_epoch: Option<Epoch>,
+    /// Outlives the follower role until the end of the step, which closes its file.
+    pub(super) backup: Option<Box<super::truncated_tail::TailBackup>>,
 }
 
 impl TruncationGuard {

@@ -1,6 +1,8 @@
 //! The table of this broker's partitions: looks them up, routes completions and timers, and runs group commits.
 
 mod opening;
+mod reading;
+mod remote;
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -19,9 +21,7 @@ use crate::{
     batch::Batch,
     config::MemoryBudget,
     ids::{NodeId, TopicName, TopicPartition, Uuid},
-    log::{
-        Log, LogContext, LogEvent, LookupOutcome, LookupTarget, ReadId, ReadOutcome, ReadRequest,
-    },
+    log::{Log, LogContext, LogEvent},
     planted::{Planted, PlantedSet},
     storage::{Completion, FilePath, OpId, Owner, StorageFault, StorageQueue},
     time::{Instant, Now},
@@ -60,6 +60,7 @@ pub struct Partitions {
     brokers: KnownBrokers,
     config: ReplicationConfig,
     tail_caches: TailCaches,
+    remote: remote::Remote,
 }
 
 impl Partitions {
@@ -80,6 +81,7 @@ impl Partitions {
             brokers: KnownBrokers::default(),
             config: ReplicationConfig::default(),
             tail_caches: TailCaches::new(MemoryBudget::DEFAULT.tail_caches()),
+            remote: remote::Remote::new(),
         }
     }
 
@@ -178,31 +180,6 @@ impl Partitions {
         .unwrap_or(Err(AppendRejection::NotLeader))
     }
 
-    /// Reads from a partition; `None` if it is gone.
-    pub fn read(
-        &mut self,
-        context: &mut Context<'_>,
-        slot: SlotId,
-        request: ReadRequest,
-    ) -> Option<ReadOutcome> {
-        self.with(context, slot, |partition, log, effects| {
-            partition.read(log, request, effects)
-        })
-    }
-
-    /// Looks an offset up; `None` if the partition is gone.
-    pub fn look_up(
-        &mut self,
-        context: &mut Context<'_>,
-        slot: SlotId,
-        id: ReadId,
-        target: LookupTarget,
-    ) -> Option<LookupOutcome> {
-        self.with(context, slot, |partition, log, effects| {
-            partition.look_up(log, id, target, effects)
-        })
-    }
-
     /// Records a follower's validated fetch; `None` if the partition is gone.
     pub fn note_fetch(
         &mut self,
@@ -288,6 +265,9 @@ impl Partitions {
             self.slots[index] = None;
         }
         let has_opened = effects.opened;
+        effects
+            .lookups
+            .retain(|(id, found)| !self.on_local_lookup(context.now.instant, (slot, *id), *found));
         self.absorb(slot, effects, deadline);
         if has_opened {
             self.on_recovery_ended(context, slot);
@@ -362,6 +342,7 @@ impl Partitions {
     /// Runs the timers of every partition whose deadline has passed.
     pub fn on_timeout(&mut self, context: &mut Context<'_>) {
         self.group_commit.on_timeout(context.now.instant);
+        self.retry_lookups(context.now.instant);
         while let Some((deadline, slot)) = self.timers.first().copied() {
             if deadline > context.now.instant {
                 break;
@@ -490,6 +471,10 @@ impl Partitions {
     #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
         let first = self.timers.first().map(|(deadline, _)| *deadline);
-        first.into_iter().chain(self.group_commit.deadline()).min()
+        first
+            .into_iter()
+            .chain(self.group_commit.deadline())
+            .chain(self.remote.deadline())
+            .min()
     }
 }

@@ -1,5 +1,6 @@
 //! The committed offsets of a group.
 
+pub(in crate::coordinator) mod backup;
 mod commit;
 mod fetch;
 mod pending;

@@ -9,6 +9,22 @@ use crate::{
 };
 
 impl Fetching {
+    /// Lets a fetch that found only records to download wait for `remote.fetch.max.wait.ms`, as in Kafka.
+    pub(in crate::frontend::fetch) fn await_downloads(&mut self, services: &Services<'_>) {
+        if self.bytes == 0
+            && self.sender.follower().is_none()
+            && self.entries.iter().any(|it| it.is_remote(services))
+        {
+            let wait_ms = services
+                .cluster
+                .layers()
+                .broker_number("remote.fetch.max.wait.ms")
+                .map_or(0, i64::unsigned_abs);
+            self.deadline = self.deadline.max(services.now.instant.plus_millis(wait_ms));
+            self.last_round = false;
+        }
+    }
+
     /// Returns whether to respond now instead of waiting for more records.
     pub(in crate::frontend::fetch) fn is_enough(&self, reads_near: bool) -> bool {
         let is_empty = self.entries.is_empty() && self.session().is_none();
@@ -92,7 +108,7 @@ impl Fetching {
             return true;
         };
         let limit = self.entries[at].isolate(partition, limit);
-        self.entries[at].set_positions(partition);
+        self.entries[at].set_positions(partition, self.sender.reader);
         if self.effective_min_bytes() <= 1 && claim.fetch_offset < limit {
             // Any record will do: the next round reads it.
             return true;
@@ -103,7 +119,8 @@ impl Fetching {
             ..self.read_request(at, ReadId(0))
         };
         let log = partition.log();
-        if log.needs_disk(context.now.instant, &request)
+        if claim.fetch_offset < log.start()
+            || log.needs_disk(context.now.instant, &request)
             || log.is_in_earlier_segment(claim.fetch_offset, limit)
         {
             return true;

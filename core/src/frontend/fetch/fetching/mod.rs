@@ -241,7 +241,7 @@ impl Fetching {
             Ok(Some(granted)) => granted,
             Ok(None) => return Progress::Done,
             Err(code) => {
-                self.reject(code);
+                self.reject(services, code);
                 return Progress::Done;
             }
         };
@@ -267,7 +267,7 @@ impl Fetching {
             return Progress::NoMemory;
         }
         match partitions.read(&mut context, slot, request) {
-            None => self.reject(ErrorCode::NotLeaderOrFollower),
+            None => self.reject(services, ErrorCode::NotLeaderOrFollower),
             Some(ReadOutcome::Pending) => return Progress::Reading,
             Some(ReadOutcome::Ready(slice)) => self.fill(services, Ok(slice)),
             Some(ReadOutcome::Failed(error)) => self.fill(services, Err(error)),
@@ -312,7 +312,7 @@ impl Fetching {
             FetchGrant::Read { limit } => limit,
             FetchGrant::Diverging(end) => {
                 let partition = partitions.get(slot).ok_or(ErrorCode::NotLeaderOrFollower)?;
-                entry.diverge(partition, end);
+                entry.diverge(partition, self.sender.reader, end);
                 self.must_respond = true;
                 return Ok(None);
             }
@@ -334,7 +334,7 @@ impl Fetching {
             .partitions
             .get(slot)
             .ok_or(ErrorCode::NotLeaderOrFollower)?;
-        entry.set_positions(partition);
+        entry.set_positions(partition, self.sender.reader);
         entry.set_removals(partition, self.sender.reader);
         let nearer = listener
             .filter(|_| services.reads_near)
@@ -408,21 +408,20 @@ impl Fetching {
                     size = parts.iter().map(Part::len).sum();
                 }
                 if size > 0
-                    && let Err(code) = entry.list_aborted(partition, next_offset)
+                    && let Err(code) = entry.list_aborted(services, next_offset)
                 {
-                    return self.reject(code);
+                    return self.reject(services, code);
                 }
                 if let Some(partition) = partition {
                     // The records may be from before or after a removal that happened during the read.
                     if entry.set_removals(partition, self.sender.reader) {
-                        return self.reject(ErrorCode::NotLeaderOrFollower);
+                        return self.reject(services, ErrorCode::NotLeaderOrFollower);
                     }
-                    entry.set_positions(partition);
+                    entry.set_positions(partition, self.sender.reader);
                     // As in Kafka, a reader that is a segment behind does not wait for `min_bytes`.
+                    let (log, offset) = (partition.log(), entry.wanted.fetch_offset);
                     self.must_respond |= size > 0
-                        && partition
-                            .log()
-                            .is_in_earlier_segment(entry.wanted.fetch_offset, entry.limit);
+                        && (offset < log.start() || log.is_in_earlier_segment(offset, entry.limit));
                 }
                 entry.bytes = size;
                 self.memory += parts.iter().map(Part::memory).sum::<usize>();
@@ -433,16 +432,25 @@ impl Fetching {
                     self.padding += entry.padding;
                 }
             }
-            Err(ReadError::OutOfRange { .. }) => self.reject(ErrorCode::OffsetOutOfRange),
-            Err(ReadError::NotOpen) => self.reject(ErrorCode::NotLeaderOrFollower),
+            Err(ReadError::OutOfRange { .. }) => self.reject(services, ErrorCode::OffsetOutOfRange),
+            Err(ReadError::NotOpen) => self.reject(services, ErrorCode::NotLeaderOrFollower),
             Err(ReadError::Offline | ReadError::Unreadable) => {
-                self.reject(ErrorCode::KafkaStorageError);
+                self.reject(services, ErrorCode::KafkaStorageError);
             }
         }
     }
 
-    fn reject(&mut self, code: ErrorCode) {
-        self.entries[self.cursor].reject(code);
+    fn reject(&mut self, services: &Services<'_>, code: ErrorCode) {
+        let entry = &mut self.entries[self.cursor];
+        if code != ErrorCode::OffsetOutOfRange || !entry.is_remote(services) {
+            entry.reject(code);
+        } else if self.sender.follower().is_some() {
+            entry.reject(ErrorCode::OffsetMovedToTieredStorage);
+        } else if entry.limit == 0 {
+            entry.reject(code);
+        }
+        // Otherwise the records left the disk during the read, and the next fetch downloads them.
+
         self.must_respond = true;
     }
 }

@@ -1,0 +1,58 @@
+//! Connects tiered storage to the driver, the controller and the group coordinator.
+
+use super::{Broker, Stage};
+use crate::{
+    cluster::remote_logs,
+    ids::Uuid,
+    remote::{StoreRequest, StoreResult, StoreStatus},
+    time::Now,
+};
+
+impl Broker {
+    /// Takes the oldest request to the object store. With `remote.log.storage.system.enable=true`, a driver drains these as it
+    /// does the outputs.
+    pub fn poll_store_request(&mut self) -> Option<StoreRequest> {
+        self.replicas.poll_store_request()
+    }
+
+    /// Describes the object store, if this broker has or needs one.
+    #[must_use]
+    pub fn store_status(&self) -> Option<StoreStatus> {
+        self.replicas.partitions().store_status()
+    }
+
+    /// Completes a [`StoreRequest`], and queues the resulting outputs.
+    pub fn on_store_result(&mut self, now: Now, id: u64, result: &StoreResult) {
+        on_result(self, now, id, result);
+    }
+}
+
+fn on_result(broker: &mut Broker, now: Now, id: u64, result: &StoreResult) {
+    broker.now = now;
+    if broker.serves_partitions() {
+        let (replicas, env) = broker.replicas();
+        replicas.on_store_result(&env, id, result);
+        broker.settle(true);
+        broker.hand_out_storage();
+    }
+}
+
+pub(super) fn on_committed(broker: &mut Broker, topic_id: Uuid, index: i32) {
+    if broker.serves_partitions() {
+        let (replicas, mut env) = broker.replicas();
+        replicas.on_remote_log(&mut env, topic_id, index);
+    }
+}
+
+pub(super) fn settle(broker: &mut Broker) -> bool {
+    if !broker.replicas.has_tiering() || matches!(broker.stage, Stage::Failed) {
+        return false;
+    }
+    let (coordinators, replicas, mut env) = broker.coordinator();
+    let (busy, changes) =
+        replicas.run_tiering(&mut env, &|index| coordinators.groups.export_offsets(index));
+    if let Some(cluster) = broker.cluster.as_mut().filter(|_| !changes.is_empty()) {
+        remote_logs::propose(cluster, broker.now.instant, &changes);
+    }
+    busy
+}

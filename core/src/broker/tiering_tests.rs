@@ -1,0 +1,350 @@
+//! Tests tiered storage on three brokers and an in-memory object store.
+
+use std::collections::BTreeMap;
+
+use bytes::{Buf, Bytes};
+
+use super::{
+    Broker,
+    cluster_tests::{Net, REPLICA},
+    producer_tests::{outcome, request},
+};
+use crate::{
+    batch::BatchIter,
+    controller::{
+        decide::remote_logs::commit_request,
+        image::{Manifest, MetadataImage},
+    },
+    ids::{Epoch, NodeId, Uuid},
+    protocol::{
+        ErrorCode,
+        messages::{
+            AlterConfigsResource, AlterableConfig, CreatableReplicaAssignment,
+            CreatableTopicConfig, DeleteRecordsPartition, DeleteRecordsRequestData,
+            DeleteRecordsTopic, DeleteTopicsRequestData, FetchRequestData,
+            IncrementalAlterConfigsRequestData,
+            wire::{fetch_request::FetchPartition, fetch_response::PartitionData},
+        },
+        test_requests::{creatable_topic, create_topics_request, fetch_topic},
+        text,
+    },
+    remote::{StoreError, StoreOp, StoreResult},
+};
+
+type Config = (&'static str, &'static str);
+
+const STORE: Config = ("remote.log.storage.system.enable", "true");
+const TIERED: &[Config] = &[
+    ("remote.storage.enable", "true"),
+    ("local.retention.bytes", "1"),
+];
+
+fn perform(objects: &mut BTreeMap<String, Bytes>, op: StoreOp) -> StoreResult {
+    match op {
+        StoreOp::Put { key, parts } => drop(objects.insert(key, parts.concat().into())),
+        StoreOp::Delete { key } => drop(objects.remove(&key)),
+        StoreOp::Get { key, range } => {
+            let object = objects.get(&key).ok_or(StoreError::Missing)?;
+            let clamp = |at: u64| object.len().min(usize::try_from(at).unwrap());
+            return Ok(object.slice(clamp(range.start)..clamp(range.end)));
+        }
+        StoreOp::List { prefix, after } => {
+            let keys = objects
+                .keys()
+                .filter(|it| it.starts_with(&prefix) && **it > after);
+            return Ok(keys.flat_map(|it| it.bytes().chain(*b"\n")).collect());
+        }
+        StoreOp::Copy { .. } => panic!("only a restore copies objects"),
+    }
+    Ok(Bytes::new())
+}
+
+/// The store responds only during [`Self::run`], and hangs otherwise.
+struct Cluster {
+    net: Net,
+    objects: BTreeMap<String, Bytes>,
+    is_store_down: bool,
+    store_requests: usize,
+}
+
+impl Cluster {
+    fn new(properties: &[Config]) -> Self {
+        let common = [
+            ("min.insync.replicas", "1"),
+            ("log.retention.check.interval.ms", "500"),
+            ("seedlog.remote.upload.max.wait.ms", "1000"),
+            ("unclean.leader.election.interval.ms", "1000"),
+        ];
+        let mut net = Net::configured(3, &[&common[..], properties].concat());
+        net.await_ready();
+        net.run(1_000, |_| false);
+        Self {
+            net,
+            objects: BTreeMap::new(),
+            is_store_down: false,
+            store_requests: 0,
+        }
+    }
+
+    fn tiered() -> Self {
+        let mut cluster = Self::new(&[STORE]);
+        assert_eq!(cluster.create("orders", TIERED), 0);
+        cluster
+    }
+
+    fn run(&mut self, seconds: usize) {
+        for at in (0..3).cycle().take(seconds * 100) {
+            while let Some(broker) = &mut self.net.nodes[at].broker
+                && let Some(request) = broker.poll_store_request()
+            {
+                self.store_requests += 1;
+                let result = if self.is_store_down {
+                    Err(StoreError::Failed("down".to_owned()))
+                } else {
+                    perform(&mut self.objects, request.op)
+                };
+                broker.on_store_result(self.net.now, request.id, &result);
+                self.net.drain(at);
+            }
+            self.net.run(10, |_| false);
+        }
+    }
+
+    /// Node 0 leads and node 1 follows; each segment holds one batch. Returns the error code.
+    fn create(&mut self, name: &str, configs: &[Config]) -> i16 {
+        let common = [("internal.segment.bytes", "120"), ("retention.ms", "-1")];
+        let mut topic = creatable_topic(name, -1, -1);
+        topic.assignments = vec![CreatableReplicaAssignment::default().with_broker_ids(vec![1, 2])];
+        for &(name, value) in common.iter().chain(configs) {
+            let config = CreatableTopicConfig::default().with_name(text(name));
+            topic.configs.push(config.with_value(Some(text(value))));
+        }
+        let request = create_topics_request(vec![topic], 10_000);
+        let response = self.net.round_trip(0, 7, &request);
+        self.run(1);
+        response.topics[0].error_code
+    }
+
+    fn alter(&mut self, configs: &[Config]) {
+        let mut resource = AlterConfigsResource::default().with_resource_type(2);
+        resource.resource_name = text("orders");
+        for &(name, value) in configs {
+            let config = AlterableConfig::default().with_name(text(name));
+            resource.configs.push(config.with_value(Some(text(value))));
+        }
+        let request = IncrementalAlterConfigsRequestData::default().with_resources(vec![resource]);
+        let response = self.net.round_trip(0, 1, &request);
+        assert_eq!(response.responses[0].error_code, 0, "{response:?}");
+        self.run(5);
+    }
+
+    /// Produces idempotent batches at offsets 0, 2 and 4, and a plain record at 6.
+    fn fill(&mut self) {
+        for sequence in [0, 2, 4] {
+            let response = self.net.round_trip(0, 9, &request(0, sequence, 2));
+            assert_eq!(outcome(response), Ok(i64::from(sequence)));
+        }
+        assert_eq!(self.net.produce(0, "orders", "tail"), 6);
+        self.run(35);
+    }
+
+    fn fetch(&mut self, at: usize, topics: &[&str], offset: i64) -> Vec<PartitionData> {
+        let mut partition = FetchPartition::default().with_fetch_offset(offset);
+        partition.partition_max_bytes = 1 << 20;
+        let topic = |name: &&str| fetch_topic(name, vec![partition.clone()]);
+        let request = FetchRequestData {
+            max_wait_ms: 100,
+            min_bytes: 1,
+            max_bytes: 1 << 20,
+            topics: topics.iter().map(topic).collect(),
+            ..FetchRequestData::default()
+        };
+        let topics = self.net.round_trip(at, 11, &request).responses;
+        topics.into_iter().flat_map(|it| it.partitions).collect()
+    }
+
+    /// Asserts that exactly the offsets `start..end` are readable.
+    fn assert_readable(&mut self, at: usize, start: i64, end: i64) {
+        let below = self.fetch(at, &["orders"], start - 1).remove(0);
+        assert_eq!(below.error_code, ErrorCode::OffsetOutOfRange.code());
+        let mut next = start;
+        for _ in 0..20 {
+            let data = self.fetch(at, &["orders"], next).remove(0);
+            let bounds = (data.log_start_offset, data.high_watermark);
+            assert_eq!((data.error_code, bounds), (0, (start, end)));
+            for (first, last) in batches(&data) {
+                assert!((first..=last).contains(&next), "{first} instead of {next}");
+                next = last + 1;
+            }
+            self.run(1);
+        }
+        assert_eq!(next, end);
+    }
+
+    fn broker(&self, at: usize) -> &Broker {
+        self.net.nodes[at].broker.as_ref().unwrap()
+    }
+
+    fn local_start(&self, at: usize) -> i64 {
+        let mut partitions = self.broker(at).replicas.partitions().iter();
+        partitions.next().unwrap().1.log().start()
+    }
+
+    fn image(&self) -> &MetadataImage {
+        self.broker(2).cluster.as_ref().unwrap().image()
+    }
+
+    fn key(&self, topic: &str) -> (Uuid, i32) {
+        (self.image().topic(topic).unwrap().id(), 0)
+    }
+
+    fn manifest(&self) -> &Manifest {
+        self.image().remote.get(self.key("orders")).unwrap()
+    }
+}
+
+/// Returns the first and last offset of each batch.
+fn batches(partition: &PartitionData) -> Vec<(i64, i64)> {
+    let offsets = |batch: &[u8]| {
+        let (base, delta) = ((&batch[..8]).get_i64(), (&batch[23..27]).get_i32());
+        (base, base + i64::from(delta))
+    };
+    let batches = BatchIter::new(partition.records.as_deref().unwrap_or_default(), 0);
+    batches.map(|it| offsets(it.unwrap().bytes())).collect()
+}
+
+#[test]
+fn follower_that_fetched_only_the_tail_deduplicates_an_uploaded_batch_as_leader() {
+    let mut cluster = Cluster::tiered();
+    cluster.net.kill(1);
+    cluster.run(30);
+    cluster.fill();
+    assert_eq!(cluster.local_start(0), 6);
+    cluster.is_store_down = true;
+    cluster.net.start(1);
+    cluster.run(30);
+    assert_eq!(cluster.local_start(1), 6);
+    cluster.net.power_off(1);
+    cluster.net.start(1);
+    cluster.run(60);
+    cluster.net.kill(0);
+    cluster.run(30);
+    assert_eq!(cluster.net.leader(2, "orders"), Some(1));
+    let retry = cluster.net.round_trip(1, 9, &request(0, 2, 2));
+    assert_eq!(outcome(retry), Ok(2));
+    assert_eq!(cluster.net.produce(1, "orders", "next"), 7);
+}
+
+#[test]
+fn unclean_leader_serves_uploaded_records_and_continues_after_them() {
+    let mut cluster = Cluster::tiered();
+    cluster.alter(&[("unclean.leader.election.enable", "true")]);
+    cluster.net.kill(1);
+    cluster.run(30);
+    cluster.fill();
+    assert_eq!(cluster.manifest().end(), 7);
+    cluster.net.kill(0);
+    cluster.net.start(1);
+    cluster.run(60);
+    assert_eq!(cluster.net.produce(1, "orders", "next"), 7);
+    cluster.assert_readable(1, 0, 8);
+}
+
+#[test]
+fn controller_ignores_a_commit_from_an_old_leader_epoch_or_with_an_overlap() {
+    let mut cluster = Cluster::tiered();
+    cluster.fill();
+    cluster.net.kill(0);
+    cluster.run(30);
+    let probe = cluster.broker(1).probe();
+    let epoch = probe.partitions[0].leader_epoch.unwrap();
+    let controller = usize::try_from(probe.quorum.leader.unwrap().0 - 1).unwrap();
+    let broker_epoch = cluster.image().brokers()[&NodeId(2)].epoch;
+    let mut change = cluster.manifest().header(cluster.key("orders"));
+    let mut segment = *cluster.manifest().segments().last().unwrap();
+    segment.attempt ^= 1;
+    // The last commit is valid, and differs from each of the others in one field.
+    for (epoch, base, end) in [(Epoch(epoch.0 - 1), 7, 7), (epoch, 6, 7), (epoch, 7, 9)] {
+        (segment.base, segment.end) = (base, 9);
+        change.segment = Some(segment);
+        let commit = commit_request(NodeId(2), broker_epoch, &[(epoch, change)]);
+        let response = cluster.net.round_trip_on(REPLICA, controller, 0, &commit);
+        cluster.net.run(1_000, |_| false);
+        assert_eq!((response.error_code, cluster.manifest().end()), (0, end));
+    }
+}
+
+#[test]
+fn snapshot_preserves_manifests_and_tombstones() {
+    let mut cluster = Cluster::tiered();
+    for topic in ["other", "gone"] {
+        assert_eq!(cluster.create(topic, TIERED), 0);
+        cluster.net.produce(0, topic, "one");
+    }
+    cluster.fill();
+    let (gone, _) = cluster.key("gone");
+    let delete = DeleteTopicsRequestData::default().with_topic_names(vec![text("gone")]);
+    cluster.net.round_trip(0, 5, &delete.with_timeout_ms(5_000));
+    cluster.run(2);
+    let mut rebuilt = MetadataImage::new();
+    for record in cluster.image().to_snapshot_records() {
+        let _ = rebuilt.replay(&record).unwrap();
+    }
+    assert!(rebuilt.remote.has_segments() && rebuilt.remote.is_deleted(gone));
+    assert_eq!(&rebuilt, cluster.image());
+}
+
+#[test]
+fn tiered_topic_is_rejected_below_feature_level_5() {
+    for (level, code) in [("4", ErrorCode::InvalidConfig.code()), ("5", 0)] {
+        let mut cluster = Cluster::new(&[STORE, ("seedlog.initial.metadata.version", level)]);
+        assert_eq!(cluster.create("orders", TIERED), code);
+    }
+}
+
+#[test]
+fn hanging_store_does_not_delay_the_local_partition_of_a_fetch() {
+    let mut cluster = Cluster::tiered();
+    cluster.fill();
+    assert_eq!(cluster.local_start(0), 6);
+    assert_eq!(cluster.create("plain", &[]), 0);
+    cluster.net.produce(0, "plain", "one");
+    let before = cluster.net.now.instant;
+    let both = cluster.fetch(0, &["orders", "plain"], 0);
+    assert_eq!(cluster.net.now.instant, before);
+    assert_eq!((both[0].error_code, batches(&both[0]).len()), (0, 0));
+    assert_eq!(batches(&both[1]), [(0, 0)]);
+    cluster.assert_readable(0, 0, 7);
+}
+
+#[test]
+fn log_start_inside_a_batch_survives_enabling_tiering_and_disabling_uploads() {
+    let mut cluster = Cluster::new(&[STORE]);
+    assert_eq!(cluster.create("orders", &[]), 0);
+    cluster.fill();
+    let mut topic = DeleteRecordsTopic::default().with_name(text("orders"));
+    topic.partitions = vec![DeleteRecordsPartition::default().with_offset(3)];
+    let delete = DeleteRecordsRequestData::default().with_topics(vec![topic]);
+    let response = cluster.net.round_trip(0, 2, &delete.with_timeout_ms(5_000));
+    assert_eq!(response.topics[0].partitions[0].low_watermark, 3);
+    cluster.alter(TIERED);
+    assert_eq!((cluster.local_start(0), cluster.manifest().end()), (6, 7));
+    cluster.assert_readable(0, 3, 7);
+    cluster.alter(&[
+        ("remote.log.copy.disable", "true"),
+        ("local.retention.bytes", "-2"),
+    ]);
+    assert_eq!(cluster.net.produce(0, "orders", "next"), 7);
+    cluster.run(5);
+    cluster.assert_readable(0, 3, 8);
+    assert_eq!((cluster.local_start(0), cluster.manifest().end()), (6, 7));
+}
+
+#[test]
+fn broker_without_tiering_emits_no_store_request() {
+    let mut cluster = Cluster::new(&[]);
+    assert_eq!(cluster.create("orders", &[]), 0);
+    cluster.fill();
+    cluster.assert_readable(0, 0, 7);
+    assert_eq!(cluster.store_requests, 0);
+}

@@ -1,0 +1,119 @@
+//! Commits the changes of remote logs that partition leaders propose.
+//!
+//! Kafka has no such API. They travel as a tagged field of an `AssignReplicasToDirs` request without directories, which is
+//! authorized and fenced as they need. A leader learns the result from the metadata log.
+
+use std::collections::BTreeSet;
+
+use bytes::{Buf, BufMut, Bytes};
+
+use super::{ApiError, is_internal_topic};
+use crate::{
+    config::{OverrideMap, tiering::is_set},
+    controller::{
+        Capability,
+        image::{Manifest, MetadataImage},
+        records::{Record, RemoteLogV1},
+    },
+    ids::{Epoch, NodeId},
+    protocol::{
+        ErrorCode,
+        balancing::{tagged, untagged},
+        messages::AssignReplicasToDirsRequestData,
+    },
+};
+
+const ENABLE: &str = "remote.storage.enable";
+
+pub(crate) fn commit_request(
+    broker: NodeId,
+    broker_epoch: i64,
+    changes: &[(Epoch, RemoteLogV1)],
+) -> AssignReplicasToDirsRequestData {
+    let mut data = Vec::new();
+    for (epoch, change) in changes {
+        let record = Record::from(*change).encode().expect("the record is small");
+        data.put_i32(epoch.0);
+        data.put_u16(u16::try_from(record.len()).expect("the record is small"));
+        data.extend(record);
+    }
+    AssignReplicasToDirsRequestData {
+        broker_id: broker.0,
+        broker_epoch,
+        _unknown_tagged_fields: tagged(data),
+        ..Default::default()
+    }
+}
+
+/// Returns the records of the valid changes. The caller has checked the broker epoch.
+pub(super) fn commit(
+    image: &MetadataImage,
+    request: &AssignReplicasToDirsRequestData,
+) -> Vec<Record> {
+    let mut data = untagged(&request._unknown_tagged_fields)
+        .filter(|_| image.supports(Capability::TieredStorage))
+        .unwrap_or_default();
+    let mut seen = BTreeSet::new();
+    std::iter::from_fn(|| next_change(&mut data))
+        .filter(|(epoch, change)| {
+            is_valid(image, (NodeId(request.broker_id), *epoch), change)
+                && seen.insert((change.topic_id, change.partition_id))
+        })
+        .map(|(_, change)| change.into())
+        .collect()
+}
+
+fn next_change(data: &mut Bytes) -> Option<(Epoch, RemoteLogV1)> {
+    let (epoch, len) = (
+        Epoch(data.try_get_i32().ok()?),
+        data.try_get_u16().ok()?.into(),
+    );
+    let Ok(Record::RemoteLog(change)) = Record::decode(data.get(..len)?) else {
+        return None;
+    };
+    data.advance(len);
+    Some((epoch, change))
+}
+
+fn is_valid(image: &MetadataImage, leader: (NodeId, Epoch), change: &RemoteLogV1) -> bool {
+    let topic = image.topic_by_id(change.topic_id);
+    let Some(topic) = topic.filter(|it| {
+        it.partition(change.partition_id)
+            .is_some_and(|it| (it.leader, it.leader_epoch) == leader)
+    }) else {
+        return false;
+    };
+    let configs = image.topic_configs(topic.name().as_str());
+    let known = image.remote.get((change.topic_id, change.partition_id));
+    let manifest = known.map_or(Manifest::EMPTY, |it| it);
+    match (
+        change.generation.checked_sub(manifest.generation()),
+        &change.segment,
+    ) {
+        (Some(0), None) => known.is_none() || change.start > manifest.start(),
+        (Some(0), Some(segment)) => {
+            is_set(configs, ENABLE)
+                && !is_set(configs, "remote.log.copy.disable")
+                && manifest.accepts(segment)
+                && u32::try_from(segment.bytes).is_ok()
+        }
+        (Some(1), None) => !is_set(configs, ENABLE),
+        _ => false,
+    }
+}
+
+/// Checks a topic's new configs against its current ones.
+pub(super) fn check_configs(
+    image: &MetadataImage,
+    topic: &str,
+    configs: &OverrideMap,
+) -> Result<(), ApiError> {
+    match (is_set(image.topic_configs(topic), ENABLE), is_set(configs, ENABLE)) {
+        (_, true) if is_internal_topic(topic) => Err("An internal topic cannot use tiered storage.".to_owned()),
+        (_, true) => image.require(Capability::TieredStorage),
+        (true, false) if !is_set(configs, "remote.log.delete.on.disable") => Err(
+            "It is invalid to disable remote storage without deleting remote data. Set remote.log.copy.disable=true to stop the \
+             uploads, or remote.log.delete.on.disable=true to delete the remote records.".to_owned()),
+        (_, false) => Ok(()),
+    }.map_err(|message| ApiError::new(ErrorCode::InvalidConfig, message))
+}

@@ -1,0 +1,51 @@
+//! Bodies of the records about tiered storage. Frozen: a change is a new version beside the old one.
+
+use serde::{Deserialize, Serialize};
+
+use crate::ids::{Epoch, Offset, Uuid};
+
+/// A change of a partition's remote log. The fields apply in their order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct RemoteLogV1 {
+    /// The topic.
+    pub topic_id: Uuid,
+    /// The partition index.
+    pub partition_id: i32,
+    /// How often tiering was turned off. A higher value drops all segments.
+    pub generation: u32,
+    /// A new last segment, or a longer version of the last one.
+    pub segment: Option<RemoteSegmentV1>,
+    /// The log start offset, which only rises. Segments that end at or below it are dropped.
+    pub start: Offset,
+}
+
+/// Uploaded batches of one leader epoch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct RemoteSegmentV1 {
+    /// The first offset.
+    pub base: Offset,
+    /// The offset after the last.
+    pub end: Offset,
+    /// The leader epoch of its batches.
+    pub epoch: Epoch,
+    /// The epoch of the leader that uploaded it.
+    pub upload_epoch: Epoch,
+    /// A random number that makes its keys unique.
+    pub attempt: u64,
+    /// The size of its batches.
+    pub bytes: u64,
+    /// The largest record timestamp, or -1.
+    pub max_timestamp: i64,
+    /// When its last upload started, in milliseconds since the Unix epoch.
+    pub uploaded_ms: i64,
+}
+
+/// A deleted topic whose objects may be deleted. Only snapshots have this record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct RemoteTombstoneV1 {
+    /// The topic.
+    pub topic_id: Uuid,
+}

@@ -1,0 +1,344 @@
+//! Builds the log directory of a restored cluster's first node. The other nodes join it as they would a forced quorum.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use rand::SeedableRng;
+use rand_chacha::ChaCha12Rng;
+
+use super::{PerformAll, RemoteBackup, TRIES_MAX, segments};
+use crate::{
+    batch::{BatchBuilder, Compression, NewRecord},
+    boundary::BrokerConfig,
+    controller::{
+        decide::{OFFSETS_TOPIC, invalid_topic_name},
+        image::{FORCED_EPOCH_SKIP, LOST_DIRECTORY, MetadataImage, NO_LEADER},
+        records::{
+            BalancingV1, ClusterIdV1, PartitionV1, ProducerIdsV1, Record, ScramCredentialV1,
+            VoterV1, VotersV1,
+        },
+    },
+    coordinator::{RestoredOffset, partition_for},
+    ids::{Epoch, NodeId, Uuid},
+    log::{partition_metadata, segment_name},
+    logdir::{
+        files::{self, MetaProperties},
+        names::METADATA_LOG,
+    },
+    raft::{StoredLog, Voter},
+    recover::{
+        FileChange, Plan, RecoverError,
+        force::{PRODUCER_ID_SKIP, unclean_elections},
+        join, replay, root,
+    },
+    remote::keys::Keys,
+    replica_manager::random_id,
+    security::initial_users,
+    time::Timestamp,
+};
+
+impl RemoteBackup {
+    /// Copies the objects for a new cluster, and plans the files of its first node, whose log directory is empty. The caller
+    /// creates the directories of those files.
+    ///
+    /// `brokers` get the replicas; by default the voters of `config`, or with only bootstrap servers the old ones. `seed` is random.
+    ///
+    /// # Errors
+    /// If the store fails, or the node is not both a broker and a controller.
+    pub fn restore(
+        mut self,
+        config: &BrokerConfig,
+        brokers: Option<&[NodeId]>,
+        seed: [u8; 32],
+        now: Timestamp,
+        perform: PerformAll<'_>,
+    ) -> Result<Plan, RecoverError> {
+        let node = config.node_id;
+        if !config.is_broker()
+            || !(config.is_alone() || config.listeners.iter().any(|it| it.is_controller()))
+        {
+            return Err(RecoverError(
+                "the first node of a restored cluster needs process.roles=broker,controller"
+                    .to_owned(),
+            ));
+        }
+        if let Some(problem) = self
+            .image
+            .topics()
+            .find_map(|it| invalid_topic_name(it.name().as_str()))
+        {
+            return Err(RecoverError(problem));
+        }
+        let rng = &mut ChaCha12Rng::from_seed(seed);
+        let (cluster_id, directory_id) = (random_id(rng).to_string(), random_id(rng));
+        let to = Keys::new(&cluster_id);
+        let mut report = self.copy(&to, now, perform).map_err(|error| {
+            RecoverError(format!(
+                "{error}; delete {} from the store, and repeat the command",
+                to.segments()
+            ))
+        })?;
+        let meta = MetaProperties {
+            cluster_id: Some(cluster_id.clone()),
+            node_id: node,
+            directory_id,
+        };
+        let peers = self.peers(config, brokers);
+        let mut image = self.new_image(&meta, &peers)?;
+        for record in first_records(&image, config, &meta, seed, now) {
+            replay(&mut image, &record)?;
+        }
+        let mut changes = offset_logs(&image, &self.offsets(&image, now), now)?;
+
+        changes.extend(snapshot(&image, &meta, now)?);
+        // The identity goes last: no node starts on data without it.
+        changes.push(FileChange::Replace(
+            root().join(files::META_PROPERTIES),
+            meta.encode(),
+        ));
+        report.push(format!(
+            "The new cluster is {cluster_id}. Its replicas are on brokers {}.",
+            join([node].iter().chain(&peers))
+        ));
+        Ok(Plan {
+            report,
+            loses_data: true,
+            changes,
+            next_step: format!(
+                "Start node {node}, then any other nodes with empty log directories."
+            ),
+        })
+    }
+
+    /// A running cluster may delete an object after it was listed, so its partition is then read again.
+    fn copy(
+        &mut self,
+        to: &Keys,
+        now: Timestamp,
+        perform: PerformAll<'_>,
+    ) -> Result<Vec<String>, RecoverError> {
+        let mut report = Vec::new();
+        for (&key, chain) in &mut self.partitions {
+            let name = format!(
+                "{}-{}",
+                self.image
+                    .topic_by_id(key.0)
+                    .expect("the partition is of this image")
+                    .name(),
+                key.1
+            );
+            let (mut copied, mut tries) = (BTreeSet::new(), 1);
+            while !segments::copy(chain, (&self.keys, to), &mut copied, perform)? {
+                if tries == TRIES_MAX {
+                    return Err(RecoverError(format!(
+                        "the objects of {name} changed during {TRIES_MAX} copies"
+                    )));
+                }
+                (*chain, tries) = (
+                    segments::read(&self.keys, &self.image, key, perform)?,
+                    tries + 1,
+                );
+            }
+            report.extend((tries > 1).then(|| {
+                format!(
+                    "{name} changed during the copy: {}.",
+                    segments::describe(chain, now)
+                )
+            }));
+        }
+        Ok(report)
+    }
+
+    fn peers(&self, config: &BrokerConfig, brokers: Option<&[NodeId]>) -> Vec<NodeId> {
+        let all: BTreeSet<NodeId> = match brokers {
+            Some(brokers) => brokers.iter().copied().collect(),
+            None if config.is_alone() || config.voters.len() > 1 => {
+                config.voters.iter().map(|it| it.node_id).collect()
+            }
+            None => self
+                .image
+                .topics()
+                .flat_map(|it| it.partitions())
+                .flat_map(|it| &it.replicas)
+                .copied()
+                .collect(),
+        };
+        all.into_iter().filter(|id| *id != config.node_id).collect()
+    }
+
+    fn new_image(
+        &self,
+        meta: &MetaProperties,
+        peers: &[NodeId],
+    ) -> Result<MetadataImage, RecoverError> {
+        let (old, mut image) = (self.with_segments(), MetadataImage::new());
+        for mut record in old.to_snapshot_records() {
+            match &mut record {
+                Record::ClusterId(ClusterIdV1 { cluster_id }) => {
+                    *cluster_id = meta.cluster_id.clone().unwrap_or_default()
+                }
+                Record::Partition(partition) => {
+                    reassign(partition, image.partition_count(), meta, peers)?
+                }
+                _ => {}
+            }
+            replay(&mut image, &record)?;
+        }
+        Ok(image)
+    }
+}
+
+/// Only the first node can be elected, since only its directory id is known. The others count as replaced disks.
+fn reassign(
+    partition: &mut PartitionV1,
+    turn: usize,
+    meta: &MetaProperties,
+    peers: &[NodeId],
+) -> Result<(), RecoverError> {
+    let followers = partition
+        .replicas
+        .len()
+        .saturating_sub(partition.adding_replicas.len() + 1)
+        .min(peers.len());
+    let mut replicas = vec![meta.node_id];
+    replicas.extend((0..followers).map(|at| peers[(turn + at) % peers.len()]));
+    replicas.sort_unstable();
+    replicas.rotate_left(turn % (followers + 1));
+    let leader_epoch = partition
+        .leader_epoch
+        .0
+        .checked_add(FORCED_EPOCH_SKIP)
+        .ok_or_else(|| RecoverError("a leader epoch has reached its maximum".to_owned()))?;
+    *partition = PartitionV1 {
+        directories: replicas
+            .iter()
+            .map(|id| {
+                if *id == meta.node_id {
+                    meta.directory_id
+                } else {
+                    LOST_DIRECTORY
+                }
+            })
+            .collect(),
+        replicas,
+        isr: Vec::new(),
+        elr: Vec::new(),
+        last_known_elr: vec![meta.node_id],
+        removing_replicas: Vec::new(),
+        adding_replicas: Vec::new(),
+        leader: NO_LEADER,
+        leader_recovering: false,
+        leader_epoch: Epoch(leader_epoch),
+        ..*partition
+    };
+    Ok(())
+}
+
+fn first_records(
+    image: &MetadataImage,
+    config: &BrokerConfig,
+    meta: &MetaProperties,
+    seed: [u8; 32],
+    now: Timestamp,
+) -> Vec<Record> {
+    let roster: BTreeSet<NodeId> = config
+        .voters
+        .iter()
+        .map(|it| it.node_id)
+        .chain([meta.node_id])
+        .collect();
+    let voter = |node_id| VoterV1 {
+        node_id,
+        directory_id: if node_id == meta.node_id {
+            meta.directory_id
+        } else {
+            Uuid::ZERO
+        },
+        endpoints: Vec::new(),
+    };
+    let next_producer_id = image
+        .next_producer_id()
+        .saturating_add(PRODUCER_ID_SKIP)
+        .max(now.as_millis());
+    let mut records = unclean_elections(image);
+    records.extend([
+        VotersV1 {
+            voters: roster.into_iter().map(voter).collect(),
+        }
+        .into(),
+        ProducerIdsV1 { next_producer_id }.into(),
+        BalancingV1 {
+            is_automatic: true,
+            ..BalancingV1::default()
+        }
+        .into(),
+    ]);
+    for (user, scram, credential) in initial_users(&config.properties, seed) {
+        records.push(ScramCredentialV1::new(user, scram.code(), credential).into());
+    }
+    records
+}
+
+/// Returns the files of the partitions of `__consumer_offsets`.
+fn offset_logs(
+    image: &MetadataImage,
+    offsets: &[RestoredOffset],
+    now: Timestamp,
+) -> Result<Vec<FileChange>, RecoverError> {
+    let Some(topic) = image.topic(OFFSETS_TOPIC) else {
+        return Ok(Vec::new());
+    };
+    let mut logs: BTreeMap<i32, (i64, Vec<u8>)> = BTreeMap::new();
+    for offset in offsets {
+        let (end, segment) = logs
+            .entry(partition_for(&offset.group, topic.partition_count()))
+            .or_default();
+        let mut batch = BatchBuilder::new(Compression::None)
+            .base_offset(*end)
+            .leader_epoch(Epoch(0));
+        let built = batch
+            .append(&NewRecord::new(
+                now.as_millis().max(0),
+                Some(&offset.key),
+                Some(&offset.value),
+            ))
+            .and_then(|()| batch.build());
+        segment.extend_from_slice(&built.map_err(|error| RecoverError(error.to_string()))?);
+        *end += 1;
+    }
+    let files = logs.into_iter().flat_map(|(index, (_, segment))| {
+        let dir = root().join(&format!("{OFFSETS_TOPIC}-{index}"));
+        [
+            FileChange::Replace(
+                dir.join(partition_metadata::FILE_NAME),
+                partition_metadata::encode(topic.id()).into(),
+            ),
+            FileChange::Replace(dir.join(&segment_name(0)), segment.into()),
+        ]
+    });
+    Ok(files.collect())
+}
+
+fn snapshot(
+    image: &MetadataImage,
+    meta: &MetaProperties,
+    now: Timestamp,
+) -> Result<[FileChange; 2], RecoverError> {
+    let records: Result<Vec<Bytes>, _> = image
+        .to_snapshot_records()
+        .iter()
+        .map(|it| it.encode().map(Bytes::from))
+        .collect();
+    let records = records.map_err(|error| RecoverError(error.to_string()))?;
+    let voter = Voter {
+        id: meta.node_id,
+        directory: Some(meta.directory_id),
+        endpoints: Vec::new(),
+    };
+    let log = StoredLog::empty(&root().join(METADATA_LOG));
+    let snapshot = log
+        .forced_snapshot(voter, records, now)
+        .map_err(RecoverError)?;
+    Ok([log.state_without_vote(), snapshot]
+        .map(|(path, content)| FileChange::Replace(path, content)))
+}

@@ -1,0 +1,124 @@
+//! The names of objects. Numbers have a fixed width, so a listing is in offset order.
+
+use crate::{
+    controller::records::{RemoteLogV1, RemoteSegmentV1},
+    ids::{Epoch, Offset, Uuid},
+};
+
+pub(crate) const BACKUPS: &str = "backups/";
+
+/// The keys of one cluster, which no other cluster writes or deletes.
+#[derive(Clone, Debug)]
+pub(crate) struct Keys {
+    cluster: String,
+}
+
+/// A chunk or an index of a remote segment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ObjectName {
+    pub(crate) partition: (Uuid, i32),
+    pub(crate) generation: u32,
+    pub(crate) base: Offset,
+    pub(crate) upload_epoch: Epoch,
+    pub(crate) attempt: u64,
+    /// The first offset of a chunk, or the last that an index covers.
+    pub(crate) offset: Offset,
+    pub(crate) is_index: bool,
+}
+
+impl ObjectName {
+    pub(crate) const fn index(log: &RemoteLogV1, segment: &RemoteSegmentV1) -> Self {
+        Self {
+            partition: (log.topic_id, log.partition_id),
+            generation: log.generation,
+            base: segment.base,
+            upload_epoch: segment.upload_epoch,
+            attempt: segment.attempt,
+            offset: segment.end.saturating_sub(1),
+            is_index: true,
+        }
+    }
+
+    /// Returns a chunk of the same segment.
+    pub(crate) const fn chunk(self, offset: Offset) -> Self {
+        Self {
+            offset,
+            is_index: false,
+            ..self
+        }
+    }
+}
+
+impl Keys {
+    pub(crate) fn new(cluster_id: &str) -> Self {
+        // An id from `meta.properties` may be any text.
+        let escape = |byte: u8| match byte {
+            b'-' | b'_' | b'0'..=b'9' | b'A'..=b'Z' | b'a'..=b'z' => char::from(byte).to_string(),
+            _ => format!("_.{byte:02x}"),
+        };
+        Self {
+            cluster: cluster_id.bytes().map(escape).collect(),
+        }
+    }
+
+    pub(crate) fn backups(&self) -> String {
+        format!("{BACKUPS}{}/", self.cluster)
+    }
+
+    pub(crate) fn segments(&self) -> String {
+        format!("segments/{}/", self.cluster)
+    }
+
+    pub(crate) fn topic(&self, topic_id: Uuid) -> String {
+        format!("{}{topic_id}/", self.segments())
+    }
+
+    pub(crate) fn partition(&self, (topic_id, index): (Uuid, i32)) -> String {
+        format!("{}{index}/", self.topic(topic_id))
+    }
+
+    pub(crate) fn object(&self, name: ObjectName) -> String {
+        let ObjectName {
+            generation,
+            base,
+            upload_epoch,
+            attempt,
+            offset,
+            ..
+        } = name;
+        let kind = if name.is_index { "index" } else { "chunk" };
+        format!(
+            "{}{generation:010}-{base:020}-{upload_epoch}-{attempt:016x}-{offset:020}.{kind}",
+            self.partition(name.partition)
+        )
+    }
+
+    /// Returns `None` for a key that [`Self::object`] did not make.
+    pub(crate) fn parse(&self, key: &str) -> Option<ObjectName> {
+        let mut path = key.split('/').skip(2);
+        let partition = (Uuid::from_base64(path.next()?)?, path.next()?.parse().ok()?);
+        let mut fields = path.next()?.split(['-', '.']);
+        let name = ObjectName {
+            partition,
+            generation: fields.next()?.parse().ok()?,
+            base: fields.next()?.parse().ok()?,
+            upload_epoch: Epoch(fields.next()?.parse().ok()?),
+            attempt: u64::from_str_radix(fields.next()?, 16).ok()?,
+            offset: fields.next()?.parse().ok()?,
+            is_index: fields.next()? == "index",
+        };
+        (self.object(name) == key).then_some(name)
+    }
+}
+
+/// Returns the directory of a backup's key. The last key in a directory supersedes the others.
+pub(crate) fn backup_series(key: &str) -> Option<&str> {
+    let (series, version) = key
+        .strip_prefix(BACKUPS)?
+        .strip_suffix(".backup")?
+        .rsplit_once('/')?;
+    version
+        .bytes()
+        .all(|byte| byte.is_ascii_digit() || byte == b'-')
+        .then_some(series)
+}

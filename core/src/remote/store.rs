@@ -1,0 +1,147 @@
+//! The queue of store requests, and the store's health.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
+
+use super::{StoreOp, StoreRequest, StoreResult, keys::Keys};
+use crate::{event::Event, time::Instant};
+
+/// A failure that does not recur is forgotten after this long.
+const FAILURE_MS: u64 = 120_000;
+
+/// A broker's use of the object store since it started.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct StoreStatus {
+    /// A current failure.
+    pub error: Option<String>,
+    /// The size of all uploads.
+    pub uploaded_bytes: u64,
+    /// The size of all downloads.
+    pub downloaded_bytes: u64,
+    /// The number of completed requests.
+    pub requests: u64,
+    /// The number of those that failed.
+    pub failed_requests: u64,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Store {
+    /// `None` on a broker without a store.
+    keys: Option<Keys>,
+    queue: VecDeque<StoreRequest>,
+    /// The name, key and size of each request in flight.
+    pending: BTreeMap<u64, (&'static str, String, usize)>,
+    last_id: u64,
+    put_bytes: usize,
+    /// By kind, since a store may deny writes and allow reads.
+    failures: BTreeMap<&'static str, (Instant, String)>,
+    reported: Vec<&'static str>,
+    totals: StoreStatus,
+    /// It has the objects that the cluster has committed.
+    is_verified: bool,
+}
+
+impl Store {
+    pub(crate) fn enable(&mut self, keys: Keys) {
+        self.keys = Some(keys);
+    }
+
+    pub(crate) const fn keys(&self) -> Option<&Keys> {
+        self.keys.as_ref()
+    }
+
+    pub(crate) fn submit(&mut self, op: StoreOp) -> u64 {
+        let bytes = match &op {
+            StoreOp::Put { parts, .. } => parts.iter().map(Bytes::len).sum(),
+            _ => 0,
+        };
+        let (name, key) = op.describe();
+        self.last_id += 1;
+        self.put_bytes += bytes;
+        self.pending
+            .insert(self.last_id, (name, key.to_owned(), bytes));
+        self.queue.push_back(StoreRequest {
+            id: self.last_id,
+            op,
+        });
+        self.last_id
+    }
+
+    pub(crate) fn poll_request(&mut self) -> Option<StoreRequest> {
+        self.queue.pop_front()
+    }
+
+    /// Returns the size of the uploads in flight.
+    pub(crate) const fn put_bytes(&self) -> usize {
+        self.put_bytes
+    }
+
+    pub(crate) fn on_result(&mut self, now: Instant, id: u64, result: &StoreResult) {
+        let Some((name, key, bytes)) = self.pending.remove(&id) else {
+            return;
+        };
+        self.put_bytes -= bytes;
+        self.totals.requests += 1;
+        match result {
+            Ok(data) => {
+                self.totals.uploaded_bytes += bytes as u64;
+                self.totals.downloaded_bytes += if name == "GET" { data.len() as u64 } else { 0 };
+                self.failures.remove(name);
+            }
+            Err(error) => {
+                self.totals.failed_requests += 1;
+                self.fail(now, name, format!("{name} {key}: {error}"));
+            }
+        }
+    }
+
+    pub(crate) fn fail(&mut self, now: Instant, kind: &'static str, message: String) {
+        self.failures.insert(kind, (now, message));
+    }
+
+    pub(crate) const fn set_verified(&mut self, is_verified: bool) {
+        self.is_verified = is_verified;
+    }
+
+    pub(crate) const fn is_verified(&self) -> bool {
+        self.is_verified
+    }
+
+    pub(crate) fn is_writable(&self) -> bool {
+        self.is_verified && !self.failures.contains_key("PUT")
+    }
+
+    /// Reports each kind of failure once, until the store has recovered.
+    pub(crate) fn poll_failure(&mut self) -> Option<Event> {
+        let (kind, (_, message)) = self
+            .failures
+            .iter()
+            .find(|(kind, _)| !self.reported.contains(kind))?;
+        self.reported.push(kind);
+        Some(Event::RemoteStorageFailed {
+            message: message.clone(),
+        })
+    }
+
+    /// This runs periodically, so that sporadic errors do not flood the log.
+    pub(crate) fn check_recovery(&mut self, now: Instant) -> Option<Event> {
+        self.failures
+            .retain(|_, (at, _)| now < at.plus_millis(FAILURE_MS));
+        (self.failures.is_empty() && !std::mem::take(&mut self.reported).is_empty())
+            .then_some(Event::RemoteStorageRecovered)
+    }
+
+    pub(crate) fn status(&self) -> Option<StoreStatus> {
+        let error = self
+            .failures
+            .values()
+            .max()
+            .map(|(_, message)| message.clone());
+        (self.keys.is_some() || error.is_some()).then_some(StoreStatus {
+            error,
+            ..self.totals
+        })
+    }
+}

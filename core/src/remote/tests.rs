@@ -1,0 +1,126 @@
+//! The formats of objects, the cache's bounds and the choice among uploads.
+
+use super::{
+    cache::Cache,
+    chain::Chain,
+    format::{Block, BlockEntry, Index},
+    keys::Keys,
+    *,
+};
+use crate::{
+    controller::{image::Manifest, records::RemoteSegmentV1},
+    ids::{Epoch, Uuid},
+    log::AbortedTxn,
+    time::Instant,
+};
+
+const FIXTURE: &[u8] = include_bytes!("version-1.index");
+
+pub(crate) fn index(offsets: Range<Offset>, upload_epoch: i32, attempt: u64) -> Index {
+    let Range { start: base, end } = offsets;
+    Index {
+        log: Manifest::EMPTY.header((Uuid([0xaa; 16]), 1)),
+        segment: RemoteSegmentV1 {
+            base,
+            end,
+            epoch: Epoch(2),
+            upload_epoch: Epoch(upload_epoch),
+            attempt,
+            bytes: 100,
+            max_timestamp: 5,
+            uploaded_ms: 6,
+        },
+        blocks: vec![BlockEntry {
+            end,
+            max_timestamp: 5,
+            chunk: base,
+            position: 0,
+            len: 108,
+            crc: 9,
+        }],
+    }
+}
+
+#[test]
+fn version_1_keeps_its_keys_and_bytes() {
+    let (index, keys) = (index(10..20, 3, 7), Keys::new("a/b"));
+    let key = "segments/a_.2fb/qqqqqqqqqqqqqqqqqqqqqg/1/0000000000-00000000000000000010-3-0000000000000007-00000000000000000019.index";
+    assert_eq!(keys.parse(key), Some(index.name()));
+    assert_eq!(Keys::new("other").parse(key), None);
+    assert_eq!(index.encode(), FIXTURE);
+    assert_eq!(Index::decode(&FIXTURE.into(), index.name()), Some(index));
+    let aborted = AbortedTxn {
+        producer_id: 1,
+        first_offset: 2,
+        last_offset: 3,
+        last_stable_offset: 0,
+    };
+    let words = [24, 0, 1, 0, 2, 0, 3, 100].map(u32::to_be_bytes);
+    assert_eq!(
+        Block::header([aborted].into_iter(), 100),
+        words.as_flattened()
+    );
+}
+
+#[test]
+fn changed_or_misplaced_index_is_rejected() {
+    let name = index(10..20, 3, 7).name();
+    for at in 0..FIXTURE.len() {
+        let mut flipped = FIXTURE.to_vec();
+        flipped[at] ^= 1;
+        assert_eq!(Index::decode(&flipped.into(), name), None);
+        assert_eq!(Index::decode(&FIXTURE[..at].into(), name), None);
+    }
+    assert_eq!(
+        Index::decode(&FIXTURE.into(), index(10..20, 3, 8).name()),
+        None
+    );
+}
+
+#[test]
+fn chain_skips_deposed_leaders_and_incomplete_uploads() {
+    let (deposed, incomplete) = (index(0..90, 1, 1), index(30..40, 2, 4));
+    let valid = [index(0..10, 1, 1), index(10..30, 2, 3)];
+    let all = [
+        &valid[0],
+        &valid[1],
+        &index(10..20, 2, 2),
+        &deposed,
+        &incomplete,
+    ];
+    let listed = all
+        .iter()
+        .flat_map(|it| it.chunks().filter(|it| it.attempt != 4).chain([it.name()]));
+    let mut chain = Chain::new(deposed.log, listed.collect());
+    while let Some(name) = chain.next_index(0) {
+        chain.on_index(
+            name,
+            &all.iter().find(|it| it.name() == name).unwrap().encode(),
+        );
+    }
+    assert!(chain.segments().eq(valid.iter().map(|it| it.segment)));
+}
+
+#[test]
+fn full_cache_evicts_only_what_was_read() {
+    let (mut cache, mut store, now) = (Cache::new(2 << 20), Store::default(), Instant::ORIGIN);
+    store.enable(Keys::new("c"));
+    let key = |position| (index(0..1, 0, 0).name(), position, 0);
+    for position in 0..2 {
+        assert!(cache.download(now, &mut store, key(position), 0..1 << 20));
+        let id = store.poll_request().unwrap().id;
+        cache.on_result(
+            now,
+            &mut store,
+            (id, &Ok(vec![0; 1 << 20].into())),
+            |_, _| Some(()),
+        );
+    }
+    assert!(!cache.download(now, &mut store, key(2), 0..1 << 20));
+    cache.unpin(now, &key(1));
+    assert!(cache.download(now, &mut store, key(2), 0..1 << 20));
+    assert_eq!(
+        [0, 1].map(|it| cache.get(now, &key(it))),
+        [Some(Ok(())), None]
+    );
+}

@@ -1,0 +1,94 @@
+//! Finds the uploads whose commits a forced quorum lost. Their records may have left every disk.
+
+use std::collections::BTreeSet;
+
+use crate::{
+    controller::{image::FORCED_EPOCH_SKIP, records::RemoteLogV1},
+    ids::{Epoch, Offset},
+    remote::{
+        Store, StoreError, StoreOp, StoreResult,
+        chain::Chain,
+        format::INDEX_RANGE,
+        keys::{Keys, ObjectName},
+    },
+    replication::Tiers,
+};
+
+#[derive(Debug)]
+enum Step {
+    List(String, BTreeSet<ObjectName>),
+    Read(Chain, Option<ObjectName>),
+}
+
+#[derive(Debug)]
+pub(super) struct Adoption {
+    header: RemoteLogV1,
+    from: Offset,
+    epoch: Epoch,
+    step: Step,
+    request: Option<u64>,
+}
+
+impl Adoption {
+    pub(super) fn new(tiers: Tiers<'_>, epoch: Epoch) -> Self {
+        Self {
+            header: tiers.header(),
+            from: tiers.manifest().end(),
+            epoch,
+            step: Step::List(String::new(), BTreeSet::new()),
+            request: None,
+        }
+    }
+
+    /// Returns the uploads once all are known.
+    pub(super) const fn chain(&self) -> Option<&Chain> {
+        match &self.step {
+            Step::Read(chain, None) => Some(chain),
+            _ => None,
+        }
+    }
+
+    /// Submits the next request, unless one is in flight.
+    pub(super) fn submit(&mut self, store: &mut Store) -> Option<u64> {
+        let keys = store.keys().filter(|_| self.request.is_none())?;
+        let op = match &self.step {
+            Step::List(after, _) => StoreOp::List {
+                prefix: keys.partition((self.header.topic_id, self.header.partition_id)),
+                after: after.clone(),
+            },
+            Step::Read(_, name) => StoreOp::Get {
+                key: keys.object((*name)?),
+                range: INDEX_RANGE,
+            },
+        };
+        self.request = Some(store.submit(op));
+        self.request
+    }
+
+    /// Returns whether it made progress.
+    pub(super) fn on_result(&mut self, keys: &Keys, id: u64, result: &StoreResult) -> bool {
+        if self.request.take_if(|it| *it == id).is_none() {
+            return false;
+        }
+        match (&mut self.step, result) {
+            (Step::List(_, names), Ok(page)) if page.is_empty() => {
+                self.step = Step::Read(Chain::new(self.header, std::mem::take(names)), None)
+            }
+            (Step::List(after, names), Ok(page)) => {
+                for key in String::from_utf8_lossy(page).lines() {
+                    names.extend(keys.parse(key).filter(|it| {
+                        it.upload_epoch.0 / FORCED_EPOCH_SKIP < self.epoch.0 / FORCED_EPOCH_SKIP
+                    }));
+                    key.clone_into(after);
+                }
+            }
+            (Step::Read(chain, Some(name)), Ok(object)) => chain.on_index(*name, object),
+            (Step::Read(..), Err(StoreError::Missing)) => {}
+            _ => return false,
+        }
+        if let Step::Read(chain, next) = &mut self.step {
+            *next = chain.next_index(self.from);
+        }
+        true
+    }
+}

@@ -1,0 +1,132 @@
+//! Uploads what a restore needs besides the records: the metadata without its secrets, and the offsets of groups.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
+
+use crate::{
+    config::broker_key,
+    controller::{
+        decide::OFFSETS_TOPIC,
+        image::{MetadataImage, ResourceKind},
+        records::Record,
+    },
+    remote::{StoreOp, format::encode_fields},
+    replica_manager::Env,
+    replication::Partitions,
+};
+
+/// Returns the keys and values of the committed offsets in a partition of `__consumer_offsets`, if it is loaded.
+pub(crate) type GroupOffsets<'a> = &'a dyn Fn(i32) -> Option<Vec<Bytes>>;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Series {
+    Metadata,
+    Groups(i32),
+}
+
+/// A key holds the position of the source log, so it sorts after earlier backups, and an unchanged log is not uploaded again.
+#[derive(Debug, Default)]
+pub(super) struct Backups {
+    due: VecDeque<Series>,
+    uploading: Option<(u64, Series, String)>,
+    uploaded: BTreeMap<Series, String>,
+}
+
+impl Backups {
+    pub(super) fn tick(&mut self, has_metadata: bool, partitions: &Partitions) {
+        if self.due.is_empty() {
+            self.due.extend(has_metadata.then_some(Series::Metadata));
+            self.due.extend(
+                partitions
+                    .of_topic(OFFSETS_TOPIC)
+                    .map(|(_, it)| Series::Groups(it.name().partition)),
+            );
+        }
+    }
+
+    pub(super) fn run(
+        &mut self,
+        env: &Env<'_>,
+        partitions: &mut Partitions,
+        groups: GroupOffsets<'_>,
+    ) {
+        while self.uploading.is_none()
+            && let Some(series) = self.due.pop_front()
+        {
+            let Some(key) =
+                key(env, partitions, series).filter(|it| self.uploaded.get(&series) != Some(it))
+            else {
+                continue;
+            };
+            let fields = match series {
+                Series::Metadata => Some(metadata(env.cluster().image())),
+                Series::Groups(index) => groups(index),
+            };
+            let Some(mut fields) = fields else { continue };
+            fields.push(Bytes::copy_from_slice(
+                &env.io.now.wall.as_millis().to_be_bytes(),
+            ));
+            let id = partitions.store().submit(StoreOp::Put {
+                key: key.clone(),
+                parts: vec![encode_fields(&fields)],
+            });
+            self.uploading = Some((id, series, key));
+        }
+    }
+
+    /// Returns the prefix under which earlier backups are now garbage.
+    pub(super) fn on_result(&mut self, id: u64, is_ok: bool) -> Option<String> {
+        let (_, series, key) = self.uploading.take_if(|it| it.0 == id).filter(|_| is_ok)?;
+        let prefix = key[..=key.rfind('/')?].to_owned();
+        self.uploaded.insert(series, key);
+        Some(prefix)
+    }
+}
+
+fn key(env: &Env<'_>, partitions: &mut Partitions, series: Series) -> Option<String> {
+    let prefix = partitions.store().keys()?.backups();
+    Some(match series {
+        Series::Metadata => format!(
+            "{prefix}metadata/{:020}.backup",
+            crate::cluster::remote_logs::committed_end(env.cluster())
+        ),
+        Series::Groups(index) => {
+            let partition = partitions
+                .get(partitions.slot(OFFSETS_TOPIC, index)?)
+                .filter(|it| it.log().end() > 0)?;
+            format!(
+                "{prefix}groups-{index}/{:010}-{:020}.backup",
+                partition.leader_epoch()?.0,
+                partition.log().end()
+            )
+        }
+    })
+}
+
+fn metadata(image: &MetadataImage) -> Vec<Bytes> {
+    let mut fields = Vec::new();
+    image.for_each_but_segments(&mut |record| {
+        let is_included = match &record {
+            Record::Config(it) if it.resource_type != ResourceKind::Topic.code() => {
+                it.resource_name.is_empty()
+                    && broker_key(&it.name).is_some_and(|key| !key.kind().is_sensitive())
+            }
+            Record::Config(_)
+            | Record::FeatureLevel(_)
+            | Record::ClusterId(_)
+            | Record::Topic(_)
+            | Record::Partition(_)
+            | Record::RemoteLog(_)
+            | Record::ProducerIds(_)
+            | Record::GroupConfig(_)
+            | Record::Acl(_)
+            | Record::ClientQuota(_) => true,
+            _ => false,
+        };
+        if is_included {
+            fields.push(record.encode().expect("the record was committed").into());
+        }
+    });
+    fields
+}

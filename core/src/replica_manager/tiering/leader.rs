@@ -1,0 +1,308 @@
+//! Decides what the leader of a tiered partition uploads, and where its log starts.
+
+use rand::Rng;
+
+use super::{Settings, adoption::Adoption};
+use crate::{
+    config::tiering::TierConfig,
+    controller::records::{RemoteLogV1, RemoteSegmentV1},
+    ids::{Epoch, Offset},
+    log::tiering::{epoch_at, segments_from},
+    planted::{Planted, PlantedSet},
+    remote::{format::Index, keys::ObjectName},
+    replica_manager::Env,
+    replication::{Context, Leadership, Partition, Tiers},
+    time::Instant,
+};
+
+/// Uploads from the active segment extend a remote segment up to this size, so a slow partition adds little metadata.
+const EXTENDED_BLOCKS_MAX: usize = 128;
+
+#[derive(Debug, Default)]
+pub(super) struct Leader {
+    epoch: Epoch,
+    /// The log start offset to commit.
+    start: Offset,
+    /// Records below are uploaded even from the active segment.
+    due_end: Offset,
+    /// When a record above `due_end` was first seen.
+    waiting_since: Option<Instant>,
+    /// The last upload, until the controller rejects it or the next one starts.
+    uploaded: Option<Index>,
+    pub(super) adoption: Option<Box<Adoption>>,
+    is_queued: bool,
+    is_backing_off: bool,
+    is_waiting: bool,
+    is_retention_due: bool,
+    planted_bytes: u64,
+}
+
+impl Leader {
+    pub(super) fn new(partition: &Partition, leadership: &Leadership, planted: PlantedSet) -> Self {
+        let start = if planted.has(Planted::B193) && partition.assignment().isr.len() == 1 {
+            partition.log().start()
+        } else {
+            0
+        };
+        // The records of earlier leaders have waited for an unknown time.
+        Self {
+            epoch: leadership.epoch(),
+            due_end: leadership.epoch_start(),
+            start,
+            ..Self::default()
+        }
+    }
+
+    pub(super) const fn epoch(&self) -> Epoch {
+        self.epoch
+    }
+
+    /// Returns whether the local start cannot follow the log start until the high watermark moves.
+    pub(super) const fn is_waiting(&self) -> bool {
+        self.is_waiting
+    }
+
+    pub(super) fn delete_before(&mut self, offset: Offset) {
+        self.start = self.start.max(offset);
+    }
+
+    pub(super) fn on_uploaded(&mut self, index: Index) {
+        self.uploaded = Some(index);
+    }
+
+    pub(super) const fn back_off(&mut self) {
+        self.is_backing_off = true;
+    }
+
+    pub(super) const fn tick(&mut self) {
+        (self.is_backing_off, self.is_retention_due) = (false, true);
+    }
+
+    pub(super) const fn count_bytes(&mut self, bytes: u64) {
+        self.planted_bytes += bytes;
+    }
+
+    pub(super) fn review(&mut self, io: &Context<'_>, partition: &Partition, settings: Settings) {
+        let tiers = Tiers::of(partition);
+        self.is_waiting = partition.high_watermark() < tiers.manifest().start();
+        self.uploaded
+            .take_if(|it| !tiers.uploads() || it.log.generation != tiers.manifest().generation());
+        if !tiers.has_unlisted_uploads() {
+            self.adoption = None;
+        } else if let Some(chain) = self
+            .adoption
+            .get_or_insert_with(|| Box::new(Adoption::new(tiers, self.epoch)))
+            .chain()
+        {
+            self.start = self.start.max(chain.start().min(partition.log().start()));
+        }
+        let Some(config) = tiers.config() else { return };
+        self.delete_before(tiers.start());
+        if std::mem::take(&mut self.is_retention_due) && partition.settings().log.delete {
+            self.expire(io, partition, config);
+        }
+        if partition.high_watermark() <= self.due_end.max(tiers.pending_start()) {
+            self.waiting_since = None;
+            return;
+        }
+        // Local retention by time also waits for the upload. A record is noticed, and found due, up to one interval late.
+        let wait_ms = config
+            .ms
+            .local
+            .map_or(u64::MAX, i64::unsigned_abs)
+            .min(settings.wait_ms - 2 * settings.interval_ms);
+        if self
+            .waiting_since
+            .get_or_insert(io.now.instant)
+            .plus_millis(wait_ms.max(1))
+            <= io.now.instant
+        {
+            (self.due_end, self.waiting_since) = (partition.high_watermark(), None);
+        }
+    }
+
+    /// Applies `retention.ms` and `retention.bytes` to the committed remote segments.
+    fn expire(&mut self, io: &Context<'_>, partition: &Partition, config: TierConfig) {
+        let (tiers, log) = (Tiers::of(partition), partition.log());
+        let local_bytes = if io.planted.has(Planted::B190) {
+            log.size_bytes()
+        } else {
+            tiers.pending_bytes()
+        };
+        let mut bytes = tiers.manifest().bytes() + local_bytes + self.planted_bytes;
+        for segment in tiers.manifest().segments() {
+            bytes -= segment.bytes;
+            let newest = if segment.max_timestamp < 0 {
+                segment.uploaded_ms
+            } else {
+                segment.max_timestamp
+            };
+            let is_old = config
+                .ms
+                .total
+                .is_some_and(|limit| io.now.wall.as_millis().saturating_sub(newest) > limit);
+            if !is_old
+                && config
+                    .bytes
+                    .total
+                    .is_none_or(|limit| bytes < limit.unsigned_abs())
+            {
+                break;
+            }
+            self.delete_before(segment.end);
+            if io.planted.has(Planted::B195) && log.start() < segment.end {
+                self.delete_before(
+                    next_base(partition, segment.end - 1).min(partition.high_watermark()),
+                );
+            }
+        }
+    }
+
+    fn uncommitted(&self, tiers: Tiers<'_>) -> Option<RemoteSegmentV1> {
+        self.uploaded
+            .as_ref()
+            .map(|it| it.segment)
+            .filter(|it| tiers.manifest().accepts(it))
+    }
+
+    /// Once the store is searched, returns the next upload that fills the gap below the local log and agrees with it.
+    pub(super) fn adoptable(&self, partition: &Partition) -> Option<Option<RemoteSegmentV1>> {
+        let log = partition.log();
+        let agrees = |it: &RemoteSegmentV1| {
+            it.end <= log.start()
+                || epoch_at(log, log.start())
+                    .is_some_and(|(epoch, end)| epoch == it.epoch && it.end <= end)
+        };
+        Some(
+            self.adoption
+                .as_ref()?
+                .chain()?
+                .segments()
+                .find(|it| Tiers::of(partition).manifest().accepts(it) && agrees(it)),
+        )
+    }
+
+    /// Returns the change that the metadata lacks.
+    pub(super) fn proposal(&self, partition: &Partition) -> Option<RemoteLogV1> {
+        let tiers = Tiers::of(partition);
+        let header = tiers.header();
+        let mut change = RemoteLogV1 {
+            segment: self
+                .uncommitted(tiers)
+                .or_else(|| self.adoptable(partition)?),
+            start: header.start.max(self.start),
+            ..header
+        };
+        if tiers.config().is_none() && tiers.is_tiered() {
+            (change.generation, change.segment, change.start) = (
+                header.generation + 1,
+                None,
+                change.start.max(partition.log().start()),
+            );
+        }
+        (change != header || !tiers.has_manifest()).then_some(change)
+    }
+
+    pub(super) fn needs_flush(&self, partition: &Partition) -> bool {
+        Tiers::of(partition).uploads() && partition.log().flushed_end() < self.due_end
+    }
+
+    /// Returns the end of the next upload. It has only fsynced records, so a restart leaves this log no shorter than the remote one.
+    fn next_upload(&self, partition: &Partition) -> Option<(Epoch, Offset)> {
+        let (tiers, log) = (Tiers::of(partition), partition.log());
+        // Without a manifest, deleting the topic would leave no tombstone for its objects.
+        if !tiers.uploads()
+            || !tiers.has_manifest()
+            || tiers.has_unlisted_uploads()
+            || self.is_backing_off
+            || self.uncommitted(tiers).is_some()
+        {
+            return None;
+        }
+        let (from, stable) = (
+            tiers.pending_start(),
+            partition.last_stable_offset().min(log.flushed_end()),
+        );
+        let ((epoch, epoch_end), segment_end) = (epoch_at(log, from)?, next_base(partition, from));
+        let end = stable.min(segment_end).min(epoch_end);
+        (from < end && (segment_end <= stable || from < self.due_end)).then_some((epoch, end))
+    }
+
+    /// Returns whether the partition must join the upload queue.
+    pub(super) fn enqueue(&mut self, partition: &Partition) -> bool {
+        self.next_upload(partition).is_some() && !std::mem::replace(&mut self.is_queued, true)
+    }
+
+    /// Returns the index to extend, and the offset to extend it to.
+    pub(super) fn begin_upload(
+        &mut self,
+        env: &mut Env<'_>,
+        partition: &Partition,
+    ) -> Option<(Index, Offset)> {
+        self.is_queued = false;
+        let (epoch, end) = self.next_upload(partition)?;
+        let tiers = Tiers::of(partition);
+        let (base, uploaded_ms) = (tiers.pending_start(), env.io.now.wall.as_millis());
+        // Taking it ensures that a failed upload is never repeated under the same keys.
+        let last = self.uploaded.take().filter(|it| {
+            tiers.manifest().segments().last() == Some(&it.segment)
+                && (it.segment.end, it.segment.epoch) == (base, epoch)
+                && next_base(partition, it.segment.base) > base
+                && it.blocks.len() < EXTENDED_BLOCKS_MAX
+        });
+        let (segment, blocks) = match last {
+            Some(it) => (
+                RemoteSegmentV1 {
+                    uploaded_ms,
+                    ..it.segment
+                },
+                it.blocks,
+            ),
+            None => (
+                RemoteSegmentV1 {
+                    base,
+                    end: base,
+                    epoch,
+                    upload_epoch: self.epoch,
+                    attempt: env.rng.next_u64(),
+                    bytes: 0,
+                    max_timestamp: -1,
+                    uploaded_ms,
+                },
+                Vec::new(),
+            ),
+        };
+        Some((
+            Index {
+                log: tiers.header(),
+                segment,
+                blocks,
+            },
+            end,
+        ))
+    }
+}
+
+/// Returns the base of the first local segment that starts above `offset`.
+fn next_base(partition: &Partition, offset: Offset) -> Offset {
+    segments_from(partition.log(), offset)
+        .map(|(base, _)| base)
+        .find(|base| *base > offset)
+        .unwrap_or(Offset::MAX)
+}
+
+pub(super) fn planted_deletions(
+    partition: &Partition,
+    change: &RemoteLogV1,
+    planted: PlantedSet,
+) -> Vec<ObjectName> {
+    let is_doomed = |it: &&RemoteSegmentV1| {
+        planted.has(Planted::B194) && it.end <= change.start
+            || planted.has(Planted::B196) && change.segment.is_some_and(|new| new.base == it.base)
+    };
+    let segments = Tiers::of(partition).manifest().segments().iter();
+    segments
+        .filter(is_doomed)
+        .map(|it| ObjectName::index(change, it).chunk(it.base))
+        .collect()
+}

@@ -1,0 +1,290 @@
+//! A partition's log across both tiers.
+//!
+//! Replication sees only the local log. The leader deletes uploaded segments, and followers follow its local start as they would
+//! a log start. Clients see the start of the [`Manifest`].
+
+use std::sync::Arc;
+
+use super::{Partition, Role};
+use crate::{
+    config::tiering::TierConfig,
+    controller::{
+        image::{FORCED_EPOCH_SKIP, Manifest},
+        records::RemoteLogV1,
+    },
+    ids::{Epoch, Offset},
+    log::{
+        LogContext,
+        tiering::{epoch_at, segments_from},
+        transfer,
+    },
+    planted::{Planted, PlantedSet},
+    remote::RemoteLogStatus,
+    replication::{
+        Effects, LeaderOffsetQuery,
+        following::{Following, Stage, Truncation},
+    },
+};
+
+/// The committed metadata about a partition that is or was tiered.
+#[derive(Debug)]
+pub(super) struct TierState {
+    config: Option<TierConfig>,
+    manifest: Option<Arc<Manifest>>,
+    planted_start: Option<Offset>,
+    /// The store was searched in vain for the records below this offset.
+    searched_end: Offset,
+}
+
+/// Queries that hold for any partition, tiered or not.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Tiers<'a>(&'a Partition);
+
+impl<'a> Tiers<'a> {
+    pub(crate) const fn of(partition: &'a Partition) -> Self {
+        Self(partition)
+    }
+
+    pub(crate) const fn was_ever_tiered(self) -> bool {
+        self.0.tiers.is_some()
+    }
+
+    /// Returns `None` unless `remote.storage.enable` is true.
+    pub(crate) fn config(self) -> Option<TierConfig> {
+        self.0.tiers.as_ref()?.config
+    }
+
+    pub(crate) fn manifest(self) -> &'a Manifest {
+        self.0
+            .tiers
+            .as_ref()
+            .and_then(|it| it.manifest.as_deref())
+            .unwrap_or(Manifest::EMPTY)
+    }
+
+    pub(crate) fn has_manifest(self) -> bool {
+        self.0
+            .tiers
+            .as_ref()
+            .is_some_and(|it| it.manifest.is_some())
+    }
+
+    pub(crate) fn header(self) -> RemoteLogV1 {
+        self.manifest()
+            .header((self.0.topic_id, self.0.name.partition))
+    }
+
+    /// Returns whether records may be in the remote tier only.
+    pub(crate) fn is_tiered(self) -> bool {
+        self.config().is_some() || self.has_segments()
+    }
+
+    pub(crate) fn uploads(self) -> bool {
+        self.config().is_some_and(|it| !it.is_copy_disabled)
+    }
+
+    fn has_segments(self) -> bool {
+        !self.manifest().segments().is_empty()
+    }
+
+    /// Returns whether a forced quorum may have lost the commits of the records below the local start.
+    pub(crate) fn has_unlisted_uploads(self) -> bool {
+        let searched_end = self.0.tiers.as_ref().map_or(0, |it| it.searched_end);
+        self.0.assignment.epoch.0 >= FORCED_EPOCH_SKIP
+            && self.uploads()
+            && self.manifest().end().max(searched_end) < self.0.log.start()
+    }
+
+    /// Returns the log start offset of both tiers.
+    pub(crate) fn start(self) -> Offset {
+        let Some(state) = &self.0.tiers else {
+            return self.0.log.start();
+        };
+        // A follower can learn its leader's local start before the upload that allowed it.
+        if self.has_segments()
+            || self.has_unlisted_uploads()
+            || self.uploads() && self.0.leadership().is_none()
+        {
+            state
+                .planted_start
+                .unwrap_or_else(|| self.manifest().start())
+        } else {
+            self.manifest().start().max(self.0.log.start())
+        }
+    }
+
+    pub(crate) fn is_remote(self, offset: Offset) -> bool {
+        offset < self.0.log.start() && offset >= self.start()
+    }
+
+    /// Returns the first offset that awaits its upload.
+    pub(crate) fn pending_start(self) -> Offset {
+        self.manifest().end().max(self.0.log.start())
+    }
+
+    /// Returns a lower bound on the size of the batches that await their upload.
+    pub(crate) fn pending_bytes(self) -> u64 {
+        let mut segments = segments_from(&self.0.log, self.pending_start());
+        let Some((base, size)) = segments.next() else {
+            return 0;
+        };
+        let overlapping = self.manifest().segments_from(base);
+        let uploaded: u64 = overlapping.iter().map(|it| it.bytes).sum();
+        // The size of the part that has left the remote log is unknown.
+        let is_known = overlapping
+            .first()
+            .map_or_else(|| self.pending_start(), |it| it.base)
+            <= base;
+        size.saturating_sub(uploaded) * u64::from(is_known)
+            + segments.map(|(_, size)| size).sum::<u64>()
+    }
+
+    /// Returns the offset below which local retention may delete.
+    pub(super) fn deletable_end(self) -> Offset {
+        match self.0.leadership() {
+            _ if !self.uploads() && !self.has_segments() => self.0.high_watermark,
+            Some(_) => self.manifest().end().min(self.0.high_watermark),
+            None => 0,
+        }
+    }
+
+    pub(crate) fn epoch_at(self, offset: Offset) -> Option<Epoch> {
+        let remote = self
+            .manifest()
+            .segments_from(offset)
+            .first()
+            .map(|it| it.epoch);
+        remote.or_else(|| Some(epoch_at(&self.0.log, offset)?.0))
+    }
+
+    /// As [`Log::epoch_end`](crate::log::Log::epoch_end), with the epochs of remote records.
+    pub(crate) fn epoch_end(self, epoch: Epoch) -> Option<(Epoch, Offset)> {
+        let (log, segments) = (&self.0.log, self.manifest().segments());
+        let local = log.epoch_end(epoch)?;
+        if log
+            .epoch_entries()
+            .first()
+            .is_some_and(|(first, _)| *first <= epoch)
+        {
+            return Some(local);
+        }
+        let (earlier, later) = segments.split_at(segments.partition_point(|it| it.epoch <= epoch));
+        Some((
+            earlier.last().map_or(epoch, |it| it.epoch),
+            later
+                .first()
+                .map_or(local.1, |it| it.base.max(self.start())),
+        ))
+    }
+
+    /// Returns the first offset at which the local log has another record than the remote one.
+    pub(super) fn divergence(self) -> Option<Offset> {
+        let log = &self.0.log;
+        let overlapping = self.manifest().segments_from(log.start()).iter();
+        overlapping
+            .map(|it| (it, it.base.max(log.start())))
+            .take_while(|(_, from)| *from < log.end())
+            .find_map(|(segment, from)| {
+                let (epoch, end) = epoch_at(log, from)?;
+                Some(if epoch == segment.epoch { end } else { from })
+                    .filter(|at| *at < segment.end.min(log.end()))
+            })
+    }
+
+    pub(crate) fn status(self) -> Option<RemoteLogStatus> {
+        self.is_tiered().then(|| RemoteLogStatus {
+            local_start: self.0.log.start(),
+            bytes: self.manifest().bytes(),
+            lag_records: u64::try_from(self.0.high_watermark - self.pending_start()).unwrap_or(0)
+                * u64::from(self.uploads()),
+            lag_bytes: self.pending_bytes() * u64::from(self.uploads()),
+        })
+    }
+}
+
+pub(crate) fn update(
+    partition: &mut Partition,
+    config: Option<TierConfig>,
+    manifest: Option<Arc<Manifest>>,
+    planted: PlantedSet,
+) {
+    let regressed = manifest
+        .as_ref()
+        .filter(|it| planted.has(Planted::B198) && it.end() > Tiers(partition).manifest().end());
+    let searched_end = partition.tiers.as_ref().map_or(0, |it| it.searched_end);
+    let planted_start = regressed.and_then(|it| Some(it.segments().first()?.base));
+    partition.tiers = (config.is_some() || manifest.is_some()).then(|| {
+        Box::new(TierState {
+            config,
+            manifest,
+            planted_start,
+            searched_end,
+        })
+    });
+}
+
+/// Starts to lead. A replica that lacks uploaded records first restarts its log after them, so not even an unclean election
+/// loses one. For that truncation it takes the follower's role, without fetching.
+pub(super) fn lead(partition: &mut Partition, log: &mut LogContext<'_>, effects: &mut Effects) {
+    let (tiers, assignment) = (Tiers(partition), &partition.assignment);
+    let end = tiers.manifest().end();
+    if end <= partition.log.end() && tiers.divergence().is_none() || log.planted.has(Planted::B192)
+    {
+        partition.lead(log, effects);
+    } else if !partition.is_sealed() {
+        partition.role = Role::Following(Following::new(assignment.local, assignment.epoch));
+        partition.request_truncation(log, Truncation::restart_at(end), effects);
+    }
+}
+
+/// Continues a follower whose log was emptied.
+pub(super) fn advance(partition: &mut Partition, log: &mut LogContext<'_>, effects: &mut Effects) {
+    let (Some(_), Role::Following(following)) = (&partition.tiers, &mut partition.role) else {
+        return;
+    };
+    let (local, assignment) = (&partition.log, &partition.assignment);
+    match following.stage {
+        Stage::Fetching if following.retry_at.is_some() => {}
+        Stage::Fetching if following.leader == assignment.local => {
+            partition.role = Role::Idle;
+            partition.take_role(log, effects);
+        }
+        Stage::Fetching
+            if !following.has_producers
+                && transfer::is_needed(local)
+                && !assignment.isr.contains(&assignment.local) =>
+        {
+            following.stage = Stage::LeaderStart
+        }
+        Stage::SavingProducers if transfer::is_saved(local) => following.stage = Stage::Fetching,
+        _ => {}
+    }
+}
+
+/// Takes the producer state that came with the leader's local start, before [`Partition::on_leader_offset`].
+pub(crate) fn on_producers(
+    partition: &mut Partition,
+    log: &mut LogContext<'_>,
+    query: LeaderOffsetQuery,
+    (leader_start, producers): (Offset, &[u8]),
+    effects: &mut Effects,
+) {
+    let is_ready =
+        partition.tiers.is_some() && partition.log.is_appendable() && !partition.is_sealed();
+    if let Role::Following(following) = &mut partition.role
+        && (following.epoch, following.stage) == (query.leader_epoch, Stage::LeaderStart)
+        && is_ready
+        && !following.has_producers
+        && (0..=partition.log.end()).contains(&leader_start)
+    {
+        (following.stage, following.has_producers) = (Stage::SavingProducers, true);
+        transfer::import(&mut partition.log, log, producers);
+        partition.settle(log, effects);
+    }
+}
+
+pub(crate) fn end_search(partition: &mut Partition) {
+    if let Some(state) = &mut partition.tiers {
+        state.searched_end = partition.log.start();
+    }
+}
