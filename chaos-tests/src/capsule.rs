@@ -77,10 +77,13 @@ impl Capsule {
         if faults.any(|fault| matches!(fault.what, Fault::AtAcknowledgement(..))) {
             scenario = seedlog_sim::nemesis::with_share_group(scenario, self.seed);
         }
-        let scenario = match self.plan.audits().next() {
-            Some(_) => seedlog_sim::nemesis::with_audits(scenario, self.seed),
-            None => scenario,
-        };
+        if self.plan.audits().next().is_some() {
+            scenario = seedlog_sim::nemesis::with_audits(scenario, self.seed);
+        }
+        let mut faults = self.plan.faults.iter();
+        if faults.any(|fault| matches!(fault.what, Fault::Store(..))) {
+            scenario = seedlog_sim::nemesis::with_tiering(scenario, self.seed);
+        }
         // Corruption of a running node comes with a faster scrub.
         let mut faults = self.plan.faults.iter();
         if faults.any(|fault| matches!(fault.what, Fault::Corrupt { .. })) {

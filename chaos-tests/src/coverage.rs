@@ -8,6 +8,10 @@ use crate::swarm::Family;
 const JOBS: &[&str] = &[
     "retention-by-time",
     "retention-by-size",
+    "remote-upload",
+    "remote-read",
+    "remote-deletion",
+    "remote-storage-failed",
     "segment-removal",
     "flush-by-time",
     "log-compacted",

@@ -259,6 +259,18 @@ pub const DRILLS: &[Drill] = &[
     single(Planted::B180, &["ShareDelivery"]),
     single(Planted::B181, &["ShareLock"]),
     single(Planted::B182, &["ShareAccept"]),
+    single(Planted::B190, &["RemoteLog"]),
+    single(Planted::B191, &["RemoteLog"]),
+    cluster(
+        Planted::B192,
+        &["loss-budget", "lost-write", "inconsistent-offsets"],
+    ),
+    single(Planted::B193, &["RemoteLog"]),
+    single(Planted::B194, &["RemoteLog"]),
+    single(Planted::B195, &["RemoteLog"]),
+    single(Planted::B196, &["RemoteLog"]),
+    single(Planted::B197, &["G1a"]),
+    single(Planted::B198, &["HWMonotonicView"]),
 ];
 
 const fn single(bug: Planted, checkers: &'static [&'static str]) -> Drill {

@@ -68,6 +68,7 @@ impl Family {
         let scenario = nemesis::with_failed_disk(scenario, seed);
         let scenario = nemesis::with_bad_segments(scenario, seed);
         let scenario = nemesis::with_disasters(scenario, seed);
+        let scenario = nemesis::with_tiering(scenario, seed);
         nemesis::with_follow_ups(nemesis::with_rare_paths(scenario, seed), seed)
     }
 

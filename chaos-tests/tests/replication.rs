@@ -647,3 +647,14 @@ fn follower_reads_survive_a_failover() {
         "one election per crash"
     );
 }
+
+/// An unclean election has replaced committed records of the follower, which lie below the leader's local start.
+#[test]
+fn follower_drops_diverged_records_below_the_local_start() {
+    let seed = 0xf0_c51d_0039;
+    let scenario = seedlog_chaos_tests::swarm::Family::Cluster
+        .scenario(seed, seedlog_core::planted::PlantedSet::NONE);
+    scenario
+        .run(seed, &seedlog_sim::broker::today())
+        .assert_ok();
+}

@@ -5,6 +5,7 @@ use std::fmt;
 use seedlog_core::{
     batch::Validator,
     broker::{self, Broker, CompressedProduce, Input, Output},
+    remote::{StoreRequest, StoreResult},
     replication::{FlushPolicy, PartitionState},
     time::{Instant, Now},
 };
@@ -47,6 +48,14 @@ impl Node for Today {
 
     fn poll_output(&mut self) -> Option<Output> {
         self.0.poll_output()
+    }
+
+    fn poll_store_request(&mut self) -> Option<StoreRequest> {
+        self.0.poll_store_request()
+    }
+
+    fn on_store_result(&mut self, now: Now, id: u64, result: &StoreResult) {
+        self.0.on_store_result(now, id, result);
     }
 
     fn deadline(&self) -> Option<Instant> {

@@ -87,6 +87,7 @@ impl Budget {
             | Fault::Snapshot { .. }
             | Fault::NeverReturn { .. }
             | Fault::LoseMajority { .. }
+            | Fault::Store(..)
             | Fault::Lull { .. } => true,
         }
     }

@@ -98,6 +98,7 @@ pub const KINDS: &[&str] = &[
     "directory-restored",
     "lying-sync",
     "rare-operation",
+    "object-store",
 ];
 
 /// The kinds that a multi-broker cluster has in addition to [`KINDS`].

@@ -72,6 +72,7 @@ pub mod nemesis;
 pub mod network;
 #[doc(hidden)]
 pub mod node;
+mod object_store;
 #[doc(hidden)]
 pub mod partition_table;
 pub mod plan;

@@ -5,6 +5,7 @@ use std::{fmt, rc::Rc};
 use seedlog_core::{
     broker::{BrokerConfig, Identity, Input, Output},
     ids::{Epoch, NodeId, Offset, TopicPartition, Uuid},
+    remote::{StoreRequest, StoreResult},
     time::{Instant, Now},
 };
 
@@ -22,6 +23,14 @@ pub trait Node {
     fn probe(&self, probe: &mut Probe);
     /// Digests the whole state.
     fn state_hash(&self) -> u64;
+
+    /// Takes the next request to the object store.
+    fn poll_store_request(&mut self) -> Option<StoreRequest> {
+        None
+    }
+
+    /// Completes a request to the object store.
+    fn on_store_result(&mut self, _now: Now, _id: u64, _result: &StoreResult) {}
 }
 
 /// The broker state that white-box checkers inspect.

@@ -63,6 +63,7 @@ pub const PROFILES: &[Profile] = &[
     cluster(0x1a, "failovers", replication::failovers),
     cluster(0x1b, "stale-watermark", replication::stale_watermark),
     cluster(0x1c, "journal", replication::journal),
+    cluster(0x1d, "tiered-elections", replication::tiered_elections),
     cluster(0x20, "reassignments", moves::reassignments),
     cluster(0x21, "balancing", moves::balancing),
     cluster(0x38, "voter-changes", quorum::voter_changes),

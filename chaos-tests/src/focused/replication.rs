@@ -368,3 +368,40 @@ pub(super) fn elections(mut scenario: Scenario, stream: &mut Stream) -> Scenario
         .fault_at(1, slow(CONTROL_PLANE, stream.magnitude(1..=150), 30_000))
         .lasting_ms(30_000)
 }
+
+/// A leader uploads records that no follower has, and an unclean election replaces it.
+pub(super) fn tiered_elections(scenario: Scenario, stream: &mut Stream) -> Scenario {
+    let mut scenario = scenario
+        .tiered()
+        .property(LAG, "1000")
+        .property("seedlog.remote.upload.max.wait.ms", "1000")
+        .topic("t", 1, FlushPolicy::Durable)
+        .replication(3, 1)
+        .config("unclean.leader.election.enable", "true")
+        .config("internal.segment.bytes", "2048")
+        .producers(producer())
+        .producers(Producers {
+            acks: Acks::All,
+            ..producer()
+        })
+        .readers(1)
+        .lasting_ms(24_000);
+    for at in [2_000, 9_000, 16_000] {
+        let alone_ms = stream.within(2_500..=5_000);
+        scenario = scenario
+            .fault_at(
+                at,
+                cut(
+                    Ends::Nodes,
+                    Ends::Nodes,
+                    DATA_PLANE,
+                    alone_ms + stream.within(0..=4_000),
+                ),
+            )
+            .fault_at(
+                at + alone_ms,
+                aimed(LEADER, crash(stream.within(500..=3_000))),
+            );
+    }
+    scenario
+}

@@ -20,7 +20,10 @@ use crate::{
         oracle::{intact_prefix, recoverable},
     },
     history::{Acks, Note, Outcome, Place, WriteId},
-    model::{ReferenceModel, marks_from},
+    model::{
+        ReferenceModel, marks_from,
+        uploads::{local_deletable, local_start},
+    },
     time::SimTime,
 };
 
@@ -82,7 +85,7 @@ impl Checker for Durability {
         self.partitions
             .retain(|place, _| !model.places().is_gone(*place));
         for (&place, partition) in &mut self.partitions {
-            let (deleted, deletable) = (model.start(place), model.deletable(place));
+            let (deleted, deletable) = (local_start(model, place), local_deletable(model, place));
             partition.batches.retain(|_, batch| batch.last >= deletable);
             let replicas = Replicas {
                 model,

@@ -52,6 +52,7 @@ mod probe_diff;
 mod raft;
 mod recovery_oracle;
 mod rejoin;
+pub(crate) mod remote_log;
 mod replicas;
 mod request_liveness;
 mod snapshot_content;
@@ -364,6 +365,7 @@ pub fn all() -> Vec<Box<dyn Checker>> {
         Box::<commit_durable::CommitDurable>::default(),
         Box::<recovery_oracle::RecoveryOracle>::default(),
         Box::new(log_start::LogStart),
+        Box::new(remote_log::RemoteLog),
         Box::<durability::Durability>::default(),
         Box::<availability::Availability>::default(),
         Box::new(exemptions::Exemptions),

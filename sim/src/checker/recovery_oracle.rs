@@ -11,7 +11,7 @@ use super::{Checker, NodeChange, Seen, Verdict, lost_write::past_checkpoint};
 use crate::{
     disk::{Disk, StoredBatch},
     history::Place,
-    model::{self, LogView, ReferenceModel},
+    model::{self, LogView, ReferenceModel, uploads::local_start},
 };
 
 #[derive(Debug, Default)]
@@ -150,14 +150,14 @@ impl RecoveryOracle {
         };
         let name = model.places().partition(place);
         // Unsynced records after a corruption are not guaranteed.
-        let only_synced = by_power || is_corrupt;
-        let prefix = contiguous_prefix(left, model.start(place), only_synced);
+        let (only_synced, dropped) = (by_power || is_corrupt, local_start(model, place));
+        let prefix = contiguous_prefix(left, dropped, only_synced);
         let mut now = model::view(model.places(), disk)
             .remove(&place)
             .unwrap_or_default();
         let there: BTreeSet<u64> = now.iter().map(|batch| batch.digest).collect();
         // A follower may have crashed while it dropped records that retention had deleted on its leader.
-        let deleted = start.max(model.start(place));
+        let deleted = start.max(dropped);
         for batch in prefix.iter().filter(|batch| batch.last >= deleted) {
             let truncated = batch.last >= end;
             // If a fault undid a truncation, the log may end inside the range of the batch that it lost.
@@ -191,9 +191,9 @@ impl RecoveryOracle {
             }
         }
         let first = left.first().map_or(start, |batch| batch.base);
-        if start > first.max(model.start(place)) {
+        if start > first.max(dropped) {
             let mut trimmed = left.iter().filter(|batch| batch.last < start);
-            if trimmed.any(|batch| batch.durable.is_some() && batch.base >= model.start(place)) {
+            if trimmed.any(|batch| batch.durable.is_some() && batch.base >= dropped) {
                 verdict.unknown(
                     "a log starts where retention or DeleteRecords left it",
                     format!("node {node} {name} starts at {start}"),

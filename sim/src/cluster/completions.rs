@@ -6,18 +6,18 @@ use super::{Cluster, ClusterEvent, inject::Effect};
 
 impl Cluster {
     pub(super) const fn batch_completions(&mut self, within_us: u64) -> Effect {
-        self.batch_nanos = within_us.saturating_mul(1_000);
+        self.plan.batch_nanos = within_us.saturating_mul(1_000);
         Effect::Later
     }
 
     pub(super) fn complete(&mut self, node: usize, completion: Completion) {
-        if self.batch_nanos == 0 {
+        if self.plan.batch_nanos == 0 {
             return self.feed(node, Input::Storage(completion));
         }
         let completed = &mut self.hosts[node].completed;
         completed.push(completion);
         if completed.len() == 1 {
-            let delay = self.chance.within(0..=self.batch_nanos);
+            let delay = self.chance.within(0..=self.plan.batch_nanos);
             self.engine
                 .schedule_in(delay, ClusterEvent::Completions { node });
         }

@@ -4,6 +4,7 @@ use super::{Cluster, Status};
 use crate::{
     disk::oracle::intact_end,
     history::Place,
+    model::uploads::local_start,
     plan::{Audit, Fault, Order},
 };
 
@@ -22,7 +23,7 @@ pub(super) fn may_destroy(cluster: &Cluster, node: usize) -> bool {
         intact_end(
             disk,
             &directory,
-            model.start(place),
+            local_start(model, place),
             model.is_durable(place),
         ) >= model.committed_end(place)
     };

@@ -178,6 +178,7 @@ pub(super) enum ClusterEvent {
         node: usize,
     },
     CutOver,
+    Store(Box<super::store_side::StoreEvent>),
     Fault {
         index: usize,
     },

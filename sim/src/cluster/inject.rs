@@ -113,6 +113,7 @@ impl Cluster {
         let now = self.engine.now();
         self.network.heal();
         self.request_faults.heal();
+        self.store.set_fault(None);
         self.release_blocked_packets();
         for node in 0..self.hosts.len() {
             let host = &mut self.hosts[node];
@@ -206,6 +207,7 @@ impl Cluster {
                 self.audit(*audit, *place, false);
                 Effect::Later
             }
+            Fault::Store(fault, for_ms) => super::store_side::inject(self, *fault, *for_ms),
             Fault::Lull { for_ms } => self.rest(*for_ms),
             Fault::Snapshot { node } => self.take_snapshot(*node),
             Fault::Restore {

@@ -13,6 +13,7 @@ use crate::{
     engine::Engine,
     network::{Arrival, LinkId, LinkProfile, Network},
     node::{Probe, Release, Seat},
+    object_store::ObjectStore,
     plan::Plan,
     random::{Stream, Streams},
     time::SimTime,
@@ -40,6 +41,7 @@ mod permanent_faults;
 mod plan_runner;
 mod rare;
 mod requests;
+pub(crate) mod store_side;
 mod tally;
 mod taps;
 mod topic_incarnations;
@@ -88,8 +90,6 @@ pub struct Cluster {
     disasters: disasters::Disasters,
     rare: rare::RareTriggers,
     request_faults: requests::RequestFaults,
-    /// How long a storage completion waits for others at most.
-    batch_nanos: u64,
     phase: Phase,
     sent_pending: BTreeSet<(usize, ConnectionId)>,
     /// The last node to report leading each partition, and its epoch's start offset.
@@ -99,6 +99,7 @@ pub struct Cluster {
     described: Option<(u64, String)>,
     /// The longest duration of one follower fetch.
     fetch_round_nanos: u64,
+    store: ObjectStore,
 }
 
 impl Cluster {
@@ -170,13 +171,13 @@ impl Cluster {
             disasters: disasters::Disasters::default(),
             rare: rare::RareTriggers::default(),
             request_faults: requests::RequestFaults::default(),
-            batch_nanos: 0,
             phase: Phase::SetUp,
             sent_pending: BTreeSet::new(),
             led_by: BTreeMap::new(),
             writes_under_way: 0,
             described: None,
             fetch_round_nanos: catching_up::round_nanos(surroundings),
+            store: ObjectStore::new(streams.stream("object-store")),
         };
         cluster.start_nodes();
         cluster
@@ -381,6 +382,7 @@ impl Cluster {
                 connection,
             } => self.unreachable(node, incarnation, connection),
             ClusterEvent::Completions { node } => self.feed_completions(node),
+            ClusterEvent::Store(event) => store_side::happen(self, *event),
             ClusterEvent::CutOver => self.release_blocked_packets(),
             ClusterEvent::Start { node } => self.start(node),
             ClusterEvent::Resume { node } => self.resume(node),

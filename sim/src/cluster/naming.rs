@@ -81,6 +81,7 @@ pub(super) const fn name_of(event: &Event) -> &'static str {
         Event::JournalReplayed { bytes: 1.., .. } => "journal-replayed",
         Event::NodeDown { .. } => "node-down",
         Event::DiskStalled { .. } => "disk-stalled",
+        Event::RemoteStorageFailed { .. } => "remote-storage-failed",
         Event::DiskRecovered => "disk-recovered",
         Event::FolderPutAside { .. } => "folder-put-aside",
         Event::SegmentRolled { .. } => "segment-rolled",

@@ -344,7 +344,7 @@ impl Cluster {
     }
 
     /// Executes all pending outputs of a broker.
-    fn drain(&mut self, node: usize, mut needs_check: bool) {
+    pub(super) fn drain(&mut self, node: usize, mut needs_check: bool) {
         let incarnation = self.hosts[node].incarnation;
         loop {
             let Some(machine) = self.hosts[node].machine.as_mut() else {
@@ -368,6 +368,7 @@ impl Cluster {
         if needs_check {
             self.look(node);
         }
+        super::store_side::submit_all(self, node);
         self.arm(node);
     }
 
@@ -438,7 +439,7 @@ impl Cluster {
         if !self.network.is_open(link, side) {
             return;
         }
-        let bytes = match self.assemble(node, frame) {
+        let bytes = match assemble(self, node, frame) {
             Ok(bytes) => bytes,
             Err((file, fault)) => {
                 self.hang_up(node, connection);
@@ -471,31 +472,6 @@ impl Cluster {
         if side == Side::Acceptor {
             self.decisive(node, Decisive::Answered);
         }
-    }
-
-    /// Assembles a frame from the current contents of its file ranges.
-    fn assemble(&self, node: usize, frame: Frame) -> Result<Bytes, (FileId, StorageFault)> {
-        let parts = match frame {
-            Frame::Whole(bytes) => return Ok(bytes),
-            Frame::Parts(parts) => parts,
-        };
-        let mut whole = BytesMut::with_capacity(parts.iter().map(Part::len).sum());
-        for part in parts {
-            match part {
-                Part::Bytes(bytes) => whole.extend_from_slice(&bytes),
-                Part::File(range) => {
-                    let disk = &self.hosts[node].device.disk;
-                    let read = disk.read(range.file, range.at, range.len);
-                    let bytes = read.map_err(|fault| (range.file, fault))?;
-                    if bytes.len() != range.len as usize {
-                        let fault = StorageFault::new(seedlog_core::storage::FaultKind::Io);
-                        return Err((range.file, fault));
-                    }
-                    whole.extend_from_slice(&bytes);
-                }
-            }
-        }
-        Ok(whole.freeze())
     }
 
     fn submit(&mut self, node: usize, op: StorageOp) {
@@ -600,7 +576,7 @@ impl Cluster {
         }
     }
 
-    fn panicked(&mut self, node: usize, message: &str) {
+    pub(super) fn panicked(&mut self, node: usize, message: &str) {
         self.end_operations(node);
         self.lose_process(node, false);
         self.node_changed(node, NodeChange::Panicked(message));
@@ -645,4 +621,29 @@ fn notice_lies(cluster: &mut Cluster, node: usize) {
         cluster.hosts[node].lies_seen = lies;
         cluster.node_changed(node, NodeChange::Lied);
     }
+}
+
+/// Assembles a frame from the current contents of its file ranges.
+fn assemble(cluster: &Cluster, node: usize, frame: Frame) -> Result<Bytes, (FileId, StorageFault)> {
+    let parts = match frame {
+        Frame::Whole(bytes) => return Ok(bytes),
+        Frame::Parts(parts) => parts,
+    };
+    let mut whole = BytesMut::with_capacity(parts.iter().map(Part::len).sum());
+    for part in parts {
+        match part {
+            Part::Bytes(bytes) => whole.extend_from_slice(&bytes),
+            Part::File(range) => {
+                let disk = &cluster.hosts[node].device.disk;
+                let read = disk.read(range.file, range.at, range.len);
+                let bytes = read.map_err(|fault| (range.file, fault))?;
+                if bytes.len() != range.len as usize {
+                    let fault = StorageFault::new(seedlog_core::storage::FaultKind::Io);
+                    return Err((range.file, fault));
+                }
+                whole.extend_from_slice(&bytes);
+            }
+        }
+    }
+    Ok(whole.freeze())
 }

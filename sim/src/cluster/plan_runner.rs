@@ -16,6 +16,8 @@ pub(super) struct Strike {
 
 #[derive(Debug, Default)]
 pub(super) struct PlanRunner {
+    /// How long a storage completion waits for others at most.
+    pub(super) batch_nanos: u64,
     pub(super) faults: Vec<Waiting>,
     struck: BTreeMap<(usize, u64), Strike>,
     pub(super) budget: Option<Budget>,

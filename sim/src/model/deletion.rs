@@ -63,6 +63,7 @@ pub(super) struct Deletion {
     pub(super) bound: i64,
     /// The highest log end that any replica ever had.
     pub(super) end: i64,
+    pub(super) uploads: super::uploads::Uploads,
 }
 
 impl Deletion {
@@ -168,6 +169,8 @@ impl ReferenceModel {
     pub(super) fn see_start(&mut self, place: Place, start: i64) {
         let state = &mut self.partitions[place.0];
         state.start = state.start.max(start.min(state.deletion.bound));
+        let uploads = &mut state.deletion.uploads;
+        uploads.local_start = uploads.local_start.max(start.min(uploads.end));
     }
 }
 

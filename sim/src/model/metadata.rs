@@ -136,6 +136,9 @@ impl ReferenceModel {
         for (end, record) in self.metadata.read(committed, disk) {
             self.replica_sets
                 .before_replay(&self.metadata.image, &record);
+            if let Record::RemoteLog(record) = &record {
+                super::uploads::see_commit(self, record);
+            }
             match self.metadata.replay(&record) {
                 Some(CommittedChange::InSync {
                     partition,
@@ -150,7 +153,7 @@ impl ReferenceModel {
                     let Some(place) = place.filter(|place| !self.places.is_gone(*place)) else {
                         continue;
                     };
-                    self.see_retention(place, topic_id, end);
+                    see_retention(self, place, topic_id, end);
                     self.see_replicas(at, place, is_unclean, end);
                     if is_unclean {
                         self.elect_uncleanly(at, place, leader, epoch);
@@ -161,14 +164,14 @@ impl ReferenceModel {
                     for place in self.places.all() {
                         if self.places.topic_id(place) == Some(topic_id) {
                             self.partitions[place.0].configure(&configs, end);
-                            self.see_retention(place, topic_id, end);
+                            see_retention(self, place, topic_id, end);
                         }
                     }
                 }
                 Some(CommittedChange::BrokerConfigs) => {
                     for place in self.places.all() {
                         if let Some(topic_id) = self.places.topic_id(place) {
-                            self.see_retention(place, topic_id, end);
+                            see_retention(self, place, topic_id, end);
                         }
                     }
                 }
@@ -197,23 +200,6 @@ impl ReferenceModel {
             .broker(id)
             .zip(directory)
             .is_some_and(|(broker, directory)| !broker.is_online(directory))
-    }
-
-    fn see_retention(&mut self, place: Place, topic_id: Uuid, end: i64) {
-        let image = &self.metadata.image;
-        let Some(topic) = image.topic_by_id(topic_id) else {
-            return;
-        };
-        for (node, id) in self.nodes.iter().enumerate() {
-            let mut broker = self.health.of(node).properties.clone();
-            for resource in [ConfigResource::all_brokers(), ConfigResource::broker(*id)] {
-                broker.extend(image.configs(&resource).clone());
-            }
-            let retention = Retention::of(image.topic_configs(topic.name().as_str()), &broker);
-            self.partitions[place.0]
-                .deletion
-                .configure(node, retention, end);
-        }
     }
 
     pub(crate) fn elect_uncleanly(
@@ -255,5 +241,22 @@ impl ReferenceModel {
                 },
             );
         }
+    }
+}
+
+fn see_retention(model: &mut ReferenceModel, place: Place, topic_id: Uuid, end: i64) {
+    let image = &model.metadata.image;
+    let Some(topic) = image.topic_by_id(topic_id) else {
+        return;
+    };
+    for (node, id) in model.nodes.iter().enumerate() {
+        let mut broker = model.health.of(node).properties.clone();
+        for resource in [ConfigResource::all_brokers(), ConfigResource::broker(*id)] {
+            broker.extend(image.configs(&resource).clone());
+        }
+        let retention = Retention::of(image.topic_configs(topic.name().as_str()), &broker);
+        model.partitions[place.0]
+            .deletion
+            .configure(node, retention, end);
     }
 }

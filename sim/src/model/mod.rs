@@ -34,6 +34,7 @@ mod replica_sets;
 mod replicas;
 mod setting;
 mod settings;
+pub(crate) mod uploads;
 mod voters;
 
 pub use crate::disk::oracle::{SafeEnds, marks_from, safe_ends};

@@ -279,7 +279,8 @@ impl PartitionModel {
         let replicas = self.replicas.replicas();
         let replica = leader.and_then(|leader| replicas.get(&leader));
         let committed = self.replicas.end();
-        let is_complete = replica.map_or(0, |replica| replica.end).max(self.start) >= committed;
+        let start = self.start.max(self.deletion.uploads.local_start);
+        let is_complete = replica.map_or(0, |replica| replica.end).max(start) >= committed;
         let holders = replicas
             .iter()
             .filter(|(_, replica)| replica.holds >= committed);
@@ -289,7 +290,7 @@ impl PartitionModel {
             // A power loss can still take what the new leader has not fsynced.
             let from = replica.map_or(0, |it| it.holds.min(it.safe.by(self.guarantee.durable)));
             // A replica that has only deleted offsets may have crashed while it moved its empty log there.
-            let from = if from <= self.start { 0 } else { from };
+            let from = if from <= start { 0 } else { from };
             self.losses.allow(Loss {
                 at,
                 from,

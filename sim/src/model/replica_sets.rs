@@ -11,7 +11,9 @@ use seedlog_core::{
 };
 
 use super::ReferenceModel;
-use crate::{checker::Violation, history::Place, node::Probe, time::SimTime};
+use crate::{
+    checker::Violation, history::Place, model::uploads::local_start, node::Probe, time::SimTime,
+};
 
 #[derive(Debug, Default)]
 pub(crate) struct ReplicaSets {
@@ -173,7 +175,7 @@ fn broken_by(
             .log_end(node, place)
             .filter(|_| !model.replica_sets.is_removed(node, place));
         // The controller cannot know of a loss before the broker registers again.
-        end.unwrap_or(0).max(model.start(place)) >= model.committed_end(place)
+        end.unwrap_or(0).max(local_start(model, place)) >= model.committed_end(place)
             || model.has_gap(node, place)
             || model.is_beyond(node)
             || model.is_corrupt_on(node, place)

@@ -74,7 +74,7 @@ pub fn with_audits(mut scenario: Scenario, seed: u64) -> Scenario {
 }
 
 /// Other workloads bring topics of their own, and their checkers expect to read all of them.
-fn is_plain(topic: &str) -> bool {
+pub(super) fn is_plain(topic: &str) -> bool {
     matches!(topic, "t0" | "t1" | "t2")
 }
 

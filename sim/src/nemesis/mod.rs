@@ -35,6 +35,7 @@ mod rare_paths;
 mod recreation;
 mod segments;
 mod share;
+mod tiering;
 mod transactions;
 
 pub use crate::kind::{CLUSTER_KINDS, KINDS, Kind};
@@ -49,6 +50,7 @@ pub use journal::with_journal;
 pub use rare_paths::with_rare_paths;
 pub use segments::with_bad_segments;
 pub use share::with_share_group;
+pub use tiering::with_tiering;
 pub use transactions::with_transactions;
 
 /// Draws fault plans.

@@ -2,6 +2,8 @@
 
 mod devices;
 
+pub use crate::object_store::StoreFault;
+
 use serde::{Deserialize, Serialize};
 
 pub use self::devices::{ClockFault, LinkFault, PlannedDiskFault};
@@ -259,6 +261,8 @@ pub enum Fault {
     /// Waits for the next request, event or job of this name in [`Tally::events`](crate::cluster::Tally::events), then so many
     /// microseconds, then injects the fault on that node.
     After(String, u64, Box<Self>),
+    /// The object store of tiered storage misbehaves for so many milliseconds.
+    Store(StoreFault, u64),
 }
 
 /// The kind of [`Fault::FailRequests`].
@@ -335,6 +339,7 @@ impl Fault {
             Self::Ordered { order } => order.kind(),
             Self::Recreate { .. } => RECREATION,
             Self::Lull { .. } => "lull",
+            Self::Store(..) => "object-store",
             Self::AtStep(..) => "transaction-step",
             Self::AtAcknowledgement(..) => "share-acknowledgement",
             Self::Audit { .. } => "audit",
@@ -369,6 +374,7 @@ impl Fault {
             | Self::BatchCompletions { .. }
             | Self::Audit { .. }
             | Self::LoseMajority { .. }
+            | Self::Store(..)
             | Self::Lull { .. } => None,
             Self::Crash { node, .. }
             | Self::PowerLoss { node, .. }

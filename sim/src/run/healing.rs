@@ -2,10 +2,11 @@
 
 use super::failed;
 use crate::{
-    checker::{Phase, check_converged},
+    checker::{Phase, check_converged, remote_log},
     cluster::{
         Cluster,
         fault_budget::{finish_aging, needs_lost_node, return_lost_nodes},
+        store_side,
     },
     scenario::Scenario,
 };
@@ -33,6 +34,7 @@ pub(super) fn settle(cluster: &mut Cluster, scenario: &Scenario) -> Option<Strin
         return_lost_nodes(cluster);
         is_settled = calm(cluster, scenario);
     }
+    await_sweep(cluster);
     let is_ready = cluster.all_ready();
     let is_done = is_settled || failed(cluster) || is_ready && has_lost_a_partition(cluster);
     (!is_done).then(|| {
@@ -106,4 +108,21 @@ fn has_lost_a_partition(cluster: &Cluster) -> bool {
         .places()
         .all()
         .any(|it| model.is_damaged(it) && model.is_offline(it) || !model.can_go_on(it))
+}
+
+/// No orphan outlives a sweep.
+fn await_sweep(cluster: &mut Cluster) {
+    let orphans = store_side::orphans(cluster);
+    if orphans.is_empty() || !cluster.all_ready() || !cluster.jury().ghost().is_whole() {
+        return;
+    }
+    let first = |it: &Cluster| orphans.iter().find(|key| store_side::has_object(it, key));
+    wait(cluster, |it| first(it).is_none(), first);
+    if let Some(key) = first(cluster).filter(|_| !failed(cluster)) {
+        cluster.fail(
+            remote_log::NAME,
+            "no orphan outlives a sweep",
+            format!("{key} still exists"),
+        );
+    }
 }

@@ -154,7 +154,7 @@ impl Scenario {
 
     fn workload_topics(&self) -> Vec<(TopicPlan, FlushPolicy)> {
         if !self.applications.commits_offsets() {
-            return self.topics.clone();
+            return self.clone().with_tiered_topics().topics;
         }
         let factor = u8::try_from(self.brokers).unwrap_or(u8::MAX).min(3);
         let policy = self
@@ -168,6 +168,7 @@ impl Scenario {
             .config("internal.segment.bytes", "8192")
             .with_transaction_topics(factor)
             .with_share_topic(factor)
+            .with_tiered_topics()
             .topics
     }
 

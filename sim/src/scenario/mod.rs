@@ -5,6 +5,7 @@ mod limits;
 mod quorum;
 mod share;
 mod strict;
+mod tiering;
 mod transactions;
 
 use std::collections::BTreeMap;
@@ -17,7 +18,6 @@ use seedlog_core::{
     security::SecurityProtocol,
 };
 
-use self::applications::Applications;
 pub(crate) use self::quorum::BOOTSTRAP_SERVERS;
 use crate::{
     budget::Budget,
@@ -96,7 +96,7 @@ pub struct Scenario {
     own_properties: BTreeMap<usize, BTreeMap<String, String>>,
     pub(crate) topics: Vec<(TopicPlan, FlushPolicy)>,
     pub(crate) producers: Vec<Producers>,
-    pub(crate) applications: Applications,
+    pub(crate) applications: applications::Applications,
     pub(crate) readers: usize,
     pub(crate) follower_readers: usize,
     pub(crate) operators: usize,
@@ -127,7 +127,7 @@ impl Scenario {
             own_properties: BTreeMap::new(),
             topics: Vec::new(),
             producers: Vec::new(),
-            applications: Applications::default(),
+            applications: applications::Applications::default(),
             readers: 0,
             follower_readers: 0,
             operators: 0,

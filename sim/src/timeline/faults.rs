@@ -127,6 +127,7 @@ fn wording(fault: &Fault, names: &Names) -> Wording {
             pause_ms,
         ),
         Fault::FailRequests { for_ms, .. } => lasting("some requests fail", for_ms),
+        Fault::Store(fault, for_ms) => lasting(format!("object store: {fault:?}"), for_ms),
         Fault::Lull { for_ms } => lasting("producers idle", for_ms),
         Fault::Aimed { at, fault } => (
             format!("{} aimed at {}", fault.kind(), names.describe(at)),

@@ -1,0 +1,69 @@
+//! RemoteLog: the object store has every record that has left the disks, and the log start obeys retention and DeleteRecords.
+
+use super::{Check, Checker, Seen, Verdict};
+use crate::{
+    disk::Disk,
+    history::{Note, Place},
+    model::{ReferenceModel, uploads::Uploads},
+};
+
+pub(crate) const NAME: &str = "RemoteLog";
+
+#[derive(Debug)]
+pub(super) struct RemoteLog;
+
+impl Checker for RemoteLog {
+    fn name(&self) -> &'static str {
+        NAME
+    }
+
+    fn is_incremental(&self) -> bool {
+        true
+    }
+
+    fn see(&mut self, model: &ReferenceModel, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
+        if let Seen::Note {
+            note:
+                &Note::Bounds {
+                    place,
+                    start: Some(start),
+                    ..
+                },
+            ..
+        } = *seen
+            && Uploads::of(model, place).committed_end() > 0
+        {
+            verdict.check(check_start(model, place, start));
+        }
+    }
+
+    fn see_disks(&mut self, model: &ReferenceModel, _disks: &[&Disk], verdict: &mut Verdict<'_>) {
+        verdict.check(
+            model
+                .places()
+                .all()
+                .try_for_each(|place| check(model, place)),
+        );
+    }
+}
+
+fn check_start(model: &ReferenceModel, place: Place, start: i64) -> Check {
+    ensure!(start <= model.deletable(place) || model.is_beyond_any(), NAME: "records are deleted only by retention or DeleteRecords",
+        "{} starts at {start}, but only offsets below {} may be deleted", model.places().partition(place), model.deletable(place));
+    Ok(())
+}
+
+pub(crate) fn check(model: &ReferenceModel, place: Place) -> Check {
+    if model.places().is_gone(place) || model.is_beyond_any() {
+        return Ok(());
+    }
+    let uploads = Uploads::of(model, place);
+    let (start, end) = (
+        uploads.committed_start,
+        uploads.committed_end().max(uploads.local_start),
+    );
+    let missing = uploads.first_missing(start);
+    ensure!(missing >= end, NAME: "the object store has every record of the remote log",
+        "no object has offset {missing} of {}, whose remote log is {start}..{end}", model.places().partition(place));
+    check_start(model, place, start)
+}
