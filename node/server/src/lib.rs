@@ -31,6 +31,8 @@ pub mod monitor;
 pub mod node;
 mod oidc;
 pub mod recording;
+#[doc(hidden)]
+pub mod remote;
 mod resolver;
 pub mod shard;
 #[doc(hidden)]

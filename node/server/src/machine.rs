@@ -6,6 +6,7 @@ use seedlog_core::{
     ids::ConnectionId,
     protocol::Listener,
     recording::Call,
+    remote::StoreRequest,
     time::{Instant, Now},
 };
 
@@ -28,7 +29,7 @@ pub trait Machine {
         self.handle(now, Input::Frame { connection, bytes });
     }
 
-    /// Takes a call that is not an input: the volume's size, fsync progress or an issuer's keys.
+    /// Takes a call that is not an input: the volume's size, fsync progress, an issuer's keys or an object store's result.
     fn update(&mut self, call: Call) {
         if let Some(broker) = self.as_broker() {
             crate::recording::apply(broker, call);
@@ -42,6 +43,11 @@ pub trait Machine {
 
     /// Takes the oldest queued output.
     fn poll_output(&mut self) -> Option<Output>;
+
+    /// Takes the oldest request to the object store. Its result arrives through [`update`](Self::update).
+    fn poll_store_request(&mut self) -> Option<StoreRequest> {
+        self.as_broker()?.poll_store_request()
+    }
 
     /// Returns when [`Input::Timeout`] is next due.
     fn deadline(&self) -> Option<Instant>;
@@ -90,6 +96,10 @@ impl Machine for seedlog_core::broker::Broker {
 
     fn poll_output(&mut self) -> Option<Output> {
         Self::poll_output(self)
+    }
+
+    fn poll_store_request(&mut self) -> Option<StoreRequest> {
+        Self::poll_store_request(self)
     }
 
     fn deadline(&self) -> Option<Instant> {

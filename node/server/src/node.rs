@@ -131,6 +131,7 @@ pub(crate) fn run_bound<M: Machine + 'static>(
     ground.security = config.security.clone();
     ground.threads = config.network_threads;
     ground.kill = kill;
+    ground.store = config.store.clone();
     let volume = config.log_dirs.first().and_then(|dir| Space::of(dir));
     limit_journal(
         &mut broker_config,

@@ -123,14 +123,15 @@ enum Command {
   seedlog consume -t orders,refunds --group billing --from-beginning --print-topic
   seedlog consume -t orders -p 0 --offset 42 -n 1 --print-key --print-headers --print-timestamp")]
     Consume(consume::ConsumeArgs),
-    /// Recover a corrupt last replica, a lost controller quorum, or a node restored from a backup
+    /// Recover a corrupt last replica, a lost controller quorum, a node restored from a backup, or a cluster from tiered storage
     ///
     /// Run this on the node's host. It reads the log directory and states what recovery would lose. If that is anything, it changes
     /// nothing without --accept-data-loss. While a partition has a leader, its other replicas repair themselves and need no command.
     #[command(after_help = "Examples:
   seedlog recover --log-dir /var/lib/seedlog -t orders -p 0
   seedlog recover --log-dir /var/lib/seedlog --force-quorum
-  seedlog recover --log-dir /var/lib/seedlog --restored")]
+  seedlog recover --log-dir /var/lib/seedlog --restored
+  seedlog recover --from-remote server.properties")]
     Recover(recover::RecoverArgs),
     /// Run a recorded node again, without a network or a data directory
     ///
@@ -179,6 +180,9 @@ pub struct DevArgs {
     /// The data directory; delete it to start empty
     #[arg(long, value_name = "DIR", default_value = "seedlog-data", value_parser = data_directory)]
     data: String,
+    /// Enable tiered storage, with short intervals and an object store in the data directory
+    #[arg(long)]
+    tiered: bool,
     /// A broker setting; repeatable
     #[arg(long = "override", value_name = "NAME=VALUE", value_parser = dev::setting)]
     overrides: Vec<(String, String)>,

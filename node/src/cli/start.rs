@@ -51,7 +51,7 @@ pub(super) fn run(args: &StartArgs) -> ExitCode {
     ExitCode::SUCCESS
 }
 
-fn load(args: &StartArgs) -> Result<NodeConfig, SettingsError> {
+pub(super) fn load(args: &StartArgs) -> Result<NodeConfig, SettingsError> {
     match &args.config {
         Some(file) => NodeConfig::load(file, &args.overrides)
             .and_then(NodeConfig::check_ignored_variables)

@@ -25,3 +25,4 @@ mod scale;
 mod security;
 mod start;
 mod starvation;
+mod tiering;

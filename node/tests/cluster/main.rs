@@ -6,7 +6,7 @@
 //! `broker.session.timeout.ms`, `--seed=N`. `SEEDLOG_BIN` overrides the binary under test. Each scenario prints the longest time
 //! for which a partition acknowledged nothing. `--upgrade` runs the upgrade scenarios instead, from the release that
 //! `SEEDLOG_OLD_BIN` names. `--security` runs those of TLS and SASL, `--corruption` those of corrupt files, and `--beside-kafka`
-//! those that run on Apache Kafka too.
+//! those that run on Apache Kafka too. `--tiered` runs those of tiered storage, which need SeaweedFS.
 
 mod acls;
 mod compacted;
@@ -24,6 +24,7 @@ mod outages;
 mod quorum;
 mod recovery;
 mod scenarios;
+mod seaweedfs;
 mod security;
 mod share_delivery;
 mod share_groups;
@@ -31,6 +32,7 @@ mod share_tools;
 mod stalled_disk;
 mod starts;
 mod streams;
+mod tiering;
 mod toolbox;
 mod upgrade;
 mod verify;
@@ -53,7 +55,7 @@ struct Arguments {
 fn main() -> ExitCode {
     let Some(arguments) = arguments() else {
         eprintln!(
-            "expected words, --session-timeout=MS, --seed=N, --upgrade, --security, --corruption, --beside-kafka"
+            "expected words, --session-timeout=MS, --seed=N, --upgrade, --security, --corruption, --beside-kafka, --tiered"
         );
         return ExitCode::from(2);
     };
@@ -107,6 +109,7 @@ fn arguments() -> Option<Arguments> {
             Some(("--seed", value)) => found.seed = value.parse().ok()?,
             None if word == "--upgrade" => found.scenarios = &upgrade::ALL,
             None if word == "--corruption" => found.scenarios = &corruption::ALL,
+            None if word == "--tiered" => found.scenarios = &tiering::ALL,
             None if word == "--security" => found.scenarios = &security::ALL,
             None if word == "--beside-kafka" => found.scenarios = &kafka_parity::ALL,
             _ if word.starts_with('-') => return None,

@@ -126,7 +126,7 @@ fn assert_holds(address: SocketAddr, topic: &str, hundreds: &[u32]) {
 }
 
 /// Waits until all three nodes vote and are in sync.
-fn await_whole(trio: &Trio) {
+pub(crate) fn await_whole(trio: &Trio) {
     trio.await_in_sync();
     let topic = describe_quorum_request::TopicData::default()
         .with_topic_name(text("__cluster_metadata"))

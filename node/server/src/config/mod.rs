@@ -21,7 +21,7 @@ use seedlog_core::{
     protocol::FrameLimits,
 };
 
-use crate::{shard::Limits, tls::NodeSecurity};
+use crate::{remote::ObjectStore, shard::Limits, tls::NodeSecurity};
 
 mod address;
 mod environment;
@@ -33,6 +33,7 @@ mod providers;
 mod quorum;
 mod security;
 mod sources;
+mod tiering;
 mod unsupported;
 
 #[doc(hidden)]
@@ -70,6 +71,7 @@ pub struct NodeConfig {
     pub notes: Vec<String>,
     pub(crate) security: NodeSecurity,
     pub(crate) network_threads: usize,
+    pub(crate) store: Option<ObjectStore>,
     rack: Option<String>,
     properties: BTreeMap<String, String>,
 }
@@ -153,11 +155,8 @@ impl NodeConfig {
         unsupported::check(&settings, &mut problems);
         http::check(&settings, &mut problems);
         let roles = Roles::read(&settings);
-        let mut notes: Vec<String> = settings
-            .findings()
-            .iter()
-            .map(ToString::to_string)
-            .collect();
+        let store = tiering::read(&settings, roles, &mut problems);
+        let mut notes = Vec::from_iter(settings.findings().iter().map(ToString::to_string));
         let (node_id, mut voters) = quorum::read(&settings, roles, &mut problems);
         let has_peers = voters.len() != 1 || quorum::bootstrap_servers(&settings).len() > 1;
         let listeners = listeners::read(&settings, roles, has_peers, &mut problems, &mut notes);
@@ -203,6 +202,7 @@ impl NodeConfig {
             properties,
             security: NodeSecurity::default(),
             network_threads: network_threads(&settings),
+            store,
         }
         .with_security()
     }

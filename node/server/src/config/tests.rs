@@ -180,7 +180,12 @@ fn unsupported_settings_are_rejected() {
             "create.topic.policy.class.name=org.example.Policy",
             "policies for new topics",
         ),
-        ("remote.log.storage.system.enable=true", "tiered storage"),
+        ("remote.log.storage.system.enable=true", "storage.url"),
+        ("seedlog.remote.storage.url=file:///a", "system.enable"),
+        (
+            "remote.log.storage.system.enable=true\nseedlog.remote.storage.url=file://a",
+            "file:///DIRECTORY",
+        ),
         ("zookeeper.connect=localhost:2181", "ZooKeeper"),
         (
             "security.inter.broker.protocol=SSL",

@@ -51,13 +51,7 @@ const CLASSES: &[(&str, &str)] = &[
     ),
 ];
 
-const SWITCHES: &[(&str, &str)] = &[
-    (
-        "remote.log.storage.system.enable",
-        "tiered storage is not supported",
-    ),
-    (
-        "unstable.api.versions.enable",
-        "unstable API versions are not supported",
-    ),
-];
+const SWITCHES: &[(&str, &str)] = &[(
+    "unstable.api.versions.enable",
+    "unstable API versions are not supported",
+)];

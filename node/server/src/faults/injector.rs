@@ -16,6 +16,7 @@ use seedlog_core::{
     ids::ConnectionId,
     protocol::Listener,
     recording::Call,
+    remote::StoreRequest,
     storage::Frame,
     time::{Instant, Now},
 };
@@ -431,6 +432,10 @@ impl Machine for Injector {
         None
     }
 
+    fn poll_store_request(&mut self) -> Option<StoreRequest> {
+        self.broker.poll_store_request().filter(|_| !self.is_killed)
+    }
+
     fn deadline(&self) -> Option<Instant> {
         let poll = (!self.holding.is_empty()).then_some(self.next_poll);
         self.broker
@@ -446,6 +451,12 @@ impl Machine for Injector {
     }
 
     fn update(&mut self, call: Call) {
+        if let Call::Store(now, ..) = &call {
+            self.now = *now;
+            if !self.is_alive() {
+                return;
+            }
+        }
         self.broker.update(call);
     }
 

@@ -1,4 +1,4 @@
-//! The log lines of compaction, the scrub, the journal and corrupt files.
+//! The log lines of compaction, the scrub, the journal, tiered storage and corrupt files.
 
 use seedlog_core::event::Event;
 
@@ -55,6 +55,10 @@ pub(super) fn log(event: &Event) {
         Event::FileCorrupt { file, remedy } => {
             tracing::warn!(%file, remedy, "a file is corrupt or missing")
         }
+        Event::RemoteStorageFailed { message } => {
+            tracing::warn!(reason = message, "tiered storage failed")
+        }
+        Event::RemoteStorageRecovered => tracing::info!("tiered storage recovered"),
         other => unreachable!("not a maintenance event: {other:?}"),
     }
 }

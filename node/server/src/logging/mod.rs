@@ -290,6 +290,8 @@ pub fn log(event: &Event) {
         | Event::StaleReplicaReplaced { .. }
         | Event::JournalReplayed { .. }
         | Event::FileCorrupt { .. }
+        | Event::RemoteStorageFailed { .. }
+        | Event::RemoteStorageRecovered
         | Event::ScrubFailed { .. }
         | Event::ScrubCompleted { .. } => maintenance::log(event),
         Event::QuorumWarning { message } => tracing::warn!("{message}"),

@@ -43,13 +43,14 @@ fn start_with(clock: impl FormatTime + Send + Sync + 'static) {
         .with_writer(std::io::stderr)
         .log_internal_errors(false);
     let as_json = std::env::var_os("SEEDLOG_LOG_FORMAT").is_some_and(|format| format == "json");
-    let started = if as_json {
-        logs.json().flatten_event(true).try_init()
+    // Not `try_init`, which may forward the `log` crate: the HTTP client traces signed URLs there.
+    let dispatch = if as_json {
+        logs.json().flatten_event(true).into()
     } else {
         let colours = std::io::stderr().is_terminal();
-        logs.with_ansi(colours).with_target(false).try_init()
+        logs.with_ansi(colours).with_target(false).into()
     };
-    if let Err(error) = started {
+    if let Err(error) = tracing::dispatcher::set_global_default(dispatch) {
         eprintln!("seedlog: logging is already initialised: {error}");
     }
 }

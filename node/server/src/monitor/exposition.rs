@@ -11,6 +11,7 @@ use prometheus_client::{
 use seedlog_core::{
     broker::{ReplicaStatus, ShareStatus, ShareTotals, Status},
     ids::TopicPartition,
+    remote::{RemoteLogStatus, StoreStatus},
     replication::PartitionState,
 };
 
@@ -49,6 +50,8 @@ impl Collector for Scrape {
         out.cluster(status)?;
         out.quorum(status)?;
         out.replicas(status)?;
+        out.remote_logs(status)?;
+        out.store(self.snapshot.store.as_ref())?;
         out.scrub(status)?;
         out.groups(status, &self.lags)?;
         out.shares(&status.shares, &self.lags)
@@ -256,9 +259,76 @@ impl Writer<'_> {
         )?;
         self.gauges(
             "log_size_bytes",
-            "The size of all segments",
+            "The size of all local segments",
             each(|replica| replica.bytes.cast_signed()),
         )
+    }
+
+    fn remote_logs(&mut self, status: &Status) -> fmt::Result {
+        let tiered = health::tiered_replicas(status);
+        if tiered.is_empty() {
+            return Ok(());
+        }
+        let each = |value: fn(&RemoteLogStatus) -> i64| {
+            tiered
+                .iter()
+                .map(move |(replica, remote)| (labels(&replica.name), value(remote)))
+        };
+        self.gauges(
+            "log_local_start_offset",
+            "The first offset on this broker's disk",
+            each(|remote| remote.local_start),
+        )?;
+        self.gauges(
+            "remote_log_bytes",
+            "The size of the uploaded batches",
+            each(|remote| remote.bytes.cast_signed()),
+        )?;
+        self.gauges(
+            "remote_upload_lag_bytes",
+            "The size of the batches that await their upload",
+            each(|remote| remote.lag_bytes.cast_signed()),
+        )?;
+        self.gauges(
+            "remote_upload_lag_records",
+            "Committed records that await their upload",
+            each(|remote| remote.lag_records.cast_signed()),
+        )
+    }
+
+    fn store(&mut self, store: Option<&StoreStatus>) -> fmt::Result {
+        let Some(store) = store else {
+            return Ok(());
+        };
+        self.gauge(
+            "remote_store_up",
+            "Whether the object store has no current failure",
+            store.error.is_none(),
+        )?;
+        [
+            (
+                "remote_store_requests",
+                "Completed requests to the object store",
+                store.requests,
+            ),
+            (
+                "remote_store_failures",
+                "Failed requests to the object store",
+                store.failed_requests,
+            ),
+            (
+                "remote_store_uploaded_bytes",
+                "Bytes written to the object store",
+                store.uploaded_bytes,
+            ),
+            (
+                "remote_store_downloaded_bytes",
+                "Bytes read from the object store",
+                store.downloaded_bytes,
+            ),
+        ]
+        .into_iter()
+        .try_for_each(|(name, help, total)| self.single(name, help, &ConstCounter::new(total)))
     }
 
     fn scrub(&mut self, status: &Status) -> fmt::Result {

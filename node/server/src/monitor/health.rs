@@ -1,9 +1,11 @@
 //! The health of partitions, from the committed metadata.
 
 use seedlog_core::{
-    broker::Status,
+    broker::{ReplicaStatus, Status},
     controller::image::{NO_LEADER, PartitionImage},
     ids::TopicName,
+    remote::RemoteLogStatus,
+    replication::PartitionState,
 };
 
 /// From worst to best. Each level counts towards the better ones too: an offline partition is also under-replicated.
@@ -56,4 +58,14 @@ fn health(partition: &PartitionImage, min_isr: usize) -> Health {
         isr if isr < replicas => Health::UnderReplicated,
         _ => Health::Healthy,
     }
+}
+
+/// Leaves out the logs that are not open, whose offsets are unknown.
+pub(super) fn tiered_replicas(status: &Status) -> Vec<(&ReplicaStatus, RemoteLogStatus)> {
+    status
+        .replicas
+        .iter()
+        .filter(|replica| replica.state == PartitionState::Open)
+        .filter_map(|replica| Some((replica, replica.remote?)))
+        .collect()
 }

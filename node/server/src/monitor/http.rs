@@ -158,14 +158,19 @@ impl Server {
                 )
             }
             "/" => {
-                let status = self.snapshot().await?.status;
+                let Snapshot { status, store, .. } = self.snapshot().await?;
                 let mut lags = Lags::local(&status);
                 lags.fetch_groups(&status, &self.security).await;
                 lags.fetch_high_watermarks(&status, &self.security).await;
                 response(
                     StatusCode::OK,
                     "text/html; charset=utf-8",
-                    Page { status, lags }.to_string(),
+                    Page {
+                        status,
+                        store,
+                        lags,
+                    }
+                    .to_string(),
                 )
             }
             _ => plain(

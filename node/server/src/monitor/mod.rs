@@ -18,6 +18,7 @@ use seedlog_core::{
     broker::{LimitUsage, Status},
     event::Event,
     ids::ConnectionId,
+    remote::StoreStatus,
     time::Instant,
 };
 use tokio::sync::{mpsc, oneshot};
@@ -50,6 +51,7 @@ pub(crate) enum Query {
 /// The node at one moment.
 #[derive(Debug)]
 pub(crate) struct Snapshot {
+    pub(crate) store: Option<StoreStatus>,
     pub(crate) status: Status,
     pub(crate) connections: usize,
     pub(crate) usage: Vec<LimitUsage>,

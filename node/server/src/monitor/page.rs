@@ -1,12 +1,16 @@
 //! The status page: static HTML without scripts. Every value passes through [`Text`].
 
-use std::fmt::{self, Display, Formatter, Write as _};
+use std::{
+    cmp::Reverse,
+    fmt::{self, Display, Formatter, Write as _},
+};
 
 use seedlog_core::{
     broker::Status,
     client::Address,
     controller::{decide::is_internal_topic, image::NO_LEADER},
     ids::NodeId,
+    remote::StoreStatus,
 };
 
 use super::{
@@ -23,6 +27,7 @@ type Row<const N: usize> = (&'static str, [String; N]);
 
 pub(super) struct Page {
     pub(super) status: Status,
+    pub(super) store: Option<StoreStatus>,
     pub(super) lags: Lags,
 }
 
@@ -61,9 +66,17 @@ impl Display for Page {
                 write!(f, "<p class=bad><span>{warning}</span></p>")?;
             }
         }
+        if let Some(error) = self.store.as_ref().and_then(|it| it.error.as_deref()) {
+            let error = Text(error);
+            write!(
+                f,
+                "<p class=bad><span>Tiered storage failed: {error}</span></p>"
+            )?;
+        }
         self.summary(f)?;
         self.brokers(f)?;
         self.groups(f)?;
+        self.tiers(f)?;
         self.partitions(f)
     }
 }
@@ -194,6 +207,35 @@ impl Page {
             ["Group", "State", "Topic", "Partitions", "Lag"],
             rows,
         )
+    }
+
+    fn tiers(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let mut tiered = health::tiered_replicas(&self.status);
+        if tiered.is_empty() {
+            return Ok(());
+        }
+        tiered.sort_by_key(|&(replica, remote)| (Reverse(remote.lag_records), &replica.name));
+        let rows = tiered.iter().map(|(replica, remote)| {
+            let cells = [
+                replica.name.to_string(),
+                replica.bytes.to_string(),
+                remote.bytes.to_string(),
+                remote.local_start.to_string(),
+                remote.lag_bytes.to_string(),
+                remote.lag_records.to_string(),
+            ];
+            ("", cells)
+        });
+        let header = [
+            "Partition",
+            "Local bytes",
+            "Remote bytes",
+            "Local start",
+            "Lag in bytes",
+            "Lag in records",
+        ];
+        let note = "The tiered replicas on this broker. The largest upload lag comes first.";
+        table(f, "Tiers", note, header, rows)
     }
 
     fn partitions(&self, f: &mut Formatter<'_>) -> fmt::Result {

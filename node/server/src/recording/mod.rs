@@ -13,6 +13,7 @@ use seedlog_core::{
     ids::ConnectionId,
     protocol::Listener,
     recording::{Call, Digest, Entry},
+    remote::StoreRequest,
     time::{Instant, Now},
 };
 
@@ -30,6 +31,7 @@ pub struct RecordedBroker {
     digest: Digest,
     /// Outputs that the digest covers and the driver has not taken.
     outputs: VecDeque<Output>,
+    store_requests: VecDeque<StoreRequest>,
 }
 
 impl fmt::Debug for RecordedBroker {
@@ -55,6 +57,7 @@ impl RecordedBroker {
             recorder,
             digest: Digest::default(),
             outputs: VecDeque::new(),
+            store_requests: VecDeque::new(),
         };
         machine.record_outputs();
         machine
@@ -73,6 +76,10 @@ impl RecordedBroker {
             while let Some(output) = self.broker.poll_output() {
                 self.digest.add(&output);
                 self.outputs.push_back(output);
+            }
+            while let Some(request) = self.broker.poll_store_request() {
+                self.digest.add_store_request(&request);
+                self.store_requests.push_back(request);
             }
             !recorder.append(|buffer| Entry::Digest(self.digest.value()).encode(buffer))
         });
@@ -95,6 +102,7 @@ pub fn apply(broker: &mut Broker, call: Call) {
                 broker.set_token_keys(now, listener, Arc::new(keys));
             }
         }
+        Call::Store(now, id, result) => broker.on_store_result(now, id, &result),
         _ => unreachable!("the node knows every call of its core"),
     }
 }
@@ -129,6 +137,12 @@ impl Machine for RecordedBroker {
         self.outputs
             .pop_front()
             .or_else(|| self.broker.poll_output())
+    }
+
+    fn poll_store_request(&mut self) -> Option<StoreRequest> {
+        self.store_requests
+            .pop_front()
+            .or_else(|| self.broker.poll_store_request())
     }
 
     fn deadline(&self) -> Option<Instant> {

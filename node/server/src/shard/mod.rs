@@ -23,6 +23,7 @@ use crate::{
     files::{Done, Files, LogDirError, descriptors_share},
     machine::Machine,
     monitor::Monitor,
+    remote::ObjectStore,
     tls::NodeSecurity,
 };
 
@@ -43,6 +44,7 @@ mod monitoring;
 mod outbound;
 mod presync_read;
 mod security;
+mod store;
 mod tasks;
 mod throttle;
 mod tls_offload;
@@ -68,6 +70,7 @@ pub use self::ShardResources as Ground;
 pub struct ShardResources {
     pub(crate) monitor: Monitor,
     pub(crate) security: NodeSecurity,
+    pub(crate) store: Option<ObjectStore>,
     files: Files,
     done: UnboundedReceiver<Done>,
     listeners: Vec<TcpListener>,
@@ -100,6 +103,7 @@ impl ShardResources {
         Ok(Self {
             monitor: Monitor::default(),
             security: NodeSecurity::default(),
+            store: None,
             files,
             done,
             listeners,
@@ -133,6 +137,7 @@ pub fn serve<M: Machine + 'static>(
     let ShardResources {
         monitor,
         security,
+        store,
         files,
         done,
         listeners,
@@ -174,7 +179,7 @@ pub fn serve<M: Machine + 'static>(
         stopped: false,
         fatal: None,
         timer: None,
-        armed: Instant::NEVER,
+        store: store::StoreQueue::default(),
         main: None,
         longest_turn: Duration::ZERO,
         peer_logs: PeerLogs::default(),
@@ -182,10 +187,11 @@ pub fn serve<M: Machine + 'static>(
     let shard = Rc::new(RefCell::new(shard));
     let tasks = tokio::task::LocalSet::new();
     tasks.spawn_local(validation::run(Rc::clone(&shard), validated));
+    store::start(&tasks, &shard, store);
     let run = tasks::run(shard, listeners, done, stop);
     let exit = tasks.block_on(&runtime, tasks::unless_killed(kill, run));
     drop(tasks);
-    // Do not wait for DNS lookups in progress.
+    // Do not wait for DNS lookups or object store requests in progress.
     runtime.shutdown_background();
     exit
 }
@@ -226,9 +232,9 @@ struct Shard<M> {
     monitor: Monitor,
     stopped: bool,
     fatal: Option<String>,
-    timer: Option<Waker>,
-    /// When the timer task next wakes.
-    armed: Instant,
+    /// The sleeping timer task, and when it next wakes.
+    timer: Option<(Waker, Instant)>,
+    store: store::StoreQueue,
     main: Option<Waker>,
     longest_turn: Duration,
     peer_logs: PeerLogs,
@@ -245,6 +251,7 @@ impl<M: Machine> Shard<M> {
         let result = act(self);
         self.settle();
         self.account_produces();
+        self.store.take_requests(&mut self.machine);
         self.wake_timer();
         if self.deferred.is_ready(&mut self.files)
             && let Some(waker) = self.later.take()
@@ -364,7 +371,9 @@ impl<M: Machine> Shard<M> {
                 Output::Event(event) => self.on_event(&event),
                 Output::Stopped => {
                     self.stopped = true;
-                    self.wake_main();
+                    if let Some(waker) = self.main.take() {
+                        waker.wake();
+                    }
                 }
             }
         }
@@ -451,15 +460,9 @@ impl<M: Machine> Shard<M> {
 
     /// Wakes the timer task if the machine's deadline has moved earlier.
     fn wake_timer(&mut self) {
-        if self.machine.deadline().is_some_and(|due| due < self.armed)
-            && let Some(waker) = self.timer.take()
+        if let Some(due) = self.machine.deadline()
+            && let Some((waker, _)) = self.timer.take_if(|(_, armed)| due < *armed)
         {
-            waker.wake();
-        }
-    }
-
-    fn wake_main(&mut self) {
-        if let Some(waker) = self.main.take() {
             waker.wake();
         }
     }

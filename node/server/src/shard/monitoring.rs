@@ -85,6 +85,7 @@ impl<M: Machine> Shard<M> {
     fn snapshot(&mut self) -> Option<Snapshot> {
         Some(Snapshot {
             status: self.machine.as_broker()?.status()?,
+            store: self.machine.as_broker()?.store_status(),
             connections: self.connections.len(),
             usage: self.limit_usage(),
             longest_turn: self.monitor.recorder.as_ref()?.longest_turn(),

@@ -234,9 +234,8 @@ async fn timer<M: Machine>(shard: Shared<M>) {
             }
             let at = shard.clock.to_std(due);
             Sleep::reset(sleep.as_mut(), at.into());
-            shard.armed = due;
             if sleep.as_mut().poll(context).is_pending() {
-                shard.timer = Some(context.waker().clone());
+                shard.timer = Some((context.waker().clone(), due));
                 return Poll::Pending;
             }
         }

@@ -2,7 +2,7 @@
 
 mod multi_node;
 
-use std::{io, process::ExitCode, thread, time::Duration};
+use std::{io, path::Path, process::ExitCode, thread, time::Duration};
 
 use rustix::process::{Signal, getpid, kill_process};
 
@@ -14,10 +14,14 @@ use super::{
 use crate::{
     config::{NodeConfig, SettingsError, split_host_port},
     embedded::RESERVED,
+    files::private,
 };
 
 /// How long a clean shutdown may take once standard input has closed.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The directory of `--tiered`. A single broker has it in its log directory, where no partition has such a name.
+const STORE: &str = "remote";
 
 /// Reads `--override`.
 pub(super) fn setting(text: &str) -> Result<(String, String), String> {
@@ -33,6 +37,11 @@ pub(super) fn setting(text: &str) -> Result<(String, String), String> {
 pub(super) fn run(args: &DevArgs) -> ExitCode {
     if let Err(problem) = multi_node::check_data_dir(&args.data, args.brokers) {
         return config_error(problem);
+    }
+    if args.tiered
+        && let Err(error) = private::create_dir_all(&Path::new(&args.data).join(STORE))
+    {
+        return config_error(format!("cannot create {}/{STORE}: {error}", args.data));
     }
     if args.stop_on_stdin_close {
         thread::spawn(stop_on_stdin_close);
@@ -66,7 +75,22 @@ fn config(args: &DevArgs) -> Result<NodeConfig, SettingsError> {
     with_addresses(args, 0, settings.into())
 }
 
-/// Adds `--advertise`, `--http`, `--record` and `--override` to the settings of the broker at `index`.
+fn tiered_settings(data: &str) -> [(&'static str, String); 5] {
+    let store = Path::new(data).join(STORE);
+    let store = std::path::absolute(&store).unwrap_or(store);
+    [
+        ("remote.log.storage.system.enable", "true".to_owned()),
+        (
+            "seedlog.remote.storage.url",
+            format!("file://{}", store.display()),
+        ),
+        ("remote.log.manager.task.interval.ms", "1000".to_owned()),
+        ("log.retention.check.interval.ms", "1000".to_owned()),
+        ("seedlog.remote.upload.max.wait.ms", "10000".to_owned()),
+    ]
+}
+
+/// Adds `--advertise`, `--http`, `--record`, `--tiered` and `--override` to the settings of the broker at `index`.
 fn with_addresses(
     args: &DevArgs,
     index: u16,
@@ -82,6 +106,9 @@ fn with_addresses(
             .clone()
             .map(|directory| ("seedlog.record.dir", directory)),
     );
+    if args.tiered {
+        settings.extend(tiered_settings(&args.data));
+    }
     if let Some(address) = own(&args.advertise) {
         // The advertised address need not be reachable from here, so brokers get a listener of their own.
         const INTERNAL: &str = "INTERNAL://127.0.0.1:0";

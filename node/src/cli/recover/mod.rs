@@ -1,5 +1,5 @@
 //! `seedlog recover`: accepts the loss in a corrupt or missing log, so that its broker can open it again. [`node`] has the
-//! operations on a whole node.
+//! operations on a whole node, and [`remote`] restores a cluster.
 
 use std::{
     fs::{self, File},
@@ -17,12 +17,17 @@ use seedlog_core::{
     recover::{FileChange, Plan, ReplicaPlan},
 };
 
-use super::output::{print, print_error};
+use super::{
+    StartArgs,
+    output::{print, print_error},
+    start,
+};
 use crate::files::{DirLock, LogDirError};
 use crate::{Clock, files::private};
 
 mod journal;
 mod node;
+mod remote;
 mod scan;
 
 const NOT_A_LOG_DIR: &str = "not a log directory: it has no meta.properties";
@@ -32,7 +37,11 @@ const NOT_A_LOG_DIR: &str = "not a log directory: it has no meta.properties";
 pub(super) struct RecoverArgs {
     /// The broker's log directory
     #[arg(long, value_name = "DIR")]
-    log_dir: PathBuf,
+    #[arg(
+        required_unless_present = "from_remote",
+        conflicts_with = "from_remote"
+    )]
+    log_dir: Option<PathBuf>,
     /// The topic
     #[arg(
         short,
@@ -50,7 +59,7 @@ pub(super) struct RecoverArgs {
     force_quorum: bool,
     /// With --force-quorum: all other nodes that still have their disks [default: the brokers that are not controllers]
     #[arg(long, value_name = "IDS", value_delimiter = ',', value_parser = clap::value_parser!(i32).range(0..))]
-    #[arg(conflicts_with_all = ["restored", "salvage_metadata", "topic", "partition"])]
+    #[arg(conflicts_with_all = ["restored", "salvage_metadata", "from_remote", "topic", "partition"])]
     survivors: Option<Vec<i32>>,
     /// Admit a log directory that was restored from a backup or a disk snapshot
     #[arg(long, group = "whole_node")]
@@ -58,15 +67,35 @@ pub(super) struct RecoverArgs {
     /// Rebuild a corrupt metadata log from its intact records, if no other controller has it; this node becomes the only voter
     #[arg(long, group = "whole_node")]
     salvage_metadata: bool,
+    /// Restore a cluster from tiered storage, with the configuration file of its first node [default: KAFKA_* variables]
+    #[arg(long, value_name = "FILE", group = "whole_node", num_args = 0..=1, action = clap::ArgAction::Set)]
+    from_remote: Option<Vec<PathBuf>>,
+    /// With --from-remote: the cluster to restore, if the store has several
+    #[arg(long, value_name = "ID", conflicts_with = "log_dir")]
+    cluster_id: Option<String>,
+    /// With --from-remote: the brokers that get the replicas [default: the voters, or without any the old brokers]
+    #[arg(long, value_name = "IDS", value_delimiter = ',', value_parser = clap::value_parser!(i32).range(0..))]
+    #[arg(conflicts_with = "log_dir")]
+    brokers: Option<Vec<i32>>,
     /// Apply the recovery; the broker must be stopped
     #[arg(long)]
     accept_data_loss: bool,
 }
 
 pub(super) fn run(args: &RecoverArgs) -> ExitCode {
-    let recovered = match args.topic.as_deref().zip(args.partition) {
-        Some((topic, partition)) => recover(args, topic, partition),
-        None => node::recover(args),
+    let recovered = match (&args.log_dir, args.topic.as_deref().zip(args.partition)) {
+        (Some(root), Some((topic, partition))) => recover(args, root, topic, partition),
+        (Some(root), None) => node::recover(args, root),
+        (None, _) => {
+            let source = StartArgs {
+                config: args.from_remote.iter().flatten().next().cloned(),
+                overrides: Vec::new(),
+            };
+            match start::load(&source) {
+                Ok(config) => remote::recover(args, &config),
+                Err(error) => return start::config_error(error),
+            }
+        }
     };
     match recovered {
         Ok(()) => ExitCode::SUCCESS,
@@ -94,8 +123,7 @@ fn check(root: &Path, topic: &str) -> io::Result<()> {
     Ok(())
 }
 
-fn recover(args: &RecoverArgs, topic: &str, partition: i32) -> io::Result<()> {
-    let root = &args.log_dir;
+fn recover(args: &RecoverArgs, root: &Path, topic: &str, partition: i32) -> io::Result<()> {
     check(root, topic)?;
     let lock = DirLock::take(root, &mut Vec::new());
     let _lock = match lock {
@@ -183,17 +211,29 @@ fn replace(root: &Path, name: &str, content: &[u8]) -> io::Result<()> {
         let mut file = private::file_options(&temporary)
             .truncate(true)
             .open(&temporary)?;
-        // The broker must still be able to write the file if root runs this command.
-        let owner = fs::metadata(root.join(files::META_PROPERTIES))?;
-        if file.metadata()?.uid() != owner.uid() {
-            fchown(&file, Some(owner.uid()), Some(owner.gid()))?;
-        }
+        set_owner(root, &file)?;
         file.write_all(content)?;
         file.sync_all()?;
         fs::rename(&temporary, &path)?;
         sync(path.parent().unwrap_or(root))
     };
     write().map_err(|error| failure(&path, error))
+}
+
+/// The broker must still be able to write the file if root runs this command.
+fn set_owner(root: &Path, file: &File) -> io::Result<()> {
+    let user = file.metadata()?.uid();
+    let owner = match fs::metadata(root.join(files::META_PROPERTIES)) {
+        Ok(owner) => owner,
+        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+        // A restore writes `meta.properties` last. Only root can give files to the directory's owner.
+        Err(_) if user == 0 => fs::metadata(root)?,
+        Err(_) => return Ok(()),
+    };
+    if user != owner.uid() {
+        fchown(file, Some(owner.uid()), Some(owner.gid()))?;
+    }
+    Ok(())
 }
 
 fn remove(root: &Path, name: &str) -> io::Result<()> {

@@ -1,6 +1,6 @@
 //! `seedlog recover --force-quorum`, `--restored` and `--salvage-metadata`: prints the core's plan for a stopped node, and applies it.
 
-use std::io;
+use std::{io, path::Path};
 
 use seedlog_core::{
     ids::NodeId,
@@ -11,8 +11,7 @@ use seedlog_core::{
 use super::{NOT_A_LOG_DIR, RecoverArgs, apply, failure, read, scan};
 use crate::{Clock, cli::output::print, files::DirLock, sys};
 
-pub(super) fn recover(args: &RecoverArgs) -> io::Result<()> {
-    let root = &args.log_dir;
+pub(super) fn recover(args: &RecoverArgs, root: &Path) -> io::Result<()> {
     let meta_path = root.join(files::META_PROPERTIES);
     if !meta_path
         .try_exists()

@@ -327,7 +327,7 @@ impl Replay<'_> {
     /// Moves to the time of the next call, unless that is beyond `--until`.
     fn advance(&mut self, call: &Call) -> bool {
         let (elapsed, wall) = match call {
-            Call::Input(now, _) | Call::Prevalidated(now, ..) => {
+            Call::Input(now, _) | Call::Prevalidated(now, ..) | Call::Store(now, ..) => {
                 (now.instant.since(self.start.instant), now.wall.as_millis())
             }
             _ => (self.moment.elapsed, WALL_TIME.load(Ordering::Relaxed)),
@@ -374,6 +374,9 @@ impl Replay<'_> {
                 self.on_message(&message)?;
             }
         }
+        while let Some(request) = self.broker.poll_store_request() {
+            self.digest.add_store_request(&request);
+        }
         Ok(())
     }
 
@@ -402,6 +405,7 @@ fn describe(call: &Call) -> String {
         Call::Input(_, Input::Timeout) => "a timeout".to_owned(),
         Call::Input(_, Input::Stop) => "the shutdown".to_owned(),
         Call::Input(..) => "a connection event".to_owned(),
+        Call::Store(..) => "an object store result".to_owned(),
         _ => "an update from the driver".to_owned(),
     }
 }

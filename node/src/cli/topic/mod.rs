@@ -3,6 +3,7 @@
 mod alter;
 mod offsets;
 mod reassign;
+mod sizes;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -21,7 +22,7 @@ use seedlog_core::{
     protocol::ErrorCode,
 };
 
-use self::offsets::Extents;
+use self::{offsets::Extents, sizes::Sizes};
 use super::{
     bootstrap::{Bootstrap, CommandError, block_on, exit_status, unexpected},
     json,
@@ -281,8 +282,13 @@ async fn describe(args: &DescribeArgs) -> Result<bool, CommandError> {
             _ => return Err(unexpected()),
         }
     };
+    let is_any_tiered = configs.values().flatten().flatten().any(enables_tiering);
+    let sizes = match args.offsets || is_any_tiered {
+        true => Sizes::fetch(&args.bootstrap, &cluster).await?,
+        false => Sizes::default(),
+    };
     let extents = match args.offsets {
-        true => Some(Extents::fetch(&args.bootstrap, &cluster).await?),
+        true => Some(Extents::fetch(&args.bootstrap, &cluster, &sizes).await?),
         false => None,
     };
     write_described(
@@ -290,8 +296,14 @@ async fn describe(args: &DescribeArgs) -> Result<bool, CommandError> {
         &cluster,
         &configs,
         extents.as_ref(),
+        &sizes,
         args,
     )
+}
+
+fn enables_tiering(entry: &ConfigEntry) -> bool {
+    let value = entry.value.as_deref().unwrap_or_default();
+    entry.name == "remote.storage.enable" && value.trim().eq_ignore_ascii_case("true")
 }
 
 fn write_described(
@@ -299,6 +311,7 @@ fn write_described(
     cluster: &Cluster,
     configs: &BTreeMap<ConfigResource, Result<Vec<ConfigEntry>, ApiError>>,
     extents: Option<&Extents>,
+    sizes: &Sizes,
     args: &DescribeArgs,
 ) -> Result<bool, CommandError> {
     let mut documents = Vec::new();
@@ -331,6 +344,9 @@ fn write_described(
                 {
                     document["partitions"][at][field] = value.into();
                 }
+                for (_, field, value) in sizes.tiers(name, *index) {
+                    document["partitions"][at][field] = value.into();
+                }
             }
             documents.push(document);
             continue;
@@ -340,7 +356,7 @@ fn write_described(
             Some(Err(error)) => format!("({error})"),
             None => String::new(),
         };
-        write_topic(out, name, topic, &escaped(own), extents)?;
+        write_topic(out, name, topic, &escaped(own), extents, sizes)?;
     }
     if args.json {
         json::print(documents)?;
@@ -355,6 +371,7 @@ fn write_topic(
     topic: &TopicMetadata,
     own: &str,
     extents: Option<&Extents>,
+    sizes: &Sizes,
 ) -> io::Result<()> {
     let name = &escaped(topic_name);
     let first = topic.partitions.values().next();
@@ -372,6 +389,9 @@ fn write_topic(
                 out,
                 "\tStartOffset: {start}\tEndOffset: {end}\tSize: {size}"
             )?;
+        }
+        for (label, _, value) in sizes.tiers(topic_name, *number) {
+            write!(out, "\t{label}: {value}")?;
         }
         writeln!(out)?;
     }

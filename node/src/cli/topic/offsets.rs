@@ -4,14 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use seedlog_core::{
     client::{AdminCall, AdminResult, Cluster, OffsetSpec},
-    ids::{NodeId, Offset, TopicName, TopicPartition},
-    protocol::messages::DescribeLogDirsRequestData,
+    ids::{Offset, TopicName, TopicPartition},
     time::Timestamp,
 };
 
+use super::sizes::Sizes;
 use crate::cli::{
     bootstrap::{Bootstrap, CommandError, unexpected},
-    extended_session::{ExtendedSession, check},
     group::Queries,
     output::{print, print_error},
     times,
@@ -27,6 +26,7 @@ impl Extents {
     pub(super) async fn fetch(
         bootstrap: &Bootstrap,
         cluster: &Cluster,
+        sizes: &Sizes,
     ) -> Result<Self, CommandError> {
         let partitions = cluster.topics.iter().flat_map(|(name, topic)| {
             topic.partitions.keys().map(|&partition| TopicPartition {
@@ -40,38 +40,7 @@ impl Extents {
             .log_offsets(&partitions, OffsetSpec::Earliest)
             .await?;
         let ends = queries.log_offsets(&partitions, OffsetSpec::Latest).await?;
-        let leaders: BTreeSet<NodeId> = partitions
-            .iter()
-            .filter_map(|it| cluster.leader(it))
-            .collect();
-        let (mut session, mut sizes) = (ExtendedSession::new(bootstrap)?, BTreeMap::new());
-        let request = DescribeLogDirsRequestData::default().with_topics(None);
-        for leader in leaders {
-            let response = session
-                .request(Some(leader), &request, |it| check(it.error_code, None))
-                .await;
-            let response = response.map_err(|error| {
-                print_error(format_args!(
-                    "warning: no sizes from broker {leader}: {error}"
-                ))
-            });
-            for topic in response
-                .iter()
-                .flat_map(|it| &it.results)
-                .flat_map(|dir| &dir.topics)
-            {
-                for replica in topic.partitions.iter().filter(|it| !it.is_future_key) {
-                    let name = TopicPartition {
-                        topic: TopicName::new(topic.name.as_str()),
-                        partition: replica.partition_index,
-                    };
-                    if cluster.leader(&name) == Some(leader) {
-                        sizes.insert(name, replica.partition_size);
-                    }
-                }
-            }
-        }
-        Ok(Self([starts, ends, sizes]))
+        Ok(Self([starts, ends, sizes.local()]))
     }
 
     pub(super) fn of(&self, topic: &TopicName, partition: i32) -> [Option<i64>; 3] {

@@ -25,6 +25,7 @@ type job struct {
 	FetchBytes                            int32 `json:"fetch_bytes"`
 	PatienceMs                            int64 `json:"patience_ms"`
 	PaceMs                                int64 `json:"pace_ms"`
+	ReadCommitted                         bool  `json:"read_committed"`
 }
 
 type record struct {
@@ -165,6 +166,9 @@ func consume(j job) (result, error) {
 		kgo.ConsumeResetOffset(kgo.NoResetOffset()),
 		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{j.Topic: {j.Partition: from}}),
 		kgo.FetchMaxWait(500 * time.Millisecond),
+	}
+	if j.ReadCommitted {
+		options = append(options, kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 	}
 	if j.FetchBytes > 0 {
 		options = append(options, kgo.FetchMaxBytes(j.FetchBytes), kgo.FetchMaxPartitionBytes(j.FetchBytes))

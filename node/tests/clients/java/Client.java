@@ -199,6 +199,9 @@ public final class Client {
         Map<String, Object> settings = new HashMap<>();
         settings.put("bootstrap.servers", job.get("bootstrap").asText());
         settings.put("auto.offset.reset", "none");
+        if (job.path("read_committed").asBoolean()) {
+            settings.put("isolation.level", "read_committed");
+        }
         if (job.has("fetch_bytes")) {
             settings.put("fetch.max.bytes", job.get("fetch_bytes").asInt());
             settings.put("max.partition.fetch.bytes", job.get("fetch_bytes").asInt());

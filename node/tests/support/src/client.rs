@@ -73,6 +73,8 @@ pub struct Consume<'a> {
     /// The client's fetch size limit, per response and per partition.
     pub fetch_bytes: Option<i32>,
     pub timeout_ms: u64,
+    /// Overrides the default of Java and franz-go; librdkafka has it already.
+    pub is_read_committed: bool,
 }
 
 impl<'a> Consume<'a> {
@@ -85,6 +87,7 @@ impl<'a> Consume<'a> {
             count,
             fetch_bytes: None,
             timeout_ms: 30_000,
+            is_read_committed: false,
         }
     }
 }

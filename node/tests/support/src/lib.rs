@@ -16,5 +16,6 @@ pub mod proxy;
 pub mod raw;
 pub mod security;
 pub mod strace;
+pub mod tiering;
 pub mod tools;
 pub mod trio;

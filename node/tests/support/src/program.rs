@@ -133,7 +133,7 @@ impl Client for Program {
     fn consume(&mut self, job: &Consume<'_>) -> Result<Vec<Record>, Failure> {
         let mut line = json!({
             "do": "consume", "topic": job.topic, "partition": job.partition, "count": job.count,
-            "patience_ms": job.timeout_ms,
+            "patience_ms": job.timeout_ms, "read_committed": job.is_read_committed,
         });
         match job.start {
             Start::Offset(offset) => line["offset"] = json!(offset),

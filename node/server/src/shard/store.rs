@@ -1,0 +1,61 @@
+//! Runs the machine's object store requests on blocking threads. The machine limits how many are in flight.
+
+use std::{cell::RefCell, rc::Rc};
+
+use seedlog_core::{
+    recording::Call,
+    remote::{StoreError, StoreRequest},
+};
+use tokio::{
+    sync::mpsc::{UnboundedSender, unbounded_channel},
+    task::{LocalSet, spawn_blocking, spawn_local},
+};
+
+use super::Shard;
+use crate::{machine::Machine, remote::ObjectStore};
+
+/// The queue to the task that starts requests. Neither exists without tiered storage.
+#[derive(Default)]
+pub(super) struct StoreQueue(Option<UnboundedSender<StoreRequest>>);
+
+impl StoreQueue {
+    pub(super) fn take_requests(&self, machine: &mut impl Machine) {
+        while let Some(sender) = &self.0
+            && let Some(request) = machine.poll_store_request()
+        {
+            // The receiver is dropped only when the event loop ends.
+            let _ = sender.send(request);
+        }
+    }
+}
+
+pub(super) fn start<M: Machine + 'static>(
+    tasks: &LocalSet,
+    shard: &Rc<RefCell<Shard<M>>>,
+    store: Option<ObjectStore>,
+) {
+    let Some(store) = store else { return };
+    let (sender, mut requests) = unbounded_channel();
+    shard.borrow_mut().store = StoreQueue(Some(sender));
+    let shard = Rc::clone(shard);
+    tasks.spawn_local(async move {
+        while let Some(request) = requests.recv().await {
+            spawn_local(perform(Rc::clone(&shard), store.clone(), request));
+        }
+    });
+}
+
+async fn perform<M: Machine>(
+    shard: Rc<RefCell<Shard<M>>>,
+    store: ObjectStore,
+    request: StoreRequest,
+) {
+    let StoreRequest { id, op } = request;
+    let result = spawn_blocking(move || store.perform(&op))
+        .await
+        .unwrap_or_else(|_| Err(StoreError::Failed("the request was aborted".to_owned())));
+    shard.borrow_mut().turn(|shard| {
+        shard.machine.update(Call::Store(shard.now, id, result));
+        shard.process_outputs();
+    });
+}
