@@ -12,7 +12,7 @@ use std::{
 use bytes::Bytes;
 use seedlog_core::remote::{StoreError, StoreOp, StoreResult};
 
-use super::{failed, is_name};
+use super::{failed, fill, is_name};
 use crate::files::private;
 
 pub(super) const PAGE_KEYS: usize = 1000;
@@ -151,9 +151,7 @@ fn read(path: &Path, range: &Range<u64>) -> io::Result<Bytes> {
         .end
         .min(file.metadata()?.len())
         .saturating_sub(range.start);
-    let mut bytes = vec![0; usize::try_from(length).map_err(io::Error::other)?];
-    file.read_exact_at(&mut bytes, range.start)?;
-    Ok(bytes.into())
+    fill(length, |buffer| file.read_exact_at(buffer, range.start))
 }
 
 fn remove_if_stale(entry: &DirEntry) -> io::Result<()> {

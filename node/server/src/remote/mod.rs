@@ -5,6 +5,7 @@ mod directory;
 mod s3;
 
 use std::{
+    io,
     path::PathBuf,
     sync::{
         Arc, OnceLock,
@@ -14,6 +15,7 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use seedlog_core::{
     config::OverrideMap,
     remote::{StoreError, StoreOp, StoreResult},
@@ -26,6 +28,7 @@ pub(crate) const URL: &str = "seedlog.remote.storage.url";
 pub(crate) const URL_FORMS: &str = "s3://BUCKET/PREFIX or file:///DIRECTORY";
 
 const THREADS: usize = 16;
+const MAPPED_BYTES_MIN: usize = 128 << 10;
 const BACKOFFS_MS: [u64; 4] = [100, 500, 2000, 8000];
 
 /// Looks up an environment variable. Tests replace it, so that they never use the machine's credentials.
@@ -153,6 +156,20 @@ fn is_name(name: &str) -> bool {
         && name
             .bytes()
             .all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte))
+}
+
+/// Large downloads bypass the allocator, which would keep their memory in the arena of each blocking thread.
+fn fill(length: u64, read: impl FnOnce(&mut [u8]) -> io::Result<()>) -> io::Result<Bytes> {
+    let length = usize::try_from(length).map_err(io::Error::other)?;
+    if length < MAPPED_BYTES_MIN {
+        let mut buffer = vec![0; length];
+        return read(&mut buffer).map(|()| buffer.into());
+    }
+    let mut buffer = memmap2::MmapOptions::new()
+        .len(length)
+        .populate()
+        .map_anon()?;
+    read(&mut buffer).map(|()| Bytes::from_owner(buffer))
 }
 
 fn failed(text: impl Into<String>) -> StoreError {

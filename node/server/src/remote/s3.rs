@@ -21,7 +21,9 @@ use ureq::{
     tls::{Certificate, RootCerts, TlsConfig},
 };
 
-use super::{THREADS, URL, Variables, credentials::Source, failed, flag, is_key, is_name, setting};
+use super::{
+    THREADS, URL, Variables, credentials::Source, failed, fill, flag, is_key, is_name, setting,
+};
 
 pub(super) const ENDPOINT: &str = "seedlog.remote.storage.endpoint";
 const PATH_STYLE: &str = "seedlog.remote.storage.path.style";
@@ -127,10 +129,10 @@ impl S3 {
         };
         let mut body = response.into_body().into_reader();
         io::copy(&mut body.by_ref().take(skip), &mut io::sink()).map_err(transport_error)?;
-        let bytes = read_at_most(body, length)?;
-        if (bytes.len() as u64) < expected {
-            return Err(failed("HTTP 206 with an incomplete body"));
+        if status == 206 {
+            return fill(expected, |buffer| body.read_exact(buffer)).map_err(transport_error);
         }
+        let bytes = read_at_most(body, length)?;
         // The cache counts lengths, so free the spare capacity.
         Ok(bytes.into_boxed_slice().into())
     }
