@@ -311,7 +311,7 @@ impl Leadership {
             .iter_mut()
             .filter(|(node, _)| late.contains(node))
         {
-            follower.fell_behind();
+            follower.fell_behind(self.end);
         }
         let (id, isr) = self.isr.shrink(self.epoch, late);
         Some(self.proposal(id, &isr))

@@ -31,8 +31,8 @@ pub struct FollowerProgress {
     is_eligible: bool,
     /// The controller rejected its addition to the ISR, and nothing has been learned since.
     is_rejected: bool,
-    /// It lagged for too long, and has not fetched since.
-    is_late: bool,
+    /// The leader's end when the follower was removed for lagging, until it has fetched that far.
+    backlog_end: Option<Offset>,
 }
 
 impl FollowerProgress {
@@ -75,7 +75,9 @@ impl FollowerProgress {
         self.broker_epoch = Some(fetch.broker_epoch);
         self.last_fetch = Some((now, leader_end));
         self.set_eligible(is_eligible);
-        self.is_late = false;
+        self.backlog_end = self
+            .backlog_end
+            .filter(|backlog_end| end < leader_end.min(*backlog_end));
     }
 
     /// A follower at `old_end` was caught up until now. Followers of an idle partition thus stay in sync without fetching
@@ -86,10 +88,10 @@ impl FollowerProgress {
         }
     }
 
-    /// Requires a new fetch before a lagging follower rejoins. Its offset alone may qualify, because the high watermark stalls
-    /// below the min ISR.
-    pub(super) const fn fell_behind(&mut self) {
-        self.is_late = true;
+    /// Requires a lagging follower to fetch its present backlog before it rejoins. The high watermark stalls below the min ISR,
+    /// so it would otherwise rejoin at once and be removed again after each lag time.
+    pub(super) const fn fell_behind(&mut self, leader_end: Offset) {
+        self.backlog_end = Some(leader_end);
     }
 
     /// Restarts the lag timer when the follower is proposed for the ISR.
@@ -134,7 +136,7 @@ impl FollowerProgress {
 
     /// Returns whether the follower may be proposed for the ISR once its offset suffices.
     pub(super) const fn may_join(&self) -> bool {
-        self.is_eligible() && !self.is_late
+        self.is_eligible() && self.backlog_end.is_none()
     }
 
     /// Returns the follower's fetch offset; `None` before its first fetch in this leader epoch.
@@ -219,6 +221,16 @@ mod tests {
         assert_eq!(follower.lag_deadline(21, 500), Some(at(100_500)));
         assert!(follower.is_caught_up(21, 500, at(100_499)));
         assert!(!follower.is_caught_up(21, 500, at(100_500)));
+    }
+
+    #[test]
+    fn follower_removed_for_lag_rejoins_after_the_backlog_that_it_had_then() {
+        let mut follower = FollowerProgress::new(true, at(0));
+        follower.fell_behind(100);
+        follower.on_fetch(&fetch(99), 150, true, at(1));
+        assert!(!follower.may_join());
+        follower.on_fetch(&fetch(100), 200, true, at(2));
+        assert!(follower.may_join());
     }
 
     #[test]
