@@ -122,6 +122,8 @@ impl Durability {
         let failed = self.writes[at];
         self.writes.truncate(at);
         self.end = failed.previous_end;
+        self.flushed.has_undone_write = true;
+        self.on_dir_changed();
         self.invalidate_flushes();
         self.assert_ordered();
         failed.write
@@ -225,7 +227,7 @@ impl Durability {
         self.flushes_in_flight += 1;
         let unflushed = (0..segments.len())
             .rev()
-            .take_while(|at| segments.end_of(*at, self.end) > self.flushed.in_place);
+            .take_while(|at| self.flushed.lacks(segments.end_of(*at, self.end)));
         for segment in unflushed.map(|at| &segments[at]) {
             set.files
                 .extend(segment.log.sync_target().filter(|_| segment.written > 0));
@@ -274,6 +276,7 @@ impl Durability {
             self.flushed.end = self.flushed.end.max(flush.end);
             self.flushed.in_place = self.flushed.in_place.max(flush.end);
             self.flushed.truncations = flush.truncations;
+            self.flushed.has_undone_write = false;
             self.assert_ordered();
         }
     }
@@ -413,7 +416,7 @@ impl Durability {
     }
 
     pub(super) fn needs_flush(&self, segments: &Segments) -> bool {
-        self.written_end > self.flushed.in_place
+        self.flushed.lacks(self.written_end)
             || segments
                 .with_memory_index()
                 .any(|(_, index)| index.unsynced() != (false, false))

@@ -56,7 +56,7 @@ use crate::{
 pub(super) struct Recovery {
     step: Step,
     outstanding: u32,
-    /// Default for a truncation.
+    /// Default, and so not clean, for a truncation.
     hint: OpenHint,
     planted: PlantedSet,
     topic_id: Option<Uuid>,
@@ -352,9 +352,11 @@ impl Recovery {
 
     /// Fsyncs the batches past the recovery point, and any truncation.
     fn sync_recovered(&mut self, w: &mut Writer<'_>) -> Option<Progress> {
-        let has_changes =
-            self.end > self.recovery_point || self.is_truncated || self.stop_at.is_some();
-        if !self.is_recovered || !has_changes || self.planted.has(Planted::B46) {
+        let has_changes = self.end > self.recovery_point || self.is_truncated;
+        // A crashed process may have truncated the log to exactly its recovery point. Nothing shows that, and a power loss
+        // would put the removed batches back in front of the next segment.
+        let is_durable = self.hint.clean && !(self.is_recovered && has_changes);
+        if is_durable || self.planted.has(Planted::B46) {
             return Some(self.done());
         }
         self.step = Step::Sync;

@@ -1,14 +1,16 @@
 //! A crash at every operation of appends, rolls, flushes, deletions and recoveries loses nothing that was flushed.
 
 use crate::{
+    batch::CompressionType,
     event::StartReason,
     ids::Offset,
     log::{LogEvent, OpenHint},
+    storage::{FaultKind, FileOp},
 };
 
 use super::{
     disk::{Disk, Draw, Keep},
-    host::{Host, TOPIC_ID, batch, fresh, small_config},
+    host::{Host, TOPIC_ID, batch, batch_of, fresh, small_config},
     layout::check_layout,
 };
 
@@ -320,5 +322,67 @@ fn planted_bugs_of_the_log_lose_data() {
             lost += u32::from(!host.log.is_open() || host.log.end() < flushed);
         }
         assert!(lost > 0, "{bug:?} never loses data");
+    }
+}
+
+#[test]
+fn truncation_that_a_crash_interrupted_is_durable_after_recovery() {
+    let segment = |host: &Host| host.files()["00000000000000000000.log"].len();
+    for budget in 0.. {
+        let mut host = Host::opened(Disk::new(), small_config(), fresh());
+        for seed in 0..2 {
+            host.append(&batch(seed)).unwrap();
+        }
+        host.flush_all();
+        host.with(|log, cx| log.truncate_to(cx, 2));
+        host.budget = budget;
+        let is_complete = host.run();
+        host.disk.crash(Keep::All);
+
+        let mut host = Host::opened(
+            host.disk,
+            small_config(),
+            OpenHint {
+                recovery_point: 2,
+                synced: 2,
+                ..OpenHint::default()
+            },
+        );
+        let recovered = segment(&host);
+        host.disk.crash(Keep::None);
+        assert_eq!(segment(&host), recovered, "after {budget} operations");
+        if is_complete {
+            break;
+        }
+    }
+}
+
+#[test]
+fn undone_write_does_not_return_in_front_of_the_next_segment() {
+    for seed in 0..40 {
+        let mut host = Host::opened(Disk::new(), small_config(), fresh());
+        host.append(&batch(0)).unwrap();
+        host.flush_all();
+        // The second write lands, and is truncated with the first.
+        host.append(&batch(1)).unwrap();
+        host.append(&batch(2)).unwrap();
+        host.fail = Some((|op| matches!(op, FileOp::Write { .. }), FaultKind::NoSpace));
+        while host.failed == 0 {
+            host.step();
+        }
+        host.fail = None;
+        host.run();
+        host.append(&batch_of(&[1000; 34], 3, CompressionType::None))
+            .unwrap();
+        host.flush_all();
+
+        host.disk.crash(Keep::Some(seed * 7_919));
+        let files = host.files();
+        assert!(files.contains_key("00000000000000000002.log"));
+        assert_eq!(
+            files["00000000000000000000.log"].len(),
+            batch(0).len(),
+            "seed {seed}"
+        );
     }
 }
