@@ -223,9 +223,12 @@ mod tests {
                 bench.watch.on_completed(queue.pop_front().unwrap());
             }
         });
-        assert_eq!(changes, []);
+        assert_eq!(changes, [0_u64; 0]);
         let seq = queue[0].seq;
-        assert_eq!(bench.run(100, |it| it.watch.on_fsync_progress(seq)), []);
+        assert_eq!(
+            bench.run(100, |it| it.watch.on_fsync_progress(seq)),
+            [0_u64; 0]
+        );
     }
 
     #[test]
@@ -243,7 +246,7 @@ mod tests {
     fn pause_of_the_process_is_no_stall() {
         let mut bench = Bench::new();
         bench.fsync();
-        assert_eq!(bench.run(3, |bench| bench.second += 600), []);
+        assert_eq!(bench.run(3, |bench| bench.second += 600), [0_u64; 0]);
     }
 
     #[test]

@@ -311,7 +311,10 @@ fn uniform_assignor_is_complete_balanced_and_sticky() {
                     assert_eq!(owners.insert(partition, owner), None, "seed {seed}");
                 }
             }
-            assert_eq!(owners.len(), sizes.iter().map(|(_, size)| size).sum());
+            assert_eq!(
+                owners.len(),
+                sizes.iter().map(|(_, size)| size).sum::<usize>()
+            );
             before = owners;
         }
     }
