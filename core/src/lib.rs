@@ -66,6 +66,8 @@ pub mod raft;
 pub mod recording;
 #[doc(hidden)]
 pub mod recover;
+#[doc(hidden)]
+pub mod registry;
 pub mod remote;
 mod replica_manager;
 #[doc(hidden)]

@@ -154,6 +154,8 @@ planted! {
     B196 "segment-listed-twice" "When a remote segment grows, the cleanup of its earlier entry deletes the objects that both share.",
     B197 "local-abort-list" "Remote records are served with the aborted transactions of the local log.",
     B198 "upload-undoes-deletion" "After an upload, the log starts at the first remote segment, whatever DeleteRecords removed.",
+    B199 "stale-schema-read" "The leader of `_schemas` responds to a read without proving that it still leads.",
+    B200 "schema-id-reused" "The highest schema id is issued again after its schema was deleted permanently.",
 }
 
 /// The bugs switched on in one broker, and the cap on its internal limits.

@@ -6,7 +6,7 @@ use crate::{
     controller::image::Change,
     coordinator::{
         BrokerCall, CallId, CoordinatorKind, CoordinatorRequest, GroupCoordinator,
-        ShareCoordinator, TransactionCoordinator,
+        SchemaCoordinator, ShareCoordinator, TransactionCoordinator,
     },
     frontend::Frontend,
     ids::ConnectionId,
@@ -22,6 +22,7 @@ pub(super) struct Coordinators {
     pub(super) groups: GroupCoordinator,
     pub(super) transactions: TransactionCoordinator,
     pub(super) shares: ShareCoordinator,
+    pub(super) schemas: SchemaCoordinator,
 }
 
 impl Coordinators {
@@ -30,6 +31,7 @@ impl Coordinators {
             groups: GroupCoordinator::new(layers),
             transactions: TransactionCoordinator::new(layers),
             shares: ShareCoordinator::new(layers),
+            schemas: SchemaCoordinator::new(layers),
         }
     }
 
@@ -38,6 +40,7 @@ impl Coordinators {
             CoordinatorKind::Group => self.groups.submit(replicas, env, request),
             CoordinatorKind::Transaction => self.transactions.submit(replicas, env, request),
             CoordinatorKind::Share => self.shares.shards.submit(replicas, env, request),
+            CoordinatorKind::Schema => self.schemas.submit(replicas, env, request),
         }
     }
 
@@ -45,6 +48,7 @@ impl Coordinators {
         self.groups.run(replicas, env)
             | self.transactions.run(replicas, env)
             | self.shares.run(&mut self.groups, replicas, env)
+            | self.schemas.shards.run(replicas, env)
     }
 
     fn poll_response(&mut self) -> Option<(Call, ResponseBody)> {
@@ -52,11 +56,16 @@ impl Coordinators {
         response
             .or_else(|| self.transactions.poll_response())
             .or_else(|| self.shares.shards.poll_response())
+            .or_else(|| self.schemas.poll_response())
     }
 
     fn poll_call(&mut self, env: &Env<'_>) -> Option<BrokerCall> {
         let call = self.transactions.poll_call(env.cluster().node_id());
-        call.or_else(|| self.shares.poll_call(env))
+        call.or_else(|| self.shares.poll_call(env)).or_else(|| {
+            self.schemas
+                .router
+                .poll_call(env.cluster().node_id(), env.cluster().image())
+        })
     }
 
     fn on_response(
@@ -72,6 +81,11 @@ impl Coordinators {
                     .on_response(replicas, env, call, response.as_ref())
             }
             CoordinatorKind::Share => self.shares.on_response(env, call, response),
+            CoordinatorKind::Schema => {
+                self.schemas
+                    .router
+                    .on_response(env.io.now.instant, call, response.as_ref())
+            }
             CoordinatorKind::Group => unreachable!("the group coordinator calls no broker"),
         }
     }
@@ -81,6 +95,7 @@ impl Coordinators {
             Origin::GroupCoordinator => self.groups.on_completed(completed),
             Origin::TransactionCoordinator => self.transactions.shards.on_completed(completed),
             Origin::ShareCoordinator => self.shares.shards.on_completed(completed),
+            Origin::SchemaRegistry => self.schemas.shards.on_completed(completed),
             Origin::Client | Origin::Upload => unreachable!("these take their own results"),
         }
     }
@@ -89,30 +104,35 @@ impl Coordinators {
         self.groups.on_metadata(replicas, env, change);
         self.transactions.shards.on_metadata(replicas, env, change);
         self.shares.shards.on_metadata(replicas, env, change);
+        self.schemas.shards.on_metadata(replicas, env, change);
     }
 
     pub(super) fn on_closed(&mut self, connection: ConnectionId) {
         self.groups.on_closed(connection);
         self.transactions.on_closed(connection);
         self.shares.shards.on_closed(connection);
+        self.schemas.on_closed(connection);
     }
 
     pub(super) fn on_partition_change(&mut self, replicas: &ReplicaManager, slot: SlotId) {
         self.groups.on_partition_change(replicas, slot);
         self.transactions.shards.on_partition_change(replicas, slot);
         self.shares.shards.on_partition_change(replicas, slot);
+        self.schemas.shards.on_partition_change(replicas, slot);
     }
 
     pub(super) fn on_timeout(&mut self, now: Instant) {
         self.groups.on_timeout(now);
         self.transactions.shards.on_timeout(now);
         self.shares.shards.on_timeout(now);
+        self.schemas.on_timeout(now);
     }
 
     pub(super) fn has_dirty_shards(&self) -> bool {
         self.groups.has_dirty_shards()
             || self.transactions.shards.has_dirty_shards()
             || self.shares.shards.has_dirty_shards()
+            || self.schemas.shards.has_dirty_shards()
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
@@ -121,6 +141,7 @@ impl Coordinators {
             .into_iter()
             .chain(self.transactions.deadline())
             .chain(self.shares.deadline())
+            .chain(self.schemas.deadline())
             .min()
     }
 
@@ -128,6 +149,7 @@ impl Coordinators {
         self.groups.stop();
         self.transactions.shards.stop();
         self.shares.shards.stop();
+        self.schemas.stop();
     }
 }
 

@@ -10,6 +10,7 @@ use crate::{
     ids::NodeId,
     peer::{Call, CallId, Lane, PeerConfig, Peers},
     protocol::{ClientRequest, RequestBody, ResponseBody, decode_body, encode_body},
+    registry::{Hop, carried},
     time::Instant,
 };
 
@@ -17,6 +18,7 @@ use crate::{
 const VERIFICATIONS: Lane = Lane::Clients;
 const MARKERS: Lane = Lane::Controller;
 const SHARE_STATE: Lane = Lane::Replication;
+const SCHEMAS: Lane = Lane::Quorum;
 /// Keeps the connection ids apart from those of the broker's other links.
 const FIRST_CONNECTION: u64 = 1 << 40;
 /// Longer than the other broker waits for replication.
@@ -54,7 +56,15 @@ impl CoordinatorLinks {
             RequestBody::InitializeShareGroupState(request) => {
                 (SHARE_STATE, encode(version, request))
             }
-            RequestBody::ReadShareGroupState(request) => (SHARE_STATE, encode(version, request)),
+            RequestBody::ReadShareGroupState(request) => {
+                let lane = match carried(&call.request) {
+                    None => SHARE_STATE,
+                    // It never waits for a commit, and must not queue behind the commands that do.
+                    Some((Hop::Peek, _)) => VERIFICATIONS,
+                    Some(_) => SCHEMAS,
+                };
+                (lane, encode(version, request))
+            }
             RequestBody::WriteShareGroupState(request) => (SHARE_STATE, encode(version, request)),
             RequestBody::DeleteShareGroupState(request) => (SHARE_STATE, encode(version, request)),
             RequestBody::ReadShareGroupStateSummary(request) => {

@@ -32,6 +32,8 @@ mod polling;
 mod probe;
 mod repairing;
 mod routing;
+#[doc(hidden)]
+pub mod schemas;
 mod security;
 mod starting;
 mod status;

@@ -251,6 +251,7 @@ fn limit_usage(broker: &Broker) -> Vec<LimitUsage> {
         groups,
         transactions,
         shares,
+        schemas,
     } = &broker.coordinators;
     let usage = |resource, setting, used| LimitUsage {
         resource,
@@ -258,7 +259,7 @@ fn limit_usage(broker: &Broker) -> Vec<LimitUsage> {
         used,
         limit: state_limit(&layers, setting),
     };
-    vec![
+    let mut all = vec![
         usage("group_state_bytes", GROUP_STATE_LIMIT, groups.state_bytes()),
         usage(
             "share_state_bytes",
@@ -270,5 +271,13 @@ fn limit_usage(broker: &Broker) -> Vec<LimitUsage> {
             TRANSACTION_STATE_LIMIT,
             transactions.shards.state_bytes(),
         ),
-    ]
+    ];
+    all.extend(schemas.state().map(|(it, _)| {
+        usage(
+            "schema_state_bytes",
+            crate::registry::STATE_LIMIT,
+            it.bytes(),
+        )
+    }));
+    all
 }

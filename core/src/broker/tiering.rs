@@ -1,10 +1,11 @@
-//! Connects tiered storage to the driver, the controller and the group coordinator.
+//! Connects tiered storage to the driver, the controller and the coordinators.
 
 use super::{Broker, Stage};
 use crate::{
     cluster::remote_logs,
     ids::Uuid,
     remote::{StoreRequest, StoreResult, StoreStatus},
+    replica_manager::CoordinatorState,
     time::Now,
 };
 
@@ -49,8 +50,11 @@ pub(super) fn settle(broker: &mut Broker) -> bool {
         return false;
     }
     let (coordinators, replicas, mut env) = broker.coordinator();
-    let (busy, changes) =
-        replicas.run_tiering(&mut env, &|index| coordinators.groups.export_offsets(index));
+    let state = CoordinatorState {
+        offsets: &|index| coordinators.groups.export_offsets(index),
+        schemas: coordinators.schemas.state(),
+    };
+    let (busy, changes) = replicas.run_tiering(&mut env, state);
     if let Some(cluster) = broker.cluster.as_mut().filter(|_| !changes.is_empty()) {
         remote_logs::propose(cluster, broker.now.instant, &changes);
     }

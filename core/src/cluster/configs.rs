@@ -4,11 +4,18 @@ use super::Cluster;
 use crate::{
     config::{Layers, LogConfig},
     controller::decide::is_internal_topic,
+    registry,
 };
 
 impl Cluster {
     pub(crate) fn layers(&self) -> Layers<'_> {
         self.image().layers(&self.fixed, self.node_id)
+    }
+
+    /// Returns whether only a coordinator may change a topic's records.
+    pub(crate) fn is_coordinated(&self, topic: &str) -> bool {
+        is_internal_topic(topic)
+            || topic == registry::TOPIC && registry::owns(&self.layers(), topic)
     }
 
     /// Returns a topic's config, from its own overrides and every layer below.
@@ -23,6 +30,7 @@ impl Cluster {
         if is_internal_topic(topic) && !config.cleanup_policy.compact {
             config.cleanup_policy.delete = false;
         }
+        config.cleanup_policy.delete &= !registry::owns(&layers, topic);
         // The default policy may change after the topic was validated.
         config.cleanup_policy.compact &= !config.remote_storage_enable;
         config

@@ -156,6 +156,8 @@ pub(crate) enum Capability {
     Checksums,
     /// Remote segments, and local logs that start above the log start offset.
     TieredStorage,
+    /// Seedlog's records in `_schemas`, and registry commands between brokers.
+    SchemaRegistry,
 }
 
 impl Capability {
@@ -176,6 +178,7 @@ impl Capability {
             Self::Journal => ("journaled appends", METADATA_VERSION, 4),
             Self::Checksums => ("checksummed checkpoints", METADATA_VERSION, 5),
             Self::TieredStorage => ("tiered topics", METADATA_VERSION, 5),
+            Self::SchemaRegistry => ("schemas", METADATA_VERSION, 5),
             Self::ShareGroups => ("share groups", SHARE_VERSION, 1),
             Self::Groups => ("consumer groups", METADATA_VERSION, 2),
             Self::ConsumerProtocol => ("groups with group.protocol=consumer", GROUP_VERSION, 1),

@@ -8,6 +8,7 @@ mod inspect;
 mod markers;
 mod partitioning;
 mod runtime;
+mod schemas;
 mod service;
 mod shard;
 mod share;
@@ -23,6 +24,7 @@ pub(crate) use self::{
     guard::VerificationGuard,
     markers::markers_response,
     partitioning::partition_for,
+    schemas::{SchemaCoordinator, Sender},
     service::{CoordinatorRequest, GroupCoordinator},
     shard::{BrokerCall, CallId, CoordinatorKind},
     share::{ShareCoordinator, StateOutcome, share_state_error},

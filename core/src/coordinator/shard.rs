@@ -21,7 +21,7 @@ use crate::{
     config::Layers,
     controller::image::{Change, MetadataImage},
     event::Event,
-    ids::NodeId,
+    ids::{NodeId, Offset},
     planted::PlantedSet,
     protocol::{ApiKey, ErrorCode, RequestBody, ResponseBody},
     replication::Partition,
@@ -67,6 +67,10 @@ pub(crate) struct ShardContext<'broker> {
     pub(crate) max_record_bytes: usize,
     /// The sum of [`Shard::bytes`] over this broker's other shards of the topic.
     pub(crate) other_shards_bytes: usize,
+    /// Whether the log would accept a write with acks=all.
+    pub(crate) is_writable: bool,
+    /// The high watermark and the log end before this turn of the runtime.
+    pub(crate) uncommitted: (Offset, Offset),
 }
 
 /// The sender of a request.
@@ -92,6 +96,8 @@ pub(crate) struct Effects<Task> {
     pub(crate) marker: Option<Marker>,
     /// Each starts once every record emitted so far is committed.
     pub(crate) tasks: Vec<Task>,
+    /// The responses reveal only committed state, so they need not wait.
+    pub(crate) is_committed: bool,
 }
 
 impl<Task> Default for Effects<Task> {
@@ -103,6 +109,7 @@ impl<Task> Default for Effects<Task> {
             producer: None,
             marker: None,
             tasks: Vec::new(),
+            is_committed: false,
         }
     }
 }
@@ -124,6 +131,7 @@ pub(crate) enum CoordinatorKind {
     Group,
     Transaction,
     Share,
+    Schema,
 }
 
 /// A record of a known type that cannot be decoded. The shard must not serve.

@@ -68,6 +68,10 @@ impl Authenticator {
         }
     }
 
+    pub(crate) fn listener(&self, index: usize) -> &ListenerSecurity {
+        &self.listeners[index]
+    }
+
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.failures.keys().next().map(|(due, _)| *due)
     }

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Call, Frontend, Services, TopicRef};
 use crate::{
-    controller::decide::is_internal_topic,
     ids::Offset,
     planted::Planted,
     protocol::{
@@ -156,7 +155,7 @@ fn check(
     index: i32,
     offset: Offset,
 ) -> Result<Deletion, ErrorCode> {
-    if matches!(name, TopicRef::Name(name) if is_internal_topic(name)) {
+    if matches!(name, TopicRef::Name(name) if services.cluster.is_coordinated(name)) {
         return Err(ErrorCode::InvalidTopicException);
     }
     let slot = services.slot(name, index)?;

@@ -13,6 +13,7 @@ use crate::{
     },
     coordinator::CoordinatorKind,
     protocol::RequestBody,
+    registry,
 };
 
 impl Frontend {
@@ -114,6 +115,11 @@ impl Frontend {
                 self.coordinators
                     .create_share_topic(services, call, context);
                 self.coordinate(CoordinatorKind::Group, call, context, body, None)
+            }
+            RequestBody::ReadShareGroupState(_) if registry::carried(&body).is_some() => {
+                self.coordinators
+                    .create_schemas_topic(services, call, context);
+                self.coordinate(CoordinatorKind::Schema, call, context, body, None)
             }
             RequestBody::InitializeShareGroupState(_)
             | RequestBody::ReadShareGroupState(_)

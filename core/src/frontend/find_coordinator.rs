@@ -26,6 +26,7 @@ use crate::{
             FindCoordinatorResponseData,
         },
     },
+    registry,
     share::ShareKey,
     time::Instant,
 };
@@ -101,6 +102,21 @@ impl CoordinatorLookups {
         let image = services.cluster.image();
         if image.topic(SHARE_STATE_TOPIC).is_none() && image.supports(Capability::ShareGroups) {
             self.create_topic(services, call, context, SHARE_STATE_TOPIC);
+        }
+    }
+
+    pub(super) fn create_schemas_topic(
+        &mut self,
+        services: &mut Services<'_>,
+        call: Call,
+        context: &RequestContext,
+    ) {
+        let image = services.cluster.image();
+        if image.topic(registry::TOPIC).is_none()
+            && image.supports(Capability::SchemaRegistry)
+            && registry::owns(&services.cluster.layers(), registry::TOPIC)
+        {
+            self.create_topic(services, call, context, registry::TOPIC);
         }
     }
 
@@ -188,7 +204,11 @@ pub(super) fn on_created(
     let AnyReply::Public(ControllerReply::CreateTopics(response)) = reply else {
         return;
     };
-    let Some(topic) = response.topics.first().filter(|_| is_internal_topic(name)) else {
+    let Some(topic) = response
+        .topics
+        .first()
+        .filter(|_| is_internal_topic(name) || name == registry::TOPIC)
+    else {
         return;
     };
     let advice = match ErrorCode::from_code(topic.error_code) {

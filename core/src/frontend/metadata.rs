@@ -42,7 +42,10 @@ pub(super) fn execute(
     request: MetadataRequestData,
 ) {
     let mut missing = missing_topics(services.cluster, call, &request);
-    for name in missing.extract_if(.., |name| is_internal_topic(name)) {
+    for name in missing
+        .extract_if(.., |name| services.cluster.is_coordinated(name))
+        .collect::<Vec<_>>()
+    {
         frontend
             .coordinators
             .create_topic(services, call, context, &name);

@@ -81,7 +81,7 @@ pub(crate) struct Frontend {
     /// By [`Listener`]. Controller connections are served before the broker is ready for clients.
     runnable: [VecDeque<ConnectionId>; 2],
     listeners: Vec<boundary::Listener>,
-    authenticator: Authenticator,
+    pub(crate) authenticator: Authenticator,
     /// The principal of connections that do not authenticate.
     anonymous: Arc<Principal>,
     opening: OpeningRequests,

@@ -10,6 +10,7 @@ use crate::{
     ids::{ConnectionId, NodeId, Uuid},
     planted::PlantedSet,
     protocol,
+    registry::Command,
     remote::StoreError,
     storage::{
         Completion, DirEntry, EntryKind, FaultKind, FileId, OpId, OpResult, Owner, StorageFault,
@@ -152,6 +153,11 @@ impl<'a> Encoder<'a> {
                     Err(StoreError::Failed(text)) => out.numbers(&[2]).bytes(text),
                 }
             }
+            Call::Schemas(now, id, command) => self
+                .numbers(&[11])
+                .now(*now)
+                .numbers(&[*id])
+                .bytes(command.encode()),
             Call::FsyncProgress(seq) => self.numbers(&[8, *seq]),
             Call::TokenKeys(now, listener, keys) => self
                 .numbers(&[9, now.as_nanos(), *listener as u64])
@@ -316,6 +322,11 @@ impl Decoder {
                     2 => Err(StoreError::Failed(self.text()?)),
                     _ => return None,
                 },
+            ),
+            11 => Call::Schemas(
+                self.now()?,
+                self.number()?,
+                Command::decode(&self.bytes()?)?,
             ),
             _ => return None,
         })

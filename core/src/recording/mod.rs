@@ -59,6 +59,8 @@ pub enum Call {
     TokenKeys(Instant, usize, String),
     /// A call of `on_store_result`.
     Store(Now, u64, crate::remote::StoreResult),
+    /// A call of `schemas::submit`.
+    Schemas(Now, u64, crate::registry::Command),
 }
 
 /// Why a recording cannot be read.

@@ -25,10 +25,11 @@ use crate::{
 };
 
 const SUFFIX: &str = ".corrupt";
-const COORDINATOR_TOPICS: [&str; 3] = [
+const COORDINATOR_TOPICS: [&str; 4] = [
     "__consumer_offsets",
     "__transaction_state",
     "__share_group_state",
+    "_schemas",
 ];
 /// A directory with a higher index is not taken for a partition.
 const PARTITIONS_MAX: i32 = 100_000;

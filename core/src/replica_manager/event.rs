@@ -60,6 +60,7 @@ pub(crate) enum Origin {
     TransactionCoordinator = 2,
     ShareCoordinator = 3,
     Upload = 4,
+    SchemaRegistry = 5,
 }
 
 impl Origin {
@@ -82,6 +83,7 @@ impl Origin {
             2 => Self::TransactionCoordinator,
             3 => Self::ShareCoordinator,
             4 => Self::Upload,
+            5 => Self::SchemaRegistry,
             tag => unreachable!("no caller has tag {tag}"),
         };
         (origin, id & !Self::MASK)

@@ -22,6 +22,7 @@ pub(crate) use self::{
     event::{Completed, Origin, PartitionChange, ReplicaEvent},
     fetchers::LeaderCall,
     log_manager::{LOG_DIR, LogManager, random_id},
+    tiering::CoordinatorState,
 };
 use crate::{
     batch::Batch,
@@ -350,11 +351,11 @@ impl ReplicaManager {
     pub(crate) fn run_tiering(
         &mut self,
         env: &mut Env<'_>,
-        groups: tiering::GroupOffsets<'_>,
+        state: CoordinatorState<'_>,
     ) -> (bool, Vec<(Epoch, RemoteLogV1)>) {
         let busy = self
             .tiering
-            .run(env, (&mut self.partitions, self.logs.log_starts()), groups);
+            .run(env, (&mut self.partitions, self.logs.log_starts()), state);
         if !self.tiering.has_proposals() || remote_logs::is_proposing(env.cluster()) {
             return (busy, Vec::new());
         }

@@ -119,7 +119,7 @@ impl TokenPolicy {
     }
 
     /// Returns the user, and for how many more milliseconds the token is valid.
-    pub(super) fn admit(&self, token: &str, now: Now) -> Result<(String, u64), TokenError> {
+    pub(crate) fn admit(&self, token: &str, now: Now) -> Result<(String, u64), TokenError> {
         let keys = self.keys.as_ref().ok_or(TokenError::UnknownKey)?;
         let was_sought = || {
             let fetched = self

@@ -10,6 +10,7 @@ mod initial_users;
 mod jaas;
 mod login;
 mod messages;
+mod password;
 mod protocol;
 mod scram;
 mod server;
@@ -23,6 +24,7 @@ pub use self::{
     bearer::{Claims, TokenError, TokenVerifier, bearer_setting},
     jaas::jaas_options,
     login::{Login, salted_password},
+    password::PasswordCheck,
     protocol::{SecurityProtocol, listener_setting},
     settings::{check_settings, inter_broker_login, uses_bearer_tokens},
 };

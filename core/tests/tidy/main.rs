@@ -204,7 +204,12 @@ fn replaceable_crates_stay_behind_their_module() {
 fn node_never_names_the_simulator() {
     let mut faults = Faults::default();
     for source in sources() {
-        let production = ["node/src/", "node/Cargo.toml", "node/server/"];
+        let production = [
+            "node/src/",
+            "node/Cargo.toml",
+            "node/schema/",
+            "node/server/",
+        ];
         if !production.iter().any(|path| source.name.starts_with(path)) {
             continue;
         }

@@ -10,6 +10,7 @@ use crate::{
         records::{ConfigV1, Record},
     },
     ids::Uuid,
+    registry,
 };
 
 const MIN_ISR: &str = "min.insync.replicas";
@@ -26,7 +27,12 @@ pub(super) fn wanted_factors(
             configured_factor(layers, name).min(brokers),
         ))
     };
-    INTERNAL_TOPICS.iter().filter_map(wanted).collect()
+    let schemas = Some(registry::TOPIC).filter(|it| registry::owns(layers, it));
+    INTERNAL_TOPICS
+        .iter()
+        .chain(&schemas)
+        .filter_map(wanted)
+        .collect()
 }
 
 fn configured_factor(layers: &Layers<'_>, topic: &str) -> usize {

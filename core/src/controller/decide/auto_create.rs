@@ -14,6 +14,7 @@ use crate::controller::{
         ErrorCode, wire_string,
     },
 };
+use crate::registry;
 
 /// The result for a requested topic that does not exist.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -78,6 +79,9 @@ pub(crate) fn min_isr_setting(topic: &str) -> Option<&'static str> {
 /// Describes a topic that is created automatically.
 pub(crate) fn creatable(layers: &Layers<'_>, name: &str) -> CreatableTopic {
     let number = |setting: &str| layers.broker_number(setting);
+    if registry::owns(layers, name) {
+        return schemas_topic(layers);
+    }
     let settings = match name {
         _ if !is_internal_topic(name) => None,
         "__consumer_offsets" => Some((
@@ -140,4 +144,24 @@ pub(crate) fn creatable(layers: &Layers<'_>, name: &str) -> CreatableTopic {
         }
     }
     topic
+}
+
+/// Replicated like the offsets of groups. Small segments let compaction remove the barriers of reads.
+fn schemas_topic(layers: &Layers<'_>) -> CreatableTopic {
+    let configs = [
+        ("cleanup.policy", "compact"),
+        ("segment.bytes", "8388608"),
+        ("unclean.leader.election.enable", "false"),
+    ];
+    let configs = configs.map(|(name, value)| CreatableTopicConfig {
+        name: wire_string(name),
+        value: Some(wire_string(value)),
+        ..CreatableTopicConfig::default()
+    });
+    CreatableTopic {
+        name: wire_string(registry::TOPIC),
+        num_partitions: 1,
+        configs: configs.into(),
+        ..creatable(layers, super::OFFSETS_TOPIC)
+    }
 }

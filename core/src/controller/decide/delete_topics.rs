@@ -13,6 +13,7 @@ use crate::{
         records::RemoveTopicV1,
     },
     ids::Uuid,
+    registry,
 };
 
 /// Deletes topics by name or by id.
@@ -43,6 +44,18 @@ pub fn delete_topics(
     }
     let mut records = Vec::with_capacity(deletion.topics.len());
     for (topic_id, name) in std::mem::take(&mut deletion.topics) {
+        if registry::owns(&context.layers(image), &name) {
+            let message = format!(
+                "The schema registry would reuse its ids; remove {} first.",
+                registry::LISTENER
+            );
+            deletion.report(
+                Some(&name),
+                topic_id,
+                Some(&ApiError::new(ErrorCode::PolicyViolation, message)),
+            );
+            continue;
+        }
         records.push(RemoveTopicV1 { topic_id }.into());
         deletion.report(Some(&name), topic_id, None);
     }

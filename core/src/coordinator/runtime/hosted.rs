@@ -340,6 +340,8 @@ fn context<'broker>(
         image: env.cluster().image(),
         layers: env.cluster().layers(),
         max_record_bytes: max_record_bytes(partition),
+        uncommitted: (partition.high_watermark(), partition.log().end()),
+        is_writable: partition.check_writable(Acks::All).is_ok(),
         other_shards_bytes,
     }
 }

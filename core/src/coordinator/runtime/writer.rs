@@ -87,6 +87,7 @@ impl<Task> Writer<Task> {
             producer,
             marker,
             tasks,
+            is_committed,
         } = std::mem::take(effects);
         self.check_log_end(replica)?;
         self.append_all(replica, &records, producer)?;
@@ -103,11 +104,16 @@ impl<Task> Writer<Task> {
             if let Some(entry) = self.started.get_mut(&token) {
                 assert!(entry.is_none(), "a shard responds once per request");
                 *entry = Some(response);
-                self.held.push_back(Held {
+                let held = |offset| Held {
                     token,
-                    offset: self.end,
+                    offset,
                     deadline,
-                });
+                };
+                if is_committed {
+                    self.held.push_front(held(0));
+                } else {
+                    self.held.push_back(held(self.end));
+                }
             }
         }
         for event in events {

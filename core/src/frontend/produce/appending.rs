@@ -13,7 +13,7 @@ use crate::{
         Batch, BatchError, BatchHeader, CompressionType, LargeBatch, ProduceRules,
         REJECTED_RECORDS_MAX,
     },
-    controller::{Capability, decide::is_internal_topic},
+    controller::Capability,
     frontend::{Call, Services, TopicRef, verification::Verified},
     log::{SequenceError, Sequenced},
     planted::Planted,
@@ -257,13 +257,18 @@ fn append(
     let verified = target
         .verified
         .filter(|_| services.cluster.image().supports(Capability::Transactions));
+    if services
+        .partitions
+        .get(slot)
+        .is_some_and(|it| services.cluster.is_coordinated(it.name().topic.as_str()))
+    {
+        return Poll::Ready(Err(ProduceError::code(ErrorCode::InvalidTopicException)));
+    }
     let (partitions, mut context) = services.partitions();
     let Some(partition) = partitions.get(slot) else {
         return Poll::Ready(Err(ProduceError::code(ErrorCode::UnknownTopicOrPartition)));
     };
-    if is_internal_topic(partition.name().topic.as_str()) {
-        return Poll::Ready(Err(ProduceError::code(ErrorCode::InvalidTopicException)));
-    }
+
     let log_start = Tiers::of(partition).start();
     partition
         .check_writable(acks)

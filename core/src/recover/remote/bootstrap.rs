@@ -18,7 +18,7 @@ use crate::{
             VoterV1, VotersV1,
         },
     },
-    coordinator::{RestoredOffset, partition_for},
+    coordinator::partition_for,
     ids::{Epoch, NodeId, Uuid},
     log::{partition_metadata, segment_name},
     logdir::{
@@ -31,6 +31,7 @@ use crate::{
         force::{PRODUCER_ID_SKIP, unclean_elections},
         join, replay, root,
     },
+    registry,
     remote::keys::Keys,
     replica_manager::random_id,
     security::initial_users,
@@ -88,7 +89,12 @@ impl RemoteBackup {
         for record in first_records(&image, config, &meta, seed, now) {
             replay(&mut image, &record)?;
         }
-        let mut changes = offset_logs(&image, &self.offsets(&image, now), now)?;
+        let offsets = self.offsets(&image, now);
+        let offsets = offsets
+            .iter()
+            .map(|it| (it.group.as_str(), &it.key, &it.value));
+        let mut changes = coordinator_logs(&image, OFFSETS_TOPIC, offsets.collect(), now)?;
+        changes.extend(self.schema_log(&image, now)?);
 
         changes.extend(snapshot(&image, &meta, now)?);
         // The identity goes last: no node starts on data without it.
@@ -147,6 +153,29 @@ impl RemoteBackup {
             }));
         }
         Ok(report)
+    }
+
+    /// Without a backup the log only skips the ids that restored records may carry.
+    fn schema_log(
+        &self,
+        image: &MetadataImage,
+        now: Timestamp,
+    ) -> Result<Vec<FileChange>, RecoverError> {
+        if image
+            .topic(registry::TOPIC)
+            .is_some_and(|it| self.partitions.contains_key(&(it.id(), 0)))
+        {
+            return Ok(Vec::new());
+        }
+        let fields =
+            registry::Store::restored(self.schemas.as_ref().map_or(&[], |it| &it.fields)).export();
+        // The empty key belongs to partition 0.
+        let records = fields
+            .as_chunks()
+            .0
+            .iter()
+            .map(|[key, value]| ("", key, value));
+        coordinator_logs(image, registry::TOPIC, records.collect(), now)
     }
 
     fn peers(&self, config: &BrokerConfig, brokers: Option<&[NodeId]>) -> Vec<NodeId> {
@@ -279,19 +308,20 @@ fn first_records(
     records
 }
 
-/// Returns the files of the partitions of `__consumer_offsets`.
-fn offset_logs(
+/// Returns the files of a coordinator's topic. Each record has the key that selects its partition, its own key and its value.
+fn coordinator_logs(
     image: &MetadataImage,
-    offsets: &[RestoredOffset],
+    name: &str,
+    records: Vec<(&str, &Bytes, &Bytes)>,
     now: Timestamp,
 ) -> Result<Vec<FileChange>, RecoverError> {
-    let Some(topic) = image.topic(OFFSETS_TOPIC) else {
+    let Some(topic) = image.topic(name) else {
         return Ok(Vec::new());
     };
     let mut logs: BTreeMap<i32, (i64, Vec<u8>)> = BTreeMap::new();
-    for offset in offsets {
+    for (owner, key, value) in records {
         let (end, segment) = logs
-            .entry(partition_for(&offset.group, topic.partition_count()))
+            .entry(partition_for(owner, topic.partition_count()))
             .or_default();
         let mut batch = BatchBuilder::new(Compression::None)
             .base_offset(*end)
@@ -299,15 +329,15 @@ fn offset_logs(
         let built = batch
             .append(&NewRecord::new(
                 now.as_millis().max(0),
-                Some(&offset.key),
-                Some(&offset.value),
+                Some(key),
+                Some(value),
             ))
             .and_then(|()| batch.build());
         segment.extend_from_slice(&built.map_err(|error| RecoverError(error.to_string()))?);
         *end += 1;
     }
     let files = logs.into_iter().flat_map(|(index, (_, segment))| {
-        let dir = root().join(&format!("{OFFSETS_TOPIC}-{index}"));
+        let dir = root().join(&format!("{name}-{index}"));
         [
             FileChange::Replace(
                 dir.join(partition_metadata::FILE_NAME),

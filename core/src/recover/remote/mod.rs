@@ -19,6 +19,7 @@ use crate::{
     },
     coordinator::RestoredOffset,
     ids::Uuid,
+    registry,
     remote::{
         StoreError, StoreOp, StoreResult,
         chain::Chain,
@@ -49,6 +50,7 @@ pub struct RemoteBackup {
     uploaded_ms: i64,
     partitions: BTreeMap<(Uuid, i32), Chain>,
     groups: Vec<Backup>,
+    schemas: Option<Backup>,
 }
 
 impl RemoteBackup {
@@ -96,12 +98,18 @@ impl RemoteBackup {
                 partitions.insert(key, segments::read(&keys, &image, key, perform)?);
             }
         }
+        // Schemas last, so that they cover as many of the records as possible.
+        let schemas = series
+            .get(format!("{cluster}/schemas").as_str())
+            .map(|it| latest(perform, it))
+            .transpose()?;
         Ok(Self {
             keys,
             image,
             uploaded_ms: metadata.uploaded_ms,
             partitions,
             groups,
+            schemas,
         })
     }
 
@@ -134,7 +142,16 @@ impl RemoteBackup {
 
     fn report_topic(&self, topic: &TopicImage, now: Timestamp, lines: &mut Vec<String>) {
         let name = topic.name().as_str().escape_debug();
-        if !self.partitions.contains_key(&(topic.id(), 0)) {
+        if let Some(schemas) = self
+            .schemas
+            .as_ref()
+            .filter(|_| topic.name().as_str() == registry::TOPIC)
+        {
+            lines.push(format!(
+                "  {name}: the schema registry, last uploaded {}",
+                age(now, schemas.uploaded_ms)
+            ));
+        } else if !self.partitions.contains_key(&(topic.id(), 0)) {
             lines.push(format!(
                 "  {name}: not tiered, so it is restored without records"
             ));

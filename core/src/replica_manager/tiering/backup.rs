@@ -1,4 +1,4 @@
-//! Uploads what a restore needs besides the records: the metadata without its secrets, and the offsets of groups.
+//! Uploads what a restore needs besides the records: the metadata without its secrets, the offsets of groups, and the schemas.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -11,18 +11,27 @@ use crate::{
         image::{MetadataImage, ResourceKind},
         records::Record,
     },
+    ids::Offset,
+    registry,
     remote::{StoreOp, format::encode_fields},
     replica_manager::Env,
     replication::Partitions,
 };
 
-/// Returns the keys and values of the committed offsets in a partition of `__consumer_offsets`, if it is loaded.
-pub(crate) type GroupOffsets<'a> = &'a dyn Fn(i32) -> Option<Vec<Bytes>>;
+/// The state that this broker's coordinators have loaded.
+#[derive(Clone, Copy)]
+pub(crate) struct CoordinatorState<'a> {
+    /// Returns the keys and values of the committed offsets in a partition of `__consumer_offsets`.
+    pub(crate) offsets: &'a dyn Fn(i32) -> Option<Vec<Bytes>>,
+    /// With the offset after its last change.
+    pub(crate) schemas: Option<(&'a registry::Store, Offset)>,
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Series {
     Metadata,
     Groups(i32),
+    Schemas,
 }
 
 /// A key holds the position of the source log, so it sorts after earlier backups, and an unchanged log is not uploaded again.
@@ -37,6 +46,8 @@ impl Backups {
     pub(super) fn tick(&mut self, has_metadata: bool, partitions: &Partitions) {
         if self.due.is_empty() {
             self.due.extend(has_metadata.then_some(Series::Metadata));
+            self.due
+                .extend(partitions.slot(registry::TOPIC, 0).map(|_| Series::Schemas));
             self.due.extend(
                 partitions
                     .of_topic(OFFSETS_TOPIC)
@@ -49,19 +60,20 @@ impl Backups {
         &mut self,
         env: &Env<'_>,
         partitions: &mut Partitions,
-        groups: GroupOffsets<'_>,
+        state: CoordinatorState<'_>,
     ) {
         while self.uploading.is_none()
             && let Some(series) = self.due.pop_front()
         {
-            let Some(key) =
-                key(env, partitions, series).filter(|it| self.uploaded.get(&series) != Some(it))
+            let Some(key) = key(env, partitions, state, series)
+                .filter(|it| self.uploaded.get(&series) != Some(it))
             else {
                 continue;
             };
             let fields = match series {
                 Series::Metadata => Some(metadata(env.cluster().image())),
-                Series::Groups(index) => groups(index),
+                Series::Groups(index) => (state.offsets)(index),
+                Series::Schemas => state.schemas.map(|(it, _)| it.export()),
             };
             let Some(mut fields) = fields else { continue };
             fields.push(Bytes::copy_from_slice(
@@ -84,7 +96,12 @@ impl Backups {
     }
 }
 
-fn key(env: &Env<'_>, partitions: &mut Partitions, series: Series) -> Option<String> {
+fn key(
+    env: &Env<'_>,
+    partitions: &mut Partitions,
+    state: CoordinatorState<'_>,
+    series: Series,
+) -> Option<String> {
     let prefix = partitions.store().keys()?.backups();
     Some(match series {
         Series::Metadata => format!(
@@ -99,6 +116,17 @@ fn key(env: &Env<'_>, partitions: &mut Partitions, series: Series) -> Option<Str
                 "{prefix}groups-{index}/{:010}-{:020}.backup",
                 partition.leader_epoch()?.0,
                 partition.log().end()
+            )
+        }
+        Series::Schemas => {
+            let partition = partitions.get(partitions.slot(registry::TOPIC, 0)?)?;
+            // An id that is not committed may yet go to another schema.
+            let (_, end) = state
+                .schemas
+                .filter(|(_, end)| *end <= partition.high_watermark())?;
+            format!(
+                "{prefix}schemas/{:010}-{end:020}.backup",
+                partition.leader_epoch()?.0
             )
         }
     })

@@ -12,7 +12,7 @@ mod upload;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-pub(crate) use self::backup::GroupOffsets;
+pub(crate) use self::backup::CoordinatorState;
 use self::{
     backup::Backups,
     leader::Leader,
@@ -238,7 +238,7 @@ impl Tiering {
         &mut self,
         env: &mut Env<'_>,
         (partitions, log_starts): (&mut Partitions, &mut LogStarts<SlotId>),
-        groups: GroupOffsets<'_>,
+        state: CoordinatorState<'_>,
     ) -> bool {
         while let Some((slot, epoch, offset)) = partitions.poll_remote_deletion() {
             self.review(env, partitions, log_starts, slot);
@@ -263,7 +263,7 @@ impl Tiering {
         }
         self.run_searches(partitions);
         self.advance_uploads(env, partitions);
-        self.backups.run(env, partitions, groups);
+        self.backups.run(env, partitions, state);
         self.sweeper.run(partitions.store());
         while let Some(event) = partitions.store().poll_failure() {
             env.emit(event);

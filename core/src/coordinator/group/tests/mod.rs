@@ -129,6 +129,8 @@ impl World {
             layers: self.image.layers(&self.config, NodeId(1)),
             max_record_bytes: self.max_record_bytes,
             other_shards_bytes: 0,
+            is_writable: true,
+            uncommitted: (0, 0),
         };
         let mut effects = Effects::default();
         run(&mut self.shard, &context, &mut effects);

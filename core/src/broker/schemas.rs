@@ -1,0 +1,152 @@
+//! The broker's interface to the REST server of the schema registry.
+
+use std::net::IpAddr;
+
+use super::Broker;
+use crate::{
+    acl::{Authorizer, CLUSTER, Operation, Resource},
+    controller::image::MetadataImage,
+    coordinator::Sender,
+    forwarding::Principal,
+    registry::{ACL_PREFIX, Command, Outcome},
+    security::{PasswordCheck, TokenError},
+    time::Now,
+};
+
+/// Kafka's operations, as far as they apply to a subject.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Permission {
+    Describe,
+    Read,
+    Write,
+    Delete,
+    DescribeConfigs,
+    AlterConfigs,
+}
+
+/// Starts a command, and queues the resulting outputs. [`poll_outcome`] returns its outcome under `id`.
+pub fn submit(broker: &mut Broker, now: Now, id: u64, command: Command) {
+    if !broker.is_serving() {
+        return broker.coordinators.schemas.router.reject(
+            Sender::Driver(id),
+            "The node is starting or stopping.".to_owned(),
+        );
+    }
+    broker.now = now;
+    let (coordinators, _, env) = broker.coordinator();
+    coordinators
+        .schemas
+        .route(&env, Sender::Driver(id), command);
+    broker.settle(false);
+    broker.hand_out_storage();
+}
+
+pub fn poll_outcome(broker: &mut Broker) -> Option<(u64, Outcome)> {
+    broker.coordinators.schemas.router.poll_outcome()
+}
+
+/// The cluster's users and ACLs. A listener is given by its index.
+#[derive(Debug)]
+pub struct Access<'a> {
+    broker: &'a Broker,
+    image: &'a MetadataImage,
+}
+
+impl<'a> Access<'a> {
+    /// Returns `None` unless the broker serves clients. Before that, it may lack a revocation.
+    pub fn of(broker: &'a Broker) -> Option<Self> {
+        let cluster = broker.cluster.as_ref().filter(|_| broker.is_serving())?;
+        Some(Self {
+            broker,
+            image: cluster.image(),
+        })
+    }
+
+    pub fn password_check(&self, listener: usize, user: &str) -> PasswordCheck {
+        let listener = self.broker.frontend.authenticator.listener(listener);
+        PasswordCheck::new(listener, user, |scram| {
+            self.image.credentials.get(user, scram).cloned()
+        })
+    }
+
+    /// Returns the user of a valid bearer token.
+    pub fn token_user(&self, now: Now, listener: usize, token: &str) -> Result<String, TokenError> {
+        let policy = self
+            .broker
+            .frontend
+            .authenticator
+            .listener(listener)
+            .tokens
+            .as_ref();
+        let policy = policy.ok_or(TokenError::Invalid(
+            "the listener does not offer OAUTHBEARER",
+        ))?;
+        Ok(policy.admit(token, now)?.0)
+    }
+
+    /// Removes the subjects on which a user lacks a permission. The empty name stands for the cluster.
+    pub fn retain_permitted(
+        &self,
+        user: &str,
+        host: IpAddr,
+        permission: Permission,
+        subjects: &mut Vec<String>,
+    ) {
+        let principal = Principal {
+            name: user.to_owned(),
+            ..Principal::anonymous()
+        };
+        let Some(caller) =
+            Authorizer::of(&self.broker.fixed).and_then(|it| it.subject(&principal, host, true))
+        else {
+            return;
+        };
+        let operation = match permission {
+            Permission::Describe => Operation::Describe,
+            Permission::Read => Operation::Read,
+            Permission::Write => Operation::Write,
+            Permission::Delete => Operation::Delete,
+            Permission::DescribeConfigs => Operation::DescribeConfigs,
+            Permission::AlterConfigs => Operation::AlterConfigs,
+        };
+        subjects.retain(|subject| match subject.as_str() {
+            "" => caller.may(self.image.acls(), operation, Resource::Cluster, CLUSTER),
+            name => caller.may(
+                self.image.acls(),
+                operation,
+                Resource::Topic,
+                &[ACL_PREFIX, name].concat(),
+            ),
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        broker::tests::{Disk, Host},
+        registry::{LISTENER, Reply},
+    };
+
+    #[test]
+    fn idle_broker_responds_without_waiting_for_a_timer() {
+        let mut host = Host::start(
+            Disk::default(),
+            1,
+            &[
+                (LISTENER, ":8081"),
+                ("offsets.topic.replication.factor", "1"),
+            ],
+        );
+        let read = Command::Subject("orders".to_owned());
+        submit(&mut host.broker, host.now, 1, read.clone());
+        (0..20).for_each(|_| host.wait(100));
+        submit(&mut host.broker, host.now, 2, read);
+        for id in [1, 2] {
+            assert!(
+                matches!(poll_outcome(&mut host.broker), Some((it, Ok(Reply::Subject(_)))) if it == id)
+            );
+        }
+    }
+}

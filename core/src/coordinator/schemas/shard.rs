@@ -1,0 +1,222 @@
+//! The schema registry as the shard of `_schemas`.
+//!
+//! A leader may have been replaced without knowing it. A reply that writes nothing therefore waits for a barrier record, which
+//! only the current leader can commit. A committed id never changes its meaning, so its lookup waits for nothing.
+
+use std::{collections::VecDeque, convert::Infallible};
+
+use crate::{
+    config::Layers,
+    controller::image::Change,
+    coordinator::{
+        fan_out::Route,
+        shard::{Caller, CorruptRecord, Effects, Shard, ShardContext, ShardRecord},
+        state_limit,
+    },
+    ids::Offset,
+    planted::{Planted, PlantedSet},
+    protocol::{ApiKey, ErrorCode, RequestBody, ResponseBody},
+    registry::{
+        Code, Command, Error, Hop, Outcome, Record, Reply, STATE_LIMIT, Store, TOPIC, carried,
+        decide, to_response,
+    },
+    time::Instant,
+};
+
+#[derive(Debug)]
+pub(crate) struct RegistryShard {
+    store: Store,
+    planted: PlantedSet,
+    /// The log end now, after the load, and after the last record that is not a barrier.
+    end: Offset,
+    loaded_end: Offset,
+    changed_end: Offset,
+    /// The ids that may not be committed yet, each with the offset that commits it.
+    new_ids: VecDeque<(i32, Offset)>,
+}
+
+impl RegistryShard {
+    pub(super) const fn state(&self) -> (&Store, Offset) {
+        (&self.store, self.changed_end)
+    }
+
+    fn peek(&self, context: &ShardContext<'_>, command: Command) -> Reply {
+        let is_committed = matches!(command, Command::Schema(id) if self.loaded_end <= context.uncommitted.0 && self.new_ids.iter().all(|it| it.0 != id));
+        let found = is_committed.then(|| decide(&self.store, command, self.planted).ok());
+        found.flatten().map_or(Reply::Stale, |(_, reply)| reply)
+    }
+
+    /// Returns `None` if the log cannot be written now.
+    fn execute(
+        &mut self,
+        context: &ShardContext<'_>,
+        command: Command,
+        effects: &mut Effects<Infallible>,
+    ) -> Option<Outcome> {
+        let (mut records, outcome) = match self.decide(context, command) {
+            Ok((records, reply)) => (records, Ok(reply)),
+            Err(error) => (Vec::new(), Err(error)),
+        };
+        // A further replica can only lead after this broker has learned of it.
+        let is_alone = context.image.topic(TOPIC)?.partition(0)?.replicas.len() == 1;
+        let is_current = is_alone || self.planted.has(Planted::B199);
+        if records.is_empty() && !is_current {
+            records.push(Record::Barrier);
+        }
+        if !records.is_empty() && !context.is_writable {
+            return None;
+        }
+        Some(self.write(context, records, effects).and(outcome))
+    }
+
+    fn decide(
+        &self,
+        context: &ShardContext<'_>,
+        command: Command,
+    ) -> Result<(Vec<Record>, Reply), Error> {
+        let grows = match &command {
+            Command::SetConfig { subject, config } => config.is_some() && !subject.is_empty(),
+            Command::SetMode { subject, mode, .. } => mode.is_some() && !subject.is_empty(),
+            other => matches!(other, Command::Register(_)),
+        };
+        let (records, reply) = decide(&self.store, command, self.planted)?;
+        let limit = state_limit(&context.layers, STATE_LIMIT);
+        if grows && !records.is_empty() && self.store.bytes() >= limit {
+            return Err(
+                Code::Store.because(format!("The registry has reached {STATE_LIMIT}={limit}."))
+            );
+        }
+        Ok((records, reply))
+    }
+
+    fn write(
+        &mut self,
+        context: &ShardContext<'_>,
+        records: Vec<Record>,
+        effects: &mut Effects<Infallible>,
+    ) -> Result<(), Error> {
+        let encoded = records.iter().flat_map(|it| self.store.encode(it));
+        let encoded: Vec<ShardRecord> = encoded
+            .map(|(key, value)| ShardRecord { key, value })
+            .collect();
+        let limit = context.max_record_bytes;
+        if encoded
+            .iter()
+            .any(|it| it.key.len() + it.value.as_ref().map_or(0, |value| value.len()) > limit)
+        {
+            return Err(Code::SchemaTooLarge.because(format!(
+                "The record exceeds the {limit} bytes that max.message.bytes of {TOPIC} allows."
+            )));
+        }
+        self.end += Offset::try_from(encoded.len()).expect("the records fit in memory");
+        effects.records.extend(encoded);
+        for record in records {
+            if let Record::Version(.., Some(stored)) = &record
+                && self.store.content(stored.id).is_none()
+            {
+                self.new_ids.push_back((stored.id, self.end));
+            }
+            if record != Record::Barrier {
+                self.changed_end = self.end;
+            }
+            self.store.apply(record);
+        }
+        Ok(())
+    }
+}
+
+impl Shard for RegistryShard {
+    type Task = Infallible;
+
+    fn route(_: &mut RequestBody, _: i16, _: i32) -> Route {
+        Route::One(0)
+    }
+
+    /// Only [`Self::execute`] can tell.
+    fn is_write(_: ApiKey) -> bool {
+        false
+    }
+
+    fn new(_: Layers<'_>, _: [u8; 32], planted: PlantedSet) -> Self {
+        Self {
+            store: Store::default(),
+            end: 0,
+            loaded_end: 0,
+            changed_end: 0,
+            new_ids: VecDeque::new(),
+            planted,
+        }
+    }
+
+    fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), CorruptRecord> {
+        self.store.replay(key, value);
+        Ok(())
+    }
+
+    /// The first barrier records that partition 0 has all the state, even if partitions are added later.
+    fn on_loaded(&mut self, context: &ShardContext<'_>, effects: &mut Effects<Infallible>) {
+        let (_, end) = context.uncommitted;
+        (self.end, self.loaded_end, self.changed_end) = (end, end, end);
+        if context
+            .image
+            .topic(TOPIC)
+            .is_some_and(|it| it.partition_count() == 1)
+        {
+            let mut records = self.store.missing_reservations();
+            records.extend((!self.store.has_barrier()).then_some(Record::Barrier));
+            // If these do not fit, no registration does.
+            let _ = self.write(context, records, effects);
+        }
+    }
+
+    fn handle(
+        &mut self,
+        context: &ShardContext<'_>,
+        caller: &Caller<'_>,
+        request: &RequestBody,
+        effects: &mut Effects<Infallible>,
+    ) {
+        self.new_ids.retain(|(_, end)| *end > context.uncommitted.0);
+        let outcome =
+            match carried(request).and_then(|(hop, bytes)| Some((hop, Command::decode(&bytes)?))) {
+                Some((Hop::Peek, command)) => {
+                    effects.is_committed = true;
+                    Some(Ok(self.peek(context, command)))
+                }
+                Some((_, command)) if self.store.has_barrier() => {
+                    self.execute(context, command, effects)
+                }
+                Some(_) => Some(Err(
+                    Code::Store.because(format!("{TOPIC} must have one partition."))
+                )),
+                None => Some(Err(Code::Store.because(format!(
+                    "The leader of {TOPIC} cannot decode the command."
+                )))),
+            };
+        effects
+            .responses
+            .push((caller.token, to_response(outcome.as_ref())));
+    }
+
+    fn bytes(&self) -> usize {
+        self.store.bytes()
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        None
+    }
+
+    fn on_timeout(&mut self, _: &ShardContext<'_>, _: &mut Effects<Infallible>) {}
+
+    fn on_metadata(
+        &mut self,
+        _: &ShardContext<'_>,
+        _: Option<&Change>,
+        _: &mut Effects<Infallible>,
+    ) {
+    }
+
+    fn error_response(_: &RequestBody, _: i16, _: ErrorCode) -> ResponseBody {
+        to_response(None)
+    }
+}

@@ -1,0 +1,52 @@
+//! The schema registry's state and rules: which id and version a schema gets, and what may be deleted.
+//!
+//! Schemas are opaque text here. A node's REST server reads a [`Subject`], checks a new schema against its versions, and sends a
+//! [`Registration`] that applies only if the subject is unchanged. Parsing thus stays off the event loop.
+//!
+//! | module | job |
+//! | --- | --- |
+//! | `model`, `command`, `error` | the types that a driver uses, and their encoding between brokers |
+//! | `records` | Confluent's record format |
+//! | `store` | the state that the records describe |
+//! | `decide` | turns a command into records and a reply |
+
+mod command;
+mod decide;
+mod error;
+mod model;
+mod records;
+mod store;
+#[cfg(test)]
+mod tests;
+
+pub use self::{
+    command::{Command, Outcome, Registration, Reply},
+    error::{Code, Error},
+    model::{Compatibility, Config, Content, Digest, Mode, Reference, Settings, Subject, Version},
+};
+pub(crate) use self::{
+    command::{Hop, carried, carry, to_response},
+    decide::decide,
+    records::Record,
+    store::Store,
+};
+use crate::config::Layers;
+
+pub const TOPIC: &str = "_schemas";
+
+/// The setting that turns the registry on.
+pub const LISTENER: &str = "seedlog.schema.registry.listener";
+
+/// The ACLs of a subject are topic ACLs on its name with this prefix, which no topic name can have.
+pub const ACL_PREFIX: &str = "/subjects/";
+
+pub(crate) const STATE_LIMIT: &str = "seedlog.schema.registry.state.max.bytes";
+
+/// Without the setting, `_schemas` is an ordinary topic, which another registry may use.
+pub(crate) fn owns(layers: &Layers<'_>, topic: &str) -> bool {
+    topic == TOPIC
+        && layers
+            .fixed()
+            .text(LISTENER)
+            .is_some_and(|it| !it.trim().is_empty())
+}
