@@ -84,6 +84,9 @@ impl Capsule {
         if faults.any(|fault| matches!(fault.what, Fault::Store(..))) {
             scenario = seedlog_sim::nemesis::with_tiering(scenario, self.seed);
         }
+        if seedlog_sim::nemesis::has_schema_faults(&self.plan) {
+            scenario = seedlog_sim::nemesis::with_schemas(scenario, self.seed);
+        }
         // Corruption of a running node comes with a faster scrub.
         let mut faults = self.plan.faults.iter();
         if faults.any(|fault| matches!(fault.what, Fault::Corrupt { .. })) {

@@ -271,6 +271,8 @@ pub const DRILLS: &[Drill] = &[
     single(Planted::B196, &["RemoteLog"]),
     single(Planted::B197, &["G1a"]),
     single(Planted::B198, &["HWMonotonicView"]),
+    cluster(Planted::B199, &["SchemaDurable", "SchemaRead"]),
+    single(Planted::B200, &["SchemaId"]),
 ];
 
 const fn single(bug: Planted, checkers: &'static [&'static str]) -> Drill {

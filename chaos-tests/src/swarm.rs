@@ -59,7 +59,11 @@ impl Family {
         if let Some(scenario) = crate::focused::scenario(seed) {
             return scenario.planted(planted);
         }
+        nemesis::with_schemas(self.without_schemas(seed, planted), seed)
+    }
 
+    /// Draws the scenario of a swarm seed without the schema registry.
+    pub(crate) fn without_schemas(self, seed: u64, planted: PlantedSet) -> Scenario {
         let scenario = nemesis::with_growth(self.plain_scenario(seed, planted), seed);
         let scenario = nemesis::with_applications(scenario, seed);
         let scenario = nemesis::with_transactions(scenario, seed);

@@ -1,4 +1,4 @@
-//! Idempotent producers, consumer groups, transactions and share groups on three brokers, while leaders, coordinators and members fail.
+//! Idempotent producers, consumer groups, transactions, share groups and schemas on three brokers, while leaders, coordinators and members fail.
 
 use seedlog_chaos_tests::seeds::{activity, check, effective};
 use seedlog_sim::{
@@ -7,7 +7,7 @@ use seedlog_sim::{
     history::Acks,
     plan::{Aim, ClockFault, Fault, Glob},
     report::Report,
-    scenario::{FlushPolicy, Producers, Scenario},
+    scenario::{FlushPolicy, Producers, Scenario, SchemasTopic},
     transaction::{Processor, TransactionStep},
 };
 
@@ -320,4 +320,26 @@ fn share_group_survives_failovers_of_its_leaders_and_coordinators() {
         &["share-delivery", "share-redelivery", "share-no-lag"],
     );
     assert_eq!(effective(&reports, "crash"), 2 * reports.len() as u64);
+}
+
+#[test]
+fn schemas_survive_compaction_a_failover_and_power_loss_of_all() {
+    let scenario = scenario("schemas_survive_compaction_a_failover_and_power_loss_of_all")
+        .schema_registry(4, SchemasTopic::Compacted)
+        .fault_at(8_000, aimed(Aim::SCHEMA_REGISTRY, CRASH))
+        .fault_at(18_000, BLACKOUT);
+    let reports = run(
+        &scenario,
+        &[
+            "schema-registration",
+            "schema-permanent-delete",
+            "schema-final-read",
+        ],
+    );
+    assert_eq!(effective(&reports, "crash"), reports.len() as u64);
+    assert!(
+        reports
+            .iter()
+            .all(|it| it.tally.events.contains_key("log-compacted"))
+    );
 }

@@ -5,12 +5,13 @@ use std::sync::Mutex;
 
 use seedlog_chaos_tests::{
     drill::{self, DRILLS, Drill},
+    focused::PROFILES,
     swarm::Family,
 };
 use seedlog_core::planted::{Planted, PlantedSet};
 use seedlog_sim::{
     broker::today,
-    nemesis::{with_applications, with_share_group},
+    nemesis::{with_applications, with_schemas, with_share_group},
     report::Report,
 };
 
@@ -30,6 +31,7 @@ enum Clients {
     Plain,
     Applications,
     ShareGroup,
+    Schemas,
 }
 
 fn run(family: Family, clients: Clients, seed: u64, planted: PlantedSet) -> Report {
@@ -38,6 +40,7 @@ fn run(family: Family, clients: Clients, seed: u64, planted: PlantedSet) -> Repo
         Clients::Plain => plain,
         Clients::Applications => with_applications(plain, seed),
         Clients::ShareGroup => with_share_group(plain, seed),
+        Clients::Schemas => with_schemas(plain, seed),
     };
     scenario.run(seed, &today())
 }
@@ -128,6 +131,22 @@ drills! {
     fn b180_expired_lock_that_archives_is_found: Single, ShareGroup, B180, 18;
     fn b181_release_of_another_members_records_is_found: Single, ShareGroup, B181, 18;
     fn b182_snapshot_without_batches_is_found: Single, ShareGroup, B182, 14;
+    fn b200_reused_schema_id_is_found: Single, Schemas, B200, 8;
+}
+
+#[test]
+fn b199_read_from_a_deposed_schema_leader_is_found() {
+    let profile = PROFILES.iter().find(|it| it.name == "schemas").unwrap();
+    let expected = known(Family::Cluster, Planted::B199).checkers;
+    let finds = |run| {
+        let seed = profile.seed(run);
+        drill::run(Family::Cluster, seed, None).assert_ok();
+        let report = drill::run(Family::Cluster, seed, Some(Planted::B199));
+        report
+            .failed_checker()
+            .is_some_and(|it| expected.contains(&it))
+    };
+    assert!((0..MAX_SEEDS).any(finds));
 }
 
 #[test]

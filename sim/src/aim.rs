@@ -23,6 +23,13 @@ pub enum Aim {
     },
 }
 
+impl Aim {
+    /// The leader of `_schemas`, which need not be among the scenario's partitions.
+    pub const SCHEMA_REGISTRY: Self = Self::Leader {
+        place: u32::MAX as usize,
+    };
+}
+
 impl Fault {
     /// Retargets the fault at node `to` in a cluster of `nodes` nodes.
     #[must_use]

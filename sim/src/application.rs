@@ -51,6 +51,7 @@ pub(crate) enum Observation {
     Group(usize, GroupObservation),
     Transaction(crate::transaction::TransactionObservation),
     Share(crate::share::ShareObservation),
+    Schema(crate::schemas::SchemaObservation),
 }
 
 /// What a group member did or saw.

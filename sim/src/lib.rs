@@ -82,6 +82,7 @@ pub mod report;
 #[doc(hidden)]
 pub mod run;
 pub mod scenario;
+mod schemas;
 mod share;
 #[cfg(test)]
 mod tests;

@@ -45,6 +45,13 @@ pub const ACTIVITIES: &[&str] = &[
     "share-close",
     "share-admin",
     "share-no-lag",
+    "schema-registration",
+    "schema-conflict",
+    "schema-lookup",
+    "schema-soft-delete",
+    "schema-permanent-delete",
+    "schema-config",
+    "schema-final-read",
 ];
 
 /// One event can fail many checkers; the one-screen report shows this many.

@@ -9,6 +9,7 @@ mod moves;
 mod quorum;
 mod replication;
 mod sasl;
+mod schemas;
 mod windows;
 
 use seedlog_sim::{
@@ -64,6 +65,7 @@ pub const PROFILES: &[Profile] = &[
     cluster(0x1b, "stale-watermark", replication::stale_watermark),
     cluster(0x1c, "journal", replication::journal),
     cluster(0x1d, "tiered-elections", replication::tiered_elections),
+    cluster(0x1e, "schemas", schemas::failovers),
     cluster(0x20, "reassignments", moves::reassignments),
     cluster(0x21, "balancing", moves::balancing),
     cluster(0x38, "voter-changes", quorum::voter_changes),
@@ -131,6 +133,6 @@ pub(crate) fn scenario(seed: u64) -> Option<Scenario> {
 }
 
 fn dense(family: Family, stream: &mut Stream) -> Scenario {
-    let scenario = family.scenario(stream.below(1 << 32), PlantedSet::NONE);
+    let scenario = family.without_schemas(stream.below(1 << 32), PlantedSet::NONE);
     nemesis::dense(scenario, stream)
 }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use seedlog_core::{controller::decide::is_internal_topic, event::Event, ids::NodeId};
+use seedlog_core::{controller::decide::is_internal_topic, event::Event, ids::NodeId, registry};
 
 use super::{Check, Checker, Phase, Seen, Verdict};
 use crate::{disk::Disk, history::Place, model::ReferenceModel};
@@ -186,9 +186,16 @@ fn check_assignments(model: &ReferenceModel) -> Check {
     let mut counts: BTreeMap<NodeId, usize> = brokers.map(|id| (*id, 0)).collect();
     for topic in image.topics() {
         let name = topic.name().as_str();
+        let is_internal = is_internal_topic(name)
+            || name == registry::TOPIC
+                && model
+                    .health
+                    .of(0)
+                    .properties
+                    .contains_key(registry::LISTENER);
         for it in topic.partitions() {
             ensure!(it.adding_replicas.is_empty() && it.removing_replicas.is_empty(), "ReplicaMoves": "a reassignment completes", "{name}: {it:?}");
-            ensure!(!is_automatic || !is_internal_topic(name) || it.replicas.len() >= REPLICATION_FACTOR.min(counts.len()),
+            ensure!(!is_automatic || !is_internal || it.replicas.len() >= REPLICATION_FACTOR.min(counts.len()),
                 "Redundancy": "internal topics grow to their replication factor", "{name}: {it:?}");
             for id in &it.replicas {
                 ensure!(!sets.draining.contains(id), "ReplicaMoves": "a decommissioned broker ends without replicas", "{name}: {it:?}");

@@ -3,7 +3,7 @@
 use seedlog_core::ids::{Epoch, TopicPartition};
 
 use super::Cluster;
-use crate::{aim::Aim, history::Place, node::Probe, partition_table};
+use crate::{aim::Aim, history::Place, node::Probe, partition_table, schemas};
 
 impl Cluster {
     /// Returns the node that has a role now. A stale leader counts until a probe shows a newer one.
@@ -16,7 +16,9 @@ impl Cluster {
                     (quorum.leader == Some(host(node))).then_some(quorum.epoch)
                 })
             }
+            Aim::SCHEMA_REGISTRY => self.leader(&schemas::partition()),
             Aim::Leader { place } => self.leader(&self.place(place)?),
+
             Aim::Follower { place, nth } => {
                 let partition = self.place(place)?;
                 let leader = self.leader(&partition)?;

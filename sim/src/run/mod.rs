@@ -17,7 +17,7 @@ use crate::{
     node::Release,
     random::Streams,
     report::Report,
-    scenario::{Producers, Scenario},
+    scenario::{Producers, Scenario, SchemasTopic, schemas},
     time::SimTime,
     timeline::{Names, Timeline},
     trace::Trace,
@@ -197,7 +197,12 @@ fn build(scenario: &Scenario, streams: Streams, release: &Release, watch: &Watch
 
 fn set_up(cluster: &mut Cluster, scenario: &Scenario, streams: Streams) -> bool {
     cluster.enter(Phase::SetUp);
-    let topics = scenario.all_topics().into_iter().map(|(topic, _)| topic);
+    let unmodelled = schemas::topic(scenario, SchemasTopic::Compacted);
+    let topics = scenario
+        .all_topics()
+        .into_iter()
+        .chain(unmodelled)
+        .map(|(topic, _)| topic);
     let places = scenario.places();
     let client = SetUp::new(
         scenario.brokers,

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use seedlog_core::client::Address;
+use seedlog_core::{client::Address, registry};
 
-use super::{CLIENT_PORT, FlushPolicy, Producers, Scenario, host_name};
+use super::{CLIENT_PORT, FlushPolicy, Producers, Scenario, SchemasTopic, host_name, schemas};
 use crate::{
     checker::ApplicationCheckers,
     cluster::Cluster,
@@ -25,6 +25,8 @@ pub(crate) struct Applications {
     pub(crate) loops: Vec<(usize, Processor)>,
     /// The members of the share group, and its delivery limit.
     pub(super) share_group: Option<(usize, i16)>,
+    /// The number of schema registry clients, and the kind of its topic.
+    pub(super) registry: Option<(usize, SchemasTopic)>,
     /// The topics of applications under test. Their replicas are checked; their values mean nothing to the simulator.
     pub(crate) foreign_topics: Vec<(TopicPlan, FlushPolicy)>,
     offsets_rule: Option<FlushPolicy>,
@@ -48,6 +50,7 @@ impl Applications {
             .foreign_topics
             .iter()
             .map(|(topic, _)| topic.name.clone())
+            .chain(self.registry.map(|_| registry::TOPIC.to_owned()))
             .collect();
         places
     }
@@ -144,6 +147,7 @@ impl Scenario {
     /// Returns the topics to create. The internal topics and those of transactions are last; the reference model tracks them like any other.
     pub(crate) fn all_topics(&self) -> Vec<(TopicPlan, FlushPolicy)> {
         let mut topics = self.workload_topics();
+        topics.extend(schemas::topic(self, SchemasTopic::Uncompacted));
         for foreign in &self.applications.foreign_topics {
             if topics.iter().all(|(topic, _)| topic.name != foreign.0.name) {
                 topics.push(foreign.clone());
@@ -185,18 +189,21 @@ impl Scenario {
         )
         .with_loops(self.loops())
         .with_share_group(self.share_plan())
+        .with_registry(self.applications.registry.is_some())
     }
 
     /// Starts the clients that are scripts.
     pub(crate) fn start_scripts(&self, cluster: &mut Cluster, streams: Streams) {
         self.start_loops(cluster, streams);
         self.start_share_members(cluster, streams);
+        schemas::start_clients(self, cluster, streams);
     }
 
     /// Starts the scripts that follow the faults.
     pub(crate) fn start_final_scripts(&self, cluster: &mut Cluster, streams: Streams) {
         self.start_final_read(cluster, streams);
         self.start_last_share_member(cluster, streams);
+        schemas::start_final_read(self, cluster, streams);
     }
 
     pub(crate) fn addresses(&self) -> Vec<Address> {

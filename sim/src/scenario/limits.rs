@@ -69,6 +69,9 @@ impl Scenario {
         applications
             .share_group
             .take_if(|(members, _)| *members == 0);
+        if let Some((clients, _)) = &mut applications.registry {
+            *clients = size("schema-clients", *clients);
+        }
         for (name, count) in [
             ("shipped-producers", &mut applications.shipped_producers),
             ("operators", &mut self.operators),

@@ -3,6 +3,7 @@
 mod applications;
 mod limits;
 mod quorum;
+pub(crate) mod schemas;
 mod share;
 mod strict;
 mod tiering;
@@ -19,6 +20,7 @@ use seedlog_core::{
 };
 
 pub(crate) use self::quorum::BOOTSTRAP_SERVERS;
+pub use crate::schemas::SchemasTopic;
 use crate::{
     budget::Budget,
     cluster::{Cluster, Surroundings},
@@ -442,9 +444,7 @@ impl Scenario {
     fn properties_of(&self, node: usize) -> BTreeMap<String, String> {
         let mut properties = self.applications.properties();
         properties.extend(self.properties.clone());
-        if let Some(own) = self.own_properties.get(&node) {
-            properties.extend(own.clone());
-        }
+        properties.extend(self.own_properties.get(&node).cloned().unwrap_or_default());
         properties
     }
 

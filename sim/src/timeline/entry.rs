@@ -397,6 +397,9 @@ fn observation(seen: &Observation, names: &Names) -> Entry {
     if let Observation::Transaction(seen) = seen {
         return transaction(seen, names);
     }
+    if let Observation::Schema(seen) = seen {
+        return Entry::new(Kind::Detail, seen.describe());
+    }
     let Observation::Group(_, seen) = seen else {
         return Entry::new(Kind::Detail, names.describe(seen));
     };

@@ -21,8 +21,8 @@ mod wire;
 
 pub use admin_command::AdminCommand;
 pub(crate) use audit::AuditPlan;
-pub(crate) use audit::share;
 pub(crate) use audit::transactions::{final_read, processor};
+pub(crate) use audit::{schemas, share};
 pub use drain::Drain;
 pub(crate) use idempotent::IdempotentProducer;
 pub(crate) use member::Member;

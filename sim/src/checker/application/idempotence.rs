@@ -54,6 +54,7 @@ impl Idempotence {
             Observation::Mismatch(_)
             | Observation::Activity(_)
             | Observation::Group(..)
+            | Observation::Schema(_)
             | Observation::Share(_)
             | Observation::Transaction(_) => {}
         }

@@ -1,4 +1,4 @@
-//! Checkers of idempotent producers, consumer groups, transactions and share groups.
+//! Checkers of idempotent producers, consumer groups, transactions, share groups and the schema registry.
 //!
 //! They judge what applications sent and received, and never look at producer or coordinator state. The reference model only
 //! supplies exemptions: data that the configuration allowed to be lost, and responses from a deposed leader.
@@ -7,6 +7,7 @@ mod idempotence;
 mod offsets;
 mod ownership;
 mod progress;
+mod schemas;
 mod share;
 #[cfg(test)]
 mod tests;
@@ -16,7 +17,7 @@ use seedlog_core::time::Instant;
 
 use self::{
     idempotence::Idempotence, offsets::CommittedOffsets, ownership::Ownership, progress::Progress,
-    share::ShareGroup, transactions::Transactions,
+    schemas::Registry, share::ShareGroup, transactions::Transactions,
 };
 use super::{Cause, Findings, Moment, Verdict, Violation, log_bounds::is_deposed};
 use crate::{
@@ -34,6 +35,7 @@ pub(crate) struct ApplicationCheckers {
     groups: Vec<GroupCheckers>,
     transactions: Transactions,
     share_group: Option<ShareGroup>,
+    registry: Option<Registry>,
 }
 
 #[derive(Debug)]
@@ -76,6 +78,7 @@ impl ApplicationCheckers {
             idempotence: Idempotence::default(),
             transactions: Transactions::default(),
             share_group: None,
+            registry: None,
             groups: groups.into_iter().map(group).collect(),
         }
     }
@@ -87,6 +90,11 @@ impl ApplicationCheckers {
 
     pub(crate) fn with_share_group(mut self, plan: Option<SharePlan>) -> Self {
         self.share_group = plan.map(ShareGroup::new);
+        self
+    }
+
+    pub(crate) fn with_registry(mut self, is_on: bool) -> Self {
+        self.registry = is_on.then(Registry::default);
         self
     }
 
@@ -113,11 +121,16 @@ impl ApplicationCheckers {
                 let group = self.share_group.as_mut().expect("a member has a group");
                 group.observe(context, client, observation, cause)
             }
+            Observation::Schema(observation) => {
+                let registry = self.registry.as_mut().expect("a client has a registry");
+                registry.observe(context, client, observation)
+            }
             _ => self.idempotence.observe(context, observation, cause),
         }
     }
 
-    /// Whether every group is stable and has consumed what the final read read, no transaction is open, and the share group has no lag.
+    /// Whether every group is stable and has consumed what the final read read, no transaction is open, the share group has no lag,
+    /// and all schemas were read.
     pub(super) fn have_settled(&self, model: &ReferenceModel, now: SimTime) -> bool {
         self.groups
             .iter()
@@ -127,6 +140,10 @@ impl ApplicationCheckers {
                 .share_group
                 .as_ref()
                 .is_none_or(|group| group.has_settled(model))
+            && self
+                .registry
+                .as_ref()
+                .is_none_or(|it| it.has_settled(model))
     }
 
     pub(super) fn judge(&self, context: &mut Context<'_>) {
@@ -134,6 +151,9 @@ impl ApplicationCheckers {
         self.transactions.judge(context);
         if let Some(group) = &self.share_group {
             group.judge(context);
+        }
+        if let Some(registry) = &self.registry {
+            registry.judge(context);
         }
         for group in &self.groups {
             if group.is_exempt(context.model) {

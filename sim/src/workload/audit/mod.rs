@@ -17,6 +17,7 @@ mod groups;
 mod moves;
 mod partition;
 mod reads;
+pub(crate) mod schemas;
 mod script;
 mod sessions;
 pub(crate) mod share;

@@ -197,7 +197,15 @@ impl Connection {
     }
 
     pub(super) async fn receive<R: ClientRequest>(&self, version: i16) -> Step<R::Response> {
-        match self.io.wait(Some(self.link), TIMEOUT_MS).await {
+        self.receive_within::<R>(version, TIMEOUT_MS).await
+    }
+
+    pub(super) async fn receive_within<R: ClientRequest>(
+        &self,
+        version: i16,
+        millis: u64,
+    ) -> Step<R::Response> {
+        match self.io.wait(Some(self.link), millis).await {
             Some(ClientInput::Frame(_, bytes)) => wire::decode::<R>(version, &bytes)
                 .map_err(|error| Stop::Wrong("a response can be decoded", error)),
             _ => Err(Stop::Interrupted("no response".to_owned())),
