@@ -22,9 +22,16 @@ _COMMAND_TIMEOUT_SECONDS = 120
 class Cluster:
     """Real brokers with ids from 1, on free loopback ports and in a temporary directory. They stop when this process ends."""
 
-    def __init__(self, brokers: int = 1, settings: Mapping[str, object] | None = None, *, directory: Path | None = None) -> None:
+    def __init__(
+        self,
+        brokers: int = 1,
+        settings: Mapping[str, object] | None = None,
+        *,
+        directory: Path | None = None,
+        schema_registry: bool = False,
+    ) -> None:
         """Starts the brokers with Kafka's broker `settings`, and waits until they are ready. Their data goes below `directory`."""
-        self._process = DevProcess([f"--brokers={brokers}", *_options("--override", settings)], directory)
+        self._process = DevProcess([f"--brokers={brokers}", *_options("--override", settings)], directory, schema_registry)
         self._api = FaultApi(self._process.faults_address)
 
     def __enter__(self) -> Cluster:
@@ -41,6 +48,13 @@ class Cluster:
         """The value for a client's `bootstrap.servers`."""
         return self._process.bootstrap_servers
 
+    @property
+    def schema_registry_url(self) -> str:
+        """The value for a client's `schema.registry.url`: one URL per broker, comma-separated."""
+        if self._process.schema_registry_url is None:
+            raise SeedlogError("the schema registry is off; pass schema_registry=True")
+        return self._process.schema_registry_url
+
     def close(self) -> None:
         """Stops the brokers and deletes their data. Raises `SeedlogError` if they had already exited."""
         self._process.close()
@@ -54,6 +68,8 @@ class Cluster:
         command = [str(binary()), *arguments, f"--bootstrap-server={self.bootstrap_servers}"]
         # That file holds the credentials for another cluster.
         environment = {name: value for name, value in os.environ.items() if name != "SEEDLOG_COMMAND_CONFIG"}
+        if self._process.schema_registry_url is not None:
+            environment["SCHEMA_REGISTRY_URL"] = self._process.schema_registry_url
         try:
             result = subprocess.run(
                 command,

@@ -22,8 +22,10 @@ running: list[DevProcess] = []
 
 
 class DevProcess:
-    def __init__(self, options: Sequence[str], parent_directory: Path | None) -> None:
+    def __init__(self, options: Sequence[str], parent_directory: Path | None, schema_registry: bool = False) -> None:
         command = [str(binary()), "dev", "--listen=127.0.0.1:0", "--faults=127.0.0.1:0", "--stop-on-stdin-close", *options]
+        if schema_registry:
+            command.append("--schema-registry=127.0.0.1:0")
         self._directory = Path(tempfile.mkdtemp(prefix="seedlog-", dir=parent_directory)).absolute()
         self._log = self._directory / "brokers.log"
         try:
@@ -42,6 +44,7 @@ class DevProcess:
         timeout.daemon = True
         timeout.start()
         try:
+            self.schema_registry_url = self._read_line("schema-registry url=") if schema_registry else None
             self.faults_address = self._read_line("faults url=http://")
             self.bootstrap_servers = self._read_line("ready bootstrap=")
         except BaseException:

@@ -10,25 +10,27 @@ import pytest
 from . import _process
 from ._cluster import Cluster
 
-_MARKER = "seedlog(brokers=1, settings={})"
+_MARKER = "seedlog(brokers=1, settings={}, schema_registry=False)"
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    config.addinivalue_line("markers", f"{_MARKER}: the number of brokers and the broker settings of seedlog_cluster")
+    config.addinivalue_line("markers", f"{_MARKER}: the options of seedlog_cluster")
 
 
 @pytest.fixture
 def seedlog_cluster(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     """New brokers for this test. Configure them with `@pytest.mark.seedlog(brokers=3, settings={...})`."""
     brokers = 1
+    schema_registry = False
     settings: dict[str, object] = {}
     # The module's marker comes first, so that those of the class and the test override it.
     for marker in reversed(list(request.node.iter_markers("seedlog"))):
-        if marker.args or marker.kwargs.keys() - {"brokers", "settings"}:
+        if marker.args or marker.kwargs.keys() - {"brokers", "settings", "schema_registry"}:
             pytest.fail(f"the marker takes only these keyword arguments: {_MARKER}", pytrace=False)
         brokers = marker.kwargs.get("brokers", brokers)
+        schema_registry = marker.kwargs.get("schema_registry", schema_registry)
         settings.update(marker.kwargs.get("settings") or {})
-    with Cluster(brokers, settings, directory=tmp_path_factory.getbasetemp()) as cluster:
+    with Cluster(brokers, settings, directory=tmp_path_factory.getbasetemp(), schema_registry=schema_registry) as cluster:
         yield cluster
 
 

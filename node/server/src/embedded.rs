@@ -30,7 +30,9 @@ use tokio::net::TcpSocket;
 use crate::{
     StartError,
     config::{NodeConfig, SettingsError},
-    faults::{Fault, FaultId, InvalidFault, Observer, Registry, Supervisor, reserve_ports},
+    faults::{
+        Fault, FaultId, InvalidFault, Observer, Registry, SchemaPorts, Supervisor, reserve_ports,
+    },
     shard::Exit,
 };
 
@@ -85,6 +87,32 @@ pub enum Error {
     Fault(#[from] InvalidFault),
 }
 
+/// The options of a [`Cluster`].
+#[derive(Debug)]
+#[must_use]
+pub struct Builder<'a> {
+    brokers: u8,
+    properties: Vec<(&'a str, &'a str)>,
+}
+
+impl<'a> Builder<'a> {
+    /// Sets a property on every broker.
+    pub fn setting(mut self, name: &'a str, value: &'a str) -> Self {
+        self.properties.push((name, value));
+        self
+    }
+
+    /// Serves a schema registry at [`Cluster::schema_registry_url`].
+    pub fn schema_registry(self) -> Self {
+        self.setting(SchemaPorts::PROPERTY, "127.0.0.1:0")
+    }
+
+    /// Starts the brokers and waits until all are ready.
+    pub fn start(self) -> Result<Cluster, Error> {
+        Cluster::start_with(self.brokers, &self.properties)
+    }
+}
+
 /// Brokers with the ids 1 to N, each on its own thread and free loopback port. Dropping it kills them and deletes their data.
 ///
 /// Its methods block, and need no async runtime.
@@ -93,9 +121,19 @@ pub struct Cluster {
     brokers: Vec<Broker>,
     registry: Registry,
     directory: TempDir,
+    schema_ports: SchemaPorts,
 }
 
 impl Cluster {
+    /// Describes a cluster with this many brokers.
+    pub const fn builder<'a>(brokers: u8) -> Builder<'a> {
+        let properties = Vec::new();
+        Builder {
+            brokers,
+            properties,
+        }
+    }
+
     /// Starts brokers in a temporary directory and waits until all are ready.
     pub fn start(brokers: u8) -> Result<Self, Error> {
         Self::start_with(brokers, &[])
@@ -119,19 +157,25 @@ impl Cluster {
         if let Some((name, _)) = properties.iter().find(|(name, _)| RESERVED.contains(name)) {
             return Err(Error::Reserved((*name).to_owned()));
         }
+        let first = properties.iter().rfind(|it| it.0 == SchemaPorts::PROPERTY);
+        let schema_ports = first.map(|it| SchemaPorts::choose(it.1, brokers.into()));
         let mut cluster = Self {
             brokers: Vec::new(),
             registry: Registry::new(brokers.into()),
             directory: TempDir::with_prefix("seedlog-")?,
+            schema_ports: schema_ports.transpose()?.unwrap_or_default(),
         };
         let mut sockets = Vec::new();
         for id in 1..=brokers {
+            let address = cluster.schema_addresses().get(usize::from(id - 1));
+            let address = address.map(ToString::to_string);
+            let own = address.as_deref().map(|it| (SchemaPorts::PROPERTY, it));
             let config = config(
                 id,
                 brokers,
                 extra_listeners,
                 cluster.directory(),
-                properties,
+                &[properties, own.as_slice()].concat(),
             )?;
             let (broker, bound) = Broker::bind(config, cluster.registry.clone(), observer.clone())?;
             cluster.brokers.push(broker);
@@ -155,6 +199,17 @@ impl Cluster {
     #[must_use]
     pub fn bootstrap(&self) -> String {
         self.addresses(0)
+    }
+
+    /// Returns the value for `schema.registry.url`, if the registry is on: one URL per broker, comma-separated. Restarts keep them.
+    #[must_use]
+    pub fn schema_registry_url(&self) -> Option<String> {
+        self.schema_ports.url()
+    }
+
+    #[doc(hidden)]
+    pub fn schema_addresses(&self) -> &[SocketAddr] {
+        self.schema_ports.addresses()
     }
 
     /// Returns the addresses of the listener at this position.

@@ -31,6 +31,7 @@ pub mod monitor;
 pub mod node;
 mod oidc;
 pub mod recording;
+mod registry;
 #[doc(hidden)]
 pub mod remote;
 mod resolver;

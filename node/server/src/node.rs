@@ -155,6 +155,11 @@ pub(crate) fn run_bound<M: Machine + 'static>(
         })
         .transpose()
         .map_err(StartError::Loop)?;
+    let registry = config
+        .bind_registry()?
+        .map(|(listener, security)| ground.serve_registry(listener, security))
+        .transpose()
+        .map_err(StartError::Loop)?;
     let machine = make(broker_config, identity, clock.now());
     let exit = serve(
         ground,
@@ -164,7 +169,7 @@ pub(crate) fn run_bound<M: Machine + 'static>(
         observer(ready),
         stop,
     );
-    if let Some(thread) = http {
+    for thread in http.into_iter().chain(registry) {
         // The port must be free before an embedded node restarts.
         let _ = thread.join();
     }

@@ -1,12 +1,13 @@
 //! The connection options, admin sessions and errors that the client commands share.
 
-use std::{io, process::ExitCode, time::Duration};
+use std::{io, path::Path, process::ExitCode, time::Duration};
 
 use seedlog_core::{
     client::{
         Address, Admin, AdminCall, AdminError, AdminEvent, AdminResult, ClientConfig,
         ClientMachine, RequestError,
     },
+    config::{OverrideMap, parse_properties},
     ids::{TopicName, TopicPartition},
     protocol::ErrorCode,
 };
@@ -17,7 +18,11 @@ use super::{
     output::{print_error, print_note},
 };
 use crate::{
-    client::{ClientSecurity, Driver, DriverEvent, SecurityError},
+    client::{
+        ClientSecurity, Driver, DriverEvent,
+        schemas::{RegistryError, RegistrySettings},
+    },
+    config::read_text,
     tls::is_rejection,
 };
 
@@ -42,23 +47,39 @@ pub(super) struct Bootstrap {
     pub(super) timeout_ms: Option<u64>,
     /// A properties file with security.protocol and the ssl.* and sasl.* settings of Kafka's Java client
     #[arg(long, value_name = "FILE", env = "SEEDLOG_COMMAND_CONFIG", hide_env_values = true, value_parser = command_config)]
-    command_config: Option<ClientSecurity>,
+    command_config: Option<CommandConfig>,
 }
 
-fn command_config(path: &str) -> Result<ClientSecurity, SecurityError> {
+#[derive(Clone, Debug, Default)]
+struct CommandConfig {
+    security: ClientSecurity,
+    registry: RegistrySettings,
+}
+
+fn command_config(path: &str) -> Result<CommandConfig, String> {
     // An empty variable counts as unset.
     if path.is_empty() && std::env::var_os("SEEDLOG_COMMAND_CONFIG").is_some_and(|it| it.is_empty())
     {
-        return Ok(ClientSecurity::default());
+        return Ok(CommandConfig::default());
     }
-    let security = ClientSecurity::load(path)?;
-    if !security.ignored().is_empty() {
+    let text =
+        read_text(Path::new(path)).map_err(|error| format!("cannot read {path}: {error}"))?;
+    let properties = parse_properties(&text).into_iter();
+    let properties: OverrideMap = properties.map(|it| (it.name, it.value)).collect();
+    let security =
+        ClientSecurity::from_properties(&properties).map_err(|error| error.to_string())?;
+    let mut ignored = security.ignored().to_vec();
+    ignored.retain(|name| !RegistrySettings::is_known(name));
+    if !ignored.is_empty() {
         print_note(format_args!(
             "--command-config: ignoring {}",
-            security.ignored().join(", ")
+            ignored.join(", ")
         ));
     }
-    Ok(security)
+    Ok(CommandConfig {
+        security,
+        registry: RegistrySettings::new(properties),
+    })
 }
 
 /// Passes on a connection error that a retry may fix. A TLS or SASL rejection ends the command.
@@ -118,6 +139,8 @@ pub(super) enum CommandError {
     /// A group or feature call failed.
     #[error(transparent)]
     Request(#[from] RequestError),
+    #[error(transparent)]
+    Registry(#[from] RegistryError),
     /// A change was sent, and its outcome is unknown.
     #[error(
         "the controller did not respond within {timeout_ms} ms: the change may still happen, so check before you retry; `seedlog cluster status` shows the quorum"
@@ -192,8 +215,12 @@ impl Bootstrap {
         Driver::with_security(
             machine,
             frame_bytes_max,
-            &self.command_config.clone().unwrap_or_default(),
+            &self.command_config.clone().unwrap_or_default().security,
         )
+    }
+
+    pub(super) fn registry_settings(&self) -> RegistrySettings {
+        self.command_config.clone().unwrap_or_default().registry
     }
 
     pub(super) fn effective_timeout_ms(&self) -> u64 {
@@ -254,7 +281,11 @@ impl Bootstrap {
     }
 
     pub(super) fn principal(&self) -> Option<String> {
-        self.command_config.clone().unwrap_or_default().principal()
+        self.command_config
+            .clone()
+            .unwrap_or_default()
+            .security
+            .principal()
     }
 
     /// Adds the principal and the operation to an authorization error, since the response has neither.

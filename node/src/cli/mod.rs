@@ -36,6 +36,7 @@ mod produce;
 mod quota;
 mod recover;
 mod replay;
+mod schema;
 mod start;
 mod test;
 mod times;
@@ -87,6 +88,9 @@ enum Command {
     /// List, describe and delete consumer groups, and reset their offsets
     #[command(subcommand)]
     Group(group::GroupCommand),
+    /// List, show, register and check schemas in a schema registry
+    #[command(subcommand)]
+    Schema(schema::SchemaCommand),
     /// Add, remove and list ACLs
     #[command(subcommand)]
     Acl(acl::AclCommand),
@@ -171,6 +175,9 @@ pub struct DevArgs {
     /// Serve metrics, health checks and a status page on this address; further brokers use the following ports
     #[arg(long, value_name = "HOST:PORT", value_parser = listen_address)]
     http: Option<String>,
+    /// Serve a schema registry on this address, and print `schema-registry url=URL`; further brokers use the following ports
+    #[arg(long, value_name = "HOST:PORT", value_parser = listen_address)]
+    schema_registry: Option<String>,
     /// Serve an HTTP API that injects faults on this loopback address
     #[arg(long, value_name = "HOST:PORT", value_parser = loopback_address)]
     faults: Option<SocketAddr>,
@@ -253,6 +260,7 @@ pub fn main() -> ExitCode {
         Command::Consume(args) => consume::run(&args),
         Command::Recover(args) => recover::run(&args),
         Command::Replay(args) => replay::run(&args),
+        Command::Schema(command) => exit_status(schema::run(&command)),
         Command::Acl(command) => exit_status(block_on(acl::run(&command))),
         Command::User(command) => exit_status(block_on(user::run(&command))),
         Command::Quota(command) => exit_status(block_on(quota::run(&command))),

@@ -65,6 +65,7 @@ SHAPES: dict[str, tuple[str | None, str]] = {
     "sink": (None, "check"),
     "aggregation": (None, "check"),
     "service": (None, "ignored-delivery-error"),
+    "avro": (None, "commit-before-output"),
     "container": (None, "commit-before-output"),
     "ci": (None, "commit-before-output"),
 }
@@ -110,7 +111,8 @@ def judge(work: Path, options: list[str], command: list[str], seed: int = 1) -> 
 
 
 def judge_script(work: Path, script: str, seed: int, is_buggy: bool) -> Report:
-    shutil.copy(HERE.parent / "clients/python/shapes.py", work)
+    for file in ("../clients/python/shapes.py", "invoices.py", "order.avsc"):
+        shutil.copy(HERE / file, work)
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
     return report_of(

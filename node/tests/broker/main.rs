@@ -22,6 +22,7 @@ mod permissions;
 mod records;
 mod replay;
 mod scale;
+mod schemas;
 mod security;
 mod start;
 mod starvation;

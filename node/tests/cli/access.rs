@@ -47,6 +47,22 @@ fn acls_are_filtered_and_removed_by_principal() {
 }
 
 #[test]
+fn acls_of_subjects_are_topic_acls_under_a_prefix() {
+    let broker = broker();
+    broker.ok(
+        "acl add alice --operation read --subject * --subject a --subject b",
+        b"",
+    );
+    let names = |line: &str| column(&broker.ok(line, b""), "NAME").join(" ");
+    assert_eq!(names("acl list --subject a"), "/subjects/ /subjects/a");
+    broker.ok(
+        "acl remove alice --operation read --subject * --subject a",
+        b"",
+    );
+    assert_eq!(names("acl list"), "/subjects/b");
+}
+
+#[test]
 fn denials_name_the_principal_and_the_operation() {
     let broker = broker();
     broker.ok("topic create hidden visible open", b"");

@@ -14,6 +14,7 @@ mod groups;
 mod healing;
 mod inspection;
 mod running;
+mod schema_cli;
 mod scripting;
 mod share_groups;
 mod slow_broker;

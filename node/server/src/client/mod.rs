@@ -2,6 +2,8 @@
 
 mod connection;
 mod runtime;
+#[doc(hidden)]
+pub mod schemas;
 mod security;
 #[cfg(test)]
 mod tests;

@@ -31,6 +31,7 @@ mod listeners;
 mod misspelt;
 mod providers;
 mod quorum;
+mod registry;
 mod security;
 mod sources;
 mod tiering;
@@ -72,6 +73,7 @@ pub struct NodeConfig {
     pub(crate) security: NodeSecurity,
     pub(crate) network_threads: usize,
     pub(crate) store: Option<ObjectStore>,
+    registry: Option<crate::registry::Security>,
     rack: Option<String>,
     properties: BTreeMap<String, String>,
 }
@@ -201,6 +203,7 @@ impl NodeConfig {
             rack: settings.text("broker.rack").map(str::to_owned),
             properties,
             security: NodeSecurity::default(),
+            registry: None,
             network_threads: network_threads(&settings),
             store,
         }

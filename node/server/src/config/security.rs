@@ -18,8 +18,9 @@ impl NodeConfig {
     pub(super) fn with_security(mut self) -> Result<Self, SettingsError> {
         let config = self.unbound_broker_config();
         let loaded = check_settings(&config).and_then(|()| NodeSecurity::load(&config));
-        self.security =
-            loaded.map_err(|problem| SettingsError::Refused(Problems(vec![problem])))?;
+        let rejected = |problem| SettingsError::Refused(Problems(vec![problem]));
+        self.security = loaded.map_err(rejected)?;
+        self.registry = self.registry_security().map_err(rejected)?;
         const LIMIT: &str = "sasl.server.max.receive.size";
         let limit = &mut self.limits.frames.unauthenticated_max;
         *limit = self

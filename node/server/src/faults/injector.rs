@@ -451,7 +451,7 @@ impl Machine for Injector {
     }
 
     fn update(&mut self, call: Call) {
-        if let Call::Store(now, ..) = &call {
+        if let Call::Store(now, ..) | Call::Schemas(now, ..) = &call {
             self.now = *now;
             if !self.is_alive() {
                 return;

@@ -19,6 +19,9 @@ pub mod http;
 mod injector;
 mod registry;
 mod rejection;
+mod schema_ports;
+#[doc(hidden)]
+pub mod schema_proxy;
 mod supervisor;
 
 use std::time::Duration;
@@ -30,6 +33,7 @@ pub(crate) use self::supervisor::reserve_ports;
 pub use self::{
     injector::{Observer, OnResponse},
     registry::{Registry, Status},
+    schema_ports::SchemaPorts,
     supervisor::Supervisor,
 };
 

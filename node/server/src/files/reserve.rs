@@ -86,7 +86,7 @@ impl Reserve {
             .parent()
             .name()
             .rsplit_once('-')
-            .map(|it| is_internal_topic(it.0));
+            .map(|it| is_internal_topic(it.0) || it.0 == seedlog_core::registry::TOPIC);
         // The last eighth is for checkpoints and the metadata log. Compaction has two more to itself.
         let eighths_left = match file.name().ends_with(".cleaned") {
             true => 1,

@@ -16,7 +16,10 @@ pub fn end_on_panic() {
     let previous_hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         previous_hook(panic);
-        std::process::abort();
+        // A parser shares no state, so its panic fails only the request.
+        if std::thread::current().name() != Some(crate::registry::WORKER_THREAD) {
+            std::process::abort();
+        }
     }));
 }
 

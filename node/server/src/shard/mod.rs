@@ -4,9 +4,7 @@
 //! the responses. A small request never changes threads, because a wake-up costs more than handling it. Each connection is a local
 //! task that borrows the shard for one turn, never across an await.
 
-use std::{
-    cell::RefCell, io, net::TcpListener, path::PathBuf, rc::Rc, task::Waker, time::Duration,
-};
+use std::{cell::RefCell, io, rc::Rc, task::Waker, time::Duration};
 
 use rustc_hash::FxHashMap;
 use seedlog_core::{
@@ -16,14 +14,12 @@ use seedlog_core::{
     storage::{Completion, FileOp, StorageOp},
     time::{Instant, Now},
 };
-use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 use crate::{
     clock::Clock,
-    files::{Done, Files, LogDirError, descriptors_share},
+    files::{Done, Files},
     machine::Machine,
     monitor::Monitor,
-    remote::ObjectStore,
     tls::NodeSecurity,
 };
 
@@ -43,6 +39,8 @@ mod memory;
 mod monitoring;
 mod outbound;
 mod presync_read;
+mod resources;
+mod schemas;
 mod security;
 mod store;
 mod tasks;
@@ -57,62 +55,15 @@ use dial::Dials;
 use io_threads::IoThreads;
 pub use limits::Limits;
 use memory::RequestMemory;
+pub use resources::ShardResources;
 pub use tasks::{Exit, Stop};
 use throttle::PeerLogs;
+pub(crate) use throttle::Throttle;
 use validation::Validation;
 
 // Released names.
 #[doc(hidden)]
 pub use self::ShardResources as Ground;
-
-/// Locked log directories and bound sockets: the fallible setup that precedes a machine's creation.
-#[derive(Debug)]
-pub struct ShardResources {
-    pub(crate) monitor: Monitor,
-    pub(crate) security: NodeSecurity,
-    pub(crate) store: Option<ObjectStore>,
-    files: Files,
-    done: UnboundedReceiver<Done>,
-    listeners: Vec<TcpListener>,
-    /// The descriptor budget for connections.
-    connections_room: usize,
-    /// `num.network.threads`.
-    pub(crate) threads: usize,
-    pub(crate) kill: Option<tokio::sync::oneshot::Receiver<()>>,
-}
-
-impl ShardResources {
-    /// Locks the log directories, creating missing ones.
-    ///
-    /// # Errors
-    ///
-    /// When a log directory cannot be created, or another process uses it.
-    pub fn prepare(log_dirs: &[PathBuf], listeners: Vec<TcpListener>) -> Result<Self, LogDirError> {
-        Self::prepare_shared(log_dirs, listeners, 1)
-    }
-
-    /// As [`Self::prepare`], for one of several nodes of a process: each gets its share of the file descriptors.
-    pub(crate) fn prepare_shared(
-        log_dirs: &[PathBuf],
-        listeners: Vec<TcpListener>,
-        nodes: usize,
-    ) -> Result<Self, LogDirError> {
-        let share = descriptors_share(nodes);
-        let (sender, done) = unbounded_channel();
-        let files = Files::open(log_dirs, share, sender)?;
-        Ok(Self {
-            monitor: Monitor::default(),
-            security: NodeSecurity::default(),
-            store: None,
-            files,
-            done,
-            listeners,
-            connections_room: share,
-            threads: 1,
-            kill: None,
-        })
-    }
-}
 
 /// Receives a machine's events, for logging and the ready line.
 pub type Observer = Box<dyn FnMut(&Event)>;
@@ -134,24 +85,15 @@ pub fn serve<M: Machine + 'static>(
         .enable_io()
         .enable_time()
         .build()?;
-    let ShardResources {
-        monitor,
-        security,
-        store,
-        files,
-        done,
-        listeners,
-        connections_room,
-        threads,
-        kill,
-    } = ground;
-    let (threads, validated) = IoThreads::new(threads);
+
+    let (threads, validated) = IoThreads::new(ground.threads);
+    let connections_room = ground.connections_room;
     let connections_max = limits.connections_max.min(connections_room);
     let shard = Shard {
         clock,
         now: clock.now(),
         machine,
-        files,
+        files: ground.files,
         limits: Limits {
             connections_max,
             ..limits
@@ -159,7 +101,7 @@ pub fn serve<M: Machine + 'static>(
         connections_room,
         connections: FxHashMap::default(),
         accepted: accept::Accepted::default(),
-        security,
+        security: ground.security,
         handshakes: 0,
         next_connection: 0,
         dials: Dials::default(),
@@ -175,11 +117,11 @@ pub fn serve<M: Machine + 'static>(
         deferred: DeferredOps::default(),
         later: None,
         observer,
-        monitor,
+        monitor: ground.monitor,
         stopped: false,
         fatal: None,
         timer: None,
-        store: store::StoreQueue::default(),
+        queues: Queues::default(),
         main: None,
         longest_turn: Duration::ZERO,
         peer_logs: PeerLogs::default(),
@@ -187,13 +129,23 @@ pub fn serve<M: Machine + 'static>(
     let shard = Rc::new(RefCell::new(shard));
     let tasks = tokio::task::LocalSet::new();
     tasks.spawn_local(validation::run(Rc::clone(&shard), validated));
-    store::start(&tasks, &shard, store);
-    let run = tasks::run(shard, listeners, done, stop);
-    let exit = tasks.block_on(&runtime, tasks::unless_killed(kill, run));
+    store::start(&tasks, &shard, ground.store);
+    if let Some(messages) = ground.schemas {
+        tasks.spawn_local(schemas::run(Rc::clone(&shard), messages));
+    }
+    let run = tasks::run(shard, ground.listeners, ground.done, stop);
+    let exit = tasks.block_on(&runtime, tasks::unless_killed(ground.kill, run));
     drop(tasks);
     // Do not wait for DNS lookups or object store requests in progress.
     runtime.shutdown_background();
     exit
+}
+
+/// The machine's results that are not outputs.
+#[derive(Default)]
+struct Queues {
+    store: store::StoreQueue,
+    schemas: schemas::SchemaCommands,
 }
 
 struct Shard<M> {
@@ -234,7 +186,7 @@ struct Shard<M> {
     fatal: Option<String>,
     /// The sleeping timer task, and when it next wakes.
     timer: Option<(Waker, Instant)>,
-    store: store::StoreQueue,
+    queues: Queues,
     main: Option<Waker>,
     longest_turn: Duration,
     peer_logs: PeerLogs,
@@ -251,7 +203,8 @@ impl<M: Machine> Shard<M> {
         let result = act(self);
         self.settle();
         self.account_produces();
-        self.store.take_requests(&mut self.machine);
+        self.queues.store.take_requests(&mut self.machine);
+        self.queues.schemas.take_outcomes(&mut self.machine);
         self.wake_timer();
         if self.deferred.is_ready(&mut self.files)
             && let Some(waker) = self.later.take()

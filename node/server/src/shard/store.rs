@@ -36,7 +36,7 @@ pub(super) fn start<M: Machine + 'static>(
 ) {
     let Some(store) = store else { return };
     let (sender, mut requests) = unbounded_channel();
-    shard.borrow_mut().store = StoreQueue(Some(sender));
+    shard.borrow_mut().queues.store = StoreQueue(Some(sender));
     let shard = Rc::clone(shard);
     tasks.spawn_local(async move {
         while let Some(request) = requests.recv().await {

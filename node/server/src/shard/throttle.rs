@@ -4,14 +4,14 @@ use seedlog_core::time::Instant;
 
 /// Lets one log line a second through, and counts the others.
 #[derive(Debug, Default)]
-pub(super) struct Throttle {
+pub(crate) struct Throttle {
     next: Instant,
     held_back: u64,
 }
 
 impl Throttle {
     /// Returns the number of lines suppressed before this one, or `None` to suppress it too.
-    pub(super) fn admit(&mut self, now: Instant) -> Option<u64> {
+    pub(crate) fn admit(&mut self, now: Instant) -> Option<u64> {
         if now < self.next {
             self.held_back += 1;
             return None;

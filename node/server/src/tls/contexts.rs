@@ -15,6 +15,7 @@ use seedlog_core::{
     security::{SecurityProtocol, listener_setting, uses_bearer_tokens},
 };
 use tokio::{net::TcpStream, sync::Semaphore};
+use tokio_rustls::{TlsAcceptor, server::TlsStream};
 
 use super::{
     Tls, configs, principal::PrincipalMapper, rejection, stores::Sources, trust::NO_SYSTEM_CA,
@@ -129,11 +130,28 @@ impl Acceptor {
         socket.readable().await?;
         let session = ServerConnection::new(self.config.current()).map_err(io::Error::other)?;
         let tls = Tls::handshake(session.into(), socket, Some(&self.threads)).await?;
-        let name = match tls.peer_certificate() {
-            Some(certificate) => self.rules.principal(certificate).map_err(rejection)?,
-            None => "ANONYMOUS".to_owned(),
-        };
+        let name = self.principal(tls.peer_certificate().map(AsRef::as_ref))?;
         Ok((tls, name))
+    }
+
+    /// Like [`Self::accept`], for an HTTP connection.
+    pub(crate) async fn accept_stream(
+        &self,
+        socket: TcpStream,
+    ) -> io::Result<(TlsStream<TcpStream>, String)> {
+        let stream = TlsAcceptor::from(self.config.current())
+            .accept(socket)
+            .await?;
+        let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
+        let name = self.principal(chain.first().map(AsRef::as_ref))?;
+        Ok((stream, name))
+    }
+
+    fn principal(&self, certificate: Option<&[u8]>) -> io::Result<String> {
+        match certificate {
+            Some(certificate) => self.rules.principal(certificate).map_err(rejection),
+            None => Ok("ANONYMOUS".to_owned()),
+        }
     }
 }
 

@@ -80,6 +80,7 @@ pub(super) fn effective(args: &ChangeArgs, acls: &[AclCreation]) -> Result<(), S
         .groups
         .iter()
         .chain(&args.transactional_ids)
+        .chain(&args.subjects)
         .filter(|it| *it != "*" && it.contains('*'))
     {
         print_error(format_args!(

@@ -5,9 +5,12 @@ mod checks;
 use std::collections::BTreeSet;
 
 use clap::{Subcommand, ValueEnum};
-use seedlog_core::protocol::messages::{
-    CreateAclsRequestData, DeleteAclsRequestData, DescribeAclsRequestData,
-    create_acls_request::AclCreation, delete_acls_request::DeleteAclsFilter,
+use seedlog_core::{
+    protocol::messages::{
+        CreateAclsRequestData, DeleteAclsRequestData, DescribeAclsRequestData,
+        create_acls_request::AclCreation, delete_acls_request::DeleteAclsFilter,
+    },
+    registry::ACL_PREFIX,
 };
 
 use super::{
@@ -59,7 +62,7 @@ pub(super) enum AclCommand {
         change: ChangeArgs,
         /// Remove every ACL of the principal
         #[arg(long, groups = ["resource", "rights"])]
-        #[arg(conflicts_with_all = ["topics", "groups", "transactional_ids", "cluster", "prefixed", "operations", "deny", "host", "producer", "consumer"])]
+        #[arg(conflicts_with_all = ["topics", "groups", "transactional_ids", "subjects", "cluster", "prefixed", "operations", "deny", "host", "producer", "consumer"])]
         all: bool,
     },
     /// List ACLs
@@ -100,6 +103,10 @@ pub(super) struct ChangeArgs {
     /// A transactional id, or * for all; repeatable
     #[arg(long = "transactional-id", value_name = "ID", group = "resource")]
     transactional_ids: Vec<String>,
+    /// A subject of the schema registry, or * for all; repeatable. Its ACLs are those of the topic /subjects/SUBJECT
+    #[arg(long = "subject", value_name = "SUBJECT", group = "resource")]
+    #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    subjects: Vec<String>,
     /// The cluster
     #[arg(long, group = "resource", requires = "operations")]
     cluster: bool,
@@ -115,10 +122,10 @@ pub(super) struct ChangeArgs {
         group = "rights"
     )]
     operations: Vec<Operation>,
-    /// Write, describe and create the topics; write and describe the transactional ids
+    /// Write, describe and create the topics; write and describe the transactional ids; read, write and describe the subjects
     #[arg(long, group = "rights", requires = "topics")]
     producer: bool,
-    /// Read and describe the topics; read the groups
+    /// Read and describe the topics and subjects; read the groups
     #[arg(long, group = "rights", requires = "topics")]
     consumer: bool,
     /// Deny instead of allow
@@ -145,6 +152,9 @@ pub(super) struct ListArgs {
     /// The same for a transactional id
     #[arg(long, value_name = "ID", group = "resource")]
     transactional_id: Option<String>,
+    /// The same for a subject of the schema registry
+    #[arg(long, group = "resource")]
+    subject: Option<String>,
     /// Only the ACLs of the cluster
     #[arg(long, group = "resource")]
     cluster: bool,
@@ -160,6 +170,11 @@ fn principal(text: &str) -> Result<String, &'static str> {
 
         _ => Ok(format!("User:{text}")),
     }
+}
+
+/// Returns the topic name that holds a subject's ACLs; for `*`, the prefix of all.
+fn subject_resource(subject: &str) -> String {
+    format!("{ACL_PREFIX}{}", if subject == "*" { "" } else { subject })
 }
 
 fn name(names: &[&str], code: i8) -> String {
@@ -195,7 +210,8 @@ impl ChangeArgs {
         use Operation::{Create, Describe, Read, Write};
         type Implied = &'static [Operation];
         let cluster = Vec::from_iter(self.cluster.then(|| CLUSTER_NAME.to_owned()));
-        let resources: [(i8, &[String], Implied, Implied); 4] = [
+        let subjects = Vec::from_iter(self.subjects.iter().map(|it| subject_resource(it)));
+        let resources: [(i8, &[String], Implied, Implied); 5] = [
             (
                 TOPIC,
                 &self.topics,
@@ -208,6 +224,12 @@ impl ChangeArgs {
                 &self.transactional_ids,
                 &[Write, Describe],
                 &[],
+            ),
+            (
+                TOPIC,
+                &subjects,
+                &[Read, Write, Describe],
+                &[Read, Describe],
             ),
             (CLUSTER, &cluster, &[], &[]),
         ];
@@ -230,7 +252,8 @@ impl ChangeArgs {
                 .with_permission_type(if self.deny { DENY } else { ALLOW })
                 .with_resource_type(resource);
             for name in names {
-                let pattern = if is_prefix && name != "*" {
+                let is_every_subject = resource == TOPIC && name == ACL_PREFIX;
+                let pattern = if is_every_subject || is_prefix && name != "*" {
                     PREFIXED
                 } else {
                     LITERAL
@@ -378,7 +401,9 @@ async fn remove(args: &ChangeArgs, all: bool) -> Result<(), CommandError> {
 }
 
 async fn list(args: &ListArgs) -> Result<(), CommandError> {
+    let subject = args.subject.as_deref().map(subject_resource);
     let resources = [
+        (TOPIC, subject.as_deref()),
         (TOPIC, args.topic.as_deref()),
         (GROUP, args.group.as_deref()),
         (TRANSACTIONAL_ID, args.transactional_id.as_deref()),

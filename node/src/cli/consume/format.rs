@@ -2,13 +2,20 @@
 
 use std::io::{self, Write};
 
+use bytes::Bytes;
 use seedlog_core::{
     batch::TimestampType,
     client::{ConsumedBatch, ConsumedRecord, Header},
 };
 use serde_json::Value;
 
-use crate::cli::{json, output::escaped, times};
+use crate::cli::{
+    bootstrap::{Bootstrap, CommandError},
+    json,
+    output::escaped,
+    schema::{Decoder, RegistryArgs},
+    times,
+};
 
 /// What is printed of a record beside its value.
 #[derive(Debug, clap::Args)]
@@ -22,6 +29,11 @@ pub(super) struct FormatArgs {
     /// Print each record as a JSON object with all its fields
     #[arg(long)]
     json: bool,
+    /// Print keys and values that are framed with a schema id as JSON
+    #[arg(long)]
+    decode: bool,
+    #[command(flatten)]
+    registry: RegistryArgs,
     /// Print topic names
     #[arg(long)]
     print_topic: bool,
@@ -54,8 +66,9 @@ pub(super) struct FormatArgs {
 }
 
 impl FormatArgs {
-    pub(super) fn format(&self) -> Format {
-        Format {
+    pub(super) fn format(&self, bootstrap: &Bootstrap) -> Result<Format, CommandError> {
+        let client = self.decode.then(|| self.registry.client(bootstrap));
+        Ok(Format {
             timestamp: self.print_timestamp || self.iso_time,
             is_iso: self.iso_time,
             is_json: self.json,
@@ -66,7 +79,8 @@ impl FormatArgs {
             key: self.print_key,
             separator: self.key_separator.clone(),
             null: self.null_literal.clone(),
-        }
+            decoder: client.transpose()?.map(Decoder::new),
+        })
     }
 
     pub(super) const fn is_quiet(&self) -> bool {
@@ -86,15 +100,20 @@ pub(super) struct Format {
     key: bool,
     separator: String,
     null: String,
+    decoder: Option<Decoder>,
 }
 
 impl Format {
+    /// Writes nothing if the schema of the record is unavailable.
     pub(super) fn write(
         &self,
         out: &mut impl Write,
         batch: &ConsumedBatch,
         record: &ConsumedRecord,
     ) -> io::Result<()> {
+        let printed_key = record.key.as_deref().filter(|_| self.key || self.is_json);
+        let key = self.decode(printed_key, batch, record)?;
+        let value = self.decode(record.value.as_deref(), batch, record)?;
         let millis = record.timestamp.as_millis();
         let iso = self.is_iso.then(|| times::format(millis));
         if self.is_json {
@@ -107,12 +126,13 @@ impl Format {
                 "partition": batch.partition.partition,
                 "offset": record.offset,
                 "timestamp": iso.map_or_else(|| Value::from(millis), Value::from),
-                "key": json::bytes(record.key.as_deref()),
-                "value": json::bytes(record.value.as_deref()),
+                "key": key.unwrap_or_else(|| json::bytes(record.key.as_deref())),
+                "value": value.unwrap_or_else(|| json::bytes(record.value.as_deref())),
                 "headers": headers.collect::<Value>(),
             });
             return writeln!(out, "{}", json::line(&document));
         }
+        let [key, value] = [key, value].map(|it| it.map(|it| Bytes::from(json::line(&it))));
         let separator = self.separator.as_bytes();
         if self.timestamp {
             let kind = match batch.timestamp_type {
@@ -139,11 +159,28 @@ impl Format {
             out.write_all(separator)?;
         }
         if self.key {
-            self.write_field(out, record.key.as_deref())?;
+            self.write_field(out, key.or_else(|| record.key.clone()).as_deref())?;
             out.write_all(separator)?;
         }
-        self.write_field(out, record.value.as_deref())?;
+        self.write_field(out, value.or_else(|| record.value.clone()).as_deref())?;
         out.write_all(b"\n")
+    }
+
+    fn decode(
+        &self,
+        field: Option<&[u8]>,
+        batch: &ConsumedBatch,
+        record: &ConsumedRecord,
+    ) -> io::Result<Option<Value>> {
+        let Some((decoder, field)) = self.decoder.as_ref().zip(field) else {
+            return Ok(None);
+        };
+        let (partition, offset) = (&batch.partition, record.offset);
+        decoder.decode(field).map_err(|error| {
+            io::Error::other(format!(
+                "cannot decode {partition} at offset {offset}: {error}"
+            ))
+        })
     }
 
     fn write_headers(&self, out: &mut impl Write, headers: &[Header]) -> io::Result<()> {
@@ -168,7 +205,6 @@ impl Format {
 
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
     use seedlog_core::{
         ids::{Epoch, TopicName, TopicPartition},
         time::Timestamp,

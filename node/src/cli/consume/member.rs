@@ -62,13 +62,14 @@ pub(super) async fn run(
                 .with_isolation_level(args.isolation_level),
             frame_bytes_max,
         ),
-        format: args.format.format(),
+        format: args.format.format(&args.bootstrap)?,
         writer: Writer::default(),
         connect_errors: ConnectErrors::default(),
         phase: Phase::Starting,
         progress_at: Instant::now(),
         failed_commits: BTreeSet::new(),
         is_incompatible: false,
+        undecoded: None,
     };
     let mut signals = Signals::new()?;
     let result = tokio::select! {
@@ -141,6 +142,8 @@ struct Member<'a> {
     failed_commits: BTreeSet<TopicPartition>,
     /// The group rejected this member's protocol.
     is_incompatible: bool,
+    /// Why a record could not be decoded. The earlier ones are still written and committed.
+    undecoded: Option<String>,
 }
 
 impl Member<'_> {
@@ -149,11 +152,16 @@ impl Member<'_> {
         tick.set_missed_tick_behavior(time::MissedTickBehavior::Delay);
         loop {
             let is_at_end = matches!(&self.phase, Phase::Reading(unread) if unread.is_empty());
-            let is_done = self.remaining() == 0 || (self.args.exit_at_end && is_at_end);
+            let is_done = self.undecoded.is_some()
+                || self.remaining() == 0
+                || (self.args.exit_at_end && is_at_end);
             let (consumer, _) = self.driver.machine_now();
             consumer.set_paused(is_done || self.writer.is_full());
             if self.writer.is_idle() && is_done {
-                return Ok(());
+                return self
+                    .undecoded
+                    .as_ref()
+                    .map_or(Ok(()), |it| Err(self.error(it)));
             }
             if self.writer.is_idle() && matches!(self.phase, Phase::Revoking) {
                 consumer.release();
@@ -276,6 +284,8 @@ impl Member<'_> {
 
     fn on_consumer_event(&mut self, event: ConsumerEvent) -> Result<(), CommandError> {
         match event {
+            // A later record or position would commit past it.
+            _ if self.undecoded.is_some() => {}
             ConsumerEvent::Batch(batch) => {
                 self.connect_errors.end();
                 for record in batch
@@ -283,7 +293,10 @@ impl Member<'_> {
                     .iter()
                     .take(usize::try_from(self.remaining()).unwrap_or(usize::MAX))
                 {
-                    self.writer.push(&self.format, &batch, record)?;
+                    if let Err(error) = self.writer.push(&self.format, &batch, record) {
+                        self.undecoded = Some(error.to_string());
+                        break;
+                    }
                 }
             }
             // Without this commit the next owner would start at a later end, and skip the records in between.

@@ -220,7 +220,7 @@ async fn consume(args: &ConsumeArgs) -> Result<ExitCode, CommandError> {
         args,
         driver: args.bootstrap.driver(consumer, frame_bytes_max),
         out: BufWriter::with_capacity(64 << 10, io::stdout().lock()),
-        format: args.format.format(),
+        format: args.format.format(&args.bootstrap)?,
         left: args.max_messages.unwrap_or(u64::MAX),
         read: 0,
         may_explain_wait: args.start() == StartAt::End

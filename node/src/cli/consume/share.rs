@@ -25,7 +25,7 @@ use seedlog_core::{
 };
 use tokio::time::{self, Instant};
 
-use super::{ConsumeArgs, member::Signals};
+use super::{ConsumeArgs, format::Format, member::Signals};
 use crate::cli::{
     bootstrap::{CommandError, Session, unexpected},
     extended_session::{ExtendedSession, check, wire},
@@ -59,6 +59,7 @@ struct Member<'a> {
     args: &'a ConsumeArgs,
     group: &'a str,
     id: String,
+    format: Format,
     brokers: ExtendedSession<'a>,
     metadata: Session<'a>,
     /// `None` while it is stale.
@@ -83,6 +84,7 @@ pub(super) async fn run(
         args,
         group,
         id: Uuid::from_random(id).to_string(),
+        format: args.format.format(&args.bootstrap)?,
         brokers: ExtendedSession::for_records(&args.bootstrap, client),
         metadata: args.bootstrap.session()?,
         cluster: None,
@@ -353,10 +355,7 @@ impl Member<'_> {
         response: &ShareFetchResponseData,
         session: &mut ShareSession,
     ) -> Result<(), CommandError> {
-        let (format, mut out) = (
-            self.args.format.format(),
-            BufWriter::with_capacity(64 << 10, io::stdout().lock()),
-        );
+        let mut out = BufWriter::with_capacity(64 << 10, io::stdout().lock());
         let mut result = Ok(());
         for (topic, data) in response.responses.iter().flat_map(|topic| {
             topic
@@ -378,7 +377,7 @@ impl Member<'_> {
                 batch
                     .records
                     .iter()
-                    .try_for_each(|record| format.write(&mut out, batch, record))?;
+                    .try_for_each(|record| self.format.write(&mut out, batch, record))?;
             }
             out.flush()?;
             self.written += batches

@@ -14,7 +14,9 @@ use super::{
 use crate::{
     config::{NodeConfig, SettingsError, split_host_port},
     embedded::RESERVED,
+    faults::SchemaPorts,
     files::private,
+    node,
 };
 
 /// How long a clean shutdown may take once standard input has closed.
@@ -43,13 +45,32 @@ pub(super) fn run(args: &DevArgs) -> ExitCode {
     {
         return config_error(format!("cannot create {}/{STORE}: {error}", args.data));
     }
+    let first = args.schema_registry.as_ref();
+    if first.is_some()
+        && args
+            .overrides
+            .iter()
+            .any(|it| it.0 == SchemaPorts::PROPERTY)
+    {
+        return config_error("--schema-registry conflicts with an --override of its listener");
+    }
+    let ports = match first
+        .map(|it| SchemaPorts::choose(it, args.brokers))
+        .transpose()
+    {
+        Ok(ports) => ports.unwrap_or_default(),
+        Err(error) => return config_error(format!("--schema-registry: {error}")),
+    };
+    if let Some(url) = ports.url() {
+        node::print(&format!("schema-registry url={url}\n"));
+    }
     if args.stop_on_stdin_close {
         thread::spawn(stop_on_stdin_close);
     }
     if args.brokers > 1 || args.faults.is_some() {
-        return multi_node::run(args);
+        return multi_node::run(args, &ports);
     }
-    match config(args) {
+    match config(args, &ports) {
         Ok(config) => run_node(&config),
         Err(error) => config_error(error),
     }
@@ -65,14 +86,14 @@ fn stop_on_stdin_close() {
     }
 }
 
-fn config(args: &DevArgs) -> Result<NodeConfig, SettingsError> {
+fn config(args: &DevArgs, ports: &SchemaPorts) -> Result<NodeConfig, SettingsError> {
     let settings = [
         ("seedlog.features.auto.upgrade.enable", "true".to_owned()),
         ("listeners", format!("PLAINTEXT://{}", args.listen)),
         ("group.initial.rebalance.delay.ms", "0".to_owned()),
         ("log.dirs", args.data.clone()),
     ];
-    with_addresses(args, 0, settings.into())
+    with_addresses(args, ports, 0, settings.into())
 }
 
 fn tiered_settings(data: &str) -> [(&'static str, String); 5] {
@@ -90,9 +111,10 @@ fn tiered_settings(data: &str) -> [(&'static str, String); 5] {
     ]
 }
 
-/// Adds `--advertise`, `--http`, `--record`, `--tiered` and `--override` to the settings of the broker at `index`.
+/// Adds `--advertise`, `--http`, `--schema-registry`, `--record`, `--tiered` and `--override` to the settings of the broker at `index`.
 fn with_addresses(
     args: &DevArgs,
+    ports: &SchemaPorts,
     index: u16,
     mut settings: Vec<(&str, String)>,
 ) -> Result<NodeConfig, SettingsError> {
@@ -100,6 +122,8 @@ fn with_addresses(
         (host, 0) => Some(format!("{host}:0")),
         (host, port) => Some(format!("{host}:{}", u32::from(port) + u32::from(index))),
     };
+    let schema_address = ports.addresses().get(usize::from(index));
+    settings.extend(schema_address.map(|it| (SchemaPorts::PROPERTY, it.to_string())));
     settings.extend(own(&args.http).map(|address| ("seedlog.http.listener", address)));
     settings.extend(
         args.record

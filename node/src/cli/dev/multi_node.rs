@@ -29,7 +29,7 @@ use super::super::{
 };
 use crate::{
     config::{BindError, NodeConfig, SettingsError, split_host_port},
-    faults::{Registry, Supervisor, http},
+    faults::{Registry, SchemaPorts, Supervisor, http},
     logging, monitor,
     node::{self, Bound, StartError},
     shard::{Exit, Stop},
@@ -79,8 +79,8 @@ fn broker_dir(data: &Path, number: u16) -> PathBuf {
     data.join(format!("broker-{number}"))
 }
 
-pub(super) fn run(args: &DevArgs) -> ExitCode {
-    match set_up(args) {
+pub(super) fn run(args: &DevArgs, ports: &SchemaPorts) -> ExitCode {
+    match set_up(args, ports) {
         Ok(nodes) => run_nodes(nodes, args.faults),
         Err(SetupError::Settings(error)) => config_error(error),
         Err(SetupError::Bind(error)) => failed(error),
@@ -94,16 +94,16 @@ fn failed(error: impl Display) -> ExitCode {
 }
 
 /// Binds all sockets first, because the voter list needs the ports that the system chooses.
-fn set_up(args: &DevArgs) -> Result<Vec<Ready>, SetupError> {
+fn set_up(args: &DevArgs, ports: &SchemaPorts) -> Result<Vec<Ready>, SetupError> {
     if args.brokers == 1 {
-        let config = super::config(args)?;
+        let config = super::config(args, ports)?;
         let sockets = config.bind()?;
         return Ok(vec![(config, sockets)]);
     }
     let mut nodes = Vec::new();
     let mut voters = Vec::new();
     for number in 1..=args.brokers {
-        let config = config(args, number)?;
+        let config = config(args, ports, number)?;
         let sockets = config.bind()?;
         let broker = config.broker_config(&sockets);
         voters.extend(voter(&broker));
@@ -115,7 +115,7 @@ fn set_up(args: &DevArgs) -> Result<Vec<Ready>, SetupError> {
     Ok(nodes)
 }
 
-fn config(args: &DevArgs, number: u16) -> Result<NodeConfig, SetupError> {
+fn config(args: &DevArgs, ports: &SchemaPorts, number: u16) -> Result<NodeConfig, SetupError> {
     let brokers = args.brokers;
     let (host, first) = split_host_port(&args.listen).unwrap_or_default();
     let last = u32::from(first) + 2 * u32::from(brokers) - 1;
@@ -163,7 +163,12 @@ fn config(args: &DevArgs, number: u16) -> Result<NodeConfig, SetupError> {
         ("share.coordinator.state.topic.min.isr", in_sync.to_string()),
         ("min.insync.replicas", in_sync.to_string()),
     ];
-    Ok(super::with_addresses(args, number - 1, settings.into())?)
+    Ok(super::with_addresses(
+        args,
+        ports,
+        number - 1,
+        settings.into(),
+    )?)
 }
 
 fn voter(broker: &BrokerConfig) -> Option<Voter> {

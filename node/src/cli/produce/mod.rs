@@ -29,6 +29,7 @@ use self::{lines::Lines, progress::Progress};
 use super::{
     bootstrap::{Bootstrap, CommandError, block_on, retriable},
     output::print_error,
+    schema::{Encoder, RegistryArgs},
 };
 use crate::client::{Driver, DriverEvent, Unsent};
 
@@ -51,9 +52,8 @@ pub(super) struct ProduceArgs {
     /// Send a key or value that equals this text as null; a null value is a tombstone
     #[arg(long, value_name = "TEXT")]
     null_literal: Option<String>,
-    /// End lines only at LF and keep every other byte; by default CR and CRLF end a line too
-    #[arg(long)]
-    raw: bool,
+    #[command(flatten)]
+    encoding: Encoding,
     /// A header for every record; repeatable
     #[arg(short = 'H', long = "header", value_name = "NAME=VALUE", value_parser = header)]
     headers: Vec<(String, String)>,
@@ -80,6 +80,21 @@ pub(super) struct ProduceArgs {
     quiet: bool,
     #[command(flatten)]
     bootstrap: Bootstrap,
+}
+
+#[derive(Debug, clap::Args)]
+struct Encoding {
+    /// End lines only at LF and keep every other byte; by default CR and CRLF end a line too
+    #[arg(long)]
+    raw: bool,
+    /// Encode each value from JSON: with a schema file, which is registered under TOPIC-value, or with a subject's latest version
+    #[arg(long, value_name = "FILE|SUBJECT")]
+    schema: Option<String>,
+    /// The Protobuf message [default: the first]
+    #[arg(long, value_name = "NAME", requires = "schema")]
+    message: Option<String>,
+    #[command(flatten)]
+    registry: RegistryArgs,
 }
 
 fn header(text: &str) -> Result<(String, String), String> {
@@ -121,6 +136,7 @@ struct Work<'a> {
     progress: Progress<'a>,
     topic: TopicName,
     headers: Vec<Header>,
+    encoder: Option<Encoder>,
     next: u64,
     /// A record that did not fit the producer's buffer.
     waiting: Option<ProduceRecord>,
@@ -148,23 +164,28 @@ async fn produce(args: &ProduceArgs) -> Result<ExitCode, CommandError> {
         key: Bytes::copy_from_slice(name.as_bytes()),
         value: Some(Bytes::copy_from_slice(value.as_bytes())),
     });
+    let topic = args
+        .name
+        .as_ref()
+        .or(args.topic.as_ref())
+        .expect("clap requires one");
+    let encoder = args.encoding.schema.as_ref().map(|source| {
+        let registry = args.encoding.registry.client(&args.bootstrap)?;
+        Encoder::new(&registry, source, topic, args.encoding.message.clone())
+    });
     let work = Work {
         args,
         driver: args
             .bootstrap
             .driver(producer, ClientConfig::CONTROL_BYTES_MAX),
         progress: Progress::new(args.quiet, &args.bootstrap),
-        topic: TopicName::new(
-            args.name
-                .as_ref()
-                .or(args.topic.as_ref())
-                .expect("clap requires one"),
-        ),
+        topic: TopicName::new(topic),
+        encoder: encoder.transpose()?,
         headers: headers.collect(),
         next: 0,
         waiting: None,
     };
-    work.run(Lines::new(line_max, args.raw)).await
+    work.run(Lines::new(line_max, args.encoding.raw)).await
 }
 
 impl Work<'_> {
@@ -297,10 +318,19 @@ impl Work<'_> {
         };
         let null = self.args.null_literal.as_ref();
         let is_set = |field: &Bytes| null.is_none_or(|null| field != null.as_bytes());
+        let value = match (Some(value).filter(is_set), &self.encoder) {
+            (Some(json), Some(encoder)) => {
+                Some(Bytes::from(encoder.encode(&json).map_err(|error| {
+                    let text = format!("line {}: {error}; earlier lines were sent", self.next);
+                    CommandError::Message(text.into())
+                })?))
+            }
+            (value, _) => value,
+        };
         Ok(ProduceRecord {
             partition: self.args.partition,
             key: key.filter(is_set),
-            value: Some(value).filter(is_set),
+            value,
             headers: self.headers.clone(),
             ..ProduceRecord::new(self.topic.clone(), Bytes::new(), self.next)
         })

@@ -327,7 +327,10 @@ impl Replay<'_> {
     /// Moves to the time of the next call, unless that is beyond `--until`.
     fn advance(&mut self, call: &Call) -> bool {
         let (elapsed, wall) = match call {
-            Call::Input(now, _) | Call::Prevalidated(now, ..) | Call::Store(now, ..) => {
+            Call::Input(now, _)
+            | Call::Prevalidated(now, ..)
+            | Call::Store(now, ..)
+            | Call::Schemas(now, ..) => {
                 (now.instant.since(self.start.instant), now.wall.as_millis())
             }
             _ => (self.moment.elapsed, WALL_TIME.load(Ordering::Relaxed)),
@@ -377,6 +380,7 @@ impl Replay<'_> {
         while let Some(request) = self.broker.poll_store_request() {
             self.digest.add_store_request(&request);
         }
+        while seedlog_core::broker::schemas::poll_outcome(&mut self.broker).is_some() {}
         Ok(())
     }
 
@@ -405,6 +409,7 @@ fn describe(call: &Call) -> String {
         Call::Input(_, Input::Timeout) => "a timeout".to_owned(),
         Call::Input(_, Input::Stop) => "the shutdown".to_owned(),
         Call::Input(..) => "a connection event".to_owned(),
+        Call::Schemas(..) => "a schema registry command".to_owned(),
         Call::Store(..) => "an object store result".to_owned(),
         _ => "an update from the driver".to_owned(),
     }

@@ -6,6 +6,7 @@ use clap::{
     builder::{ArgPredicate, PossibleValuesParser},
     value_parser,
 };
+use seedlog_core::registry;
 
 use super::plan;
 use crate::faults::http::loopback_address;
@@ -102,6 +103,20 @@ pub(super) struct Workload {
     /// The value of an input record; {id} becomes its id
     #[arg(long, value_name = "TEXT", default_value = "{id}", requires = "input", value_parser = template)]
     pub(super) template: String,
+    /// Encode --template from JSON: with a schema file, or a subject that --setup registers; implies --schema-registry
+    #[arg(
+        long,
+        value_name = "FILE|SUBJECT",
+        requires = "template",
+        conflicts_with = "feed"
+    )]
+    pub(super) schema: Option<String>,
+    /// The Protobuf message of --schema [default: the first]
+    #[arg(long, value_name = "NAME", requires = "schema")]
+    pub(super) message: Option<String>,
+    /// Start a schema registry, and set SCHEMA_REGISTRY_URL for the application and the commands
+    #[arg(long)]
+    schema_registry: bool,
     /// Input records per second; fewer while the application lags
     #[arg(long, value_name = "N", default_value_t = 50, requires = "source", value_parser = value_parser!(u32).range(1..=1000))]
     pub(super) rate: u32,
@@ -136,6 +151,8 @@ impl TestArgs {
             Err("--input and --output must be different topics")
         } else if it.expect.is_some() && !it.outputs.is_empty() && !it.is_fed() {
             Err("--expect with --output needs --input or --feed")
+        } else if it.has_registry() && it.all_topics().any(|topic| topic == registry::TOPIC) {
+            Err("the topic _schemas belongs to the schema registry")
         } else if self.listen.is_some() && self.instances > 1 {
             Err("--listen needs --instances 1, because their addresses tell instances apart")
         } else if self.sasl.is_some() && self.login().is_none() {
@@ -162,6 +179,10 @@ impl Workload {
 
     pub(super) fn output_topics(&self) -> Topics {
         self.outputs.concat()
+    }
+
+    pub(super) const fn has_registry(&self) -> bool {
+        self.schema_registry || self.schema.is_some()
     }
 
     pub(super) const fn is_fed(&self) -> bool {

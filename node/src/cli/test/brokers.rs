@@ -25,6 +25,7 @@ use crate::{
         user::{Mechanism, set_password},
     },
     embedded::{Cluster, FIRST_EXTRA_LISTENER},
+    faults::SchemaPorts,
 };
 
 /// Failovers and the sessions that brokers define are shorter than by default, so that a run takes about a minute.
@@ -67,6 +68,12 @@ pub(super) async fn start(
         "seedlog.record.dir".to_owned(),
         recordings.display().to_string(),
     ));
+    if args.workload.has_registry() {
+        settings.push((SchemaPorts::PROPERTY.to_owned(), "127.0.0.1:0".to_owned()));
+        // --sasl applies only to Kafka clients.
+        let security = "seedlog.schema.registry.security.listener";
+        settings.push((security.to_owned(), "PLAINTEXT".to_owned()));
+    }
     // A table that --setup creates by writing to it must be partitioned like the input.
     if args.setup.is_some() {
         settings.push((

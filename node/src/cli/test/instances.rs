@@ -11,6 +11,7 @@ use std::{
 };
 
 use super::TestArgs;
+use crate::cli::schema::URL_VARIABLE;
 use rustix::process::{Pid, Signal, kill_process_group, test_kill_process_group};
 
 const RESTART_DELAY: Duration = Duration::from_millis(200);
@@ -221,19 +222,26 @@ pub(super) fn tail(path: &Path) -> Vec<String> {
 
 /// Holds the instances' output, their scratch directory and the brokers' recordings. It is deleted unless it is kept.
 #[derive(Debug)]
-pub(super) struct Directory(tempfile::TempDir);
+pub(super) struct Directory {
+    root: tempfile::TempDir,
+    /// For the environment of every command.
+    pub(super) schema_registry_url: Option<String>,
+}
 
 impl Directory {
     const SCRATCH: &str = "scratch";
 
     pub(super) fn create() -> io::Result<Self> {
-        let directory = Self(tempfile::TempDir::with_prefix("seedlog-test-")?);
+        let directory = Self {
+            root: tempfile::TempDir::with_prefix("seedlog-test-")?,
+            schema_registry_url: None,
+        };
         fs::create_dir(directory.join(Self::SCRATCH))?;
         Ok(directory)
     }
 
     pub(super) fn join(&self, name: &str) -> PathBuf {
-        self.0.path().join(name)
+        self.root.path().join(name)
     }
 
     pub(super) fn shell(&self, script: &str, instance: u16, bootstrap: &str) -> Command {
@@ -246,10 +254,11 @@ impl Directory {
         command
             .env("SEEDLOG_INSTANCE", instance.to_string())
             .env("KAFKA_BOOTSTRAP_SERVERS", bootstrap)
+            .envs(self.schema_registry_url.iter().map(|it| (URL_VARIABLE, it)))
             .env("SEEDLOG_TEST_DIR", self.join(Self::SCRATCH));
     }
 
     pub(super) fn keep(self) -> PathBuf {
-        self.0.keep()
+        self.root.keep()
     }
 }

@@ -14,6 +14,7 @@ mod report;
 mod run;
 mod scenarios;
 mod story;
+mod template;
 mod timeline;
 
 use std::{fs, path::Path, process::ExitCode};

@@ -49,6 +49,13 @@ def test_a_record_makes_a_round_trip(seedlog_cluster):
     consumer.close()
 
 
+@pytest.mark.seedlog(schema_registry=True)
+def test_the_marker_starts_a_schema_registry(seedlog_cluster, tmp_path):
+    (tmp_path / "name.avsc").write_text('"string"')
+    seedlog_cluster.run("schema", "register", "names", str(tmp_path / "name.avsc"))
+    assert seedlog_cluster.run("schema", "list", f"--schema-registry={seedlog_cluster.schema_registry_url}") == "names\n"
+
+
 @pytest.mark.seedlog(brokers=2, settings={"num.partitions": 5})
 def test_the_marker_of_a_test_overrides_that_of_its_module(seedlog_cluster):
     seedlog_cluster.run("topic", "create", "orders")

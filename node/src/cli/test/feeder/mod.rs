@@ -9,7 +9,7 @@ use std::{collections::BTreeSet, process::Command, sync::Arc};
 use tokio::{sync::oneshot, task::JoinHandle};
 
 use self::{command::Feed, pace::Pace, records::Source};
-use super::{TestArgs, history::Id, instances::Directory, recorder::Recorder};
+use super::{TestArgs, history::Id, instances::Directory, recorder::Recorder, template::Template};
 use crate::client::Client;
 
 /// Bounds the memory that the verdict needs for the input.
@@ -30,6 +30,7 @@ impl Feeder {
     pub(super) fn start(
         args: &TestArgs,
         command: Option<Command>,
+        template: &Template,
         client: &Client,
         recorder: Arc<Recorder>,
         directory: &Directory,
@@ -40,7 +41,7 @@ impl Feeder {
                 .map_err(|error| format!("cannot start --feed: {error}"))?;
             (None, tokio::spawn(feed.run(pace, stopped, args.timeout())))
         } else {
-            let source = Source::new(client, &args.workload);
+            let source = Source::new(client, &args.workload, template);
             (
                 Some(source.clone()),
                 tokio::spawn(source.feed(pace, stopped)),

@@ -15,6 +15,7 @@ use super::{
     super::{
         args::{Topics, Workload},
         history::Id,
+        template::Template,
     },
     Pace, check_limits,
 };
@@ -24,44 +25,50 @@ use crate::client::{Client, Record, Result};
 pub(in super::super) struct Source {
     client: Client,
     inputs: Vec<Topics>,
-    template: String,
+    template: Template,
     keys: Option<u32>,
     last_id: Arc<AtomicU32>,
 }
 
 impl Source {
-    pub(super) fn new(client: &Client, workload: &Workload) -> Self {
+    pub(super) fn new(client: &Client, workload: &Workload, template: &Template) -> Self {
         Self {
             client: client.clone(),
             inputs: workload.inputs.clone(),
-            template: workload.template.clone(),
+            template: template.clone(),
             keys: workload.keys,
             last_id: Arc::default(),
         }
     }
 
     /// Returns the next id, and its record for each --input.
-    fn next(&self) -> (Id, Vec<Record>) {
+    fn next(&self) -> Result<(Id, Vec<Record>), String> {
         let id = Id(self.last_id.fetch_add(1, Ordering::Relaxed) + 1);
         let key = self
             .keys
             .map_or_else(|| id.to_string(), |keys| format!("key-{}", id.0 % keys));
-        let value = self.template.replace("{id}", &id.to_string());
-        let record = |topics: &Topics| {
-            Record::new(&topics[id.0 as usize % topics.len()], value.clone()).key(key.clone())
-        };
-        (id, self.inputs.iter().map(record).collect())
+        let mut records = Vec::new();
+        for topics in &self.inputs {
+            let topic = &topics[id.0 as usize % topics.len()];
+            records.push(Record::new(topic, self.template.value(topic, id)?).key(key.clone()));
+        }
+        Ok((id, records))
     }
 
     /// Writes records in a transaction and aborts it. Returns the number of those in the log.
-    pub(in super::super) async fn write_aborted(self, open_for: Duration) -> Result<usize> {
+    pub(in super::super) async fn write_aborted(
+        self,
+        open_for: Duration,
+    ) -> Result<usize, Box<dyn std::error::Error>> {
         const IDS: usize = 10;
         let mut producer = self
             .client
             .transactional_producer("seedlog-test-input")
             .await?;
         let mut transaction = producer.begin().await?;
-        let (ids, records): (Vec<Id>, Vec<_>) = (0..IDS).map(|_| self.next()).unzip();
+        let (ids, records): (Vec<Id>, Vec<_>) = (0..IDS)
+            .map(|_| self.next())
+            .collect::<Result<_, String>>()?;
         for record in records.into_iter().flatten() {
             transaction.send(record).await?;
         }
@@ -93,9 +100,9 @@ impl Source {
             tokio::select! {
                 _ = &mut stopped, if is_running => is_running = false,
                 () = pace.tick(), if is_running => {
-                    let (id, records) = self.next();
+                    let (id, records) = self.next()?;
                     let count = id.0 as usize * records.len();
-                    check_limits(count, count * self.template.len())?;
+                    check_limits(count, count * self.template.text_bytes())?;
                     for record in records {
                         let producer = producer.clone();
                         sends.spawn(async move { producer.send(record).await });

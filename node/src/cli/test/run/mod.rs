@@ -26,11 +26,13 @@ use super::{
     recorder::Recorder,
     report::{Activity, FaultReport, RunReport},
     scenarios,
+    template::Template,
 };
 use crate::{
     cli::output::print_note,
     client::{Admin, Client, connect},
     embedded::Cluster,
+    faults::schema_proxy,
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -45,6 +47,7 @@ pub(super) struct Run<'a> {
     pub(super) recorder: Arc<Recorder>,
     instances: Vec<Instance>,
     pub(super) feeder: Option<Feeder>,
+    template: Template,
     client: Client,
     admin: Admin,
     pub(super) cluster: Cluster,
@@ -61,6 +64,7 @@ pub(super) struct Run<'a> {
 pub(super) async fn run(args: &TestArgs, seed: u64) -> Result<RunReport> {
     let mut run = Run::set_up(args).await.map_err(|error| error.to_string())?;
     run.create_topics().await?;
+    run.template = Template::prepare(args, &run.cluster).map_err(|error| error.to_string())?;
     let outcome = run.execute(seed).await;
     run.tasks.shutdown().await;
     if let Some(feeder) = run.feeder.take() {
@@ -104,7 +108,7 @@ pub(super) async fn run(args: &TestArgs, seed: u64) -> Result<RunReport> {
 
 impl<'a> Run<'a> {
     async fn set_up(args: &'a TestArgs) -> std::result::Result<Self, Box<dyn std::error::Error>> {
-        let (recorder, directory) = (Arc::new(Recorder::new()), Directory::create()?);
+        let (recorder, mut directory) = (Arc::new(Recorder::new()), Directory::create()?);
         let cluster =
             brokers::start(args, Arc::clone(&recorder), &directory.join("recordings")).await?;
         let mut tasks = JoinSet::new();
@@ -113,6 +117,14 @@ impl<'a> Run<'a> {
                 .await
                 .map_err(|error| format!("cannot listen on {address}: {error}"))?;
             tasks.spawn(brokers::forward(socket, cluster.addresses(listener(1))));
+        }
+        if !cluster.schema_addresses().is_empty() {
+            let socket = TcpListener::bind("127.0.0.1:0").await?;
+            directory.schema_registry_url = Some(format!("http://{}", socket.local_addr()?));
+            tasks.spawn(schema_proxy::serve(
+                socket,
+                cluster.schema_addresses().into(),
+            ));
         }
         let client = connect(&cluster.bootstrap())?
             .with("client.id", "seedlog-test")
@@ -140,6 +152,7 @@ impl<'a> Run<'a> {
             recorder,
             instances,
             feeder: None,
+            template: Template::default(),
             client,
             admin,
             cluster,

@@ -115,6 +115,7 @@ impl Run<'_> {
             self.feeder = Some(Feeder::start(
                 self.args,
                 command,
+                &self.template,
                 &self.client,
                 Arc::clone(&self.recorder),
                 &self.directory,

@@ -28,12 +28,16 @@ final class DevProcess {
     private final Process process;
     private final FaultApi faults;
     private final String bootstrapServers;
+    private final String schemaRegistryUrl;
     private final Thread cleanup = new Thread(this::remove);
 
-    DevProcess(List<String> options) throws IOException {
+    DevProcess(List<String> options, boolean schemaRegistry) throws IOException {
         // The kernel closes the pipe to its stdin however this process ends.
         List<String> arguments = new ArrayList<>(List.of("dev", "--listen=127.0.0.1:0", "--faults=127.0.0.1:0", "--stop-on-stdin-close"));
         arguments.addAll(options);
+        if (schemaRegistry) {
+            arguments.add("--schema-registry=127.0.0.1:0");
+        }
         ProcessBuilder command = SeedlogBinary.command(arguments);
         directory = Files.createTempDirectory("seedlog-");
         try {
@@ -49,6 +53,7 @@ final class DevProcess {
             return null;
         });
         try {
+            schemaRegistryUrl = schemaRegistry ? readLine("schema-registry url=") : null;
             faults = new FaultApi(readLine("faults url="));
             bootstrapServers = readLine("ready bootstrap=");
         } catch (IOException | RuntimeException error) {
@@ -65,6 +70,13 @@ final class DevProcess {
 
     String bootstrapServers() {
         return bootstrapServers;
+    }
+
+    String schemaRegistryUrl() {
+        if (schemaRegistryUrl == null) {
+            throw new IllegalStateException("the schema registry is off; call schemaRegistry() before the cluster starts");
+        }
+        return schemaRegistryUrl;
     }
 
     String log() {
@@ -91,6 +103,9 @@ final class DevProcess {
         command.command().add("--bootstrap-server=" + bootstrapServers);
         // That file holds the credentials for another cluster.
         command.environment().remove("SEEDLOG_COMMAND_CONFIG");
+        if (schemaRegistryUrl != null) {
+            command.environment().put("SCHEMA_REGISTRY_URL", schemaRegistryUrl);
+        }
         try {
             Path output = Files.createTempFile(directory, "stdout", null);
             Path errors = Files.createTempFile(directory, "stderr", null);

@@ -20,6 +20,7 @@ import org.junit.jupiter.api.extension.ExtensionContext;
 public final class SeedlogCluster implements BeforeAllCallback, BeforeEachCallback, AfterEachCallback, AutoCloseable {
     private final List<String> overrides = new ArrayList<>();
     private int brokers = 1;
+    private boolean schemaRegistry;
     private DevProcess process;
     private int owners;
     private boolean closed;
@@ -39,6 +40,18 @@ public final class SeedlogCluster implements BeforeAllCallback, BeforeEachCallba
         requireNotStarted();
         overrides.add("--override=" + name + "=" + value);
         return this;
+    }
+
+    /** Serves a schema registry at {@link #schemaRegistryUrl}. */
+    public synchronized SeedlogCluster schemaRegistry() {
+        requireNotStarted();
+        schemaRegistry = true;
+        return this;
+    }
+
+    /** Returns the value for a client's {@code schema.registry.url}: one URL per broker, comma-separated. */
+    public String schemaRegistryUrl() {
+        return process().schemaRegistryUrl();
     }
 
     /** Returns the value for a client's {@code bootstrap.servers}. */
@@ -174,7 +187,7 @@ public final class SeedlogCluster implements BeforeAllCallback, BeforeEachCallba
             List<String> options = new ArrayList<>(overrides);
             options.add("--brokers=" + brokers);
             try {
-                process = new DevProcess(options);
+                process = new DevProcess(options, schemaRegistry);
             } catch (IOException error) {
                 throw new SeedlogException("cannot start seedlog dev", error);
             }

@@ -9,6 +9,7 @@ import static org.junit.platform.engine.discovery.DiscoverySelectors.selectClass
 
 import java.io.ByteArrayOutputStream;
 import java.io.PrintStream;
+import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.ArrayList;
@@ -168,12 +169,21 @@ class ExtensionTest {
     }
 
     @Test
+    void aSchemaRegistryStartsOnRequest(@TempDir Path directory) throws Exception {
+        try (var cluster = new SeedlogCluster().schemaRegistry()) {
+            cluster.run("schema", "register", "names", Files.writeString(directory.resolve("name.avsc"), "\"string\"").toString());
+            assertThat(cluster.run("schema", "list", "--schema-registry=" + cluster.schemaRegistryUrl())).isEqualTo("names\n");
+        }
+    }
+
+    @Test
     void errorsNameTheirCause() {
         try (var cluster = new SeedlogCluster()) {
             cluster.createTopic("orders", 1);
             assertThatThrownBy(() -> cluster.kill(Target.broker(2))).hasMessageContaining("unknown broker 2");
             assertThatThrownBy(() -> cluster.leader("orders", 1)).hasMessageContaining("orders-1 does not exist");
             assertThatThrownBy(() -> cluster.createTopic("orders", 1)).hasMessageContaining("--if-not-exists");
+            assertThatThrownBy(cluster::schemaRegistryUrl).hasMessageContaining("registry is off");
             assertThatThrownBy(() -> cluster.brokers(3)).hasMessageContaining("already started");
         }
         assertThatThrownBy(new SeedlogCluster().setting("num.partitions", "many")::bootstrapServers).hasMessageContaining("num.partitions");

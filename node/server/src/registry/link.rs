@@ -1,0 +1,113 @@
+//! The REST thread's channel to the event loop, and its worker threads.
+
+use std::sync::Arc;
+
+use seedlog_core::{
+    broker::schemas::Access,
+    registry::{Code, Command, Content, Error, Outcome, Reply, Subject},
+    time::Now,
+};
+use tokio::{
+    sync::{Semaphore, mpsc, oneshot},
+    task::spawn_blocking,
+};
+
+use super::{Result, failure};
+
+type Query = Box<dyn FnOnce(&Access<'_>, Now) + Send>;
+
+pub(crate) enum Message {
+    Command(Command, oneshot::Sender<Outcome>),
+    /// Dropped unless the broker serves clients.
+    Access(Query),
+}
+
+pub(super) struct Link(mpsc::Sender<Message>);
+
+impl Link {
+    pub(super) fn new() -> (Self, mpsc::Receiver<Message>) {
+        let (sender, receiver) = mpsc::channel(16);
+        (Self(sender), receiver)
+    }
+
+    pub(super) async fn closed(&self) {
+        self.0.closed().await;
+    }
+
+    pub(super) async fn run(&self, command: Command) -> Outcome {
+        self.call(|sender| Message::Command(command, sender))
+            .await?
+    }
+
+    pub(super) async fn access<T: Send + 'static>(
+        &self,
+        query: impl FnOnce(&Access<'_>, Now) -> T + Send + 'static,
+    ) -> Result<T> {
+        self.call(|sender| {
+            Message::Access(Box::new(|access, now| {
+                drop(sender.send(query(access, now)))
+            }))
+        })
+        .await
+    }
+
+    pub(super) async fn subject(&self, name: &str) -> Result<Subject> {
+        match self.run(Command::Subject(name.to_owned())).await? {
+            Reply::Subject(subject) => Ok(subject),
+            _ => Err(unexpected_reply()),
+        }
+    }
+
+    pub(super) async fn content(&self, id: i32) -> Result<Content> {
+        match self.run(Command::Schema(id)).await? {
+            Reply::Schema { content, .. } => Ok(content),
+            _ => Err(unexpected_reply()),
+        }
+    }
+
+    pub(super) async fn numbers(&self, command: Command) -> Result<Vec<i32>> {
+        match self.run(command).await? {
+            Reply::Numbers(numbers) => Ok(numbers),
+            _ => Err(unexpected_reply()),
+        }
+    }
+
+    async fn call<T>(&self, message: impl FnOnce(oneshot::Sender<T>) -> Message) -> Result<T> {
+        let (sender, receiver) = oneshot::channel();
+        // A failed send drops `sender` too.
+        let _ = self.0.send(message(sender)).await;
+        receiver
+            .await
+            .map_err(|_| failure(503, "The node is starting or stopping."))
+    }
+}
+
+pub(super) fn unexpected_reply() -> Error {
+    Code::Store.because("The leader of _schemas sent an unexpected reply.")
+}
+
+/// A bounded number of threads. A job counts until it ends, even if its client has left.
+pub(super) struct Workers(Arc<Semaphore>);
+
+impl Workers {
+    pub(super) fn new(threads: usize) -> Self {
+        Self(Arc::new(Semaphore::new(threads)))
+    }
+
+    pub(super) async fn run<T: Send + 'static>(
+        &self,
+        job: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T> {
+        let permit = Arc::clone(&self.0).acquire_owned().await;
+        let job = spawn_blocking(move || {
+            let _permit = permit;
+            job()
+        });
+        job.await.map_err(|_| {
+            failure(
+                500,
+                "An internal error ended the request; see the node's log.",
+            )
+        })
+    }
+}

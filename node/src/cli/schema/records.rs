@@ -1,0 +1,112 @@
+//! Converts between JSON and records that are framed with a schema id. Only the main thread has the stack for it.
+
+use std::{
+    cell::{Cell, RefCell},
+    collections::{BTreeMap, btree_map::Entry},
+    path::Path,
+};
+
+use seedlog_schema::Schema;
+use serde_json::Value;
+
+use super::{failure, read};
+use crate::{
+    cli::{bootstrap::CommandError, output::print_error},
+    client::schemas::{RegistryClient, RegistryError, frame, unframe},
+};
+
+const CACHED_SCHEMAS_MAX: usize = 1000;
+
+#[derive(Debug)]
+pub(in crate::cli) struct Encoder {
+    id: i32,
+    schema: Schema,
+    message: Option<String>,
+}
+
+impl Encoder {
+    /// `source` is a file, which is registered for the topic's values, or else a subject.
+    pub(in crate::cli) fn new(
+        client: &RegistryClient,
+        source: &str,
+        topic: &str,
+        message: Option<String>,
+    ) -> Result<Self, CommandError> {
+        let (id, schema) = if Path::new(source).is_file() {
+            let definition = read(Path::new(source), None)?;
+            let schema = client.parse(&definition)?;
+            (
+                client.register(&format!("{topic}-value"), &definition)?,
+                schema,
+            )
+        } else {
+            let latest = client.version(source, None).map_err(|error| {
+                failure(format!(
+                    "{source} is not a file, and cannot be read as a subject: {error}"
+                ))
+            })?;
+            (latest.id, client.parse(&latest.definition)?)
+        };
+        Ok(Self {
+            id,
+            schema,
+            message,
+        })
+    }
+
+    pub(in crate::cli) fn encode(&self, json: &[u8]) -> Result<Vec<u8>, String> {
+        let value: Value =
+            serde_json::from_slice(json).map_err(|error| format!("invalid JSON: {error}"))?;
+        match self.schema.encode(&value, self.message.as_deref()) {
+            Ok(payload) => Ok(frame(self.id, &payload)),
+            Err(error) => Err(format!("the value does not match the schema: {error}")),
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(in crate::cli) struct Decoder {
+    client: RegistryClient,
+    /// `None` for an id that the registry does not know.
+    schemas: RefCell<BTreeMap<i32, Option<Schema>>>,
+    has_warned: Cell<bool>,
+}
+
+impl Decoder {
+    pub(in crate::cli) fn new(client: RegistryClient) -> Self {
+        Self {
+            client,
+            schemas: RefCell::default(),
+            has_warned: Cell::new(false),
+        }
+    }
+
+    /// Returns `None` for a key or value that is not framed. Some only look framed, such as a big-endian number.
+    pub(in crate::cli) fn decode(&self, field: &[u8]) -> Result<Option<Value>, RegistryError> {
+        let Some((id, payload)) = unframe(field) else {
+            return Ok(None);
+        };
+        let mut schemas = self.schemas.borrow_mut();
+        if schemas.len() > CACHED_SCHEMAS_MAX {
+            schemas.clear();
+        }
+        let schema = match schemas.entry(id) {
+            Entry::Occupied(entry) => entry.into_mut(),
+            Entry::Vacant(entry) => {
+                let definition = self.client.by_id(id)?;
+                entry.insert(definition.map(|it| self.client.parse(&it)).transpose()?)
+            }
+        };
+        let problem = match schema.as_ref().map(|it| it.decode(payload)) {
+            Some(Ok(value)) => return Ok(Some(value)),
+            Some(Err(error)) => format!("does not match its schema {id} ({error})"),
+            None => format!("has the unknown schema id {id}"),
+        };
+        if !self.has_warned.replace(true) {
+            print_error(format_args!(
+                "warning: a key or value {problem}; all that cannot be decoded are printed unchanged"
+            ));
+        }
+        Ok(None)
+    }
+}

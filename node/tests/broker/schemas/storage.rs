@@ -1,0 +1,277 @@
+//! The topic `_schemas`: its owner, and its state after a kill, a takeover, a restore and a replay.
+
+use std::{fs, io::Write, net::TcpStream};
+
+use seedlog_core::{
+    batch::{BatchBuilder, Compression, NewRecord},
+    protocol::ErrorCode,
+};
+use seedlog_test_support::{
+    application::wait_until,
+    broker::{Process, Site},
+    data::now_ms,
+    paths::{temp_dir, workspace},
+    raw::Connection,
+    tiering::{Store, restore, shell},
+    trio::{Trio, metadata_of},
+};
+use serde_json::{Map, Value};
+
+use super::{Client, ON};
+use crate::replay::{recordings, reproduced};
+
+const TOPIC: &str = "_schemas";
+
+/// The highest id belongs to a schema that is deleted permanently.
+const CHANGES: &str = r#"POST /subjects/a/versions int => id 1
+    POST /subjects/a/versions long => id 2
+    POST /subjects/b/versions boolean => id 3
+    DELETE /subjects/a/versions/1 => 1
+    DELETE /subjects/b => [1]
+    DELETE /subjects/b?permanent=true => [1]
+    PUT /config/a {"compatibility":"FULL"} => ok
+    PUT /mode/imported {"mode":"IMPORT"} => ok"#;
+
+const STATE: &str = r#"GET /subjects?deleted=true => ["a"]
+    GET /subjects/a/versions => [2]
+    GET /schemas/ids/1/schema => "int"
+    POST /subjects/a/versions long => id 2
+    GET /schemas/ids/3 => error 40403
+    GET /config/a => {"compatibilityLevel":"FULL"}
+    POST /subjects/imported/versions string@3 => error 42205 once named"#;
+
+/// Creates the topic as another registry would.
+fn create_topic(broker: &Process, partitions: i32) -> Connection {
+    let mut connection = Connection::to(broker.address());
+    let configs = [("cleanup.policy", "compact")];
+    assert_eq!(
+        connection
+            .create_topic(TOPIC, partitions, &configs)
+            .unwrap(),
+        0
+    );
+    connection.await_topic(TOPIC);
+    connection
+}
+
+/// Returns the error code.
+fn produce(connection: &mut Connection, key: &str, value: Option<&str>) -> i16 {
+    let mut batch = BatchBuilder::new(Compression::None);
+    let record = NewRecord {
+        timestamp: now_ms(),
+        key: Some(key.as_bytes()),
+        value: value.map(str::as_bytes),
+        headers: &[],
+    };
+    batch.append(&record).unwrap();
+    let batches = [(0, batch.build().unwrap().to_vec())];
+    connection.produce(TOPIC, -1, &batches).unwrap()[0].error
+}
+
+#[test]
+fn state_and_deleted_ids_survive_kills_and_compaction() {
+    let dir = temp_dir();
+    let site = Site::standalone(dir.path(), &format!("{ON}log.cleaner.backoff.ms=50"));
+    let broker = site.start();
+    Client::of(&site).check(CHANGES);
+    broker.kill();
+
+    let broker = site.start();
+    Client::of(&site).check(STATE);
+    let mut connection = Connection::to(broker.address());
+    let has_deleted_schema = |connection: &mut Connection| {
+        let batches = connection.read_all(TOPIC, 0, 0).unwrap();
+        batches
+            .iter()
+            .any(|it| String::from_utf8_lossy(&it.bytes).contains("boolean"))
+    };
+    assert!(has_deleted_schema(&mut connection));
+    connection.configure_topic(TOPIC, "max.compaction.lag.ms", "1");
+    wait_until("compaction", || !has_deleted_schema(&mut connection));
+    broker.kill();
+
+    let (_broker, client) = (site.start(), Client::of(&site));
+    client.check(STATE);
+    client.check("POST /subjects/b/versions string => id 4");
+}
+
+#[test]
+fn clients_may_write_to_the_topic_only_while_the_registry_is_off() {
+    let dir = temp_dir();
+    let site = Site::standalone(dir.path(), "");
+    let broker = site.start();
+    assert_eq!(
+        produce(&mut create_topic(&broker, 1), "not JSON", Some("{")),
+        0
+    );
+    broker.kill();
+
+    site.configure(ON);
+    let broker = site.start();
+    Client::of(&site).check("POST /subjects/a/versions int => id 1");
+    let (mut connection, rejected) = (
+        Connection::to(broker.address()),
+        ErrorCode::InvalidTopicException.code(),
+    );
+    assert_eq!(produce(&mut connection, "key", None), rejected);
+    assert_eq!(connection.delete_records(TOPIC, 0, 1).unwrap().1, rejected);
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn a_node_without_the_setting_has_no_registry_thread_or_topic() {
+    for (settings, is_on) in [("", false), (ON, true)] {
+        let dir = temp_dir();
+        let site = Site::standalone(dir.path(), settings);
+        let broker = site.start();
+        if is_on {
+            Client::of(&site).check("POST /subjects/a/versions int => id 1");
+        }
+        let threads = fs::read_dir(format!("/proc/{}/task", broker.pid())).unwrap();
+        let names: String = threads
+            .filter_map(|it| fs::read_to_string(it.ok()?.path().join("comm")).ok())
+            .collect();
+        assert_eq!(
+            names.contains("seedlog-schemas") || names.contains("seedlog-parser"),
+            is_on,
+            "{names}"
+        );
+        assert_eq!(site.partition(TOPIC, 0).exists(), is_on);
+    }
+}
+
+#[test]
+fn a_takeover_from_karapace_keeps_its_responses_and_its_deleted_ids() {
+    let fixture = workspace().join("node/tests/registry/karapace");
+    let read = |name| fs::read_to_string(fixture.join(name)).unwrap();
+    let dir = temp_dir();
+    let site = Site::standalone(dir.path(), "");
+    let broker = site.start();
+    let (mut connection, mut last_id) = (create_topic(&broker, 1), 0);
+    for line in read("schemas.jsonl").lines() {
+        let record: Value = serde_json::from_str(line).unwrap();
+        let (key, value) = (record["key"].as_str().unwrap(), record["value"].as_str());
+        assert_eq!(produce(&mut connection, key, value), 0);
+        let id = value.and_then(|it| serde_json::from_str::<Value>(it).ok()?["id"].as_u64());
+        last_id = last_id.max(id.unwrap_or(0));
+    }
+    assert!(broker.stop().success());
+
+    site.configure(ON);
+    let (_broker, client) = (site.start(), Client::of(&site));
+    let expected: Map<String, Value> = serde_json::from_str(&read("expected.json")).unwrap();
+    assert!(expected.len() > 20);
+    for (path, response) in expected {
+        assert_eq!(client.call(&format!("GET {path}")), response, "{path}");
+    }
+    client.check(&format!(
+        "POST /subjects/new/versions boolean => id {}",
+        last_id + 1
+    ));
+}
+
+#[test]
+fn a_topic_with_several_partitions_is_not_taken_over() {
+    let dir = temp_dir();
+    let site = Site::standalone(dir.path(), "");
+    create_topic(&site.start(), 2);
+    site.configure(ON);
+    let _broker = site.start();
+    Client::of(&site).check("GET /subjects => error 50001 one partition");
+}
+
+#[test]
+fn a_restore_from_the_object_store_keeps_the_ids_and_skips_those_it_may_lack() {
+    let dir = temp_dir();
+    let store = Store::directory(&dir.path().join("store"));
+    let [old, new] = ["old", "new"].map(|name| store.node(&dir.path().join(name)));
+    old.configure(ON);
+    new.configure(ON);
+    let broker = old.start();
+    Client::of(&old).check(CHANGES);
+    wait_until("a backup of the last change", || {
+        shell(
+            &old,
+            broker.address(),
+            "grep -q IMPORT ../store/backups/*/schemas/*.backup",
+        )
+        .is_ok()
+    });
+    restore(&new, &["_schemas: the schema registry"]);
+    broker.kill();
+
+    let (_broker, client) = (new.start(), Client::of(&new));
+    client.check(STATE);
+    client.check("POST /subjects/b/versions string => id 100004");
+}
+
+#[test]
+fn a_recording_replays_registry_commands() {
+    let dir = temp_dir();
+    let (site, records) = (
+        Site::standalone(dir.path(), ON),
+        dir.path().join("recordings"),
+    );
+    site.configure(&format!("seedlog.record.dir={}", records.display()));
+    let broker = site.start();
+    Client::of(&site).check(CHANGES);
+    assert!(broker.stop().success());
+    let output = reproduced(&recordings(&records)[0], "");
+    assert!(output.contains(TOPIC), "{output}");
+}
+
+#[test]
+fn registry_starts_only_when_the_upgrade_is_finalized() {
+    let dir = temp_dir();
+    let site = Site::standalone(
+        dir.path(),
+        &format!("{ON}seedlog.initial.metadata.version=4"),
+    );
+    let (broker, client) = (site.start(), Client::of(&site));
+    client.check("POST /subjects/a/versions int => error 50001 seedlog cluster upgrade");
+    assert!(
+        Connection::to(broker.address())
+            .topics()
+            .unwrap()
+            .is_empty()
+    );
+    shell(&site, broker.address(), "seedlog cluster upgrade").unwrap();
+    wait_until("the new level", || client.call("GET /subjects").is_array());
+    client.check("POST /subjects/a/versions int => id 1");
+}
+
+#[test]
+fn lookup_by_id_does_not_wait_for_a_read_that_cannot_commit() {
+    let dir = temp_dir();
+    let mut trio = Trio::with(
+        dir.path(),
+        600_000,
+        None,
+        &format!("{ON}replica.lag.time.max.ms=600000\n"),
+    );
+    trio.begin();
+    let clients = [1, 2, 3].map(|id| Client::of(trio.site_mut(id)));
+    clients
+        .iter()
+        .for_each(|it| it.check("POST /subjects/a/versions int => id 1"));
+    let address = trio.addresses()[0];
+    let leader = usize::try_from(
+        metadata_of(TOPIC, address).unwrap().partitions[&0]
+            .leader
+            .unwrap(),
+    )
+    .unwrap();
+    assert_eq!(
+        Connection::to(address).delete_topic(TOPIC).unwrap(),
+        ErrorCode::PolicyViolation.code()
+    );
+
+    // The paused follower stays in the ISR.
+    trio.pause(leader % 3 + 1);
+    for client in [&clients[leader - 1], &clients[(leader + 1) % 3]] {
+        let mut read = TcpStream::connect(client.address).unwrap();
+        read.write_all(b"GET /subjects HTTP/1.1\r\nHost: localhost\r\n\r\n")
+            .unwrap();
+        (0..5).for_each(|_| client.check("GET /schemas/ids/1 => ok"));
+    }
+}
