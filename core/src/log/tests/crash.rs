@@ -310,7 +310,12 @@ fn planted_bugs_of_the_log_lose_data() {
             let mut observed = Observed::default();
             run_workload(&mut host, &mut observed);
             let mut disk = host.disk;
-            disk.crash(Keep::All);
+            // After a process crash, recovery fsyncs the records that B34 checkpointed early.
+            disk.crash(if bug == Planted::B34 {
+                Keep::None
+            } else {
+                Keep::All
+            });
             let mut host = Host::on(disk, small_config(), hint(&observed));
             host.planted = crate::planted::PlantedSet::only(bug);
             host.open();

@@ -62,7 +62,8 @@ fn restart_leads_a_new_epoch_with_all_that_was_committed() {
         let offsets = host.append(&mut world, &[&record, "x"]).expect("a leader");
         host.settle(&mut world);
         assert_eq!(host.raft.high_watermark(), offsets.1 + 1);
-        let depth = if restart == 1 { 1 } else { 3 };
+        // These restarts are unclean, so recovery fsyncs a truncation that the last process may have made.
+        let depth = if restart == 1 { 1 } else { 4 };
         assert_eq!(host.leader_depth, depth, "syncs in a row");
         host.end(&mut world);
     }

@@ -254,7 +254,7 @@ fn fetch_of_a_broker_that_is_no_replica_moves_nothing() {
 }
 
 #[test]
-fn follower_that_lagged_joins_again_only_with_its_next_fetch() {
+fn follower_that_lagged_joins_again_only_with_its_backlog() {
     let mut leader = leadership(&[1, 2], &[1, 2]);
     leader.count_local(12);
     leader.on_end(12, at(1));
@@ -268,5 +268,6 @@ fn follower_that_lagged_joins_again_only_with_its_next_fetch() {
         "it stays where the follower stands"
     );
     assert_eq!(leader.maybe_expand(11, &late), None);
-    assert!(fetched(&mut leader, &fetch(2, 11), true, 11, &late).is_some());
+    assert!(fetched(&mut leader, &fetch(2, 11), true, 11, &late).is_none());
+    assert!(fetched(&mut leader, &fetch(2, 12), true, 11, &late).is_some());
 }
