@@ -310,8 +310,8 @@ fn planted_bugs_of_the_log_lose_data() {
             let mut observed = Observed::default();
             run_workload(&mut host, &mut observed);
             let mut disk = host.disk;
-            // After a process crash, recovery fsyncs the records that B34 checkpointed early.
-            disk.crash(if bug == Planted::B34 {
+            // Recovery from a process crash makes up for the fsyncs that the other two bugs omit.
+            disk.crash(if bug != Planted::B46 {
                 Keep::None
             } else {
                 Keep::All
