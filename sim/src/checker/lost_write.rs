@@ -3,7 +3,7 @@
 use super::{Checker, Seen, Verdict};
 use crate::{
     history::{Acks, Place, WriteId},
-    model::{AllowedLoss, ReferenceModel, ReplicaState, Write},
+    model::{AllowedLoss, ReferenceModel, ReplicaState, Write, uploads::Uploads},
 };
 
 /// Returns the exemption for corruption above the checkpointed flushed offset. `replicated` guarantees no fsync.
@@ -46,13 +46,16 @@ fn waits(model: &ReferenceModel, place: Place, offset: i64) -> bool {
         && model.copies(place).values().any(has)
 }
 
-/// Whether a fault that outlasts the run kept the final read from a record. A replicated one must still be on a disk.
+/// Whether a fault that outlasts the run kept the final read from a record. A replicated one must still be on a disk,
+/// or in an object of the committed remote log.
 fn is_unreadable(model: &ReferenceModel, write: &Write, offset: i64) -> bool {
     let place = write.place;
     let is_replicated = write.acks == Acks::All && model.promise(place).copies > 1;
+    let uploads = Uploads::of(model, place);
     model.drained_bounds(place).is_none()
         && (!model.can_go_on(place) || model.is_offline(place))
         && (!is_replicated
+            || offset < uploads.committed_end().min(uploads.first_missing(offset))
             || model
                 .copies(place)
                 .values()
