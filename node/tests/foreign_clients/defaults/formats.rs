@@ -170,6 +170,11 @@ fn files(data: &Path, prefix: &str, suffix: &str) -> String {
 
 /// The `name: value` pairs of the last line.
 fn last_fields(output: &str) -> BTreeMap<&str, &str> {
-    let words = output.lines().last().unwrap_or_default().split(' ');
+    // A snapshot ends with Seedlog's own entries, which have negative ids.
+    let words = output
+        .lines()
+        .rfind(|it| !it.starts_with("producerId: -"))
+        .unwrap_or_default()
+        .split(' ');
     words.clone().zip(words.skip(1)).collect()
 }
