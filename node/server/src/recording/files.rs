@@ -2,7 +2,6 @@
 
 use std::{
     fs::{self, DirBuilder, File},
-    hash::{DefaultHasher, Hasher as _},
     io::{self, Read as _, Write as _},
     os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _},
     path::{Path, PathBuf},
@@ -23,18 +22,18 @@ const FILE_BYTES_MIN: u64 = 1 << 20;
 /// A recording leaves this much of its volume free, or a twentieth if that is less: the logs may be on it.
 const RESERVE_BYTES_MAX: u64 = 1 << 30;
 
-/// The version, and a hash of the executable.
+/// The version, and the executable's length and checksum.
 pub static BUILD_ID: LazyLock<String> = LazyLock::new(|| {
     let hash = || -> io::Result<u64> {
         // The path of a running executable may have been replaced.
         let file =
             File::open("/proc/self/exe").or_else(|_| File::open(std::env::current_exe()?))?;
-        let (mut hasher, mut buffer) = (DefaultHasher::new(), Vec::new());
+        let (mut checksum, mut buffer) = (0, Vec::new());
         while (&file).take(1 << 16).read_to_end(&mut buffer)? > 0 {
-            hasher.write(&buffer);
+            checksum = crc32c::crc32c_append(checksum, &buffer);
             buffer.clear();
         }
-        Ok(hasher.finish())
+        Ok((file.metadata()?.len() << 32) | u64::from(checksum))
     };
     let hash = hash().map_or_else(|_| "unknown".to_owned(), |hash| format!("{hash:016x}"));
     format!("{}+{hash}", env!("CARGO_PKG_VERSION"))

@@ -4,7 +4,7 @@ use std::{
     fmt::Display,
     io,
     mem::swap,
-    sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Condvar, LazyLock, Mutex, MutexGuard, PoisonError},
     thread,
     time::Duration,
 };
@@ -109,9 +109,7 @@ impl Queue {
         write: &mut impl FnMut(&[u8]) -> io::Result<()>,
     ) -> io::Result<()> {
         let (mut compressor, mut entries, mut bytes) = (Compressor::new()?, Vec::new(), Vec::new());
-        // The header alone first, because the build id takes a while.
-        compressor.compress(&[], &mut bytes)?;
-        write(&bytes)?;
+
         Entry::Build(BUILD_ID.clone()).encode(&mut entries);
         loop {
             for chunk in entries.chunks(CHUNK_BYTES) {
@@ -149,6 +147,8 @@ pub(super) struct Recorder(Arc<Queue>);
 
 impl Recorder {
     pub(super) fn start(settings: &Settings, node: NodeId, now: Timestamp) -> Option<Self> {
+        // On the writer, this could outlast `FLUSH_TIMEOUT`, and an early stop or panic would leave an empty recording.
+        LazyLock::force(&BUILD_ID);
         let start = || -> io::Result<Self> {
             let (mut file, queue) = (settings.create(node, now)?, Arc::new(Queue::default()));
             tracing::warn!(file = %escaped(file.path().display()), "recording all inputs, including records and credentials");
