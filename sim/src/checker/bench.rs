@@ -184,6 +184,10 @@ impl<C: Checker> Bench<C> {
         self.model.see_append(self.node, Place(0), batch, 0);
     }
 
+    pub(super) fn upload(&mut self, stored: i64, committed: i64) {
+        model::uploads::set_ends(&mut self.model, stored, committed);
+    }
+
     /// A client deletes the first batch of the present node's log.
     pub(super) fn delete_first_batch(&mut self) {
         self.submit(0);

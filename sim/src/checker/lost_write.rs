@@ -133,9 +133,14 @@ fn find(model: &ReferenceModel, id: WriteId, write: &Write, verdict: &mut Verdic
 
 #[cfg(test)]
 mod tests {
+    use seedlog_core::{
+        event::{Event, OfflineReason},
+        storage::{FilePath, LogDirId},
+    };
+
     use super::*;
     use crate::{
-        checker::bench::{Bench, REPLICATED, log_of_epochs, sound},
+        checker::bench::{Bench, REPLICATED, log_of_epochs, partition, sound},
         disk::StoredBatch,
         history::Place,
         model::Guarantee,
@@ -149,6 +154,31 @@ mod tests {
         bench.ack(1, 0);
         bench.drain(&[1]);
         assert!(bench.rejects("1 of 2 values missing"));
+    }
+
+    #[test]
+    fn offline_record_on_no_disk_must_be_in_a_committed_object() {
+        for (stored, committed, is_ok) in [(2, 2, true), (1, 2, false), (2, 1, false)] {
+            let mut bench = Bench::of(LostWrite, REPLICATED);
+            bench.write(1, Acks::All, 2);
+            bench.ack(1, 0);
+            bench.upload(stored, committed);
+            for node in 0..3 {
+                bench.on(node);
+                bench.event(Event::PartitionOffline {
+                    partition: partition(),
+                    file: FilePath::root(LogDirId(0)),
+                    at: None,
+                    reason: OfflineReason::Damaged,
+                });
+            }
+            bench.judge();
+            assert_eq!(
+                bench.is_ok(),
+                is_ok,
+                "{stored} stored, {committed} committed"
+            );
+        }
     }
 
     #[test]

@@ -134,3 +134,15 @@ pub(crate) fn is_orphan(model: &ReferenceModel, key: &str) -> bool {
                 && owner.is_none_or(|(_, it)| !key.contains(&format!("{:016x}", it.attempt)))
         })
 }
+
+/// Sets the end of the first partition's only object, and of its committed remote log.
+#[cfg(test)]
+pub(crate) fn set_ends(model: &mut ReferenceModel, stored: i64, committed: i64) {
+    let segment = serde_json::json!({
+        "base": 0, "end": committed, "epoch": 0, "upload_epoch": 0,
+        "attempt": 0, "bytes": 0, "max_timestamp": 0, "uploaded_ms": 0,
+    });
+    let uploads = &mut model.partitions[0].deletion.uploads;
+    uploads.chunks = [(String::new(), 0..stored)].into();
+    uploads.segments = [(0, serde_json::from_value(segment).unwrap())].into();
+}
