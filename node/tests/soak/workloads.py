@@ -57,7 +57,8 @@ def groups(config, _):
 def share_group(config, seedlog):
     command = [seedlog, "consume", "events", "--share-group", "workers", "-n", "5000", "-b", config["bootstrap.servers"]]
     while True:
-        subprocess.run(command, check=True, capture_output=True, timeout=TIMEOUT)
+        # The limit must also end a consumer that outlives this process.
+        subprocess.run(["timeout", "-s", "KILL", str(TIMEOUT), *command], check=True, capture_output=True)
         yield
 
 
