@@ -184,9 +184,6 @@ impl<'a> Proposal<'a> {
         }
         let (mut resolver, mut references) = (Resolver::new(request), Vec::new());
         for reference in &mut content.references {
-            request
-                .require(Permission::Read, &reference.subject)
-                .await?;
             let version = resolver.resolve(reference).await?;
             reference.version = version.number;
             references.push(version);

@@ -2,7 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use seedlog_core::registry::{Code, Content, Error, Reference, Version};
+use seedlog_core::{
+    broker::schemas::Permission,
+    registry::{Code, Content, Error, Reference, Version},
+};
 use seedlog_schema::{Dependency, Schema};
 
 use super::{Result, routes::Request};
@@ -33,6 +36,10 @@ impl<'a> Resolver<'a> {
         {
             return Ok(*version);
         }
+        // A resolved text or a compatibility error reveals the referenced types.
+        self.request
+            .require(Permission::Read, &reference.subject)
+            .await?;
         let subject = self.request.link().subject(&reference.subject).await?;
         let number = Some(reference.version).filter(|it| *it != -1);
         let version = subject

@@ -9,7 +9,7 @@ use seedlog_test_support::{
 };
 use serde_json::json;
 
-use super::{Client, ON, address_and_order};
+use super::{Client, ON, address_and_order, record};
 
 const ACLS: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\nsuper.users=User:alice\n";
 
@@ -333,4 +333,27 @@ fn lists_ids_and_references_reveal_only_permitted_subjects() {
     ));
     setup.admin("acl add write --deny --operation read --subject shop-orders");
     user.check("GET /schemas/ids/3 => error 40301");
+}
+
+#[test]
+fn a_readable_schema_does_not_reveal_the_types_that_it_references() {
+    let (setup, (address, order)) = (Setup::new("SASL_SSL", ""), address_and_order());
+    let _broker = setup.site.start();
+    setup.admin("acl add write --operation read,write --subject shop- --prefixed");
+    let [alice, user] = ["alice", "write"].map(|name| setup.user(name, PASSWORD));
+    alice.check(&format!("POST /subjects/address/versions {address} => id 1\nPOST /subjects/shop-orders/versions {order} => id 2"));
+    let mut indirect = record("Invoice", "to", "Address");
+    indirect["references"] = json!([{ "name": "Order", "subject": "shop-orders", "version": 1 }]);
+    let expect = |result: &str| {
+        user.check(&format!(
+            "GET /schemas/ids/2 => ok
+            GET /schemas/ids/2?format=resolved => {result}
+            GET /subjects/shop-orders/versions/1?format=resolved => {result}
+            POST /compatibility/subjects/shop-orders/versions?verbose=true int => {result}
+            POST /subjects/shop-invoices/versions {indirect} => {result}"
+        ))
+    };
+    expect("error 40301 Read on subject address");
+    setup.admin("acl add write --operation read --subject address");
+    expect("ok");
 }
