@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use super::{Compatibility, Config, Content, Digest, Mode, model::is_in_context};
 
 const BARRIER: &str = "seedlog";
+const RECOVERY: &str = "seedlog.recovery";
 const RESERVATION: &str = "seedlog.id.";
 
 /// `None` is a tombstone. The global settings have the empty subject.
@@ -22,6 +23,8 @@ pub(crate) enum Record {
     Mode(String, Option<Mode>),
     /// Outlives a schema that is deleted permanently, so that its id never names another.
     Reservation(i32, Digest),
+    /// Names the last restore or unclean election for which ids were skipped.
+    Recovery(String),
     /// Its commit proves that the writer was still the leader.
     Barrier,
 }
@@ -78,6 +81,9 @@ impl Record {
                 value.map(|it| Mode::deserialize(&it["mode"]).unwrap_or(Mode::Readonly)),
             ),
             ("NOOP", Some(_)) if subject == BARRIER => Self::Barrier,
+            ("NOOP", Some(value)) if subject == RECOVERY => {
+                Self::Recovery(value["recovery"].as_str()?.to_owned())
+            }
             ("NOOP", Some(value)) => {
                 let digest = BASE64_STANDARD.decode(value["digest"].as_str()?).ok()?;
                 Self::Reservation(
@@ -103,6 +109,7 @@ impl Record {
             Self::Config(subject, _) => ("CONFIG", nullable(subject)),
             Self::Mode(subject, _) => ("MODE", nullable(subject)),
             Self::Reservation(id, _) => ("NOOP", json!(format!("{RESERVATION}{id}"))),
+            Self::Recovery(_) => ("NOOP", json!(RECOVERY)),
             Self::Barrier => ("NOOP", json!(BARRIER)),
         };
         format!(r#"{{"keytype":"{kind}","subject":{subject},"magic":0}}"#).into()
@@ -125,6 +132,7 @@ impl Record {
             Self::Config(_, config) => (*config)?.to_json("compatibilityLevel"),
             Self::Mode(_, mode) => json!({ "mode": (*mode)? }),
             Self::Reservation(_, digest) => json!({ "digest": BASE64_STANDARD.encode(digest) }),
+            Self::Recovery(name) => json!({ "recovery": name }),
             Self::Barrier => json!({}),
         };
         Some(value.to_string().into())

@@ -12,8 +12,8 @@ use super::{Content, Digest, Record, Settings, Subject, Version, records::Stored
 /// The estimated memory of an id, a version or a subject's settings, without text.
 const ENTRY_BYTES: usize = 512;
 
-/// A restored registry skips the ids that may have been issued after its backup.
-const RESTORE_ID_SKIP: i32 = 100_000;
+/// More ids than a restore or an unclean election is expected to lose.
+const RECOVERY_ID_SKIP: i32 = 100_000;
 
 #[derive(Debug, Default)]
 struct Schema {
@@ -36,6 +36,7 @@ pub(crate) struct Store {
     settings: BTreeMap<String, Settings>,
     /// Another registry's spellings of a key. Compaction would bring their values back unless they are overwritten too.
     spellings: BTreeMap<Bytes, BTreeSet<Bytes>>,
+    recovery: String,
     has_barrier: bool,
 
     bytes: usize,
@@ -92,6 +93,7 @@ impl Store {
                 schema.is_reserved = true;
                 self.ids.entry(schema.digest).or_insert(id);
             }
+            Record::Recovery(name) => self.recovery = name,
             Record::Barrier => self.has_barrier = true,
         }
     }
@@ -209,19 +211,16 @@ impl Store {
         fields
     }
 
-    /// Returns the state of a new cluster from an exported one.
-    pub(crate) fn restored(fields: &[Bytes]) -> Self {
-        let mut store = Self::default();
-        fields
-            .as_chunks()
-            .0
-            .iter()
-            .for_each(|[key, value]| store.replay(key, Some(value)));
-        store.apply(Record::Reservation(
-            store.max_id().saturating_add(RESTORE_ID_SKIP),
-            Digest::default(),
-        ));
-        store
+    /// Returns the records that skip the ids which a recovery may have lost; none if that is done.
+    pub(crate) fn skip_ids(&self, recovery: String) -> Vec<Record> {
+        if self.recovery == recovery {
+            return Vec::new();
+        }
+        let last = self.max_id().saturating_add(RECOVERY_ID_SKIP);
+        vec![
+            Record::Reservation(last, Digest::default()),
+            Record::Recovery(recovery),
+        ]
     }
 
     pub(crate) const fn has_barrier(&self) -> bool {

@@ -206,7 +206,17 @@ fn stored_reservation_keeps_its_id_for_its_schema() {
 fn restored_registry_keeps_its_ids_and_skips_later_ones() {
     let mut registry = Registry::default();
     registry.register("a", "x");
-    registry.store = Store::restored(&registry.store.export());
+    let backup = std::mem::take(&mut registry.store).export();
+    for [key, value] in backup.as_chunks().0 {
+        registry.store.replay(key, Some(value));
+    }
+    for _ in 0..2 {
+        for record in registry.store.skip_ids("7".to_owned()) {
+            registry
+                .store
+                .replay(&record.key(), record.value().as_deref());
+        }
+    }
     assert_eq!(
         [registry.register("a", "x"), registry.register("a", "y")],
         [1, 100_002]

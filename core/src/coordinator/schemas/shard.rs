@@ -7,13 +7,14 @@ use std::{collections::VecDeque, convert::Infallible};
 
 use crate::{
     config::Layers,
-    controller::image::Change,
+    controller::image::{Change, MetadataImage},
     coordinator::{
         fan_out::Route,
         shard::{Caller, CorruptRecord, Effects, Shard, ShardContext, ShardRecord},
         state_limit,
     },
     ids::Offset,
+    logdir::files::is_restored,
     planted::{Planted, PlantedSet},
     protocol::{ApiKey, ErrorCode, RequestBody, ResponseBody},
     registry::{
@@ -125,6 +126,17 @@ impl RegistryShard {
     }
 }
 
+/// Names the events after which the log may lack ids that clients and records still use: its last unclean election, which a
+/// forced quorum counts as, and the restore of its only replica.
+fn last_recovery(image: &MetadataImage) -> Option<String> {
+    let topic = image.topic(TOPIC)?;
+    let epoch = image.leader_recovery((topic.id(), 0)).unclean_epoch.0;
+    match topic.partition(0)?.directories[..] {
+        [only] if is_restored(only) => Some(format!("{epoch}/{only}")),
+        _ => (epoch >= 0).then(|| epoch.to_string()),
+    }
+}
+
 impl Shard for RegistryShard {
     type Task = Infallible;
 
@@ -157,16 +169,22 @@ impl Shard for RegistryShard {
     fn on_loaded(&mut self, context: &ShardContext<'_>, effects: &mut Effects<Infallible>) {
         let (_, end) = context.uncommitted;
         (self.end, self.loaded_end, self.changed_end) = (end, end, end);
+        let mut records = Vec::new();
         if context
             .image
             .topic(TOPIC)
             .is_some_and(|it| it.partition_count() == 1)
         {
-            let mut records = self.store.missing_reservations();
+            records = self.store.missing_reservations();
             records.extend((!self.store.has_barrier()).then_some(Record::Barrier));
-            // If these do not fit, no registration does.
-            let _ = self.write(context, records, effects);
+        } else if !self.store.has_barrier() {
+            return;
         }
+        if let Some(recovery) = last_recovery(context.image) {
+            records.extend(self.store.skip_ids(recovery));
+        }
+        // If these do not fit, no registration does.
+        let _ = self.write(context, records, effects);
     }
 
     fn handle(

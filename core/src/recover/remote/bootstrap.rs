@@ -155,7 +155,6 @@ impl RemoteBackup {
         Ok(report)
     }
 
-    /// Without a backup the log only skips the ids that restored records may carry.
     fn schema_log(
         &self,
         image: &MetadataImage,
@@ -167,8 +166,7 @@ impl RemoteBackup {
         {
             return Ok(Vec::new());
         }
-        let fields =
-            registry::Store::restored(self.schemas.as_ref().map_or(&[], |it| &it.fields)).export();
+        let fields = self.schemas.as_ref().map_or(&[][..], |it| &it.fields);
         // The empty key belongs to partition 0.
         let records = fields
             .as_chunks()

@@ -205,6 +205,90 @@ fn a_restore_from_the_object_store_keeps_the_ids_and_skips_those_it_may_lack() {
     client.check("POST /subjects/b/versions string => id 100004");
 }
 
+const RESTORE: &str = r#"rm -r "$LOGS"; mv backup "$LOGS"; seedlog recover --log-dir "$LOGS" --restored --accept-data-loss"#;
+const BACK_UP: &str = r#"cp -r "$LOGS" backup"#;
+
+fn on_stopped_node(site: &Site, script: &str) {
+    shell(
+        site,
+        site.address(),
+        &format!("LOGS='{}'\n{script}", site.log_dir().display()),
+    )
+    .unwrap();
+}
+
+#[test]
+fn a_restored_node_skips_the_ids_that_its_backup_lacks_once() {
+    let dir = temp_dir();
+    let site = Site::standalone(dir.path(), ON);
+    let run = |requests| {
+        let _broker = site.start();
+        Client::of(&site).check(requests);
+    };
+    run("POST /subjects/a/versions int => id 1");
+    on_stopped_node(&site, BACK_UP);
+    run("POST /subjects/b/versions long => id 2");
+    on_stopped_node(&site, RESTORE);
+    run("POST /subjects/c/versions string => id 100002");
+    run(r#"POST /subjects/d/versions boolean => id 100003
+        GET /schemas/ids/2 => error 40403
+        PUT /mode/b {"mode":"IMPORT"} => ok
+        POST /subjects/b/versions long@2 => id 2"#);
+}
+
+#[test]
+fn a_restored_only_replica_in_a_cluster_skips_the_ids_that_its_backup_lacks() {
+    let dir = temp_dir();
+    let mut trio = Trio::with(
+        dir.path(),
+        9_000,
+        None,
+        &format!("{ON}offsets.topic.replication.factor=1\n"),
+    );
+    trio.begin();
+    Client::of(trio.site_mut(1)).check("POST /subjects/a/versions int => id 1");
+    let id = (1..=3)
+        .find(|id| trio.site_mut(*id).partition(TOPIC, 0).exists())
+        .unwrap();
+    for (script, request) in [
+        (BACK_UP, "POST /subjects/b/versions long => id 2"),
+        (RESTORE, "POST /subjects/c/versions string => id 100002"),
+    ] {
+        assert!(trio.stop(id).success());
+        on_stopped_node(trio.site_mut(id), script);
+        trio.start(&[id]);
+        Client::of(trio.site_mut(id)).check(request);
+    }
+}
+
+#[test]
+fn an_unclean_election_skips_the_ids_that_the_new_leader_lacks() {
+    let dir = temp_dir();
+    let settings = format!("{ON}offsets.topic.replication.factor=2\nmin.insync.replicas=1\n");
+    let mut trio = Trio::with(dir.path(), 9_000, None, &settings);
+    trio.begin();
+    Client::of(trio.site_mut(1)).check("POST /subjects/a/versions int => id 1");
+    let replicas: Vec<usize> = (1..=3)
+        .filter(|id| trio.site_mut(*id).partition(TOPIC, 0).exists())
+        .collect();
+    let [stale, current] = replicas.try_into().unwrap();
+    assert!(trio.stop(stale).success());
+    Client::of(trio.site_mut(current)).check("POST /subjects/b/versions long => id 2");
+    assert!(trio.stop(current).success());
+    trio.start(&[stale]);
+    let site = trio.site_mut(stale);
+    wait_until("an unclean election", || {
+        let _ = shell(
+            site,
+            site.address(),
+            "seedlog cluster elect-leaders --unclean --topic _schemas",
+        );
+        metadata_of(TOPIC, site.address())
+            .is_ok_and(|it| it.partitions[&0].leader == i32::try_from(stale).ok())
+    });
+    Client::of(site).check("POST /subjects/c/versions string => id 100002");
+}
+
 #[test]
 fn a_recording_replays_registry_commands() {
     let dir = temp_dir();
