@@ -161,6 +161,8 @@ pub(super) enum Event {
     Rebalance,
     Abort,
     Sigterm,
+    /// The process ended by itself.
+    Exit,
 }
 
 /// The use of one partition by the application's consumers, in the order of time.

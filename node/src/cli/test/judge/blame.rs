@@ -139,7 +139,10 @@ impl<'a> Blame<'a> {
             && (is_passed_on || commit.is_none_or(Commit::is_transactional))
         {
             Cause::Stalled
-        } else if attempts.last().is_some_and(|it| self.has_ignored_error(it)) {
+        } else if attempts
+            .last()
+            .is_some_and(|it| self.has_ignored_error(it, commit))
+        {
             Cause::DeliveryError
         } else {
             commit
@@ -156,16 +159,25 @@ impl<'a> Blame<'a> {
         self.history.consumed[partition].groups.len() <= 1
     }
 
-    fn has_ignored_error(&self, write: &Write) -> bool {
+    fn has_ignored_error(&self, write: &Write, commit: Option<&Commit>) -> bool {
+        let has_exited = || {
+            self.history.events.iter().any(|&(at, instance, event)| {
+                (instance, event) == (write.instance, Event::Exit)
+                    && at >= write.at
+                    && !self.history.has_restarted(instance, write.at..at)
+            })
+        };
+        // A process that finishes its batch, commits and then exits has seen the error, but too late.
+        let since = commit
+            .filter(|it| it.instance == write.instance && has_exited())
+            .map_or(write.at, |it| it.at.max(write.at));
+
         write.error.is_some()
             && write.producer != Producer::Transactional
-            && self
-                .history
-                .acknowledged_since(write.at + MOMENT)
-                .any(|it| {
-                    it.instance == write.instance
-                        && !self.history.has_restarted(it.instance, write.at..it.at)
-                })
+            && self.history.acknowledged_since(since + MOMENT).any(|it| {
+                it.instance == write.instance
+                    && !self.history.has_restarted(it.instance, write.at..it.at)
+            })
     }
 
     /// `commit` was the first to cover a missing record.

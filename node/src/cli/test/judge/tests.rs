@@ -433,3 +433,22 @@ fn a_redelivery_that_is_dropped_is_no_early_commit() {
     case.input().commits[0].instance = 2;
     assert_eq!(case.causes(ALO), [(Cause::Unknown, 1)]);
 }
+
+#[test]
+fn an_exit_after_the_batch_with_a_failed_send_is_no_ignored_error() {
+    for (commit_at, exits, cause) in [
+        (3, true, Cause::CommitBeforeOutput),
+        (3, false, Cause::DeliveryError),
+        (1, true, Cause::DeliveryError),
+    ] {
+        let mut case = consumed(Producer::Idempotent, CommitKind::Plain)
+            .send(0, None)
+            .write(&[1, 2, 3]);
+        case.history.writes[0].error = Some(87);
+        case.input().commits[0].at = Duration::from_secs(commit_at);
+        case.history
+            .events
+            .extend(exits.then_some((Duration::from_secs(4), 1, Event::Exit)));
+        assert_eq!(case.causes(ALO), [(cause, 1)]);
+    }
+}

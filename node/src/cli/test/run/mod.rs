@@ -19,7 +19,7 @@ use super::{
     TestArgs,
     brokers::{self, listener},
     feeder::Feeder,
-    history::History,
+    history::{Event, History},
     incarnation::Member,
     instances::{Directory, Instance, Process, tail},
     plan,
@@ -257,6 +257,7 @@ impl<'a> Run<'a> {
                 self.progress(format_args!(
                     "instance {number} exited ({status}), and is restarted"
                 ));
+                self.recorder.on_event(number, Event::Exit);
                 self.kill(number);
                 self.exits.push((self.now(), number));
             }
