@@ -101,11 +101,12 @@ fn send(api: ApiKey, style: Style) -> Result<(), String> {
         Listener::Controller
     };
     let request = Generator::run(api, version, style, node.topic_ids);
-    decode_request(
-        &request.frame[4..].to_vec().into(),
-        &DecodeLimits::new(listener),
-    )
-    .expect("a well-formed request");
+    let mut limits = DecodeLimits::new(listener);
+    // Its longest array of subtopologies exceeds the broker's memory limit for a request. The rejection has the same bounds.
+    if api == ApiKey::StreamsGroupHeartbeat {
+        limits.memory_max *= 16;
+    }
+    decode_request(&request.frame[4..].to_vec().into(), &limits).expect("a well-formed request");
     let name = format!("{api} v{version}, seed {seed}, {:?}", request.chosen);
     for user in ["alice", "admin"] {
         let (mut connection, mut bystander) = (
