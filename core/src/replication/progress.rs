@@ -28,6 +28,12 @@ pub struct FollowerProgress {
     caught_up: Option<Instant>,
     /// Its last fetch, and the leader's end at that moment.
     last_fetch: Option<(Instant, Offset)>,
+    /// An earlier moment and the leader's end then, kept until the follower reaches it. Pipelined requests can keep a healthy
+    /// follower several fetches behind for ever, so that `caught_up` stands still.
+    target: Option<(Instant, Offset)>,
+    /// The moment of the last target that it reached. It keeps a member in the ISR, but lets no other replica hold back the high
+    /// watermark.
+    reached: Option<Instant>,
     is_eligible: bool,
     /// The controller rejected its addition to the ISR, and nothing has been learned since.
     is_rejected: bool,
@@ -70,6 +76,13 @@ impl FollowerProgress {
             // The follower has reached the leader's end as of its previous fetch, so it was caught up at that time.
             self.caught_up = self.caught_up.max(Some(at));
         }
+        if let Some((at, _)) = self
+            .target
+            .take_if(|(_, target)| end >= leader_end.min(*target))
+        {
+            self.reached = Some(at);
+        }
+        self.target.get_or_insert((now, leader_end));
         self.end = Some(end);
         self.log_start = Some(fetch.log_start);
         self.broker_epoch = Some(fetch.broker_epoch);
@@ -104,7 +117,7 @@ impl FollowerProgress {
         if self.end == Some(leader_end) {
             return None;
         }
-        let since = self.caught_up.unwrap_or(Instant::ORIGIN);
+        let since = self.caught_up.max(self.reached).unwrap_or(Instant::ORIGIN);
         Some(since.plus_millis(lag_max_ms))
     }
 
@@ -191,6 +204,24 @@ mod tests {
         follower.on_fetch(&fetch(20), 20, true, at(3_000));
         assert_eq!(follower.caught_up(), Some(at(3_000)));
         assert_eq!(follower.lag_deadline(20, 500), None);
+    }
+
+    #[test]
+    fn follower_several_fetches_behind_is_late_only_if_its_lag_grows() {
+        // The leader appends a record each millisecond, and the follower fetches every ten.
+        for (records_per_fetch, falls_behind) in [(10, false), (5, true), (0, true)] {
+            let mut follower = FollowerProgress::new(true, at(0));
+            let mut is_late = false;
+            for round in 0..1_000 {
+                let (now, leader_end) = (at(10 * round), 100 + 10 * round.cast_signed());
+                let end = records_per_fetch * round.cast_signed();
+                follower.on_fetch(&fetch(end), leader_end, true, now);
+                is_late |= follower.lag_deadline(leader_end, 500) <= Some(now);
+                assert!(is_late || leader_end - end <= 600, "round {round}");
+                assert_eq!(follower.is_caught_up(leader_end, 500, now), round < 50);
+            }
+            assert_eq!(is_late, falls_behind);
+        }
     }
 
     #[test]
