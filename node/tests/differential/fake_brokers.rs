@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use seedlog_core::protocol::ErrorCode;
 use serde_json::{Value, json};
 
 use crate::{cases::fetch_body, run::Run};
@@ -103,13 +104,22 @@ impl Run<'_> {
     /// Fences or unfences a fake broker, and waits until all nodes have seen the change.
     pub(crate) fn beat(&mut self, id: i32, epoch: i64, want_fence: bool) {
         let body = heartbeat(id, epoch, want_fence);
-        let response = self.at_controller(1).quietly("BrokerHeartbeat", 1, body);
+        let response = self.send_heartbeat(&body);
         if response["errorCode"] != 0 || response["isFenced"] != want_fence {
             self.note("set-up: heartbeat of a ghost", response);
         }
         let fake_brokers = self.fake_brokers.iter_mut().filter(|fake| fake.id == id);
         fake_brokers.for_each(|fake| fake.serves = !want_fence);
         self.await_brokers();
+    }
+
+    /// On a busy machine, Kafka's controller times heartbeats out.
+    fn send_heartbeat(&mut self, body: &Value) -> Value {
+        let is_handled =
+            |response: &Value| response["errorCode"] != ErrorCode::RequestTimedOut.code();
+        self.at_controller(1)
+            .exchange_until("BrokerHeartbeat", 1, body, is_handled)
+            .body
     }
 
     /// The ids of the live brokers: running nodes and unfenced fake brokers.
@@ -153,7 +163,7 @@ impl Run<'_> {
         // Only the broker knows its epoch, the offset of its registration in the metadata log, so try each.
         for epoch in 0.. {
             let body = heartbeat(node, epoch, true);
-            let response = self.at_controller(1).quietly("BrokerHeartbeat", 1, body);
+            let response = self.send_heartbeat(&body);
             if response["errorCode"] != STALE_BROKER_EPOCH {
                 break;
             }
