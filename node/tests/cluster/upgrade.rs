@@ -83,6 +83,21 @@ fn finalize(address: SocketAddr) -> Result<(), String> {
     Err(String::from_utf8_lossy(&output.stderr).into_owned())
 }
 
+/// Completes the upgrade that node `upgraded` began, if the cluster's level has no reassignments.
+pub(crate) fn enable_reassignments(trio: &mut Trio, upgraded: usize) {
+    let address = trio.addresses()[upgraded - 1];
+    if levels(address)[0] >= 3 {
+        return;
+    }
+    for id in (1..=3).filter(|id| *id != upgraded) {
+        assert!(trio.stop(id).success());
+        trio.install(id, &paths::binary());
+        trio.start(&[id]);
+        trio.await_in_sync();
+    }
+    trio.wait_for("finalization", || finalize(address).ok());
+}
+
 fn restart(trio: &mut Trio, load: &Load, id: usize, binary: &Path) {
     assert!(trio.stop(id).success());
     trio.install(id, binary);
