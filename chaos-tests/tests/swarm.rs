@@ -1,6 +1,12 @@
 //! Random single-broker scenarios: each seed selects topics, sizes, clients and kinds of faults.
 
-use seedlog_chaos_tests::{drill, seeds, swarm::Family, sweep::Sweep};
+use seedlog_chaos_tests::{
+    drill, seeds,
+    swarm::Family,
+    sweep::{BUSY, Busy, Sweep},
+};
+use seedlog_core::planted::PlantedSet;
+use seedlog_sim::{broker::today, plan::Fault, report::Report};
 
 /// All checkers pass under any faults within the fault budget. Log corruption exceeds the budget, and must be reported, never
 /// silently truncated. The non-idle runs must cover every common kind of fault, which takes the 20 seeds of `.ci/long slow-tests`.
@@ -10,8 +16,12 @@ fn swarm_holds_every_promise() {
     let mut sweep = Sweep::default();
     for seed in &seeds {
         let began = std::time::Instant::now();
-        let report = drill::run(Family::Single, *seed, None);
+        let mut report = drill::run(Family::Single, *seed, None);
         report.assert_ok();
+        if !Busy::of(&report).reaches(&BUSY) {
+            report = run_without_restore(*seed);
+            report.assert_ok();
+        }
         sweep.add(&report, began.elapsed());
     }
     println!("{sweep}");
@@ -29,4 +39,16 @@ fn swarm_holds_every_promise() {
     ] {
         assert!(sweep.effective(kind) > 0, "no {kind}: {sweep}");
     }
+}
+
+/// Restoring the only replica exceeds the fault budget, and can leave it offline for the rest of the run, as in seed 0x11. A run
+/// that is idle for any other reason is idle here too.
+fn run_without_restore(seed: u64) -> Report {
+    let scenario = Family::Single.scenario(seed, PlantedSet::NONE);
+    let mut plan = scenario.planned().clone();
+    plan.faults
+        .retain(|fault| !matches!(fault.what, Fault::Restore { .. }));
+    scenario
+        .plan(plan)
+        .run_watched(seed, &today(), &seeds::watch())
 }
