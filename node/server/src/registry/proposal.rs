@@ -48,7 +48,13 @@ pub(super) async fn register(request: &Request<'_>, name: &str) -> Result<Value>
                 .incompatibilities(subject.compatibility(), &live)
                 .await?;
             if !reasons.is_empty() {
-                let (level, reasons) = (json!(subject.compatibility()), reasons.join("; "));
+                // The reasons name the fields and types of stored versions.
+                let readable = request.permitted(Permission::Read, vec![name.to_owned()]);
+                let reasons = match readable.await?.contains(name) {
+                    true => reasons.join("; "),
+                    false => "the reasons need Read on the subject".to_owned(),
+                };
+                let level = json!(subject.compatibility());
                 return Err(failure(
                     INCOMPATIBLE,
                     format!(

@@ -357,3 +357,18 @@ fn a_readable_schema_does_not_reveal_the_types_that_it_references() {
     setup.admin("acl add write --operation read --subject address");
     expect("ok");
 }
+
+#[test]
+fn an_incompatibility_reveals_its_reasons_only_with_read() {
+    let setup = Setup::new("SASL_SSL", "");
+    let _broker = setup.site.start();
+    setup.admin("acl add write --operation write --subject pay");
+    let user = setup.user("write", PASSWORD);
+    let stored = record("Salary", "amount", "long");
+    user.check(&format!("POST /subjects/pay/versions {stored} => id 1"));
+    let request = "POST /subjects/pay/versions int";
+    user.check(&format!("{request} => error 409 need Read"));
+    assert!(!user.call(request).to_string().contains("Salary"));
+    setup.admin("acl add write --operation read --subject pay");
+    user.check(&format!("{request} => error 409 Salary"));
+}
