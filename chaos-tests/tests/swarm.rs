@@ -18,7 +18,8 @@ fn swarm_holds_every_promise() {
         let began = std::time::Instant::now();
         let mut report = drill::run(Family::Single, *seed, None);
         report.assert_ok();
-        if !Busy::of(&report).reaches(&BUSY) {
+        if is_idle_beyond_budget(&report) {
+            println!("seed {seed:#x} lost its only replica, and is repeated without its restore");
             report = run_without_restore(*seed);
             report.assert_ok();
         }
@@ -41,8 +42,14 @@ fn swarm_holds_every_promise() {
     }
 }
 
-/// Restoring the only replica exceeds the fault budget, and can leave it offline for the rest of the run, as in seed 0x11. A run
-/// that is idle for any other reason is idle here too.
+/// Restoring the only replica exceeds the fault budget, and can leave it offline for the rest of the run, as in seed 0x11.
+fn is_idle_beyond_budget(report: &Report) -> bool {
+    let offline = "partition without enough intact live replicas to elect a leader";
+    !report.is_strict()
+        && report.findings.allowed.contains_key(offline)
+        && !Busy::of(report).reaches(&BUSY)
+}
+
 fn run_without_restore(seed: u64) -> Report {
     let scenario = Family::Single.scenario(seed, PlantedSet::NONE);
     let mut plan = scenario.planned().clone();
