@@ -93,6 +93,7 @@ impl Broker {
         }
         let may_be_unsynced = partition.is_none() && is_only_identity(&found);
         let set_aside = repairing::set_aside_log(&found).filter(|_| !self.config.is_alone());
+        self.coordinators.schemas.on_found(&found);
         let logs = self.replicas.logs();
         self.outputs
             .extend(logs.load(found).into_iter().map(Output::Event));

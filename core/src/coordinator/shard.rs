@@ -168,6 +168,9 @@ pub(crate) trait Shard {
     /// Creates an empty shard. `seed` must differ between loads.
     fn new(layers: Layers<'_>, seed: [u8; 32], planted: PlantedSet) -> Self;
 
+    /// Names the losses that `seedlog recover` has accepted in this replica. Only called before [`Shard::on_loaded`].
+    fn set_losses(&mut self, _losses: &[String]) {}
+
     /// Applies a stored record. Only called before [`Shard::on_loaded`].
     fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), CorruptRecord>;
 

@@ -20,6 +20,8 @@ pub const JOURNAL: &str = "journal";
 pub const LOG_START: &str = crate::log::checkpoint::LOG_START_FILE;
 /// Name of the checkpoint of high watermarks.
 pub const HIGH_WATERMARK: &str = "replication-offset-checkpoint";
+/// Prefix of the empty files that each mark a loss in `_schemas`; Kafka has none.
+pub(crate) const LOST_SCHEMAS: &str = "lost-schemas.";
 
 /// The identity of a log directory (`meta.properties`, version 1).
 #[derive(Clone, Debug, PartialEq, Eq)]

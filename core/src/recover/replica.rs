@@ -5,6 +5,8 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use bytes::Bytes;
+
 use super::{
     FileChange, Plan, RecoverError, StoppedNode,
     directory::{self, Perform, failure},
@@ -19,6 +21,7 @@ use crate::{
         files::{self, MetaProperties},
     },
     planted::PlantedSet,
+    registry,
     storage::{
         Completion, EntryKind, FileOp, FilePath, OpResult, Owner, StorageFault, StorageQueue,
     },
@@ -87,7 +90,13 @@ impl ReplicaPlan {
         };
         while !scan.attempt(perform)? {}
 
+        let loses_data = scan.start > log_start || scan.end < flushed || scan.truncation.is_some();
         let mut changes = vec![FileChange::Remove(root().join(files::CLEAN_SHUTDOWN))];
+        if loses_data && name.topic.as_str() == registry::TOPIC && name.partition == 0 {
+            // The metadata does not show this loss. The marker precedes the checkpoints, which let the log open again.
+            let marker = format!("{}{}", files::LOST_SCHEMAS, now.wall.as_millis());
+            changes.push(FileChange::Replace(root().join(&marker), Bytes::new()));
+        }
         if scan.start != log_start {
             // The loss of the first segments becomes a deletion.
             log_starts.offsets.insert(name.clone(), scan.start);
@@ -110,7 +119,7 @@ impl ReplicaPlan {
         ]);
         let plan = Plan {
             report: scan.report(log_start, flushed),
-            loses_data: scan.start > log_start || scan.end < flushed || scan.truncation.is_some(),
+            loses_data,
             changes,
             next_step: format!("Start the broker: {name} continues at offset {}.", scan.end),
         };

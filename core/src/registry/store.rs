@@ -6,13 +6,14 @@ use std::{
 };
 
 use bytes::Bytes;
+use sha2::{Digest as _, Sha256};
 
 use super::{Content, Digest, Record, Settings, Subject, Version, records::Stored};
 
 /// The estimated memory of an id, a version or a subject's settings, without text.
 const ENTRY_BYTES: usize = 512;
 
-/// More ids than a restore or an unclean election is expected to lose.
+/// More ids than a restore, a truncation or an unclean election is expected to lose.
 const RECOVERY_ID_SKIP: i32 = 100_000;
 
 #[derive(Debug, Default)]
@@ -211,16 +212,21 @@ impl Store {
         fields
     }
 
-    /// Returns the records that skip the ids which a recovery may have lost; none if that is done.
-    pub(crate) fn skip_ids(&self, recovery: String) -> Vec<Record> {
-        if self.recovery == recovery {
-            return Vec::new();
+    /// Returns the records that skip the ids which these events may have lost, once for each event.
+    pub(crate) fn skip_ids(&self, recovery: Option<String>, losses: &[String]) -> Vec<Record> {
+        let mut last = self.max_id();
+        let mut skip = |digest| {
+            last = last.saturating_add(RECOVERY_ID_SKIP);
+            Record::Reservation(last, digest)
+        };
+        // Only one replica knows of a loss, so each has a reservation that names it.
+        let losses = losses.iter().map(|name| Digest::from(Sha256::digest(name)));
+        let new_losses = losses.filter(|digest| !self.ids.contains_key(digest));
+        let mut records: Vec<Record> = new_losses.map(&mut skip).collect();
+        if let Some(recovery) = recovery.filter(|it| *it != self.recovery) {
+            records.extend([skip(Digest::default()), Record::Recovery(recovery)]);
         }
-        let last = self.max_id().saturating_add(RECOVERY_ID_SKIP);
-        vec![
-            Record::Reservation(last, Digest::default()),
-            Record::Recovery(recovery),
-        ]
+        records
     }
 
     pub(crate) const fn has_barrier(&self) -> bool {

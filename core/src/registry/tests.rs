@@ -211,7 +211,7 @@ fn restored_registry_keeps_its_ids_and_skips_later_ones() {
         registry.store.replay(key, Some(value));
     }
     for _ in 0..2 {
-        for record in registry.store.skip_ids("7".to_owned()) {
+        for record in registry.store.skip_ids(Some("7".to_owned()), &[]) {
             registry
                 .store
                 .replay(&record.key(), record.value().as_deref());

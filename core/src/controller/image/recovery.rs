@@ -62,6 +62,12 @@ impl MetadataImage {
     pub(crate) fn leader_recovery(&self, key: (Uuid, i32)) -> LeaderRecoveryV1 {
         self.recoveries.get(key)
     }
+
+    /// Returns whether a topic is older than a forced quorum or a restore of the cluster.
+    pub(crate) fn was_forced(&self) -> bool {
+        let mut all = self.recoveries.by_topic.values().flat_map(BTreeMap::values);
+        all.any(|it| it.unclean_epoch.0 >= FORCED_EPOCH_SKIP)
+    }
 }
 
 impl PartitionImage {

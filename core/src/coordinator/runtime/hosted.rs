@@ -214,7 +214,8 @@ impl<S: Shard> Hosted<S> {
         replica.load = self.load;
         let mut seed = [0; 32];
         replica.env.rng.fill_bytes(&mut seed);
-        let shard = S::new(replica.env.cluster().layers(), seed, replica.env.io.planted);
+        let mut shard = S::new(replica.env.cluster().layers(), seed, replica.env.io.planted);
+        shard.set_losses(&resources.losses);
         self.state = State::Loading(shard, Loader::new(replica.partition().log().start()));
     }
 

@@ -73,6 +73,8 @@ struct Resources<Task> {
     throttle: Throttle,
     /// Numbers loads, so that a late read or append result never reaches a later load.
     last_load: u64,
+    /// For [`Shard::set_losses`].
+    losses: Vec<String>,
     replies: VecDeque<Reply>,
     tasks: VecDeque<(ShardId, Task)>,
 }
@@ -94,6 +96,7 @@ impl<S: Shard> Runtime<S> {
                 config,
                 throttle: Throttle::default(),
                 last_load: 0,
+                losses: Vec::new(),
                 replies: VecDeque::new(),
                 tasks: VecDeque::new(),
             },
@@ -102,6 +105,10 @@ impl<S: Shard> Runtime<S> {
             deadline: None,
             is_stopped: false,
         }
+    }
+
+    pub(super) fn set_losses(&mut self, losses: Vec<String>) {
+        self.resources.losses = losses;
     }
 
     /// Queues a request. Unless it is cancelled, it gets exactly one [`Reply`]. Tokens must increase.

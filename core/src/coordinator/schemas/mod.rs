@@ -11,6 +11,7 @@ use crate::{
     config::Layers,
     controller::Capability,
     ids::{ConnectionId, Offset},
+    logdir::{Found, files::LOST_SCHEMAS},
     protocol::ResponseBody,
     registry::{Command, Hop, LISTENER, Store, TOPIC, carried, owns},
     replica_manager::{Env, Origin, ReplicaManager},
@@ -43,6 +44,12 @@ impl SchemaCoordinator {
             router: Router::default(),
             is_stopped: false,
         }
+    }
+
+    pub(crate) fn on_found(&mut self, found: &Found) {
+        let names = found.entries.iter().map(|entry| &entry.name);
+        let losses = names.filter(|name| name.starts_with(LOST_SCHEMAS));
+        self.shards.runtime.set_losses(losses.cloned().collect());
     }
 
     pub(crate) fn submit(

@@ -34,6 +34,7 @@ pub(crate) struct RegistryShard {
     changed_end: Offset,
     /// The ids that may not be committed yet, each with the offset that commits it.
     new_ids: VecDeque<(i32, Offset)>,
+    losses: Vec<String>,
 }
 
 impl RegistryShard {
@@ -156,8 +157,13 @@ impl Shard for RegistryShard {
             loaded_end: 0,
             changed_end: 0,
             new_ids: VecDeque::new(),
+            losses: Vec::new(),
             planted,
         }
+    }
+
+    fn set_losses(&mut self, losses: &[String]) {
+        self.losses = losses.to_vec();
     }
 
     fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), CorruptRecord> {
@@ -169,6 +175,7 @@ impl Shard for RegistryShard {
     fn on_loaded(&mut self, context: &ShardContext<'_>, effects: &mut Effects<Infallible>) {
         let (_, end) = context.uncommitted;
         (self.end, self.loaded_end, self.changed_end) = (end, end, end);
+        let is_new = !self.store.has_barrier();
         let mut records = Vec::new();
         if context
             .image
@@ -176,13 +183,14 @@ impl Shard for RegistryShard {
             .is_some_and(|it| it.partition_count() == 1)
         {
             records = self.store.missing_reservations();
-            records.extend((!self.store.has_barrier()).then_some(Record::Barrier));
-        } else if !self.store.has_barrier() {
+        } else if is_new {
             return;
         }
-        if let Some(recovery) = last_recovery(context.image) {
-            records.extend(self.store.skip_ids(recovery));
-        }
+        // A forced quorum may have lost an earlier `_schemas` as a whole.
+        let recovery = last_recovery(context.image)
+            .or_else(|| (is_new && context.image.was_forced()).then(|| "forced".to_owned()));
+        records.extend(self.store.skip_ids(recovery, &self.losses));
+        records.extend(is_new.then_some(Record::Barrier));
         // If these do not fit, no registration does.
         let _ = self.write(context, records, effects);
     }

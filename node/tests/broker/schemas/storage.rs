@@ -217,14 +217,16 @@ fn on_stopped_node(site: &Site, script: &str) {
     .unwrap();
 }
 
+fn run_once(site: &Site, requests: &str) {
+    let _broker = site.start();
+    Client::of(site).check(requests);
+}
+
 #[test]
 fn a_restored_node_skips_the_ids_that_its_backup_lacks_once() {
     let dir = temp_dir();
     let site = Site::standalone(dir.path(), ON);
-    let run = |requests| {
-        let _broker = site.start();
-        Client::of(&site).check(requests);
-    };
+    let run = |requests| run_once(&site, requests);
     run("POST /subjects/a/versions int => id 1");
     on_stopped_node(&site, BACK_UP);
     run("POST /subjects/b/versions long => id 2");
@@ -234,6 +236,49 @@ fn a_restored_node_skips_the_ids_that_its_backup_lacks_once() {
         GET /schemas/ids/2 => error 40403
         PUT /mode/b {"mode":"IMPORT"} => ok
         POST /subjects/b/versions long@2 => id 2"#);
+}
+
+#[test]
+fn a_node_whose_backup_predates_the_registry_skips_ids_once() {
+    let dir = temp_dir();
+    let site = Site::standalone(dir.path(), ON);
+    let broker = site.start();
+    shell(&site, broker.address(), "seedlog topic create orders").unwrap();
+    drop(broker);
+    assert!(!site.partition(TOPIC, 0).exists());
+    on_stopped_node(&site, BACK_UP);
+    run_once(&site, "POST /subjects/a/versions int => id 1");
+    on_stopped_node(&site, RESTORE);
+    run_once(&site, "POST /subjects/b/versions long => id 100001");
+    run_once(&site, "POST /subjects/c/versions string => id 100002");
+}
+
+#[test]
+fn each_truncation_of_the_log_skips_ids_once() {
+    let dir = temp_dir();
+    let site = Site::standalone(dir.path(), ON);
+    // A clean stop leaves nothing in the journal that would repair the segment.
+    let run = |requests: &str| {
+        let broker = site.start();
+        Client::of(&site).check(requests);
+        assert!(broker.stop().success());
+    };
+    let recover = r#"seedlog recover --log-dir "$LOGS" -t _schemas -p 0 --accept-data-loss"#;
+    let segment = site.partition(TOPIC, 0).join("00000000000000000000.log");
+    run("POST /subjects/a/versions int => id 1");
+    let valid = fs::read(&segment).unwrap();
+    on_stopped_node(&site, recover);
+    run("POST /subjects/b/versions long => id 2");
+    // The second truncation also loses the first skip.
+    for id in [100_002, 200_002] {
+        fs::write(&segment, &valid).unwrap();
+        on_stopped_node(&site, recover);
+        run(&format!("POST /subjects/c/versions string => id {id}"));
+    }
+    run(r#"POST /subjects/d/versions boolean => id 200003
+        GET /schemas/ids/1/schema => "int"
+        GET /schemas/ids/2 => error 40403
+        GET /schemas/ids/100002 => error 40403"#);
 }
 
 #[test]
