@@ -12,14 +12,12 @@ use super::{FileChange, PartitionList, Plan, RecoverError, StoppedNode, join, re
 use crate::{
     controller::{
         Capability,
-        image::{FORCED_EPOCH_SKIP, MetadataImage, NO_LEADER, offline_marker},
+        image::{FORCED_EPOCH_SKIP, MetadataImage, NO_LEADER, PRODUCER_ID_SKIP, offline_marker},
         records::{LeaderRecoveryV1, PartitionV1, ProducerIdsV1, Record, VoterV1, VotersV1},
     },
     ids::{Epoch, NodeId},
     raft::Voter,
 };
-
-pub(super) const PRODUCER_ID_SKIP: i64 = 1 << 32;
 
 const TIERED: &str = "Tiered partitions keep their remote records up to the end of their local logs, and later uploads are deleted. \
     If the object store is newer than the surviving disks, use --from-remote instead.";

@@ -92,11 +92,8 @@ impl ReplicaPlan {
 
         let loses_data = scan.start > log_start || scan.end < flushed || scan.truncation.is_some();
         let mut changes = vec![FileChange::Remove(root().join(files::CLEAN_SHUTDOWN))];
-        if loses_data && name.topic.as_str() == registry::TOPIC && name.partition == 0 {
-            // The metadata does not show this loss. The marker precedes the checkpoints, which let the log open again.
-            let marker = format!("{}{}", files::LOST_SCHEMAS, now.wall.as_millis());
-            changes.push(FileChange::Replace(root().join(&marker), Bytes::new()));
-        }
+        // Before the checkpoints, which let the log open again.
+        changes.extend(loss_marker(name, now).filter(|_| loses_data));
         if scan.start != log_start {
             // The loss of the first segments becomes a deletion.
             log_starts.offsets.insert(name.clone(), scan.start);
@@ -269,6 +266,13 @@ impl Scan<'_> {
         }
         lines
     }
+}
+
+/// The schema registry must skip the ids that it lost, and the metadata does not show this loss.
+fn loss_marker(name: &TopicPartition, now: Now) -> Option<FileChange> {
+    let marker = format!("{}{}", files::LOST_SCHEMAS, now.wall.as_millis());
+    (name.topic.as_str() == registry::TOPIC && name.partition == 0)
+        .then(|| FileChange::Replace(root().join(&marker), Bytes::new()))
 }
 
 /// No valid batch has a higher epoch than the metadata. `None` if that cannot be read.

@@ -11,6 +11,9 @@ use crate::{
 /// A forced quorum adds this to leader and partition epochs: more changes than a replica of the metadata log can miss.
 pub(crate) const FORCED_EPOCH_SKIP: i32 = 1_000_000;
 
+/// A forced quorum or a restore of the cluster adds at least this to the next producer id.
+pub(crate) const PRODUCER_ID_SKIP: i64 = 1 << 32;
+
 /// Replaying an election derives its entry, so only snapshots need the record.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Recoveries {
@@ -63,10 +66,9 @@ impl MetadataImage {
         self.recoveries.get(key)
     }
 
-    /// Returns whether a topic is older than a forced quorum or a restore of the cluster.
-    pub(crate) fn was_forced(&self) -> bool {
-        let mut all = self.recoveries.by_topic.values().flat_map(BTreeMap::values);
-        all.any(|it| it.unclean_epoch.0 >= FORCED_EPOCH_SKIP)
+    /// Returns whether the quorum was ever forced or the cluster restored. Unlike the epochs, this outlives every topic.
+    pub(crate) const fn was_forced(&self) -> bool {
+        self.next_producer_id() >= PRODUCER_ID_SKIP
     }
 }
 

@@ -12,7 +12,7 @@ use crate::{
     boundary::BrokerConfig,
     controller::{
         decide::{OFFSETS_TOPIC, invalid_topic_name},
-        image::{FORCED_EPOCH_SKIP, LOST_DIRECTORY, MetadataImage, NO_LEADER},
+        image::{FORCED_EPOCH_SKIP, LOST_DIRECTORY, MetadataImage, NO_LEADER, PRODUCER_ID_SKIP},
         records::{
             BalancingV1, ClusterIdV1, PartitionV1, ProducerIdsV1, Record, ScramCredentialV1,
             VoterV1, VotersV1,
@@ -26,11 +26,7 @@ use crate::{
         names::METADATA_LOG,
     },
     raft::{StoredLog, Voter},
-    recover::{
-        FileChange, Plan, RecoverError,
-        force::{PRODUCER_ID_SKIP, unclean_elections},
-        join, replay, root,
-    },
+    recover::{FileChange, Plan, RecoverError, force::unclean_elections, join, replay, root},
     registry,
     remote::keys::Keys,
     replica_manager::random_id,

@@ -242,9 +242,7 @@ fn a_restored_node_skips_the_ids_that_its_backup_lacks_once() {
 fn a_node_whose_backup_predates_the_registry_skips_ids_once() {
     let dir = temp_dir();
     let site = Site::standalone(dir.path(), ON);
-    let broker = site.start();
-    shell(&site, broker.address(), "seedlog topic create orders").unwrap();
-    drop(broker);
+    assert!(site.start().stop().success());
     assert!(!site.partition(TOPIC, 0).exists());
     on_stopped_node(&site, BACK_UP);
     run_once(&site, "POST /subjects/a/versions int => id 1");
