@@ -44,6 +44,7 @@ pub mod config;
 #[doc(hidden)]
 pub mod controller;
 mod coordinator;
+mod deletion;
 pub mod event;
 mod fnv;
 #[doc(hidden)]

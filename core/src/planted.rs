@@ -156,6 +156,11 @@ planted! {
     B198 "upload-undoes-deletion" "After an upload, the log starts at the first remote segment, whatever DeleteRecords removed.",
     B199 "stale-schema-read" "The leader of `_schemas` responds to a read without proving that it still leads.",
     B200 "schema-id-reused" "The highest schema id is issued again after its schema was deleted permanently.",
+    B201 "own-default-deletes" "A broker applies its own default retention, although other brokers keep more.",
+    B202 "own-clock-deletes" "Records expire by one broker's wall clock, although the other voters contradict it.",
+    B203 "status-code-is-proof" "Records are deleted locally because the store acknowledged their upload.",
+    B204 "copy-writes-to-store" "A restored or copied cluster writes and deletes where the original still runs.",
+    B205 "index-is-proof" "Records are deleted locally because their index is in the store, although their chunks are not.",
 }
 
 /// The bugs switched on in one broker, and the cap on its internal limits.

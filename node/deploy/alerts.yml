@@ -37,3 +37,33 @@ groups:
       - alert: SeedlogNearLimit
         expr: seedlog_resource_used / seedlog_resource_limit > 0.8
         for: 10m
+      - alert: SeedlogDefaultsDiffer
+        expr: max(seedlog_condition{kind="defaults_differ"}) == 1
+        for: 30m
+        annotations:
+          description: Brokers differ in a default, so the value that keeps more applies. Give all brokers the same value. Run seedlog cluster status for details.
+      - alert: SeedlogClockWrong
+        expr: max(seedlog_condition{kind="clock"}) == 1
+        for: 1m
+        annotations:
+          description: A wall clock has jumped or differs from the majority. Correct it. Run seedlog cluster status for details.
+      - alert: SeedlogStoreFailing
+        expr: max(seedlog_condition{kind="store_failed"}) == 1
+        for: 5m
+        annotations:
+          description: Requests to the object store fail, so disks fill. Check the store, its URL, endpoint and credentials. Run seedlog cluster status for details.
+      - alert: SeedlogStoreDiffers
+        expr: max(seedlog_condition{kind="store_differs"}) == 1
+        for: 1m
+        annotations:
+          description: A broker's object store is not the cluster's, so its disk fills. Give all brokers the same store. Run seedlog cluster status for details.
+      - alert: SeedlogStoreNotOwned
+        expr: max(seedlog_condition{kind="store_not_owned"}) == 1
+        for: 1m
+        annotations:
+          description: A restored or copied cluster only reads the object store. Stop it, or take the store over if the original is gone. Run seedlog cluster status for details.
+      - alert: SeedlogObjectsMissing
+        expr: max(seedlog_condition{kind="objects_missing"}) == 1
+        for: 1m
+        annotations:
+          description: Committed objects are missing or corrupt. Restore them, and check the bucket's lifecycle rules. Run seedlog cluster status for details.

@@ -54,7 +54,7 @@ pub use crate::frontend::CompressedProduce;
 pub use crate::replica_manager::ScrubTotals;
 pub use crate::share::ShareTotals;
 use crate::{
-    cluster::{Cluster, Tracked},
+    cluster::{Cluster, Tracked, agreement},
     config::{BrokerSettings, Layers, MemoryBudget, OverrideMap, StaticConfig},
     event::Event,
     frontend::{Authenticator, Frontend, Services, SessionIds},
@@ -180,7 +180,7 @@ impl Broker {
 
     /// Handles one input and queues the resulting outputs.
     pub fn handle(&mut self, now: Now, input: Input) {
-        self.now = now;
+        self.now = agreement::corrected(self.cluster.as_mut(), now);
         if matches!(self.stage, Stage::Failed) {
             return;
         }

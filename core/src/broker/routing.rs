@@ -2,6 +2,7 @@
 
 use super::{Broker, Input, LOG_DIR, RAFT, Stage};
 use crate::{
+    cluster::agreement,
     event::Event,
     protocol::Listener,
     replica_manager::{Origin, PartitionChange, ReplicaEvent},
@@ -178,8 +179,9 @@ impl Broker {
             return false;
         };
         let mut busy = false;
-        while let Some((ticket, request)) = self.frontend.poll_peer_request() {
+        while let Some((ticket, request, clock)) = self.frontend.poll_peer_request() {
             busy = true;
+            agreement::on_request(cluster, self.now.instant, &request, clock);
             cluster.on_peer_request(self.now, &mut self.storage, ticket, request);
         }
         while let Some((ticket, reply)) = cluster.poll_peer_reply() {
@@ -188,8 +190,9 @@ impl Broker {
                 .leader
                 .map(|id| cluster.leader_endpoints(id))
                 .unwrap_or_default();
+            let time = cluster.agreement.clock.majority_time(self.now.instant);
             self.frontend
-                .on_peer_reply(&mut self.outputs, ticket, &reply, &endpoints);
+                .on_peer_reply(&mut self.outputs, ticket, &reply, &endpoints, time);
         }
         busy
     }

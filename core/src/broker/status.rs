@@ -13,6 +13,7 @@ use crate::{
         state_limit,
     },
     ids::{NodeId, Offset, TopicPartition},
+    protocol::health::Condition,
     raft::RaftProbe,
     remote::RemoteLogStatus,
     replica_manager::ScrubTotals,
@@ -109,6 +110,12 @@ impl Broker {
     #[must_use]
     pub fn limit_usage(&self) -> Vec<LimitUsage> {
         limit_usage(self)
+    }
+
+    /// Returns the conditions that this node knows of.
+    #[must_use]
+    pub fn conditions(&self) -> Vec<Condition> {
+        (self.cluster.as_ref()).map_or_else(Vec::new, |it| it.agreement.conditions())
     }
 
     /// Returns whether the node is ready and in every ISR that it can join, so that another node may be stopped.

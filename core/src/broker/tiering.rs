@@ -2,7 +2,7 @@
 
 use super::{Broker, Stage};
 use crate::{
-    cluster::remote_logs,
+    cluster::{agreement, remote_logs},
     ids::Uuid,
     remote::{StoreRequest, StoreResult, StoreStatus},
     replica_manager::CoordinatorState,
@@ -29,7 +29,7 @@ impl Broker {
 }
 
 fn on_result(broker: &mut Broker, now: Now, id: u64, result: &StoreResult) {
-    broker.now = now;
+    broker.now = agreement::corrected(broker.cluster.as_mut(), now);
     if broker.serves_partitions() {
         let (replicas, env) = broker.replicas();
         replicas.on_store_result(&env, id, result);
@@ -55,8 +55,15 @@ pub(super) fn settle(broker: &mut Broker) -> bool {
         schemas: coordinators.schemas.state(),
     };
     let (busy, changes) = replicas.run_tiering(&mut env, state);
-    if let Some(cluster) = broker.cluster.as_mut().filter(|_| !changes.is_empty()) {
+    if let Some((cluster, changes)) = broker.cluster.as_mut().zip(changes) {
         remote_logs::propose(cluster, broker.now.instant, &changes);
+    }
+    if let Some((cluster, conditions)) = broker
+        .cluster
+        .as_mut()
+        .zip(broker.replicas.take_store_conditions())
+    {
+        cluster.agreement.set_store_conditions(conditions);
     }
     busy
 }

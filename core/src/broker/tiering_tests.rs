@@ -18,6 +18,7 @@ use crate::{
     ids::{Epoch, NodeId, Uuid},
     protocol::{
         ErrorCode,
+        health::Condition,
         messages::{
             AlterConfigsResource, AlterableConfig, CreatableReplicaAssignment,
             CreatableTopicConfig, DeleteRecordsPartition, DeleteRecordsRequestData,
@@ -64,6 +65,8 @@ struct Cluster {
     net: Net,
     objects: BTreeMap<String, Bytes>,
     is_store_down: bool,
+    /// A node that cannot reach the store.
+    cut_off: Option<usize>,
     store_requests: usize,
 }
 
@@ -82,6 +85,7 @@ impl Cluster {
             net,
             objects: BTreeMap::new(),
             is_store_down: false,
+            cut_off: None,
             store_requests: 0,
         }
     }
@@ -98,7 +102,7 @@ impl Cluster {
                 && let Some(request) = broker.poll_store_request()
             {
                 self.store_requests += 1;
-                let result = if self.is_store_down {
+                let result = if self.is_store_down || self.cut_off == Some(at) {
                     Err(StoreError::Failed("down".to_owned()))
                 } else {
                     perform(&mut self.objects, request.op)
@@ -267,7 +271,7 @@ fn controller_ignores_a_commit_from_an_old_leader_epoch_or_with_an_overlap() {
     for (epoch, base, end) in [(Epoch(epoch.0 - 1), 7, 7), (epoch, 6, 7), (epoch, 7, 9)] {
         (segment.base, segment.end) = (base, 9);
         change.segment = Some(segment);
-        let commit = commit_request(NodeId(2), broker_epoch, &[(epoch, change)]);
+        let commit = commit_request(NodeId(2), broker_epoch, &[(epoch, change.into())]);
         let response = cluster.net.round_trip_on(REPLICA, controller, 0, &commit);
         cluster.net.run(1_000, |_| false);
         assert_eq!((response.error_code, cluster.manifest().end()), (0, end));
@@ -347,4 +351,103 @@ fn broker_without_tiering_emits_no_store_request() {
     cluster.fill();
     cluster.assert_readable(0, 0, 7);
     assert_eq!(cluster.store_requests, 0);
+}
+
+impl Cluster {
+    /// Uploads four segments, which stay on the disks.
+    fn uploaded(properties: &[Config]) -> Self {
+        let mut cluster = Self::new(&[&[STORE], properties].concat());
+        assert_eq!(cluster.create("orders", &TIERED[..1]), 0);
+        cluster.fill();
+        assert_eq!((cluster.manifest().end(), cluster.local_start(0)), (7, 0));
+        cluster
+    }
+
+    fn conditions(&self, at: usize) -> Vec<Condition> {
+        self.broker(at).conditions()
+    }
+}
+
+#[test]
+fn lost_and_corrupt_objects_are_uploaded_again_before_local_deletion() {
+    let edits: [fn(&str, &mut Bytes) -> bool; 5] = [
+        |key, _| !key.ends_with(".chunk"),
+        |key, _| !key.ends_with(".index"),
+        |_, _| false,
+        |key, bytes| {
+            bytes.truncate(bytes.len() - usize::from(key.ends_with(".chunk")));
+            true
+        },
+        |key, bytes| {
+            if key.ends_with(".chunk") {
+                *bytes = vec![0; bytes.len()].into();
+            }
+            true
+        },
+    ];
+    for (at, edit) in edits.into_iter().enumerate() {
+        let mut cluster = Cluster::uploaded(&[("seedlog.remote.audit.max.requests", "0")]);
+        cluster.objects.retain(|key, bytes| edit(key, bytes));
+        cluster.alter(&TIERED[1..]);
+        cluster.run(5);
+        assert_eq!(
+            (cluster.local_start(0), cluster.local_start(1)),
+            (6, 6),
+            "{at}"
+        );
+        cluster.assert_readable(0, 0, 7);
+        assert_eq!(cluster.conditions(0), []);
+    }
+}
+
+#[test]
+fn audit_restores_the_very_objects_that_were_lost() {
+    for level in ["5", "6"] {
+        let mut cluster = Cluster::uploaded(&[("seedlog.initial.metadata.version", level)]);
+        let chunks: Vec<_> = (cluster.objects)
+            .extract_if(.., |key, _| key.ends_with(".chunk"))
+            .collect();
+        cluster.run(5);
+        assert!(
+            chunks.len() >= 4
+                && chunks
+                    .iter()
+                    .all(|(key, it)| cluster.objects.get(key) == Some(it))
+        );
+    }
+}
+
+#[test]
+fn range_that_no_disk_has_is_named_and_stops_nothing() {
+    let mut cluster = Cluster::tiered();
+    cluster.fill();
+    cluster
+        .objects
+        .retain(|key, _| !key.ends_with("00003.index"));
+    assert_eq!(cluster.net.produce(0, "orders", "next"), 7);
+    cluster.run(10);
+    assert_eq!((cluster.manifest().end(), cluster.local_start(0)), (8, 7));
+    let [condition] = &cluster.conditions(0)[..] else {
+        panic!("{:?}", cluster.conditions(0));
+    };
+    assert!(
+        condition
+            .message
+            .starts_with("offsets 2 to 3 of orders-0 are missing")
+    );
+}
+
+#[test]
+fn follower_keeps_its_records_until_it_has_read_them_back() {
+    let mut cluster = Cluster::uploaded(&[]);
+    cluster.cut_off = Some(1);
+    cluster.alter(&TIERED[1..]);
+    assert_eq!((cluster.local_start(0), cluster.local_start(1)), (6, 0));
+    // Only the follower has these records now.
+    cluster.objects.retain(|key, _| !key.ends_with(".chunk"));
+    cluster.cut_off = None;
+    cluster.run(5);
+    assert_eq!(cluster.local_start(1), 6);
+    cluster.assert_readable(0, 0, 7);
+    assert_eq!(cluster.conditions(0), []);
 }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::{
     Cluster, ClusterEvent, ControllerRequestId, Purpose, REQUEST_TIMEOUT_MS, ReplyTo, Requester,
-    controller_wire, envelopes,
+    agreement, controller_wire, envelopes,
 };
 use crate::{
     controller::{AnyReply, AnyRequest, ControllerReply, ControllerRequest, Ticket, rejection},
@@ -60,7 +60,8 @@ impl Cluster {
         let interval = interval.max(1);
         let due = now.instant.plus_millis(interval);
         let registration = self.registration.as_mut();
-        if let Some(request) = registration.and_then(|known| known.heartbeat(due, read)) {
+        if let Some(mut request) = registration.and_then(|known| known.heartbeat(due, read)) {
+            agreement::report(self, &mut request);
             let request = ControllerRequest::BrokerHeartbeat(request);
             self.controller_requests
                 .add(now.instant, request, Purpose::Heartbeat, interval);
@@ -218,6 +219,7 @@ impl Cluster {
                 }
             }
             (Purpose::Heartbeat, AnyReply::Public(ControllerReply::BrokerHeartbeat(reply))) => {
+                agreement::on_heartbeat(self, &reply);
                 let registration = self.registration.as_mut();
                 if registration.is_some_and(|known| known.on_heartbeat(now.instant, &reply)) {
                     self.events.push_back(ClusterEvent::MayStop);

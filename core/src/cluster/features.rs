@@ -40,6 +40,8 @@ pub(super) struct FeatureUpdates {
     requests: Vec<(Ticket, AnyRequest)>,
     /// The first records of a new cluster, without feature levels.
     bootstrap_records: Vec<Record>,
+    /// The bootstrap records of a single voter. Empty with other voters, which agree on the bootstrap first.
+    first_records: Vec<Record>,
     auto_upgrade: bool,
     initial_level_max: u16,
 }
@@ -47,6 +49,7 @@ pub(super) struct FeatureUpdates {
 impl FeatureUpdates {
     pub(super) fn new(config: &ClusterConfig<'_>, cluster_id: Uuid) -> Self {
         let mut bootstrap_records = bootstrap::first_records(config, cluster_id);
+        let first_records = config.broker.is_alone().then(|| bootstrap_records.clone());
         bootstrap_records.retain(|record| !matches!(record, Record::FeatureLevel(_)));
         let image = MetadataImage::new();
         let layers = image.layers(config.fixed, config.broker.node_id);
@@ -57,8 +60,13 @@ impl FeatureUpdates {
             next_probe: Instant::ORIGIN,
             requests: Vec::new(),
             bootstrap_records,
+            first_records: first_records.unwrap_or_default(),
             auto_upgrade: auto_upgrade.is_some_and(|text| text.trim().eq_ignore_ascii_case("true")),
         }
+    }
+
+    pub(super) fn take_first_records(&mut self) -> Vec<Record> {
+        std::mem::take(&mut self.first_records)
     }
 
     /// Takes the outcome of a call; returns false if the call is not a probe.

@@ -50,15 +50,25 @@ impl Cluster {
         let mut response =
             wire::describe_quorum_response(description.as_ref(), self.raft.voters(), version);
         if description.is_some() {
-            self.health_report().attach(&mut response);
+            health_report(self).attach(&mut response);
         }
         response
     }
+}
 
-    fn health_report(&self) -> HealthReport {
-        HealthReport {
-            stalled_disks: self.controller.stalled_disks(),
-            internal_partitions_to_grow: internal_partitions_to_grow(self.image(), &self.layers()),
+fn health_report(cluster: &Cluster) -> HealthReport {
+    let mut conditions = cluster.agreement.conditions();
+    for condition in cluster.controller.reported_conditions() {
+        if !conditions.contains(condition) {
+            conditions.push(condition.clone());
         }
+    }
+    HealthReport {
+        stalled_disks: cluster.controller.stalled_disks(),
+        internal_partitions_to_grow: internal_partitions_to_grow(
+            cluster.image(),
+            &cluster.layers(),
+        ),
+        conditions,
     }
 }

@@ -4,6 +4,7 @@
 //! two and keeps the broker registered. Every node runs all three. The quorum leader's controller is the active one: requests go
 //! to the local controller while this node leads, and over the network otherwise.
 
+pub(crate) mod agreement;
 mod bootstrap;
 mod boundary;
 mod changes;
@@ -60,6 +61,7 @@ use crate::{
         records::{EndpointV1, Record, RecordError},
         rejection,
     },
+    deletion::Agreement,
     ids::{NodeId, Offset, Uuid},
     planted::PlantedSet,
     protocol::{
@@ -103,8 +105,7 @@ pub(crate) struct Cluster {
     raft: Raft,
     quorum_timeout_ms: u64,
     controller: Controller,
-    /// The bootstrap records of a single voter. Empty with other voters, which agree on the bootstrap first.
-    first_records: Vec<Record>,
+    pub(crate) agreement: Agreement,
     /// `None` on a controller-only node.
     registration: Option<Registration>,
     controller_requests: PendingRequests,
@@ -156,11 +157,7 @@ impl Cluster {
             quorum_timeout_ms,
             raft,
             controller,
-            first_records: if config.broker.is_alone() {
-                bootstrap::first_records(config, bootstrap_id)
-            } else {
-                Vec::new()
-            },
+            agreement: Agreement::new(node_id, config.fixed),
             registration: config.broker.is_broker().then(|| Registration::new(config)),
             controller_requests: PendingRequests::default(),
             features: FeatureUpdates::new(config, bootstrap_id),
@@ -205,6 +202,7 @@ impl Cluster {
         let mut context = raft_context(self.planted, now, storage);
         self.raft.on_timeout(&mut context);
         self.watch_quorum(now.instant);
+        agreement::review(self, now.instant);
         // Heartbeat first: a node that was paused must not fence itself when it resumes.
         self.maybe_heartbeat(now);
         self.controller.on_timeout(now.instant);

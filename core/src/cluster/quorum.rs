@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::{
-    Cluster, ClusterEvent, Purpose, decode, encode, quorum_wire, raft_context,
+    Cluster, ClusterEvent, Purpose, agreement, decode, encode, quorum_wire, raft_context,
     registration::RegistrationChange,
 };
 use crate::{
@@ -12,6 +12,7 @@ use crate::{
     ids::{NodeId, Offset},
     peer::{self, CallError},
     planted::Planted,
+    protocol::clock::MajorityTime,
     raft::{self, LinkLost, PeerReply, PeerRequest, PeerTicket, RaftEvent},
     storage::StorageQueue,
     time::Now,
@@ -70,7 +71,10 @@ impl Cluster {
     ) {
         let reply = outcome.map_err(|_| LinkLost).and_then(|body| {
             // A malformed response is treated as lost.
-            let (reply, address) = quorum_wire::decode(kind, body).map_err(|_| LinkLost)?;
+            let (reply, address, fields) = quorum_wire::decode(kind, body).map_err(|_| LinkLost)?;
+            if kind == RaftApi::Fetch && !reply.error.is_error() {
+                agreement::on_fetched(self, now.instant, from, MajorityTime::decode(&fields));
+            }
             if let (Some(epoch), Some(leader), Some(address)) = (reply.epoch, reply.leader, address)
             {
                 self.addresses.on_leader(from, epoch, leader, address);
@@ -95,7 +99,7 @@ impl Cluster {
         let (to, id, (kind, api, version, body)) = loop {
             let (to, id, request) = self.raft.poll_send()?;
             // A request that cannot be encoded is dropped, and times out.
-            if let Ok(written) = quorum_wire::encode(&request) {
+            if let Ok(written) = quorum_wire::encode(&request, self.agreement.clock.reading()) {
                 break (to, id, written);
             }
         };
@@ -127,6 +131,7 @@ impl Cluster {
                 }
                 let loaded = self.controller.load_snapshot(end_offset, &records);
                 loaded.map_err(|error| format!("cannot load the metadata snapshot: {error}"))?;
+                agreement::resolve_defaults(self);
                 self.refresh_settings();
                 self.events.push_back(ClusterEvent::Reloaded);
                 self.on_image_changed()?;
@@ -141,23 +146,27 @@ impl Cluster {
                 let log_end = self.raft.probe().log_end;
                 self.controller.skip_to(self.raft.high_watermark());
                 self.controller.become_leader(now.instant, epoch, log_end);
-                let first_records = std::mem::take(&mut self.first_records);
+                let first_records = self.features.take_first_records();
                 if self.image().cluster_id().is_none() && !first_records.is_empty() {
                     self.controller.append_own(first_records);
                 }
                 let notice = Event::BecameController { epoch };
                 self.events.push_back(ClusterEvent::Emit(notice));
                 self.controller_requests.wake(now.instant, self.node_id);
-                self.on_leader_known();
+                agreement::review(self, now.instant);
+                on_leader_known(self);
             }
             RaftEvent::SnapshotNeeded { at } => {
                 write_snapshot(self, now, storage, at)?;
             }
-            RaftEvent::LostLeadership { .. } => self.controller.resign(),
+            RaftEvent::LostLeadership { .. } => {
+                self.controller.resign();
+                agreement::review(self, now.instant);
+            }
             RaftEvent::LeaderChanged { leader, .. } => {
                 if let Some(leader) = leader {
                     self.controller_requests.wake(now.instant, leader);
-                    self.on_leader_known();
+                    on_leader_known(self);
                 }
             }
             RaftEvent::Warning { message } => {
@@ -183,17 +192,11 @@ impl Cluster {
         };
         let changes =
             changes.map_err(|error| format!("cannot replay the metadata log: {error}"))?;
+        agreement::on_changes(self, &changes);
         self.events
             .extend(changes.into_iter().map(ClusterEvent::Changed));
         super::remote_logs::report(self, &records);
         self.on_image_changed()
-    }
-
-    /// A controller-only node is ready as soon as it knows the leader.
-    fn on_leader_known(&mut self) {
-        if self.registration.is_none() {
-            self.events.push_back(ClusterEvent::Unfenced);
-        }
     }
 
     /// Checks the committed image for the cluster id and for changes to this broker's registration.
@@ -238,6 +241,13 @@ impl Cluster {
     pub(super) fn has_heartbeat_in_flight(&self) -> bool {
         self.controller_requests
             .has(|purpose| matches!(purpose, Purpose::Heartbeat))
+    }
+}
+
+/// A controller-only node is ready as soon as it knows the leader.
+fn on_leader_known(cluster: &mut Cluster) {
+    if cluster.registration.is_none() {
+        cluster.events.push_back(ClusterEvent::Unfenced);
     }
 }
 

@@ -5,7 +5,10 @@ use bytes::Bytes;
 use crate::{
     client::Address,
     protocol::{
-        ApiKey, ClientRequest, EncodeError, ResponseError, decode_body, encode_body,
+        ApiKey, ClientRequest, EncodeError, ResponseError,
+        balancing::RawTaggedField,
+        clock::ClockReading,
+        decode_body, encode_body,
         messages::{
             BeginQuorumEpochRequestData, EndQuorumEpochRequestData, FetchRequestData,
             FetchSnapshotRequestData, VoteRequestData,
@@ -44,7 +47,10 @@ fn write<R: ClientRequest>(
     Ok((kind, R::API, version, encode_body(version, request)?))
 }
 
-pub(super) fn encode(request: &PeerRequest) -> Result<EncodedRequest, EncodeError> {
+pub(super) fn encode(
+    request: &PeerRequest,
+    clock: Option<ClockReading>,
+) -> Result<EncodedRequest, EncodeError> {
     match request {
         PeerRequest::Vote(request) => {
             write(RaftApi::Vote, wire::VOTE, &wire::vote_request(request))
@@ -60,7 +66,9 @@ pub(super) fn encode(request: &PeerRequest) -> Result<EncodedRequest, EncodeErro
             &wire::end_request(request),
         ),
         PeerRequest::Fetch(request) => {
-            write(RaftApi::Fetch, wire::FETCH, &wire::fetch_request(request))
+            let rack_id = clock.map(ClockReading::to_rack_id).unwrap_or_default();
+            let request = wire::fetch_request(request).with_rack_id(rack_id.into());
+            write(RaftApi::Fetch, wire::FETCH, &request)
         }
         PeerRequest::FetchSnapshot(request) => write(
             RaftApi::FetchSnapshot,
@@ -70,17 +78,21 @@ pub(super) fn encode(request: &PeerRequest) -> Result<EncodedRequest, EncodeErro
     }
 }
 
-/// Decodes a response, and the leader's address if it has one.
+/// Decodes a response, the leader's address if it has one, and its unknown tagged fields.
 pub(super) fn decode(
     kind: RaftApi,
     body: Bytes,
-) -> Result<(PeerReply, Option<Address>), DecodeFault> {
+) -> Result<(PeerReply, Option<Address>, Vec<RawTaggedField>), DecodeFault> {
     macro_rules! read {
         ($request:ty, $version:ident, $read:ident) => {{
             let response = decode_body::<$request>(wire::$version, body)?;
             let leader = response.node_endpoints.first();
             let address = leader.and_then(|at| address(at.host.as_str(), at.port));
-            (wire::$read(&response)?, address)
+            (
+                wire::$read(&response)?,
+                address,
+                response._unknown_tagged_fields,
+            )
         }};
     }
     Ok(match kind {

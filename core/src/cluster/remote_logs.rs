@@ -2,11 +2,7 @@
 
 use super::{Cluster, ClusterEvent, controller_requests::Purpose};
 use crate::{
-    controller::{
-        AnyRequest,
-        decide::remote_logs::commit_request,
-        records::{Record, RemoteLogV1},
-    },
+    controller::{AnyRequest, decide::remote_logs::commit_request, records::Record},
     ids::{Epoch, Offset},
     time::Instant,
 };
@@ -19,7 +15,7 @@ pub(crate) fn is_proposing(cluster: &Cluster) -> bool {
         .has(|purpose| matches!(purpose, Purpose::RemoteLogs))
 }
 
-pub(crate) fn propose(cluster: &mut Cluster, now: Instant, changes: &[(Epoch, RemoteLogV1)]) {
+pub(crate) fn propose(cluster: &mut Cluster, now: Instant, changes: &[(Epoch, Record)]) {
     let request = commit_request(
         cluster.node_id,
         cluster.broker_epoch().unwrap_or(-1),

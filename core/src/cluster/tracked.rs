@@ -21,6 +21,11 @@ impl<T> Tracked<T> {
         self.is_dirty
     }
 
+    /// For a change that gives the value no work.
+    pub(super) fn untracked(&mut self) -> &mut T {
+        &mut self.value
+    }
+
     pub(crate) const fn mark_clean(&mut self) {
         self.is_dirty = false;
     }

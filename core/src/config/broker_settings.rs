@@ -131,7 +131,7 @@ impl<'layers> Reader<'layers> {
 
     fn class(&mut self, name: &'static str) -> Option<String> {
         self.requested.insert(name);
-        self.layers.broker_value(name).text
+        self.layers.applied_text(name)
     }
 }
 

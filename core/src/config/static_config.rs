@@ -140,6 +140,7 @@ impl fmt::Display for Finding {
 pub struct StaticConfig {
     values: OverrideMap,
     findings: Vec<Finding>,
+    agreed: OverrideMap,
 }
 
 impl fmt::Debug for StaticConfig {
@@ -178,10 +179,33 @@ impl StaticConfig {
             return Err(errors);
         }
         let findings = findings(&values);
-        let (config, none) = (Self { values, findings }, OverrideMap::new());
+        let (config, none) = (
+            Self {
+                findings,
+                ..Self::unchecked(values)
+            },
+            OverrideMap::new(),
+        );
         ConnectionLimits::resolve(&Layers::new(&config, &none, &none))
             .map_err(|error| vec![error])?;
         Ok(config)
+    }
+
+    /// Takes settings that another node has validated.
+    pub(crate) fn unchecked(values: OverrideMap) -> Self {
+        Self {
+            values,
+            ..Self::default()
+        }
+    }
+
+    /// Returns the values that apply in place of all broker-level layers, because the brokers differ.
+    pub(crate) const fn agreed(&self) -> &OverrideMap {
+        &self.agreed
+    }
+
+    pub(crate) fn set_agreed(&mut self, agreed: OverrideMap) {
+        self.agreed = agreed;
     }
 
     /// Returns the text of `name`, if it was set.

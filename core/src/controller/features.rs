@@ -158,6 +158,10 @@ pub(crate) enum Capability {
     TieredStorage,
     /// Seedlog's records in `_schemas`, and registry commands between brokers.
     SchemaRegistry,
+    /// The brokers' static defaults in the metadata log.
+    BrokerDefaults,
+    /// Claims and markers in the object store.
+    StoreClaims,
 }
 
 impl Capability {
@@ -179,6 +183,8 @@ impl Capability {
             Self::Checksums => ("checksummed checkpoints", METADATA_VERSION, 5),
             Self::TieredStorage => ("tiered topics", METADATA_VERSION, 5),
             Self::SchemaRegistry => ("schemas", METADATA_VERSION, 5),
+            Self::BrokerDefaults => ("published defaults", METADATA_VERSION, 6),
+            Self::StoreClaims => ("claims to the object store", METADATA_VERSION, 6),
             Self::ShareGroups => ("share groups", SHARE_VERSION, 1),
             Self::Groups => ("consumer groups", METADATA_VERSION, 2),
             Self::ConsumerProtocol => ("groups with group.protocol=consumer", GROUP_VERSION, 1),

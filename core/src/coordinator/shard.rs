@@ -25,7 +25,7 @@ use crate::{
     planted::PlantedSet,
     protocol::{ApiKey, ErrorCode, RequestBody, ResponseBody},
     replication::Partition,
-    time::{Instant, Now},
+    time::{Instant, Now, Timestamp},
 };
 
 /// Identifies a request until the shard responds to it, possibly in a later step.
@@ -61,6 +61,8 @@ impl ShardRecord {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ShardContext<'broker> {
     pub(crate) now: Now,
+    /// The time by which state expires.
+    pub(crate) expiry_time: Timestamp,
     pub(crate) image: &'broker MetadataImage,
     pub(crate) layers: Layers<'broker>,
     /// The largest key plus value that the runtime can append.

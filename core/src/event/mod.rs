@@ -9,7 +9,10 @@ pub use self::{
 };
 use crate::{
     ids::{ConnectionId, Epoch, NodeId, Offset, TopicPartition, Uuid},
-    protocol::{ApiKey, ErrorCode},
+    protocol::{
+        ApiKey, ErrorCode,
+        health::{Condition, ConditionKind},
+    },
     storage::{FilePath, StorageFault},
 };
 
@@ -534,4 +537,10 @@ pub enum Event {
     },
     /// Tiered storage works again.
     RemoteStorageRecovered,
+    /// These offsets were missing or corrupt in the object store, and are uploaded again.
+    RemoteSegmentRepaired(TopicPartition, std::ops::Range<Offset>),
+    /// This node has found a condition that needs an operator.
+    ConditionBegan(Condition),
+    /// No condition of this kind is left.
+    ConditionEnded(ConditionKind),
 }

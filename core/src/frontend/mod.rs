@@ -381,8 +381,9 @@ impl Frontend {
         ticket: PeerTicket,
         reply: &PeerReply,
         leader_at: &[Endpoint],
+        time: Option<crate::protocol::clock::MajorityTime>,
     ) {
-        quorum::on_reply(self, outputs, ticket, (reply, leader_at));
+        quorum::on_reply(self, outputs, ticket, (reply, leader_at), time);
     }
 
     pub(crate) fn executing(&self) -> usize {

@@ -4,6 +4,7 @@ use super::Frontend;
 use crate::{
     coordinator::CoordinatorRequest,
     ids::ConnectionId,
+    protocol::clock::ClockReading,
     raft::{PeerRequest, PeerTicket},
 };
 
@@ -19,7 +20,9 @@ impl Frontend {
     }
 
     /// Takes the oldest Raft request that has not been passed to the metadata log.
-    pub(crate) fn poll_peer_request(&mut self) -> Option<(PeerTicket, PeerRequest)> {
+    pub(crate) fn poll_peer_request(
+        &mut self,
+    ) -> Option<(PeerTicket, PeerRequest, Option<ClockReading>)> {
         self.peers.poll()
     }
 

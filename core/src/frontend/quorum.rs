@@ -8,7 +8,11 @@ use crate::{
     boundary::Output,
     forwarding,
     ids::ConnectionId,
-    protocol::{EncodeError, Request, RequestBody, messages::EnvelopeRequestData},
+    protocol::{
+        EncodeError, Request, RequestBody,
+        clock::{ClockReading, MajorityTime},
+        messages::EnvelopeRequestData,
+    },
     raft::{Endpoint, PeerReply, PeerRequest, PeerTicket, wire::PeerCall},
     storage::Frame,
 };
@@ -17,7 +21,7 @@ use crate::{
 #[derive(Debug, Default)]
 pub(super) struct PeerRequests {
     in_flight: BTreeMap<PeerTicket, (RequestToken, PeerCall)>,
-    new: VecDeque<(PeerTicket, PeerRequest)>,
+    new: VecDeque<(PeerTicket, PeerRequest, Option<ClockReading>)>,
     next: u64,
 }
 
@@ -26,10 +30,10 @@ impl PeerRequests {
         self.next += 1;
         let ticket = PeerTicket(self.next);
         self.in_flight.insert(ticket, (token, call));
-        self.new.push_back((ticket, request));
+        self.new.push_back((ticket, request, call.clock));
     }
 
-    pub(super) fn poll(&mut self) -> Option<(PeerTicket, PeerRequest)> {
+    pub(super) fn poll(&mut self) -> Option<(PeerTicket, PeerRequest, Option<ClockReading>)> {
         self.new.pop_front()
     }
 
@@ -100,13 +104,14 @@ pub(super) fn on_reply(
     outputs: &mut VecDeque<Output>,
     ticket: PeerTicket,
     (reply, leader_at): (&PeerReply, &[Endpoint]),
+    time: Option<MajorityTime>,
 ) {
     if let Some((token, peer)) = frontend.peers.in_flight.remove(&ticket) {
         let listener = frontend.listener(token.connection);
         let at = leader_at
             .iter()
             .find(|at| listener.is_some_and(|listener| listener.name == at.name));
-        send(frontend, outputs, token, peer.answer(reply, at));
+        send(frontend, outputs, token, peer.respond(reply, at, time));
     }
 }
 

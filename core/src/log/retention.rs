@@ -140,7 +140,7 @@ impl Log {
             } else {
                 self.last_write_ms(count)
             };
-            if newest > now {
+            if newest > now.max(cx.now.wall.as_millis()) {
                 cx.events.push(LogEvent::Notice(Event::FutureTimestamp {
                     partition: self.partition().clone(),
                     offset: max.offset,

@@ -12,7 +12,7 @@ use super::messages::{
 use crate::ids::{NodeId, TopicPartition};
 
 /// Far above Kafka's own tags, which count up from 0.
-const TAG: u32 = 21_324;
+pub(super) const TAG: u32 = 21_324;
 
 /// A command to the active controller's balancer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -192,7 +192,7 @@ pub(super) fn put_count(data: &mut Vec<u8>, count: usize) {
     data.put_u32(u32::try_from(count).unwrap_or(u32::MAX));
 }
 
-fn put_text(data: &mut Vec<u8>, text: &str) {
+pub(super) fn put_text(data: &mut Vec<u8>, text: &str) {
     put_count(data, text.len());
     data.put_slice(text.as_bytes());
 }
@@ -208,7 +208,7 @@ pub(super) fn count(data: &mut Bytes) -> Option<usize> {
     data.try_get_u32().ok()?.try_into().ok()
 }
 
-fn text(data: &mut Bytes) -> Option<String> {
+pub(super) fn text(data: &mut Bytes) -> Option<String> {
     let length = count(data).filter(|length| *length <= data.len())?;
     String::from_utf8(data.split_to(length).to_vec()).ok()
 }

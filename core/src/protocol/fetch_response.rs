@@ -164,7 +164,17 @@ pub fn encode_fetch_response(
     correlation_id: i32,
     response: &FetchResponse,
 ) -> Result<FetchFrame, EncodeError> {
-    let head = response.frame(version, correlation_id)?;
+    encode_tagged(version, correlation_id, response, None)
+}
+
+/// Like [`encode_fetch_response`], with Seedlog's own tagged field.
+pub(crate) fn encode_tagged(
+    version: i16,
+    correlation_id: i32,
+    response: &FetchResponse,
+    field: Option<&[u8]>,
+) -> Result<FetchFrame, EncodeError> {
+    let head = Tagged(response, field).frame(version, correlation_id)?;
     let buffer = Bytes::from(head.buffer);
     let mut len = buffer.len();
     let mut parts = Vec::with_capacity(head.gaps.len() * 2 + 1);
@@ -183,17 +193,20 @@ pub fn encode_fetch_response(
     Ok(FetchFrame { parts, len })
 }
 
-impl HotMessage for FetchResponse {
+struct Tagged<'a>(&'a FetchResponse, Option<&'a [u8]>);
+
+impl HotMessage for Tagged<'_> {
     const API: ApiKey = ApiKey::Fetch;
 
     fn write<S: Sink>(&self, sink: &mut S, version: i16) -> Result<(), EncodeError> {
-        sink.i32(self.throttle_time_ms);
+        let Self(response, field) = *self;
+        sink.i32(response.throttle_time_ms);
         if version >= 7 {
-            sink.i16(self.error_code.code());
-            sink.i32(self.session_id);
+            sink.i16(response.error_code.code());
+            sink.i32(response.session_id);
         }
-        sink.length("Responses", Some(self.topics.len()))?;
-        for topic in &self.topics {
+        sink.length("Responses", Some(response.topics.len()))?;
+        for topic in &response.topics {
             if version >= 13 {
                 sink.uuid(topic.topic_id);
             } else {
@@ -205,15 +218,22 @@ impl HotMessage for FetchResponse {
             }
             sink.no_tags();
         }
-        if version >= 16 && !self.node_endpoints.is_empty() {
-            sink.varint(1);
-            sink.tag(0, |sink| {
-                NodeEndpoint::write_all(&self.node_endpoints, sink)
-            })
-        } else {
-            sink.no_tags();
-            Ok(())
+        if !sink.flexible() {
+            return Ok(());
         }
+        let has_endpoints = version >= 16 && !response.node_endpoints.is_empty();
+        sink.varint(u32::from(has_endpoints) + u32::from(field.is_some()));
+        if has_endpoints {
+            sink.tag(0, |sink| {
+                NodeEndpoint::write_all(&response.node_endpoints, sink)
+            })?;
+        }
+        field.map_or(Ok(()), |field| {
+            sink.tag(super::balancing::TAG, |sink| {
+                sink.bytes(field);
+                Ok(())
+            })
+        })
     }
 }
 

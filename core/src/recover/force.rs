@@ -12,15 +12,23 @@ use super::{FileChange, PartitionList, Plan, RecoverError, StoppedNode, join, re
 use crate::{
     controller::{
         Capability,
-        image::{FORCED_EPOCH_SKIP, MetadataImage, NO_LEADER, PRODUCER_ID_SKIP, offline_marker},
-        records::{LeaderRecoveryV1, PartitionV1, ProducerIdsV1, Record, VoterV1, VotersV1},
+        image::{
+            FORCED_EPOCH_SKIP, MetadataImage, NO_LEADER, PRODUCER_ID_SKIP, ResourceKind,
+            offline_marker,
+        },
+        records::{
+            ConfigV1, LeaderRecoveryV1, PartitionV1, ProducerIdsV1, Record, VoterV1, VotersV1,
+        },
     },
+    deletion::{RESTORED, TAKEOVER},
     ids::{Epoch, NodeId},
     raft::Voter,
 };
 
 const TIERED: &str = "Tiered partitions keep their remote records up to the end of their local logs, and later uploads are deleted. \
     If the object store is newer than the surviving disks, use --from-remote instead.";
+const READ_ONLY: &str = "The original cluster may still run, so the recovered one only reads the object store. Once the original is gone \
+    for good, run the command that `seedlog cluster status` then prints.";
 
 /// The nodes whose disks are not intact.
 #[derive(Debug)]
@@ -78,7 +86,7 @@ impl StoppedNode {
             losses.in_sync
         ));
         if self.image.remote.has_segments() {
-            report.push(TIERED.to_owned());
+            report.extend([TIERED, READ_ONLY].map(str::to_owned));
         }
         let mut plan = Plan {
             report,
@@ -164,6 +172,20 @@ impl StoppedNode {
             }
         }
         replay(&mut image, &self.roster().into())?;
+        // Below level 6 nothing shows whether the brokers have a store for their backups.
+        let may_have_store = image.remote.claim().sequence > 0
+            || image.remote.has_segments()
+            || image.supports(Capability::TieredStorage)
+                && !image.supports(Capability::StoreClaims);
+        if may_have_store {
+            let record = ConfigV1 {
+                resource_type: ResourceKind::Broker.code(),
+                resource_name: String::new(),
+                name: TAKEOVER.to_owned(),
+                value: Some(RESTORED.to_string()),
+            };
+            replay(&mut image, &record.into())?;
+        }
         if image.supports(Capability::ProducerIds) {
             // The clock keeps ids unique when one backup is restored twice.
             let skipped = image.next_producer_id().saturating_add(PRODUCER_ID_SKIP);

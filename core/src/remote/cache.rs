@@ -167,7 +167,7 @@ impl<T: Clone> Cache<T> {
         );
     }
 
-    fn remove(&mut self, key: &CacheKey) {
+    pub(crate) fn remove(&mut self, key: &CacheKey) {
         self.bytes -= self.entries.remove(key).map_or(0, |it| it.bytes);
     }
 }

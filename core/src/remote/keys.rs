@@ -1,8 +1,8 @@
 //! The names of objects. Numbers have a fixed width, so a listing is in offset order.
 
 use crate::{
-    controller::records::{RemoteLogV1, RemoteSegmentV1},
-    ids::{Epoch, Offset, Uuid},
+    controller::records::{RemoteLogV1, RemoteSegmentV1, StoreClaimV1},
+    ids::{Epoch, NodeId, Offset, Uuid},
 };
 
 pub(crate) const BACKUPS: &str = "backups/";
@@ -24,6 +24,14 @@ pub(crate) struct ObjectName {
     /// The first offset of a chunk, or the last that an index covers.
     pub(crate) offset: Offset,
     pub(crate) is_index: bool,
+}
+
+/// An object that shows who uses the store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Mark {
+    /// The marker of a broker, with its epoch.
+    Broker(NodeId, i64),
+    Claim(StoreClaimV1),
 }
 
 impl ObjectName {
@@ -67,6 +75,36 @@ impl Keys {
 
     pub(crate) fn segments(&self) -> String {
         format!("segments/{}/", self.cluster)
+    }
+
+    pub(crate) fn marks(&self) -> String {
+        format!("clusters/{}/", self.cluster)
+    }
+
+    pub(crate) fn mark(&self, mark: Mark) -> String {
+        match mark {
+            Mark::Broker(id, epoch) => format!("{}broker-{id}-{epoch}", self.marks()),
+            Mark::Claim(it) => format!(
+                "{}claim-{:020}-{:016x}",
+                self.marks(),
+                it.sequence,
+                it.token
+            ),
+        }
+    }
+
+    /// Returns `None` for a key that [`Self::mark`] did not make.
+    pub(crate) fn parse_mark(&self, key: &str) -> Option<Mark> {
+        let (kind, fields) = key.rsplit_once('/')?.1.split_once('-')?;
+        let (first, second) = fields.split_once('-')?;
+        let mark = match kind {
+            "broker" => Mark::Broker(NodeId(first.parse().ok()?), second.parse().ok()?),
+            _ => Mark::Claim(StoreClaimV1 {
+                sequence: first.parse::<u64>().ok()?.min(u64::MAX - 2),
+                token: u64::from_str_radix(second, 16).ok()?,
+            }),
+        };
+        (self.mark(mark) == key).then_some(mark)
     }
 
     pub(crate) fn topic(&self, topic_id: Uuid) -> String {

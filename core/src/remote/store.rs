@@ -1,10 +1,16 @@
 //! The queue of store requests, and the store's health.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    ops::Range,
+};
 
 use bytes::Bytes;
 
-use super::{StoreOp, StoreRequest, StoreResult, keys::Keys};
+use super::{
+    StoreError, StoreOp, StoreRequest, StoreResult,
+    keys::{Keys, ObjectName},
+};
 use crate::{event::Event, time::Instant};
 
 /// A failure that does not recur is forgotten after this long.
@@ -39,8 +45,8 @@ pub(crate) struct Store {
     failures: BTreeMap<&'static str, (Instant, String)>,
     reported: Vec<&'static str>,
     totals: StoreStatus,
-    /// It has the objects that the cluster has committed.
-    is_verified: bool,
+    /// The requests for which a missing object is a result, and no failure of the store.
+    read_backs: BTreeSet<u64>,
 }
 
 impl Store {
@@ -69,6 +75,14 @@ impl Store {
         self.last_id
     }
 
+    /// Reads from an object to learn whether it is there.
+    pub(crate) fn read_back(&mut self, name: ObjectName, range: Range<u64>) -> u64 {
+        let key = self.keys().expect("the broker has a store").object(name);
+        let id = self.submit(StoreOp::Get { key, range });
+        self.read_backs.insert(id);
+        id
+    }
+
     pub(crate) fn poll_request(&mut self) -> Option<StoreRequest> {
         self.queue.pop_front()
     }
@@ -84,7 +98,9 @@ impl Store {
         };
         self.put_bytes -= bytes;
         self.totals.requests += 1;
+        let is_read_back = self.read_backs.remove(&id);
         match result {
+            Err(StoreError::Missing) if is_read_back => {}
             Ok(data) => {
                 self.totals.uploaded_bytes += bytes as u64;
                 self.totals.downloaded_bytes += if name == "GET" { data.len() as u64 } else { 0 };
@@ -101,16 +117,8 @@ impl Store {
         self.failures.insert(kind, (now, message));
     }
 
-    pub(crate) const fn set_verified(&mut self, is_verified: bool) {
-        self.is_verified = is_verified;
-    }
-
-    pub(crate) const fn is_verified(&self) -> bool {
-        self.is_verified
-    }
-
-    pub(crate) fn is_writable(&self) -> bool {
-        self.is_verified && !self.failures.contains_key("PUT")
+    pub(crate) fn clear_failure(&mut self, kind: &'static str) {
+        self.failures.remove(kind);
     }
 
     /// Reports each kind of failure once, until the store has recovered.

@@ -27,20 +27,21 @@ pub(crate) use self::{
 use crate::{
     batch::Batch,
     boundary::Output,
-    cluster::{Cluster, remote_logs},
+    cluster::{Cluster, agreement, remote_logs},
     config::MemoryBudget,
-    controller::records::RemoteLogV1,
+    controller::records::Record,
     event::Event,
-    ids::{Epoch, NodeId},
+    ids::{Epoch, NodeId, Offset},
     log::{ReadId, ReadOutcome, ReadRequest},
     logdir::LogStarts,
+    protocol::health::Condition,
     remote::{StoreRequest, StoreResult},
     replication::{
         AckToken, Acks, AppendRejection, Context, Fetchers, IsrProposals, Outcome, PartitionAction,
-        PartitionState, Partitions, ReplicationConfig, SlotId, TopicIdPartition,
+        PartitionState, Partitions, ReplicationConfig, SlotId, Tiers, TopicIdPartition,
     },
     storage::{Completion, FilePath, Owner},
-    time::Instant,
+    time::{Instant, Timestamp},
 };
 
 /// The owner of group commits.
@@ -59,6 +60,11 @@ pub(crate) struct Env<'a> {
 impl<'a> Env<'a> {
     pub(crate) fn emit(&mut self, event: Event) {
         self.outputs.push_back(Output::Event(event));
+    }
+
+    /// Returns the time by which state expires.
+    pub(crate) fn expiry_time(&self) -> Timestamp {
+        agreement::expiry_time(self.cluster(), self.io.now)
     }
 
     pub(crate) const fn cluster(&self) -> &'a Cluster {
@@ -232,7 +238,7 @@ impl ReplicaManager {
                 Outcome::SyncFailed(path, fault) => {
                     return Some(ReplicaEvent::LogDirFailed(path, fault));
                 }
-                Outcome::RetentionDue(slot, start) => self.logs.log_starts().want(slot, start),
+                Outcome::RetentionDue(slot, start) => self.on_retention_due(slot, start),
                 Outcome::Unlinked(name) => self.logs.on_unlinked(&name),
                 Outcome::Foreign(slot, directory) => {
                     self.forget(slot);
@@ -252,6 +258,19 @@ impl ReplicaManager {
                     }
                 }
             }
+        }
+    }
+
+    fn on_retention_due(&mut self, slot: SlotId, start: Offset) {
+        match self
+            .partitions
+            .get(slot)
+            .filter(|it| Tiers::of(it).needs_proof())
+        {
+            Some(tiered) => self
+                .tiering
+                .want_local_start(slot, tiered.assignment().epoch, start),
+            None => self.logs.log_starts().want(slot, start),
         }
     }
 
@@ -352,14 +371,20 @@ impl ReplicaManager {
         &mut self,
         env: &mut Env<'_>,
         state: CoordinatorState<'_>,
-    ) -> (bool, Vec<(Epoch, RemoteLogV1)>) {
+    ) -> (bool, Option<Vec<(Epoch, Record)>>) {
         let busy = self
             .tiering
             .run(env, (&mut self.partitions, self.logs.log_starts()), state);
         if !self.tiering.has_proposals() || remote_logs::is_proposing(env.cluster()) {
-            return (busy, Vec::new());
+            return (busy, None);
         }
-        (true, self.tiering.take_proposals(env, &self.partitions))
+        let changes = self.tiering.take_proposals(env, &self.partitions);
+        (true, Some(changes).filter(|it| !it.is_empty()))
+    }
+
+    /// Returns the conditions of tiered storage, if they have changed.
+    pub(crate) fn take_store_conditions(&mut self) -> Option<Vec<Condition>> {
+        self.tiering.take_conditions()
     }
 
     pub(crate) fn poll_store_request(&mut self) -> Option<StoreRequest> {
@@ -376,6 +401,7 @@ impl ReplicaManager {
         self.logs.forget(slot);
         self.throttle.forget(slot);
         self.repairs.forget(slot);
+        self.tiering.forget(slot);
         self.fetchers.unfollow(slot);
         self.isr_proposals.withdraw(slot);
     }

@@ -56,6 +56,10 @@ impl RemoteReader {
         let entry = &index.blocks_from(request.offset)[0];
         let block = self.block(now, &index, entry);
         self.read_ahead(now, partition, entry.end);
+        if matches!(block, Err(Miss::Unreadable)) {
+            // The segment may have been uploaded again, with other blocks.
+            self.indexes.remove(&(index.name(), 0, 0));
+        }
         let block = block?;
         let slice = tiering::select(block.batches(), request);
         if slice.next_offset >= entry.end {

@@ -14,7 +14,7 @@ use seedlog_core::{
         PartitionMetadata, QuorumReplica, QuorumStatus,
     },
     ids::{NodeId, TopicName},
-    protocol::health::HealthReport,
+    protocol::health::{ConditionKind, HealthReport},
     time::Timestamp,
 };
 use serde_json::Value;
@@ -63,9 +63,13 @@ pub(super) enum ClusterCommand {
 /// Options of `seedlog cluster status`.
 #[derive(Debug, clap::Args)]
 pub(super) struct StatusArgs {
-    /// Exit with status 1 if a broker is fenced, a disk is stalled, a voter is unresponsive, or a partition lacks replicas or a leader
+    /// Exit with status 1 if a broker is fenced, a disk is stalled, a voter is unresponsive, a partition lacks replicas or a leader,
+    /// or there is another warning
     #[arg(long)]
     check: bool,
+    /// Accept defaults that differ between brokers, as they do during a rolling change of one
+    #[arg(long)]
+    rolling: bool,
     /// Print JSON
     #[arg(long)]
     json: bool,
@@ -111,7 +115,7 @@ async fn status(args: &StatusArgs) -> Result<(), CommandError> {
         cluster,
         needed,
     };
-    let problems = report.problems();
+    let problems = report.problems(args.rolling);
     let written = head.and_then(|()| match args.json {
         true => json::print(report.document(&problems)),
         false => report.write(&mut io::stdout().lock()),
@@ -147,12 +151,14 @@ impl Report<'_> {
             )?,
         }
         write_partitions(out, &self.cluster, &self.needed)?;
-        self.warnings()
+        self.warnings(false)
             .try_for_each(|warning| writeln!(out, "Warning: {warning}"))
     }
 
     /// Lists the problems that the controller reports.
-    fn warnings(&self) -> impl Iterator<Item = String> {
+    fn warnings(&self, is_rolling: bool) -> impl Iterator<Item = String> {
+        let conditions = (self.health.conditions.iter())
+            .filter(move |it| !(is_rolling && it.kind == ConditionKind::DefaultsDiffer));
         let stalled = self.health.stalled_disks.iter();
         let short = self.health.internal_partitions_to_grow;
         stalled
@@ -162,6 +168,7 @@ impl Report<'_> {
                     "internal partitions below their configured replication factor: {short} (a rebalance adds the replicas)"
                 )
             }))
+            .chain(conditions.map(|it| escaped(&it.message).to_string()))
     }
 
     fn partitions(
@@ -175,7 +182,7 @@ impl Report<'_> {
         })
     }
 
-    fn problems(&self) -> Vec<String> {
+    fn problems(&self, is_rolling: bool) -> Vec<String> {
         let fenced = self
             .brokers
             .brokers
@@ -184,7 +191,7 @@ impl Report<'_> {
         let mut problems: Vec<String> = fenced
             .map(|broker| format!("broker {} is fenced", broker.id))
             .collect();
-        problems.extend(self.warnings());
+        problems.extend(self.warnings(is_rolling));
         if let Some(quorum) = self.quorum {
             // The leader reports its clock as its own last fetch.
             let fetched = |voter: &QuorumReplica| voter.last_fetch.map_or(0, Timestamp::as_millis);

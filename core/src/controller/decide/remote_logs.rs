@@ -1,4 +1,4 @@
-//! Commits the changes of remote logs that partition leaders propose.
+//! Commits the changes of remote logs that partition leaders propose, and the claims to the store.
 //!
 //! Kafka has no such API. They travel as a tagged field of an `AssignReplicasToDirs` request without directories, which is
 //! authorized and fenced as they need. A leader learns the result from the metadata log.
@@ -24,15 +24,16 @@ use crate::{
 };
 
 const ENABLE: &str = "remote.storage.enable";
+const SEQUENCE_MAX: u64 = u64::MAX - 2;
 
 pub(crate) fn commit_request(
     broker: NodeId,
     broker_epoch: i64,
-    changes: &[(Epoch, RemoteLogV1)],
+    changes: &[(Epoch, Record)],
 ) -> AssignReplicasToDirsRequestData {
     let mut data = Vec::new();
     for (epoch, change) in changes {
-        let record = Record::from(*change).encode().expect("the record is small");
+        let record = change.encode().expect("the record is small");
         data.put_i32(epoch.0);
         data.put_u16(u16::try_from(record.len()).expect("the record is small"));
         data.extend(record);
@@ -53,26 +54,32 @@ pub(super) fn commit(
     let mut data = untagged(&request._unknown_tagged_fields)
         .filter(|_| image.supports(Capability::TieredStorage))
         .unwrap_or_default();
-    let mut seen = BTreeSet::new();
+    let (mut seen, mut has_claim) = (BTreeSet::new(), false);
     std::iter::from_fn(|| next_change(&mut data))
-        .filter(|(epoch, change)| {
-            is_valid(image, (NodeId(request.broker_id), *epoch), change)
-                && seen.insert((change.topic_id, change.partition_id))
+        .filter(|(epoch, record)| match record {
+            Record::RemoteLog(change) => {
+                is_valid(image, (NodeId(request.broker_id), *epoch), change)
+                    && seen.insert((change.topic_id, change.partition_id))
+            }
+            Record::StoreClaim(claim) => {
+                image.supports(Capability::StoreClaims)
+                    && (image.remote.claim().sequence + 1..=SEQUENCE_MAX).contains(&claim.sequence)
+                    && !std::mem::replace(&mut has_claim, true)
+            }
+            _ => false,
         })
-        .map(|(_, change)| change.into())
+        .map(|(_, record)| record)
         .collect()
 }
 
-fn next_change(data: &mut Bytes) -> Option<(Epoch, RemoteLogV1)> {
+fn next_change(data: &mut Bytes) -> Option<(Epoch, Record)> {
     let (epoch, len) = (
         Epoch(data.try_get_i32().ok()?),
         data.try_get_u16().ok()?.into(),
     );
-    let Ok(Record::RemoteLog(change)) = Record::decode(data.get(..len)?) else {
-        return None;
-    };
+    let record = Record::decode(data.get(..len)?).ok()?;
     data.advance(len);
-    Some((epoch, change))
+    Some((epoch, record))
 }
 
 fn is_valid(image: &MetadataImage, leader: (NodeId, Epoch), change: &RemoteLogV1) -> bool {

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use crate::{
+    config::OverrideMap,
     controller::records::{
-        BrokerRegistrationChangeV1, EndpointV1, FeatureRangeV1, RegisterBrokerV1,
+        BrokerDefaultsV1, BrokerRegistrationChangeV1, EndpointV1, FeatureRangeV1, RegisterBrokerV1,
     },
     ids::{NodeId, Uuid},
 };
@@ -84,9 +85,27 @@ impl BrokerImage {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Brokers {
     by_id: BTreeMap<NodeId, BrokerImage>,
+    /// They outlast a registration, until the next incarnation publishes its own.
+    defaults: BTreeMap<NodeId, OverrideMap>,
 }
 
 impl Brokers {
+    pub(super) fn defaults(&self, id: NodeId) -> Option<&OverrideMap> {
+        self.defaults.get(&id)
+    }
+
+    pub(super) fn set_defaults(&mut self, record: &BrokerDefaultsV1) {
+        let values = record.values.iter().cloned().collect();
+        self.defaults.insert(record.broker_id, values);
+    }
+
+    pub(super) fn default_records(&self) -> impl Iterator<Item = BrokerDefaultsV1> {
+        self.defaults.iter().map(|(id, values)| BrokerDefaultsV1 {
+            broker_id: *id,
+            values: values.clone().into_iter().collect(),
+        })
+    }
+
     pub(super) const fn all(&self) -> &BTreeMap<NodeId, BrokerImage> {
         &self.by_id
     }
@@ -121,6 +140,10 @@ impl Brokers {
             .by_id
             .get(&id)
             .is_some_and(|broker| broker.epoch == epoch);
-        known && self.by_id.remove(&id).is_some()
+        if known {
+            self.by_id.remove(&id);
+            self.defaults.remove(&id);
+        }
+        known
     }
 }

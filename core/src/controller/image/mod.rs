@@ -35,8 +35,8 @@ pub use self::{
 
 use self::{cluster::Brokers, configs::Configs, topics::Topics};
 use super::records::{
-    ConfigV1, GroupConfigV1, METADATA_VERSION, METADATA_VERSION_MAX, PartitionChangeV1, Record,
-    TopicV1, VoterV1,
+    ConfigV1, GroupConfigV1, METADATA_VERSION, METADATA_VERSION_MAX, PartitionChangeV1,
+    PartitionV1, Record, TopicV1, VoterV1,
 };
 use crate::{
     config::{Layers, OverrideMap, StaticConfig},
@@ -151,19 +151,13 @@ impl MetadataImage {
                     .unregister(record.broker_id, record.broker_epoch);
                 Self::broker_change(known, record.broker_id, record.broker_epoch)
             }
-            Record::Topic(record) => self.replay_topic(record),
-            Record::Partition(record) => {
-                let known = self.topics.add_partition(record);
-                let (topic_id, partition_id) = (record.topic_id, record.partition_id);
-                let change = Change::PartitionCreated {
-                    topic_id,
-                    partition_id,
-                };
-                known.then_some(change).ok_or(ReplayError::Partition {
-                    topic_id,
-                    partition_id,
-                })
+            Record::BrokerDefaults(record) => {
+                self.brokers.set_defaults(record);
+                Ok(Change::Broker(record.broker_id))
             }
+            Record::StoreClaim(record) => Ok(self.remote.replay_claim(*record)),
+            Record::Topic(record) => self.replay_topic(record),
+            Record::Partition(record) => self.replay_partition(record),
             Record::PartitionChange(record) => self.replay_partition_change(record),
             Record::LeaderRecovery(record) => Ok(self.recoveries.set(*record)),
             Record::RemoteLog(record) => Ok(self.remote.replay(record)),
@@ -187,6 +181,19 @@ impl MetadataImage {
                 Ok(Change::ElrCleared(cleared))
             }
         }
+    }
+
+    fn replay_partition(&mut self, record: &PartitionV1) -> Result<Change, ReplayError> {
+        let known = self.topics.add_partition(record);
+        let (topic_id, partition_id) = (record.topic_id, record.partition_id);
+        let change = Change::PartitionCreated {
+            topic_id,
+            partition_id,
+        };
+        known.then_some(change).ok_or(ReplayError::Partition {
+            topic_id,
+            partition_id,
+        })
     }
 
     fn replay_partition_change(
@@ -342,6 +349,11 @@ impl MetadataImage {
     #[must_use]
     pub fn broker(&self, id: NodeId) -> Option<&BrokerImage> {
         self.brokers.all().get(&id)
+    }
+
+    /// Returns the static defaults that a broker has published.
+    pub(crate) fn broker_defaults(&self, id: NodeId) -> Option<&OverrideMap> {
+        self.brokers.defaults(id)
     }
 
     /// Returns a topic by its name.

@@ -2,19 +2,19 @@
 
 use std::{
     collections::{BTreeMap, VecDeque},
-    ops::Bound,
     sync::Arc,
 };
 
 use super::Change;
 use crate::{
-    controller::records::{Record, RemoteLogV1, RemoteSegmentV1, RemoteTombstoneV1},
+    controller::records::{Record, RemoteLogV1, RemoteSegmentV1, RemoteTombstoneV1, StoreClaimV1},
     ids::{Offset, Uuid},
 };
 
 /// Every node holds all remote segments of the cluster in memory.
 pub(crate) const REMOTE_SEGMENTS_MAX: usize = 500_000;
 const TOMBSTONES_MAX: usize = 10_000;
+const TOKENS_MAX: usize = 16;
 
 /// One partition's remote log. Within a generation, its start and end only rise, and an offset never changes its segment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -115,6 +115,8 @@ pub(crate) struct RemoteLogs {
     segments: usize,
     /// An unknown topic may be newer than this image, so only a tombstone lets its objects be deleted.
     tombstones: VecDeque<Uuid>,
+    /// The last claim of each recent token, in order.
+    claims: VecDeque<StoreClaimV1>,
 }
 
 impl RemoteLogs {
@@ -126,18 +128,26 @@ impl RemoteLogs {
         self.tombstones.iter().rev().any(|id| *id == topic_id)
     }
 
-    /// Returns the last segment of the next partition that has one, wrapping around.
-    pub(crate) fn next_last_segment(
-        &self,
-        after: Option<(Uuid, i32)>,
-    ) -> Option<(RemoteLogV1, RemoteSegmentV1)> {
-        let later = self.manifests.range((
-            after.map_or(Bound::Unbounded, Bound::Excluded),
-            Bound::Unbounded,
-        ));
-        later
-            .chain(&self.manifests)
-            .find_map(|(partition, it)| Some((it.header(*partition), *it.segments.last()?)))
+    /// Returns the current claim to the store. Its number is 0 before the first.
+    pub(crate) fn claim(&self) -> StoreClaimV1 {
+        self.claims.back().copied().unwrap_or_default()
+    }
+
+    /// Returns whether this cluster made the claim, or has made too many since to tell.
+    pub(crate) fn knows(&self, claim: StoreClaimV1) -> bool {
+        let is_forgotten =
+            self.claims.len() == TOKENS_MAX && claim.sequence < self.claims[0].sequence;
+        let covers = |it: &StoreClaimV1| it.token == claim.token && it.sequence >= claim.sequence;
+        is_forgotten || self.claims.iter().any(covers)
+    }
+
+    pub(super) fn replay_claim(&mut self, claim: StoreClaimV1) -> Change {
+        self.claims.pop_back_if(|it| it.token == claim.token);
+        if self.claims.len() == TOKENS_MAX {
+            self.claims.pop_front();
+        }
+        self.claims.push_back(claim);
+        Change::None
     }
 
     pub(crate) const fn has_segments(&self) -> bool {
@@ -203,5 +213,6 @@ impl RemoteLogs {
         for &topic_id in &self.tombstones {
             emit(RemoteTombstoneV1 { topic_id }.into());
         }
+        self.claims.iter().for_each(|claim| emit((*claim).into()));
     }
 }

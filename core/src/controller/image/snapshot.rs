@@ -30,7 +30,7 @@ impl MetadataImage {
         self.remote.for_each_record(emit);
     }
 
-    /// Emits a snapshot without the remote segments and tombstones.
+    /// Emits a snapshot without the remote segments, tombstones and claims.
     pub(crate) fn for_each_but_segments(&self, emit: &mut dyn FnMut(Record)) {
         // The metadata version comes first, because it gates the other records.
         let first = self.features.get_key_value(METADATA_VERSION);
@@ -67,6 +67,9 @@ impl MetadataImage {
         for broker in self.brokers.all().values() {
             emit(broker.to_record().into());
         }
+        self.brokers
+            .default_records()
+            .for_each(|it| emit(it.into()));
         for topic in self.topics.by_name() {
             let name = topic.name().as_str().to_owned();
             emit(

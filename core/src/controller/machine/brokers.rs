@@ -127,7 +127,12 @@ impl Controller {
             return;
         };
         let session = leading.sessions.of(&leading.speculative, id, now);
-        let reply = match broker_heartbeat(&leading.speculative, request, session) {
+        let mut outcome = broker_heartbeat(&leading.speculative, request, session);
+        if let Ok(outcome) = &mut outcome {
+            self.on_report(request, &mut outcome.decision.reply);
+        }
+        let leading = self.leading.as_mut().expect("it still leads");
+        let reply = match outcome {
             Ok(outcome) => {
                 let offset = request.current_metadata_offset;
                 let epoch = request.broker_epoch;

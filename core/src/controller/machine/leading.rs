@@ -1,6 +1,6 @@
 //! The active controller's state: the speculative image, uncommitted batches and parked replies.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use super::work::WorkQueue;
 use crate::{
@@ -14,8 +14,8 @@ use crate::{
         request::{ControllerOutput, Ticket},
         sessions::Sessions,
     },
-    ids::{Epoch, Offset},
-    protocol::ResponseBody,
+    ids::{Epoch, NodeId, Offset},
+    protocol::{ResponseBody, health::BrokerReport},
     time::Instant,
 };
 
@@ -28,6 +28,8 @@ pub(super) struct ActiveState {
     /// The offset after the last record decided on.
     pub(super) log_end: Offset,
     pub(super) sessions: Sessions,
+    /// The last report of each registered broker that this controller has heard from.
+    pub(super) reports: BTreeMap<NodeId, BrokerReport>,
     pub(super) work: WorkQueue,
     pub(super) balancer: Balancer,
     pub(super) log_reports: LogReports,
@@ -55,6 +57,7 @@ impl ActiveState {
             balancer: Balancer::new(&speculative),
             sessions: Sessions::begin(&speculative, sessions_expire),
             speculative,
+            reports: BTreeMap::new(),
             log_reports: LogReports::default(),
             begins_at: log_end,
             log_end,

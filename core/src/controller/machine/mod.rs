@@ -20,6 +20,7 @@
 mod brokers;
 mod leading;
 mod placement;
+mod reports;
 mod stalled_disks;
 mod work;
 

@@ -164,3 +164,13 @@ pub struct GroupConfigV1 {
     /// Its value.
     pub value: Option<String>,
 }
+
+/// The static settings of a broker that decide what is kept or acknowledged. They replace its earlier ones.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct BrokerDefaultsV1 {
+    /// The broker.
+    pub broker_id: NodeId,
+    /// The names and values of those that it sets.
+    pub values: Vec<(String, String)>,
+}

@@ -16,12 +16,12 @@ pub use self::{
     access::{AclV1, ClientQuotaV1},
     balancing::{BalancingV1, ManualAssignmentV1},
     cluster::{
-        BrokerRegistrationChangeV1, ClusterIdV1, ConfigV1, EndpointV1, FeatureLevelV1,
-        FeatureRangeV1, GroupConfigV1, NoOpV1, ProducerIdsV1, RegisterBrokerV1, UnregisterBrokerV1,
-        VoterV1, VotersV1,
+        BrokerDefaultsV1, BrokerRegistrationChangeV1, ClusterIdV1, ConfigV1, EndpointV1,
+        FeatureLevelV1, FeatureRangeV1, GroupConfigV1, NoOpV1, ProducerIdsV1, RegisterBrokerV1,
+        UnregisterBrokerV1, VoterV1, VotersV1,
     },
     credentials::{RemoveScramCredentialV1, ScramCredentialV1},
-    remote::{RemoteLogV1, RemoteSegmentV1, RemoteTombstoneV1},
+    remote::{RemoteLogV1, RemoteSegmentV1, RemoteTombstoneV1, StoreClaimV1},
     topics::{
         ClearElrV1, LeaderRecoveryV1, PartitionChangeV1, PartitionV1, RemoveTopicV1, TopicV1,
     },
@@ -38,7 +38,7 @@ pub const METADATA_VERSION: &str = "seedlog.metadata.version";
 pub const ELIGIBLE_LEADER_REPLICAS_VERSION: &str = "eligible.leader.replicas.version";
 
 /// The highest level of [`METADATA_VERSION`] that this build understands.
-pub const METADATA_VERSION_MAX: u16 = 5;
+pub const METADATA_VERSION_MAX: u16 = 6;
 
 /// Why a record cannot be encoded or decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -199,6 +199,10 @@ records! {
     RemoteLog(RemoteLogV1) = 32 v 1 level 5,
     /// A deleted topic had a remote log.
     RemoteTombstone(RemoteTombstoneV1) = 33 v 1 level 5,
+    /// A broker publishes its static defaults.
+    BrokerDefaults(BrokerDefaultsV1) = 34 v 1 level 6,
+    /// The cluster renews its claim to the object store.
+    StoreClaim(StoreClaimV1) = 35 v 1 level 6,
 }
 
 #[cfg(test)]

@@ -49,3 +49,13 @@ pub struct RemoteTombstoneV1 {
     /// The topic.
     pub topic_id: Uuid,
 }
+
+/// The cluster's claim to its objects, which a broker then writes to the store.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct StoreClaimV1 {
+    /// Its number, which only rises.
+    pub sequence: u64,
+    /// A random number that changes when no running broker has the previous claim. It tells a cluster from its copies.
+    pub token: u64,
+}

@@ -71,6 +71,16 @@ fn access_samples() -> Vec<Record> {
             topic_id: Uuid([0xaa; 16]),
         }
         .into(),
+        BrokerDefaultsV1 {
+            broker_id: NodeId(1),
+            values: vec![("k".into(), "v".into())],
+        }
+        .into(),
+        StoreClaimV1 {
+            sequence: 2,
+            token: 3,
+        }
+        .into(),
     ]
 }
 

@@ -166,8 +166,9 @@ impl GroupShard {
             .take(WORK_PER_STEP)
             .map(|(id, _)| id.clone())
             .collect();
+        let expire = offsets::expiry(context);
         for id in &ids {
-            self.update(context, effects, id, offsets::expire);
+            self.update(context, effects, id, &expire);
         }
         self.swept = ids.get(WORK_PER_STEP - 1).cloned();
         if self.swept.is_none() {

@@ -22,7 +22,6 @@ pub(super) struct Settings {
     pub(super) assignors: Vec<Assignor>,
     pub(super) migration: MigrationPolicy,
     pub(super) max_offset_metadata: usize,
-    pub(super) retention_ms: i64,
     pub(super) retention_check_interval: Duration,
     pub(super) max_state_bytes: usize,
     pub(super) compression: Compression,
@@ -77,7 +76,6 @@ impl Settings {
                 downgrade: matches!(policy.as_str(), "bidirectional" | "downgrade"),
             },
             max_offset_metadata: size("offset.metadata.max.bytes"),
-            retention_ms: long("offsets.retention.minutes") * 60_000,
             retention_check_interval: Duration::from_millis(
                 long("offsets.retention.check.interval.ms")
                     .unsigned_abs()

@@ -338,6 +338,7 @@ fn context<'broker>(
 ) -> ShardContext<'broker> {
     ShardContext {
         now: env.io.now,
+        expiry_time: env.expiry_time(),
         image: env.cluster().image(),
         layers: env.cluster().layers(),
         max_record_bytes: max_record_bytes(partition),

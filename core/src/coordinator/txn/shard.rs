@@ -272,7 +272,11 @@ impl TransactionShard {
             .and_then(|old| old.timer);
         // A timestamp from a clock that is ahead must not extend the wait.
         let after = |since_ms: i64, wait_ms: i64| {
-            let elapsed = context.now.wall.as_millis().saturating_sub(since_ms).max(0);
+            let elapsed = context
+                .expiry_time
+                .as_millis()
+                .saturating_sub(since_ms)
+                .max(0);
             context
                 .now
                 .instant
@@ -346,6 +350,11 @@ impl TransactionShard {
     }
 }
 
+fn expiration_ms(layers: &Layers<'_>) -> i64 {
+    let millis = layers.broker_number("transactional.id.expiration.ms");
+    millis.expect("the setting has a default")
+}
+
 fn estimated_bytes(id: &str, txn: &Transaction) -> usize {
     320 + id.len() + 48 * txn.partitions.len()
 }
@@ -370,9 +379,7 @@ impl Shard for TransactionShard {
             idle: BTreeSet::new(),
             max_bytes: state_limit(&layers, TRANSACTION_STATE_LIMIT),
             unused_ids: Vec::new(),
-            expiration_ms: layers
-                .broker_number("transactional.id.expiration.ms")
-                .expect("the setting has a default"),
+            expiration_ms: expiration_ms(&layers),
             planted,
         }
     }
@@ -469,7 +476,23 @@ impl Shard for TransactionShard {
         }
     }
 
-    fn on_metadata(&mut self, _: &ShardContext<'_>, _: Option<&Change>, _: &mut Effects) {}
+    /// The expiration changes while the brokers' settings differ.
+    fn on_metadata(
+        &mut self,
+        context: &ShardContext<'_>,
+        change: Option<&Change>,
+        effects: &mut Effects,
+    ) {
+        if !matches!(change, None | Some(Change::Config(_))) {
+            return;
+        }
+        let millis = expiration_ms(&context.layers);
+        if std::mem::replace(&mut self.expiration_ms, millis) != millis {
+            for (_, id) in std::mem::take(&mut self.idle) {
+                self.activate(context, &id, self.entries[&id].txn.clone(), effects);
+            }
+        }
+    }
 
     fn error_response(request: &RequestBody, version: i16, error: ErrorCode) -> ResponseBody {
         requests::error_response(request, version, error)

@@ -8,6 +8,7 @@ use crate::{
     ids::Offset,
     log::{Log, RECORDS_BYTES_MAX, scan::BatchMetadata},
     planted::Planted,
+    time::Timestamp,
 };
 
 /// The cost of hashing and looking up one key, as the equivalent number of bytes copied.
@@ -27,6 +28,7 @@ pub(super) struct Filter {
     /// The offsets in the offset map. The end is lowered if the map fills up. Records above it are not cleaned.
     dirty: Range<Offset>,
     delete_retention_ms: i64,
+    expiry_time: Timestamp,
     /// Producers with a retained batch since their last marker.
     open_transactions: BTreeSet<i64>,
     /// A batch could not be rewritten. It may hold any key, so later tombstones must be retained.
@@ -42,11 +44,13 @@ impl Filter {
         map: OffsetMap,
         dirty: Range<Offset>,
         delete_retention_ms: i64,
+        expiry_time: Timestamp,
     ) -> Self {
         Self {
             map,
             dirty,
             delete_retention_ms,
+            expiry_time,
             open_transactions: BTreeSet::new(),
             saw_undecodable_batch: false,
             horizon: None,
@@ -158,7 +162,7 @@ impl Filter {
         }
         let is_expired = may_expire
             && log.cleaner().is_fully_replicated
-            && horizon.is_some_and(|horizon| horizon <= now_ms)
+            && horizon.is_some_and(|horizon| horizon <= self.expiry_time.as_millis())
             && (!is_marker || log.may_remove_abort_marker(facts.base));
         let mut has_expiring = false;
         let retains = |record: Record<'_>| {

@@ -119,7 +119,7 @@ impl Log {
         if !self.config().compact || !self.is_appendable() || !self.cleaner().is_idle() {
             return;
         }
-        let now_ms = cx.now.wall.as_millis();
+        let now_ms = budget.expiry_time.as_millis();
         let mut w = self.writer(cx);
         if w.segments
             .last()
@@ -139,7 +139,7 @@ impl Log {
             let first = self.segments().floor(dirty.start).unwrap_or(0);
             let keys_max = usize::try_from(dirty.end - dirty.start).unwrap_or(usize::MAX);
             let map = OffsetMap::new(budget, keys_max, &secret());
-            let filter = Filter::new(map, dirty, config.delete_retention_ms);
+            let filter = Filter::new(map, dirty, config.delete_retention_ms, budget.expiry_time);
             self.cleaner_mut().pass = Some(Box::new(Pass::new(
                 self,
                 filter,

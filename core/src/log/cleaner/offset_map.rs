@@ -4,18 +4,19 @@ use std::fmt;
 
 use siphasher::sip128::SipHasher13;
 
-use crate::ids::Offset;
+use crate::{ids::Offset, time::Timestamp};
 
 /// A key's 128-bit digest, then its offset plus one. A free slot is all zeros, so the allocator need not touch the pages.
 type Slot = [u64; 3];
 
-/// The limits of one pass: the memory of its [`OffsetMap`], and its I/O.
+/// The limits of one pass: the memory of its [`OffsetMap`], its I/O, and the time by which it lets records expire.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PassBudget {
     pub(crate) bytes: usize,
     /// The maximum load factor, in parts per million.
     pub(crate) load_ppm: u32,
     pub(crate) io_bytes_per_second: u64,
+    pub(crate) expiry_time: Timestamp,
 }
 
 /// Open addressing with linear probing. The hash is keyed, so a producer cannot craft a key that displaces another.

@@ -136,6 +136,7 @@ fn start(host: &mut Host, config: &config::LogConfig, high_watermark: Offset, ma
         bytes: map_bytes,
         load_ppm: 900_000,
         io_bytes_per_second: u64::MAX,
+        expiry_time: host.now.wall,
     };
     host.with(|log, cx| log.compact(cx, config, high_watermark, budget, || [3; 16]));
 }

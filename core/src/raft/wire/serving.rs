@@ -2,8 +2,10 @@
 
 use crate::{
     protocol::{
-        ApiKey, EncodeError, ErrorCode, FetchFrame, FramePart, RequestBody, encode_fetch_response,
+        ApiKey, EncodeError, ErrorCode, FetchFrame, FramePart, RequestBody,
+        clock::{ClockReading, MajorityTime},
         encode_response,
+        fetch_response::encode_tagged,
     },
     raft::messages::{FetchLogReply, PeerReply, PeerRequest, ReplyBody, SnapshotPiece},
     raft::{snapshot::SnapshotId, voters::Endpoint},
@@ -22,6 +24,7 @@ pub struct PeerCall {
     api: ApiKey,
     version: i16,
     correlation_id: i32,
+    pub(crate) clock: Option<ClockReading>,
 }
 
 impl PeerCall {
@@ -52,6 +55,10 @@ impl PeerCall {
             api: body.api(),
             version,
             correlation_id,
+            clock: match body {
+                RequestBody::Fetch(data) => ClockReading::from_rack_id(data.rack_id.as_str()),
+                _ => None,
+            },
         };
         Some((call, request))
     }
@@ -66,6 +73,16 @@ impl PeerCall {
         reply: &PeerReply,
         leader_at: Option<&Endpoint>,
     ) -> Result<Frame, EncodeError> {
+        self.respond(reply, leader_at, None)
+    }
+
+    /// A fetch that had a clock gets the `time`.
+    pub(crate) fn respond(
+        self,
+        reply: &PeerReply,
+        leader_at: Option<&Endpoint>,
+        time: Option<MajorityTime>,
+    ) -> Result<Frame, EncodeError> {
         let leader = reply
             .leader
             .zip(leader_at.filter(|_| self.names_endpoints()));
@@ -77,7 +94,13 @@ impl PeerCall {
             // `read` accepts no other API.
             _ => {
                 let (response, parts) = fetch_response(reply, leader);
-                let frame = encode_fetch_response(self.version, self.correlation_id, &response)?;
+                let field = self.clock.map(|_| MajorityTime::encode(time));
+                let frame = encode_tagged(
+                    self.version,
+                    self.correlation_id,
+                    &response,
+                    field.as_deref(),
+                )?;
                 return Ok(filled(frame, parts));
             }
         };

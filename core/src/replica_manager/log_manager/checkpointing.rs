@@ -11,7 +11,7 @@ use crate::{
     log::{Log, checkpoint, pending_start},
     logdir::CheckpointKind,
     replica_manager::{PartitionChange, ReplicaEvent},
-    replication::{Partition, PartitionState, Partitions, SlotId, Tiers},
+    replication::{Partition, PartitionState, Partitions, SlotId},
     storage::{Completion, FaultKind, StorageFault},
 };
 
@@ -163,14 +163,11 @@ impl LogManager {
 
     /// Applies retention to every open log, and opens the logs that have not been checked yet.
     pub(super) fn apply_retention(&mut self, env: &mut Env<'_>, partitions: &mut Partitions) {
-        let is_store_writable = partitions.store().is_writable();
-        let now = env.io.now.wall;
+        let now = env.expiry_time();
         let slots: Vec<SlotId> = partitions.iter().map(|(slot, _)| slot).collect();
         for slot in slots {
             let closed = partitions.with(&mut env.io, slot, |partition, log, effects| {
-                if is_store_writable || !Tiers::of(partition).uploads() {
-                    partition.apply_retention(log, now, effects);
-                }
+                partition.apply_retention(log, now, effects);
                 partition.state() == PartitionState::Closed && !partition.log().is_uncreated()
             });
             if closed == Some(true) {

@@ -105,6 +105,7 @@ fn start_pass(env: &mut Env<'_>, partitions: &mut Partitions, slot: SlotId) -> O
         .broker_value("log.cleaner.io.max.bytes.per.second")
         .text?;
     let budget = PassBudget {
+        expiry_time: env.expiry_time(),
         io_bytes_per_second: rate.parse::<f64>().map_or(u64::MAX, |it| it as u64),
         bytes: usize::try_from(bytes).unwrap_or(0),
         load_ppm: millionths(

@@ -77,7 +77,7 @@ pub(super) fn expire_producers(env: &mut Env<'_>, partitions: &mut Partitions) {
         .cluster()
         .layers()
         .broker_number("producer.id.expiration.ms");
-    let now_ms = env.io.now.wall.as_millis();
+    let now_ms = env.expiry_time().as_millis();
     let cutoff_ms = now_ms.saturating_sub(expiration_ms.unwrap_or(i64::MAX));
     let slots: Vec<SlotId> = partitions.iter().map(|(slot, _)| slot).collect();
     for slot in slots {

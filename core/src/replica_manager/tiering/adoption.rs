@@ -1,7 +1,8 @@
 //! Finds the uploads whose commits a forced quorum lost. Their records may have left every disk.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
+use super::leader::Leader;
 use crate::{
     controller::{image::FORCED_EPOCH_SKIP, records::RemoteLogV1},
     ids::{Epoch, Offset},
@@ -11,8 +12,48 @@ use crate::{
         format::INDEX_RANGE,
         keys::{Keys, ObjectName},
     },
-    replication::Tiers,
+    replication::{SlotId, Tiers},
 };
+
+const REQUESTS_MAX: usize = 4;
+
+/// The partitions that search the store, and the requests that they wait for.
+#[derive(Debug, Default)]
+pub(super) struct Searches {
+    waiting: BTreeSet<SlotId>,
+    requests: BTreeMap<u64, SlotId>,
+}
+
+impl Searches {
+    pub(super) fn add(&mut self, slot: SlotId) {
+        self.waiting.insert(slot);
+    }
+
+    pub(super) fn run(&mut self, store: &mut Store, leaders: &mut BTreeMap<SlotId, Leader>) {
+        while self.requests.len() < REQUESTS_MAX
+            && let Some(slot) = self.waiting.pop_first()
+        {
+            let leader = leaders.get_mut(&slot);
+            let id = leader.and_then(|it| it.adoption.as_mut()?.submit(store));
+            self.requests.extend(id.map(|id| (id, slot)));
+        }
+    }
+
+    /// Returns the partition whose search made progress.
+    pub(super) fn on_result(
+        &mut self,
+        store: &Store,
+        leaders: &mut BTreeMap<SlotId, Leader>,
+        id: u64,
+        result: &StoreResult,
+    ) -> Option<SlotId> {
+        let slot = self.requests.remove(&id)?;
+        let adoption = leaders.get_mut(&slot)?.adoption.as_mut()?;
+        adoption
+            .on_result(store.keys()?, id, result)
+            .then_some(slot)
+    }
+}
 
 #[derive(Debug)]
 enum Step {
@@ -49,7 +90,7 @@ impl Adoption {
     }
 
     /// Submits the next request, unless one is in flight.
-    pub(super) fn submit(&mut self, store: &mut Store) -> Option<u64> {
+    fn submit(&mut self, store: &mut Store) -> Option<u64> {
         let keys = store.keys().filter(|_| self.request.is_none())?;
         let op = match &self.step {
             Step::List(after, _) => StoreOp::List {
@@ -66,7 +107,7 @@ impl Adoption {
     }
 
     /// Returns whether it made progress.
-    pub(super) fn on_result(&mut self, keys: &Keys, id: u64, result: &StoreResult) -> bool {
+    fn on_result(&mut self, keys: &Keys, id: u64, result: &StoreResult) -> bool {
         if self.request.take_if(|it| *it == id).is_none() {
             return false;
         }

@@ -11,6 +11,7 @@ use crate::{
         image::{MetadataImage, ResourceKind},
         records::Record,
     },
+    deletion::TAKEOVER,
     ids::Offset,
     registry,
     remote::{StoreOp, format::encode_fields},
@@ -138,6 +139,7 @@ fn metadata(image: &MetadataImage) -> Vec<Bytes> {
         let is_included = match &record {
             Record::Config(it) if it.resource_type != ResourceKind::Topic.code() => {
                 it.resource_name.is_empty()
+                    && it.name != TAKEOVER
                     && broker_key(&it.name).is_some_and(|key| !key.kind().is_sensitive())
             }
             Record::Config(_)

@@ -6,12 +6,13 @@ use super::{Settings, adoption::Adoption};
 use crate::{
     config::tiering::TierConfig,
     controller::records::{RemoteLogV1, RemoteSegmentV1},
+    deletion::expired_segments,
     ids::{Epoch, Offset},
     log::tiering::{epoch_at, segments_from},
     planted::{Planted, PlantedSet},
     remote::{format::Index, keys::ObjectName},
     replica_manager::Env,
-    replication::{Context, Leadership, Partition, Tiers},
+    replication::{Leadership, Partition, Tiers},
     time::Instant,
 };
 
@@ -70,6 +71,11 @@ impl Leader {
         self.uploaded = Some(index);
     }
 
+    pub(super) fn stop_extending(&mut self, segment: &RemoteSegmentV1) {
+        self.uploaded
+            .take_if(|it| it.segment.attempt == segment.attempt);
+    }
+
     pub(super) const fn back_off(&mut self) {
         self.is_backing_off = true;
     }
@@ -82,8 +88,8 @@ impl Leader {
         self.planted_bytes += bytes;
     }
 
-    pub(super) fn review(&mut self, io: &Context<'_>, partition: &Partition, settings: Settings) {
-        let tiers = Tiers::of(partition);
+    pub(super) fn review(&mut self, env: &Env<'_>, partition: &Partition, settings: Settings) {
+        let (io, tiers) = (&env.io, Tiers::of(partition));
         self.is_waiting = partition.high_watermark() < tiers.manifest().start();
         self.uploaded
             .take_if(|it| !tiers.uploads() || it.log.generation != tiers.manifest().generation());
@@ -99,7 +105,7 @@ impl Leader {
         let Some(config) = tiers.config() else { return };
         self.delete_before(tiers.start());
         if std::mem::take(&mut self.is_retention_due) && partition.settings().log.delete {
-            self.expire(io, partition, config);
+            self.expire(env, partition, config);
         }
         if partition.high_watermark() <= self.due_end.max(tiers.pending_start()) {
             self.waiting_since = None;
@@ -122,33 +128,15 @@ impl Leader {
     }
 
     /// Applies `retention.ms` and `retention.bytes` to the committed remote segments.
-    fn expire(&mut self, io: &Context<'_>, partition: &Partition, config: TierConfig) {
-        let (tiers, log) = (Tiers::of(partition), partition.log());
+    fn expire(&mut self, env: &Env<'_>, partition: &Partition, config: TierConfig) {
+        let (io, tiers, log) = (&env.io, Tiers::of(partition), partition.log());
         let local_bytes = if io.planted.has(Planted::B190) {
             log.size_bytes()
         } else {
             tiers.pending_bytes()
         };
-        let mut bytes = tiers.manifest().bytes() + local_bytes + self.planted_bytes;
-        for segment in tiers.manifest().segments() {
-            bytes -= segment.bytes;
-            let newest = if segment.max_timestamp < 0 {
-                segment.uploaded_ms
-            } else {
-                segment.max_timestamp
-            };
-            let is_old = config
-                .ms
-                .total
-                .is_some_and(|limit| io.now.wall.as_millis().saturating_sub(newest) > limit);
-            if !is_old
-                && config
-                    .bytes
-                    .total
-                    .is_none_or(|limit| bytes < limit.unsigned_abs())
-            {
-                break;
-            }
+        let other_bytes = local_bytes + self.planted_bytes;
+        for segment in expired_segments(tiers.manifest(), config, other_bytes, env.expiry_time()) {
             self.delete_before(segment.end);
             if io.planted.has(Planted::B195) && log.start() < segment.end {
                 self.delete_before(

@@ -1,49 +1,53 @@
 //! The background work of tiered storage: uploads, remote retention, sweeps and backups.
 //!
-//! A leader uploads a segment, the controller commits it under the leader's epoch, and only then may local retention delete its
-//! records. Objects are deleted only after the committed metadata has dropped them.
+//! A leader uploads a segment, the controller commits it under the leader's epoch, and each replica reads it back before it deletes
+//! those records. Objects are deleted only after the committed metadata has dropped them.
 
+mod access;
 mod adoption;
+mod audit;
 mod backup;
+mod checks;
 mod leader;
-mod probe;
+mod proposals;
+mod settings;
 mod sweep;
 mod upload;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    ops::Bound,
+};
 
 pub(crate) use self::backup::CoordinatorState;
 use self::{
+    access::Access,
+    adoption::Searches,
     backup::Backups,
+    checks::Checks,
     leader::Leader,
+    proposals::Proposals,
+    settings::Settings,
     sweep::Sweeper,
     upload::{Progress, Upload},
 };
 use super::Env;
 use crate::{
     config::tiering::{TierConfig, has_store},
-    controller::{Capability, image::REMOTE_SEGMENTS_MAX, records::RemoteLogV1},
-    ids::{Epoch, Uuid},
+    controller::{Capability, image::REMOTE_SEGMENTS_MAX, records::Record},
+    ids::{Epoch, Offset, Uuid},
     log::{FetchSlice, ReadError, ReadId},
     logdir::LogStarts,
     planted::Planted,
+    protocol::health::Condition,
     remote::{StoreOp, StoreResult, keys::Keys},
-    replication::{PartitionState, Partitions, RateLimit, SlotId, Throttle, Tiers, tiers},
+    replication::{PartitionState, Partitions, SlotId, Throttle, Tiers, tiers},
     time::Instant,
 };
 
 const UPLOADS_MAX: usize = 4;
-const PROPOSALS_MAX: usize = 500;
-const RESEND_MS: u64 = 500;
 const NO_STORE: &str =
     "the cluster has tiered topics, but this broker lacks remote.log.storage.system.enable=true";
-
-#[derive(Clone, Copy, Debug, Default)]
-struct Settings {
-    interval_ms: u64,
-    wait_ms: u64,
-    rate: Option<RateLimit>,
-}
 
 #[derive(Debug)]
 pub(crate) struct Tiering {
@@ -56,14 +60,12 @@ pub(crate) struct Tiering {
     queue: VecDeque<SlotId>,
     uploads: BTreeMap<SlotId, Upload>,
     throttle: Throttle,
-    unsent: BTreeSet<SlotId>,
-    /// Proposals that the metadata may not show, and when to check.
-    sent: VecDeque<(Instant, Vec<SlotId>)>,
+    proposals: Proposals,
     sweeper: Sweeper,
     backups: Backups,
-    probe: probe::Probe,
-    /// The partitions that search the store, and the requests that they wait for.
-    searches: (BTreeSet<SlotId>, BTreeMap<u64, SlotId>),
+    access: Access,
+    checks: Checks,
+    searches: Searches,
     /// A timeout or a result has arrived.
     is_woken: bool,
     is_stopped: bool,
@@ -79,12 +81,12 @@ impl Tiering {
             queue: VecDeque::new(),
             uploads: BTreeMap::new(),
             throttle: Throttle::NEW,
-            unsent: BTreeSet::new(),
-            sent: VecDeque::new(),
+            proposals: Proposals::default(),
             sweeper: Sweeper::default(),
             backups: Backups::default(),
-            probe: probe::Probe::default(),
-            searches: Default::default(),
+            access: Access::default(),
+            checks: Checks::default(),
+            searches: Searches::default(),
             is_woken: false,
             is_stopped: false,
         }
@@ -99,6 +101,7 @@ impl Tiering {
             .filter(|_| has_store(&cluster.layers()))
         {
             partitions.store().enable(Keys::new(id));
+            self.access.start(env);
             self.tick(env, partitions);
         }
     }
@@ -165,6 +168,17 @@ impl Tiering {
         }
     }
 
+    /// Takes a local start that retention or the leader asks for.
+    pub(super) fn want_local_start(&mut self, slot: SlotId, epoch: Epoch, start: Offset) {
+        if self.checks.want(slot, epoch, start) {
+            self.to_review.insert(slot);
+        }
+    }
+
+    pub(super) fn forget(&mut self, slot: SlotId) {
+        self.checks.forget(slot);
+    }
+
     pub(super) fn on_role_changed(&mut self, slot: SlotId) {
         if self.is_active() {
             self.to_review.insert(slot);
@@ -181,6 +195,7 @@ impl Tiering {
         self.uploads
             .values_mut()
             .for_each(|upload| upload.on_read(id, result));
+        self.checks.on_read(id, result);
         self.is_woken = true;
     }
 
@@ -193,19 +208,13 @@ impl Tiering {
     ) {
         let now = env.io.now.instant;
         partitions.on_store_result(now, id, result);
-        self.probe.on_result(now, partitions.store(), id, result);
-        if let Some((slot, keys)) = self.searches.1.remove(&id).zip(partitions.store().keys())
-            && let Some(adoption) = self
-                .leaders
-                .get_mut(&slot)
-                .and_then(|it| it.adoption.as_mut())
-            && adoption.on_result(keys, id, result)
-        {
-            self.to_review.insert(slot);
-        }
+        self.access.on_result(env, partitions.store(), id, result);
+        self.checks.on_result(now, id, result);
+        let found = (self.searches).on_result(partitions.store(), &mut self.leaders, id, result);
+        self.to_review.extend(found);
         self.uploads
             .values_mut()
-            .for_each(|upload| upload.on_result(now, id, result.is_ok()));
+            .for_each(|upload| upload.on_result(now, id, result));
         self.sweeper
             .on_result(env.cluster().image(), partitions.store(), id, result);
         self.sweeper.add(self.backups.on_result(id, result.is_ok()));
@@ -221,6 +230,7 @@ impl Tiering {
         self.uploads
             .values_mut()
             .for_each(|upload| upload.on_timeout(now));
+        self.checks.on_timeout(now);
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
@@ -228,7 +238,8 @@ impl Tiering {
         let uploads = self.uploads.values().filter_map(Upload::deadline);
         Some(
             uploads
-                .chain(self.sent.front().map(|it| it.0))
+                .chain(self.proposals.deadline())
+                .chain(self.checks.deadline())
                 .fold(tick, Instant::min),
         )
     }
@@ -247,59 +258,64 @@ impl Tiering {
             }
             self.to_review.insert(slot);
         }
+        self.is_woken |= self.access.on_metadata(env);
         if !std::mem::take(&mut self.is_woken) && self.to_review.is_empty() {
             return false;
         }
-        let now = env.io.now.instant;
-
-        while let Some((_, slots)) = self.sent.pop_front_if(|(at, _)| *at <= now) {
+        while let Some(slots) = self.proposals.pop_unconfirmed(env.io.now.instant) {
             self.to_review.extend(slots);
         }
         while let Some(slot) = self.to_review.pop_first() {
             self.review(env, partitions, log_starts, slot);
         }
-        if partitions.store().is_verified() {
+        if self.access.run(env, partitions.store()) {
             self.start_uploads(env, partitions);
+            self.backups.run(env, partitions, state);
+            self.sweeper.run(partitions.store());
+            let leaders = |from| Some(*self.leaders.range((from, Bound::Unbounded)).next()?.0);
+            self.checks.start(env, partitions, leaders);
         }
-        self.run_searches(partitions);
+        self.searches.run(partitions.store(), &mut self.leaders);
+        self.advance_checks(env, partitions, log_starts);
         self.advance_uploads(env, partitions);
-        self.backups.run(env, partitions, state);
-        self.sweeper.run(partitions.store());
         while let Some(event) = partitions.store().poll_failure() {
             env.emit(event);
         }
+        (self.access).update_conditions(env, partitions.store(), &mut self.checks.losses);
         true
     }
 
+    fn advance_checks(
+        &mut self,
+        env: &mut Env<'_>,
+        partitions: &mut Partitions,
+        log_starts: &mut LogStarts<SlotId>,
+    ) {
+        let ended = self.checks.advance(env, partitions, log_starts);
+        self.to_review.extend(ended);
+        while let Some((slot, segment)) = self.checks.poll_rewritten() {
+            if self
+                .uploads
+                .get(&slot)
+                .is_some_and(|it| it.extends(&segment))
+            {
+                self.uploads.remove(&slot);
+            }
+            if let Some(leader) = self.leaders.get_mut(&slot) {
+                leader.stop_extending(&segment);
+            }
+        }
+    }
+
+    pub(super) fn take_conditions(&mut self) -> Option<Vec<Condition>> {
+        self.access.take_conditions()
+    }
+
     fn tick(&mut self, env: &mut Env<'_>, partitions: &mut Partitions) {
-        let (now, layers) = (env.io.now.instant, env.cluster().layers());
-        let number = |name: &str| {
-            layers
-                .broker_number(name)
-                .expect("the setting has a default")
-        };
-        let rate = |name| {
-            Some(RateLimit {
-                bytes_per_second: number(name),
-                is_balancer: false,
-            })
-            .filter(|it| it.bytes_per_second < i64::MAX)
-        };
-        let wait_ms = number("seedlog.remote.upload.max.wait.ms").unsigned_abs();
-        let interval_ms = number("remote.log.manager.task.interval.ms")
-            .unsigned_abs()
-            .min(wait_ms / 4);
-        self.settings = Settings {
-            interval_ms,
-            wait_ms,
-            rate: rate("remote.log.manager.copy.max.bytes.per.second"),
-        };
-        (self.next_tick, self.is_woken) = (Some(now.plus_millis(interval_ms)), true);
-        partitions.configure_remote(
-            now,
-            rate("remote.log.manager.fetch.max.bytes.per.second"),
-            number("remote.list.offsets.request.timeout.ms").unsigned_abs(),
-        );
+        let (now, settings) = (env.io.now.instant, Settings::read(&env.cluster().layers()));
+        self.settings = settings;
+        (self.next_tick, self.is_woken) = (Some(now.plus_millis(settings.interval_ms)), true);
+        partitions.configure_remote(now, settings.fetch_rate, settings.lookup_timeout_ms);
         let tiered: Vec<SlotId> = partitions
             .iter()
             .filter(|(_, it)| Tiers::of(it).is_tiered())
@@ -307,13 +323,14 @@ impl Tiering {
             .collect();
         self.leaders.values_mut().for_each(Leader::tick);
         self.to_review.extend(&tiered);
+        let is_enabled = env.cluster().image().supports(Capability::TieredStorage);
+        (self.access).tick(is_enabled.then_some(settings.interval_ms));
         match partitions.store().keys() {
-            Some(keys) if env.cluster().image().supports(Capability::TieredStorage) => {
-                let interval_ms = number("seedlog.remote.sweep.interval.ms").unsigned_abs();
-                self.sweeper
-                    .tick(now, is_housekeeper(env).then_some((keys, interval_ms)));
+            Some(keys) if is_enabled => {
+                let full = is_housekeeper(env).then_some((keys, settings.sweep_interval_ms));
+                self.sweeper.tick(now, full);
                 self.backups.tick(is_housekeeper(env), partitions);
-                self.probe.tick(env.cluster().image(), partitions.store());
+                self.checks.tick(partitions, settings.audit_requests);
             }
             None if !tiered.is_empty() || env.cluster().image().remote.has_segments() => partitions
                 .store()
@@ -332,6 +349,9 @@ impl Tiering {
         log_starts: &mut LogStarts<SlotId>,
         slot: SlotId,
     ) {
+        if let Some(partition) = partitions.get(slot) {
+            self.checks.review(env, (slot, partition), log_starts);
+        }
         let partition = partitions
             .get(slot)
             .filter(|it| Tiers::of(it).was_ever_tiered());
@@ -356,7 +376,7 @@ impl Tiering {
             .leaders
             .entry(slot)
             .or_insert_with(|| Leader::new(partition, leadership, env.io.planted));
-        leader.review(&env.io, partition, self.settings);
+        leader.review(env, partition, self.settings);
         let start = Tiers::of(partition)
             .manifest()
             .start()
@@ -369,11 +389,13 @@ impl Tiering {
         }
         let proposal = leader.proposal(partition);
         let doomed = proposal.map(|it| leader::planted_deletions(partition, &it, env.io.planted));
-        self.unsent.extend(proposal.map(|_| slot));
+        if proposal.is_some() {
+            self.proposals.add(slot);
+        }
         let is_search_over = leader.adoptable(partition) == Some(None);
-        self.searches
-            .0
-            .extend(leader.adoption.as_ref().map(|_| slot));
+        if leader.adoption.is_some() {
+            self.searches.add(slot);
+        }
         if leader.needs_flush(partition) {
             partitions.mark_dirty(slot);
         }
@@ -386,19 +408,6 @@ impl Tiering {
             if let Some(key) = partitions.store().keys().map(|keys| keys.object(name)) {
                 partitions.store().submit(StoreOp::Delete { key });
             }
-        }
-    }
-
-    fn run_searches(&mut self, partitions: &mut Partitions) {
-        let (waiting, requests) = &mut self.searches;
-        while requests.len() < UPLOADS_MAX
-            && let Some(slot) = waiting.pop_first()
-        {
-            let id = self
-                .leaders
-                .get_mut(&slot)
-                .and_then(|it| it.adoption.as_mut()?.submit(partitions.store()));
-            requests.extend(id.map(|id| (id, slot)));
         }
     }
 
@@ -432,7 +441,10 @@ impl Tiering {
                 .leaders
                 .get_mut(slot)
                 .expect("an upload ends with its leader");
-            let throttle = self.settings.rate.map(|rate| (&mut self.throttle, rate));
+            let throttle = self
+                .settings
+                .copy_rate
+                .map(|rate| (&mut self.throttle, rate));
             let progress = upload.advance(env, partitions, throttle);
             let failed_bytes = upload.take_failed_bytes();
             leader.count_bytes(failed_bytes * u64::from(env.io.planted.has(Planted::B191)));
@@ -447,25 +459,17 @@ impl Tiering {
     }
 
     pub(crate) fn has_proposals(&self) -> bool {
-        !self.unsent.is_empty()
+        !self.proposals.is_empty() || self.access.has_claim()
     }
 
     pub(super) fn take_proposals(
         &mut self,
         env: &Env<'_>,
         partitions: &Partitions,
-    ) -> Vec<(Epoch, RemoteLogV1)> {
-        let slots: Vec<SlotId> = std::iter::from_fn(|| self.unsent.pop_first())
-            .take(env.io.planted.limit(PROPOSALS_MAX))
-            .collect();
-        let proposal = |slot: &SlotId| {
-            let leader = self.leaders.get(slot)?;
-            Some((leader.epoch(), leader.proposal(partitions.get(*slot)?)?))
-        };
-        let proposals = slots.iter().filter_map(proposal).collect();
-        self.sent
-            .push_back((env.io.now.instant.plus_millis(RESEND_MS), slots));
-        proposals
+    ) -> Vec<(Epoch, Record)> {
+        let mut changes = self.proposals.take(env, partitions, &self.leaders);
+        changes.extend(self.access.take_claim().map(|it| (Epoch(0), it.into())));
+        changes
     }
 }
 

@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 
 use crate::{
     controller::image::MetadataImage,
+    deletion::is_garbage,
     remote::{
         Store, StoreOp, StoreResult,
-        keys::{Keys, ObjectName, backup_series},
+        keys::{Keys, backup_series},
     },
     time::Instant,
 };
@@ -135,24 +136,5 @@ impl Sweep {
             }
         }
         self.garbage.reverse();
-    }
-}
-
-/// No later change makes garbage live, so any committed image may decide, and a late DELETE does no harm. An object above the
-/// end of the remote log may belong to an upload in progress.
-fn is_garbage(image: &MetadataImage, name: ObjectName) -> bool {
-    let Some(manifest) = image.remote.get(name.partition) else {
-        return image.remote.is_deleted(name.partition.0);
-    };
-    if name.generation != manifest.generation() {
-        return name.generation < manifest.generation();
-    }
-    match manifest
-        .segments_from(name.offset)
-        .first()
-        .filter(|it| it.base <= name.offset)
-    {
-        Some(owner) => (owner.base, owner.attempt) != (name.base, name.attempt),
-        None => name.offset < manifest.start(),
     }
 }

@@ -1,14 +1,18 @@
-//! One upload: reads verified batches from the local log, stores them in chunks, and then stores their index.
+//! One upload: reads verified batches from the local log, stores them in chunks, and then stores their index and reads it back.
+
+use std::collections::VecDeque;
 
 use bytes::Bytes;
 use rand::Rng;
 
 use crate::{
+    controller::records::{RemoteLogV1, RemoteSegmentV1},
     ids::Offset,
     log::{FetchSlice, Log, ReadError, ReadId, ReadOutcome, ReadRequest, tiering::max_timestamp},
+    planted::Planted,
     remote::{
-        Store, StoreOp,
-        format::{BLOCKS_MAX, Block, BlockEntry, Index, length},
+        Store, StoreError, StoreOp, StoreResult,
+        format::{BLOCKS_MAX, Block, BlockEntry, INDEX_RANGE, Index, length},
         keys::{Keys, ObjectName},
     },
     replica_manager::{Env, Origin},
@@ -49,6 +53,19 @@ enum Step {
     Read(Result<FetchSlice, ReadError>),
     StoringChunks,
     StoringIndex,
+    ReadingIndex(u64),
+    /// With whether the store returned the index.
+    Stored(bool),
+}
+
+/// A committed segment that is uploaded again.
+#[derive(Debug)]
+struct Original {
+    segment: RemoteSegmentV1,
+    /// The blocks that are left, if the index has survived. With the same blocks, each key gets its earlier content.
+    layout: VecDeque<BlockEntry>,
+    /// The batches of the next block, which may span local segments, and the offset after them.
+    partial: (Vec<Bytes>, Offset),
 }
 
 #[derive(Debug)]
@@ -62,6 +79,7 @@ pub(super) struct Upload {
     chunk: Vec<[Bytes; 2]>,
     puts: Vec<Put>,
     failed_bytes: u64,
+    original: Option<Original>,
 }
 
 impl Upload {
@@ -75,7 +93,40 @@ impl Upload {
             chunk: Vec::new(),
             puts: Vec::new(),
             failed_bytes: 0,
+            original: None,
         }
+    }
+
+    /// Replaces the objects of a committed segment with the local records from `from` on.
+    pub(super) fn again(
+        slot: SlotId,
+        keys: Keys,
+        (log, segment): (RemoteLogV1, RemoteSegmentV1),
+        from: Offset,
+        index: Option<&Index>,
+    ) -> Self {
+        let layout = index.filter(|_| from == segment.base);
+        let original = Original {
+            segment,
+            layout: layout.iter().flat_map(|it| it.blocks.clone()).collect(),
+            partial: (Vec::new(), from),
+        };
+        let index = Index {
+            log,
+            segment: RemoteSegmentV1 {
+                end: from,
+                ..segment
+            },
+            blocks: Vec::new(),
+        };
+        Self {
+            original: Some(original),
+            ..Self::new(slot, keys, index, segment.end)
+        }
+    }
+
+    pub(super) const fn extends(&self, segment: &RemoteSegmentV1) -> bool {
+        self.index.segment.attempt == segment.attempt
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
@@ -102,8 +153,15 @@ impl Upload {
         }
     }
 
-    pub(super) fn on_result(&mut self, now: Instant, id: u64, is_ok: bool) {
-        self.puts.retain(|it| it.id != id || !is_ok);
+    pub(super) fn on_result(&mut self, now: Instant, id: u64, result: &StoreResult) {
+        if matches!(self.step, Step::ReadingIndex(awaited) if awaited == id) {
+            self.step = match result {
+                // The store is real enough to fail, and the segment is read back before its records leave a disk.
+                Err(StoreError::Failed(_)) => Step::Stored(true),
+                _ => Step::Stored(result.as_ref() == Ok(&self.index.encode())),
+            };
+        }
+        self.puts.retain(|it| it.id != id || result.is_err());
         if let Some(put) = self.puts.iter_mut().find(|it| it.id == id) {
             put.retry_at = Some(now.plus_millis(RETRY_MS << put.failures));
             put.failures += 1;
@@ -147,25 +205,16 @@ impl Upload {
                 if let Some((throttle, rate)) = throttle {
                     throttle.charge(now, rate, slice.size);
                 }
-                let chunk = self.add_block(
-                    partitions
-                        .get(self.slot)
-                        .expect("the upload is wanted")
-                        .log(),
-                    &slice,
-                );
-                let is_last =
-                    self.index.segment.end >= self.end || self.index.blocks.len() == BLOCKS_MAX;
-                if is_last || self.chunk.len() == BLOCKS_PER_CHUNK {
-                    let parts = std::mem::take(&mut self.chunk).into_flattened();
-                    self.put(partitions.store(), self.index.name().chunk(chunk), parts);
-                }
-                if is_last {
-                    self.step = Step::StoringChunks;
-                }
+                self.on_slice(partitions, &slice);
             }
             Step::Read(_) => return Progress::Failed,
             Step::StoringChunks if self.puts.is_empty() => {
+                if let Some(original) = &self.original {
+                    if self.index.segment.end != original.segment.end {
+                        return Progress::Failed;
+                    }
+                    self.index.segment = original.segment;
+                }
                 self.put(
                     partitions.store(),
                     self.index.name(),
@@ -174,35 +223,103 @@ impl Upload {
                 self.step = Step::StoringIndex;
             }
             Step::StoringIndex if self.puts.is_empty() => {
-                return Progress::Done(self.index.clone());
+                let id = partitions.store().read_back(self.index.name(), INDEX_RANGE);
+                self.step = Step::ReadingIndex(id);
+            }
+            Step::Stored(is_kept) => {
+                return self.finish(
+                    now,
+                    partitions.store(),
+                    is_kept || env.io.planted.has(Planted::B203),
+                );
             }
             step => self.step = step,
         }
         Progress::Running
     }
 
+    fn finish(&self, now: Instant, store: &mut Store, is_kept: bool) -> Progress {
+        if is_kept {
+            store.clear_failure("read-back");
+            return Progress::Done(self.index.clone());
+        }
+        let key = self.keys.object(self.index.name());
+        let message = format!("the store acknowledged {key} but does not return it");
+        store.fail(now, "read-back", message);
+        Progress::Failed
+    }
+
+    fn on_slice(&mut self, partitions: &mut Partitions, slice: &FetchSlice) {
+        let parts = slice.parts.iter().map(|part| match part {
+            Part::Bytes(bytes) => bytes.clone(),
+            Part::File(_) => unreachable!("unsettled records are returned as bytes"),
+        });
+        let mut parts: Vec<Bytes> = parts.collect();
+        let mut ends_chunk = self.chunk.len() + 1 == BLOCKS_PER_CHUNK;
+        if let Some(Original {
+            layout, partial, ..
+        }) = &mut self.original
+        {
+            partial.0.append(&mut parts);
+            partial.1 = slice.next_offset;
+            if layout.front().is_some_and(|it| slice.next_offset < it.end) {
+                return;
+            }
+            parts = std::mem::take(&mut partial.0);
+            layout.pop_front();
+            ends_chunk = layout.front().map_or(ends_chunk, |it| it.position == 0);
+        }
+        let batches = match &parts[..] {
+            [only] => only.clone(),
+            parts => parts.concat().into(),
+        };
+        let log = partitions
+            .get(self.slot)
+            .expect("the upload is wanted")
+            .log();
+        let chunk = self.add_block(log, batches, slice.next_offset);
+        let is_last = self.index.segment.end >= self.end || self.index.blocks.len() == BLOCKS_MAX;
+        if is_last || ends_chunk {
+            let parts = std::mem::take(&mut self.chunk).into_flattened();
+            self.put(partitions.store(), self.index.name().chunk(chunk), parts);
+        }
+        if is_last {
+            self.step = Step::StoringChunks;
+        }
+    }
+
     /// The log has the aborted transactions only from its start on.
     fn is_wanted(&self, partitions: &Partitions) -> bool {
         let segment = &self.index.segment;
-        partitions.get(self.slot).is_some_and(|it| {
-            it.leader_epoch() == Some(segment.upload_epoch)
-                && Tiers::of(it).uploads()
-                && Tiers::of(it).pending_start() <= segment.end
-        })
+        partitions
+            .get(self.slot)
+            .is_some_and(|it| match &self.original {
+                Some(original) => {
+                    Tiers::of(it).can_upload_again(&original.segment)
+                        && it.log().start() <= segment.end
+                }
+                None => {
+                    it.leader_epoch() == Some(segment.upload_epoch)
+                        && Tiers::of(it).uploads()
+                        && Tiers::of(it).pending_start() <= segment.end
+                }
+            })
     }
 
     fn read(&self, env: &mut Env<'_>, partitions: &mut Partitions) -> Step {
         // An abandoned upload of the partition may still have a read in flight.
         let id = env.rng.next_u64() >> 8;
+        let original = self.original.as_ref();
+        let block = original.and_then(|it| it.layout.front());
         let request = ReadRequest {
-            offset: self.index.segment.end,
+            offset: original.map_or(self.index.segment.end, |it| it.partial.1),
             max_bytes: env
                 .io
                 .planted
                 .small_limit()
                 .map_or(BLOCK_BYTES, |it| u32::from(it) << 10),
             min_one_batch: true,
-            limit: self.end,
+            limit: block.map_or(self.end, |it| it.end),
             // With nothing settled, the log returns verified bytes and never a file range.
             settled: 0,
             id: ReadId(Origin::Upload.tag(id)),
@@ -218,25 +335,14 @@ impl Upload {
     }
 
     /// Returns the first offset of the block's chunk.
-    fn add_block(&mut self, log: &Log, slice: &FetchSlice) -> Offset {
-        let parts = slice.parts.iter().map(|part| match part {
-            Part::Bytes(bytes) => bytes.clone(),
-            Part::File(_) => unreachable!("unsettled records are returned as bytes"),
-        });
-        let batches = match &parts.collect::<Vec<Bytes>>()[..] {
-            [only] => only.clone(),
-            parts => parts.concat().into(),
-        };
+    fn add_block(&mut self, log: &Log, batches: Bytes, end: Offset) -> Offset {
         let Index {
             segment, blocks, ..
         } = &mut self.index;
-        let header = Block::header(
-            log.aborted_transactions(segment.end, slice.next_offset),
-            batches.len(),
-        );
+        let header = Block::header(log.aborted_transactions(segment.end, end), batches.len());
         let previous = blocks.last().filter(|_| !self.chunk.is_empty());
         let entry = BlockEntry {
-            end: slice.next_offset,
+            end,
             max_timestamp: max_timestamp(&batches),
             chunk: previous.map_or(segment.end, |it| it.chunk),
             position: previous.map_or(0, |it| it.position + it.len),

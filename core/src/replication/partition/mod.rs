@@ -430,7 +430,7 @@ impl Partition {
                 effects.dirty |= matches!(event, Event::SegmentRolled { .. }) && !waits;
                 effects.events.push(event);
             }
-            // The check may have begun before the topic was tiered.
+            // The check may have begun before the topic was tiered, or while this replica led.
             LogEvent::RetentionDue { start, .. } if start > Tiers::of(self).deletable_end() => {}
             LogEvent::RetentionDue { start, reason } => {
                 self.checkpoints.set_start_reason(reason);

@@ -1,7 +1,7 @@
 //! A partition's log across both tiers.
 //!
-//! Replication sees only the local log. The leader deletes uploaded segments, and followers follow its local start as they would
-//! a log start. Clients see the start of the [`Manifest`].
+//! Replication sees only the local log. The leader deletes uploaded segments, and followers follow its local start once they have
+//! read those segments back. Clients see the start of the [`Manifest`].
 
 use std::sync::Arc;
 
@@ -10,8 +10,9 @@ use crate::{
     config::tiering::TierConfig,
     controller::{
         image::{FORCED_EPOCH_SKIP, Manifest},
-        records::RemoteLogV1,
+        records::{RemoteLogV1, RemoteSegmentV1},
     },
+    deletion,
     ids::{Epoch, Offset},
     log::{
         LogContext,
@@ -141,11 +142,26 @@ impl<'a> Tiers<'a> {
 
     /// Returns the offset below which local retention may delete.
     pub(super) fn deletable_end(self) -> Offset {
-        match self.0.leadership() {
-            _ if !self.uploads() && !self.has_segments() => self.0.high_watermark,
-            Some(_) => self.manifest().end().min(self.0.high_watermark),
-            None => 0,
-        }
+        let remote = self.needs_proof().then(|| self.manifest());
+        deletion::retention_end(self.0.leadership().is_some(), self.0.high_watermark, remote)
+    }
+
+    /// Returns whether a new local start leaves records that must be in the store.
+    pub(crate) fn needs_proof(self) -> bool {
+        self.uploads() || self.has_segments()
+    }
+
+    /// Returns whether the manifest has this very segment.
+    pub(crate) fn lists(self, segment: &RemoteSegmentV1) -> bool {
+        self.manifest().segments_from(segment.base).first() == Some(segment)
+    }
+
+    /// Returns whether the local log has all that is left of a remote segment.
+    pub(crate) fn can_upload_again(self, segment: &RemoteSegmentV1) -> bool {
+        self.lists(segment)
+            && self.0.log.start() <= segment.base.max(self.manifest().start())
+            && segment.end <= self.0.high_watermark
+            && self.divergence().is_none_or(|at| at >= segment.end)
     }
 
     pub(crate) fn epoch_at(self, offset: Offset) -> Option<Epoch> {

@@ -1,4 +1,4 @@
-//! The log lines of compaction, the scrub, the journal, tiered storage and corrupt files.
+//! The log lines of compaction, the scrub, the journal, tiered storage, conditions and corrupt files.
 
 use seedlog_core::event::Event;
 
@@ -59,6 +59,18 @@ pub(super) fn log(event: &Event) {
             tracing::warn!(reason = message, "tiered storage failed")
         }
         Event::RemoteStorageRecovered => tracing::info!("tiered storage recovered"),
+        Event::RemoteSegmentRepaired(partition, offsets) => tracing::warn!(
+            %partition, first = offsets.start, last = offsets.end - 1,
+            "uploaded records again that were missing or corrupt in the object store"
+        ),
+        Event::ConditionBegan(it) => {
+            tracing::warn!(
+                kind = it.kind.name(),
+                reason = it.message,
+                "a condition needs attention"
+            )
+        }
+        Event::ConditionEnded(kind) => tracing::info!(kind = kind.name(), "a condition has ended"),
         other => unreachable!("not a maintenance event: {other:?}"),
     }
 }

@@ -292,6 +292,9 @@ pub fn log(event: &Event) {
         | Event::FileCorrupt { .. }
         | Event::RemoteStorageFailed { .. }
         | Event::RemoteStorageRecovered
+        | Event::RemoteSegmentRepaired(..)
+        | Event::ConditionBegan(_)
+        | Event::ConditionEnded(_)
         | Event::ScrubFailed { .. }
         | Event::ScrubCompleted { .. } => maintenance::log(event),
         Event::QuorumWarning { message } => tracing::warn!("{message}"),

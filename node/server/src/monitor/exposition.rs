@@ -11,6 +11,7 @@ use prometheus_client::{
 use seedlog_core::{
     broker::{ReplicaStatus, ShareStatus, ShareTotals, Status},
     ids::TopicPartition,
+    protocol::health::{Condition, ConditionKind},
     remote::{RemoteLogStatus, StoreStatus},
     replication::PartitionState,
 };
@@ -52,6 +53,7 @@ impl Collector for Scrape {
         out.replicas(status)?;
         out.remote_logs(status)?;
         out.store(self.snapshot.store.as_ref())?;
+        out.conditions(&self.snapshot.conditions)?;
         out.scrub(status)?;
         out.groups(status, &self.lags)?;
         out.shares(&status.shares, &self.lags)
@@ -293,6 +295,16 @@ impl Writer<'_> {
             "remote_upload_lag_records",
             "Committed records that await their upload",
             each(|remote| remote.lag_records.cast_signed()),
+        )
+    }
+
+    fn conditions(&mut self, conditions: &[Condition]) -> fmt::Result {
+        let holds = |kind| conditions.iter().any(|it| it.kind == kind);
+        let kinds = ConditionKind::ALL.iter();
+        self.gauges(
+            "condition",
+            "Whether this node knows of a condition that needs an operator",
+            kinds.map(|kind| ([("kind", kind.name())], holds(*kind))),
         )
     }
 

@@ -158,7 +158,12 @@ impl Server {
                 )
             }
             "/" => {
-                let Snapshot { status, store, .. } = self.snapshot().await?;
+                let Snapshot {
+                    status,
+                    store,
+                    conditions,
+                    ..
+                } = self.snapshot().await?;
                 let mut lags = Lags::local(&status);
                 lags.fetch_groups(&status, &self.security).await;
                 lags.fetch_high_watermarks(&status, &self.security).await;
@@ -168,6 +173,7 @@ impl Server {
                     Page {
                         status,
                         store,
+                        conditions,
                         lags,
                     }
                     .to_string(),

@@ -18,6 +18,7 @@ use seedlog_core::{
     broker::{LimitUsage, Status},
     event::Event,
     ids::ConnectionId,
+    protocol::health::Condition,
     remote::StoreStatus,
     time::Instant,
 };
@@ -52,6 +53,7 @@ pub(crate) enum Query {
 #[derive(Debug)]
 pub(crate) struct Snapshot {
     pub(crate) store: Option<StoreStatus>,
+    pub(crate) conditions: Vec<Condition>,
     pub(crate) status: Status,
     pub(crate) connections: usize,
     pub(crate) usage: Vec<LimitUsage>,

@@ -10,6 +10,7 @@ use seedlog_core::{
     client::Address,
     controller::{decide::is_internal_topic, image::NO_LEADER},
     ids::NodeId,
+    protocol::health::{Condition, ConditionKind},
     remote::StoreStatus,
 };
 
@@ -28,6 +29,7 @@ type Row<const N: usize> = (&'static str, [String; N]);
 pub(super) struct Page {
     pub(super) status: Status,
     pub(super) store: Option<StoreStatus>,
+    pub(super) conditions: Vec<Condition>,
     pub(super) lags: Lags,
 }
 
@@ -72,6 +74,16 @@ impl Display for Page {
                 f,
                 "<p class=bad><span>Tiered storage failed: {error}</span></p>"
             )?;
+        }
+        // The store's failure is shown above, without the delay of a condition.
+        let conditions = self.conditions.iter();
+        for condition in conditions.filter(|it| it.kind != ConditionKind::StoreFailed) {
+            f.write_str("<p class=bad><span>Warning:")?;
+            // Word by word, so that the limit on a value does not cut off the remedy.
+            for word in condition.message.split_whitespace() {
+                write!(f, " {}", Text(word))?;
+            }
+            f.write_str("</span></p>")?;
         }
         self.summary(f)?;
         self.brokers(f)?;

@@ -86,6 +86,7 @@ impl<M: Machine> Shard<M> {
         Some(Snapshot {
             status: self.machine.as_broker()?.status()?,
             store: self.machine.as_broker()?.store_status(),
+            conditions: self.machine.as_broker()?.conditions(),
             connections: self.connections.len(),
             usage: self.limit_usage(),
             longest_turn: self.monitor.recorder.as_ref()?.longest_turn(),

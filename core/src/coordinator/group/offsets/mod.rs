@@ -14,7 +14,7 @@ pub(super) use self::{
     commit::{commit, commit_error},
     fetch::{fetch, fetch_error},
     pending::OpenTransactions,
-    removal::{delete, expire},
+    removal::{delete, expiry},
     txn_commit::txn_commit,
 };
 use super::{

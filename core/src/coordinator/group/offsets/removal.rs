@@ -4,6 +4,7 @@ use std::cell::LazyCell;
 
 use crate::{
     coordinator::group::{Group, membership::Membership, records::Key, step::Step},
+    coordinator::shard::ShardContext,
     event::Event,
     planted::Planted,
     protocol::{
@@ -13,6 +14,7 @@ use crate::{
             offset_delete_response::{OffsetDeleteResponsePartition, OffsetDeleteResponseTopic},
         },
     },
+    time::Timestamp,
 };
 
 pub(in crate::coordinator::group) fn delete(
@@ -65,11 +67,23 @@ pub(in crate::coordinator::group) fn delete(
     })
 }
 
+/// Returns [`expire`] for the time and the retention that the cluster agrees on.
+pub(in crate::coordinator::group) fn expiry(
+    context: &ShardContext<'_>,
+) -> impl Fn(&mut Group, &mut Step<'_>) + use<> {
+    let minutes = context.layers.broker_number("offsets.retention.minutes");
+    let (now, retention_ms) = (
+        context.expiry_time,
+        minutes.expect("it has a default") * 60_000,
+    );
+    move |group, step| expire(group, step, now, retention_ms)
+}
+
 /// Removes expired offsets, and the group if it has neither members nor offsets (KIP-211).
 ///
 /// Offsets of subscribed topics never expire. For the others, retention counts from the commit or
 /// from the time the group became empty, whichever is later.
-pub(in crate::coordinator::group) fn expire(group: &mut Group, step: &mut Step<'_>) {
+fn expire(group: &mut Group, step: &mut Step<'_>, now: Timestamp, retention_ms: i64) {
     let ignore_members = step.planted.has(Planted::B72);
     let empty_since = match &group.membership {
         // As in Kafka, share groups never expire.
@@ -89,11 +103,7 @@ pub(in crate::coordinator::group) fn expire(group: &mut Group, step: &mut Step<'
                 .as_ref()
                 .is_none_or(|topics| topics.contains(topic))
     };
-    let (now, image, retention_ms) = (
-        step.now.wall.as_millis(),
-        step.image,
-        step.settings.retention_ms,
-    );
+    let (now, image) = (now.as_millis(), step.image);
     let before = group.offsets.len();
     group.offsets.remove_if(step, |topic, offset| {
         let expiry = match offset.expire_timestamp {

@@ -125,6 +125,7 @@ impl World {
                 instant: Instant::ORIGIN.plus_millis(self.millis),
                 wall: Timestamp::from_millis(1_800_000_000_000 + self.millis as i64),
             },
+            expiry_time: Timestamp::from_millis(1_800_000_000_000 + self.millis as i64),
             image: &self.image,
             layers: self.image.layers(&self.config, NodeId(1)),
             max_record_bytes: self.max_record_bytes,

@@ -139,10 +139,15 @@ impl<'layers> Layers<'layers> {
     }
 
     pub(super) fn set_any(&self, names: &BTreeSet<&'static str>) -> bool {
-        [self.fixed.values(), self.cluster_default, self.broker]
-            .into_iter()
-            .flat_map(BTreeMap::keys)
-            .any(|name| names.contains(name.as_str()))
+        [
+            self.fixed.values(),
+            self.cluster_default,
+            self.broker,
+            self.fixed.agreed(),
+        ]
+        .into_iter()
+        .flat_map(BTreeMap::keys)
+        .any(|name| names.contains(name.as_str()))
     }
 
     /// Returns the effective value of broker config `name`, formatted as Kafka does.
@@ -161,11 +166,18 @@ impl<'layers> Layers<'layers> {
         }
     }
 
-    /// Returns the effective value of broker config `name`, if it is an integer.
+    /// Returns the value that applies: the one that the brokers have agreed on, or this broker's.
+    pub(super) fn applied_text(&self, name: &str) -> Option<String> {
+        let agreed = self.fixed.agreed().get(name).cloned();
+        agreed.or_else(|| self.broker_value(name).text)
+    }
+
+    /// Returns the value of broker config `name` that applies, if it is an integer.
     #[must_use]
     pub fn broker_number(&self, name: &str) -> Option<i64> {
+        let agreed = self.fixed.agreed().get(name).map(String::as_str);
         broker_key(name)?
-            .parse(self.raw_broker_value(name).0?)
+            .parse(agreed.or_else(|| self.raw_broker_value(name).0)?)
             .ok()?
             .as_long()
     }
@@ -242,6 +254,7 @@ impl<'layers> Layers<'layers> {
     pub fn topic_default(&self, name: &str) -> EffectiveValue {
         let synonyms = topic_synonyms(name);
         let set = [
+            (ConfigSource::StaticBroker, self.fixed.agreed()),
             (ConfigSource::DynamicBroker, self.broker),
             (ConfigSource::DynamicDefaultBroker, self.cluster_default),
             (ConfigSource::StaticBroker, self.fixed.values()),
@@ -271,7 +284,7 @@ impl<'layers> Layers<'layers> {
         let text = topic_synonyms(key.name())
             .iter()
             .find_map(|(broker_name, conversion)| {
-                conversion.convert(&self.broker_value(broker_name).text?)
+                conversion.convert(&self.applied_text(broker_name)?)
             });
         match (key.name(), text) {
             // Any negative retention of the broker means "no limit".
@@ -364,125 +377,4 @@ const DYNAMIC_ONLY: [&str; 3] = [
 ];
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn map(pairs: &[(&str, &str)]) -> OverrideMap {
-        pairs
-            .iter()
-            .map(|(k, v)| ((*k).to_owned(), (*v).to_owned()))
-            .collect()
-    }
-
-    fn fixed(pairs: &[(&str, &str)]) -> StaticConfig {
-        StaticConfig::new(map(pairs)).unwrap()
-    }
-
-    #[test]
-    fn stronger_layers_win_and_hide_other_names_of_a_setting() {
-        let fixed = fixed(&[
-            ("log.retention.hours", "100"),
-            ("log.segment.bytes", "2000000"),
-        ]);
-        let none = OverrideMap::new();
-        let layers = Layers::new(&fixed, &none, &none);
-        assert_eq!(layers.log_defaults().retention_ms, Some(360_000_000));
-        assert_eq!(layers.log_defaults().segment_bytes, 2_000_000);
-
-        let cluster = map(&[
-            ("log.retention.ms", "7000"),
-            ("log.segment.bytes", "3000000"),
-        ]);
-        let layers = layers.with_cluster_default(&cluster);
-        assert_eq!(layers.log_defaults().retention_ms, Some(7000));
-        // Observed on Kafka 4.3.1: the hours revert to their default, not to the file's value.
-        assert_eq!(
-            layers.broker_value("log.retention.hours").text.as_deref(),
-            Some("168")
-        );
-
-        let broker = map(&[("log.segment.bytes", "4000000")]);
-        let layers = layers.with_broker(&broker);
-        assert_eq!(layers.log_defaults().segment_bytes, 4_000_000);
-        assert_eq!(
-            layers.topic_default("segment.bytes"),
-            EffectiveValue {
-                text: Some("4000000".into()),
-                source: ConfigSource::DynamicBroker
-            }
-        );
-        let overrides = map(&[("segment.bytes", "5000000")]);
-        assert_eq!(
-            layers.log_config(&overrides).unwrap().segment_bytes,
-            5_000_000
-        );
-    }
-
-    /// Matches Kafka 4.3.1, including its omissions.
-    #[test]
-    fn synonyms_start_at_the_requested_name() {
-        let none = OverrideMap::new();
-        let file = fixed(&[("log.retention.hours", "100")]);
-        let layers = Layers::new(&file, &none, &none);
-        assert!(layers.broker_synonyms("log.retention.ms", false).is_empty());
-        let hours = layers.broker_synonyms("log.retention.hours", false);
-        assert_eq!(hours.len(), 2);
-        let dynamic = map(&[("log.retention.ms", "1000")]);
-        let layers = layers.with_broker(&dynamic);
-        let listed: Vec<_> = layers
-            .broker_synonyms("log.retention.ms", false)
-            .into_iter()
-            .map(|entry| (entry.name, entry.source))
-            .collect();
-        assert_eq!(
-            listed,
-            [
-                ("log.retention.ms".to_owned(), ConfigSource::DynamicBroker),
-                ("log.retention.hours".to_owned(), ConfigSource::StaticBroker),
-                ("log.retention.hours".to_owned(), ConfigSource::Default),
-            ]
-        );
-    }
-
-    #[test]
-    fn default_flush_policy_is_durable() {
-        let (file, none) = (StaticConfig::default(), OverrideMap::new());
-        let layers = Layers::new(&file, &none, &none);
-        assert!(layers.log_defaults().flushes_before_answer());
-        let kafka = map(&[("flush.messages", "9223372036854775807")]);
-        assert!(!layers.log_config(&kafka).unwrap().flushes_before_answer());
-    }
-
-    #[test]
-    fn cached_log_config_equals_the_resolved_one() {
-        let none = OverrideMap::new();
-        let empty = StaticConfig::default();
-        let standard = Layers::new(&empty, &none, &none).log_defaults();
-        let mut differing = 0;
-        for key in broker_keys() {
-            for value in ["7", "true", "false", "compact", "zstd"] {
-                let set = map(&[(key.name(), value)]);
-                let fixed = StaticConfig::new(set.clone()).unwrap_or_default();
-                for layers in [
-                    Layers::new(&fixed, &none, &none),
-                    Layers::new(&empty, &set, &none),
-                    Layers::new(&empty, &none, &set),
-                ] {
-                    let config = layers.log_defaults();
-                    assert_eq!(config, layers.read_log_defaults(), "{}", key.name());
-                    differing += usize::from(config != standard);
-                }
-            }
-        }
-        assert!(differing > 3 * 15, "{differing}");
-    }
-
-    #[test]
-    fn negative_retention_of_the_broker_is_no_limit() {
-        let (file, none) = (fixed(&[("log.retention.hours", "-5")]), OverrideMap::new());
-        assert_eq!(
-            Layers::new(&file, &none, &none).log_defaults().retention_ms,
-            None
-        );
-    }
-}
+mod tests;

@@ -1,0 +1,113 @@
+//! Feeds the node's [`Agreement`](crate::deletion::Agreement) from the metadata, the quorum's fetches and heartbeats.
+
+use super::{Cluster, ClusterEvent, Tracked};
+use crate::{
+    controller::image::{Change, ConfigResource, ResourceKind},
+    deletion::Members,
+    ids::NodeId,
+    planted::Planted,
+    protocol::{
+        clock::{ClockReading, MajorityTime},
+        health::{BrokerReport, relayed_defaults},
+        messages::{BrokerHeartbeatRequestData, BrokerHeartbeatResponseData},
+    },
+    raft::PeerRequest,
+    time::{Instant, Now, Timestamp},
+};
+
+/// Replaces a wall clock that the majority contradicts. It makes no work for the cluster.
+pub(crate) fn corrected(cluster: Option<&mut Tracked<Cluster>>, now: Now) -> Now {
+    match cluster {
+        Some(cluster) if !cluster.planted.has(Planted::B202) => {
+            cluster.untracked().agreement.clock.observe(now)
+        }
+        _ => now,
+    }
+}
+
+/// Returns the time by which state expires.
+pub(crate) fn expiry_time(cluster: &Cluster, now: Now) -> Timestamp {
+    if cluster.planted.has(Planted::B202) {
+        return now.wall;
+    }
+    cluster.agreement.clock.expiry_time(now)
+}
+
+pub(crate) fn on_request(
+    cluster: &mut Cluster,
+    now: Instant,
+    request: &PeerRequest,
+    clock: Option<ClockReading>,
+) {
+    if let PeerRequest::Fetch(fetch) = request
+        && (fetch.cluster_id.is_none() || fetch.cluster_id == cluster.cluster_id)
+    {
+        (cluster.agreement.clock).on_follower(now, fetch.replica.id, clock);
+    }
+}
+
+/// Takes the time in a successful Fetch response.
+pub(super) fn on_fetched(
+    cluster: &mut Cluster,
+    now: Instant,
+    from: NodeId,
+    time: Option<Option<MajorityTime>>,
+) {
+    match time {
+        _ if cluster.raft.leader_id() != Some(from) => {}
+        Some(Some(time)) => cluster.agreement.clock.on_leader(now, time),
+        Some(None) => {}
+        None => cluster.agreement.clock.on_older_leader(),
+    }
+}
+
+/// Updates the members and logs the conditions. Timeouts and changes of leadership call this often enough.
+pub(super) fn review(cluster: &mut Cluster, now: Instant) {
+    let members = cluster.controller.leading_epoch().map(|_| Members {
+        voters: cluster.raft.voters().iter().map(|it| it.id).collect(),
+        brokers: (cluster.image().brokers().iter())
+            .map(|(id, it)| (*id, !it.fenced))
+            .collect(),
+    });
+    cluster.agreement.clock.set_members(now, members);
+    // The history that a node replays at startup is not logged.
+    if cluster.has_caught_up {
+        let events = cluster.agreement.changes();
+        (cluster.events).extend(events.into_iter().map(ClusterEvent::Emit));
+    }
+}
+
+pub(super) fn report(cluster: &Cluster, request: &mut BrokerHeartbeatRequestData) {
+    let report = BrokerReport {
+        defaults: cluster.agreement.defaults.own().clone(),
+        conditions: cluster.agreement.store_conditions().to_vec(),
+    };
+    report.attach(request);
+}
+
+pub(super) fn on_heartbeat(cluster: &mut Cluster, response: &BrokerHeartbeatResponseData) {
+    if relayed_defaults(response).is_some_and(|it| cluster.agreement.defaults.on_relayed(it)) {
+        resolve_defaults(cluster);
+    }
+}
+
+pub(super) fn on_changes(cluster: &mut Cluster, changes: &[Change]) {
+    let affects_defaults = |change: &Change| match change {
+        Change::Config(resource) => resource.kind != ResourceKind::Topic,
+        change => matches!(change, Change::Broker(_)),
+    };
+    if changes.iter().any(affects_defaults) {
+        resolve_defaults(cluster);
+    }
+}
+
+/// A change takes effect as that of a cluster-wide default does.
+pub(super) fn resolve_defaults(cluster: &mut Cluster) {
+    let agreed = (cluster.agreement.defaults).resolve(cluster.controller.committed());
+    if agreed != *cluster.fixed.agreed() && !cluster.planted.has(Planted::B201) {
+        cluster.fixed.set_agreed(agreed.clone());
+        cluster.controller.set_agreed(agreed);
+        let change = Change::Config(ConfigResource::all_brokers());
+        cluster.events.push_back(ClusterEvent::Changed(change));
+    }
+}

@@ -1,0 +1,53 @@
+//! The defaults and conditions that brokers report with their heartbeats.
+
+use super::Controller;
+use crate::{
+    config::OverrideMap,
+    controller::{
+        Capability,
+        messages::{BrokerHeartbeatRequestData, BrokerHeartbeatResponseData},
+        records::BrokerDefaultsV1,
+    },
+    ids::NodeId,
+    protocol::health::{BrokerReport, Condition, relay_defaults},
+};
+
+impl Controller {
+    /// Takes the report of a valid heartbeat, before that can unfence the broker.
+    pub(super) fn on_report(
+        &mut self,
+        request: &BrokerHeartbeatRequestData,
+        response: &mut BrokerHeartbeatResponseData,
+    ) {
+        let (Some(leading), broker_id) = (&mut self.leading, NodeId(request.broker_id)) else {
+            return;
+        };
+        let image = &leading.speculative;
+        (leading.reports).retain(|id, _| *id != broker_id && image.broker(*id).is_some());
+        let Some(report) = BrokerReport::from_request(request) else {
+            return;
+        };
+        let is_new = image.broker_defaults(broker_id) != Some(&report.defaults);
+        let values = is_new.then(|| report.defaults.clone().into_iter().collect());
+        leading.reports.insert(broker_id, report);
+        if !image.supports(Capability::BrokerDefaults) {
+            relay_defaults(response, &leading.reports);
+        } else if let Some(values) = values {
+            let record = BrokerDefaultsV1 { broker_id, values };
+            leading.append(vec![record.into()], &mut self.outputs);
+        }
+    }
+
+    /// Lists the conditions of the unfenced brokers.
+    pub(crate) fn reported_conditions(&self) -> impl Iterator<Item = &Condition> {
+        let reports = self.leading.iter().flat_map(|it| &it.reports);
+        reports
+            .filter(|(id, _)| self.committed.broker(**id).is_some_and(|it| !it.fenced))
+            .flat_map(|(_, report)| &report.conditions)
+    }
+
+    /// See [`StaticConfig::agreed`](crate::config::StaticConfig::agreed).
+    pub(crate) fn set_agreed(&mut self, agreed: OverrideMap) {
+        self.fixed.set_agreed(agreed);
+    }
+}

@@ -1,0 +1,191 @@
+//! The broker settings that decide what is kept or acknowledged. While brokers differ in one, the value that keeps more applies.
+
+use std::collections::BTreeMap;
+
+use crate::{
+    config::{Layers, OverrideMap, StaticConfig, topic_key, topic_synonyms},
+    controller::image::MetadataImage,
+    ids::NodeId,
+    protocol::health::{Condition, ConditionKind},
+};
+
+/// Which of two values keeps more.
+#[derive(Clone, Copy, Debug)]
+enum Rule {
+    Larger,
+    /// Any negative value is unlimited, and is written as this one.
+    LargerOrUnlimited(i64),
+    Smaller,
+    False,
+    /// The policies that both have.
+    CommonPolicies,
+}
+
+/// By the name of the topic config, where there is one. `min.insync.replicas` is missing because it is always cluster-wide.
+const SETTINGS: [(&str, Rule); 16] = [
+    ("cleanup.policy", Rule::CommonPolicies),
+    ("default.replication.factor", Rule::Larger),
+    ("delete.retention.ms", Rule::Larger),
+    ("delete.topic.enable", Rule::False),
+    ("flush.messages", Rule::Smaller),
+    ("flush.ms", Rule::Smaller),
+    ("local.retention.bytes", Rule::LargerOrUnlimited(-2)),
+    ("local.retention.ms", Rule::LargerOrUnlimited(-2)),
+    ("max.compaction.lag.ms", Rule::Larger),
+    ("min.compaction.lag.ms", Rule::Larger),
+    ("offsets.retention.minutes", Rule::Larger),
+    ("producer.id.expiration.ms", Rule::Larger),
+    ("retention.bytes", Rule::LargerOrUnlimited(-1)),
+    ("retention.ms", Rule::LargerOrUnlimited(-1)),
+    ("transactional.id.expiration.ms", Rule::Larger),
+    ("unclean.leader.election.enable", Rule::False),
+];
+
+const POLICIES: [&str; 4] = ["", "delete", "compact", "compact,delete"];
+
+impl Rule {
+    fn parse(self, text: &str) -> Option<i64> {
+        match self {
+            Self::Larger | Self::Smaller => text.parse().ok(),
+            Self::LargerOrUnlimited(_) => text.parse().ok().map(|it: i64| it.max(-1)),
+            Self::False => Some((text == "true").into()),
+            Self::CommonPolicies => {
+                Some(i64::from(text.contains("delete")) | i64::from(text.contains("compact")) << 1)
+            }
+        }
+    }
+
+    fn merge(self, one: i64, other: i64) -> i64 {
+        match self {
+            Self::LargerOrUnlimited(_) if one.min(other) < 0 => -1,
+            Self::Larger | Self::LargerOrUnlimited(_) => one.max(other),
+            Self::Smaller => one.min(other),
+            Self::False | Self::CommonPolicies => one & other,
+        }
+    }
+
+    fn text(self, value: i64) -> String {
+        match self {
+            Self::LargerOrUnlimited(unlimited) if value < 0 => unlimited.to_string(),
+            Self::Larger | Self::LargerOrUnlimited(_) | Self::Smaller => value.to_string(),
+            Self::False => (value == 1).to_string(),
+            Self::CommonPolicies => POLICIES[value.unsigned_abs() as usize].to_owned(),
+        }
+    }
+}
+
+/// Returns the broker settings behind an entry of [`SETTINGS`], strongest first.
+fn broker_names(name: &'static str) -> Vec<&'static str> {
+    match topic_synonyms(name) {
+        [] => vec![name],
+        synonyms => synonyms.iter().map(|(name, _)| *name).collect(),
+    }
+}
+
+fn value(layers: &Layers<'_>, (name, rule): (&str, Rule)) -> Option<i64> {
+    rule.parse(&match topic_key(name) {
+        Some(key) => layers.topic_default_plain(key)?,
+        None => layers.broker_value(name).text?,
+    })
+}
+
+#[derive(Debug)]
+pub(crate) struct Defaults {
+    node_id: NodeId,
+    own: OverrideMap,
+    /// Below feature level 6 the metadata has no defaults, and heartbeat responses relay them.
+    relayed: BTreeMap<NodeId, OverrideMap>,
+    conditions: Vec<Condition>,
+}
+
+impl Defaults {
+    pub(crate) fn new(node_id: NodeId, fixed: &StaticConfig) -> Self {
+        let names = SETTINGS.iter().flat_map(|(name, _)| broker_names(name));
+        let set = |name: &str| Some((name.to_owned(), fixed.text(name)?.to_owned()));
+        Self {
+            node_id,
+            own: names.filter_map(set).collect(),
+            relayed: BTreeMap::new(),
+            conditions: Vec::new(),
+        }
+    }
+
+    /// Returns the static values that this broker publishes.
+    pub(crate) const fn own(&self) -> &OverrideMap {
+        &self.own
+    }
+
+    /// Returns whether any changed. A new controller has yet to hear from some brokers, so their earlier values stay.
+    pub(crate) fn on_relayed(&mut self, relayed: BTreeMap<NodeId, OverrideMap>) -> bool {
+        let is_known = |(id, values)| self.relayed.get(id) == Some(values);
+        let has_changed = !relayed.iter().all(is_known);
+        self.relayed.extend(relayed);
+        has_changed
+    }
+
+    /// Returns the value that applies for each broker setting in which the registered brokers differ. A stopped broker counts.
+    pub(crate) fn resolve(&mut self, image: &MetadataImage) -> OverrideMap {
+        self.relayed.retain(|id, _| image.broker(*id).is_some());
+        let published = |id: &NodeId| {
+            let own = (*id == self.node_id).then_some(&self.own);
+            let values =
+                own.or_else(|| image.broker_defaults(*id).or_else(|| self.relayed.get(id)));
+            Some((*id, StaticConfig::unchecked(values?.clone())))
+        };
+        let brokers: Vec<_> = image.brokers().keys().filter_map(published).collect();
+        let layers: Vec<_> = brokers
+            .iter()
+            .map(|(id, fixed)| (*id, image.layers(fixed, *id)))
+            .collect();
+        self.conditions.clear();
+        let mut agreed = OverrideMap::new();
+        let is_alike = |pair: &[(NodeId, Layers<'_>)]| {
+            let (one, other) = (pair[0].1, pair[1].1);
+            one.fixed() == other.fixed() && one.per_broker() == other.per_broker()
+        };
+        if layers.windows(2).all(is_alike) {
+            return agreed;
+        }
+        for (name, rule) in SETTINGS {
+            let mut by_value: BTreeMap<i64, Vec<String>> = BTreeMap::new();
+            for (id, layers) in &layers {
+                if let Some(value) = value(layers, (name, rule)) {
+                    by_value.entry(value).or_default().push(id.to_string());
+                }
+            }
+            let merged = by_value.keys().copied().reduce(|a, b| rule.merge(a, b));
+            if let Some(merged) = merged.filter(|_| by_value.len() > 1) {
+                self.conditions
+                    .push(describe((name, rule), &by_value, merged));
+                agreed.insert(broker_names(name)[0].to_owned(), rule.text(merged));
+            }
+        }
+        agreed
+    }
+
+    pub(crate) fn conditions(&self) -> &[Condition] {
+        &self.conditions
+    }
+}
+
+fn describe(
+    (name, rule): (&'static str, Rule),
+    by_value: &BTreeMap<i64, Vec<String>>,
+    merged: i64,
+) -> Condition {
+    let shown = |value| match rule.text(value) {
+        text if text.is_empty() => "an empty list".to_owned(),
+        text => text,
+    };
+    let groups = by_value.iter().map(|(value, ids)| {
+        let plural = if ids.len() > 1 { "s" } else { "" };
+        format!("{} on broker{plural} {}", shown(*value), ids.join(","))
+    });
+    let message = format!(
+        "the default of {name} is {}, so {} applies; give all brokers the same {}, or unregister one that is gone",
+        groups.collect::<Vec<_>>().join(" and "),
+        shown(merged),
+        broker_names(name).join(" or "),
+    );
+    Condition::new(ConditionKind::DefaultsDiffer, message)
+}

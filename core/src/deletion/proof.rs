@@ -1,0 +1,144 @@
+//! Reads one remote segment back from the store. Only checksummed content counts: a server may return 200 for anything.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
+
+use crate::{
+    controller::records::{RemoteLogV1, RemoteSegmentV1},
+    remote::{
+        Store, StoreError, StoreResult,
+        format::{BlockEntry, INDEX_RANGE, Index},
+        keys::ObjectName,
+    },
+};
+
+/// A smaller chunk costs no more to read whole than to probe.
+const SMALL_CHUNK_BYTES: u64 = 64 << 10;
+const READS_MAX: usize = 4;
+
+/// How much is read after the index.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Depth {
+    /// Every byte, against the index's checksums.
+    Content,
+    /// The last byte of each chunk.
+    Length,
+    /// Planted: nothing.
+    Index,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    Intact,
+    /// This object is missing or corrupt.
+    Lost(ObjectName),
+    /// The store failed.
+    Unknown,
+}
+
+#[derive(Debug)]
+pub(crate) struct Proof {
+    name: ObjectName,
+    segment: RemoteSegmentV1,
+    depth: Depth,
+    index: Option<Index>,
+    /// The blocks of each chunk; none stand for the index.
+    unread: VecDeque<Vec<BlockEntry>>,
+    reading: BTreeMap<u64, Vec<BlockEntry>>,
+    failure: Option<Verdict>,
+}
+
+impl Proof {
+    pub(crate) fn new(log: &RemoteLogV1, segment: RemoteSegmentV1, depth: Depth) -> Self {
+        Self {
+            name: ObjectName::index(log, &segment),
+            segment,
+            depth,
+            index: None,
+            unread: VecDeque::from([Vec::new()]),
+            reading: BTreeMap::new(),
+            failure: None,
+        }
+    }
+
+    /// Returns the index, if it was intact.
+    pub(crate) const fn index(&self) -> Option<&Index> {
+        self.index.as_ref()
+    }
+
+    pub(crate) fn reads(&self) -> usize {
+        self.reading.len()
+    }
+
+    /// Submits the next read; returns whether there was one.
+    pub(crate) fn read(&mut self, store: &mut Store) -> bool {
+        let may_read = self.failure.is_none() && self.reading.len() < READS_MAX;
+        let Some(blocks) = self.unread.pop_front_if(|_| may_read) else {
+            return false;
+        };
+        let id = match blocks.last() {
+            None => store.read_back(self.name, INDEX_RANGE),
+            Some(last) => {
+                let end = end_of(last);
+                let from = if self.reads_whole(last) { 0 } else { end - 1 };
+                store.read_back(self.name.chunk(last.chunk), from..end + 1)
+            }
+        };
+        self.reading.insert(id, blocks);
+        true
+    }
+
+    fn reads_whole(&self, last: &BlockEntry) -> bool {
+        self.depth == Depth::Content || end_of(last) <= SMALL_CHUNK_BYTES
+    }
+
+    pub(crate) fn on_result(&mut self, id: u64, result: &StoreResult) {
+        let Some(blocks) = self.reading.remove(&id) else {
+            return;
+        };
+        let is_intact = match (result, blocks.last()) {
+            (Err(StoreError::Failed(_)), _) => {
+                self.failure.get_or_insert(Verdict::Unknown);
+                return;
+            }
+            (Err(StoreError::Missing), _) => false,
+            (Ok(bytes), None) => self.on_index(bytes),
+            (Ok(bytes), Some(last)) if self.reads_whole(last) => {
+                bytes.len() as u64 == end_of(last) && blocks.iter().all(|it| matches(it, bytes))
+            }
+            (Ok(bytes), Some(_)) => bytes.len() == 1,
+        };
+        if !is_intact {
+            let chunk = blocks.last().map(|it| self.name.chunk(it.chunk));
+            self.failure = Some(Verdict::Lost(chunk.unwrap_or(self.name)));
+        }
+    }
+
+    fn on_index(&mut self, bytes: &Bytes) -> bool {
+        self.index =
+            Index::decode(bytes, self.name).filter(|it| it.segment.epoch == self.segment.epoch);
+        if let Some(index) = self.index.as_ref().filter(|_| self.depth != Depth::Index) {
+            let chunks = index.blocks.chunk_by(|a, b| a.chunk == b.chunk);
+            self.unread = chunks.map(<[BlockEntry]>::to_vec).collect();
+        }
+        self.index.is_some()
+    }
+
+    /// Returns `None` while reads are left.
+    pub(crate) fn verdict(&self) -> Option<Verdict> {
+        let intact = || self.unread.is_empty().then_some(Verdict::Intact);
+        let verdict = self.failure.clone().or_else(intact);
+        verdict.filter(|_| self.reading.is_empty())
+    }
+}
+
+fn end_of(block: &BlockEntry) -> u64 {
+    u64::from(block.position) + u64::from(block.len)
+}
+
+fn matches(block: &BlockEntry, chunk: &[u8]) -> bool {
+    let bytes = chunk.get(block.position as usize..);
+    let bytes = bytes.and_then(|it| it.get(..block.len as usize));
+    bytes.is_some_and(|it| crc32c::crc32c(it) == block.crc)
+}

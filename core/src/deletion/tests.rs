@@ -1,0 +1,285 @@
+use super::*;
+use crate::{
+    config::OverrideMap,
+    controller::{
+        image::MetadataImage,
+        records::{
+            BrokerDefaultsV1, FeatureLevelV1, METADATA_VERSION, Record, RegisterBrokerV1,
+            StoreClaimV1, UnregisterBrokerV1,
+        },
+    },
+    ids::Uuid,
+    protocol::clock::ClockReading,
+    remote::keys::{Keys, Mark},
+    time::{Instant, Now, Timestamp},
+};
+
+const NOON: i64 = 1_800_000_000_000;
+const DAY: i64 = 86_400_000;
+
+/// A quorum leader, node 1, and the true time since its start.
+struct Leader {
+    clock: Clock,
+    elapsed: i64,
+}
+
+impl Leader {
+    fn new(voters: i32, brokers: i32, skew: i64) -> Self {
+        let clock = Agreement::new(NodeId(1), &StaticConfig::default()).clock;
+        let mut leader = Self { clock, elapsed: 0 };
+        leader.errors(0, skew, &[]);
+        let members = Members {
+            voters: (1..=voters).map(NodeId).collect(),
+            brokers: (1..=brokers).map(|id| (NodeId(id), true)).collect(),
+        };
+        leader.clock.set_members(Instant::ORIGIN, Some(members));
+        leader
+    }
+
+    /// Lets time pass. Returns how wrong the time of expiry and that of new records are, given how wrong the clocks are.
+    fn errors(&mut self, seconds: i64, skew: i64, others: &[i64]) -> (Option<i64>, i64) {
+        let mut result = (None, 0);
+        for step in 0..=seconds {
+            self.elapsed += 1_000 * i64::from(step > 0);
+            let truth = NOON + self.elapsed;
+            let raw = Now {
+                instant: Instant::ORIGIN.plus_millis(self.elapsed as u64),
+                wall: Timestamp::from_millis(truth + skew),
+            };
+            self.clock.observe(raw);
+            for (id, skew) in (2..).zip(others) {
+                let (wall, steady) = (truth + skew, truth + skew);
+                let reading = Some(ClockReading { wall, steady });
+                self.clock.on_follower(raw.instant, NodeId(id), reading);
+            }
+            let now = self.clock.observe(raw);
+            let expiry = Some(self.clock.expiry_time(now)).filter(|it| *it != Timestamp::NONE);
+            result = (
+                expiry.map(|it| it.as_millis() - truth),
+                now.wall.as_millis() - truth,
+            );
+        }
+        result
+    }
+
+    fn warning(&self) -> String {
+        let messages = self.clock.conditions().into_iter().map(|it| it.message);
+        messages.collect::<Vec<_>>().join("\n")
+    }
+}
+
+#[test]
+fn one_wrong_clock_of_three_is_outvoted_from_the_start() {
+    for (skew, word) in [(8 * DAY, "ahead of"), (-8 * DAY, "behind")] {
+        let mut leader = Leader::new(3, 3, skew);
+        assert_eq!(leader.errors(1, skew, &[]).0, None);
+        assert_eq!(leader.errors(1, skew, &[0, 0]), (Some(0), 0));
+        assert!(
+            leader
+                .warning()
+                .contains(&format!("node 1 is 8 days {word}"))
+        );
+        // With a voter down the others have no majority, and the earlier verdict stands for new records.
+        assert_eq!(leader.errors(20, skew, &[0]), (Some(skew.min(0)), 0));
+    }
+}
+
+#[test]
+fn only_voter_acts_on_a_jump_after_the_wait() {
+    let mut leader = Leader::new(1, 1, 0);
+    assert_eq!(leader.errors(6, DAY * 30, &[]), (Some(0), DAY * 30));
+    assert!(leader.warning().contains("node 1 jumped ahead 30 days"));
+    assert_eq!(leader.errors(1, 0, &[]), (Some(0), 0));
+    assert_eq!(leader.warning(), "");
+    // Records stamped with the earlier time would expire when the clock returns.
+    assert_eq!(leader.errors(6, -DAY, &[]), (Some(-DAY), 0));
+    assert_eq!(leader.errors(3_599, DAY, &[]).0, Some(0));
+    assert_eq!(leader.errors(1, DAY, &[]), (Some(DAY), DAY));
+    assert_eq!(leader.warning(), "");
+}
+
+#[test]
+fn corrected_clock_is_accepted_as_soon_as_the_majority_confirms_it() {
+    let mut leader = Leader::new(3, 3, -DAY);
+    leader.errors(1, -DAY, &[0, 0]);
+    assert_eq!(leader.errors(1, 0, &[0, 0]), (Some(0), 0));
+    assert_eq!(leader.warning(), "");
+}
+
+#[test]
+fn only_voter_and_its_brokers_check_each_other() {
+    assert_eq!(Leader::new(1, 3, DAY).errors(1, DAY, &[0, 0]), (Some(0), 0));
+    assert_eq!(Leader::new(1, 3, 0).errors(1, 0, &[DAY, DAY]).0, Some(0));
+}
+
+fn values(pairs: &[(&str, &str)]) -> OverrideMap {
+    let own = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
+    pairs.iter().map(own).collect()
+}
+
+fn replay(image: &mut MetadataImage, record: impl Into<Record>) {
+    let _ = image.replay(&record.into()).unwrap();
+}
+
+fn image_with(brokers: &[&[(&str, &str)]]) -> MetadataImage {
+    let mut image = MetadataImage::new();
+    let name = METADATA_VERSION.into();
+    replay(&mut image, FeatureLevelV1 { name, level: 6 });
+    for (broker_id, pairs) in (1..).map(NodeId).zip(brokers) {
+        let registration = RegisterBrokerV1 {
+            broker_id,
+            broker_epoch: 7,
+            incarnation_id: Uuid([1; 16]),
+            endpoints: vec![],
+            rack: None,
+            log_dirs: vec![],
+            features: vec![],
+            fenced: true,
+            in_controlled_shutdown: false,
+        };
+        replay(&mut image, registration);
+        let values = values(pairs).into_iter().collect();
+        replay(&mut image, BrokerDefaultsV1 { broker_id, values });
+    }
+    image
+}
+
+#[test]
+fn value_that_keeps_more_applies() {
+    let cases: &[(&str, &str, Option<(&str, &str)>)] = &[
+        (
+            "log.retention.hours",
+            "-1",
+            Some(("log.retention.ms", "-1")),
+        ),
+        (
+            "log.retention.minutes",
+            "1",
+            Some(("log.retention.ms", "604800000")),
+        ),
+        ("log.retention.minutes", "10080", None),
+        (
+            "log.retention.bytes",
+            "5",
+            Some(("log.retention.bytes", "-1")),
+        ),
+        ("log.retention.bytes", "-7", None),
+        (
+            "log.local.retention.ms",
+            "5",
+            Some(("log.local.retention.ms", "-2")),
+        ),
+        (
+            "log.cleanup.policy",
+            "compact",
+            Some(("log.cleanup.policy", "")),
+        ),
+        (
+            "log.cleanup.policy",
+            "compact, delete",
+            Some(("log.cleanup.policy", "delete")),
+        ),
+        (
+            "log.flush.interval.messages",
+            "100",
+            Some(("log.flush.interval.messages", "1")),
+        ),
+        (
+            "offsets.retention.minutes",
+            "1",
+            Some(("offsets.retention.minutes", "10080")),
+        ),
+        (
+            "unclean.leader.election.enable",
+            "TRUE",
+            Some(("unclean.leader.election.enable", "false")),
+        ),
+        (
+            "delete.topic.enable",
+            "false",
+            Some(("delete.topic.enable", "false")),
+        ),
+    ];
+    for &(name, value, expected) in cases {
+        let mut fixed = StaticConfig::new(values(&[(name, value)])).unwrap();
+        let mut defaults = Defaults::new(NodeId(2), &fixed);
+        let image = image_with(&[&[], &[]]);
+        let agreed = defaults.resolve(&image);
+        assert_eq!(agreed, values(expected.as_slice()), "{name}={value}");
+        assert_eq!(defaults.conditions().len(), agreed.len());
+        fixed.set_agreed(agreed);
+        let config = image.layers(&fixed, NodeId(2)).log_defaults();
+        assert!(
+            config.retention_ms.is_none_or(|it| it >= 7 * DAY),
+            "{name}={value}"
+        );
+        assert!(!config.cleanup_policy.compact && !config.unclean_leader_election_enable);
+        assert!(config.flushes_before_answer() && config.retention_bytes.is_none());
+    }
+}
+
+#[test]
+fn stopped_broker_counts_until_it_is_unregistered() {
+    let short = [("log.retention.ms", "5")];
+    let mut image = image_with(&[&short, &short, &[("log.retention.hours", "-1")]]);
+    let mut defaults = Defaults::new(NodeId(1), &StaticConfig::new(values(&short)).unwrap());
+    assert_eq!(
+        defaults.resolve(&image),
+        values(&[("log.retention.ms", "-1")])
+    );
+    let message = &defaults.conditions()[0].message;
+    assert!(
+        message.contains("retention.ms is -1 on broker 3 and 5 on brokers 1,2"),
+        "{message}"
+    );
+    let (broker_id, broker_epoch) = (NodeId(3), 7);
+    replay(
+        &mut image,
+        UnregisterBrokerV1 {
+            broker_id,
+            broker_epoch,
+        },
+    );
+    assert!(defaults.resolve(&image).is_empty() && defaults.conditions().is_empty());
+}
+
+#[test]
+fn cluster_knows_its_earlier_claims_and_not_those_of_a_fork() {
+    let claim = |sequence, token| StoreClaimV1 { sequence, token };
+    let mut image = image_with(&[]);
+    for (sequence, token) in [(1, 10), (2, 10), (3, 20), (4, 20)] {
+        replay(&mut image, claim(sequence, token));
+    }
+    let mut restored = MetadataImage::new();
+    for record in image.to_snapshot_records() {
+        replay(&mut restored, record);
+    }
+    assert_eq!(restored, image);
+    let known = [(1, 10), (3, 20), (3, 10), (5, 20), (2, 30)]
+        .map(|(sequence, token)| image.remote.knows(claim(sequence, token)));
+    assert_eq!(known, [true, true, false, false, false]);
+}
+
+#[test]
+fn keys_of_marks_are_frozen() {
+    let (keys, claim) = (
+        Keys::new("c"),
+        StoreClaimV1 {
+            sequence: 7,
+            token: 255,
+        },
+    );
+    for (mark, key) in [
+        (Mark::Broker(NodeId(2), 31), "clusters/c/broker-2-31"),
+        (
+            Mark::Claim(claim),
+            "clusters/c/claim-00000000000000000007-00000000000000ff",
+        ),
+    ] {
+        assert_eq!(
+            (keys.mark(mark).as_str(), keys.parse_mark(key)),
+            (key, Some(mark))
+        );
+    }
+    assert_eq!(keys.parse_mark("clusters/other/broker-2-31"), None);
+}

@@ -1,0 +1,116 @@
+//! Runs the broker's [`Ownership`] of the store, and collects the conditions of tiered storage.
+
+use rand::Rng;
+
+use super::{audit::Losses, is_housekeeper};
+use crate::{
+    cluster::remote_logs,
+    controller::records::StoreClaimV1,
+    deletion::{Ownership, Standing, TAKEOVER},
+    planted::Planted,
+    protocol::health::{Condition, ConditionKind},
+    remote::{Store, StoreResult},
+    replica_manager::Env,
+};
+
+#[derive(Debug, Default)]
+pub(super) struct Access {
+    ownership: Ownership,
+    /// The last conditions, and whether the heartbeats have yet to get them.
+    conditions: (Vec<Condition>, bool),
+    is_outdated: bool,
+}
+
+impl Access {
+    pub(super) fn start(&mut self, env: &mut Env<'_>) {
+        self.ownership = Ownership::new(env.cluster().image(), env.rng.next_u64());
+    }
+
+    /// The interval is `None` below the feature level of tiered storage.
+    pub(super) const fn tick(&mut self, interval_ms: Option<u64>) {
+        self.is_outdated = true;
+        if let Some(interval_ms) = interval_ms {
+            self.ownership.tick(interval_ms);
+        }
+    }
+
+    /// Returns whether there is work.
+    pub(super) fn on_metadata(&mut self, env: &Env<'_>) -> bool {
+        self.ownership.on_metadata(env.cluster().image())
+    }
+
+    /// Returns whether this broker may now write and delete objects.
+    pub(super) fn run(&mut self, env: &Env<'_>, store: &mut Store) -> bool {
+        if store.keys().is_none() {
+            return false;
+        }
+        if self.ownership.is_due() {
+            self.ownership.run(&standing(env), store);
+        }
+        self.ownership.is_granted(env.io.now.instant)
+            || [Planted::B203, Planted::B204]
+                .into_iter()
+                .any(|it| env.io.planted.has(it))
+    }
+
+    pub(super) fn on_result(
+        &mut self,
+        env: &Env<'_>,
+        store: &mut Store,
+        id: u64,
+        result: &StoreResult,
+    ) {
+        if self.ownership.awaits(id) {
+            self.is_outdated = true;
+            self.ownership
+                .on_result(&standing(env), store, (id, result));
+        }
+    }
+
+    pub(super) const fn has_claim(&self) -> bool {
+        self.ownership.has_claim()
+    }
+
+    pub(super) const fn take_claim(&mut self) -> Option<StoreClaimV1> {
+        self.ownership.take_claim()
+    }
+
+    pub(super) fn update_conditions(&mut self, env: &Env<'_>, store: &Store, losses: &mut Losses) {
+        if !(std::mem::take(&mut self.is_outdated) | losses.take_change()) {
+            return;
+        }
+        let node = env.cluster().node_id();
+        let failure = store.status().and_then(|it| it.error).map(|error| {
+            let message = format!(
+                "tiered storage fails on broker {node}, and local retention waits; check the store, its URL, endpoint and \
+                 credentials: {error}"
+            );
+            Condition::new(ConditionKind::StoreFailed, message)
+        });
+        let ownership = self.ownership.condition(&standing(env));
+        let all: Vec<_> = (ownership.into_iter().chain(failure))
+            .chain(losses.conditions(node))
+            .collect();
+        if all != self.conditions.0 {
+            self.conditions = (all, true);
+        }
+    }
+
+    pub(super) fn take_conditions(&mut self) -> Option<Vec<Condition>> {
+        std::mem::take(&mut self.conditions.1).then(|| self.conditions.0.clone())
+    }
+}
+
+fn standing<'a>(env: &Env<'a>) -> Standing<'a> {
+    let cluster = env.cluster();
+    Standing {
+        now: env.io.now.instant,
+        node_id: cluster.node_id(),
+        broker_epoch: cluster.broker_epoch().unwrap_or(-1),
+        image: cluster.image(),
+        image_end: remote_logs::committed_end(cluster),
+        is_current: cluster.is_metadata_current() && cluster.raft().live_leader().is_some(),
+        takeover: cluster.layers().broker_number(TAKEOVER),
+        is_housekeeper: is_housekeeper(env),
+    }
+}
