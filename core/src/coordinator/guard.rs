@@ -14,10 +14,9 @@ pub(crate) struct VerificationGuard(Epoch, Offset);
 impl VerificationGuard {
     /// Returns `None` unless the replica leads.
     pub(crate) fn of(partition: &Partition, producer_id: i64) -> Option<Self> {
-        let producer = partition.log().producers().get(producer_id);
         Some(Self(
             partition.leader_epoch()?,
-            producer.map_or(-1, |producer| producer.marker_offset),
+            partition.log().producers().marker_offset(producer_id),
         ))
     }
 }

@@ -117,6 +117,8 @@ pub(crate) struct ProducerTable {
     /// Boxed, because most partitions have few producers and a B-tree node allocates eleven slots.
     entries: BTreeMap<i64, Box<ProducerEntry>>,
     pub(super) unstable: Unstable,
+    /// The highest [`ProducerEntry::marker_offset`] of the producers that were expired or evicted.
+    forgotten_marker: Option<Offset>,
 }
 
 impl ProducerTable {
@@ -170,6 +172,12 @@ impl ProducerTable {
 
     pub(crate) fn get(&self, id: i64) -> Option<&ProducerEntry> {
         self.entries.get(&id).map(Box::as_ref)
+    }
+
+    /// Returns an offset that every marker of the producer changes, even if the producer is evicted afterwards.
+    pub(crate) fn marker_offset(&self, id: i64) -> Offset {
+        let known = self.get(id).map(|entry| entry.marker_offset);
+        known.or(self.forgotten_marker).unwrap_or(-1)
     }
 
     /// Checks the producer epoch and the coordinator epoch of a marker.
@@ -299,8 +307,13 @@ impl ProducerTable {
 
     /// Never removes a producer with an open transaction.
     pub(super) fn retain(&mut self, keep: impl Fn(&ProducerEntry) -> bool) {
-        self.entries
-            .retain(|_, entry| entry.transaction_start.is_some() || keep(entry));
+        self.entries.retain(|_, entry| {
+            let is_kept = entry.transaction_start.is_some() || keep(entry);
+            if !is_kept && entry.marker_offset >= 0 {
+                self.forgotten_marker = self.forgotten_marker.max(Some(entry.marker_offset));
+            }
+            is_kept
+        });
     }
 
     /// Enforces [`PRODUCERS_MAX`] and returns the number of evicted producers. Evicts the least recently active tenth

@@ -85,6 +85,16 @@ fn new_epoch_starts_at_zero_and_fences_the_old_one() {
 }
 
 #[test]
+fn forgetting_a_producer_does_not_hide_its_marker_from_a_verification() {
+    let mut table = ProducerTable::default();
+    let verified = table.marker_offset(7);
+    table.touch(7, 1, 0).marker_offset = 5;
+    table.expire(0);
+    assert_eq!(table.get(7), None);
+    assert_ne!(table.marker_offset(7), verified);
+}
+
+#[test]
 fn expiry_counts_from_the_append_even_across_a_snapshot() {
     let mut leader = Leader {
         now_ms: 900_000,
