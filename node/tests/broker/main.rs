@@ -12,6 +12,7 @@ mod configuration;
 mod driver;
 mod embedded;
 mod embedded_faults;
+mod fencing;
 mod formats;
 mod io_threads;
 mod kills;

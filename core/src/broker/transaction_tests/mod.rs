@@ -230,3 +230,36 @@ fn oldest_idle_ids_make_room_for_new_ones() {
     let usage = &host.broker.limit_usage()[2];
     assert!(usage.used.abs_diff(usage.limit) < 30_000, "{usage:?}");
 }
+
+#[test]
+fn only_the_last_holder_resumes_an_expired_id() {
+    let mut host = broker();
+    let (fenced, live) = (host.init("a"), host.init("a"));
+    host.wait(200_000);
+    assert_eq!(host.recover(fenced), Err(ErrorCode::ProducerFenced));
+    assert_eq!(host.state("a"), Err(ErrorCode::TransactionalIdNotFound));
+    let resumed = host.recover(live).unwrap();
+    assert_eq!(host.recover(live), Ok(resumed), "a retry");
+    assert_eq!(host.recover(fenced), Err(ErrorCode::ProducerFenced));
+
+    // A successor of an expired id fences the last holder, also after its own expiry.
+    host.wait(200_000);
+    let successor = host.init("a");
+    host.wait(200_000);
+    assert_eq!(host.recover(resumed), Err(ErrorCode::ProducerFenced));
+    host.recover(successor).unwrap();
+}
+
+#[test]
+fn zero_values_start_a_new_producer_and_never_name_a_real_one() {
+    let mut host = broker();
+    let unset = Producer {
+        name: "a",
+        id: 0,
+        epoch: 0,
+    };
+    for _ in 0..2 {
+        assert_ne!(host.recover(unset).unwrap().id, 0);
+        host.wait(200_000);
+    }
+}

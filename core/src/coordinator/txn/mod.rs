@@ -5,11 +5,13 @@
 //! | `state`, `records` | one transactional id, and Kafka's record format |
 //! | `requests`, `admin` | the APIs |
 //! | `shard` | the ids of one `__transaction_state` partition |
+//! | `last_holders` | the producers that may resume an expired id |
 //! | `sender` | markers and their retries |
 //! | `calls` | batches requests to brokers |
 
 mod admin;
 mod calls;
+mod last_holders;
 mod records;
 mod requests;
 mod sender;

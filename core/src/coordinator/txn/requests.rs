@@ -26,6 +26,9 @@ use crate::{
 
 const END_TXN_V2_SINCE: i16 = 5;
 
+/// A new kafka-go producer sends Go's zero values unless its caller sets -1. No transactional id gets this producer id.
+pub(super) const UNSET_PRODUCER: Producer = (0, 0);
+
 pub(super) fn transactional_id(request: &RequestBody) -> &str {
     match request {
         RequestBody::InitProducerId(request) => request
@@ -39,6 +42,16 @@ pub(super) fn transactional_id(request: &RequestBody) -> &str {
         RequestBody::AddOffsetsToTxn(request) => request.transactional_id.as_str(),
         RequestBody::EndTxn(request) => request.transactional_id.as_str(),
         other => unreachable!("{:?} has no transactional id", other.api()),
+    }
+}
+
+/// Returns the id and epoch with which an InitProducerId continues an earlier session (KIP-360).
+pub(super) const fn resumed_producer(request: &RequestBody) -> Option<Producer> {
+    match request {
+        RequestBody::InitProducerId(request) if request.producer_id != NO_PRODUCER_ID => {
+            Some((request.producer_id, request.producer_epoch))
+        }
+        _ => None,
     }
 }
 
@@ -62,12 +75,12 @@ pub(super) fn apply(
         return Err(Blocked::Markers);
     }
     let now_ms = context.now.wall.as_millis();
+    let resumed = resumed_producer(request);
     match request {
         RequestBody::InitProducerId(request) => {
-            let current = (request.producer_id != NO_PRODUCER_ID)
-                .then_some((request.producer_id, request.producer_epoch));
             let is_v2 = context.image.supports(Capability::TransactionsV2);
             let is_new = txn.producer_id == NO_PRODUCER_ID;
+            let current = resumed.filter(|it| !is_new || *it != UNSET_PRODUCER);
             txn.init(current, request.transaction_timeout_ms, is_v2, unused_ids)?;
             if let Some(limit) = planted.small_limit().filter(|_| is_new) {
                 txn.epoch = EPOCH_MAX - i16::from(limit - 1) * 4;

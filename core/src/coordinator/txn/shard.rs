@@ -6,7 +6,10 @@ use std::{
 };
 
 use super::{
-    ADD_PARTITIONS_BATCHED_SINCE, TRANSACTIONS_TOPIC, admin, records, requests,
+    ADD_PARTITIONS_BATCHED_SINCE, TRANSACTIONS_TOPIC, admin,
+    last_holders::{self, LastHolders},
+    records,
+    requests::{self, UNSET_PRODUCER},
     state::{Blocked, State, Transaction},
 };
 use crate::{
@@ -79,6 +82,7 @@ pub(crate) struct TransactionShard {
     timers: BTreeSet<(Instant, Id, Timer)>,
     /// The ids without a transaction, by their expiry.
     idle: BTreeSet<(Instant, Id)>,
+    last_holders: LastHolders,
     /// For all shards of this broker.
     max_bytes: usize,
     unused_ids: Vec<i64>,
@@ -106,7 +110,9 @@ impl TransactionShard {
         producer_id: i64,
         effects: &mut Effects,
     ) {
-        self.unused_ids.push(producer_id);
+        if producer_id != UNSET_PRODUCER.0 {
+            self.unused_ids.push(producer_id);
+        }
         self.resume(context, id, effects);
     }
 
@@ -127,7 +133,10 @@ impl TransactionShard {
     ) {
         let unknown = Transaction::UNINITIALIZED;
         let before = self.entries.get(id).map_or(&unknown, |entry| &entry.txn);
-        let mut txn = before.clone();
+        let resumed = requests::resumed_producer(&call.request).filter(|_| *before == unknown);
+        let last_holder = resumed.and_then(|resumed| self.last_holders.get(id, resumed));
+        let is_forgotten = last_holder.is_none();
+        let mut txn = last_holder.unwrap_or_else(|| before.clone());
         let mut result = requests::apply(
             &mut txn,
             context,
@@ -135,6 +144,12 @@ impl TransactionShard {
             &mut self.unused_ids,
             self.planted,
         );
+        if resumed.is_some() && result.is_err() {
+            txn = unknown.clone();
+            if is_forgotten && matches!(result, Err(Blocked::Error(ErrorCode::ProducerFenced))) {
+                effects.events.push(last_holders::forgotten(id));
+            }
+        }
         let has_grown = *before == unknown || txn.partitions.len() > before.partitions.len();
         if txn != *before {
             if *before == unknown {
@@ -184,14 +199,10 @@ impl TransactionShard {
 
     /// Expires the oldest idle ids while the broker is over its limit. A small shard is not the cause, and its ids may be in use.
     fn evict(&mut self, context: &ShardContext<'_>, effects: &mut Effects) {
-        let shards = context
-            .image
-            .topic(TRANSACTIONS_TOPIC)
-            .map_or(1, |it| it.partitions().len().max(1));
         let allowed = self
             .max_bytes
             .saturating_sub(context.other_shards_bytes)
-            .max(self.max_bytes / 2 / shards);
+            .max(self.max_bytes / 2 / shard_count(context));
         for _ in 0..TIMERS_PER_STEP {
             // The retry of a recent commit must still learn that it succeeded.
             let may_retry = |txn: &Transaction| {
@@ -250,6 +261,9 @@ impl TransactionShard {
         mut txn: Transaction,
         effects: &mut Effects,
     ) {
+        if !self.entries.contains_key(id) {
+            self.last_holders.remove(id);
+        }
         txn.updated_ms = context.now.wall.as_millis();
         effects.records.push(ShardRecord {
             key: records::encode_key(id),
@@ -311,13 +325,13 @@ impl TransactionShard {
         } else {
             self.idle.extend(timer.map(|at| (at, id.clone())));
         }
-        self.bytes += estimated_bytes(id, &txn);
+        self.bytes += txn.estimated_bytes(id);
         self.entries.insert(id.clone(), Entry { txn, timer });
     }
 
     fn remove(&mut self, id: &Id) -> Option<Entry> {
         let entry = self.entries.remove(id)?;
-        self.bytes -= estimated_bytes(id, &entry.txn);
+        self.bytes -= entry.txn.estimated_bytes(id);
         if let Some(at) = entry.timer {
             self.timers.remove(&(at, id.clone(), Timer::Timeout));
             self.idle.remove(&(at, id.clone()));
@@ -329,6 +343,8 @@ impl TransactionShard {
         let mut txn = self.remove(id).expect("a timer has its entry").txn;
         let transactional_id = id.to_string();
         if txn.state != State::Ongoing {
+            let max_bytes = self.max_bytes / 8 / shard_count(context);
+            self.last_holders.insert(id, &txn, max_bytes);
             effects.records.push(ShardRecord {
                 key: records::encode_key(id),
                 value: None,
@@ -355,8 +371,9 @@ fn expiration_ms(layers: &Layers<'_>) -> i64 {
     millis.expect("the setting has a default")
 }
 
-fn estimated_bytes(id: &str, txn: &Transaction) -> usize {
-    320 + id.len() + 48 * txn.partitions.len()
+fn shard_count(context: &ShardContext<'_>) -> usize {
+    let topic = context.image.topic(TRANSACTIONS_TOPIC);
+    topic.map_or(1, |it| it.partitions().len().max(1))
 }
 
 impl Shard for TransactionShard {
@@ -377,6 +394,7 @@ impl Shard for TransactionShard {
             waiting: BTreeMap::new(),
             timers: BTreeSet::new(),
             idle: BTreeSet::new(),
+            last_holders: LastHolders::default(),
             max_bytes: state_limit(&layers, TRANSACTION_STATE_LIMIT),
             unused_ids: Vec::new(),
             expiration_ms: expiration_ms(&layers),

@@ -115,6 +115,10 @@ impl Transaction {
         }
     }
 
+    pub(super) fn estimated_bytes(&self, id: &str) -> usize {
+        320 + id.len() + 48 * self.partitions.len()
+    }
+
     pub(super) const fn check(&self, (id, epoch): Producer) -> Result<(), ErrorCode> {
         if id != self.producer_id || id == NO_PRODUCER_ID {
             Err(ErrorCode::InvalidProducerIdMapping)
@@ -126,6 +130,7 @@ impl Transaction {
     }
 
     /// InitProducerId. `current` is set by a producer that recovers from an error (KIP-360), and not by a new instance.
+    /// Kafka accepts any `current` for an unknown id, which lets a fenced producer return once its id has expired.
     pub(super) fn init(
         &mut self,
         current: Option<Producer>,
@@ -134,7 +139,6 @@ impl Transaction {
         unused_ids: &mut Vec<i64>,
     ) -> Result<(), Blocked> {
         let is_new = self.producer_id == NO_PRODUCER_ID;
-        let current = current.filter(|_| !is_new);
         let is_retry = self.state != State::Ongoing
             && current.is_some_and(|current| {
                 current == (self.producer_id, self.last_epoch) || self.is_rotated_from(current)

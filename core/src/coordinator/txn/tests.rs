@@ -1,6 +1,7 @@
 //! The record format, and the transitions that take 32,766 epochs to reach.
 
 use super::{
+    last_holders::LastHolders,
     records,
     state::{Blocked, State, Transaction},
 };
@@ -96,4 +97,15 @@ fn stale_producer_cannot_abort_its_successor() {
     assert_eq!(txn.init(Some((7, 3)), 1, true, &mut vec![]), FENCED);
     assert_eq!(txn.end_v2((7, 3), false, 0, &mut vec![]), FENCED);
     assert_eq!(txn, ongoing(4));
+}
+
+#[test]
+fn last_holders_above_the_limit_are_dropped_oldest_first() {
+    let mut holders = LastHolders::default();
+    for id in 0..100 {
+        holders.insert(&id.to_string(), &ongoing(id), 1_600);
+    }
+    holders.remove("95");
+    let kept = (0..100).filter_map(|id| Some(holders.get(&id.to_string(), (7, id))?.epoch));
+    assert!(kept.eq((90..100).filter(|id| *id != 95)));
 }
