@@ -159,7 +159,7 @@ impl Broker {
                 &fixed,
                 memory,
                 listeners,
-                Authenticator::new(security.listeners, identity.seed),
+                Authenticator::new(&fixed, security.listeners, identity.seed),
                 usize::try_from(session_slots).unwrap_or(0),
                 SessionIds::new(identity.seed),
             ),

@@ -48,6 +48,7 @@ impl Broker {
         busy |= self.settle_partitions();
         if polls_control || (busy && self.has_control_work()) {
             busy |= self.settle_cluster();
+            busy |= super::security::settle_stored_access(self);
             busy |= self.settle_liveness();
         }
         busy |= self.settle_links();

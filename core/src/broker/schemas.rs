@@ -53,9 +53,18 @@ pub struct Access<'a> {
 }
 
 impl<'a> Access<'a> {
-    /// Returns `None` unless the broker serves clients. Before that, it may lack a revocation.
+    /// Like [`Self::at`], as of the broker's last input.
     pub fn of(broker: &'a Broker) -> Option<Self> {
-        let cluster = broker.cluster.as_ref().filter(|_| broker.is_serving())?;
+        Self::at(broker, broker.now)
+    }
+
+    /// Returns `None` while the broker may lack a revocation: it serves no clients, or is out of sync with the quorum.
+    pub fn at(broker: &'a Broker, now: Now) -> Option<Self> {
+        let is_stale = broker.frontend.authenticator.stored.is_stale(now.instant);
+        let cluster = broker
+            .cluster
+            .as_ref()
+            .filter(|_| broker.is_serving() && !is_stale)?;
         Some(Self {
             broker,
             image: cluster.image(),

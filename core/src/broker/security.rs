@@ -40,12 +40,14 @@ impl Broker {
         self.links.target(connection).map(|(_, kind)| kind)
     }
 
-    /// Returns the key store and trust store settings that were altered at run time.
+    /// Returns the key store and trust store settings that were altered at run time. There are none until the node has
+    /// caught up with the quorum, because its snapshot may name a trust store that was replaced.
     #[must_use]
     pub fn dynamic_tls_settings(&self) -> OverrideMap {
         let layers = self
             .cluster
             .iter()
+            .filter(|cluster| cluster.has_caught_up())
             .map(|cluster| cluster.image().layers(&self.fixed, self.config.node_id));
         let stores = layers
             .flat_map(|layers| layers.per_broker())
@@ -79,4 +81,18 @@ impl Broker {
         }
         busy
     }
+}
+
+/// Tracks how recent the stored credentials and ACLs are. Call this once all committed metadata is applied.
+pub(super) fn settle_stored_access(broker: &mut Broker) -> bool {
+    let (stored, now) = (
+        &mut broker.frontend.authenticator.stored,
+        broker.now.instant,
+    );
+    let cluster = broker.cluster.as_ref();
+    let has_logins = cluster.is_some_and(|cluster| stored.observe(cluster.raft(), now));
+    if has_logins {
+        broker.with_frontend(|frontend, services| frontend.confirm_logins(services));
+    }
+    has_logins
 }

@@ -13,9 +13,10 @@ use std::{collections::BTreeMap, sync::Arc};
 use bytes::Bytes;
 use rand_chacha::ChaCha12Rng;
 
-use super::{Call, Frontend, RequestToken, Services};
+use super::{Call, Frontend, RequestToken, Services, stored_access::StoredAccess};
 use crate::{
     boundary::Output,
+    config::StaticConfig,
     event::Event,
     forwarding::Principal,
     ids::ConnectionId,
@@ -55,13 +56,19 @@ pub(super) struct Session {
 #[derive(Debug)]
 pub(crate) struct Authenticator {
     listeners: Vec<ListenerSecurity>,
+    pub(crate) stored: StoredAccess,
     rng: ChaCha12Rng,
     failures: BTreeMap<(Instant, ConnectionId), Option<(Call, ResponseBody)>>,
 }
 
 impl Authenticator {
-    pub(crate) fn new(listeners: Vec<ListenerSecurity>, seed: [u8; 32]) -> Self {
+    pub(crate) fn new(
+        fixed: &StaticConfig,
+        listeners: Vec<ListenerSecurity>,
+        seed: [u8; 32],
+    ) -> Self {
         Self {
+            stored: StoredAccess::new(fixed, &listeners),
             listeners,
             rng: generator(seed, "server nonces"),
             failures: BTreeMap::new(),
@@ -211,10 +218,7 @@ pub(super) fn admit(
             }
             Err(rejection) => fail(frontend, services, token.connection, rejection.reason, None),
         },
-        Admission::Reject(reason) => {
-            report(frontend, services, token.connection, reason);
-            close(frontend, services, token.connection);
-        }
+        Admission::Reject(reason) => reject(frontend, services, token.connection, reason),
     }
     None
 }
@@ -311,10 +315,9 @@ pub(super) fn authenticate(
                 .with_session_lifetime_ms(lifetime_ms);
             frontend.respond(services, call, response);
         }
-        // Clients retry after a lost connection, but not after an error.
         Err(Rejection {
             reason,
-            unknown_key: Some(_),
+            is_retriable: true,
             ..
         }) => fail(
             frontend,
@@ -360,18 +363,26 @@ fn step(
         .take()
         .zip(session.mechanism)
         .expect("the connection is in an exchange");
-    let Authenticator { listeners, rng, .. } = &mut frontend.authenticator;
+    let Authenticator {
+        listeners,
+        rng,
+        stored: access,
+        ..
+    } = &mut frontend.authenticator;
     let (listener, stored) = (
         &mut listeners[listener],
         &services.cluster.image().credentials,
     );
-    let stepped = exchange.step(
-        services.now,
-        token,
-        listener,
-        |user, scram| stored.get(user, scram),
-        rng,
-    );
+    let (now, mut used) = (services.now.instant, None);
+    let look_up = |user: &str, scram| {
+        if access.is_stale(now) {
+            return Err(Rejection::retriable(access.stale_reason()));
+        }
+        let credential = stored.get(user, scram);
+        used = Some(scram).zip(credential);
+        Ok(credential)
+    };
+    let stepped = exchange.step(services.now, token, listener, look_up, rng);
     match stepped {
         Ok((token, Progress::Continue(exchange))) => {
             session.exchange = Some(Box::new(exchange));
@@ -381,10 +392,12 @@ fn step(
             if session.principal.get_or_insert_with(|| user(&name)).name != name {
                 return Err(Rejection::new("re-authentication cannot change the user"));
             }
+            if let Some(used) = used {
+                access.on_login(now, connection, name, used);
+            }
             let configured = Some(listener.mechanisms[&mechanism]).filter(|millis| *millis > 0);
             let lifetime_ms = configured.into_iter().chain(valid_ms).min().unwrap_or(0);
-            session.expires =
-                (lifetime_ms > 0).then(|| services.now.instant.plus_millis(lifetime_ms));
+            session.expires = (lifetime_ms > 0).then(|| now.plus_millis(lifetime_ms));
             Ok((token, lifetime_ms))
         }
         Err(mut rejection) => {
@@ -395,7 +408,10 @@ fn step(
                     .outputs
                     .push_back(Output::Event(Event::TokenKeysWanted { listener }));
             }
-            if matches!(mechanism, Mechanism::Scram(_)) && stored.users().is_empty() {
+            if matches!(mechanism, Mechanism::Scram(_))
+                && !rejection.is_retriable
+                && stored.users().is_empty()
+            {
                 rejection.reason += "; no SCRAM user is stored (seedlog.scram.initial.users applies only to a new cluster)";
             }
             Err(rejection)
@@ -438,6 +454,16 @@ pub(super) fn on_timeout(frontend: &mut Frontend, services: &mut Services<'_>) {
         }
         close(frontend, services, connection);
     }
+}
+
+pub(super) fn reject(
+    frontend: &mut Frontend,
+    services: &mut Services<'_>,
+    connection: ConnectionId,
+    reason: String,
+) {
+    report(frontend, services, connection, reason);
+    close(frontend, services, connection);
 }
 
 fn close(frontend: &mut Frontend, services: &mut Services<'_>, connection: ConnectionId) {

@@ -57,6 +57,7 @@ mod reply;
 mod services;
 mod session_ids;
 mod share;
+mod stored_access;
 mod topic_partitions;
 mod verification;
 
@@ -185,6 +186,7 @@ impl Frontend {
         self.peers.on_closed(connection);
         self.coordinators.on_closed(connection);
         self.verifications.on_closed(connection);
+        self.authenticator.stored.on_closed(connection);
         if self.opening.on_closed(connection)
             || self.produces.is_suspended(connection)
             || self.connections.is_muted(connection)
@@ -242,7 +244,7 @@ impl Frontend {
         if matches!(body, RequestBody::Produce(_)) {
             self.throttle_produce(services, call, &context, frame.len());
         }
-        self.authorize(services, call, context, body);
+        self.authorize_login(services, (call, context, body));
     }
 
     /// Continues the request that started an append, read or lookup.
@@ -350,6 +352,7 @@ impl Frontend {
     pub(crate) fn release(&mut self, services: &mut Services<'_>) {
         fetch::release_all(self, services);
         self.shares.release();
+        self.release_logins(services);
         find_coordinator::release_all(self, services);
     }
 
@@ -474,6 +477,7 @@ impl Frontend {
         self.peers.on_closed(connection);
         self.coordinators.on_closed(connection);
         self.verifications.on_closed(connection);
+        self.authenticator.stored.on_closed(connection);
     }
 }
 

@@ -64,7 +64,7 @@ impl Raft {
             return self.send(cx, leader, RequestKind::FetchSnapshot, request);
         }
         let wait = FETCH_WAIT_MS.min(self.config.fetch_timeout_ms / 2);
-        let wait = if self.role.expect_follower().take_retry() {
+        let wait = if self.role.expect_follower().begin_fetch(cx.now.instant) {
             0
         } else {
             wait

@@ -69,6 +69,7 @@ mod event;
 mod flushed_offset;
 mod follow;
 mod forced;
+mod freshness;
 mod install;
 mod leader;
 mod leadership;
@@ -120,6 +121,7 @@ pub use description::{QuorumDescription, ReplicaProgress};
 pub(crate) use early_election::EarlyElection;
 pub use entry::BATCH_BYTES_MAX;
 pub use event::{AppendError, RaftEvent};
+pub(crate) use freshness::Freshness;
 pub use messages::{
     BeginQuorumEpochRequest, CallId, EndQuorumEpochRequest, FetchLogReply, FetchLogRequest,
     FetchOutcome, FetchSnapshotRequest, LinkLost, LogPosition, PeerReply, PeerRequest, PeerTicket,

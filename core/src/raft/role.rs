@@ -2,7 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use crate::ids::{NodeId, Offset};
+use crate::{
+    ids::{NodeId, Offset},
+    time::Instant,
+};
 
 use super::{
     install::Download,
@@ -50,6 +53,10 @@ pub(super) struct FollowerState {
     is_retry: bool,
     /// The leader's high watermark, taken only from non-diverging responses.
     high_watermark: Option<Offset>,
+    /// When the last fetch was sent.
+    fetch_sent_at: Option<Instant>,
+    /// When the last fetch that reported a high watermark was sent.
+    high_watermark_at: Option<Instant>,
     /// The snapshot being fetched.
     download: Option<Download>,
 }
@@ -61,6 +68,8 @@ impl FollowerState {
             has_fetched: false,
             is_retry: false,
             high_watermark: None,
+            fetch_sent_at: None,
+            high_watermark_at: None,
             download: None,
         }
     }
@@ -77,12 +86,17 @@ impl FollowerState {
         self.is_retry = true;
     }
 
-    pub(super) fn take_retry(&mut self) -> bool {
+    /// Returns whether the fetch that is sent now repeats a lost one.
+    pub(super) fn begin_fetch(&mut self, now: Instant) -> bool {
+        self.fetch_sent_at = Some(now);
         std::mem::take(&mut self.is_retry)
     }
 
     pub(super) fn update_high_watermark(&mut self, reported: Option<Offset>) {
         self.high_watermark = self.high_watermark.max(reported);
+        if reported.is_some() {
+            self.high_watermark_at = self.fetch_sent_at;
+        }
     }
 
     pub(super) fn set_download(&mut self, download: Download) {
@@ -168,6 +182,11 @@ impl Role {
 
     pub(super) fn leader_high_watermark(&self) -> Option<Offset> {
         self.follower()?.high_watermark
+    }
+
+    /// Returns a time at which the leader had committed no more than [`Self::leader_high_watermark`].
+    pub(super) fn high_watermark_at(&self) -> Option<Instant> {
+        self.follower()?.high_watermark_at
     }
 
     pub(super) fn download(&self) -> Option<&Download> {

@@ -46,6 +46,8 @@ pub(crate) struct Rejection {
     pub(crate) message: Option<&'static str>,
     /// The client may succeed once the issuer's keys have been fetched again.
     pub(crate) unknown_key: Option<bearer::KeyName>,
+    /// The fault is this node's. Clients retry after a lost connection, but not after an error, so none is sent.
+    pub(crate) is_retriable: bool,
 }
 
 impl Rejection {
@@ -54,6 +56,14 @@ impl Rejection {
             reason: reason.into(),
             message: None,
             unknown_key: None,
+            is_retriable: false,
+        }
+    }
+
+    pub(crate) fn retriable(reason: impl Into<String>) -> Self {
+        Self {
+            is_retriable: true,
+            ..Self::new(reason)
         }
     }
 
@@ -78,14 +88,15 @@ impl Exchange {
         now: Now,
         token: &[u8],
         listener: &'a ListenerSecurity,
-        stored: impl Fn(&str, Scram) -> Option<&'a Credential>,
+        mut stored: impl FnMut(&str, Scram) -> Result<Option<&'a Credential>, Rejection>,
         rng: &mut ChaCha12Rng,
     ) -> Result<(String, Progress), Rejection> {
         let token = str::from_utf8(token).map_err(|_| Rejection::malformed())?;
-        let credential = |user: &str, scram: Scram| {
-            let found = listener
-                .quorum_credential(user, scram)
-                .or_else(|| stored(user, scram));
+        let mut credential = |user: &str, scram: Scram| {
+            let found = match listener.quorum_credential(user, scram) {
+                None => stored(user, scram)?,
+                own => own,
+            };
             found.ok_or_else(|| Rejection::new("the user has no credential for this mechanism"))
         };
         match self {
@@ -181,7 +192,7 @@ fn bearer(
         )),
         Err(TokenError::UnknownKey) => Err(Rejection {
             unknown_key: Some(bearer::KeyName::of(token)),
-            ..Rejection::new("the token's key is unknown; fetching the issuer's keys")
+            ..Rejection::retriable("the token's key is unknown; fetching the issuer's keys")
         }),
     }
 }

@@ -21,11 +21,18 @@ use self::{check::Check, rejections::rejection};
 use super::{Call, Frontend, RequestContext, Services, fetch, opening::is_acks_zero};
 use crate::{
     boundary::Output,
-    protocol::{Listener, RequestBody, ResponseBody},
+    protocol::{ApiKey, Listener, RequestBody, ResponseBody},
 };
 
 /// Without a response, closing the connection is the only way to report the error.
 const ACKS_ZERO_DENIED: &str = "a Produce with acks=0 was denied";
+
+const fn is_login(api: ApiKey) -> bool {
+    matches!(
+        api,
+        ApiKey::ApiVersions | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate
+    )
+}
 
 impl Frontend {
     /// Executes the permitted part of a request.
@@ -45,6 +52,11 @@ impl Frontend {
             .and_then(|authorizer| authorizer.subject(&context.principal, call.client, is_loaded));
         context.subject = subject.map(Arc::new);
         if let Some(subject) = &context.subject {
+            let stored = &self.authenticator.stored;
+            // Clients treat a denial as final, but retry after a lost connection.
+            if is_loaded && stored.is_stale(services.now.instant) && !is_login(body.api()) {
+                return self.close(services.outputs, call.token, stored.stale_reason());
+            }
             let mut check = Check::new(subject, services.cluster, call.version, listener);
             let outcome = check.request(&mut body);
             services

@@ -18,7 +18,7 @@ type Query = Box<dyn FnOnce(&Access<'_>, Now) + Send>;
 
 pub(crate) enum Message {
     Command(Command, oneshot::Sender<Outcome>),
-    /// Dropped unless the broker serves clients.
+    /// Dropped unless the broker serves clients, and its credentials and ACLs are current.
     Access(Query),
 }
 
@@ -78,7 +78,7 @@ impl Link {
         let _ = self.0.send(message(sender)).await;
         receiver
             .await
-            .map_err(|_| failure(503, "The node is starting or stopping."))
+            .map_err(|_| failure(503, "The node is starting, stopping, or out of sync with the controller quorum (seedlog.access.max.staleness.ms)."))
     }
 }
 

@@ -45,8 +45,9 @@ pub(super) async fn run<M: Machine>(
                 shard.process_outputs();
             }
             Message::Access(query) => {
-                if let Some(access) = shard.machine.as_broker().and_then(|it| Access::of(it)) {
-                    query(&access, shard.now);
+                let now = shard.now;
+                if let Some(access) = shard.machine.as_broker().and_then(|it| Access::at(it, now)) {
+                    query(&access, now);
                 }
             }
         });

@@ -5,6 +5,7 @@ mod every_api;
 mod generator;
 mod nodes;
 mod quotas;
+mod revocation;
 mod share;
 mod visibility;
 
