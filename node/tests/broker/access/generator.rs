@@ -325,12 +325,9 @@ impl Generator {
             {
                 1
             }
-            _ if name.starts_with("Partition")
-                || name.starts_with("ProducerId")
-                || name == "Index" =>
-            {
-                distinct
-            }
+            _ if name.starts_with("Partition") || name == "Index" => distinct,
+            // The first transactional id gets producer id 1.
+            _ if name.contains("ProducerId") => distinct + 1,
             _ => 0,
         };
         let max = i64::MAX >> (64 - 8 * width);
