@@ -63,7 +63,7 @@ impl Drop for Claim {
 #[non_exhaustive]
 pub enum LogDirError {
     /// The directory cannot be created.
-    #[error("cannot create the log directory {}: {cause}; choose a writable path with log.dirs (--data for seedlog dev)", .dir.display())]
+    #[error("cannot create the log directory {}: {cause}; choose a writable path with log.dirs (--data for seedlog dev){}", .dir.display(), with_owner(.dir, .cause))]
     Create {
         /// The log directory.
         dir: PathBuf,
@@ -72,7 +72,7 @@ pub enum LogDirError {
         cause: io::Error,
     },
     /// The lock file cannot be made.
-    #[error("cannot lock the log directory {}: {cause}; this user needs write access to it", .dir.display())]
+    #[error("cannot lock the log directory {}: {cause}; this user needs write access to it{}", .dir.display(), with_owner(.dir, .cause))]
     Lock {
         /// The log directory.
         dir: PathBuf,
@@ -89,6 +89,28 @@ pub enum LogDirError {
         /// The log directory.
         dir: PathBuf,
     },
+}
+
+fn with_owner(dir: &Path, cause: &io::Error) -> String {
+    access_remedy(dir, cause).map_or_else(String::new, |remedy| format!("; {remedy}"))
+}
+
+/// Names the owner of `path`, or of its closest visible ancestor, if access was denied and that is another user.
+pub(crate) fn access_remedy(path: &Path, cause: &io::Error) -> Option<String> {
+    let mut ancestors = path.ancestors();
+    let (path, owner) = ancestors.find_map(|it| Some((it, it.metadata().ok()?.uid())))?;
+    let user = rustix::process::geteuid().as_raw();
+    (cause.kind() == io::ErrorKind::PermissionDenied && owner != user).then(|| {
+        let or = if owner == 0 {
+            String::new()
+        } else {
+            format!(", or run as user {owner} (--user {owner} for a container)")
+        };
+        format!(
+            "{} belongs to user {owner}: give user {user} access to it{or}",
+            path.display()
+        )
+    })
 }
 
 impl DirLock {
