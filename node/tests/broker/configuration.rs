@@ -199,6 +199,77 @@ fn no_spelling_of_a_security_setting_gives_an_open_node() {
 }
 
 #[test]
+fn variables_of_bitnami_apply_or_stop_the_start() {
+    let dir = Dir::new("");
+    let plain = [
+        ("KAFKA_CFG_LISTENERS", LOOPBACK),
+        ("KAFKA_CFG_NODE_ID", "7"),
+        ("KAFKA_CFG_BROKER_RACK", "west"),
+        ("KAFKA_LOGS_DIRS", "data"),
+        ("KAFKA_CLIENT_USERS", "unused"),
+    ];
+    assert_eq!(
+        id_and_rack(&dir.start("start", &plain).unwrap()),
+        (7, "west".into())
+    );
+    assert!(dir.read("data/meta.properties").contains("node.id=7"));
+
+    let sasl = [
+        ("KAFKA_LISTENERS", "SASL_PLAINTEXT://127.0.0.1:0"),
+        ("KAFKA_SASL_ENABLED_MECHANISMS", "SCRAM-SHA-512"),
+        ("KAFKA_LOG_DIRS", "secured"),
+    ];
+    for (base, variable, value, cause) in [
+        (&plain[..], "KAFKA_NODE_ID", "8", "node.id has one value"),
+        (
+            &plain,
+            "KAFKA_NODE_ID_COMMAND",
+            "echo 8",
+            "set KAFKA_NODE_ID",
+        ),
+        (
+            &plain,
+            "KAFKA_EXTRA_FLAGS",
+            "--override a=b",
+            "pass the flags",
+        ),
+        (&plain, "KAFKA_MOUNTED_CONF_DIR", "config", "--config"),
+        (
+            &plain,
+            "KAFKA_INITIAL_CONTROLLERS",
+            "7@a:1:x,8@b:1:y",
+            "one voter",
+        ),
+        (
+            &plain,
+            "ALLOW_PLAINTEXT_LISTENER",
+            "no",
+            "secure a listener",
+        ),
+        (
+            &sasl,
+            "KAFKA_CLIENT_PASSWORDS",
+            "hunter2",
+            "seedlog.scram.initial.users",
+        ),
+        (
+            &sasl,
+            "KAFKA_CONTROLLER_PASSWORD_FILE",
+            "secret",
+            "sasl.jaas.config",
+        ),
+    ] {
+        let log = dir
+            .start("start", &[base, &[(variable, value)]].concat())
+            .unwrap_err();
+        assert!(
+            log.contains(cause) && !log.contains("hunter2"),
+            "{variable}: {log}"
+        );
+    }
+}
+
+#[test]
 fn service_links_of_kubernetes_are_no_settings() {
     let dir = Dir::new("");
     let variables = [

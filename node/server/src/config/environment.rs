@@ -1,12 +1,13 @@
-//! `KAFKA_*` variables, as the `apache/kafka` container image reads them.
+//! `KAFKA_*` variables, as Apache's, Confluent's and Bitnami's container images read them.
 
 use std::{collections::BTreeMap, env, path::Path};
 
 use seedlog_core::config::{OverrideMap, parse_properties};
 
-use super::{NodeConfig, Problems, SettingsError, file::read_text, items, misspelt};
+use super::{NodeConfig, Problems, SettingsError, file::read_text, image::Image, items, misspelt};
 
 const PREFIX: &str = "KAFKA_";
+const NO_CLUSTER_ID: &str = "has no effect: a new cluster generates its own id";
 const SECRETS_DIR: &str = "/etc/kafka/secrets";
 
 /// Variables that name a file in [`SECRETS_DIR`], and the setting that gets its path or, for a password, its content.
@@ -21,7 +22,14 @@ const SECRETS: [(&str, &str); 5] = [
     ),
 ];
 
-fn variables() -> BTreeMap<String, String> {
+/// Bitnami's older names, which apply if the setting has no other variable.
+const ALIASES: [(&str, &str); 3] = [
+    ("logs.dirs", "log.dirs"),
+    ("segment.bytes", "log.segment.bytes"),
+    ("max.message.bytes", "message.max.bytes"),
+];
+
+pub(super) fn variables() -> BTreeMap<String, String> {
     let all = env::vars_os().map(|(name, value)| {
         (
             name.to_string_lossy().into_owned(),
@@ -78,7 +86,12 @@ pub fn ignored_variables() -> Option<String> {
     (!names.is_empty()).then(|| format!("ignoring {}: only `seedlog start` without --config reads settings from the environment", names.join(", ")))
 }
 
-pub(super) fn read(problems: &mut Problems, notes: &mut Vec<String>) -> OverrideMap {
+/// Returns the settings of the variables and, in the image, of a mounted file.
+pub(super) fn read(
+    image: Option<&Image>,
+    problems: &mut Problems,
+    notes: &mut Vec<String>,
+) -> OverrideMap {
     let (mut settings, mut secrets) = (OverrideMap::new(), OverrideMap::new());
     for (variable, value) in variables() {
         if variable == "KAFKA_VERSION"
@@ -89,6 +102,11 @@ pub(super) fn read(problems: &mut Problems, notes: &mut Vec<String>) -> Override
             notes.push(format!(
                 "{variable} has no effect: it configures Kafka's Java process"
             ));
+        } else if matches!(
+            variable.as_str(),
+            "KAFKA_CLUSTER_ID" | "KAFKA_KRAFT_CLUSTER_ID"
+        ) {
+            notes.push(format!("{variable} {NO_CLUSTER_ID}"));
         } else if let Some((_, name)) = SECRETS.iter().find(|(known, _)| *known == variable) {
             let path = Path::new(SECRETS_DIR).join(&value);
             let secret = if name.ends_with(".password") {
@@ -108,22 +126,54 @@ pub(super) fn read(problems: &mut Problems, notes: &mut Vec<String>) -> Override
         }
     }
     settings.append(&mut secrets);
-    if misspelt::find(&settings).any(|name| name.starts_with("cfg.")) {
-        problems.add("KAFKA_CFG_* variables ask for security, but are not read; remove CFG_ from their names");
-    }
+    rename_bitnami_settings(&mut settings, problems);
     settings.retain(|name, value| {
         !(value.is_empty() && matches!(name.as_str(), "listeners" | "advertised.listeners"))
     });
-    if let Some(listeners) = settings
+    let listeners = settings
         .get("advertised.listeners")
-        .map(|advertised| on_all_interfaces(advertised))
-    {
+        .map(|advertised| on_all_interfaces(advertised));
+    if let Some(image) = image {
+        settings.retain(|name, value| !(name == "log.dirs" && value.is_empty()));
+        image.read_file(&mut settings, problems, notes);
+    }
+    if let Some(listeners) = listeners {
         settings.entry("listeners".to_owned()).or_insert(listeners);
     }
     if env::var_os("CLUSTER_ID").is_some() {
-        notes.push("CLUSTER_ID has no effect: a new cluster generates its own id".to_owned());
+        notes.push(format!("CLUSTER_ID {NO_CLUSTER_ID}"));
     }
     settings
+}
+
+fn rename_bitnami_settings(settings: &mut OverrideMap, problems: &mut Problems) {
+    // Bitnami's script completes these with users, key stores and client authentication.
+    if misspelt::find(settings).any(|name| name.starts_with("cfg.")) {
+        problems.add(
+            "KAFKA_CFG_* variables ask for security, but Bitnami's users and certificates are not read; remove CFG_ from their \
+             names, and set the sasl.* and ssl.* settings. Bitnami's default of ssl.client.auth is required",
+        );
+    }
+    let prefixed: OverrideMap = settings
+        .extract_if(.., |name, _| name.starts_with("cfg."))
+        .collect();
+    for (name, value) in prefixed {
+        let name = name["cfg.".len()..]
+            .replace("sasl.ssl", "sasl_ssl")
+            .replace("sasl.plaintext", "sasl_plaintext");
+        if settings.entry(name.clone()).or_insert(value.clone()).trim() != value.trim() {
+            problems.add(format!(
+                "{name} has one value in a KAFKA_CFG_* variable and another in a KAFKA_* variable; unset one of them"
+            ));
+        }
+    }
+    for (alias, name) in ALIASES {
+        if !settings.contains_key(name)
+            && let Some(value) = settings.remove(alias)
+        {
+            settings.insert(name.to_owned(), value);
+        }
+    }
 }
 
 /// The image writes values into a properties file, so escapes apply. A value of several lines, such as a PEM text, is kept.

@@ -1,10 +1,12 @@
 //! Combines a properties file or the environment with overrides and config providers.
 
-use std::path::Path;
+use std::{env, path::Path};
 
 use seedlog_core::{config::OverrideMap, security::SecurityProtocol};
 
-use super::{NodeConfig, Problems, SettingsError, environment, file, providers};
+use super::{
+    NodeConfig, Problems, SettingsError, environment, file, image::Image, providers, scripted,
+};
 
 impl NodeConfig {
     /// Reads a property file, then overrides of the form `NAME=VALUE`, which win.
@@ -20,7 +22,19 @@ impl NodeConfig {
                 cause,
             })?;
         let is_empty = settings.is_empty();
-        let mut config = Self::complete(settings, overrides, Problems::default(), notes)?;
+        let (image, mut problems) = (Image::current(), Problems::default());
+        let mut settings = resolve(settings, overrides, &mut problems, &mut notes)?;
+        if let Some(image) = image {
+            image.note_ignored_files(file, &mut notes);
+            // With a file, `log.dir` has always named the directory.
+            if !settings.contains_key("log.dirs")
+                && let Some(dir) = settings.remove("log.dir")
+            {
+                settings.insert("log.dirs".to_owned(), dir);
+            }
+            image.choose_log_dir(&mut settings, false, &mut problems, &mut notes);
+        }
+        let mut config = Self::complete(settings, problems, notes)?;
         if is_empty {
             let is_open = config.listeners.iter().any(|it| {
                 SecurityProtocol::of_listener(&config.properties, &it.name)
@@ -39,42 +53,39 @@ impl NodeConfig {
         Ok(config)
     }
 
-    /// Reads `KAFKA_*` variables, then overrides.
+    /// Reads a file that is mounted into the image, then `KAFKA_*` variables, then overrides.
     #[doc(hidden)]
     pub fn from_environment(overrides: &[String]) -> Result<Self, SettingsError> {
         let (mut problems, mut notes) = (Problems::default(), Vec::new());
-        let settings = environment::read(&mut problems, &mut notes);
-        if settings.is_empty() && overrides.is_empty() {
+        let image = Image::current();
+        let image = image.as_ref();
+        scripted::check_sources(image, &mut problems);
+        let settings = environment::read(image, &mut problems, &mut notes);
+        if settings.is_empty() && overrides.is_empty() && image.is_none() {
             problems.add(
                 "no configuration: pass --config FILE, set KAFKA_* variables, or run `seedlog dev`",
             );
         }
-        Self::complete(settings, overrides, problems, notes)
+        let mut settings = resolve(settings, overrides, &mut problems, &mut notes)?;
+        if let Some(image) = image {
+            let was_ignored = env::var_os("KAFKA_LOG_DIRS").is_none()
+                && !overrides.iter().any(|it| it.trim().starts_with("log.dirs"));
+            image.choose_log_dir(&mut settings, was_ignored, &mut problems, &mut notes);
+        }
+        let config = Self::complete(settings, problems, notes)?;
+        let mut problems = Problems::default();
+        scripted::check(&config, image, &mut problems);
+        if !problems.lines().is_empty() {
+            return Err(SettingsError::Refused(problems));
+        }
+        Ok(config)
     }
 
     fn complete(
-        mut settings: OverrideMap,
-        overrides: &[String],
-        mut problems: Problems,
+        settings: OverrideMap,
+        problems: Problems,
         mut notes: Vec<String>,
     ) -> Result<Self, SettingsError> {
-        for text in overrides {
-            let (name, value) = text
-                .split_once('=')
-                .ok_or_else(|| SettingsError::Override { text: text.clone() })?;
-            settings.insert(name.trim().to_owned(), value.trim().to_owned());
-        }
-        for (name, value) in &settings {
-            if matches!(
-                value.trim().as_bytes(),
-                [b'"', .., b'"'] | [b'\'', .., b'\'']
-            ) {
-                notes.push(format!("{name}: the quotes are part of the value"));
-            }
-        }
-        let written = log_dir(&settings);
-        providers::resolve(&mut settings, &mut problems, &mut notes);
-        check_misread_log_dir(&written, &log_dir(&settings), &mut problems);
         if !problems.lines().is_empty() {
             return Err(SettingsError::Refused(problems));
         }
@@ -82,6 +93,33 @@ impl NodeConfig {
         config.notes.append(&mut notes);
         Ok(config)
     }
+}
+
+/// Applies the overrides and replaces placeholders.
+fn resolve(
+    mut settings: OverrideMap,
+    overrides: &[String],
+    problems: &mut Problems,
+    notes: &mut Vec<String>,
+) -> Result<OverrideMap, SettingsError> {
+    for text in overrides {
+        let (name, value) = text
+            .split_once('=')
+            .ok_or_else(|| SettingsError::Override { text: text.clone() })?;
+        settings.insert(name.trim().to_owned(), value.trim().to_owned());
+    }
+    for (name, value) in &settings {
+        if matches!(
+            value.trim().as_bytes(),
+            [b'"', .., b'"'] | [b'\'', .., b'\'']
+        ) {
+            notes.push(format!("{name}: the quotes are part of the value"));
+        }
+    }
+    let written = log_dir(&settings);
+    providers::resolve(&mut settings, problems, notes);
+    check_misread_log_dir(&written, &log_dir(&settings), problems);
+    Ok(settings)
 }
 
 fn log_dir(settings: &OverrideMap) -> String {
