@@ -162,10 +162,8 @@ impl GroupShard {
     fn sweep(&mut self, context: &ShardContext<'_>, effects: &mut Effects) {
         let start = self.swept.take().map_or(Bound::Unbounded, Bound::Excluded);
         let remaining = self.groups.range((start, Bound::Unbounded));
-        let ids: Vec<Id> = remaining
-            .take(WORK_PER_STEP)
-            .map(|(id, _)| id.clone())
-            .collect();
+        let remaining = remaining.map(|(id, _)| id.clone());
+        let ids: Vec<Id> = remaining.take(WORK_PER_STEP).collect();
         let expire = offsets::expiry(context);
         for id in &ids {
             self.update(context, effects, id, &expire);

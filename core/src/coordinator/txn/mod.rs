@@ -12,6 +12,7 @@
 mod admin;
 mod calls;
 mod last_holders;
+mod limits;
 mod records;
 mod requests;
 mod sender;

@@ -6,8 +6,9 @@ use std::{
 };
 
 use super::{
-    ADD_PARTITIONS_BATCHED_SINCE, TRANSACTIONS_TOPIC, admin,
+    ADD_PARTITIONS_BATCHED_SINCE, admin,
     last_holders::{self, LastHolders},
+    limits::{check_record_size, expiration_ms, shard_count},
     records,
     requests::{self, UNSET_PRODUCER},
     state::{Blocked, State, Transaction},
@@ -50,9 +51,6 @@ const WAITING_PER_ID_MAX: usize = 64;
 /// Kafka's default `max.block.ms`.
 const RETRY_WINDOW_MS: i64 = 60_000;
 const TIMERS_PER_STEP: usize = 256;
-
-/// Room for the tagged fields that a record gains when its transaction ends.
-const TAGS_BYTES: usize = 32;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Timer {
@@ -230,15 +228,7 @@ impl TransactionShard {
         id: &str,
         txn: &Transaction,
     ) -> Result<(), String> {
-        let (bytes, limit) = (
-            id.len() + records::encode_value(txn).len() + TAGS_BYTES,
-            context.max_record_bytes,
-        );
-        if bytes > limit {
-            return Err(format!(
-                "cannot write {bytes} bytes: max.message.bytes of __transaction_state allows {limit}"
-            ));
-        }
+        check_record_size(context, id, txn)?;
         // New ids stop first, which leaves room for the transactions of existing ones.
         let limit = if self.entries.contains_key(id) {
             self.max_bytes.saturating_mul(2)
@@ -364,16 +354,6 @@ impl TransactionShard {
         });
         self.store(context, id, txn, effects);
     }
-}
-
-fn expiration_ms(layers: &Layers<'_>) -> i64 {
-    let millis = layers.broker_number("transactional.id.expiration.ms");
-    millis.expect("the setting has a default")
-}
-
-fn shard_count(context: &ShardContext<'_>) -> usize {
-    let topic = context.image.topic(TRANSACTIONS_TOPIC);
-    topic.map_or(1, |it| it.partitions().len().max(1))
 }
 
 impl Shard for TransactionShard {

@@ -69,10 +69,8 @@ impl<M: Machine> Shard<M> {
     }
 
     fn limit_usage(&mut self) -> Vec<LimitUsage> {
-        let mut usage = self
-            .machine
-            .as_broker()
-            .map_or_else(Vec::new, |it| it.limit_usage());
+        let broker = self.machine.as_broker();
+        let mut usage = broker.map_or_else(Vec::new, |it| it.limit_usage());
         usage.push(LimitUsage {
             resource: "connections",
             setting: "max.connections, or the limit of open files",
@@ -83,10 +81,11 @@ impl<M: Machine> Shard<M> {
     }
 
     fn snapshot(&mut self) -> Option<Snapshot> {
+        let broker = self.machine.as_broker()?;
         Some(Snapshot {
-            status: self.machine.as_broker()?.status()?,
-            store: self.machine.as_broker()?.store_status(),
-            conditions: self.machine.as_broker()?.conditions(),
+            status: broker.status()?,
+            store: broker.store_status(),
+            conditions: broker.conditions(),
             connections: self.connections.len(),
             usage: self.limit_usage(),
             longest_turn: self.monitor.recorder.as_ref()?.longest_turn(),
