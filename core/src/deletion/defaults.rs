@@ -19,10 +19,12 @@ enum Rule {
     False,
     /// The policies that both have.
     CommonPolicies,
+    /// Neither: `LogAppendTime` discards the producer's timestamp, and `CreateTime` lets an old one expire the record.
+    TimestampType,
 }
 
 /// By the name of the topic config, where there is one. `min.insync.replicas` is missing because it is always cluster-wide.
-const SETTINGS: [(&str, Rule); 16] = [
+const SETTINGS: [(&str, Rule); 17] = [
     ("cleanup.policy", Rule::CommonPolicies),
     ("default.replication.factor", Rule::Larger),
     ("delete.retention.ms", Rule::Larger),
@@ -32,6 +34,7 @@ const SETTINGS: [(&str, Rule); 16] = [
     ("local.retention.bytes", Rule::LargerOrUnlimited(-2)),
     ("local.retention.ms", Rule::LargerOrUnlimited(-2)),
     ("max.compaction.lag.ms", Rule::Larger),
+    ("message.timestamp.type", Rule::TimestampType),
     ("min.compaction.lag.ms", Rule::Larger),
     ("offsets.retention.minutes", Rule::Larger),
     ("producer.id.expiration.ms", Rule::Larger),
@@ -49,18 +52,21 @@ impl Rule {
             Self::Larger | Self::Smaller => text.parse().ok(),
             Self::LargerOrUnlimited(_) => text.parse().ok().map(|it: i64| it.max(-1)),
             Self::False => Some((text == "true").into()),
+            Self::TimestampType => Some((text == "LogAppendTime").into()),
             Self::CommonPolicies => {
                 Some(i64::from(text.contains("delete")) | i64::from(text.contains("compact")) << 1)
             }
         }
     }
 
-    fn merge(self, one: i64, other: i64) -> i64 {
+    /// Returns `None` if each broker keeps its own value.
+    fn merge(self, values: impl Iterator<Item = i64>) -> Option<i64> {
         match self {
-            Self::LargerOrUnlimited(_) if one.min(other) < 0 => -1,
-            Self::Larger | Self::LargerOrUnlimited(_) => one.max(other),
-            Self::Smaller => one.min(other),
-            Self::False | Self::CommonPolicies => one & other,
+            Self::Larger => values.max(),
+            Self::LargerOrUnlimited(_) => values.max_by_key(|it| it.cast_unsigned()),
+            Self::Smaller => values.min(),
+            Self::False | Self::CommonPolicies => values.reduce(|one, other| one & other),
+            Self::TimestampType => None,
         }
     }
 
@@ -69,6 +75,9 @@ impl Rule {
             Self::LargerOrUnlimited(unlimited) if value < 0 => unlimited.to_string(),
             Self::Larger | Self::LargerOrUnlimited(_) | Self::Smaller => value.to_string(),
             Self::False => (value == 1).to_string(),
+            Self::TimestampType => {
+                ["CreateTime", "LogAppendTime"][usize::from(value == 1)].to_owned()
+            }
             Self::CommonPolicies => POLICIES[value.unsigned_abs() as usize].to_owned(),
         }
     }
@@ -153,11 +162,11 @@ impl Defaults {
                     by_value.entry(value).or_default().push(id.to_string());
                 }
             }
-            let merged = by_value.keys().copied().reduce(|a, b| rule.merge(a, b));
-            if let Some(merged) = merged.filter(|_| by_value.len() > 1) {
+            if by_value.len() > 1 {
+                let merged = rule.merge(by_value.keys().copied());
                 self.conditions
                     .push(describe((name, rule), &by_value, merged));
-                agreed.insert(broker_names(name)[0].to_owned(), rule.text(merged));
+                agreed.extend(merged.map(|it| (broker_names(name)[0].to_owned(), rule.text(it))));
             }
         }
         agreed
@@ -171,7 +180,7 @@ impl Defaults {
 fn describe(
     (name, rule): (&'static str, Rule),
     by_value: &BTreeMap<i64, Vec<String>>,
-    merged: i64,
+    merged: Option<i64>,
 ) -> Condition {
     let shown = |value| match rule.text(value) {
         text if text.is_empty() => "an empty list".to_owned(),
@@ -184,7 +193,7 @@ fn describe(
     let message = format!(
         "the default of {name} is {}, so {} applies; give all brokers the same {}, or unregister one that is gone",
         groups.collect::<Vec<_>>().join(" and "),
-        shown(merged),
+        merged.map_or_else(|| "that of each leader".to_owned(), shown),
         broker_names(name).join(" or "),
     );
     Condition::new(ConditionKind::DefaultsDiffer, message)

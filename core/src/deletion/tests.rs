@@ -146,7 +146,7 @@ fn image_with(brokers: &[&[(&str, &str)]]) -> MetadataImage {
 
 #[test]
 fn value_that_keeps_more_applies() {
-    let cases: &[(&str, &str, Option<(&str, &str)>)] = &[
+    let cases = &[
         (
             "log.retention.hours",
             "-1",
@@ -216,6 +216,18 @@ fn value_that_keeps_more_applies() {
         assert!(!config.cleanup_policy.compact && !config.unclean_leader_election_enable);
         assert!(config.flushes_before_answer() && config.retention_bytes.is_none());
     }
+}
+
+#[test]
+fn differing_timestamp_type_is_only_reported() {
+    let fixed = StaticConfig::new(values(&[("log.message.timestamp.type", "LogAppendTime")]));
+    let mut defaults = Defaults::new(NodeId(2), &fixed.unwrap());
+    assert!(defaults.resolve(&image_with(&[&[], &[]])).is_empty());
+    assert!(
+        defaults.conditions()[0]
+            .message
+            .contains("LogAppendTime on broker 2")
+    );
 }
 
 #[test]
