@@ -86,7 +86,10 @@ impl StoppedNode {
             losses.in_sync
         ));
         if self.image.remote.has_segments() {
-            report.extend([TIERED, READ_ONLY].map(str::to_owned));
+            report.push(TIERED.to_owned());
+        }
+        if self.image.remote.has_segments() || self.image.remote.claim().sequence > 0 {
+            report.push(READ_ONLY.to_owned());
         }
         let mut plan = Plan {
             report,

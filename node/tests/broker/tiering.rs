@@ -317,6 +317,11 @@ fn forced_quorum_on_old_metadata_keeps_the_later_uploads() {
         "rm -r $DATA/__cluster_metadata-0; mv old $DATA/__cluster_metadata-0; seedlog recover --log-dir $DATA --force-quorum --accept-data-loss",
     );
     let process = fixture.site.start();
+    let take_over =
+        "eval \"$(seedlog cluster status | grep -o 'seedlog config set .*' || echo false)\"";
+    wait_until("the takeover", || {
+        shell(&fixture.site, process.address(), take_over).is_ok()
+    });
     wait_until("the remote log", || {
         offset(process.addresses(), "t", LATEST_TIERED) == END - 1
     });

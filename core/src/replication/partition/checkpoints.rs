@@ -116,9 +116,10 @@ impl Checkpoints {
         self.start_reason = Some(reason);
     }
 
-    pub(super) fn take_start_reason(&mut self) -> StartReason {
-        self.start_reason
-            .take()
-            .unwrap_or(StartReason::DeleteRecords)
+    /// The local start of a tiered log moves in several steps for one reason.
+    pub(super) fn take_start_reason(&mut self, may_continue: bool) -> StartReason {
+        let reason = self.start_reason;
+        self.start_reason = reason.filter(|_| may_continue);
+        reason.unwrap_or(StartReason::DeleteRecords)
     }
 }

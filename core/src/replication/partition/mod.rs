@@ -204,7 +204,8 @@ impl Partition {
         offset: Offset,
         effects: &mut Effects,
     ) {
-        let reason = self.checkpoints.take_start_reason();
+        let is_local = Tiers::of(self).needs_proof() && offset > Tiers::of(self).manifest().start();
+        let reason = self.checkpoints.take_start_reason(is_local);
         self.log.delete_before(log, offset, reason);
         self.settle(log, effects);
     }
