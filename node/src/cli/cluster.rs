@@ -168,7 +168,7 @@ impl Report<'_> {
                     "internal partitions below their configured replication factor: {short} (a rebalance adds the replicas)"
                 )
             }))
-            .chain(conditions.map(|it| escaped(&it.message).to_string()))
+            .chain(conditions.map(|it| escaped(&it.message)))
     }
 
     fn partitions(

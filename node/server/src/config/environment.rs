@@ -161,7 +161,12 @@ fn rename_bitnami_settings(settings: &mut OverrideMap, problems: &mut Problems) 
         let name = name["cfg.".len()..]
             .replace("sasl.ssl", "sasl_ssl")
             .replace("sasl.plaintext", "sasl_plaintext");
-        if settings.entry(name.clone()).or_insert(value.clone()).trim() != value.trim() {
+        if settings
+            .entry(name.clone())
+            .or_insert_with(|| value.clone())
+            .trim()
+            != value.trim()
+        {
             problems.add(format!(
                 "{name} has one value in a KAFKA_CFG_* variable and another in a KAFKA_* variable; unset one of them"
             ));

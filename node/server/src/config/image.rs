@@ -102,7 +102,9 @@ impl Image {
             notes.push(format!("the configuration file {shown} is empty"));
         }
         for (name, value) in file {
-            let variable = settings.entry(name.clone()).or_insert(value.clone());
+            let variable = settings
+                .entry(name.clone())
+                .or_insert_with(|| value.clone());
             if variable.trim() != value.trim() && path != Path::new(SHARED_FILE) {
                 problems.add(format!(
                     "{name} has one value in {shown} and another in a KAFKA_* variable; remove one of them"
@@ -202,13 +204,15 @@ impl Image {
             }
         };
 
+        let others = volumes.into_iter().chain(used).chain(replaced);
+        self.note_volumes(&dir, &distinct(others.chain(single)), notes);
+        settings.insert("log.dirs".to_owned(), dir.display().to_string());
+    }
+
+    /// Names the directories that are not used, and a log directory without a volume.
+    fn note_volumes(&self, dir: &Path, others: &[PathBuf], notes: &mut Vec<String>) {
         let shown = dir.display();
-        let others = volumes
-            .into_iter()
-            .chain(used)
-            .chain(replaced)
-            .chain(single);
-        for other in distinct(others).iter().filter(|it| !dir.starts_with(it)) {
+        for other in others.iter().filter(|it| !dir.starts_with(it)) {
             let advice = if holds_data(other) {
                 "it holds data that this node does not serve"
             } else {
@@ -219,12 +223,11 @@ impl Image {
                 other.display()
             ));
         }
-        if self.mounts.is_ok() && !self.has_volume(&super::absolute(&dir), "/") {
+        if self.mounts.is_ok() && !self.has_volume(&super::absolute(dir), "/") {
             notes.push(format!(
                 "{shown} is not on a volume, so removing the container deletes all records; mount one there"
             ));
         }
-        settings.insert("log.dirs".to_owned(), shown.to_string());
     }
 
     /// Returns whether one of Bitnami's configuration directories has the entry.
@@ -236,7 +239,7 @@ impl Image {
 fn bitnami_dirs() -> [PathBuf; 2] {
     let mounted = env::var_os("KAFKA_MOUNTED_CONF_DIR").filter(|dir| !dir.is_empty());
     [
-        mounted.map_or("/bitnami/kafka/config".into(), PathBuf::from),
+        mounted.map_or_else(|| "/bitnami/kafka/config".into(), PathBuf::from),
         "/opt/bitnami/kafka/config".into(),
     ]
 }
