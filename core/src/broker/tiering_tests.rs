@@ -418,6 +418,48 @@ fn audit_restores_the_very_objects_that_were_lost() {
 }
 
 #[test]
+fn idle_cluster_uploads_a_backup_again_only_if_it_is_lost() {
+    let mut cluster = Cluster::uploaded(&[]);
+    let backups = |cluster: &Cluster| {
+        let keys = cluster
+            .objects
+            .keys()
+            .filter(|it| it.starts_with("backups/"));
+        keys.cloned().collect::<Vec<_>>()
+    };
+    let before = backups(&cluster);
+    cluster.run(5);
+    assert_eq!((backups(&cluster), before.len()), (before.clone(), 1));
+    cluster.objects.remove(&before[0]);
+    cluster.run(5);
+    assert_eq!(backups(&cluster).len(), 1);
+}
+
+#[test]
+fn corruption_that_a_consumer_meets_is_named_without_the_audit() {
+    let mut cluster = Cluster::new(&[STORE, ("seedlog.remote.audit.max.requests", "0")]);
+    assert_eq!(cluster.create("orders", TIERED), 0);
+    cluster.fill();
+    let mut chunks = cluster
+        .objects
+        .iter_mut()
+        .filter(|it| it.0.ends_with(".chunk"));
+    let chunk = chunks.next().unwrap().1;
+    *chunk = vec![0; chunk.len()].into();
+    for _ in 0..3 {
+        cluster.fetch(0, &["orders"], 0);
+        cluster.run(1);
+    }
+    let conditions = cluster.conditions(0);
+    assert!(
+        conditions
+            .iter()
+            .any(|it| it.message.starts_with("offsets 0 to 1 of")),
+        "{conditions:?}"
+    );
+}
+
+#[test]
 fn range_that_no_disk_has_is_named_and_stops_nothing() {
     let mut cluster = Cluster::tiered();
     cluster.fill();

@@ -25,10 +25,17 @@ pub(crate) fn corrected(cluster: Option<&mut Tracked<Cluster>>, now: Now) -> Now
     }
 }
 
-/// Returns the time by which state expires.
-pub(crate) fn expiry_time(cluster: &Cluster, now: Now) -> Timestamp {
+/// Returns the time by which state expires. `has_own_limit` says whether its limit is independent of the brokers' defaults.
+pub(crate) fn expiry_time(
+    cluster: &Cluster,
+    now: Now,
+    has_own_limit: impl FnOnce() -> bool,
+) -> Timestamp {
     if cluster.planted.has(Planted::B202) {
         return now.wall;
+    }
+    if cluster.agreement.awaits_defaults(now.instant) && !has_own_limit() {
+        return Timestamp::NONE;
     }
     cluster.agreement.clock.expiry_time(now)
 }

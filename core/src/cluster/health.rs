@@ -4,7 +4,7 @@ use super::{Cluster, raft_context};
 use crate::{
     controller::internal_partitions_to_grow,
     protocol::{
-        health::HealthReport,
+        health::{Condition, ConditionKind, HealthReport},
         messages::{DescribeQuorumRequestData, DescribeQuorumResponseData},
     },
     raft::wire,
@@ -59,7 +59,11 @@ impl Cluster {
 fn health_report(cluster: &Cluster) -> HealthReport {
     let mut conditions = cluster.agreement.conditions();
     for condition in cluster.controller.reported_conditions() {
-        if !conditions.contains(condition) {
+        // Every broker reports that one, each with the claim that it saw last.
+        let is_known = |it: &Condition| {
+            it == condition || it.kind == condition.kind && it.kind == ConditionKind::StoreNotOwned
+        };
+        if !conditions.iter().any(is_known) {
             conditions.push(condition.clone());
         }
     }

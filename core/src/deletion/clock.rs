@@ -23,6 +23,7 @@ const PAUSE_MS: u64 = 5_000;
 const DRAIN_MS: u64 = 1_000;
 /// With fewer voters, one of them would decide alone, so the brokers' clocks count too.
 const VOTERS_MIN: usize = 3;
+const SAMPLES_MAX: usize = 1_000;
 
 /// The nodes whose clocks the quorum leader compares.
 #[derive(Debug, Default)]
@@ -39,6 +40,7 @@ pub(crate) struct Clock {
     jump_wait_ms: u64,
     /// `None` before the first input.
     own: Option<(Instant, ClockReading)>,
+    started_at: Instant,
     jumped_at: Option<Instant>,
     drains_until: Instant,
     /// `Some` on the quorum leader.
@@ -48,6 +50,8 @@ pub(crate) struct Clock {
     /// Whether the samples of this leader have given a result.
     has_majority: bool,
     majority: Option<MajorityTime>,
+    /// Whether a majority has agreed on one time since the start.
+    was_settled: bool,
     /// Replaces this node's clock while the majority contradicts it.
     correction: Option<i64>,
 }
@@ -64,12 +68,14 @@ impl Clock {
             tolerance_ms: number("seedlog.clock.tolerance.ms"),
             jump_wait_ms: number("seedlog.clock.jump.wait.ms").unsigned_abs(),
             own: None,
+            started_at: Instant::NEVER,
             jumped_at: None,
             drains_until: Instant::ORIGIN,
             members: None,
             samples: BTreeMap::new(),
             has_majority: false,
             majority: None,
+            was_settled: false,
             correction: None,
         }
     }
@@ -78,6 +84,7 @@ impl Clock {
     pub(crate) fn observe(&mut self, now: Now) -> Now {
         let wall = now.wall.as_millis().saturating_sub(millis(now.instant));
         let first = (now.instant, ClockReading { wall, steady: wall });
+        self.started_at = self.started_at.min(now.instant);
         let (seen_at, before) = self.own.unwrap_or(first);
         if seen_at.plus_millis(PAUSE_MS.max(self.tolerance_ms.unsigned_abs() / 2)) < now.instant {
             self.drains_until = now.instant.plus_millis(DRAIN_MS);
@@ -120,6 +127,10 @@ impl Clock {
         })
     }
 
+    pub(super) const fn started_at(&self) -> Instant {
+        self.started_at
+    }
+
     pub(crate) fn reading(&self) -> Option<ClockReading> {
         self.own.map(|(at, own)| own.plus(millis(at)))
     }
@@ -142,7 +153,8 @@ impl Clock {
 
     pub(crate) fn on_follower(&mut self, now: Instant, id: NodeId, reading: Option<ClockReading>) {
         let members = self.members.as_ref().filter(|_| self.drains_until <= now);
-        if members.is_some_and(|it| it.voters.contains(&id) || it.brokers.contains_key(&id)) {
+        // A broker counts before it registers, or a sole voter's clock would correct its own.
+        if members.is_some_and(|it| it.voters.contains(&id) || self.samples.len() < SAMPLES_MAX) {
             let offsets = reading.map(|it| it.plus(-millis(now)));
             self.samples.insert(id, (now, offsets));
             self.compare(now);
@@ -171,10 +183,18 @@ impl Clock {
             .retain(|_, (at, _)| now < at.plus_millis(SAMPLE_MS));
         let mut time = self.majority_among(members.voters.iter());
         if members.voters.len() < VOTERS_MIN {
-            let brokers = members.brokers.iter().filter(|(id, is_unfenced)| {
-                !members.voters.contains(id) && (**is_unfenced || self.samples.contains_key(id))
-            });
-            let all = self.majority_among(members.voters.iter().chain(brokers.map(|it| it.0)));
+            // After a stop of all nodes the brokers are fenced, and a voter that starts first would decide alone.
+            let awaits_all =
+                self.majority.is_none() && now < self.started_at.plus_millis(self.jump_wait_ms);
+            let brokers = members
+                .brokers
+                .iter()
+                .filter(|(_, is_unfenced)| awaits_all || **is_unfenced);
+            let nodes: BTreeSet<&NodeId> = (members.voters.iter())
+                .chain(brokers.map(|it| it.0))
+                .chain(self.samples.keys())
+                .collect();
+            let all = self.majority_among(nodes.into_iter());
             time = time.zip(all).map(|(voters, all)| MajorityTime {
                 reached: voters.reached.min(all.reached),
                 ..all
@@ -199,9 +219,10 @@ impl Clock {
     fn adopt(&mut self, time: MajorityTime) {
         let Some((_, own)) = self.own else { return };
         self.majority = Some(time);
-        // While a voter is down, the range can include a clock that was found wrong before.
-        let best = self.correction.unwrap_or_else(|| own.latest());
-        let best = best.clamp(time.low, time.high);
+        // While a voter is down, the range can include a wrong clock. Without an earlier verdict, its end keeps records longest.
+        let known = self.correction.unwrap_or_else(|| own.latest());
+        self.was_settled |= !self.differ(time.low, time.high);
+        let best = if self.was_settled { known } else { time.high }.clamp(time.low, time.high);
         self.correction = self.differ(best, own.latest()).then_some(best);
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::{
     config::{Layers, OverrideMap, StaticConfig, topic_key, topic_synonyms},
-    controller::image::MetadataImage,
+    controller::{Capability, image::MetadataImage},
     ids::NodeId,
     protocol::health::{Condition, ConditionKind},
 };
@@ -23,12 +23,14 @@ enum Rule {
     TimestampType,
 }
 
+const DELETE_TOPICS: (&str, Rule) = ("delete.topic.enable", Rule::False);
+
 /// By the name of the topic config, where there is one. `min.insync.replicas` is missing because it is always cluster-wide.
 const SETTINGS: [(&str, Rule); 17] = [
     ("cleanup.policy", Rule::CommonPolicies),
     ("default.replication.factor", Rule::Larger),
     ("delete.retention.ms", Rule::Larger),
-    ("delete.topic.enable", Rule::False),
+    DELETE_TOPICS,
     ("flush.messages", Rule::Smaller),
     ("flush.ms", Rule::Smaller),
     ("local.retention.bytes", Rule::LargerOrUnlimited(-2)),
@@ -104,6 +106,7 @@ pub(crate) struct Defaults {
     own: OverrideMap,
     /// Below feature level 6 the metadata has no defaults, and heartbeat responses relay them.
     relayed: BTreeMap<NodeId, OverrideMap>,
+    is_complete: bool,
     conditions: Vec<Condition>,
 }
 
@@ -115,6 +118,7 @@ impl Defaults {
             node_id,
             own: names.filter_map(set).collect(),
             relayed: BTreeMap::new(),
+            is_complete: true,
             conditions: Vec::new(),
         }
     }
@@ -147,7 +151,16 @@ impl Defaults {
             .map(|(id, fixed)| (*id, image.layers(fixed, *id)))
             .collect();
         self.conditions.clear();
+        self.is_complete =
+            brokers.len() == image.brokers().len() || image.supports(Capability::BrokerDefaults);
         let mut agreed = OverrideMap::new();
+        // The controller decides this one, and a node that is only a controller may lack what all brokers have.
+        if layers
+            .iter()
+            .any(|(_, it)| value(it, DELETE_TOPICS) == Some(0))
+        {
+            agreed.insert(DELETE_TOPICS.0.to_owned(), "false".to_owned());
+        }
         let is_alike = |pair: &[(NodeId, Layers<'_>)]| {
             let (one, other) = (pair[0].1, pair[1].1);
             one.fixed() == other.fixed() && one.per_broker() == other.per_broker()
@@ -170,6 +183,11 @@ impl Defaults {
             }
         }
         agreed
+    }
+
+    /// Returns false while a broker of an older release, which publishes nothing, may have a default that keeps more.
+    pub(super) const fn is_complete(&self) -> bool {
+        self.is_complete
     }
 
     pub(crate) fn conditions(&self) -> &[Condition] {

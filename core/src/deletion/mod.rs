@@ -29,7 +29,11 @@ use crate::{
     event::Event,
     ids::NodeId,
     protocol::health::{Condition, ConditionKind},
+    time::Instant,
 };
+
+/// How long after its start a node waits for the defaults of older releases: enough for a rolling upgrade, with bounded disk use.
+const UPGRADE_MS: u64 = 3_600_000;
 
 /// A node's part in the agreement on settings and time, and the conditions that it reports.
 #[derive(Debug)]
@@ -49,6 +53,11 @@ impl Agreement {
             store: Vec::new(),
             logged: Vec::new(),
         }
+    }
+
+    /// Returns whether nothing may expire by a default yet.
+    pub(crate) fn awaits_defaults(&self, now: Instant) -> bool {
+        !self.defaults.is_complete() && now < self.clock.started_at().plus_millis(UPGRADE_MS)
     }
 
     pub(crate) fn set_store_conditions(&mut self, conditions: Vec<Condition>) {

@@ -314,10 +314,10 @@ impl Ownership {
         let (id, image) = (standing.node_id, standing.image);
         let number = self.highest_in_store.max(image.remote.claim().sequence);
         let command = format!("seedlog config set {TAKEOVER}={number}");
-        let not_owned = |cause: &str| {
+        let not_owned = |cause: &str, remedy: &str| {
             let message = format!(
                 "{cause}, so this cluster only reads the object store and its disks fill; stop it if it is a copy, or if the \
-                 other cluster is gone for good, run: {command}"
+                 other cluster is gone for good, {remedy}"
             );
             Condition::new(ConditionKind::StoreNotOwned, message)
         };
@@ -332,19 +332,25 @@ impl Ownership {
             Access::Pending | Access::Granted => None,
             Access::Restored => Some(not_owned(
                 "the metadata was restored and the original cluster may still run",
+                &format!("run: {command}"),
             )),
             Access::Empty => Some(differs(
                 "has none of the committed objects".to_owned(),
                 format!(" as before, or if its objects are gone for good, run: {command}"),
             )),
             _ if !self.has_lasted(standing.now) => None,
+            // Without the epochs that a forced quorum skips, a restore would prefer the other cluster's uploads and backups.
             Access::Claimed => Some(not_owned(
                 "another cluster with this id has claimed the objects",
+                "stop all nodes, declare the disks restored with `seedlog recover --force-quorum --survivors` and all node ids, \
+                 and check the status again",
             )),
             Access::Unshared(0) => Some(differs(
                 "does not keep what is written to it".to_owned(),
                 ", and its endpoint".to_owned(),
             )),
+            // A rolling restart may be giving the brokers their store.
+            Access::Unshared(_) if !image.remote.has_manifests() => None,
             Access::Unshared(markers) => Some(differs(
                 format!(
                     "is used by {markers} of {} registered brokers",

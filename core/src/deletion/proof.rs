@@ -77,14 +77,16 @@ impl Proof {
         let Some(blocks) = self.unread.pop_front_if(|_| may_read) else {
             return false;
         };
-        let id = match blocks.last() {
-            None => store.read_back(self.name, INDEX_RANGE),
+        let (name, range) = match blocks.last() {
+            None => (self.name, INDEX_RANGE),
             Some(last) => {
                 let end = end_of(last);
                 let from = if self.reads_whole(last) { 0 } else { end - 1 };
-                store.read_back(self.name.chunk(last.chunk), from..end + 1)
+                (self.name.chunk(last.chunk), from..end + 1)
             }
         };
+        let key = store.keys().expect("the broker has a store").object(name);
+        let id = store.read_back(key, range);
         self.reading.insert(id, blocks);
         true
     }

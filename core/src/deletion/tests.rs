@@ -112,6 +112,40 @@ fn only_voter_and_its_brokers_check_each_other() {
     assert_eq!(Leader::new(1, 3, 0).errors(1, 0, &[DAY, DAY]).0, Some(0));
 }
 
+#[test]
+fn voter_that_starts_before_its_fenced_brokers_does_not_decide_alone() {
+    let mut leader = Leader::new(1, 3, 30 * DAY);
+    let members = || Members {
+        voters: [NodeId(1)].into(),
+        brokers: (1..=3).map(|id| (NodeId(id), false)).collect(),
+    };
+    leader.clock.set_members(Instant::ORIGIN, Some(members()));
+    assert_eq!(leader.errors(60, 30 * DAY, &[]).0, None);
+    // Brokers that stay away must not stop retention for good.
+    leader.errors(3_600, 30 * DAY, &[]);
+    let now = Instant::ORIGIN.plus_millis(leader.elapsed as u64);
+    leader.clock.set_members(now, Some(members()));
+    assert_eq!(leader.errors(0, 30 * DAY, &[]).0, Some(30 * DAY));
+}
+
+#[test]
+fn node_that_starts_in_a_tie_stamps_the_later_time_and_expires_by_the_earlier() {
+    for (own, other) in [(-DAY, 0), (0, -DAY)] {
+        assert_eq!(
+            Leader::new(3, 3, own).errors(1, own, &[other]),
+            (Some(-DAY), 0)
+        );
+    }
+}
+
+#[test]
+fn broker_that_has_yet_to_register_is_not_outvoted_by_one_voter() {
+    let mut leader = Leader::new(1, 0, -DAY);
+    leader.errors(1, -DAY, &[0]);
+    let time = leader.clock.majority_time(Instant::ORIGIN).unwrap();
+    assert_eq!((time.reached, time.high), (NOON - DAY, NOON));
+}
+
 fn values(pairs: &[(&str, &str)]) -> OverrideMap {
     let own = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
     pairs.iter().map(own).collect()
@@ -228,6 +262,17 @@ fn differing_timestamp_type_is_only_reported() {
             .message
             .contains("LogAppendTime on broker 2")
     );
+}
+
+#[test]
+fn dedicated_controller_honours_brokers_that_forbid_topic_deletion() {
+    let forbidden = [("delete.topic.enable", "false")];
+    let mut defaults = Defaults::new(NodeId(9), &StaticConfig::default());
+    assert_eq!(
+        defaults.resolve(&image_with(&[&forbidden])),
+        values(&forbidden)
+    );
+    assert_eq!(defaults.conditions(), []);
 }
 
 #[test]

@@ -120,6 +120,9 @@ impl<T: Clone> Cache<T> {
             Err(StoreError::Missing) => Err(Miss::Unreadable),
             Err(StoreError::Failed(_)) => Err(Miss::Later),
         };
+        if matches!(value, Err(Miss::Unreadable)) {
+            store.suspect = Some(key.0);
+        }
         if result.is_ok() && value.is_err() {
             store.fail(
                 now,

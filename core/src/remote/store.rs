@@ -47,6 +47,8 @@ pub(crate) struct Store {
     totals: StoreStatus,
     /// The requests for which a missing object is a result, and no failure of the store.
     read_backs: BTreeSet<u64>,
+    /// An object that a reader has just found missing or corrupt.
+    pub(crate) suspect: Option<ObjectName>,
 }
 
 impl Store {
@@ -76,8 +78,7 @@ impl Store {
     }
 
     /// Reads from an object to learn whether it is there.
-    pub(crate) fn read_back(&mut self, name: ObjectName, range: Range<u64>) -> u64 {
-        let key = self.keys().expect("the broker has a store").object(name);
+    pub(crate) fn read_back(&mut self, key: String, range: Range<u64>) -> u64 {
         let id = self.submit(StoreOp::Get { key, range });
         self.read_backs.insert(id);
         id

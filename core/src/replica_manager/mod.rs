@@ -62,9 +62,16 @@ impl<'a> Env<'a> {
         self.outputs.push_back(Output::Event(event));
     }
 
-    /// Returns the time by which state expires.
+    /// Returns the time by which state expires under a broker's setting.
     pub(crate) fn expiry_time(&self) -> Timestamp {
-        agreement::expiry_time(self.cluster(), self.io.now)
+        agreement::expiry_time(self.cluster(), self.io.now, || false)
+    }
+
+    /// Returns the time by which a topic's records expire, or with `is_uploaded` only leave the disk.
+    fn retention_time(&self, topic: &str, is_uploaded: bool) -> Timestamp {
+        let configs = || self.cluster().image().topic_configs(topic);
+        let has_own_limit = || is_uploaded || configs().contains_key("retention.ms");
+        agreement::expiry_time(self.cluster(), self.io.now, has_own_limit)
     }
 
     pub(crate) const fn cluster(&self) -> &'a Cluster {

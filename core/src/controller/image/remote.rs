@@ -150,6 +150,10 @@ impl RemoteLogs {
         Change::None
     }
 
+    pub(crate) fn has_manifests(&self) -> bool {
+        !self.manifests.is_empty()
+    }
+
     pub(crate) const fn has_segments(&self) -> bool {
         self.segments > 0
     }

@@ -38,10 +38,11 @@ impl Controller {
         }
     }
 
-    /// Lists the conditions of the unfenced brokers.
+    /// Lists the conditions of the other unfenced brokers.
     pub(crate) fn reported_conditions(&self) -> impl Iterator<Item = &Condition> {
         let reports = self.leading.iter().flat_map(|it| &it.reports);
         reports
+            .filter(|(id, _)| **id != self.node_id)
             .filter(|(id, _)| self.committed.broker(**id).is_some_and(|it| !it.fenced))
             .flat_map(|(_, report)| &report.conditions)
     }

@@ -11,7 +11,7 @@ use crate::{
     log::{Log, checkpoint, pending_start},
     logdir::CheckpointKind,
     replica_manager::{PartitionChange, ReplicaEvent},
-    replication::{Partition, PartitionState, Partitions, SlotId},
+    replication::{Partition, PartitionState, Partitions, SlotId, Tiers},
     storage::{Completion, FaultKind, StorageFault},
 };
 
@@ -163,9 +163,15 @@ impl LogManager {
 
     /// Applies retention to every open log, and opens the logs that have not been checked yet.
     pub(super) fn apply_retention(&mut self, env: &mut Env<'_>, partitions: &mut Partitions) {
-        let now = env.expiry_time();
         let slots: Vec<SlotId> = partitions.iter().map(|(slot, _)| slot).collect();
         for slot in slots {
+            let Some(replica) = partitions.get(slot) else {
+                continue;
+            };
+            let now = env.retention_time(
+                replica.name().topic.as_str(),
+                Tiers::of(replica).needs_proof(),
+            );
             let closed = partitions.with(&mut env.io, slot, |partition, log, effects| {
                 partition.apply_retention(log, now, effects);
                 partition.state() == PartitionState::Closed && !partition.log().is_uncreated()

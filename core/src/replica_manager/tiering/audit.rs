@@ -2,6 +2,8 @@
 
 use std::{collections::BTreeMap, ops::Bound};
 
+use rand::Rng;
+
 use crate::{
     controller::records::RemoteSegmentV1,
     ids::{NodeId, Offset, TopicPartition},
@@ -22,9 +24,34 @@ pub(super) struct Audit {
     /// The requests that are left in this tick. A large segment overdraws them.
     credit: i64,
     recheck: Option<Position>,
+    /// A segment that a consumer could not read.
+    suspect: Option<Position>,
+    has_begun: bool,
 }
 
 impl Audit {
+    /// Begins the first round anywhere, so that a broker that restarts often reaches all segments.
+    pub(super) fn begin(&mut self, rng: &mut impl Rng, partitions: &Partitions, tiered: &[SlotId]) {
+        if tiered.is_empty() || std::mem::replace(&mut self.has_begun, true) {
+            return;
+        }
+        let mut index = |len: usize| (rng.next_u32() as usize).checked_rem(len).unwrap_or(0);
+        let slot = tiered[index(tiered.len())];
+        let segments = partitions
+            .get(slot)
+            .map_or(&[][..], |it| Tiers::of(it).manifest().segments());
+        let offset = segments.get(index(segments.len())).map_or(0, |it| it.base);
+        self.position = Some((Bound::Included(slot), offset));
+    }
+
+    pub(super) fn take_suspect(&mut self, partitions: &mut Partitions) {
+        if let Some(name) = partitions.store().suspect.take() {
+            let topic = partitions.topic_name(name.partition.0);
+            let slot = topic.and_then(|it| partitions.slot(it.as_str(), name.partition.1));
+            self.suspect = slot.map(|slot| (slot, name.base));
+        }
+    }
+
     /// At most one round starts per tick.
     pub(super) fn tick(&mut self, requests: i64, recheck: Option<Position>) {
         self.credit = self.credit.min(0) + requests;
@@ -36,15 +63,21 @@ impl Audit {
         self.credit -= requests;
     }
 
+    /// Returns the next segment, and whether there is a reason to doubt its content.
     pub(super) fn next(
         &mut self,
         partitions: &Partitions,
         leaders: impl Fn(Bound<SlotId>) -> Option<SlotId>,
-    ) -> Option<(SlotId, RemoteSegmentV1)> {
+        losses: &Losses,
+    ) -> Option<(SlotId, RemoteSegmentV1, bool)> {
         let segment_at = |(slot, offset): Position| {
             let manifest = Tiers::of(partitions.get(slot)?).manifest();
-            Some((slot, *manifest.segments_from(offset).first()?))
+            let segment = manifest.segments_from(offset).first()?;
+            Some((slot, *segment, losses.has(slot, segment.base)))
         };
+        if let Some((slot, segment, false)) = self.suspect.take().and_then(segment_at) {
+            return Some((slot, segment, true));
+        }
         while self.credit > 0 {
             let Some((from, offset)) = self.position.take() else {
                 // A round that needs all requests finds the lost segments itself.
@@ -53,10 +86,8 @@ impl Audit {
             let Some(slot) = leaders(from) else { continue };
             let is_same = from == Bound::Included(slot);
             let found = segment_at((slot, if is_same { offset } else { 0 }));
-            let next = found.map_or((Bound::Excluded(slot), 0), |(_, it)| {
-                (Bound::Included(slot), it.end)
-            });
-            self.position = Some(next);
+            let next = found.map(|(_, it, _)| (Bound::Included(slot), it.end));
+            self.position = next.or(Some((Bound::Excluded(slot), 0)));
             if found.is_some() {
                 return found;
             }
@@ -100,7 +131,7 @@ impl Losses {
         }
     }
 
-    pub(super) fn has(&self, slot: SlotId, base: Offset) -> bool {
+    fn has(&self, slot: SlotId, base: Offset) -> bool {
         self.all.contains_key(&(slot, base))
     }
 

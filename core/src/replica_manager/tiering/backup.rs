@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 
 use crate::{
+    cluster::remote_logs,
     config::broker_key,
     controller::{
         decide::OFFSETS_TOPIC,
@@ -14,7 +15,7 @@ use crate::{
     deletion::TAKEOVER,
     ids::Offset,
     registry,
-    remote::{StoreOp, format::encode_fields},
+    remote::{StoreError, StoreOp, StoreResult, format::encode_fields},
     replica_manager::Env,
     replication::Partitions,
 };
@@ -41,10 +42,17 @@ pub(super) struct Backups {
     due: VecDeque<Series>,
     uploading: Option<(u64, Series, String)>,
     uploaded: BTreeMap<Series, String>,
+    /// The metadata's end at its last backup, not counting claims, which no backup has.
+    metadata_end: Option<u64>,
+    /// One backup per tick is read back, so that a lost one is uploaded again.
+    checks: usize,
+    checking: Option<(u64, Series)>,
+    is_check_due: bool,
 }
 
 impl Backups {
     pub(super) fn tick(&mut self, has_metadata: bool, partitions: &Partitions) {
+        self.is_check_due = true;
         if self.due.is_empty() {
             self.due.extend(has_metadata.then_some(Series::Metadata));
             self.due
@@ -63,9 +71,20 @@ impl Backups {
         partitions: &mut Partitions,
         state: CoordinatorState<'_>,
     ) {
+        if std::mem::take(&mut self.is_check_due) && self.checking.is_none() {
+            self.checks = (self.checks + 1)
+                .checked_rem(self.uploaded.len())
+                .unwrap_or(0);
+            let next = self.uploaded.iter().nth(self.checks);
+            self.checking = next
+                .map(|(series, key)| (partitions.store().read_back(key.clone(), 0..1), *series));
+        }
         while self.uploading.is_none()
             && let Some(series) = self.due.pop_front()
         {
+            if series == Series::Metadata && !self.has_new_metadata(env) {
+                continue;
+            }
             let Some(key) = key(env, partitions, state, series)
                 .filter(|it| self.uploaded.get(&series) != Some(it))
             else {
@@ -88,9 +107,26 @@ impl Backups {
         }
     }
 
+    fn has_new_metadata(&mut self, env: &Env<'_>) -> bool {
+        let end = remote_logs::committed_end(env.cluster()).unsigned_abs();
+        let end = end.wrapping_sub(env.cluster().image().remote.claim().sequence);
+        if self.metadata_end.replace(end) != Some(end) {
+            self.uploaded.remove(&Series::Metadata);
+        }
+        !self.uploaded.contains_key(&Series::Metadata)
+    }
+
     /// Returns the prefix under which earlier backups are now garbage.
-    pub(super) fn on_result(&mut self, id: u64, is_ok: bool) -> Option<String> {
-        let (_, series, key) = self.uploading.take_if(|it| it.0 == id).filter(|_| is_ok)?;
+    pub(super) fn on_result(&mut self, id: u64, result: &StoreResult) -> Option<String> {
+        if let Some((_, series)) = self.checking.take_if(|it| it.0 == id)
+            && matches!(result.as_deref(), Ok([]) | Err(StoreError::Missing))
+        {
+            self.uploaded.remove(&series);
+        }
+        let (_, series, key) = self
+            .uploading
+            .take_if(|it| it.0 == id)
+            .filter(|_| result.is_ok())?;
         let prefix = key[..=key.rfind('/')?].to_owned();
         self.uploaded.insert(series, key);
         Some(prefix)
@@ -107,7 +143,7 @@ fn key(
     Some(match series {
         Series::Metadata => format!(
             "{prefix}metadata/{:020}.backup",
-            crate::cluster::remote_logs::committed_end(env.cluster())
+            remote_logs::committed_end(env.cluster())
         ),
         Series::Groups(index) => {
             let partition = partitions

@@ -60,7 +60,7 @@ pub(super) struct Checks {
     failed: Vec<SlotId>,
     /// By partition and base offset.
     running: BTreeMap<(SlotId, Offset), Check>,
-    audit: Audit,
+    pub(super) audit: Audit,
     pub(super) losses: Losses,
     rewritten: Vec<(SlotId, RemoteSegmentV1)>,
 }
@@ -162,19 +162,16 @@ impl Checks {
             }
         }
         while !self.running.values().any(|it| it.is_audit)
-            && let Some((slot, segment)) = self.audit.next(partitions, &leaders)
+            && let Some((slot, segment, is_suspect)) =
+                self.audit.next(partitions, &leaders, &self.losses)
         {
             let partition = partitions.get(slot).expect("it has the segment");
-            let wanted = self
-                .losses
-                .has(slot, segment.base)
-                .then_some(Depth::Content);
-            self.begin(
-                (slot, partition),
-                segment,
-                depth(wanted.unwrap_or(Depth::Length)),
-                true,
-            );
+            let wanted = if is_suspect {
+                Depth::Content
+            } else {
+                Depth::Length
+            };
+            self.begin((slot, partition), segment, depth(wanted), true);
         }
     }
 

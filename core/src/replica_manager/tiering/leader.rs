@@ -136,7 +136,8 @@ impl Leader {
             tiers.pending_bytes()
         };
         let other_bytes = local_bytes + self.planted_bytes;
-        for segment in expired_segments(tiers.manifest(), config, other_bytes, env.expiry_time()) {
+        let now = env.retention_time(partition.name().topic.as_str(), false);
+        for segment in expired_segments(tiers.manifest(), config, other_bytes, now) {
             self.delete_before(segment.end);
             if io.planted.has(Planted::B195) && log.start() < segment.end {
                 self.delete_before(

@@ -210,6 +210,7 @@ impl Tiering {
         partitions.on_store_result(now, id, result);
         self.access.on_result(env, partitions.store(), id, result);
         self.checks.on_result(now, id, result);
+        self.checks.audit.take_suspect(partitions);
         let found = (self.searches).on_result(partitions.store(), &mut self.leaders, id, result);
         self.to_review.extend(found);
         self.uploads
@@ -217,7 +218,7 @@ impl Tiering {
             .for_each(|upload| upload.on_result(now, id, result));
         self.sweeper
             .on_result(env.cluster().image(), partitions.store(), id, result);
-        self.sweeper.add(self.backups.on_result(id, result.is_ok()));
+        self.sweeper.add(self.backups.on_result(id, result));
         self.is_woken = true;
     }
 
@@ -330,6 +331,7 @@ impl Tiering {
                 let full = is_housekeeper(env).then_some((keys, settings.sweep_interval_ms));
                 self.sweeper.tick(now, full);
                 self.backups.tick(is_housekeeper(env), partitions);
+                self.checks.audit.begin(env.rng, partitions, &tiered);
                 self.checks.tick(partitions, settings.audit_requests);
             }
             None if !tiered.is_empty() || env.cluster().image().remote.has_segments() => partitions

@@ -223,7 +223,8 @@ impl Upload {
                 self.step = Step::StoringIndex;
             }
             Step::StoringIndex if self.puts.is_empty() => {
-                let id = partitions.store().read_back(self.index.name(), INDEX_RANGE);
+                let key = self.keys.object(self.index.name());
+                let id = partitions.store().read_back(key, INDEX_RANGE);
                 self.step = Step::ReadingIndex(id);
             }
             Step::Stored(is_kept) => {
