@@ -116,6 +116,15 @@ impl Site {
             .expect("a file below target/ can be written");
     }
 
+    /// Removes every line of a setting from `server.properties`.
+    pub fn unset(&self, name: &str) {
+        let file = self.settings_file();
+        let settings = fs::read_to_string(&file).expect("the site has settings");
+        let lines = settings.split_inclusive('\n');
+        let others = lines.filter(|line| line.split('=').next() != Some(name));
+        fs::write(file, others.collect::<String>()).expect("a file below target/ can be written");
+    }
+
     /// The log directory.
     pub fn log_dir(&self) -> PathBuf {
         self.dir.join("data")

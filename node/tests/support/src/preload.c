@@ -1,10 +1,12 @@
 // Preloaded into a broker under test. See preload.rs.
 #define _GNU_SOURCE
 #include <dlfcn.h>
+#include <fcntl.h>
 #include <netdb.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <time.h>
 #include <unistd.h>
 
 static int gated(const char *function, int descriptor) {
@@ -19,6 +21,25 @@ static int gated(const char *function, int descriptor) {
 int fsync(int descriptor) { return gated("fsync", descriptor); }
 
 int fdatasync(int descriptor) { return gated("fdatasync", descriptor); }
+
+// Adds the seconds in the file CLOCK_OFFSET to the wall clock. The other clocks stay right.
+int clock_gettime(clockid_t clock, struct timespec *time) {
+    static int (*_Atomic real)(clockid_t, struct timespec *);
+    if (!real) {
+        real = dlsym(RTLD_NEXT, "clock_gettime");
+    }
+    int result = real(clock, time);
+    const char *path = result == 0 && clock == CLOCK_REALTIME ? getenv("CLOCK_OFFSET") : NULL;
+    int file = path ? open(path, O_RDONLY | O_CLOEXEC) : -1;
+    if (file >= 0) {
+        char seconds[24] = {0};
+        if (read(file, seconds, sizeof seconds - 1) > 0) {
+            time->tv_sec += atoll(seconds);
+        }
+        close(file);
+    }
+    return result;
+}
 
 // Finds the line `NAME CANONICAL_NAME DELAY_MS ADDRESS...`.
 static int find(const char *name, char *line, int size) {

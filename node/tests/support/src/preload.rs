@@ -1,6 +1,10 @@
-//! Gives a broker process a disk that can hang and a name server of its own, through `LD_PRELOAD`.
+//! Gives a broker process a disk that can hang, and a wall clock and a name server of its own, through `LD_PRELOAD`.
 
-use std::{fs, path::PathBuf, process::Command};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+};
 
 use crate::broker::Site;
 
@@ -22,6 +26,32 @@ impl Disk {
     pub fn resume(&self) {
         fs::remove_file(&self.gate).expect("the disk hangs");
     }
+}
+
+/// The wall clock of one node.
+#[derive(Debug)]
+pub struct Clock(PathBuf);
+
+impl Clock {
+    pub fn install(site: &mut Site) -> Self {
+        install(site);
+        let offset = site.dir.join("clock-offset");
+        site.environment.push(("CLOCK_OFFSET", offset.clone()));
+        Self(offset)
+    }
+
+    /// Sets the clock this many hours ahead of the true time, also while the node runs.
+    pub fn set(&self, hours: i64) {
+        replace(&self.0, &(hours * 3600).to_string());
+    }
+}
+
+/// Replaces a file atomically, since a node may be reading it.
+fn replace(file: &Path, text: &str) {
+    let next = file.with_extension("next");
+    fs::write(&next, text)
+        .and_then(|()| fs::rename(next, file))
+        .expect("a file below target/ can be written");
 }
 
 /// The suffix of canonical names.
@@ -46,10 +76,7 @@ impl Names {
         let lines = entries
             .iter()
             .map(|(name, delay, addresses)| format!("{name} {name}{DOMAIN} {delay} {addresses}\n"));
-        let next = self.0.with_extension("next");
-        fs::write(&next, lines.collect::<String>())
-            .and_then(|()| fs::rename(next, &self.0))
-            .expect("a file below target/ can be written");
+        replace(&self.0, &lines.collect::<String>());
     }
 }
 

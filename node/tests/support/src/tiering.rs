@@ -109,10 +109,17 @@ pub fn restore(site: &Site, expected: &[&str]) {
 
 /// Sends ListOffsets for partition 0, until one of the brokers responds as its leader.
 pub fn offset(brokers: &[SocketAddr], topic: &str, timestamp: i64) -> i64 {
+    offset_in(brokers, (topic, 0), timestamp)
+}
+
+/// Like [`offset`], for any partition.
+pub fn offset_in(brokers: &[SocketAddr], (topic, index): (&str, i32), timestamp: i64) -> i64 {
     let topic = ListOffsetsTopic::default()
         .with_name(text(topic))
         .with_partitions(vec![
-            ListOffsetsPartition::default().with_timestamp(timestamp),
+            ListOffsetsPartition::default()
+                .with_partition_index(index)
+                .with_timestamp(timestamp),
         ]);
     let request = ListOffsetsRequestData::default()
         .with_replica_id(-1)

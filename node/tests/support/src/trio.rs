@@ -148,6 +148,16 @@ impl Trio {
         self.nodes[id - 1].site.partition(TOPIC, partition).exists()
     }
 
+    pub fn site(&self, id: usize) -> &Site {
+        &self.nodes[id - 1].site
+    }
+
+    /// The sites of the running nodes, in order of id.
+    pub fn running(&self) -> Vec<&Site> {
+        let running = self.nodes.iter().filter(|node| node.process.is_some());
+        running.map(|node| &node.site).collect()
+    }
+
     pub fn site_mut(&mut self, id: usize) -> &mut Site {
         &mut self.nodes[id - 1].site
     }
