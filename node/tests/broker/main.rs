@@ -9,6 +9,7 @@ mod access;
 mod bearer_tokens;
 mod compaction;
 mod configuration;
+mod deletion;
 mod driver;
 mod embedded;
 mod embedded_faults;
