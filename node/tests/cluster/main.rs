@@ -107,7 +107,7 @@ fn arguments() -> Option<Arguments> {
         match word.split_once('=') {
             Some(("--session-timeout", value)) => found.session_timeout_ms = value.parse().ok()?,
             Some(("--seed", value)) => found.seed = value.parse().ok()?,
-            None if word == "--upgrade" => found.scenarios = &upgrade::ALL,
+            None if word == "--upgrade" => found.scenarios = upgrade::scenarios(),
             None if word == "--corruption" => found.scenarios = &corruption::ALL,
             None if word == "--tiered" => found.scenarios = &tiering::ALL,
             None if word == "--security" => found.scenarios = &security::ALL,

@@ -1,7 +1,7 @@
 //! Upgrades from the binary of an earlier release.
 
 use std::{
-    env,
+    env, fs,
     net::SocketAddr,
     path::{Path, PathBuf},
     process::Command,
@@ -14,17 +14,20 @@ use seedlog_test_support::{
     broker::{Process, Site, free_ports},
     features::{self, eventually},
     paths,
+    tiering::{self, EARLIEST_LOCAL, LATEST, Store},
 };
 
 use crate::{
     corruption,
     load::Load,
+    observe,
+    raw::Connection,
     recovery,
     scenarios::{Run, Scenario, Setting},
-    trio::{TOPIC, Trio},
+    trio::{PARTITIONS, TOPIC, Trio},
 };
 
-pub(crate) const ALL: [(&str, Scenario); 5] = [
+const ALL: [(&str, Scenario); 6] = [
     ("forced quorum before finalization", forced_quorum),
     ("rolling upgrade", rolling_upgrade),
     ("old dedicated controller", old_controller),
@@ -33,11 +36,17 @@ pub(crate) const ALL: [(&str, Scenario); 5] = [
         "corrupt checkpoints before finalization",
         corrupt_checkpoints,
     ),
+    ("tiered cluster", tiered_cluster),
 ];
+
+/// The scenarios that the old release can run. The last one needs tiered storage, which came with level 5.
+pub(crate) fn scenarios() -> &'static [(&'static str, Scenario)] {
+    &ALL[..ALL.len() - usize::from(OLD_LEVELS[0] < 5)]
+}
 
 /// The levels of the first release, which does not report them itself.
 const FIRST_LEVELS: [i16; 4] = [1, 0, 0, 0];
-const NEW_LEVELS: [i16; 4] = [5, 1, 2, 1];
+const NEW_LEVELS: [i16; 4] = [6, 1, 2, 1];
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 fn levels(address: SocketAddr) -> [i16; 4] {
@@ -205,6 +214,63 @@ fn rolling_upgrade(setting: &Setting) -> String {
         assert_eq!(features::committed(addresses[0]), Some(7));
     });
     run.end()
+}
+
+/// Waits until all present records are in the store alone, so that each round ends by reading them from there.
+fn await_offloaded(trio: &Trio) {
+    let addresses = trio.addresses();
+    let offset = |index, timestamp| tiering::offset_in(&addresses, (TOPIC, index), timestamp);
+    let ends: Vec<i64> = (0..PARTITIONS).map(|it| offset(it, LATEST)).collect();
+    for (index, end) in (0..).zip(ends) {
+        trio.wait_for("uploads and local retention", || {
+            (offset(index, EARLIEST_LOCAL) >= end).then_some(())
+        });
+    }
+}
+
+fn tiered_cluster(setting: &Setting) -> String {
+    let (old, new) = (old_binary(), paths::binary());
+    let _absent = fs::remove_dir_all(&setting.dir);
+    let store = Store::directory(&setting.dir.join("store"));
+    let defaults = "log.local.retention.bytes=1\nremote.fetch.max.wait.ms=30000\n";
+    let mut trio = Trio::with(&setting.dir, setting.session_timeout_ms, None, defaults);
+    for id in 1..=3 {
+        store.attach(trio.site_mut(id));
+        trio.install(id, &old);
+    }
+    let mut run = Run::on(setting, trio);
+    let address = run.trio.addresses()[0];
+    Connection::to(address).configure_topic(TOPIC, "remote.storage.enable", "true");
+    run.round("uploads of the old release", |trio, _| {
+        await_offloaded(trio);
+    });
+    for (what, binary) in [
+        ("upgrade", &new),
+        ("rollback", &old),
+        ("second upgrade", &new),
+    ] {
+        run.round(what, |trio, load| {
+            for id in 1..=3 {
+                restart(trio, load, id, binary);
+                await_offloaded(trio);
+            }
+            assert_not_finalized(address);
+        });
+    }
+    run.round("finalization", |trio, _| {
+        assert_eq!(finalize(address), Ok(()));
+        eventually("the new levels", || {
+            (levels(address) == NEW_LEVELS).then_some(())
+        });
+        await_offloaded(trio);
+    });
+    run.round("restart at the new level", |trio, load| {
+        (1..=3).for_each(|id| restart(trio, load, id, &new));
+        await_offloaded(trio);
+    });
+    run.trio
+        .wait_for("a healthy cluster", || observe::check(address).ok());
+    "every step uploads, and reads the objects of all earlier steps".to_owned()
 }
 
 /// Three dedicated controllers and one broker.
