@@ -68,16 +68,18 @@ impl Display for Page {
                 write!(f, "<p class=bad><span>{warning}</span></p>")?;
             }
         }
-        if let Some(error) = self.store.as_ref().and_then(|it| it.error.as_deref()) {
+        // The condition has the remedy too, but may come a task interval later.
+        let has_condition =
+            (self.conditions.iter()).any(|it| it.kind == ConditionKind::StoreFailed);
+        let error = self.store.as_ref().and_then(|it| it.error.as_deref());
+        if let Some(error) = error.filter(|_| !has_condition) {
             let error = Text(error);
             write!(
                 f,
                 "<p class=bad><span>Tiered storage failed: {error}</span></p>"
             )?;
         }
-        // The store's failure is shown above, without the delay of a condition.
-        let conditions = self.conditions.iter();
-        for condition in conditions.filter(|it| it.kind != ConditionKind::StoreFailed) {
+        for condition in &self.conditions {
             f.write_str("<p class=bad><span>Warning:")?;
             // Word by word, so that the limit on a value does not cut off the remedy.
             for word in condition.message.split_whitespace() {
