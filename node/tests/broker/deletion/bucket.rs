@@ -80,19 +80,32 @@ impl Bucket {
 
     /// Returns the keys of the chunks and indexes below a prefix.
     pub(super) fn objects(&self, prefix: &str) -> BTreeSet<String> {
-        let mut keys = match self {
-            Self::Directory(dir) => files(dir, prefix),
+        let mut keys = self.list(prefix, "segments");
+        keys.retain(|it| it.ends_with(".chunk") || it.ends_with(".index"));
+        keys
+    }
+
+    /// Returns the number of the latest claim.
+    pub(super) fn claim(&self) -> Option<u64> {
+        let number = |key: &String| key.split_once("/claim-")?.1.split('-').next()?.parse().ok();
+        self.list(PREFIX, "clusters")
+            .iter()
+            .filter_map(number)
+            .max()
+    }
+
+    fn list(&self, prefix: &str, kind: &str) -> BTreeSet<String> {
+        match self {
+            Self::Directory(dir) => files(dir, &format!("{prefix}/{kind}")),
             Self::Minio { api, .. } => {
-                let query = format!("?prefix={prefix}%2Fsegments");
+                let query = format!("?prefix={prefix}%2F{kind}");
                 let listing = request(*api, "GET", &query).unwrap();
                 assert!(listing.contains("<IsTruncated>false<"), "{listing}");
                 let keys = listing.split("<Key>").skip(1);
                 keys.map(|it| it.split('<').next().unwrap().to_owned())
                     .collect()
             }
-        };
-        keys.retain(|it| it.ends_with(".chunk") || it.ends_with(".index"));
-        keys
+        }
     }
 
     pub(super) fn delete(&self, key: &str) {

@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use seedlog_test_support::{paths::temp_dir, preload::Clock, trio::metadata_of};
 
-use super::{NODES, Nodes, single_node, trio};
+use super::{NODES, Nodes, restart, single_node, trio};
 
 const ONE_HOUR: &str = "retention.ms=3600000";
 
@@ -48,26 +48,33 @@ fn retention_follows_the_true_time(hours: i64) {
     let orders = nodes.create("orders", 3, ONE_HOUR);
     // A leader whose clock is behind would reject the producer's timestamps.
     let configs = "retention.ms=300 message.timestamp.after.max.ms=9223372036854775807";
-    let events = nodes.create("events", 3, configs);
+    let [jumped, started] = ["jumped", "started"].map(|it| nodes.create(it, 3, configs));
     nodes.produce(orders, 0..300, 0);
-    nodes.elect(2, orders);
-    nodes.elect(2, events);
+    let assert_retention = |nodes: Nodes<'_>, events| {
+        nodes.elect(2, orders);
+        nodes.elect(2, events);
+        nodes.assert_bounded(events, 0);
+        nodes.await_warning("clock", &["clock of node 2"], || {
+            nodes.assert_holds(orders, 0..300);
+            nodes.assert_on_disk(orders);
+        });
+    };
 
     clock.set(hours);
-    nodes.assert_bounded(events, 0);
-    nodes.await_warning("clock", &["clock of node 2"], || {
-        nodes.assert_holds(orders, 0..300);
-        nodes.assert_on_disk(orders);
-    });
-    assert!(nodes.leads(2, orders) && nodes.leads(2, events));
+    assert_retention(nodes, jumped);
+    // The new process sees no jump, so only the other nodes contradict its clock.
+    restart(&mut trio, 2);
+    assert_retention(Nodes::of(&trio), started);
 }
 
 #[test]
+#[ignore = "slow: .ci/long slow-tests"]
 fn disks_stay_bounded_while_one_clock_is_ahead() {
     retention_follows_the_true_time(72);
 }
 
 #[test]
+#[ignore = "slow: .ci/long slow-tests"]
 fn disks_stay_bounded_while_one_clock_is_behind() {
     retention_follows_the_true_time(-72);
 }

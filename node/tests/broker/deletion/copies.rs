@@ -44,8 +44,8 @@ fn recover(site: &Site, flags: &str) {
     shell(site, site.address(), &line).unwrap();
 }
 
-/// Uses the copy as a drill would, and asserts that the original is unharmed. Returns the command that takes the store over.
-fn drill(bucket: &Bucket, topics: Topics, original: &Nodes<'_>, copy: &Nodes<'_>) -> String {
+/// Uses the copy as a drill would, and asserts that the original is unharmed.
+fn drill(bucket: &Bucket, topics: Topics, original: &Nodes<'_>, copy: &Nodes<'_>) {
     let Topics { orders, archive } = topics;
     original.produce(orders, 300..600, 0);
     original.await_uploaded(orders, 600);
@@ -54,7 +54,7 @@ fn drill(bucket: &Bucket, topics: Topics, original: &Nodes<'_>, copy: &Nodes<'_>
     copy.run("topic delete archive");
     let drill = copy.create("drill", 1, OFFLOADED);
     copy.produce(drill, 0..300, 0);
-    let warning = copy.await_warning("store_not_owned", &[TAKEOVER], || {
+    copy.await_warning("store_not_owned", &[TAKEOVER], || {
         assert_eq!(
             bucket.objects(PREFIX),
             objects,
@@ -67,8 +67,6 @@ fn drill(bucket: &Bucket, topics: Topics, original: &Nodes<'_>, copy: &Nodes<'_>
     original.assert_offloads(orders, 1000);
     original.assert_holds(archive, 0..300);
     original.await_healthy(&[]);
-    let command = warning.rsplit_once("seedlog ").unwrap().1;
-    command.trim_end_matches(['`', '.']).to_owned()
 }
 
 /// Asserts that a restore from the bucket would bring back the original, and nothing of the copy.
@@ -88,8 +86,14 @@ fn assert_backups_are_the_originals(dir: &Path, bucket: &Bucket) {
 }
 
 /// Once the original is gone, the command of the warning makes the copy upload.
-fn take_over(copy: &Nodes<'_>, command: &str) {
-    copy.run(command);
+fn take_over(bucket: &Bucket, copy: &Nodes<'_>) {
+    // A command that was printed before the original's last claim does not void that claim.
+    let warning = copy.await_check("a command for the last claim", &[], |_, output| {
+        let command = format!("{TAKEOVER}{}", bucket.claim()?);
+        let line = output.lines().find(|it| it.ends_with(&command));
+        line.map(str::to_owned)
+    });
+    copy.run_remedy(&warning);
     copy.assert_offloads(
         Topic {
             name: "drill",
@@ -136,10 +140,10 @@ fn drill_of_a_single_node(backup: &Backup) {
     }
 
     let _process = second.start();
-    let command = drill(&bucket, topics, &original, &copy);
+    drill(&bucket, topics, &original, &copy);
     assert_backups_are_the_originals(dir.path(), &bucket);
     process.kill();
-    take_over(&copy, &command);
+    take_over(&bucket, &copy);
 }
 
 #[test]
@@ -158,6 +162,7 @@ fn snapshot_of_a_running_node_leaves_the_original_unharmed() {
 }
 
 #[test]
+#[ignore = "slow: .ci/long slow-tests"]
 fn forced_quorum_on_a_backup_leaves_the_original_cluster_unharmed() {
     let dir = temp_dir();
     let bucket = Bucket::new(dir.path());
@@ -173,8 +178,8 @@ fn forced_quorum_on_a_backup_leaves_the_original_cluster_unharmed() {
     recover(copy.site(1), "--force-quorum");
     copy.start(&[1]);
     copy.start(&[2, 3]);
-    let command = drill(&bucket, topics, &Nodes::of(&original), &Nodes::of(&copy));
+    drill(&bucket, topics, &Nodes::of(&original), &Nodes::of(&copy));
     assert_backups_are_the_originals(dir.path(), &bucket);
     original.kill(&NODES);
-    take_over(&Nodes::of(&copy), &command);
+    take_over(&bucket, &Nodes::of(&copy));
 }

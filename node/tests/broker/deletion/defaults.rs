@@ -22,9 +22,13 @@ fn broker_that_joins_with_a_shorter_default_deletes_nothing() {
     let nodes = Nodes::of(&trio);
     nodes.run("cluster rebalance");
     nodes.elect(4, orders);
-    nodes.await_warning("defaults_differ", &["retention.ms", "4"], || {
-        nodes.assert_holds(orders, 0..100);
-    });
+    nodes.await_warning(
+        "defaults_differ",
+        &["retention.ms", "brokers 1,2,3", "broker 4"],
+        || {
+            nodes.assert_holds(orders, 0..100);
+        },
+    );
     nodes.assert_on_disk(orders);
     nodes.await_healthy(&["--rolling"]);
 
@@ -35,6 +39,7 @@ fn broker_that_joins_with_a_shorter_default_deletes_nothing() {
 }
 
 #[test]
+#[ignore = "slow: .ci/long slow-tests"]
 fn shorter_default_applies_once_the_last_broker_has_it() {
     let dir = temp_dir();
     let mut trio = trio(dir.path(), FOREVER);

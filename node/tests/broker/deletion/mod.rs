@@ -93,6 +93,11 @@ impl<'a> Nodes<'a> {
         shell(self.0[0], self.0[0].address(), &format!("seedlog {line}")).expect(line)
     }
 
+    /// Runs the command with which a warning ends.
+    fn run_remedy(&self, warning: &str) {
+        self.run(warning.rsplit_once(": seedlog ").unwrap().1);
+    }
+
     /// Creates a topic with a replica on each node. The configs are separated by spaces.
     fn create(&self, name: &'static str, partitions: i32, configs: &str) -> Topic {
         let configs = format!("internal.segment.bytes={SEGMENT_BYTES} {configs}");

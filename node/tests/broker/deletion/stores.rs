@@ -53,7 +53,11 @@ fn endpoint_that_returns_a_web_page_deletes_nothing() {
     let nodes = Nodes::of(&trio);
     let orders = nodes.create("orders", 1, OFFLOADED);
     nodes.produce(orders, 0..1000, 0);
-    nodes.await_warning("store_failed", &["store"], || nodes.assert_on_disk(orders));
+    nodes.await_warning(
+        "store_failed",
+        &["tiered storage fails", "endpoint"],
+        || nodes.assert_on_disk(orders),
+    );
     nodes.assert_holds(orders, 0..1000);
 
     for id in NODES {
@@ -75,7 +79,7 @@ fn node_with_another_store_neither_uploads_nor_deletes() {
     let orders = nodes.create("orders", 3, OFFLOADED);
     nodes.elect(3, orders);
     nodes.produce(orders, 0..500, 0);
-    nodes.await_warning("store_differs", &["same store"], || {
+    nodes.await_warning("store_differs", &["broker 3", "same store"], || {
         assert_eq!(bucket.objects("other").first(), None);
         Nodes(vec![trio.site(3)]).assert_on_disk(orders);
     });
@@ -107,7 +111,7 @@ fn local_retention_uploads_lost_chunks_again_before_it_deletes() {
     delete_chunks(&bucket);
     nodes.await_warning(
         "objects_missing",
-        &["missing or corrupt", "orders-0"],
+        &["offsets 0 to 899 of orders-0", "missing or corrupt"],
         || {
             nodes.assert_reads(("orders", 0), 900..1000);
         },
@@ -161,9 +165,9 @@ fn missing_index_affects_only_its_range() {
     let orders = nodes.create("orders", 3, OFFLOADED);
     nodes.produce(orders, 0..500, 0);
     nodes.assert_offloads(orders, 500);
-    nodes.await_warning(
+    let warning = nodes.await_warning(
         "objects_missing",
-        &["missing or corrupt", "idle-0", "200", "299"],
+        &["offsets 200 to 299 of idle-0", "missing or corrupt"],
         || {
             nodes.assert_reads(("idle", 0), 0..200);
         },
@@ -171,4 +175,8 @@ fn missing_index_affects_only_its_range() {
     nodes.produce(idle, 300..400, 0);
     nodes.await_deleted(idle, 400);
     nodes.assert_reads(("idle", 0), 300..400);
+
+    nodes.run_remedy(&warning);
+    nodes.await_healthy(&[]);
+    nodes.assert_holds(idle, 300..400);
 }
