@@ -47,14 +47,14 @@ fn recover(site: &Site, flags: &str) {
 /// Uses the copy as a drill would, and asserts that the original is unharmed.
 fn drill(bucket: &Bucket, topics: Topics, original: &Nodes<'_>, copy: &Nodes<'_>) {
     let Topics { orders, archive } = topics;
-    original.produce(orders, 300..600, 0);
+    original.produce(orders, 400..600, 0);
     original.await_uploaded(orders, 600);
     let objects = bucket.objects(PREFIX);
     copy.assert_holds(archive, 0..300);
     copy.run("topic delete archive");
     let drill = copy.create("drill", 1, OFFLOADED);
     copy.produce(drill, 0..300, 0);
-    copy.await_warning("store_not_owned", &[TAKEOVER], || {
+    copy.await_warning("store_not_owned", &["only reads the object store"], || {
         assert_eq!(
             bucket.objects(PREFIX),
             objects,
@@ -133,17 +133,27 @@ fn drill_of_a_single_node(backup: &Backup) {
         assert!(process.stop().success());
         copy_disk(&first, &second);
         process = first.start();
-        original.await_healthy(&[]);
+    }
+    original.produce(topics.orders, 300..400, 0);
+    if !matches!(backup, Backup::Snapshot) {
+        // A restarted cluster watches the store before it claims it, and until then a plain copy may claim it first.
+        original.await_uploaded(topics.orders, 400);
     }
     if matches!(backup, Backup::Restored) {
         recover(&second, "--restored");
     }
 
-    let _process = second.start();
+    let mut second_process = second.start();
     drill(&bucket, topics, &original, &copy);
     assert_backups_are_the_originals(dir.path(), &bucket);
     process.kill();
+    if !matches!(backup, Backup::Restored) {
+        assert!(second_process.stop().success());
+        recover(&second, "--force-quorum --survivors 1");
+        second_process = second.start();
+    }
     take_over(&bucket, &copy);
+    second_process.kill();
 }
 
 #[test]
@@ -174,6 +184,8 @@ fn forced_quorum_on_a_backup_leaves_the_original_cluster_unharmed() {
     original.pause(1);
     copy_disk(original.site(1), copy.site(1));
     original.resume(1);
+    Nodes::of(&original).await_healthy(&[]);
+    Nodes::of(&original).produce(topics.orders, 300..400, 0);
 
     recover(copy.site(1), "--force-quorum");
     copy.start(&[1]);
