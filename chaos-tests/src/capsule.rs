@@ -90,7 +90,10 @@ impl Capsule {
         // Corruption of a running node comes with a faster scrub.
         let mut faults = self.plan.faults.iter();
         if faults.any(|fault| matches!(fault.what, Fault::Corrupt { .. })) {
-            return seedlog_sim::nemesis::with_bad_segments(scenario, self.seed);
+            scenario = seedlog_sim::nemesis::with_bad_segments(scenario, self.seed);
+        }
+        if seedlog_sim::nemesis::has_operator_faults(&self.plan) {
+            scenario = seedlog_sim::nemesis::with_operator_faults(scenario, self.seed);
         }
         scenario
     }

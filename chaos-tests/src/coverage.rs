@@ -12,6 +12,7 @@ const JOBS: &[&str] = &[
     "remote-read",
     "remote-deletion",
     "remote-storage-failed",
+    "copy-served",
     "segment-removal",
     "flush-by-time",
     "log-compacted",

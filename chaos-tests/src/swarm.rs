@@ -59,10 +59,11 @@ impl Family {
         if let Some(scenario) = crate::focused::scenario(seed) {
             return scenario.planted(planted);
         }
-        nemesis::with_schemas(self.without_schemas(seed, planted), seed)
+        let scenario = nemesis::with_schemas(self.without_schemas(seed, planted), seed);
+        nemesis::with_operator_faults(scenario, seed)
     }
 
-    /// Draws the scenario of a swarm seed without the schema registry.
+    /// Draws the scenario of a swarm seed without the schema registry and the operator's mistakes.
     pub(crate) fn without_schemas(self, seed: u64, planted: PlantedSet) -> Scenario {
         let scenario = nemesis::with_growth(self.plain_scenario(seed, planted), seed);
         let scenario = nemesis::with_applications(scenario, seed);

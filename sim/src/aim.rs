@@ -60,6 +60,7 @@ impl Fault {
                     }
                 }
             }
+            Self::Operator(fault) => fault.move_to(to),
             other => assert!(other.node().is_none(), "{other:?} keeps its node"),
         }
         self

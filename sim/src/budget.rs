@@ -88,6 +88,7 @@ impl Budget {
             | Fault::NeverReturn { .. }
             | Fault::LoseMajority { .. }
             | Fault::Store(..)
+            | Fault::Operator(_)
             | Fault::Lull { .. } => true,
         }
     }

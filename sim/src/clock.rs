@@ -15,6 +15,8 @@ pub struct Clock {
     drift_ppm: i64,
     /// Wall-clock milliseconds at local zero.
     wall_base: i64,
+    /// The part of `wall_base` that comes from steps beyond the brokers' tolerance.
+    wrong_ms: i64,
     strobe: Option<Strobe>,
     stalled_until: Option<SimTime>,
 }
@@ -24,6 +26,8 @@ struct Strobe {
     by_ms: i64,
     period_nanos: u64,
     until: SimTime,
+    /// Its steps exceed the brokers' tolerance.
+    is_wrong: bool,
 }
 
 /// The wall clock of a node without skew at the start of a run: 2026-01-01 UTC.
@@ -38,6 +42,7 @@ impl Clock {
             local: 0,
             drift_ppm: 0,
             wall_base: WALL_START_MS + skew_ms,
+            wrong_ms: 0,
             strobe: None,
             stalled_until: None,
         }
@@ -85,7 +90,41 @@ impl Clock {
             by_ms,
             period_nanos: if period_nanos == 0 { 1 } else { period_nanos },
             until,
+            is_wrong: false,
         });
+    }
+
+    pub(crate) const fn mark_strobe_wrong(&mut self) {
+        if let Some(strobe) = &mut self.strobe {
+            strobe.is_wrong = true;
+        }
+    }
+
+    pub(crate) const fn wrong_ms(&self) -> i64 {
+        self.wrong_ms
+    }
+
+    /// Replaces the steps beyond the tolerance by one.
+    pub(crate) const fn set_wrong(&mut self, by_ms: i64) {
+        self.jump(by_ms - self.wrong_ms);
+        self.wrong_ms = by_ms;
+    }
+
+    pub(crate) fn is_wrong(&self, at: SimTime) -> bool {
+        self.wrong_ms != 0 || self.strobe.is_some_and(|it| it.is_wrong && at < it.until)
+    }
+
+    /// Undoes the steps beyond the tolerance.
+    pub(crate) fn correct(&mut self) {
+        self.set_wrong(0);
+        self.strobe.take_if(|it| it.is_wrong);
+    }
+
+    /// Reads the wall clock as if it were corrected.
+    pub(crate) fn read_right(&self, at: SimTime) -> i64 {
+        let mut right = self.clone();
+        right.correct();
+        right.read(at).wall.as_millis()
     }
 
     /// Makes the monotonic clock stand still until `until`, as in a suspended virtual machine.

@@ -99,6 +99,10 @@ pub const KINDS: &[&str] = &[
     "lying-sync",
     "rare-operation",
     "object-store",
+    "wrong-clock",
+    "wrong-store",
+    "lost-objects",
+    "cluster-copy",
 ];
 
 /// The kinds that a multi-broker cluster has in addition to [`KINDS`].
@@ -124,4 +128,5 @@ pub const CLUSTER_KINDS: &[&str] = &[
     "never-returns",
     "majority-lost",
     "request-failure",
+    "other-defaults",
 ];

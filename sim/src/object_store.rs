@@ -37,7 +37,7 @@ pub(crate) struct Fate {
 
 #[derive(Debug)]
 pub(crate) struct ObjectStore {
-    objects: BTreeMap<String, Bytes>,
+    pub(crate) objects: BTreeMap<String, Bytes>,
     fault: Option<(StoreFault, SimTime)>,
     stream: Stream,
 }
@@ -53,10 +53,6 @@ impl ObjectStore {
 
     pub(crate) const fn set_fault(&mut self, fault: Option<(StoreFault, SimTime)>) {
         self.fault = fault;
-    }
-
-    pub(crate) const fn objects(&self) -> &BTreeMap<String, Bytes> {
-        &self.objects
     }
 
     fn fault(&self, now: SimTime) -> Option<StoreFault> {
@@ -126,5 +122,18 @@ impl ObjectStore {
             }
         }
         Ok(Bytes::new())
+    }
+}
+
+/// Returns the response of a server that has the same page for every request.
+pub(crate) fn web_page(op: &StoreOp) -> Bytes {
+    const PAGE: &[u8] =
+        b"<!doctype html>\n<html><head><title>Console</title></head><body></body></html>\n";
+    match op {
+        StoreOp::Get { range, .. } => {
+            Bytes::from_static(&PAGE[..PAGE.len().min((range.end - range.start) as usize)])
+        }
+        // The page has no keys.
+        _ => Bytes::new(),
     }
 }

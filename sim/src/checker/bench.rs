@@ -181,7 +181,8 @@ impl<C: Checker> Bench<C> {
         let (bytes, _) = self.disk.content(segment).expect("the segment exists");
         let stored = self.disk.batches(segment)[index];
         let batch = &bytes[stored.at..stored.end];
-        self.model.see_append(self.node, Place(0), batch, 0);
+        self.model
+            .see_append(self.node, Place(0), batch, SimTime::START);
     }
 
     pub(super) fn upload(&mut self, stored: i64, committed: i64) {

@@ -30,7 +30,7 @@ impl Checkers {
         Self {
             model,
             checkers,
-            applications: ApplicationCheckers::new(Vec::new(), false),
+            applications: ApplicationCheckers::new(Vec::new()),
             findings: Findings::default(),
             diff: ProbeDiff::default(),
             disks_seen: (SimTime::START, 0),

@@ -38,6 +38,7 @@ mod dispatch;
 mod duplicate;
 mod durability;
 mod exemptions;
+mod expiry;
 mod failed_disk;
 mod fencing;
 mod healing;
@@ -365,6 +366,7 @@ pub fn all() -> Vec<Box<dyn Checker>> {
         Box::<commit_durable::CommitDurable>::default(),
         Box::<recovery_oracle::RecoveryOracle>::default(),
         Box::new(log_start::LogStart),
+        Box::new(expiry::Expiry),
         Box::new(remote_log::RemoteLog),
         Box::<durability::Durability>::default(),
         Box::<availability::Availability>::default(),

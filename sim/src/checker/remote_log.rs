@@ -62,7 +62,11 @@ pub(crate) fn check(model: &ReferenceModel, place: Place) -> Check {
         uploads.committed_start,
         uploads.committed_end().max(uploads.local_start),
     );
-    let missing = uploads.first_missing(start);
+    // A fault may take an object whose records are still on the disks.
+    let missing = match uploads.first_missing(start) {
+        it if it < uploads.local_start || it >= end => it,
+        _ => uploads.first_unwritten(start),
+    };
     ensure!(missing >= end, NAME: "the object store has every record of the remote log",
         "no object has offset {missing} of {}, whose remote log is {start}..{end}", model.places().partition(place));
     check_start(model, place, start)

@@ -82,15 +82,13 @@ impl Cluster {
     pub(super) fn upset_clock(&mut self, node: usize, fault: ClockFault) -> Effect {
         let now = self.engine.now();
         let is_running = self.hosts[node].is_running();
+        if !super::clock_budget::step(self, node, fault) {
+            return Effect::None;
+        }
         let clock = &mut self.hosts[node].clock;
         match fault {
-            ClockFault::Jump { by_ms } => clock.jump(by_ms),
+            ClockFault::Jump { .. } | ClockFault::Strobe { .. } => {}
             ClockFault::Drift { ppm } => clock.drift(now, ppm),
-            ClockFault::Strobe {
-                by_ms,
-                period_ms,
-                for_ms,
-            } => clock.strobe(by_ms, millis(period_ms), now.plus_millis(for_ms)),
             // A clock stall has no effect while no process runs.
             ClockFault::Stall { .. } if !is_running => return Effect::None,
             ClockFault::Stall { for_ms } => clock.stall(now, now.plus_millis(for_ms)),

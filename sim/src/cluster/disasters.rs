@@ -27,6 +27,7 @@ pub(super) struct Disasters {
     waiting: BTreeMap<usize, Epoch>,
     /// Nodes that never start again.
     lost: BTreeSet<usize>,
+    pub(super) mistakes: super::operator_faults::Mistakes,
 }
 
 impl Disasters {

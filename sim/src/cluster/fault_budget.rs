@@ -10,7 +10,8 @@ use crate::{
 
 pub(crate) const STRICT_RUN: &str = "strict-run";
 
-pub(crate) fn enforce(cluster: &mut Cluster) {
+pub(crate) fn enforce(cluster: &mut Cluster, compares_clocks: bool) {
+    cluster.plan.clocks.has_majority = compares_clocks;
     cluster.checkers.model_mut().make_strict();
     cluster.tally.events.insert(STRICT_RUN, 1);
 }

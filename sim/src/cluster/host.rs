@@ -178,6 +178,8 @@ pub(super) enum ClusterEvent {
         node: usize,
     },
     CutOver,
+    /// The copy of the cluster runs for a slice of time.
+    Copy,
     Store(Box<super::store_side::StoreEvent>),
     Fault {
         index: usize,

@@ -6,7 +6,7 @@ use super::{
     corruption::corrupt,
     fault_budget::{age_recent_writes, may_destroy},
     host::{ConnectionGate, PendingRestart},
-    permanent_faults,
+    operator_faults, permanent_faults,
     plan_runner::ends_process,
     rare::{Operation, arm},
     tally::{CRASH_AT_OPERATION, ENTRY_LOST, UNSYNCED_LOSS},
@@ -113,7 +113,7 @@ impl Cluster {
         let now = self.engine.now();
         self.network.heal();
         self.request_faults.heal();
-        self.store.set_fault(None);
+        self.stores.right.set_fault(None);
         self.release_blocked_packets();
         for node in 0..self.hosts.len() {
             let host = &mut self.hosts[node];
@@ -143,6 +143,7 @@ impl Cluster {
                 self.return_after(node, 1_000_000);
             }
         }
+        operator_faults::heal(self);
         self.trace_line(|| What::Fault("all faults end".to_owned()));
         for index in self.plan.waiting_for(&Trigger::Heal) {
             self.fire(index);
@@ -208,6 +209,7 @@ impl Cluster {
                 Effect::Later
             }
             Fault::Store(fault, for_ms) => super::store_side::inject(self, *fault, *for_ms),
+            Fault::Operator(fault) => operator_faults::inject(self, fault),
             Fault::Lull { for_ms } => self.rest(*for_ms),
             Fault::Snapshot { node } => self.take_snapshot(*node),
             Fault::Restore {
@@ -357,7 +359,7 @@ impl Cluster {
         }
     }
 
-    fn stop(&mut self, node: usize, back: PendingRestart) -> Effect {
+    pub(super) fn stop(&mut self, node: usize, back: PendingRestart) -> Effect {
         let host = &mut self.hosts[node];
         if host.status != Status::Ready {
             return Effect::None;
@@ -422,7 +424,7 @@ pub(super) const fn millis(millis: u64) -> u64 {
     millis.saturating_mul(1_000_000)
 }
 
-const fn intact_after(down_ms: u64) -> PendingRestart {
+pub(super) const fn intact_after(down_ms: u64) -> PendingRestart {
     PendingRestart {
         down_nanos: millis(down_ms),
         damage: None,

@@ -11,9 +11,9 @@ use crate::{
     clock::Clock,
     disk::{Device, Latency},
     engine::Engine,
+    model::clocks::{DEFAULT_TOLERANCE_MS, TOLERANCE},
     network::{Arrival, LinkId, LinkProfile, Network},
     node::{Probe, Release, Seat},
-    object_store::ObjectStore,
     plan::Plan,
     random::{Stream, Streams},
     time::SimTime,
@@ -25,8 +25,10 @@ mod admin_operations;
 mod applications;
 mod catching_up;
 mod client_side;
+mod clock_budget;
 mod completions;
 mod control;
+mod copy;
 mod corruption;
 mod devices;
 mod disasters;
@@ -34,8 +36,10 @@ pub(crate) mod fault_budget;
 mod fault_targets;
 mod host;
 mod inject;
+mod lost_objects;
 mod naming;
 mod node_side;
+mod operator_faults;
 mod peer_side;
 mod permanent_faults;
 mod plan_runner;
@@ -99,7 +103,7 @@ pub struct Cluster {
     described: Option<(u64, String)>,
     /// The longest duration of one follower fetch.
     fetch_round_nanos: u64,
-    store: ObjectStore,
+    stores: store_side::Stores,
 }
 
 impl Cluster {
@@ -177,7 +181,7 @@ impl Cluster {
             writes_under_way: 0,
             described: None,
             fetch_round_nanos: catching_up::round_nanos(surroundings),
-            store: ObjectStore::new(streams.stream("object-store")),
+            stores: store_side::Stores::new(streams),
         };
         cluster.start_nodes();
         cluster
@@ -188,6 +192,9 @@ impl Cluster {
             let health = &mut self.checkers.model_mut().health;
             health.round_nanos = self.fetch_round_nanos;
             health.of_mut(node).properties = self.hosts[node].seat.config.properties.clone();
+            health.clocks.tolerance_ms = health
+                .longest(TOLERANCE, DEFAULT_TOLERANCE_MS)
+                .cast_signed();
             let id = self.hosts[node].seat.id;
             let mut others = self.hosts[..node].iter();
             self.hosts[node].is_double = others.any(|other| other.seat.id == id);
@@ -383,6 +390,7 @@ impl Cluster {
             } => self.unreachable(node, incarnation, connection),
             ClusterEvent::Completions { node } => self.feed_completions(node),
             ClusterEvent::Store(event) => store_side::happen(self, *event),
+            ClusterEvent::Copy => copy::run_slice(self),
             ClusterEvent::CutOver => self.release_blocked_packets(),
             ClusterEvent::Start { node } => self.start(node),
             ClusterEvent::Resume { node } => self.resume(node),

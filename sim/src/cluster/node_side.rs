@@ -34,6 +34,7 @@ impl Cluster {
         if self.hosts[node].is_running() || self.must_stay_down(node) {
             return;
         }
+        super::clock_budget::before_start(self, node);
         let host = &mut self.hosts[node];
         host.incarnation += 1;
         host.starts += 1;

@@ -22,6 +22,7 @@ pub(super) struct PlanRunner {
     struck: BTreeMap<(usize, u64), Strike>,
     pub(super) budget: Option<Budget>,
     pub(super) lossy: usize,
+    pub(super) clocks: super::clock_budget::ClockBudget,
 }
 
 #[derive(Debug)]

@@ -1,9 +1,49 @@
 //! Carries the brokers' requests to the object store, and the results back.
 
+use std::collections::BTreeSet;
+
 use seedlog_core::remote::{StoreError, StoreOp, StoreResult};
 
 use super::{Cluster, host::ClusterEvent, inject::Effect};
-use crate::{checker::remote_log, guard::guard, model::uploads, object_store::StoreFault};
+use crate::{
+    checker::remote_log,
+    guard::guard,
+    model::uploads,
+    object_store::{ObjectStore, StoreFault, web_page},
+    plan::Endpoint,
+    random::Streams,
+};
+
+#[derive(Debug)]
+pub(super) struct Stores {
+    pub(super) right: ObjectStore,
+    other: ObjectStore,
+    /// The remote segments of which any object was requested.
+    pub(super) read_attempts: BTreeSet<u64>,
+    /// The operation and the key of the first request that changes an object.
+    pub(super) first_write: Option<(&'static str, String)>,
+}
+
+impl Stores {
+    pub(super) fn new(streams: Streams) -> Self {
+        Self {
+            right: ObjectStore::new(streams.stream("object-store")),
+            other: ObjectStore::new(streams.stream("other-object-store")),
+            read_attempts: BTreeSet::new(),
+            first_write: None,
+        }
+    }
+
+    fn see_request(&mut self, op: &StoreOp) {
+        let (name, key) = op.describe();
+        match op {
+            StoreOp::Get { .. } => self.read_attempts.extend(uploads::attempt_of(key)),
+            StoreOp::List { .. } => {}
+            _ if self.first_write.is_none() => self.first_write = Some((name, key.to_owned())),
+            _ => {}
+        }
+    }
+}
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Caller {
@@ -15,13 +55,14 @@ pub(super) struct Caller {
 #[derive(Clone, Debug)]
 pub(super) enum StoreEvent {
     /// The request takes effect, even if its caller has timed out or died.
-    Lands(StoreOp, Option<Caller>),
+    Lands(StoreOp, Endpoint, Option<Caller>),
     Completes(StoreResult, Caller),
 }
 
 pub(super) const fn inject(cluster: &mut Cluster, fault: StoreFault, for_ms: u64) -> Effect {
     cluster
-        .store
+        .stores
+        .right
         .set_fault(Some((fault, cluster.now().plus_millis(for_ms))));
     Effect::Now
 }
@@ -49,11 +90,16 @@ pub(super) fn submit_all(cluster: &mut Cluster, node: usize) {
                 },
             );
         }
-        let fate = cluster.store.draw_fate(cluster.now(), &request.op);
+        cluster.stores.see_request(&request.op);
+        let endpoint = cluster.disasters.mistakes.endpoint(node, cluster.now());
+        let fate = cluster
+            .stores
+            .right
+            .draw_fate(cluster.engine.now(), &request.op);
         let lands = fate.lands.map(|at| {
             (
                 at,
-                StoreEvent::Lands(request.op, fate.error.is_none().then_some(caller)),
+                StoreEvent::Lands(request.op, endpoint, fate.error.is_none().then_some(caller)),
             )
         });
         let fails = fate.error.map(|(at, text)| {
@@ -73,13 +119,25 @@ pub(super) fn submit_all(cluster: &mut Cluster, node: usize) {
 pub(super) fn happen(cluster: &mut Cluster, event: StoreEvent) {
     match event {
         StoreEvent::Completes(result, caller) => complete(cluster, result, caller),
-        StoreEvent::Lands(op, caller) => {
-            let result = cluster.store.perform(cluster.now(), &op);
+        StoreEvent::Lands(op, endpoint @ (Endpoint::Other | Endpoint::WebServer), caller) => {
+            if let StoreOp::Put { key, parts } = &op {
+                uploads::see_misdirected(cluster.checkers.model_mut(), key, &parts.concat());
+            }
+            let result = match endpoint {
+                Endpoint::Other => cluster.stores.other.perform(cluster.engine.now(), &op),
+                _ => Ok(web_page(&op)),
+            };
+            if let Some(caller) = caller {
+                complete(cluster, result, caller);
+            }
+        }
+        StoreEvent::Lands(op, Endpoint::Right, caller) => {
+            let result = cluster.stores.right.perform(cluster.engine.now(), &op);
             if let StoreOp::Put { key, .. } | StoreOp::Delete { key } = &op
                 && let Some(place) = uploads::see_object(
                     cluster.checkers.model_mut(),
                     key,
-                    cluster.store.objects().get(key).map(|it| &it[..]),
+                    cluster.stores.right.objects.get(key).map(|it| &it[..]),
                 )
             {
                 let (check, moment) = (
@@ -99,6 +157,7 @@ pub(super) fn happen(cluster: &mut Cluster, event: StoreEvent) {
 }
 
 fn complete(cluster: &mut Cluster, result: StoreResult, caller: Caller) {
+    super::clock_budget::observe(cluster, caller.node);
     let (now, host) = (cluster.now(), &mut cluster.hosts[caller.node]);
     let (is_paused, local) = (host.is_paused(now), host.clock.read(now));
     let Some(machine) = host
@@ -122,8 +181,9 @@ fn complete(cluster: &mut Cluster, result: StoreResult, caller: Caller) {
 
 pub(crate) fn orphans(cluster: &Cluster) -> Vec<String> {
     cluster
-        .store
-        .objects()
+        .stores
+        .right
+        .objects
         .keys()
         .filter(|key| uploads::is_orphan(cluster.checkers.ghost(), key))
         .cloned()
@@ -131,5 +191,5 @@ pub(crate) fn orphans(cluster: &Cluster) -> Vec<String> {
 }
 
 pub(crate) fn has_object(cluster: &Cluster, key: &str) -> bool {
-    cluster.store.objects().contains_key(key)
+    cluster.stores.right.objects.contains_key(key)
 }

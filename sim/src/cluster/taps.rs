@@ -28,21 +28,16 @@ impl Cluster {
         *self.tally.events.entry(name).or_default() += 1;
     }
 
-    fn wall_ms(&self, node: usize) -> i64 {
-        self.hosts[node].clock.read(self.now()).wall.as_millis()
-    }
-
     pub(super) fn tap_start(&mut self, node: usize) {
         self.taps.segments.retain(|(owner, _), _| *owner != node);
+        self.disasters.mistakes.see_start(node);
     }
 
     pub(super) fn tap_input(&mut self, node: usize, input: &Input) {
         self.taps.is_timer = matches!(input, Input::Timeout);
+        super::clock_budget::observe(self, node);
         match input {
-            Input::Timeout => {
-                let wall_ms = self.wall_ms(node);
-                self.checkers.model_mut().see_clock(node, wall_ms);
-            }
+            Input::Timeout => self.checkers.model_mut().see_timer(node, self.engine.now()),
             Input::Storage(completion) => self.tap_completion(node, completion),
             Input::StorageMany(completions) => {
                 for completion in completions {
@@ -113,7 +108,6 @@ impl Cluster {
                 if data.head.as_slice().len() >= HEADER
                     && let Some(place) = self.taps.segments.get(&(node, *file))
                 {
-                    let wall_ms = self.wall_ms(node);
                     let model = self.checkers.model_mut();
                     let base = data
                         .head
@@ -124,7 +118,7 @@ impl Cluster {
                     let disk = &self.hosts[node].device.disk;
                     let is_repaired = model.see_repair(node, *place, base, disk);
                     let batch = [data.head.as_slice(), &data.body].concat();
-                    model.see_append(node, *place, &batch, wall_ms);
+                    model.see_append(node, *place, &batch, self.engine.now());
                     if is_repaired {
                         self.count("replica-repaired");
                     }

@@ -1,14 +1,17 @@
-//! The prefix of a log that may be deleted, computed from its configs, its batches, the clocks and DeleteRecords requests.
+//! The prefix of a log that may be deleted, computed from the intended configs, its batches, true time and DeleteRecords requests.
 //!
 //! The bound is per batch and ignores segments, so it does not depend on where a broker rolls them. Batches that were
 //! truncated or written by a deposed leader still count, which can only raise it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, btree_map::Entry};
 
 use seedlog_core::config::OverrideMap;
 
 use super::{ReferenceModel, setting::Setting};
-use crate::{batch::HEADER, history::Place};
+use crate::{batch::HEADER, history::Place, time::SimTime};
+
+/// The bit of a batch's attributes.
+const LOG_APPEND_TIME: i64 = 1 << 3;
 
 /// Negative limits are unlimited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -44,6 +47,15 @@ impl Retention {
             bytes: bytes.unwrap_or(-1),
         }
     }
+
+    /// Takes each limit from the side that keeps more.
+    pub(super) fn max_of(self, other: Self) -> Self {
+        let longer = |a: i64, b: i64| if a < 0 || b < 0 { -1 } else { a.max(b) };
+        Self {
+            ms: longer(self.ms, other.ms),
+            bytes: longer(self.bytes, other.bytes),
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -74,35 +86,39 @@ impl Deletion {
             .change(retention, metadata_end);
     }
 
-    fn append(&mut self, header: &[u8; HEADER], wall_ms: i64) {
+    /// A batch that the broker stamps is no older than `earliest_ms`, whatever its timestamp says.
+    fn append(&mut self, header: &[u8; HEADER], earliest_ms: i64) {
         let field = |at: usize, len: usize| {
             header[at..at + len]
                 .iter()
                 .fold(0, |value, byte| value << 8 | i64::from(*byte))
         };
         let (base, timestamp) = (field(0, 8), field(35, 8));
+        let is_stamped = timestamp < 0 || field(21, 2) & LOG_APPEND_TIME != 0;
         let batch = Batch {
             end: base + field(23, 4) + 1,
             bytes: field(8, 4) + 12,
-            timestamp: if timestamp < 0 { wall_ms } else { timestamp },
+            timestamp: if is_stamped {
+                timestamp.max(earliest_ms)
+            } else {
+                timestamp
+            },
         };
         self.end = self.end.max(batch.end);
         if batch.end > self.bound
-            && self
-                .retained
-                .insert((base, field(12, 4), field(17, 4)), batch)
-                .is_none()
+            && let Entry::Vacant(entry) = self.retained.entry((base, field(12, 4), field(17, 4)))
         {
+            entry.insert(batch);
             self.bytes += batch.bytes;
         }
     }
 
     /// Applies any retention config that may be in effect on a node that has read the metadata log up to `metadata_end`.
-    fn expire(&mut self, node: usize, metadata_end: i64, wall_ms: i64) {
+    fn expire(&mut self, node: usize, metadata_end: i64, now_ms: i64) {
         while let Some(setting) = self.retention.get(&node) {
             let is_due = |batch: &&Batch| {
                 setting.possible(metadata_end).any(|limit| {
-                    (0..wall_ms - batch.timestamp).contains(&limit.ms)
+                    (0..now_ms - batch.timestamp).contains(&limit.ms)
                         || (0..=self.bytes - batch.bytes).contains(&limit.bytes)
                 })
             };
@@ -137,23 +153,29 @@ impl ReferenceModel {
     }
 
     /// A node submits the write of a batch.
-    pub(crate) fn see_append(&mut self, node: usize, place: Place, batch: &[u8], wall_ms: i64) {
+    pub(crate) fn see_append(&mut self, node: usize, place: Place, batch: &[u8], at: SimTime) {
         self.partitions[place.0]
             .replicas
             .batches
             .see_append(node, batch);
         let header = batch.first_chunk().expect("a batch has a header");
         let deletion = &mut self.partitions[place.0].deletion;
-        deletion.append(header, wall_ms);
-        deletion.expire(node, self.health.of(node).metadata_end, wall_ms);
+        let clocks = self.health.clocks;
+        deletion.append(header, clocks.earliest_ms(at));
+        deletion.expire(
+            node,
+            self.health.of(node).metadata_end,
+            clocks.latest_ms(at),
+        );
     }
 
-    /// A node's timer fires, so it may run retention with this reading of its clock.
-    pub(crate) fn see_clock(&mut self, node: usize, wall_ms: i64) {
+    /// A node's timer fires, so it may run retention.
+    pub(crate) fn see_timer(&mut self, node: usize, at: SimTime) {
+        let now_ms = self.health.clocks.latest_ms(at);
         for state in &mut self.partitions {
             state
                 .deletion
-                .expire(node, self.health.of(node).metadata_end, wall_ms);
+                .expire(node, self.health.of(node).metadata_end, now_ms);
         }
     }
 
@@ -209,6 +231,21 @@ mod tests {
             let mut deletion = log(ms, bytes);
             deletion.expire(0, 0, now);
             assert_eq!(deletion.bound, bound, "{ms} ms, {bytes} bytes at {now}");
+        }
+    }
+
+    #[test]
+    fn a_broker_with_a_clock_behind_cannot_age_a_batch() {
+        let mut deletion = Deletion::default();
+        deletion.configure(0, Retention { ms: 50, bytes: -1 }, 0);
+        let mut header: [u8; HEADER] = *encode(&[ValueId(0)], 0, 100).first_chunk().unwrap();
+        header[22] |= LOG_APPEND_TIME as u8;
+        // The leader's write, and a follower's that comes later.
+        deletion.append(&header, 900);
+        deletion.append(&header, 990);
+        for (now, bound) in [(950, 0), (951, 1)] {
+            deletion.expire(0, 0, now);
+            assert_eq!(deletion.bound, bound);
         }
     }
 

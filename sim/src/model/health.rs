@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{METADATA_FOLDER, disk_failures::DiskFailures};
+use super::{METADATA_FOLDER, clocks::ClockErrors, disk_failures::DiskFailures};
 use crate::{
     checker::NodeChange,
+    group::OFFSETS_RETENTION,
     network::Ends,
     plan::{ClockFault, Fault, LinkFault, OpKind, PlannedDiskFault},
     time::SimTime,
@@ -127,6 +128,7 @@ pub(crate) struct Health {
     nodes: Vec<NodeHealth>,
     /// The longest fetch round that the scenario's latencies allow.
     pub(crate) round_nanos: u64,
+    pub(crate) clocks: ClockErrors,
 }
 
 impl Health {
@@ -134,7 +136,18 @@ impl Health {
         Self {
             nodes: vec![NodeHealth::default(); nodes],
             round_nanos: 0,
+            clocks: ClockErrors::default(),
         }
+    }
+
+    /// Returns the operator's intent for a static limit: the highest value that the scenario gives any node.
+    pub(crate) fn longest(&self, property: &str, default: u64) -> u64 {
+        let values = self.nodes.iter().map(|it| it.millis(property, default));
+        values.max().unwrap_or(default)
+    }
+
+    pub(crate) fn offsets_retention_ms(&self) -> u64 {
+        self.longest(OFFSETS_RETENTION, 10_080) * 60_000
     }
 
     pub(crate) fn of(&self, node: usize) -> &NodeHealth {

@@ -250,11 +250,16 @@ fn see_retention(model: &mut ReferenceModel, place: Place, topic_id: Uuid, end: 
         return;
     };
     for (node, id) in model.nodes.iter().enumerate() {
-        let mut broker = model.health.of(node).properties.clone();
-        for resource in [ConfigResource::all_brokers(), ConfigResource::broker(*id)] {
-            broker.extend(image.configs(&resource).clone());
-        }
-        let retention = Retention::of(image.topic_configs(topic.name().as_str()), &broker);
+        // No node's static defaults are the operator's intent while another's keep more.
+        let by_defaults_of = |peer: usize| {
+            let mut broker = model.health.of(peer).properties.clone();
+            for resource in [ConfigResource::all_brokers(), ConfigResource::broker(*id)] {
+                broker.extend(image.configs(&resource).clone());
+            }
+            Retention::of(image.topic_configs(topic.name().as_str()), &broker)
+        };
+        let peers = (0..model.nodes.len()).map(by_defaults_of);
+        let retention = peers.reduce(Retention::max_of).expect("there is a node");
         model.partitions[place.0]
             .deletion
             .configure(node, retention, end);

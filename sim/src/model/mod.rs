@@ -20,6 +20,7 @@ mod allowed_loss;
 mod batches;
 mod budget;
 mod changes;
+pub(crate) mod clocks;
 mod deleted_topics;
 mod deletion;
 mod disk_failures;

@@ -12,9 +12,11 @@ use crate::{batch::BatchHeader, history::Place};
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Uploads {
-    /// The offsets in each chunk that exists.
-    chunks: BTreeMap<String, Range<i64>>,
-    /// Every record below was uploaded, or may be deleted.
+    /// The offsets in each chunk and index that exists.
+    objects: BTreeMap<String, Range<i64>>,
+    /// The same for those that an injected fault removed or kept from the store.
+    lost: BTreeMap<String, Range<i64>>,
+    /// Every record below is in the store, or may be deleted.
     pub(super) end: i64,
     /// The highest local start of any replica, up to `end`.
     pub(crate) local_start: i64,
@@ -29,14 +31,18 @@ impl Uploads {
         &model.partitions[place.0].deletion.uploads
     }
 
-    /// Returns the first offset at or above `from` that no object has.
+    /// Returns the first offset at or above `from` that lacks a chunk or an index.
     pub(crate) fn first_missing(&self, from: i64) -> i64 {
-        let mut chunks: Vec<&Range<i64>> = self.chunks.values().collect();
-        chunks.sort_by_key(|it| it.start);
-        chunks.into_iter().fold(
-            from,
-            |next, it| if it.contains(&next) { it.end } else { next },
-        )
+        first_gap(self.objects.iter(), from)
+    }
+
+    /// Like [`Self::first_missing`], if no fault had taken an object.
+    pub(crate) fn first_unwritten(&self, from: i64) -> i64 {
+        first_gap(self.objects.iter().chain(&self.lost), from)
+    }
+
+    pub(crate) fn segments(&self) -> impl Iterator<Item = &RemoteSegmentV1> {
+        self.segments.values()
     }
 
     pub(crate) fn committed_end(&self) -> i64 {
@@ -64,22 +70,85 @@ fn partition_of(key: &str) -> Option<(Uuid, i32)> {
     Some((Uuid::from_base64(path.next()?)?, path.next()?.parse().ok()?))
 }
 
-/// An object was stored or deleted. Returns its partition if it has records.
+fn first_gap<'a>(objects: impl Iterator<Item = (&'a String, &'a Range<i64>)>, from: i64) -> i64 {
+    let mut objects: Vec<_> = objects.collect();
+    objects.sort_by_key(|(_, it)| it.start);
+    let gap = |kind: &str| {
+        let ranges = objects.iter().filter(|(key, _)| key.ends_with(kind));
+        ranges.fold(
+            from,
+            |next, (_, it)| if it.contains(&next) { it.end } else { next },
+        )
+    };
+    gap(".chunk").min(gap(".index"))
+}
+
+/// Returns a field of a segment's key, from its end: the kind, the offset, the attempt, the upload epoch and the base offset.
+fn field(key: &str, nth: usize) -> Option<&str> {
+    key.strip_prefix("segments/")?.rsplit(['-', '.']).nth(nth)
+}
+
+/// Returns the random number that all objects of one remote segment share.
+pub(crate) fn attempt_of(key: &str) -> Option<u64> {
+    u64::from_str_radix(field(key, 2)?, 16).ok()
+}
+
+fn offsets_of(key: &str, content: &[u8]) -> Option<Range<i64>> {
+    if key.ends_with(".chunk") {
+        return offsets_in(content);
+    }
+    let number = |nth| field(key, nth)?.parse::<i64>().ok();
+    Some(number(4)?..number(1)? + 1)
+}
+
+fn place_of(model: &ReferenceModel, key: &str) -> Option<Place> {
+    let (topic_id, index) = partition_of(key)?;
+    model.places.by_id(topic_id, index)
+}
+
+/// An object was stored or deleted. Returns its partition if it has one.
 pub(crate) fn see_object(
     model: &mut ReferenceModel,
     key: &str,
     content: Option<&[u8]>,
 ) -> Option<Place> {
-    let (topic_id, index) = partition_of(key).filter(|_| key.ends_with(".chunk"))?;
-    let place = model.places.by_id(topic_id, index)?;
+    let place = place_of(model, key)?;
     let deletion = &mut model.partitions[place.0].deletion;
     let uploads = &mut deletion.uploads;
-    match content.and_then(offsets_in) {
-        Some(offsets) => uploads.chunks.insert(key.to_owned(), offsets),
-        None => uploads.chunks.remove(key),
+    match content.and_then(|it| offsets_of(key, it)) {
+        Some(offsets) => uploads.objects.insert(key.to_owned(), offsets),
+        None => uploads.objects.remove(key),
     };
     uploads.end = uploads.first_missing(uploads.end.max(deletion.bound));
     Some(place)
+}
+
+/// A write that a broker takes for stored went elsewhere.
+pub(crate) fn see_misdirected(model: &mut ReferenceModel, key: &str, content: &[u8]) {
+    if let Some((place, offsets)) = place_of(model, key).zip(offsets_of(key, content)) {
+        let uploads = &mut model.partitions[place.0].deletion.uploads;
+        uploads.lost.insert(key.to_owned(), offsets);
+    }
+}
+
+/// A fault removed an object, so replicas must keep its records.
+pub(crate) fn see_loss(model: &mut ReferenceModel, key: &str, content: &[u8]) {
+    see_misdirected(model, key, content);
+    if let Some((place, offsets)) = place_of(model, key).zip(offsets_of(key, content)) {
+        let uploads = &mut model.partitions[place.0].deletion.uploads;
+        uploads.end = uploads.end.min(offsets.start);
+        see_object(model, key, None);
+    }
+}
+
+/// Returns the first record of a committed remote log that a fault took from the store, and that is not back.
+pub(crate) fn first_lost(model: &ReferenceModel) -> Option<(Place, i64)> {
+    model.places.all().find_map(|place| {
+        let uploads = Some(Uploads::of(model, place)).filter(|it| !it.lost.is_empty())?;
+        let missing = uploads.first_missing(uploads.committed_start.max(model.start(place)));
+        (missing < uploads.committed_end() && !model.places.is_gone(place))
+            .then_some((place, missing))
+    })
 }
 
 /// A block is its aborted transactions and its batches, each after its length. Returns `None` if offsets are missing.
@@ -121,9 +190,7 @@ pub(crate) fn is_orphan(model: &ReferenceModel, key: &str) -> bool {
     let Some((topic_id, index)) = partition_of(key) else {
         return false;
     };
-    let offset: i64 = key
-        .rsplit(['-', '.'])
-        .nth(1)
+    let offset: i64 = field(key, 1)
         .and_then(|it| it.parse().ok())
         .expect("a key ends with an offset");
     model.committed_image().topic_by_id(topic_id).is_none()
@@ -131,11 +198,11 @@ pub(crate) fn is_orphan(model: &ReferenceModel, key: &str) -> bool {
             let uploads = Uploads::of(model, place);
             let owner = uploads.segments.range(..=offset).next_back();
             offset < uploads.committed_end()
-                && owner.is_none_or(|(_, it)| !key.contains(&format!("{:016x}", it.attempt)))
+                && owner.is_none_or(|(_, it)| attempt_of(key) != Some(it.attempt))
         })
 }
 
-/// Sets the end of the first partition's only object, and of its committed remote log.
+/// Sets the end of the first partition's only chunk and index, and of its committed remote log.
 #[cfg(test)]
 pub(crate) fn set_ends(model: &mut ReferenceModel, stored: i64, committed: i64) {
     let segment = serde_json::json!({
@@ -143,6 +210,8 @@ pub(crate) fn set_ends(model: &mut ReferenceModel, stored: i64, committed: i64) 
         "attempt": 0, "bytes": 0, "max_timestamp": 0, "uploaded_ms": 0,
     });
     let uploads = &mut model.partitions[0].deletion.uploads;
-    uploads.chunks = [(String::new(), 0..stored)].into();
+    uploads.objects = [".chunk", ".index"]
+        .map(|kind| (kind.to_owned(), 0..stored))
+        .into();
     uploads.segments = [(0, serde_json::from_value(segment).unwrap())].into();
 }

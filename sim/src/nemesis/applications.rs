@@ -5,6 +5,7 @@ use crate::{
     disk::Damage,
     group::{Group, MemberFault, OFFSETS_RETENTION, Protocol},
     history::Acks,
+    model::clocks::TOLERANCE,
     plan::{Aim, ClockFault, Fault, Glob},
     random::{Stream, Streams},
     scenario::{FlushPolicy, Producers, Scenario},
@@ -144,6 +145,8 @@ fn with_expiry(mut scenario: Scenario, coordinator: Aim, stream: &mut Stream) ->
             );
     }
     scenario
+        // Brokers would not act on a jump that they detect.
+        .property(TOLERANCE, "300000")
         .property(OFFSETS_RETENTION, "1")
         .property("offsets.retention.check.interval.ms", "300")
 }

@@ -1,12 +1,16 @@
 //! The fault plan: faults and their triggers. It is drawn from a seed, but can be edited and replayed without it.
 
 mod devices;
+mod operator;
 
 pub use crate::object_store::StoreFault;
 
 use serde::{Deserialize, Serialize};
 
-pub use self::devices::{ClockFault, LinkFault, PlannedDiskFault};
+pub use self::{
+    devices::{ClockFault, LinkFault, PlannedDiskFault},
+    operator::{Endpoint, LostObjects, OperatorFault},
+};
 pub use crate::{
     admin_operation::Order,
     aim::Aim,
@@ -263,6 +267,8 @@ pub enum Fault {
     After(String, u64, Box<Self>),
     /// The object store of tiered storage misbehaves for so many milliseconds.
     Store(StoreFault, u64),
+    /// The operator makes a mistake.
+    Operator(OperatorFault),
 }
 
 /// The kind of [`Fault::FailRequests`].
@@ -340,6 +346,7 @@ impl Fault {
             Self::Recreate { .. } => RECREATION,
             Self::Lull { .. } => "lull",
             Self::Store(..) => "object-store",
+            Self::Operator(fault) => fault.kind(),
             Self::AtStep(..) => "transaction-step",
             Self::AtAcknowledgement(..) => "share-acknowledgement",
             Self::Audit { .. } => "audit",
@@ -376,6 +383,7 @@ impl Fault {
             | Self::LoseMajority { .. }
             | Self::Store(..)
             | Self::Lull { .. } => None,
+            Self::Operator(fault) => fault.node(),
             Self::Crash { node, .. }
             | Self::PowerLoss { node, .. }
             | Self::Pause { node, .. }

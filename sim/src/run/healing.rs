@@ -8,6 +8,7 @@ use crate::{
         fault_budget::{finish_aging, needs_lost_node, return_lost_nodes},
         store_side,
     },
+    model::uploads::first_lost,
     scenario::Scenario,
 };
 
@@ -35,6 +36,7 @@ pub(super) fn settle(cluster: &mut Cluster, scenario: &Scenario) -> Option<Strin
         is_settled = calm(cluster, scenario);
     }
     await_sweep(cluster);
+    await_repair(cluster);
     let is_ready = cluster.all_ready();
     let is_done = is_settled || failed(cluster) || is_ready && has_lost_a_partition(cluster);
     (!is_done).then(|| {
@@ -124,5 +126,19 @@ fn await_sweep(cluster: &mut Cluster) {
             "no orphan outlives a sweep",
             format!("{key} still exists"),
         );
+    }
+}
+
+/// A lost object is uploaded again.
+fn await_repair(cluster: &mut Cluster) {
+    let lost = |it: &Cluster| first_lost(it.jury().ghost());
+    if lost(cluster).is_none() || !cluster.all_ready() || !cluster.jury().ghost().is_whole() {
+        return;
+    }
+    wait(cluster, |it| lost(it).is_none(), lost);
+    if let Some((place, offset)) = lost(cluster).filter(|_| !failed(cluster)) {
+        let partition = cluster.jury().ghost().places().partition(place);
+        let seen = format!("no object has offset {offset} of {partition}");
+        cluster.fail(remote_log::NAME, "a lost object is uploaded again", seen);
     }
 }

@@ -188,7 +188,7 @@ fn build(scenario: &Scenario, streams: Streams, release: &Release, watch: &Watch
     }
     cluster.set_budget(scenario.budget);
     if scenario.is_strict() {
-        fault_budget::enforce(&mut cluster);
+        fault_budget::enforce(&mut cluster, scenario.compares_clocks());
     }
     let topics = scenario.topics.iter().map(|(topic, _)| topic.clone());
     cluster.know_topics(topics.collect());

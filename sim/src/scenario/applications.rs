@@ -8,7 +8,7 @@ use super::{CLIENT_PORT, FlushPolicy, Producers, Scenario, SchemasTopic, host_na
 use crate::{
     checker::ApplicationCheckers,
     cluster::Cluster,
-    group::{self, Group, OFFSETS_PARTITIONS, OFFSETS_RETENTION, OFFSETS_TOPIC},
+    group::{self, Group, OFFSETS_PARTITIONS, OFFSETS_TOPIC},
     history::{Acks, Place, Places},
     plan::Aim,
     random::Streams,
@@ -182,14 +182,10 @@ impl Scenario {
             .groups
             .iter()
             .map(|group| (group.id.clone(), self.offsets_place(&group.id)));
-        let mut properties = self.own_properties.values().chain([&self.properties]);
-        ApplicationCheckers::new(
-            groups.collect(),
-            properties.any(|properties| properties.contains_key(OFFSETS_RETENTION)),
-        )
-        .with_loops(self.loops())
-        .with_share_group(self.share_plan())
-        .with_registry(self.applications.registry.is_some())
+        ApplicationCheckers::new(groups.collect())
+            .with_loops(self.loops())
+            .with_share_group(self.share_plan())
+            .with_registry(self.applications.registry.is_some())
     }
 
     /// Starts the clients that are scripts.

@@ -1,7 +1,7 @@
 //! Strict and lossy runs.
 
-use super::Scenario;
-use crate::plan::{Fault, PlannedDiskFault};
+use super::{BOOTSTRAP_SERVERS, Scenario};
+use crate::plan::{Audit, Fault, PlannedDiskFault};
 
 impl Scenario {
     /// Makes the injector skip each disk fault that would exceed the fault budget, and end a permanent fault that a partition cannot
@@ -13,6 +13,21 @@ impl Scenario {
     pub const fn strict(mut self) -> Self {
         self.wants_strict = true;
         self
+    }
+
+    /// Whether the cluster starts at the latest feature level, which the comparison of clocks and defaults needs.
+    pub(crate) fn has_latest_formats(&self) -> bool {
+        !self
+            .properties
+            .contains_key("seedlog.initial.metadata.version")
+    }
+
+    /// Whether two other voters can contradict a node's clock throughout the run.
+    pub(crate) fn compares_clocks(&self) -> bool {
+        self.voters() >= 3
+            && self.has_latest_formats()
+            && !self.properties.contains_key(BOOTSTRAP_SERVERS)
+            && self.plan.audits().all(|(audit, _)| audit != Audit::Voters)
     }
 
     pub(crate) fn is_strict(&self) -> bool {

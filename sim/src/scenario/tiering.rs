@@ -17,6 +17,10 @@ impl Scenario {
             .property("remote.list.offsets.request.timeout.ms", "1000")
     }
 
+    pub(crate) fn is_tiered(&self) -> bool {
+        self.properties.contains_key(ENABLE)
+    }
+
     pub(super) fn with_tiered_topics(mut self) -> Self {
         for (topic, _) in self
             .topics

@@ -11,7 +11,7 @@ use crate::{
     disk::Damage,
     group::MemberFault,
     network::{Cut, Ends},
-    plan::{ClockFault, Fault, LinkFault, Order, PlannedDiskFault},
+    plan::{ClockFault, Fault, LinkFault, OperatorFault, Order, PlannedDiskFault},
     scenario::DATA_PLANE,
     time::SimTime,
     trace::Injected,
@@ -65,7 +65,7 @@ pub(super) fn entry(injected: &Injected, at: SimTime, names: &Names) -> Entry {
             entry.partition = Some(names.partition(order.place()));
             "operator"
         }
-        Fault::Recreate { .. } => "operator",
+        Fault::Recreate { .. } | Fault::Operator(_) => "operator",
         _ => "clients",
     };
     Entry {
@@ -128,6 +128,7 @@ fn wording(fault: &Fault, names: &Names) -> Wording {
         ),
         Fault::FailRequests { for_ms, .. } => lasting("some requests fail", for_ms),
         Fault::Store(fault, for_ms) => lasting(format!("object store: {fault:?}"), for_ms),
+        Fault::Operator(fault) => operator(fault),
         Fault::Lull { for_ms } => lasting("producers idle", for_ms),
         Fault::Aimed { at, fault } => (
             format!("{} aimed at {}", fault.kind(), names.describe(at)),
@@ -186,6 +187,27 @@ fn disk(fault: &PlannedDiskFault) -> Wording {
             lasting(format!("disk has {room} bytes free"), for_ms)
         }
     }
+}
+
+fn operator(fault: &OperatorFault) -> Wording {
+    let text = match fault {
+        OperatorFault::Misconfigure { properties, .. } => {
+            let pairs = properties
+                .iter()
+                .map(|(name, value)| format!(" {name}={value}"));
+            format!("restarts with{}", pairs.collect::<String>())
+        }
+        OperatorFault::SetClock { off_ms, .. } => format!("wall clock is set {off_ms}ms ahead"),
+        OperatorFault::UseStore { store, .. } => format!("restarts with object store: {store:?}"),
+        OperatorFault::MisrouteStore(for_ms) => return lasting("object store: WebServer", for_ms),
+        OperatorFault::LoseObjects(objects) => format!("object store loses: {objects:?}"),
+        OperatorFault::BackUp => "backup of all disks taken".to_owned(),
+        OperatorFault::StartCopy { forced, for_ms } => {
+            let quorum = forced.map_or("", |_| " with a forced quorum");
+            return lasting(format!("a copy of the cluster runs{quorum}"), for_ms);
+        }
+    };
+    (text, None)
 }
 
 fn clock(fault: &ClockFault) -> Wording {

@@ -65,13 +65,13 @@ impl Context<'_> {
 type StateCheck = Result<(), (Violation, SimTime)>;
 
 impl ApplicationCheckers {
-    /// Takes each group's id and partition of the offsets topic, and whether offsets can reach their retention in the run.
-    pub(crate) fn new(groups: Vec<(String, Place)>, offsets_expire: bool) -> Self {
+    /// Takes each group's id and partition of the offsets topic.
+    pub(crate) fn new(groups: Vec<(String, Place)>) -> Self {
         let group = |(id, log)| GroupCheckers {
             id,
             log,
             ownership: Ownership::default(),
-            offsets: CommittedOffsets::new(offsets_expire),
+            offsets: CommittedOffsets::default(),
             progress: Progress::default(),
         };
         Self {
@@ -188,7 +188,9 @@ impl GroupCheckers {
             self.report(context, &violation);
         }
         let ownership = self.ownership.observe(now, client, observation);
-        let offsets = self.offsets.observe(now, client, observation);
+        let offsets = self
+            .offsets
+            .observe(&model.health, now, client, observation);
         for (violation, since) in [ownership.err(), offsets.err()].into_iter().flatten() {
             if may_have_lost_data(model, self.log, since) {
                 context

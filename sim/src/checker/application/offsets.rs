@@ -1,6 +1,6 @@
 //! OffsetDurable: OffsetFetch returns the newest commit acknowledged before it, or a concurrent or unresolved one.
 //!
-//! Offsets may expire only while the group has no member.
+//! Offsets may expire only while the group has no member, and only after their retention in true time.
 
 use std::collections::BTreeMap;
 
@@ -8,12 +8,12 @@ use super::{StateCheck, Violation, sim_time};
 use crate::{
     application::{GroupObservation, NO_OFFSET},
     history::Place,
+    model::health::Health,
     time::SimTime,
 };
 
 #[derive(Debug, Default)]
 pub(super) struct CommittedOffsets {
-    may_expire: bool,
     /// The commits that may have been applied.
     attempts: BTreeMap<Place, Vec<Attempt>>,
     acknowledged: BTreeMap<Place, Vec<Acknowledged>>,
@@ -40,15 +40,9 @@ struct Acknowledged {
 }
 
 impl CommittedOffsets {
-    pub(super) fn new(may_expire: bool) -> Self {
-        Self {
-            may_expire,
-            ..Self::default()
-        }
-    }
-
     pub(super) fn observe(
         &mut self,
+        health: &Health,
         now: SimTime,
         client: usize,
         observation: &GroupObservation,
@@ -90,7 +84,7 @@ impl CommittedOffsets {
             }
             GroupObservation::Fetched { sent, offsets } => {
                 for (place, offset) in offsets {
-                    self.check_fetched(now, sim_time(*sent), *place, *offset)?;
+                    self.check_fetched(health, now, sim_time(*sent), *place, *offset)?;
                 }
             }
             GroupObservation::Confirmed { tenure, sent } => {
@@ -104,6 +98,7 @@ impl CommittedOffsets {
 
     fn check_fetched(
         &mut self,
+        health: &Health,
         now: SimTime,
         sent: SimTime,
         place: Place,
@@ -114,9 +109,14 @@ impl CommittedOffsets {
             .filter(|commit| commit.at <= sent)
             .max_by_key(|commit| commit.sent)
             .copied();
+        let may_expire = |since| {
+            health
+                .clocks
+                .may_expire(since, now, health.offsets_retention_ms())
+        };
         let is_valid = match newest {
             None if offset == NO_OFFSET => true,
-            Some(commit) if offset == NO_OFFSET && self.may_expire => {
+            Some(commit) if offset == NO_OFFSET && may_expire(commit.sent) => {
                 self.expired.insert(place, (commit, now));
                 true
             }

@@ -22,12 +22,14 @@ struct History {
 
 impl History {
     fn new(groups: usize, offsets_expire: bool) -> Self {
+        let places = Places::new(vec![bench::partition()]);
+        let mut model = ReferenceModel::new(places, &[Guarantee::single(true)]);
+        let retention =
+            offsets_expire.then(|| (crate::group::OFFSETS_RETENTION.to_owned(), "0".to_owned()));
+        model.health.of_mut(0).properties.extend(retention);
         Self {
-            model: ReferenceModel::new(
-                Places::new(vec![bench::partition()]),
-                &[Guarantee::single(true)],
-            ),
-            checkers: ApplicationCheckers::new(vec![("g".to_owned(), P); groups], offsets_expire),
+            model,
+            checkers: ApplicationCheckers::new(vec![("g".to_owned(), P); groups]),
             findings: Findings::default(),
             now: SimTime::START,
         }

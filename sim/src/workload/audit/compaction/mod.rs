@@ -33,8 +33,9 @@ use crate::{
     group::OFFSETS_TOPIC,
 };
 
-/// More than the clock faults of a run add up to, and less than the age of the records' timestamps.
-const YEAR_MS: &str = "31536000000";
+/// 50 days: more than the clock faults of a lossy run add up to, and less than most errors of a wrong clock or the age of the
+/// records' timestamps.
+const LONG_MS: &str = "4320000000";
 const REUSED_KEYS: u8 = 24;
 
 struct Writer<'a> {
@@ -149,7 +150,7 @@ impl Writer<'_> {
                 if self.model.tombstones_expire {
                     "2000"
                 } else {
-                    YEAR_MS
+                    LONG_MS
                 },
             ),
         ];

@@ -1,0 +1,159 @@
+//! A copy of the cluster, started from a backup of its disks. It is a [`Cluster`] of its own, without clients, faults or
+//! checkers, which runs in slices of time and borrows the original's objects for each.
+
+use seedlog_core::{
+    logdir::files::{META_PROPERTIES, MetaProperties},
+    recover::{FileChange, StoppedNode},
+    storage::{FileId, FileOp, OpResult, WriteData},
+    time::Now,
+};
+
+use super::{
+    Cluster, ClusterEvent, Surroundings,
+    inject::{Effect, millis},
+};
+use crate::{
+    checker::{Checkers, remote_log},
+    disk::Disk,
+    history::Places,
+    model::ReferenceModel,
+    random::Streams,
+    time::SimTime,
+    trace::Trace,
+};
+
+const SLICE_MS: u64 = 50;
+
+#[derive(Debug, Default)]
+pub(super) struct ClusterCopy {
+    backup: Vec<Disk>,
+    /// The copy, and the end of its run on its own time.
+    running: Option<(Box<Cluster>, SimTime)>,
+}
+
+pub(super) fn back_up(cluster: &mut Cluster) -> Effect {
+    let stream = &mut cluster.streams.stream("backup");
+    let disks = cluster
+        .hosts
+        .iter()
+        .map(|it| it.device.disk.snapshot(stream));
+    let Some(backup) = disks.collect() else {
+        return Effect::None;
+    };
+    cluster.disasters.mistakes.copy.backup = backup;
+    Effect::Now
+}
+
+pub(super) fn start(cluster: &mut Cluster, forced: Option<usize>, for_ms: u64) -> Effect {
+    let (now, state) = (cluster.now(), &cluster.disasters.mistakes.copy);
+    if state.backup.is_empty() || state.running.is_some() {
+        return Effect::None;
+    }
+    let mut disks = state.backup.clone();
+    let wall = crate::clock::Clock::new(0).read(now);
+    if forced.is_some_and(|node| {
+        disks
+            .get_mut(node)
+            .and_then(|it| force_quorum(it, wall))
+            .is_none()
+    }) {
+        return Effect::None;
+    }
+    let seats = cluster.hosts.iter().enumerate().map(|(node, host)| {
+        let mut seat = host.seat.clone();
+        seat.is_late = forced.map_or(host.is_absent, |only| only != node);
+        (seat, host.release.clone())
+    });
+    let ids = cluster.hosts.iter().map(|it| it.seat.id).collect();
+    let voters = (0..disks.len()).filter(|it| cluster.checkers.ghost().is_voter(*it));
+    let model = ReferenceModel::new(Places::new(Vec::new()), &[]).of_nodes(ids, voters.count());
+    let surroundings = Surroundings {
+        skew_ms: vec![now.as_millis().cast_signed(); disks.len()],
+        ..Surroundings::default()
+    };
+    let mut copy = Cluster::new(
+        Streams::new(cluster.streams.stream("copy").word()),
+        seats.collect(),
+        &surroundings,
+        Checkers::new(model, Vec::new()),
+        Trace::new(0),
+    );
+    for (host, disk) in copy.hosts.iter_mut().zip(disks) {
+        host.device.disk = disk;
+    }
+    cluster.disasters.mistakes.copy.running = Some((Box::new(copy), SimTime::from_millis(for_ms)));
+    cluster
+        .engine
+        .schedule_in(millis(SLICE_MS), ClusterEvent::Copy);
+    Effect::Now
+}
+
+/// Lets the copy catch up with the original's time.
+pub(super) fn run_slice(cluster: &mut Cluster) {
+    let Some((mut copy, end)) = cluster.disasters.mistakes.copy.running.take() else {
+        return;
+    };
+    // A write fails the run, so the original's model need not learn of it.
+    std::mem::swap(
+        &mut copy.stores.right.objects,
+        &mut cluster.stores.right.objects,
+    );
+    copy.run(copy.now().plus_millis(SLICE_MS), |_| false);
+    std::mem::swap(
+        &mut copy.stores.right.objects,
+        &mut cluster.stores.right.objects,
+    );
+    cluster.engine.fold(copy.engine.digest());
+    if let Some((name, key)) = &copy.stores.first_write {
+        let guarantee = "a copy of the cluster neither writes to its store nor deletes from it";
+        cluster.fail(
+            remote_log::NAME,
+            guarantee,
+            format!("the copy sent {name} {key}"),
+        );
+    } else if copy.now() < end {
+        cluster.disasters.mistakes.copy.running = Some((copy, end));
+        cluster
+            .engine
+            .schedule_in(millis(SLICE_MS), ClusterEvent::Copy);
+    } else if copy.tally.events.contains_key("ready") {
+        *cluster.tally.events.entry("copy-served").or_default() += 1;
+    }
+}
+
+/// Does what `seedlog recover` does to make a node the only voter. Returns `None` if the command rejects the disk.
+fn force_quorum(disk: &mut Disk, now: Now) -> Option<()> {
+    let meta = MetaProperties::parse(disk.read_file(META_PROPERTIES)?).ok()?;
+    let mut scratch = disk.clone();
+    let mut read_only = |op| match op {
+        FileOp::List { .. } | FileOp::Open { .. } | FileOp::Read { .. } => scratch.apply(&op),
+        _ => Ok(OpResult::Done),
+    };
+    let node = StoppedNode::read(meta, now, &mut read_only).ok()?;
+    for change in node.force_quorum(Some(&[])).ok()?.changes().iter().cloned() {
+        let ops = match change {
+            FileChange::Remove(path) => vec![FileOp::Remove { path }],
+            FileChange::Replace(path, content) => {
+                let (file, len, data) = (
+                    FileId(0),
+                    content.len() as u64,
+                    WriteData::from_body(content),
+                );
+                vec![
+                    FileOp::Open {
+                        file,
+                        path,
+                        create: true,
+                    },
+                    FileOp::Write { file, at: 0, data },
+                    FileOp::Truncate { file, len },
+                    FileOp::Close { file },
+                ]
+            }
+        };
+        for op in &ops {
+            disk.apply(op).ok()?;
+        }
+    }
+    Some(())
+}

@@ -1,0 +1,78 @@
+//! Removes objects from the store, within what brokers can survive: the in-sync replicas have the records, and none can be
+//! between its proof that the store has them and their deletion.
+
+use seedlog_core::controller::records::RemoteSegmentV1;
+
+use super::{Cluster, inject::Effect};
+use crate::{
+    disk::oracle::intact_end,
+    history::Place,
+    model::uploads::{self, Uploads, local_start},
+    plan::LostObjects,
+};
+
+pub(super) fn inject(cluster: &mut Cluster, objects: LostObjects) -> Effect {
+    let model = cluster.checkers.ghost();
+    let mut segments = Vec::new();
+    for place in model
+        .places()
+        .all()
+        .filter(|it| !model.places().is_gone(*it))
+    {
+        let committed = Uploads::of(model, place).segments();
+        segments.extend(
+            committed
+                .filter(|it| may_lose(cluster, place, it))
+                .map(|it| it.attempt),
+        );
+    }
+    if segments.is_empty() {
+        return Effect::None;
+    }
+    if objects == LostObjects::Index {
+        segments = vec![*cluster.chance.pick(&segments)];
+    }
+    let is_lost = |key: &String, _: &mut _| match uploads::attempt_of(key) {
+        None => objects == LostObjects::Everything,
+        Some(attempt) => {
+            segments.contains(&attempt)
+                && match objects {
+                    LostObjects::Chunks => key.ends_with(".chunk"),
+                    LostObjects::Index => key.ends_with(".index"),
+                    LostObjects::Everything => true,
+                }
+        }
+    };
+    let stored = &mut cluster.stores.right.objects;
+    let lost: Vec<_> = stored.extract_if(.., is_lost).collect();
+    for (key, content) in &lost {
+        uploads::see_loss(cluster.checkers.model_mut(), key, content);
+    }
+    if lost.is_empty() {
+        Effect::None
+    } else {
+        Effect::Now
+    }
+}
+
+fn may_lose(cluster: &Cluster, place: Place, segment: &RemoteSegmentV1) -> bool {
+    let model = cluster.checkers.ghost();
+    let (directory, start) = (model.places().folder(place), local_start(model, place));
+    let has_records =
+        |node: &usize| intact_end(cluster.disk(*node), &directory, start, false) >= segment.end;
+    // The store cannot tell a proof from another read, but a replica deletes nothing of its active segment.
+    let is_active = |node: usize| {
+        let mut names = cluster.disk(node).names_in(&directory).rev();
+        let base = names.find_map(|name| name.strip_suffix(".log")?.parse::<i64>().ok());
+        base.is_none_or(|base| base <= segment.base)
+    };
+    let holders: Vec<usize> = match cluster.hosts.len() {
+        1 => vec![0],
+        _ => model.in_sync_at_last_commit(place).into_iter().collect(),
+    };
+    segment.base >= start
+        && !holders.is_empty()
+        && holders.iter().all(has_records)
+        && (!cluster.stores.read_attempts.contains(&segment.attempt)
+            || (0..cluster.hosts.len()).all(is_active))
+}
