@@ -273,6 +273,11 @@ pub const DRILLS: &[Drill] = &[
     single(Planted::B198, &["HWMonotonicView"]),
     cluster(Planted::B199, &["SchemaDurable", "SchemaRead"]),
     single(Planted::B200, &["SchemaId"]),
+    cluster(Planted::B201, &["LogStart", "RemoteLog", "Expiry"]),
+    cluster(Planted::B202, &["LogStart", "RemoteLog", "Expiry"]),
+    single(Planted::B203, &["LogStart"]),
+    single(Planted::B204, &["RemoteLog"]),
+    single(Planted::B205, &["LogStart", "RemoteLog"]),
 ];
 
 const fn single(bug: Planted, checkers: &'static [&'static str]) -> Drill {

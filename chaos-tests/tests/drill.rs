@@ -11,8 +11,11 @@ use seedlog_chaos_tests::{
 use seedlog_core::planted::{Planted, PlantedSet};
 use seedlog_sim::{
     broker::today,
+    history::Acks,
     nemesis::{with_applications, with_schemas, with_share_group},
+    plan::{Fault, LostObjects, OperatorFault},
     report::Report,
+    scenario::{FlushPolicy, Producers, Scenario},
 };
 
 fn known(family: Family, bug: Planted) -> &'static Drill {
@@ -147,6 +150,84 @@ fn b199_read_from_a_deposed_schema_leader_is_found() {
             .is_some_and(|it| expected.contains(&it))
     };
     assert!((0..MAX_SEEDS).any(finds));
+}
+
+/// A tiered cluster without other faults survives the mistakes, and with the bug it fails an expected checker.
+fn check_mistakes(name: &str, bug: Planted, mistakes: &[OperatorFault]) {
+    let scenario = Scenario::new("drill", name)
+        .brokers(3)
+        .topic("orders", 2, FlushPolicy::Durable)
+        .replication(3, 2)
+        .config("internal.segment.bytes", "8192")
+        .tiered()
+        .property("seedlog.remote.upload.max.wait.ms", "2000")
+        .property("seedlog.remote.audit.max.requests", "0")
+        .property("leader.imbalance.check.interval.seconds", "1")
+        .property("log.local.retention.bytes", "16384")
+        .producers(Producers::new(1, Acks::All))
+        .lasting_ms(20_000);
+    let scenario = mistakes.iter().fold(scenario, |scenario, mistake| {
+        scenario.fault_at(8_000, Fault::Operator(mistake.clone()))
+    });
+    scenario.run(0, &today()).assert_ok();
+    let report = scenario.planted(PlantedSet::only(bug)).run(0, &today());
+    let drill = DRILLS.iter().find(|it| it.bug == bug).unwrap();
+    let checker = drill.first_checker(&report);
+    assert!(
+        checker.is_some_and(|it| drill.checkers.contains(&it)),
+        "{report}"
+    );
+}
+
+#[test]
+fn b201_deletion_by_one_brokers_default_is_found() {
+    let properties = vec![("log.retention.ms".to_owned(), "2000".to_owned())];
+    let mistakes = [0, 1].map(|node| OperatorFault::Misconfigure {
+        node,
+        properties: properties.clone(),
+    });
+    check_mistakes(
+        "b201_deletion_by_one_brokers_default_is_found",
+        Planted::B201,
+        &mistakes,
+    );
+}
+
+#[test]
+fn b202_deletion_by_one_clock_is_found() {
+    let mistake = OperatorFault::SetClock {
+        node: 0,
+        off_ms: 30 * 86_400_000,
+    };
+    check_mistakes(
+        "b202_deletion_by_one_clock_is_found",
+        Planted::B202,
+        &[mistake],
+    );
+}
+
+/// The copy knows every claim in the store, so only its watch can reveal the original.
+#[test]
+fn b204_write_by_a_fresh_copy_is_found() {
+    let start = OperatorFault::StartCopy {
+        forced: None,
+        for_ms: 20_000,
+    };
+    check_mistakes(
+        "b204_write_by_a_fresh_copy_is_found",
+        Planted::B204,
+        &[OperatorFault::BackUp, start],
+    );
+}
+
+#[test]
+fn b205_deletion_without_the_chunks_is_found() {
+    let mistake = OperatorFault::LoseObjects(LostObjects::Chunks);
+    check_mistakes(
+        "b205_deletion_without_the_chunks_is_found",
+        Planted::B205,
+        &[mistake],
+    );
 }
 
 #[test]

@@ -27,6 +27,8 @@ const SLICE_MS: u64 = 50;
 #[derive(Debug, Default)]
 pub(super) struct ClusterCopy {
     backup: Vec<Disk>,
+    /// The highest claim in the store at that time. The backup may know the next one too.
+    claim: u64,
     /// The copy, and the end of its run on its own time.
     running: Option<(Box<Cluster>, SimTime)>,
 }
@@ -40,13 +42,25 @@ pub(super) fn back_up(cluster: &mut Cluster) -> Effect {
     let Some(backup) = disks.collect() else {
         return Effect::None;
     };
+    cluster.disasters.mistakes.copy.claim = highest_claim(cluster);
     cluster.disasters.mistakes.copy.backup = backup;
     Effect::Now
 }
 
+fn highest_claim(cluster: &Cluster) -> u64 {
+    let number = |key: &String| key.split_once("/claim-")?.1.split('-').next()?.parse().ok();
+    let keys = cluster.stores.right.objects.keys();
+    keys.filter_map(number).max().unwrap_or(0)
+}
+
 pub(super) fn start(cluster: &mut Cluster, forced: Option<usize>, for_ms: u64) -> Effect {
     let (now, state) = (cluster.now(), &cluster.disasters.mistakes.copy);
-    if state.backup.is_empty() || state.running.is_some() {
+    // A copy cannot be told from a restart if the original has not reached the store since, and faults may keep it from that.
+    let is_detectable = forced.is_some() || highest_claim(cluster) > state.claim + 1;
+    if state.backup.is_empty()
+        || state.running.is_some()
+        || cluster.checkers.ghost().is_strict() && !is_detectable
+    {
         return Effect::None;
     }
     let mut disks = state.backup.clone();

@@ -15,7 +15,7 @@ impl Scenario {
         self
     }
 
-    /// Whether the cluster starts at the latest feature level, which the comparison of clocks and defaults needs.
+    /// Whether the cluster starts at the latest feature level, whose metadata keeps the defaults of stopped brokers.
     pub(crate) fn has_latest_formats(&self) -> bool {
         !self
             .properties
@@ -25,7 +25,6 @@ impl Scenario {
     /// Whether two other voters can contradict a node's clock throughout the run.
     pub(crate) fn compares_clocks(&self) -> bool {
         self.voters() >= 3
-            && self.has_latest_formats()
             && !self.properties.contains_key(BOOTSTRAP_SERVERS)
             && self.plan.audits().all(|(audit, _)| audit != Audit::Voters)
     }
