@@ -156,7 +156,7 @@ fn b199_read_from_a_deposed_schema_leader_is_found() {
 fn check_mistakes(name: &str, bug: Planted, mistakes: &[OperatorFault]) {
     let scenario = Scenario::new("drill", name)
         .brokers(3)
-        .topic("orders", 2, FlushPolicy::Durable)
+        .topic("orders", 3, FlushPolicy::Durable)
         .replication(3, 2)
         .config("internal.segment.bytes", "8192")
         .tiered()
@@ -169,6 +169,12 @@ fn check_mistakes(name: &str, bug: Planted, mistakes: &[OperatorFault]) {
     let scenario = mistakes.iter().fold(scenario, |scenario, mistake| {
         scenario.fault_at(8_000, Fault::Operator(mistake.clone()))
     });
+    // Only a strict run demands that a wrong clock is detected, but it would skip a fresh copy.
+    let scenario = if bug == Planted::B204 {
+        scenario
+    } else {
+        scenario.strict()
+    };
     scenario.run(0, &today()).assert_ok();
     let report = scenario.planted(PlantedSet::only(bug)).run(0, &today());
     let drill = DRILLS.iter().find(|it| it.bug == bug).unwrap();
