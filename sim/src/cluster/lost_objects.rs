@@ -60,12 +60,6 @@ fn may_lose(cluster: &Cluster, place: Place, segment: &RemoteSegmentV1) -> bool 
     let (directory, start) = (model.places().folder(place), local_start(model, place));
     let has_records =
         |node: &usize| intact_end(cluster.disk(*node), &directory, start, false) >= segment.end;
-    // The store cannot tell a proof from another read, but a replica deletes nothing of its active segment.
-    let is_active = |node: usize| {
-        let mut names = cluster.disk(node).names_in(&directory).rev();
-        let base = names.find_map(|name| name.strip_suffix(".log")?.parse::<i64>().ok());
-        base.is_none_or(|base| base <= segment.base)
-    };
     let holders: Vec<usize> = match cluster.hosts.len() {
         1 => vec![0],
         _ => model.in_sync_at_last_commit(place).into_iter().collect(),
@@ -73,6 +67,6 @@ fn may_lose(cluster: &Cluster, place: Place, segment: &RemoteSegmentV1) -> bool 
     segment.base >= start
         && !holders.is_empty()
         && holders.iter().all(has_records)
-        && (!cluster.stores.read_attempts.contains(&segment.attempt)
-            || (0..cluster.hosts.len()).all(is_active))
+        // The store cannot tell a proof from another read.
+        && !cluster.stores.read_attempts.contains(&segment.attempt)
 }

@@ -18,8 +18,9 @@ use crate::{
 pub(super) struct Stores {
     pub(super) right: ObjectStore,
     other: ObjectStore,
-    /// The remote segments of which any object was requested.
+    /// The remote segments of which any object was requested, except by the upload that verifies its index.
     pub(super) read_attempts: BTreeSet<u64>,
+    unverified_indexes: BTreeSet<String>,
     /// The operation and the key of the first request that changes an object.
     pub(super) first_write: Option<(&'static str, String)>,
 }
@@ -30,13 +31,18 @@ impl Stores {
             right: ObjectStore::new(streams.stream("object-store")),
             other: ObjectStore::new(streams.stream("other-object-store")),
             read_attempts: BTreeSet::new(),
+            unverified_indexes: BTreeSet::new(),
             first_write: None,
         }
     }
 
     fn see_request(&mut self, op: &StoreOp) {
         let (name, key) = op.describe();
+        if name == "PUT" && key.ends_with(".index") {
+            self.unverified_indexes.insert(key.to_owned());
+        }
         match op {
+            StoreOp::Get { .. } if self.unverified_indexes.remove(key) => {}
             StoreOp::Get { .. } => self.read_attempts.extend(uploads::attempt_of(key)),
             StoreOp::List { .. } => {}
             _ if self.first_write.is_none() => self.first_write = Some((name, key.to_owned())),

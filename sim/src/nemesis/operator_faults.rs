@@ -134,7 +134,7 @@ fn with_wrong_store(scenario: Scenario, stream: &mut Stream) -> Scenario {
         .fault_at(at + for_ms, switch_to(Endpoint::Right))
 }
 
-/// Follows uploads, since the budget allows a loss only until local retention is due.
+/// Follows uploads, since the budget allows a loss only until a broker reads the segment.
 fn with_lost_objects(mut scenario: Scenario, stream: &mut Stream) -> Scenario {
     let objects = *stream.pick(&[
         LostObjects::Chunks,
@@ -145,7 +145,7 @@ fn with_lost_objects(mut scenario: Scenario, stream: &mut Stream) -> Scenario {
     // Only an audit of the store finds a loss that no deletion follows.
     let last = scenario.safety_ms - 1;
     scenario = scenario.fault_at(last, loss.clone());
-    for _ in 0..6 {
+    for _ in 0..16 {
         let at = stream.within(0..=scenario.safety_ms);
         let after_us = stream.magnitude(50_000..=500_000);
         scenario = scenario.fault_at(
