@@ -49,6 +49,8 @@ pub enum Audit {
     Credentials,
     /// Sets broker and group configs, and has a topic created automatically.
     Defaults,
+    /// Declares the object store the cluster's. This is an operator's remedy and checks nothing, so [`Self::ALL`] omits it.
+    Takeover,
 }
 
 impl Audit {
@@ -88,6 +90,7 @@ impl Audit {
             Self::ProducerExpiry => "audit-producer-expiry",
             Self::Credentials => "audit-credentials",
             Self::Defaults => "audit-defaults",
+            Self::Takeover => "audit-takeover",
             Self::Topics => "audit-topics",
             Self::Groups => "audit-groups",
             Self::Access => "audit-access",

@@ -199,3 +199,9 @@ pub(crate) fn orphans(cluster: &Cluster) -> Vec<String> {
 pub(crate) fn has_object(cluster: &Cluster, key: &str) -> bool {
     cluster.stores.right.objects.contains_key(key)
 }
+
+/// Whether a fault took the cluster's marks, and no broker has written one since.
+pub(crate) fn is_emptied(cluster: &Cluster) -> bool {
+    let mut keys = cluster.stores.right.objects.keys();
+    !keys.any(|key| key.starts_with("clusters/"))
+}

@@ -9,6 +9,7 @@ use crate::{
         store_side,
     },
     model::uploads::first_lost,
+    plan::Audit,
     scenario::Scenario,
 };
 
@@ -35,8 +36,8 @@ pub(super) fn settle(cluster: &mut Cluster, scenario: &Scenario) -> Option<Strin
         return_lost_nodes(cluster);
         is_settled = calm(cluster, scenario);
     }
-    await_sweep(cluster);
     await_repair(cluster);
+    await_sweep(cluster);
     let is_ready = cluster.all_ready();
     let is_done = is_settled || failed(cluster) || is_ready && has_lost_a_partition(cluster);
     (!is_done).then(|| {
@@ -136,6 +137,11 @@ fn await_repair(cluster: &mut Cluster) {
         return;
     }
     wait(cluster, |it| lost(it).is_none(), lost);
+    // A broker cannot tell an emptied store from a missing mount, and tells the operator to decide.
+    if lost(cluster).is_some() && store_side::is_emptied(cluster) && !failed(cluster) {
+        cluster.audit(Audit::Takeover, 0, true);
+        wait(cluster, |it| lost(it).is_none(), lost);
+    }
     if let Some((place, offset)) = lost(cluster).filter(|_| !failed(cluster)) {
         let partition = cluster.jury().ghost().places().partition(place);
         let seen = format!("no object has offset {offset} of {partition}");

@@ -71,6 +71,20 @@ pub(super) async fn run(auditor: &mut Auditor) -> Step {
     )
 }
 
+pub(super) async fn take_over_store(auditor: &mut Auditor) -> Step {
+    let broker = &auditor.any_broker().await?;
+    // Above any claim that a run reaches.
+    succeeded(
+        set(
+            broker,
+            (BROKER, ""),
+            "seedlog.remote.storage.takeover",
+            "1000000",
+        )
+        .await?,
+    )
+}
+
 pub(super) async fn set(
     broker: &Connection,
     (resource_type, name): Resource<'_>,

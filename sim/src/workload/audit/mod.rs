@@ -125,6 +125,7 @@ impl Auditor {
             Audit::Access => access::run(self).await,
             Audit::Credentials => credentials::run(self).await,
             Audit::Defaults => defaults::run(self).await,
+            Audit::Takeover => defaults::take_over_store(self).await,
             Audit::Topics => topics::run(self).await,
             Audit::Voters => voters::run(self).await,
             Audit::Groups => groups::run(self).await,
