@@ -99,7 +99,9 @@ impl FollowerState {
         }
     }
 
+    /// A replica that needs a snapshot is behind, whatever the leader reported before.
     pub(super) fn set_download(&mut self, download: Download) {
+        self.high_watermark = None;
         self.download = Some(download);
     }
 

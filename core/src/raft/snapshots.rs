@@ -24,6 +24,10 @@ use super::{
 
 /// The interval of retention checks while there is more than one snapshot.
 const CLEAN_INTERVAL_MS: u64 = 60_000;
+/// Retention waits this long after a FetchSnapshot, so that the download can end and the log after it is still there.
+const HOLD_MS: u64 = 5_000;
+/// A replica that downloads for ever must not fill the disk.
+const HOLD_MS_MAX: u64 = 600_000;
 
 #[derive(Debug)]
 pub(super) struct Snapshots {
@@ -44,6 +48,10 @@ pub(super) struct Snapshots {
     target_log_start: Offset,
     installing: Option<Installing>,
     reads: Vec<ChunkRead>,
+    /// Whether a chunk was read since the last retention check.
+    was_read: bool,
+    /// Since and until when retention waits for downloads.
+    hold: Option<(Instant, Instant)>,
 }
 
 /// The installation of a fully fetched snapshot.
@@ -129,6 +137,8 @@ impl Snapshots {
             target_log_start: 0,
             installing: None,
             reads: Vec::new(),
+            was_read: false,
+            hold: None,
         }
     }
 
@@ -281,6 +291,7 @@ impl Snapshots {
         piece: SnapshotPiece,
         max_bytes: u32,
     ) {
+        self.was_read = true;
         let left = u32::try_from(piece.size - piece.position).unwrap_or(u32::MAX);
         let len = left.min(max_bytes);
         let file = storage.new_file();
@@ -379,6 +390,16 @@ impl Snapshots {
         (now, wall): (Instant, Timestamp),
         log_bytes: u64,
     ) -> Option<Offset> {
+        if std::mem::take(&mut self.was_read) {
+            let since = self.hold.map_or(now, |(since, _)| since);
+            let until = now.plus_millis(HOLD_MS).min(since.plus_millis(HOLD_MS_MAX));
+            self.hold = Some((since, until));
+        }
+        self.hold.take_if(|(_, until)| *until <= now);
+        if let Some((_, until)) = self.hold {
+            self.clean_at = until;
+            return None;
+        }
         self.clean_at = now.plus_millis(CLEAN_INTERVAL_MS);
         let bytes_max = u64::try_from(config.max_retention_bytes).ok();
         let age_max = (config.max_retention_ms >= 0).then_some(config.max_retention_ms);

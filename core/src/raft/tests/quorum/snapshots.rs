@@ -173,3 +173,22 @@ fn snapshot_larger_than_a_piece_is_fetched_whole() {
     assert_eq!(quorum.live(away).state, quorum.live(leader).state);
     quorum.check();
 }
+
+/// Cluster seed 0xaa: each download outlasted its snapshot.
+#[test]
+fn slow_download_ends_although_the_leader_keeps_taking_snapshots() {
+    let mut quorum = Quorum::new(3, 3, 0).with(eager).found();
+    quorum.run_until(3_000, Quorum::is_settled);
+    let leader = quorum.leader().unwrap();
+    let away = leader % 3 + 1;
+    quorum.end(away, End::Kill);
+    busy(&mut quorum, 40);
+    let end = quorum.live(leader).raft.high_watermark();
+    quorum.start(away);
+    quorum.act(away, |node, moment| {
+        node.call(moment, |raft, _| raft.peers.snapshot_chunk_bytes = Some(1))
+    });
+    busy(&mut quorum, 1_000);
+    assert!(quorum.live(away).raft.high_watermark() > end);
+    quorum.check();
+}
