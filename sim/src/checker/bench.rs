@@ -189,6 +189,10 @@ impl<C: Checker> Bench<C> {
         model::uploads::set_ends(&mut self.model, stored, committed);
     }
 
+    pub(super) fn drop_uploaded(&mut self, local_start: i64) {
+        model::uploads::set_local_start(&mut self.model, local_start);
+    }
+
     /// A client deletes the first batch of the present node's log.
     pub(super) fn delete_first_batch(&mut self) {
         self.submit(0);

@@ -61,6 +61,7 @@ impl Cluster {
                 has_fixed_voters,
                 target,
                 must_complete,
+                clock_spread_ms: super::clock_budget::spread_ms(self),
             };
             self.add_application(plan.start(stream));
         }

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use seedlog_core::ids::{Epoch, NodeId};
 
 use super::ReferenceModel;
-use crate::{history::Place, model::uploads::local_start, node::PartitionProbe};
+use crate::{history::Place, node::PartitionProbe};
 
 /// What happened to a replica since it was last in sync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -162,9 +162,10 @@ impl ReferenceModel {
 
     /// Whether a replica has committed records that left the log in a loss beyond the fault budget. It need not follow a leader.
     /// A fault that changes its segments can undo a truncation, and the replica cannot tell the records that return from such records.
+    /// Only the log start ends this: an upload of other records at those offsets does not give them up.
     pub(crate) fn is_stranded(&self, node: usize, place: Place) -> bool {
         self.copies(place).get(&node).is_some_and(|replica| {
-            replica.high_watermark > replica.holds.max(local_start(self, place))
+            replica.high_watermark > replica.holds.max(self.start(place))
                 && (self.is_corrupt_on(node, place) && !self.is_strict()
                     || self
                         .lost_unsynced(place)

@@ -202,6 +202,12 @@ pub(crate) fn is_orphan(model: &ReferenceModel, key: &str) -> bool {
         })
 }
 
+/// Moves the first partition's local start, as after an upload.
+#[cfg(test)]
+pub(crate) fn set_local_start(model: &mut ReferenceModel, start: i64) {
+    model.partitions[0].deletion.uploads.local_start = start;
+}
+
 /// Sets the end of the first partition's only chunk and index, and of its committed remote log.
 #[cfg(test)]
 pub(crate) fn set_ends(model: &mut ReferenceModel, stored: i64, committed: i64) {

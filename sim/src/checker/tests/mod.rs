@@ -614,6 +614,8 @@ fn replica_may_stay_out_of_the_isr_only_to_keep_records_that_left_the_log() {
         }
 
         assert_eq!(bench.model().is_stranded(2, Place(0)), has_left_log);
+        bench.drop_uploaded(20);
+        assert_eq!(bench.model().is_stranded(2, Place(0)), has_left_log);
     }
 }
 

@@ -49,6 +49,8 @@ pub(crate) struct AuditPlan {
     pub(crate) target: Target,
     /// The cluster is healthy, so running out of attempts is a failure.
     pub(crate) must_complete: bool,
+    /// How far a broker's timestamps may be ahead of the majority's time, by which state expires.
+    pub(crate) clock_spread_ms: u64,
 }
 
 impl AuditPlan {

@@ -339,9 +339,13 @@ pub(super) async fn producer_expiry(auditor: &mut Auditor) -> Step {
         producers(&log).await?.len() == 1,
         "the producer expired at once",
     )?;
-    log.broker
-        .until("the idle producer did not expire", async || {
-            Ok(producers(&log).await?.is_empty())
-        })
-        .await
+    let has_expired = async || Ok(producers(&log).await?.is_empty());
+    let expiry = || (log.broker).until("the idle producer did not expire", has_expired);
+    match expiry().await {
+        Err(Stop::Interrupted(_)) if auditor.plan.must_complete => {
+            auditor.io.sleep(auditor.plan.clock_spread_ms).await;
+            expiry().await
+        }
+        result => result,
+    }
 }
