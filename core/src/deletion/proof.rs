@@ -16,6 +16,9 @@ use crate::{
 /// A smaller chunk costs no more to read whole than to probe.
 const SMALL_CHUNK_BYTES: u64 = 64 << 10;
 const READS_MAX: usize = 4;
+/// An upload without the index replaces intact chunks with others, so an index is corrupt only if this many reads agree.
+const CONFIRMATIONS: usize = 3;
+const INDEX_READS_MAX: usize = 8;
 
 /// How much is read after the index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,6 +46,8 @@ pub(crate) struct Proof {
     segment: RemoteSegmentV1,
     depth: Depth,
     index: Option<Index>,
+    /// The checksum of each invalid response for the index.
+    invalid: Vec<u32>,
     /// The blocks of each chunk; none stand for the index.
     unread: VecDeque<Vec<BlockEntry>>,
     reading: BTreeMap<u64, Vec<BlockEntry>>,
@@ -56,6 +61,7 @@ impl Proof {
             segment,
             depth,
             index: None,
+            invalid: Vec::new(),
             unread: VecDeque::from([Vec::new()]),
             reading: BTreeMap::new(),
             failure: None,
@@ -105,7 +111,7 @@ impl Proof {
                 return;
             }
             (Err(StoreError::Missing), _) => false,
-            (Ok(bytes), None) => self.on_index(bytes),
+            (Ok(bytes), None) => self.on_index(bytes) || self.doubts(bytes),
             (Ok(bytes), Some(last)) if self.reads_whole(last) => {
                 bytes.len() as u64 == end_of(last) && blocks.iter().all(|it| matches(it, bytes))
             }
@@ -127,6 +133,21 @@ impl Proof {
         self.index.is_some()
     }
 
+    /// Returns whether an invalid index may have been corrupted in transit, and if so reads it again or gives up.
+    fn doubts(&mut self, bytes: &Bytes) -> bool {
+        let crc = crc32c::crc32c(bytes);
+        self.invalid.push(crc);
+        if self.invalid.iter().filter(|it| **it == crc).count() == CONFIRMATIONS {
+            return false;
+        }
+        if self.invalid.len() < INDEX_READS_MAX {
+            self.unread.push_back(Vec::new());
+        } else {
+            self.failure = Some(Verdict::Unknown);
+        }
+        true
+    }
+
     /// Returns `None` while reads are left.
     pub(crate) fn verdict(&self) -> Option<Verdict> {
         let intact = || self.unread.is_empty().then_some(Verdict::Intact);
@@ -143,4 +164,33 @@ fn matches(block: &BlockEntry, chunk: &[u8]) -> bool {
     let bytes = chunk.get(block.position as usize..);
     let bytes = bytes.and_then(|it| it.get(..block.len as usize));
     bytes.is_some_and(|it| crc32c::crc32c(it) == block.crc)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the verdict after the index was read with a flipped bit at each position, or intact for `None`.
+    fn verdict_after(flips: &[Option<usize>]) -> Option<Verdict> {
+        let index = crate::remote::tests::index(0..10, 2, 7);
+        let mut proof = Proof::new(&index.log, index.segment, Depth::Index);
+        for flip in flips {
+            assert_eq!(proof.verdict(), None);
+            let mut bytes = index.encode().to_vec();
+            flip.iter().for_each(|at| bytes[*at] ^= 1);
+            proof.reading.insert(1, proof.unread.pop_front().unwrap());
+            proof.on_result(1, &Ok(bytes.into()));
+        }
+        proof.verdict()
+    }
+
+    #[test]
+    fn index_is_corrupt_only_if_three_reads_agree() {
+        let transient = [Some(3), Some(3), Some(4), None];
+        assert_eq!(verdict_after(&transient), Some(Verdict::Intact));
+        let at_rest = verdict_after(&[Some(3), Some(4), Some(3), Some(3)]);
+        assert!(matches!(at_rest, Some(Verdict::Lost(_))), "{at_rest:?}");
+        let unstable: Vec<_> = (0..INDEX_READS_MAX).map(Some).collect();
+        assert_eq!(verdict_after(&unstable), Some(Verdict::Unknown));
+    }
 }

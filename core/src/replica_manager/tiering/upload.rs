@@ -105,10 +105,10 @@ impl Upload {
         from: Offset,
         index: Option<&Index>,
     ) -> Self {
-        let layout = index.filter(|_| from == segment.base);
+        let blocks = index.iter().flat_map(|it| &it.blocks);
         let original = Original {
             segment,
-            layout: layout.iter().flat_map(|it| it.blocks.clone()).collect(),
+            layout: blocks.filter(|it| it.end > from).copied().collect(),
             partial: (Vec::new(), from),
         };
         let index = Index {
