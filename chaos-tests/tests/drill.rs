@@ -177,7 +177,10 @@ fn check_mistakes(name: &str, bug: Planted, mistakes: &[OperatorFault]) {
     };
     scenario.run(0, &today()).assert_ok();
     let report = scenario.planted(PlantedSet::only(bug)).run(0, &today());
-    let drill = DRILLS.iter().find(|it| it.bug == bug).unwrap();
+    let drill = DRILLS
+        .iter()
+        .find(|it| it.bug == bug)
+        .expect("the bug has a drill");
     let checker = drill.first_checker(&report);
     assert!(
         checker.is_some_and(|it| drill.checkers.contains(&it)),

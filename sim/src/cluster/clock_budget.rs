@@ -88,7 +88,7 @@ pub(super) fn observe(cluster: &mut Cluster, node: usize) {
 }
 
 /// Returns the largest difference between two clocks that brokers accept. Each is within the tolerance of the majority's.
-pub(super) fn spread_ms(cluster: &Cluster) -> u64 {
+pub(crate) fn spread_ms(cluster: &Cluster) -> u64 {
     let times = || (cluster.hosts.iter()).map(|host| host.clock.read_right(cluster.now()));
     let spread = times().max().unwrap_or(0) - times().min().unwrap_or(0);
     let tolerance_ms = cluster.checkers.ghost().health.clocks.tolerance_ms;

@@ -25,7 +25,7 @@ mod admin_operations;
 mod applications;
 mod catching_up;
 mod client_side;
-mod clock_budget;
+pub(crate) mod clock_budget;
 mod completions;
 mod control;
 mod copy;

@@ -8,8 +8,9 @@ use std::collections::BTreeMap;
 pub use self::compare::{Difference, compare};
 use self::healing::{converge, settle, settle_groups};
 use crate::{
+    audit::FINAL_ATTEMPTS,
     checker::{self, Checkers, Findings, Moment, Phase, Verdict},
-    cluster::{Cluster, fault_budget},
+    cluster::{Cluster, clock_budget, fault_budget},
     digest::Digest,
     group::Protocol,
     history::Acks,
@@ -143,7 +144,9 @@ fn audit(cluster: &mut Cluster, scenario: &Scenario) {
     let audits: BTreeMap<_, _> = scenario.plan.audits().collect();
     for (audit, place) in audits {
         cluster.audit(audit, place, true);
-        let limit = cluster.now().plus_millis(scenario.drain_ms);
+        // Each attempt may wait for the difference between the clocks.
+        let delay_ms = FINAL_ATTEMPTS * clock_budget::spread_ms(cluster);
+        let limit = cluster.now().plus_millis(scenario.drain_ms + delay_ms);
         cluster.run(limit, Cluster::all_idle);
     }
 }

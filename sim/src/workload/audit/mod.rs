@@ -32,7 +32,7 @@ use self::script::{Connection, Io, Script, Step, Stop};
 use super::Target;
 use crate::{
     application::{Application, Observation},
-    audit::{Audit, Basis, Mismatch},
+    audit::{Audit, Basis, FINAL_ATTEMPTS, Mismatch},
     random::Stream,
 };
 
@@ -81,7 +81,11 @@ struct Auditor {
 impl Auditor {
     async fn run(mut self) {
         let audit = self.plan.audit;
-        let attempts = if self.plan.must_complete { 6 } else { 2 };
+        let attempts = if self.plan.must_complete {
+            FINAL_ATTEMPTS
+        } else {
+            2
+        };
         for attempt in 1..=attempts {
             self.name = format!("audit-{}.{attempt}", self.plan.number);
             self.basis = Basis::Nothing;

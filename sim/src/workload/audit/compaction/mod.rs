@@ -91,8 +91,11 @@ pub(super) async fn run(auditor: &mut Auditor) -> Step {
         tolerate(writer.compare().await)?;
     }
     require(writer.model.end() > 0, "no write was acknowledged")?;
+    // A tombstone's horizon has the clock of its replica, and passes by the majority's time.
+    let awaits_horizon = must_complete && writer.model.tombstones_expire;
+    let delay_ms = u64::from(awaits_horizon) * writer.auditor.plan.clock_spread_ms;
     let (mut polls, mut fewest) = (0, usize::MAX);
-    while polls < 30 {
+    while polls < 30 + delay_ms / 500 {
         if tolerate(writer.compare().await)? == Some(true) {
             return Ok(());
         }
