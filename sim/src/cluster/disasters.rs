@@ -102,8 +102,11 @@ impl Cluster {
         if self.disasters.lost.contains(&node) {
             return true;
         }
-        let forgotten = self.disasters.waiting.get(&node);
-        if forgotten.is_some_and(|epoch| !self.has_current_majority(*epoch)) {
+        // In an epoch that no other node is in, it has voted only for itself, and the others may never get there.
+        let others = (0..self.hosts.len()).filter(|other| *other != node);
+        let reached = others.map(|other| self.checkers.ghost().quorum_epoch(other));
+        let forgotten = self.disasters.waiting.get(&node).zip(reached.max());
+        if forgotten.is_some_and(|(own, reached)| !self.has_current_majority(reached.min(*own))) {
             // Only the process waits. After a power loss the machine is back, and refuses connections.
             self.hosts[node].status = Status::Down;
             self.return_after(node, millis(POLL_MS));
