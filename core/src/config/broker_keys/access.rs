@@ -18,7 +18,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
     key("quota.window.size.seconds", Int, Some("1"), AtLeast(1), ReadOnly,
         "The length of a quota window."),
     key("seedlog.access.max.staleness.ms", Long, Some("30000"), AtLeast(2000), ReadOnly,
-        "How long a node that is out of sync with the controller quorum still uses its SCRAM credentials and ACLs."),
+        "How long a node that is out of sync with the controller quorum still uses its SCRAM credentials and ACLs.").internal(),
     key("super.users", String, Some(""), Any, ReadOnly,
         "Principals that ACLs do not restrict, separated by semicolons.").internal(),
 ];
