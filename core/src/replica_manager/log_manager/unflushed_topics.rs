@@ -28,6 +28,8 @@ pub(in crate::replica_manager) struct UnflushedTopics {
     /// Listed topics that are now durable or deleted.
     leaving: BTreeSet<Uuid>,
     reading: Option<ReadFile>,
+    /// A read has failed. One retry keeps a transient error from listing every topic, which can hold up an election.
+    has_read_failed: bool,
     writing: Option<AtomicFile>,
     is_changed: bool,
     /// The disk was full; the next review retries.
@@ -41,6 +43,7 @@ impl UnflushedTopics {
             listed: BTreeSet::new(),
             leaving: BTreeSet::new(),
             reading: None,
+            has_read_failed: false,
             writing: None,
             is_changed: false,
             is_paused: false,
@@ -108,6 +111,11 @@ impl UnflushedTopics {
             let stored = match reading.on_completion(storage, completion) {
                 Ok(ReadProgress::Pending) => return Ok(()),
                 Ok(ReadProgress::Content(bytes)) => parse(&bytes),
+                Err(_) if !self.has_read_failed => {
+                    self.has_read_failed = true;
+                    self.load(storage);
+                    return Ok(());
+                }
                 Ok(ReadProgress::Missing | ReadProgress::TooLarge) | Err(_) => None,
             };
             self.reading = None;
