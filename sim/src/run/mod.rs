@@ -28,6 +28,8 @@ use crate::{
     },
 };
 
+const SETTLING_ROUNDS: usize = 3;
+
 /// Checking and tracing options. None of them changes the run.
 #[derive(Clone, Copy, Debug)]
 pub struct Watch {
@@ -104,8 +106,14 @@ pub(crate) fn run_around(
             settle_groups(&mut cluster);
             // The final read opens and reads every log, which may start repairs.
             converge(&mut cluster);
-            settle_groups(&mut cluster);
-            converge(&mut cluster);
+            // During a leader change a group looks stuck, which ends a wait early.
+            for _ in 0..SETTLING_ROUNDS {
+                settle_groups(&mut cluster);
+                converge(&mut cluster);
+                if cluster.jury().have_groups_settled(cluster.now()) {
+                    break;
+                }
+            }
         }
     }
     let mut extra = Findings::default();
