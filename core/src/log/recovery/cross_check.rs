@@ -68,34 +68,40 @@ impl CrossCheck {
     pub(super) fn start(&self) -> Option<Offset> {
         Some(self.epochs.as_ref()?.earliest()?.1)
     }
+
+    /// Returns the log start offset that the epochs support, given an unverified one.
+    fn confirmed_start(&self, plan: &super::plan::Plan, hinted: Offset, flushed: Offset) -> Offset {
+        let bases = plan.segments.iter().map(|it| it.base);
+        let Some(first) = plan.segments.first() else {
+            // A follower that restarted at its leader's log start has no segment yet. No epoch means that none is lost.
+            let is_emptied = self.has_checksum && self.start().is_none() && plan.orphans.is_empty();
+            return if is_emptied && hinted == 0 {
+                flushed
+            } else {
+                hinted
+            };
+        };
+        let start = match self.start() {
+            Some(witness) if self.has_checksum => witness,
+            Some(witness) => witness.min(hinted),
+            // A log without records has no epochs, and starts where it ends.
+            None => bases.fold(flushed, Offset::max).min(hinted),
+        };
+        // Deleted segments are a witness too.
+        start.max(first.base.min(hinted))
+    }
 }
 
 impl Recovery {
     /// Followers delete everything below their leader's log start offset, so it needs a checksum or two witnesses.
     pub(super) fn check_start(&mut self, w: &mut Writer<'_>) {
-        let (Some(first), true) = (self.plan.segments.first(), self.hint.shared_name) else {
-            return;
-        };
         let hinted = self.hint.log_start;
         // A corrupt checkpoint may have been rewritten before this log was opened.
         let may_lack_entry = hinted == 0 && self.recovery_point > 0;
-        if !w.env.integrity.is_start_unverified && !may_lack_entry {
+        if !self.hint.shared_name || !w.env.integrity.is_start_unverified && !may_lack_entry {
             return;
         }
-        let start = match self.check.start() {
-            Some(witness) if self.check.has_checksum => witness,
-            Some(witness) => witness.min(hinted),
-            // A log without records has no epochs, and starts where it ends.
-            None => self
-                .plan
-                .segments
-                .iter()
-                .map(|it| it.base)
-                .fold(self.flushed, Offset::max)
-                .min(hinted),
-        };
-        // Deleted segments are a witness too.
-        let start = start.max(first.base.min(hinted));
+        let start = self.check.confirmed_start(&self.plan, hinted, self.flushed);
         if start != hinted {
             self.hint.log_start = start;
             *w.segments = Segments::new(start);

@@ -86,6 +86,24 @@ fn unverified_log_start_offset_stays_inside_a_log_without_epochs() {
 }
 
 #[test]
+fn emptied_log_opens_without_the_log_start_checkpoint() {
+    let integrity = Integrity {
+        writes_checksums: true,
+        is_start_unverified: true,
+        ..Integrity::default()
+    };
+    let (disk, hint) = stopped(integrity);
+    let mut host = open(disk, hint, integrity);
+    host.with(|log, cx| log.truncate_fully_and_start_at(cx, 500));
+    host.flush_all();
+    let (disk, mut hint) = host.stop();
+    (hint.fresh, hint.shared_name, hint.log_start) = (Some(TOPIC_ID), true, 0);
+    let host = open(disk, hint, integrity);
+    assert!(host.log.is_open());
+    assert_eq!((host.log.start(), host.log.end()), (500, 500));
+}
+
+#[test]
 fn no_power_loss_lowers_a_visible_log_start_offset_at_level_4() {
     let integrity = Integrity {
         is_start_unverified: true,
