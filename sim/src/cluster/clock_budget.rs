@@ -75,6 +75,30 @@ pub(super) fn before_start(cluster: &mut Cluster, node: usize) {
     observe(cluster, node);
 }
 
+/// Nothing expires while no time has a majority, which only a lossy run allows. As the status tells an operator to, this corrects
+/// the clocks, and returns the nodes to restart.
+pub(super) fn restore_majority(cluster: &mut Cluster) -> Vec<usize> {
+    let (now, model) = (cluster.now(), cluster.checkers.ghost());
+    let error_ms =
+        |node: usize| cluster.hosts[node].clock.read(now).wall.as_millis() - true_ms(now);
+    let nodes = 0..cluster.hosts.len();
+    let wrong: Vec<usize> = (nodes.clone())
+        .filter(|node| exceeds_tolerance(cluster, error_ms(*node)))
+        .collect();
+    let voters = nodes.filter(|node| model.is_voter(*node)).count();
+    // With fewer than three voters, the brokers' clocks count too.
+    let has_majority = voters >= 3 && model.is_quorum(|voter| !wrong.contains(&voter));
+    if model.is_strict() || cluster.hosts.len() == 1 || has_majority {
+        return Vec::new();
+    }
+    for node in &wrong {
+        let clock = &mut cluster.hosts[*node].clock;
+        clock.correct();
+        clock.jump(true_ms(now) - clock.read(now).wall.as_millis());
+    }
+    wrong
+}
+
 /// A node reads its clock. A lossy run keeps no budget, so no error of it is sure to be detected.
 pub(super) fn observe(cluster: &mut Cluster, node: usize) {
     let (now, clock) = (cluster.now(), &cluster.hosts[node].clock);

@@ -5,6 +5,7 @@ use crate::{
     checker::{NodeChange, is_rebuilt},
     disk::{CorruptionSite, Damage, Disk},
     glob::Glob,
+    model::{ReferenceModel, uploads::local_start},
 };
 
 fn is_metadata_log(file: &Glob) -> bool {
@@ -32,6 +33,20 @@ fn has_identity_backup(disk: &Disk) -> bool {
         .is_some_and(|(bytes, durable)| bytes[..durable].ends_with(b"\n"))
 }
 
+/// The oldest producer snapshot of a tiered replica cannot be rebuilt once its records have left the disk, so its loss is beyond
+/// the budget.
+fn snapshots_of_remote_records(model: &ReferenceModel, disk: &Disk) -> Vec<String> {
+    let places = model.places();
+    let tiered = (places.all()).filter(|place| local_start(model, *place) > model.start(*place));
+    let oldest = |place| {
+        let directory = places.folder(place);
+        let names = disk.names_in(&directory);
+        let name = names.filter(|name| name.ends_with(".snapshot")).min()?;
+        Some(format!("{directory}/{name}"))
+    };
+    tiered.filter_map(oldest).collect()
+}
+
 const METADATA: &str = "__cluster_metadata-0";
 
 /// Returns false if no file matches, or if the fault would exceed the budget.
@@ -54,7 +69,8 @@ pub(super) fn corrupt(cluster: &mut Cluster, node: usize, damage: Damage, file: 
         return false;
     }
     let journaled = disk.journaled();
-    let Some(done) = disk.damage(damage, file, &mut cluster.chance) else {
+    let spared = snapshots_of_remote_records(model, disk);
+    let Some(done) = disk.corrupt_except(damage, file, &spared, &mut cluster.chance) else {
         return false;
     };
     cluster.plan.lossy += usize::from(is_field || done.path.ends_with(".log"));

@@ -68,7 +68,7 @@ pub(super) fn inject(cluster: &mut Cluster, fault: &OperatorFault) -> Effect {
     Effect::Now
 }
 
-/// Gives every node the right store. Other defaults and a wrong clock stay, since the cluster must work with them.
+/// Gives every node the right store. Other defaults and a minority's wrong clocks stay, since the cluster must work with them.
 pub(super) fn heal(cluster: &mut Cluster) {
     let mistakes = &mut cluster.disasters.mistakes;
     mistakes.misrouted_until = SimTime::START;
@@ -77,6 +77,9 @@ pub(super) fn heal(cluster: &mut Cluster) {
         *configured = Endpoint::Right;
         misdirected.extend((*used != Endpoint::Right).then_some(*node));
     }
+    misdirected.extend(clock_budget::restore_majority(cluster));
+    misdirected.sort_unstable();
+    misdirected.dedup();
     for node in misdirected {
         restart(cluster, node);
     }

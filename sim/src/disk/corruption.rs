@@ -63,12 +63,22 @@ impl Disk {
         file: &Glob,
         stream: &mut Stream,
     ) -> Option<CorruptionSite> {
+        self.corrupt_except(damage, file, &[], stream)
+    }
+
+    pub(crate) fn corrupt_except(
+        &mut self,
+        damage: Damage,
+        file: &Glob,
+        spared: &[String],
+        stream: &mut Stream,
+    ) -> Option<CorruptionSite> {
         if damage == Damage::FlipField {
             return self.flip_field(file, stream);
         }
         let files = self.tree.walk().into_iter();
         let candidates: Vec<Candidate> = files
-            .filter(|(path, _)| file.matches(path))
+            .filter(|(path, _)| file.matches(path) && !spared.contains(path))
             .filter_map(|(path, id)| {
                 let (_, safe) = self.content(id)?;
                 (safe > 0).then_some((path, id, safe))
