@@ -9,6 +9,7 @@ use seedlog::{
 use seedlog_core::client::{Admin, AdminCall, ClientConfig};
 use seedlog_core::protocol::messages::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequestData,
+    SaslAuthenticateRequestData, SaslHandshakeRequestData,
 };
 use seedlog_test_support::{
     application::wait_until,
@@ -322,6 +323,29 @@ fn unauthenticated_peers_get_little_memory_and_time() {
         assert!(closes(&mut peer, 30));
         assert!(Connection::to(broker.address()).has_broker());
     }
+}
+
+/// The Java consumer advances a login only inside `poll`.
+#[test]
+#[ignore = "slow: .ci/long slow-tests"]
+fn login_may_pause_between_its_steps() {
+    let files = Certificates::generate();
+    let plain = "sasl.enabled.mechanisms=SCRAM-SHA-512,PLAIN\nlistener.name.secure.plain.sasl.jaas.config=\
+                 org.apache.kafka.common.security.plain.PlainLoginModule required user_bob=\"secret\";\n";
+    let (site, address) = site(&files, "SASL_SSL", plain);
+    let _broker = site.start();
+    let work = || std::thread::sleep(Duration::from_secs(12));
+    let mut tls = files.begin_handshake(address).unwrap();
+    work();
+    tls.conn.complete_io(&mut tls.sock).unwrap();
+    let mut client = Connection::over_tls(tls).unwrap();
+    work();
+    let handshake = SaslHandshakeRequestData::default().with_mechanism("PLAIN".to_owned().into());
+    assert_eq!(client.call(1, &handshake).unwrap().error_code, 0);
+    work();
+    let login = SaslAuthenticateRequestData::default().with_auth_bytes("\0bob\0secret".into());
+    assert_eq!(client.call(1, &login).unwrap().error_code, 0);
+    assert!(client.has_broker());
 }
 
 #[test]

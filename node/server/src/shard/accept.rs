@@ -11,6 +11,7 @@ use super::{
     addresses::Addresses,
     connection::{Connection, Origin},
     listener_limits::{ListenerLimits, Permit},
+    logins::Login,
     security::handshake,
     tls_offload::Transport,
 };
@@ -79,11 +80,11 @@ fn admit<M: Machine + 'static>(
     let Some(acceptor) = acceptor else {
         return serve(shard, stream, peer, (listener, permit), None);
     };
-    shard.borrow_mut().handshakes += 1;
+    shard.borrow_mut().logins.handshakes += 1;
     let shard = Rc::clone(shard);
     tokio::task::spawn_local(async move {
         let tls = handshake(&shard, &acceptor, &mut stream, peer).await;
-        shard.borrow_mut().handshakes -= 1;
+        shard.borrow_mut().logins.handshakes -= 1;
         match tls {
             Some(_) => serve(&shard, stream, peer, (listener, permit), tls),
             None => shard.borrow_mut().release_address(peer),
@@ -105,11 +106,12 @@ fn serve<M: Machine + 'static>(
         shard.next_connection += 1;
         let now = shard.now.instant;
         let mut connection = Connection::new(write, peer, now);
+        let login = Login::new(now, tls.is_some());
         connection.transport = Transport::new(tls);
         if shard.limits.listeners_of_nodes.contains(&listener) {
             connection.origin = Origin::NodeListener;
         }
-        connection.unauthenticated_since = shard.security.uses_sasl(listener).then_some(now);
+        connection.login = shard.security.uses_sasl(listener).then_some(login);
         shard.connections.insert(id, connection);
         shard.feed(Input::Connected {
             connection: id,
@@ -131,7 +133,7 @@ fn serve<M: Machine + 'static>(
 impl<M: Machine> Shard<M> {
     /// Returns the limit that keeps a listener from accepting.
     fn reached_limit(&mut self, listener: u16) -> Option<&'static str> {
-        let held = self.connections.len() + self.handshakes;
+        let held = self.connections.len() + self.logins.handshakes;
         let is_of_nodes = self.limits.listeners_of_nodes.contains(&listener);
         if held
             >= if is_of_nodes {
@@ -170,7 +172,7 @@ impl<M: Machine> Shard<M> {
     /// Closes the least recently used connections of an address that has most of the descriptors, once they have run out.
     pub(super) fn free_descriptors(&mut self) {
         let room = self.room_for_clients();
-        if self.connections.len() + self.handshakes < room {
+        if self.connections.len() + self.logins.handshakes < room {
             return;
         }
         let Some((address, count)) = self

@@ -28,6 +28,7 @@ use tokio::{
 use super::{
     READ_BYTES, Shard,
     inbound::{Expected, Inbound, Next},
+    logins::Login,
     outbound::{Flushed, Outbound},
     tasks::wake_after_io,
     tls_offload::Transport,
@@ -40,7 +41,7 @@ pub(super) struct Connection {
     peer: SocketAddr,
     pub(super) transport: Transport,
     /// Set on a SASL listener until the machine has authenticated the peer.
-    pub(super) unauthenticated_since: Option<Instant>,
+    pub(super) login: Option<Login>,
     pub(super) inbound: Inbound,
     pub(super) outbound: Outbound,
     /// The machine's budget for it is used up.
@@ -85,7 +86,7 @@ impl Connection {
             write: Arc::new(write),
             peer,
             transport: Transport::Plain,
-            unauthenticated_since: None,
+            login: None,
             inbound: Inbound::default(),
             outbound: Outbound::default(),
             paused: false,
@@ -137,9 +138,7 @@ impl Connection {
     const fn expected<'a>(&self, limits: &'a FrameLimits) -> Expected<'a> {
         match self.origin {
             Origin::Dialled(bytes_max) => Expected::Responses { bytes_max },
-            _ if self.unauthenticated_since.is_some() => {
-                Expected::Requests(limits, FrameStage::Unauthenticated)
-            }
+            _ if self.login.is_some() => Expected::Requests(limits, FrameStage::Unauthenticated),
             _ if self.established => Expected::Requests(limits, FrameStage::Established),
             _ => Expected::Requests(limits, FrameStage::First),
         }
@@ -210,14 +209,16 @@ impl<M: Machine> Shard<M> {
                 return Step::Wait;
             }
             connection
-                .unauthenticated_since
+                .login
                 .take_if(|_| self.machine.is_authenticated(id));
             let expected = connection.expected(&self.limits.frames);
             let total = match connection.inbound.next(&expected) {
                 Next::Frame(bytes) => {
                     frames += 1;
-                    let may_produce =
-                        connection.unauthenticated_since.is_none() && !id.is_dialled();
+                    if let Some(login) = &mut connection.login {
+                        login.on_request(self.now.instant);
+                    }
+                    let may_produce = connection.login.is_none() && !id.is_dialled();
                     if connection.inbound.memory() > READ_BYTES {
                         // The next read, which would release the buffer, may be a long time away.
                         connection.inbound.shrink(&mut self.buffers, false);
@@ -285,7 +286,7 @@ impl<M: Machine> Shard<M> {
             return Poll::Pending;
         };
         // An unauthenticated peer never keeps a whole read buffer.
-        let is_unauthenticated = connection.unauthenticated_since.is_some();
+        let is_unauthenticated = connection.login.is_some();
         // Check readiness first, so that an idle connection needs no buffer.
         let has_input = connection
             .transport
@@ -305,7 +306,7 @@ impl<M: Machine> Shard<M> {
         let Some(connection) = self.connections.get_mut(&id) else {
             return Poll::Pending;
         };
-        let trusted = id.is_dialled()
+        let trusted = id.is_dialled() && total <= TRUSTED_RESPONSE_BYTES
             || connection.established && self.memory.may_preallocate(&self.limits, total);
         let mut room = connection
             .inbound
@@ -472,6 +473,9 @@ enum Received {
 
 /// Reading stops at this many unsent bytes.
 const UNSENT_BYTES_MAX: usize = 64 * 1024;
+
+/// A larger response gets its buffer as it arrives: its length may be the first bytes of another protocol.
+const TRUSTED_RESPONSE_BYTES: usize = 128 << 20;
 
 /// The most frames fed per turn.
 const FRAMES_MAX: usize = 64;

@@ -70,7 +70,7 @@ impl<M: Machine> Shard<M> {
         let pending = if is_produce { produce_bytes } else { 0 };
         let others = self.memory.large_bytes - overdrawn - large(connection.memory) + pending;
         let limit = self.limits.partial_bytes_max;
-        let is_authenticated = connection.unauthenticated_since.is_none();
+        let is_authenticated = connection.login.is_none();
         let (needed, share) = match connection.origin {
             _ if !is_authenticated => (total, limit / 2),
             // The buffer doubles as bytes arrive, so a length prefix alone blocks no other connection.

@@ -34,6 +34,7 @@ mod inbound;
 mod io_threads;
 mod limits;
 mod listener_limits;
+mod logins;
 mod mapped;
 mod memory;
 mod monitoring;
@@ -102,7 +103,7 @@ pub fn serve<M: Machine + 'static>(
         connections: FxHashMap::default(),
         accepted: accept::Accepted::default(),
         security: ground.security,
-        handshakes: 0,
+        logins: logins::Logins::default(),
         next_connection: 0,
         dials: Dials::default(),
         buffers: Buffers::default(),
@@ -160,8 +161,7 @@ struct Shard<M> {
     connections: FxHashMap<ConnectionId, Connection>,
     accepted: accept::Accepted,
     security: NodeSecurity,
-    /// Accepted sockets that are still in their TLS handshake.
-    handshakes: usize,
+    logins: logins::Logins,
     next_connection: u64,
     dials: Dials,
     buffers: Buffers,

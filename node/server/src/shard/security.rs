@@ -1,8 +1,13 @@
-//! The shard's part in security: TLS handshakes, the deadline for SASL, and reloads of certificates and token keys.
+//! The shard's part in security: TLS handshakes, and reloads of certificates and token keys.
 
-use std::{cell::RefCell, io, net::SocketAddr, rc::Rc, time::Duration};
+use std::{
+    cell::{Cell, RefCell},
+    io,
+    net::SocketAddr,
+    rc::Rc,
+    time::Duration,
+};
 
-use seedlog_core::ids::ConnectionId;
 use seedlog_core::recording::Call;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -14,30 +19,53 @@ use tokio::{
 use super::Shard;
 use crate::{
     machine::Machine,
-    tls::{Acceptor, Tls, is_rejection},
+    tls::{Acceptor, HandshakeStep, Tls, is_rejection},
 };
 
-/// For the TLS handshake, and again for SASL.
-const AUTHENTICATION_TIMEOUT: Duration = Duration::from_secs(10);
+const TICK: Duration = Duration::from_secs(1);
 const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 const ALERT_LINGER: Duration = Duration::from_secs(1);
 const ALERT_DRAIN_BYTES: u64 = 64 * 1024;
 
-/// Returns the session and the peer's principal. Health checks, which connect and send nothing, are not logged.
+/// Returns the session and the peer's principal.
 pub(super) async fn handshake<M: Machine>(
     shard: &RefCell<Shard<M>>,
     acceptor: &Acceptor,
     stream: &mut TcpStream,
     peer: SocketAddr,
 ) -> Option<(Box<Tls>, String)> {
-    let error = match timeout(AUTHENTICATION_TIMEOUT, acceptor.accept(stream)).await {
-        Ok(Ok(accepted)) => return Some(accepted),
-        Ok(Err(error)) if is_rejection(&error) => error,
-        _ => {
-            tracing::debug!(%peer, limit = ?AUTHENTICATION_TIMEOUT, "TLS handshake abandoned or timed out");
-            return None;
+    let (silence, has_begun, is_computing) = <(Cell<Duration>, Cell<bool>, Cell<bool>)>::default();
+    let on_step = |step| {
+        is_computing.set(step == HandshakeStep::Computing);
+        if step == HandshakeStep::Replying {
+            silence.take();
+            has_begun.set(true);
         }
     };
+    // The time in which the peer waits for this node does not count.
+    let expiry = async {
+        loop {
+            sleep(TICK).await;
+            silence.update(|it| it + TICK * u32::from(!is_computing.get()));
+            let shard = &mut *shard.borrow_mut();
+            let progress = (silence.get(), has_begun.get());
+            if shard.logins.expires(peer, progress, shard.clock.instant()) {
+                return;
+            }
+        }
+    };
+    let error = tokio::select! {
+        biased;
+        accepted = acceptor.accept(stream, on_step) => match accepted {
+            Ok(accepted) => return Some(accepted),
+            Err(error) => error,
+        },
+        () = expiry => return None,
+    };
+    if !is_rejection(&error) {
+        tracing::debug!(%peer, %error, "TLS handshake abandoned");
+        return None;
+    }
     shard
         .borrow_mut()
         .log_tls_failure(Some(acceptor.listener()), &peer.to_string(), &error);
@@ -97,22 +125,6 @@ impl<M: Machine> Shard<M> {
                 reason = error.to_string(),
                 "TLS connection failed"
             );
-        }
-    }
-
-    pub(super) fn drop_unauthenticated(&mut self) {
-        let overdue = self.connections.iter().filter(|(id, connection)| {
-            let since = connection.unauthenticated_since;
-            since.is_some_and(|since| self.now.instant.since(since) > AUTHENTICATION_TIMEOUT)
-                && !self.machine.is_authenticated(**id)
-        });
-        let mut overdue: Vec<(ConnectionId, SocketAddr)> = overdue
-            .map(|(id, connection)| (*id, connection.peer()))
-            .collect();
-        overdue.sort_unstable();
-        for (id, peer) in overdue {
-            tracing::debug!(%peer, limit = ?AUTHENTICATION_TIMEOUT, "SASL authentication timed out");
-            self.drop_connection(id);
         }
     }
 }

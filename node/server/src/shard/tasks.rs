@@ -260,7 +260,7 @@ async fn sweep<M: Machine>(shard: Shared<M>) {
         shard.turn(Shard::drop_idle);
         shard.turn(Shard::drop_slow_senders);
         shard.turn(Shard::free_descriptors);
-        shard.turn(Shard::drop_unauthenticated);
+        shard.turn(super::logins::drop_stalled);
     }
 }
 

@@ -14,16 +14,18 @@ use seedlog_core::{
     protocol::Listener,
     security::{SecurityProtocol, listener_setting, uses_bearer_tokens},
 };
-use tokio::{net::TcpStream, sync::Semaphore};
+use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, server::TlsStream};
 
 use super::{
-    Tls, configs, principal::PrincipalMapper, rejection, stores::Sources, trust::NO_SYSTEM_CA,
+    Tls, configs,
+    handshakes::{Step, Threads},
+    principal::PrincipalMapper,
+    rejection,
+    stores::Sources,
+    trust::NO_SYSTEM_CA,
 };
 use crate::oidc::Issuer;
-
-/// Per listener, so that a storm of clients delays no handshake between nodes.
-const HANDSHAKE_THREADS: usize = 2;
 
 /// A configuration that follows its files.
 struct Reloading<T> {
@@ -98,7 +100,7 @@ impl<T> Reloading<T> {
 pub(crate) struct Acceptor {
     config: Reloading<ServerConfig>,
     rules: PrincipalMapper,
-    threads: Semaphore,
+    threads: Threads,
 }
 
 impl Acceptor {
@@ -116,7 +118,7 @@ impl Acceptor {
         Ok(Self {
             config: Reloading::load(properties, listener, configs::server)?,
             rules,
-            threads: Semaphore::new(HANDSHAKE_THREADS),
+            threads: Threads::new(),
         })
     }
 
@@ -125,11 +127,15 @@ impl Acceptor {
     }
 
     /// Runs the handshake; also returns the name of the peer's principal.
-    pub(crate) async fn accept(&self, socket: &TcpStream) -> io::Result<(Box<Tls>, String)> {
+    pub(crate) async fn accept(
+        &self,
+        socket: &TcpStream,
+        on_step: impl Fn(Step),
+    ) -> io::Result<(Box<Tls>, String)> {
         // A silent peer gets no TLS state.
         socket.readable().await?;
         let session = ServerConnection::new(self.config.current()).map_err(io::Error::other)?;
-        let tls = Tls::handshake(session.into(), socket, Some(&self.threads)).await?;
+        let tls = Tls::handshake(session.into(), socket, Some(&self.threads), on_step).await?;
         let name = self.principal(tls.peer_certificate().map(AsRef::as_ref))?;
         Ok((tls, name))
     }
@@ -171,7 +177,7 @@ impl Connector {
         let name = ServerName::try_from(host.to_owned())
             .map_err(|_| rejection(format!("{host} is not a valid TLS server name")))?;
         let session = ClientConnection::new(self.0.current(), name).map_err(io::Error::other)?;
-        Tls::handshake(session.into(), socket, None).await
+        Tls::handshake(session.into(), socket, None, |_| {}).await
     }
 }
 

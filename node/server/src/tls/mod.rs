@@ -2,6 +2,7 @@
 
 mod configs;
 mod contexts;
+mod handshakes;
 mod jks;
 mod legacy_keys;
 mod principal;
@@ -13,6 +14,7 @@ mod verifier;
 pub use self::stream::is_rejection;
 pub(crate) use self::{
     contexts::{Acceptor, Connector, NodeSecurity},
+    handshakes::Step as HandshakeStep,
     stores::{SETTINGS, own_subject},
     stream::{RECORDS_BYTES_MAX, Tls, rejection},
 };

@@ -8,8 +8,9 @@ use std::{
 
 use bytes::{Buf, BufMut, Bytes};
 use rustls::{Connection, Error, InvalidMessage};
-use tokio::{io::Interest, net::TcpStream, sync::Semaphore, task::spawn_blocking};
+use tokio::{io::Interest, net::TcpStream};
 
+use super::handshakes::{Step, Threads};
 use crate::sys;
 
 /// The most bytes that one write encrypts, and that one read takes from the socket.
@@ -37,7 +38,8 @@ impl Tls {
     pub(super) async fn handshake(
         mut session: Connection,
         socket: &TcpStream,
-        threads: Option<&Semaphore>,
+        threads: Option<&Threads>,
+        on_step: impl Fn(Step),
     ) -> io::Result<Box<Self>> {
         session.set_buffer_limit(Some(RECORDS_BYTES_MAX));
         let mut tls = Box::new(Self {
@@ -45,7 +47,7 @@ impl Tls {
             ciphertext: Bytes::new(),
             unreported: 0,
         });
-        let mut received = 0;
+        let (mut received, mut is_new) = (0, true);
         loop {
             socket
                 .async_io(Interest::WRITABLE, || tls.flush(socket))
@@ -74,13 +76,18 @@ impl Tls {
             }
             let process = move || (tls.session.process_new_packets(), tls);
             let processed;
+            on_step(Step::Computing);
             (processed, tls) = match threads {
-                Some(threads) => {
-                    let _permit = threads.acquire().await;
-                    spawn_blocking(process).await?
-                }
+                Some(threads) => threads.run(is_new.then_some(socket), process).await?,
                 None => process(),
             };
+            let has_reply = tls.session.wants_write();
+            is_new &= !has_reply;
+            on_step(if has_reply {
+                Step::Replying
+            } else {
+                Step::Reading
+            });
             if let Err(error) = processed {
                 // The alert tells the peer why.
                 let _ = tls.flush(socket);

@@ -112,6 +112,16 @@ impl Certificates {
 
     /// Opens a blocking TLS connection that trusts `ca`, and completes the handshake.
     pub fn connect(&self, address: SocketAddr) -> Result<TlsStream, Box<dyn std::error::Error>> {
+        let mut stream = self.begin_handshake(address)?;
+        stream.conn.complete_io(&mut stream.sock)?;
+        Ok(stream)
+    }
+
+    /// Like [`Self::connect`], but only sends the ClientHello.
+    pub fn begin_handshake(
+        &self,
+        address: SocketAddr,
+    ) -> Result<TlsStream, Box<dyn std::error::Error>> {
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_file(self.pem("ca"))?)?;
         #[expect(deprecated, reason = "the node uses the same provider")]
@@ -125,7 +135,7 @@ impl Certificates {
         let mut socket = TcpStream::connect(address)?;
         socket.set_nodelay(true)?;
         socket.set_read_timeout(Some(Duration::from_secs(60)))?;
-        session.complete_io(&mut socket)?;
+        session.write_tls(&mut socket)?;
         Ok(StreamOwned::new(session, socket))
     }
 
