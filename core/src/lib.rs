@@ -79,6 +79,7 @@ pub mod security;
 mod share;
 pub mod storage;
 pub mod time;
+mod work;
 
 #[doc(hidden)]
 pub use coordinator::{RecordField, decode_internal_record};

@@ -161,6 +161,8 @@ planted! {
     B203 "status-code-is-proof" "Records are deleted locally because the store acknowledged their upload.",
     B204 "copy-writes-to-store" "A restored or copied cluster writes and deletes where the original still runs.",
     B205 "index-is-proof" "Records are deleted locally because their index is in the store, although their chunks are not.",
+    B206 "all-producers-pause" "When pending Produce requests fill their budget, every producer is paused.",
+    B207 "followers-share-memory" "Responses to followers shrink when clients hold the memory for responses.",
 }
 
 /// The bugs switched on in one broker, and the cap on its internal limits.

@@ -62,6 +62,11 @@ groups:
         for: 1m
         annotations:
           description: A restored or copied cluster only reads the object store. Stop it, or take the store over if the original is gone. Run seedlog cluster status for details.
+      - alert: SeedlogFollowerSlow
+        expr: max by (follower) (seedlog_slow_follower) == 1
+        for: 5m
+        annotations:
+          description: A follower is much slower than the others, and is left out of ISRs. Check its CPU, disk and network. Run seedlog cluster status for details.
       - alert: SeedlogObjectsMissing
         expr: max(seedlog_condition{kind="objects_missing"}) == 1
         for: 1m

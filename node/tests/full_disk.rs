@@ -17,6 +17,7 @@ use seedlog_test_support::{
     data::now_ms,
     paths,
     raw::{Batch, Connection},
+    trio::{PARTITIONS, TOPIC, Trio},
 };
 
 /// The environment variable that holds the mount point.
@@ -28,6 +29,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn main() {
     if let Some(root) = std::env::var_os(MOUNTED) {
+        hand_over(Path::new(&root));
         drain(Path::new(&root));
         fill(Path::new(&root));
         return;
@@ -55,6 +57,51 @@ fn main() {
         .status()
         .expect("it could be started a moment ago");
     assert!(status.success(), "{status}");
+}
+
+/// Only node 1 has the small disk. It runs out of bytes, and then out of inodes.
+fn hand_over(root: &Path) {
+    let remount = |options: &str| {
+        let options = format!("remount,{options}");
+        let status = Command::new("mount")
+            .args(["-o", &options])
+            .arg(root)
+            .status();
+        assert!(status.expect("mount has run before").success());
+    };
+    for lacks_inodes in [false, true] {
+        let (dir, small) = (paths::temp_dir(), root.join("node"));
+        let mut trio = Trio::with(dir.path(), 9_000, None, "");
+        (trio.site(1)).configure(&format!("log.dirs={}\n", small.display()));
+        trio.begin();
+        let partition = (0..PARTITIONS).find(|it| trio.leader(*it) == 1);
+        let partition = partition.expect("each node leads one partition");
+        if lacks_inodes {
+            remount("nr_inodes=200");
+            let _ =
+                (0..).try_for_each(|number| fs::write(small.join(format!("filler-{number}")), ""));
+        }
+        let batch = [(
+            partition,
+            Batch::of(&[vec![7; BATCH_BYTES]], now_ms()).bytes,
+        )];
+        let (mut acknowledged, mut on_others, deadline) = (0, 0, Instant::now() + TIMEOUT);
+        while on_others < 20 {
+            assert!(Instant::now() < deadline, "{:?}", trio.metadata());
+            let leader = trio.leader(partition);
+            let produced = Connection::to(trio.addresses()[leader - 1]).produce(TOPIC, -1, &batch);
+            let produced = produced.expect("a response")[0];
+            if produced.error == 0 {
+                assert!(produced.base_offset >= acknowledged, "a record was lost");
+                acknowledged = produced.base_offset + 1;
+                on_others += usize::from(leader != 1);
+            }
+        }
+        println!("another replica leads, with {acknowledged} batches");
+        drop(trio);
+        fs::remove_dir_all(small).expect("the node has stopped");
+    }
+    remount("nr_inodes=100000");
 }
 
 fn fill(dir: &Path) {

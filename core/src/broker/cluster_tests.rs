@@ -18,7 +18,7 @@ use crate::{
     time::Timestamp,
 };
 
-const CLIENT: ConnectionId = ConnectionId(1);
+pub(super) const CLIENT: ConnectionId = ConnectionId(1);
 /// The connection on which a test sends Raft requests.
 pub(super) const REPLICA: ConnectionId = ConnectionId(2);
 
@@ -26,11 +26,21 @@ pub(super) struct TestNode {
     pub(super) broker: Option<Broker>,
     pub(super) disk: Disk,
     pub(super) events: Vec<Event>,
-    responses: VecDeque<Bytes>,
+    pub(super) responses: VecDeque<Bytes>,
+    /// Its process does not run before then.
+    pub(super) frozen_until: Instant,
+    /// The extra delay of its packets, in each direction.
+    pub(super) delay_ms: u64,
     /// The remote node of each connection, and that node's id for it.
     links: BTreeMap<ConnectionId, (usize, ConnectionId)>,
     next_accepted: u64,
     incarnation: u8,
+}
+
+impl TestNode {
+    fn deadline(&self) -> Option<Instant> {
+        Some(self.broker.as_ref()?.deadline()?.max(self.frozen_until))
+    }
 }
 
 /// An input in transit to a node.
@@ -47,6 +57,8 @@ pub(super) struct Net {
     pub(super) now: Now,
     correlation_id: i32,
     pub(super) properties: BTreeMap<String, String>,
+    /// By node, from its next start on.
+    pub(super) racks: &'static [&'static str],
 }
 
 const DELAY_MS: u64 = 1;
@@ -68,6 +80,8 @@ impl Net {
             disk: Disk::default(),
             events: Vec::new(),
             responses: VecDeque::new(),
+            frozen_until: Instant::ORIGIN,
+            delay_ms: 0,
             links: BTreeMap::new(),
             next_accepted: 10,
             incarnation: 0,
@@ -85,6 +99,7 @@ impl Net {
                 wall: Timestamp::from_millis(1_700_000_000_000),
             },
             correlation_id: 0,
+            racks: &[],
             properties: properties.iter().chain(overrides).map(own).collect(),
         };
         for at in 0..count {
@@ -112,7 +127,7 @@ impl Net {
                 listener("CONTROLLER", 9093, protocol::Listener::Controller),
             ],
             voters: (0..self.nodes.len()).map(voter).collect(),
-            rack: None,
+            rack: (self.racks.get(at)).map(|it| (*it).to_owned()),
             log_dirs: 1,
             properties: self.properties.clone(),
             planted: PlantedSet::NONE,
@@ -247,6 +262,9 @@ impl Net {
         } else if let Some((other, theirs)) = self.nodes[at].links.get(&connection).copied() {
             let connection = theirs;
             self.send(other, Input::Frame { connection, bytes });
+            let packet = self.parcels.last_mut().unwrap();
+            packet.at =
+                (packet.at).plus_millis(self.nodes[at].delay_ms + self.nodes[other].delay_ms);
         }
     }
 
@@ -269,9 +287,8 @@ impl Net {
             if done(self) {
                 return true;
             }
-            let packet = self.parcels.iter().map(|packet| packet.at).min();
-            let brokers = self.nodes.iter().filter_map(|node| node.broker.as_ref());
-            let due = brokers.filter_map(Broker::deadline).min();
+            let packet = self.parcels.iter().map(|packet| self.arrival(packet)).min();
+            let due = self.nodes.iter().filter_map(TestNode::deadline).min();
             let next = packet.into_iter().chain(due).min().unwrap_or(end).min(end);
             if next > self.now.instant {
                 let passed = next.since(self.now.instant).as_millis();
@@ -285,7 +302,7 @@ impl Net {
             if let Some(at) = self
                 .parcels
                 .iter()
-                .position(|packet| packet.at <= self.now.instant)
+                .position(|packet| self.arrival(packet) <= self.now.instant)
             {
                 let packet = self.parcels.remove(at);
                 if self.nodes[packet.to].incarnation == packet.incarnation {
@@ -294,12 +311,16 @@ impl Net {
                 continue;
             }
             for at in 0..self.nodes.len() {
-                let deadline = self.nodes[at].broker.as_ref().and_then(Broker::deadline);
+                let deadline = self.nodes[at].deadline();
                 if deadline.is_some_and(|deadline| deadline <= self.now.instant) {
                     self.feed(at, Input::Timeout);
                 }
             }
         }
+    }
+
+    fn arrival(&self, packet: &Packet) -> Instant {
+        packet.at.max(self.nodes[packet.to].frozen_until)
     }
 
     /// Returns each broker's deadlines, by component.

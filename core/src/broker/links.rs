@@ -254,6 +254,11 @@ impl Broker {
             self.links
                 .call(self.now.instant, route, Caller::Fetcher(id), call);
         }
+        if let Some(conditions) = self.replicas.take_follower_conditions()
+            && let Some(cluster) = &mut self.cluster
+        {
+            cluster.agreement.set_follower_conditions(conditions);
+        }
         let (replicas, env) = self.replicas();
         if let Some((number, request)) = replicas.poll_alter_partition(&env)
             && let Some(cluster) = &mut self.cluster

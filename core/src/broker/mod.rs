@@ -157,7 +157,7 @@ impl Broker {
             is_withdrawn: false,
             frontend: Frontend::new(
                 &fixed,
-                memory,
+                planted,
                 listeners,
                 Authenticator::new(&fixed, security.listeners, identity.seed),
                 usize::try_from(session_slots).unwrap_or(0),
@@ -230,7 +230,7 @@ impl Broker {
         deadlines.into_iter().flatten().min()
     }
 
-    /// Returns the size of the Produce requests that await their response. A driver counts it against
+    /// Returns the size of the pending Produce requests that are in memory. A driver counts it against
     /// [`MemoryBudget::requests`] before it receives another large one.
     #[must_use]
     pub const fn pending_produce_bytes(&self) -> usize {
@@ -340,6 +340,8 @@ mod scale_tests;
 mod session_tests;
 #[cfg(test)]
 mod share_tests;
+#[cfg(test)]
+mod sick_node_tests;
 #[cfg(test)]
 mod tests;
 #[cfg(test)]

@@ -118,6 +118,12 @@ impl Broker {
         (self.cluster.as_ref()).map_or_else(Vec::new, |it| it.agreement.conditions())
     }
 
+    /// Returns the followers that this broker leaves out of ISRs because they are much slower than the others.
+    #[must_use]
+    pub fn slow_followers(&self) -> Vec<NodeId> {
+        self.replicas.partitions().slow_followers()
+    }
+
     /// Returns whether the node is ready and in every ISR that it can join, so that another node may be stopped.
     ///
     /// Offline replicas, partitions without a leader and replicas that a reassignment is adding do not count.

@@ -87,7 +87,7 @@ pub(super) fn review(cluster: &mut Cluster, now: Instant) {
 pub(super) fn report(cluster: &Cluster, request: &mut BrokerHeartbeatRequestData) {
     let report = BrokerReport {
         defaults: cluster.agreement.defaults.own().clone(),
-        conditions: cluster.agreement.store_conditions().to_vec(),
+        conditions: cluster.agreement.own_conditions(),
     };
     report.attach(request);
 }

@@ -41,6 +41,7 @@ pub(crate) struct Agreement {
     pub(crate) clock: Clock,
     pub(crate) defaults: Defaults,
     store: Vec<Condition>,
+    followers: Vec<Condition>,
     logged: Vec<Condition>,
 }
 
@@ -51,6 +52,7 @@ impl Agreement {
             clock: Clock::new(node_id, &Layers::new(fixed, &none, &none)),
             defaults: Defaults::new(node_id, fixed),
             store: Vec::new(),
+            followers: Vec::new(),
             logged: Vec::new(),
         }
     }
@@ -64,16 +66,20 @@ impl Agreement {
         self.store = conditions;
     }
 
+    pub(crate) fn set_follower_conditions(&mut self, conditions: Vec<Condition>) {
+        self.followers = conditions;
+    }
+
     /// Returns the conditions that only this broker knows, for its heartbeats.
-    pub(crate) fn store_conditions(&self) -> &[Condition] {
-        &self.store
+    pub(crate) fn own_conditions(&self) -> Vec<Condition> {
+        [&self.store[..], &self.followers].concat()
     }
 
     pub(crate) fn conditions(&self) -> Vec<Condition> {
         [
             self.defaults.conditions(),
             &self.clock.conditions(),
-            &self.store,
+            &self.own_conditions(),
         ]
         .concat()
     }

@@ -15,6 +15,7 @@ use crate::{
     event::Event,
     forwarding::{self, ENVELOPE, Principal},
     ids::ConnectionId,
+    planted::PlantedSet,
     protocol::{
         DecodeLimits, ErrorCode, FaultAction, Listener, Request, RequestBody, ResponseBody,
         decode_request, encode_response,
@@ -109,23 +110,24 @@ pub(crate) struct Frontend {
 impl Frontend {
     pub(crate) fn new(
         fixed: &StaticConfig,
-        memory: MemoryBudget,
+        planted: PlantedSet,
         listeners: Vec<boundary::Listener>,
         authenticator: Authenticator,
         session_slots: usize,
         session_ids: SessionIds,
     ) -> Self {
+        let memory = MemoryBudget::of(fixed);
         Self {
             listeners,
             authenticator,
             anonymous: Arc::new(Principal::anonymous()),
-            connections: Connections::within(memory),
+            connections: Connections::within(memory).plant(planted),
             evicted: Vec::new(),
             runnable: Default::default(),
             opening: OpeningRequests::default(),
             authorizer: Authorizer::of(fixed),
             buckets: quotas::Buckets::new(fixed),
-            produces: produce::PendingProduces::default(),
+            produces: produce::PendingProduces::new(fixed),
             producer_ids: producer_ids::ProducerIds::default(),
             shares: share::ShareRequests::new(fixed),
             fetches: fetch::ParkedFetches::new(fixed, session_slots, memory.reads()),
@@ -144,6 +146,9 @@ impl Frontend {
 
     pub(crate) fn on_connected(&mut self, connection: ConnectionId, listener: u16, peer: IpAddr) {
         self.connections.on_connected(connection, listener, peer);
+        if self.kind(connection) == Listener::Controller {
+            self.connections.set_controller(connection);
+        }
     }
 
     pub(crate) fn on_frame(
@@ -241,8 +246,10 @@ impl Frontend {
             client_id: header.client_id,
             listener: self.connections.listener(token.connection).unwrap_or(0),
         };
-        if matches!(body, RequestBody::Produce(_)) {
-            self.throttle_produce(services, call, &context, frame.len());
+        if let RequestBody::Produce(request) = &body
+            && !self.throttle_produce(services, call, &context, (frame, request.acks))
+        {
+            return;
         }
         self.authorize_login(services, (call, context, body));
     }
@@ -322,7 +329,7 @@ impl Frontend {
     }
 
     pub(crate) fn on_timeout(&mut self, services: &mut Services<'_>) {
-        self.end_throttles(services);
+        quotas::end_throttles(self, services);
         produce::on_timeout(self, services);
         markers::on_timeout(self, services);
         authentication::on_timeout(self, services);
@@ -442,7 +449,7 @@ impl Frontend {
         self.evicted.push(connection);
     }
 
-    /// Returns the size of the Produce requests that await their response.
+    /// Returns the size of the pending Produce requests that are in memory.
     pub(crate) const fn produce_bytes(&self) -> usize {
         self.connections.produce_bytes()
     }

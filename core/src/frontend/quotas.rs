@@ -1,7 +1,7 @@
 //! Enforces produce and fetch quotas with one token bucket per entity.
 //!
 //! A request over the quota still succeeds. Its response carries the throttle time, and the connection is muted for that long
-//! (KIP-219).
+//! (KIP-219). A new connection would evade that, so its first Produce waits while the quota is deeply overdrawn.
 
 use std::{
     borrow::Cow,
@@ -10,12 +10,15 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use siphasher::sip::SipHasher13;
 
-use super::{Call, Frontend, RequestContext, Services};
+use super::{Call, Frontend, RequestContext, Services, connection::Unmuted};
 use crate::{
+    boundary::Output,
     config::StaticConfig,
     controller::image::{MetadataImage, QuotaKey},
+    event::Event,
     time::Instant,
 };
 
@@ -23,6 +26,9 @@ use crate::{
 const BUCKETS_MAX: usize = 100_000;
 /// Lets a client recover from a quota that was set far too low.
 const THROTTLE_MAX: Duration = Duration::from_secs(300);
+
+/// The default `request.timeout.ms`: clients that ignore a longer throttle time reconnect before it is over.
+const RECONNECT_AFTER: Duration = Duration::from_secs(30);
 
 /// The quota that applies to a request.
 #[derive(Clone, Copy, Debug)]
@@ -117,36 +123,64 @@ impl Buckets {
 
 impl Frontend {
     /// Charges a request's bytes, mutes its connection if needed, and returns the throttle time in milliseconds.
-    pub(super) fn throttle(&mut self, call: Call, quota: Quota, bytes: usize, now: Instant) -> i32 {
+    pub(super) fn throttle(
+        &mut self,
+        services: &mut Services<'_>,
+        call: Call,
+        quota: Quota,
+        bytes: usize,
+    ) -> i32 {
+        let now = services.now.instant;
         let delay = self.buckets.charge(quota, bytes, now);
         let millis = i32::try_from(delay.as_millis()).expect("at most THROTTLE_MAX");
         if millis > 0 {
-            self.connections.mute(call.token.connection, now + delay);
+            (self.connections).mute(call.token.connection, now + delay, services.outputs);
         }
         millis
     }
 
+    /// Returns false if the request is put off. One with acks=0 never is: its client does not wait for it.
     pub(super) fn throttle_produce(
         &mut self,
-        services: &Services<'_>,
+        services: &mut Services<'_>,
         call: Call,
         context: &RequestContext,
-        bytes: usize,
-    ) {
-        if let Some(quota) = Quota::of(services.cluster.image(), context, QuotaKey::PRODUCE) {
-            let throttle_ms = self.throttle(call, quota, bytes, services.now.instant);
-            if let Some(amendments) = self.connections.amendments(call.token) {
-                amendments.throttle_ms = throttle_ms;
-            }
-        }
-    }
-
-    pub(super) fn end_throttles(&mut self, services: &mut Services<'_>) {
-        while let Some(connection) = self
-            .connections
-            .unmute(services.now.instant, services.outputs)
+        (frame, acks): (&Bytes, i16),
+    ) -> bool {
+        let Some(quota) = Quota::of(services.cluster.image(), context, QuotaKey::PRODUCE) else {
+            return true;
+        };
+        if self.connections.is_first_produce(call.token.connection)
+            && acks != 0
+            && self.buckets.charge(quota, 0, services.now.instant) > RECONNECT_AFTER
         {
-            self.make_runnable(connection);
+            self.throttle(services, call, quota, 0);
+            self.connections.put_back(call.token, frame.clone());
+            return false;
+        }
+        let throttle_ms = self.throttle(services, call, quota, frame.len());
+        if let Some(amendments) = self.connections.amendments(call.token) {
+            amendments.throttle_ms = throttle_ms;
+        }
+        true
+    }
+}
+
+pub(super) fn end_throttles(frontend: &mut Frontend, services: &mut Services<'_>) {
+    let now = services.now.instant;
+    while let Some(unmuted) = frontend.connections.unmute(now, services.outputs) {
+        match unmuted {
+            Unmuted::Runnable(connection) => frontend.make_runnable(connection),
+            Unmuted::MustClose(connection) => {
+                services
+                    .outputs
+                    .push_back(Output::Event(Event::ConnectionRefused {
+                        connection,
+                        reason: "no memory for its Produce while producer_byte_rate was exceeded"
+                            .to_owned(),
+                    }));
+                frontend.disconnect(connection, services.outputs);
+            }
         }
     }
 }

@@ -59,10 +59,9 @@ impl PeerConfig {
                 setup_timeout_ms: 2_000,
                 ..lane
             },
-            // A replica fetch response may exceed `replica.fetch.response.max.bytes` by one batch, which can be as large as a
-            // frame.
+            // The first batch of a Fetch response is whole, and only its leader knows how large it let that be.
             replication: LaneConfig {
-                answer_bytes_max: 100 << 20,
+                answer_bytes_max: i32::MAX as usize,
                 ..lane
             },
             controller: lane,

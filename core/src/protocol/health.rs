@@ -37,6 +37,8 @@ pub enum ConditionKind {
     ObjectsMissing,
     /// A kind that only a later release knows.
     Unknown,
+    /// A follower is much slower than the others, and is left out of ISRs.
+    SlowFollower,
 }
 
 impl ConditionKind {
@@ -48,6 +50,7 @@ impl ConditionKind {
         Self::StoreDiffers,
         Self::StoreNotOwned,
         Self::ObjectsMissing,
+        Self::SlowFollower,
     ];
 
     /// Returns the name in metrics and log lines.
@@ -60,6 +63,7 @@ impl ConditionKind {
             Self::StoreDiffers => "store_differs",
             Self::StoreNotOwned => "store_not_owned",
             Self::ObjectsMissing => "objects_missing",
+            Self::SlowFollower => "slow_follower",
             Self::Unknown => "unknown",
         }
     }

@@ -22,8 +22,6 @@ use crate::{
     },
 };
 
-/// A Fetch response may exceed the requested size by one batch, which can be as large as a frame.
-const FETCH_RESPONSE_BYTES_MORE: usize = 100 << 20;
 /// It may have a producer snapshot.
 const LIST_OFFSETS_RESPONSE_BYTES_MAX: usize = 17 << 20;
 
@@ -179,7 +177,6 @@ impl ReplicaManager {
 
 fn fetch(cluster: &Cluster, request: &ReplicaFetchRequest) -> Option<Call> {
     let follower = follower(cluster)?;
-    let records = usize::try_from(follower.answer_bytes_max).unwrap_or(0);
     Some(Call {
         api_key: ApiKey::Fetch.key(),
         version: wire::FETCH,
@@ -187,7 +184,8 @@ fn fetch(cluster: &Cluster, request: &ReplicaFetchRequest) -> Option<Call> {
         timeout_ms: request
             .max_wait_ms
             .saturating_add(socket_timeout_ms(cluster)),
-        answer_bytes_max: records.saturating_add(FETCH_RESPONSE_BYTES_MORE),
+        // The first batch is whole, whatever its size.
+        answer_bytes_max: usize::MAX,
     })
 }
 

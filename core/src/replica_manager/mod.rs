@@ -10,6 +10,7 @@ mod log_manager;
 mod reconcile;
 mod repair;
 mod stale;
+mod stragglers;
 mod throttling;
 mod tiering;
 

@@ -35,6 +35,7 @@ impl ReplicaManager {
         let replication = ReplicationConfig::from(&cluster.settings);
         self.partitions.configure(replication);
         self.partitions.set_limits(env.io.planted);
+        self.configure_stragglers(env);
         self.enable_journal(env);
         self.fetchers = Fetchers::new(replication);
         self.tiering.start(env, &mut self.partitions);
@@ -244,7 +245,8 @@ impl ReplicaManager {
         }
         self.partitions.delete_topic(&mut env.io, topic);
         self.logs.unflushed_topics().note(topic_id, true);
-        self.logs.on_topic_deleted(topic_id, names);
+        self.logs
+            .on_topic_deleted(env.io.now.instant, topic_id, names);
         self.tiering
             .on_topic_deleted(env, &mut self.partitions, topic_id);
     }
@@ -311,6 +313,7 @@ impl ReplicaManager {
                 .map(named)
                 .collect()
         } else {
+            self.configure_stragglers(env);
             self.partitions.iter().map(named).collect()
         };
         for (slot, topic) in affected {
@@ -339,14 +342,13 @@ impl ReplicaManager {
 
     /// Updates a broker's epoch and whether it may join an ISR.
     fn update_broker(&mut self, env: &mut Env<'_>, node: NodeId) {
-        let broker = env
-            .cluster()
-            .image()
-            .broker(node)
-            .map(|broker| KnownBroker {
-                epoch: broker.epoch,
-                is_active: broker.is_active(),
-            });
+        let registered = env.cluster().image().broker(node);
+        let rack = registered.and_then(|it| it.rack.clone());
+        self.partitions.set_rack(node, rack);
+        let broker = registered.map(|broker| KnownBroker {
+            epoch: broker.epoch,
+            is_active: broker.is_active(),
+        });
         self.partitions.set_broker(&mut env.io, node, broker);
     }
 

@@ -17,6 +17,7 @@ pub struct KnownBroker {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KnownBrokers {
     brokers: BTreeMap<NodeId, KnownBroker>,
+    racks: BTreeMap<NodeId, Option<String>>,
 }
 
 impl KnownBrokers {
@@ -28,6 +29,15 @@ impl KnownBrokers {
     /// Forgets a broker.
     pub fn remove(&mut self, node: NodeId) {
         self.brokers.remove(&node);
+        self.racks.remove(&node);
+    }
+
+    pub(super) fn set_rack(&mut self, node: NodeId, rack: Option<String>) {
+        self.racks.insert(node, rack);
+    }
+
+    pub(super) fn rack(&self, node: NodeId) -> Option<&str> {
+        self.racks.get(&node)?.as_deref()
     }
 
     /// Returns a broker's epoch; `None` while it is not registered.
@@ -55,6 +65,7 @@ impl FromIterator<(NodeId, KnownBroker)> for KnownBrokers {
     fn from_iter<I: IntoIterator<Item = (NodeId, KnownBroker)>>(brokers: I) -> Self {
         Self {
             brokers: brokers.into_iter().collect(),
+            racks: BTreeMap::new(),
         }
     }
 }

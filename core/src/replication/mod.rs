@@ -33,6 +33,7 @@ mod read_replica;
 mod remote_reader;
 mod settings;
 mod slot;
+mod stragglers;
 mod throttle;
 pub mod wire;
 
@@ -61,6 +62,7 @@ pub use known_brokers::{KnownBroker, KnownBrokers};
 pub use leadership::{LeaderAssignment, Leadership};
 pub use new_partition::NewPartition;
 pub use outcome::Outcome;
+pub(crate) use partition::tail_caches::drop_tail_cache;
 pub use partition::{
     Acknowledged, AppendFailure, AppendRejection, FlushPolicy, Partition, PartitionAction,
     PartitionState,
@@ -71,6 +73,7 @@ pub use progress::{FollowerFetch, FollowerProgress};
 pub use read_replica::{ReadableReplica, preferred_read_replica};
 pub use settings::TopicSettings;
 pub use slot::SlotId;
+pub(crate) use stragglers::{STALL_TIMEOUT, Stragglers};
 pub(crate) use throttle::{RateLimit, Throttle};
 
 pub use crate::event::PayloadFault;

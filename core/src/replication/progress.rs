@@ -39,6 +39,8 @@ pub struct FollowerProgress {
     is_rejected: bool,
     /// The leader's end when the follower was removed for lagging, until it has fetched that far.
     backlog_end: Option<Offset>,
+    /// It was removed as a straggler and is on probation.
+    is_barred: bool,
 }
 
 impl FollowerProgress {
@@ -105,6 +107,20 @@ impl FollowerProgress {
     /// so it would otherwise rejoin at once and be removed again after each lag time.
     pub(super) const fn fell_behind(&mut self, leader_end: Offset) {
         self.backlog_end = Some(leader_end);
+    }
+
+    /// Stops a straggler from holding the high watermark back once it is outside the ISR.
+    pub(super) const fn straggled(&mut self, leader_end: Offset, is_barred: bool) {
+        self.fell_behind(leader_end);
+        self.is_barred = is_barred;
+    }
+
+    pub(super) const fn end_probation(&mut self) {
+        self.is_barred = false;
+    }
+
+    pub(super) const fn is_barred(&self) -> bool {
+        self.is_barred
     }
 
     /// Restarts the lag timer when the follower is proposed for the ISR.

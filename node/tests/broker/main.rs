@@ -20,6 +20,7 @@ mod kills;
 mod lockouts;
 mod memory;
 mod monitoring;
+mod neighbours;
 mod permissions;
 mod records;
 mod replay;

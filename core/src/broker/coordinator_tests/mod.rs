@@ -4,6 +4,7 @@ mod failover;
 mod loading;
 mod memory;
 mod routing;
+mod work;
 mod writing;
 
 use super::{

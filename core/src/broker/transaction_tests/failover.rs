@@ -5,7 +5,7 @@ use super::*;
 #[test]
 fn prepared_transaction_completes_after_its_leader_and_coordinator_fail() {
     for is_commit in [true, false] {
-        let mut net = Net::new(3);
+        let mut net = Net::configured(3, &[("seedlog.replica.stall.timeout.ms", "0")]);
         net.await_ready();
         net.run(3_000, |_| false);
         net.create(0, "orders");

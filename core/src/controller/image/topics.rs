@@ -12,6 +12,7 @@ use super::{
 use crate::{
     controller::records::{PartitionChangeV1, PartitionV1},
     ids::{TopicName, Uuid},
+    work::visited,
 };
 
 /// A topic; cheap to share, copied only when it changes while shared.
@@ -74,7 +75,7 @@ impl Topics {
     }
 
     pub(super) fn by_name(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
-        self.by_name.values().filter_map(|id| self.by_id.get(id))
+        visited(self.by_name.values()).filter_map(|id| self.by_id.get(id))
     }
 
     pub(super) fn len(&self) -> usize {

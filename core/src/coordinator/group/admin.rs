@@ -41,7 +41,7 @@ pub(super) fn list(shard: &GroupShard, request: &ListGroupsRequestData) -> ListG
         filter(&request.states_filter),
         filter(&request.types_filter),
     );
-    for (id, group) in &shard.groups {
+    for (id, group) in shard.groups.iter() {
         let (group_type, state, protocol_type) = match &group.membership {
             Membership::Classic(group) => (
                 "classic",

@@ -24,11 +24,12 @@ mod settings;
 mod share;
 mod step;
 mod summary;
+mod sweeps;
 #[cfg(test)]
 mod tests;
 mod timers;
 
-use std::{collections::BTreeMap, ops::Bound, sync::Arc};
+use std::sync::Arc;
 
 use rand_chacha::{ChaCha12Rng, rand_core::SeedableRng};
 
@@ -37,7 +38,7 @@ pub(super) use self::{consumer::Matcher, settings::compression, share::StateJob}
 use self::{
     loader::Loader,
     membership::Membership,
-    offsets::{Offsets, OpenTransactions},
+    offsets::{Offsets, OpenTransactions, TopicIndex},
     settings::Settings,
     share::PendingResponses,
     step::Step,
@@ -57,6 +58,7 @@ use crate::{
     protocol::{ApiKey, ErrorCode, RequestBody, ResponseBody},
     replication::Partition,
     time::Instant,
+    work::LargeMap,
 };
 
 /// A name or id. Always a copy, so that state never keeps a request frame alive.
@@ -101,7 +103,8 @@ pub(crate) struct GroupShard {
     settings: Settings,
     loader: Loader,
     transactions: OpenTransactions,
-    groups: BTreeMap<Id, Group>,
+    groups: LargeMap<Id, Group>,
+    by_topic: TopicIndex,
     /// The sum of [`Group::bytes`].
     bytes: usize,
     timers: Timers,
@@ -151,40 +154,12 @@ impl GroupShard {
         };
         let result = change(group, &mut step);
         self.bytes = self.bytes - before + group.bytes(&id);
+        self.by_topic.update(&id, &mut group.offsets);
         if matches!(group.membership, Membership::Absent) {
             assert_eq!(group.offsets.len(), 0, "offsets without a group");
             self.groups.remove(&id);
         }
         result
-    }
-
-    /// Expires offsets and groups, a slice of the shard at a time.
-    fn sweep(&mut self, context: &ShardContext<'_>, effects: &mut Effects) {
-        let start = self.swept.take().map_or(Bound::Unbounded, Bound::Excluded);
-        let remaining = self.groups.range((start, Bound::Unbounded));
-        let remaining = remaining.map(|(id, _)| id.clone());
-        let ids: Vec<Id> = remaining.take(WORK_PER_STEP).collect();
-        let expire = offsets::expiry(context);
-        for id in &ids {
-            self.update(context, effects, id, &expire);
-        }
-        self.swept = ids.get(WORK_PER_STEP - 1).cloned();
-        if self.swept.is_none() {
-            self.next_sweep = context.now.instant + self.settings.retention_check_interval;
-        }
-    }
-
-    fn forget_topic(&mut self, context: &ShardContext<'_>, effects: &mut Effects, topic: &str) {
-        let affected = self
-            .groups
-            .iter()
-            .filter(|(_, group)| group.offsets.has_topic(topic));
-        let ids: Vec<Id> = affected.map(|(id, _)| id.clone()).collect();
-        for id in &ids {
-            self.update(context, effects, id, |group, step| {
-                group.offsets.forget_topic(step, topic)
-            });
-        }
     }
 
     /// Returns the response, or `None` if the group has taken the token.
@@ -382,7 +357,8 @@ impl Shard for GroupShard {
             settings: Settings::read(layers),
             loader: Loader::default(),
             transactions: OpenTransactions::new(),
-            groups: BTreeMap::new(),
+            groups: LargeMap::default(),
+            by_topic: TopicIndex::default(),
             bytes: 0,
             timers: Timers::default(),
             pending: PendingResponses::default(),
@@ -449,7 +425,8 @@ impl Shard for GroupShard {
 
     fn deadline(&self) -> Option<Instant> {
         let sweep = (!self.groups.is_empty()).then_some(self.next_sweep);
-        let deadlines = [self.timers.next(), sweep, self.pending.deadline()];
+        let deletion = self.by_topic.has_deletions().then_some(Instant::ORIGIN);
+        let deadlines = [self.timers.next(), sweep, deletion, self.pending.deadline()];
         deadlines.into_iter().flatten().min()
     }
 
@@ -463,6 +440,7 @@ impl Shard for GroupShard {
             });
         }
         self.pending.expire(context.now.instant, effects);
+        self.forget_topics(context, effects);
         if self.next_sweep <= context.now.instant {
             self.sweep(context, effects);
         }
@@ -472,7 +450,7 @@ impl Shard for GroupShard {
         &mut self,
         context: &ShardContext<'_>,
         change: Option<&Change>,
-        effects: &mut Effects,
+        _: &mut Effects,
     ) {
         match change {
             None => {
@@ -484,7 +462,7 @@ impl Shard for GroupShard {
             }
             Some(Change::TopicRemoved(topic)) => {
                 self.topics_version += 1;
-                self.forget_topic(context, effects, topic.name().as_str());
+                self.by_topic.on_deleted(topic.name().as_str());
             }
             Some(Change::Config(resource)) if resource.kind == ResourceKind::Broker => {
                 self.settings = Settings::read(context.layers);

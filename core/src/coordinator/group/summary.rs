@@ -25,7 +25,7 @@ impl GroupShard {
     /// Appends the groups that fit into `budget` bytes, and returns how many do not.
     pub(crate) fn summarize(&self, budget: &mut usize, summaries: &mut Vec<GroupSummary>) -> usize {
         let before = summaries.len();
-        for (id, group) in &self.groups {
+        for (id, group) in self.groups.iter() {
             let (state, members) = match &group.membership {
                 Membership::Classic(group) => (group.state_name(), group.len()),
                 Membership::Consumer(group) => (group.state_name(), group.len()),

@@ -1,6 +1,6 @@
 //! The share partitions of one `__share_group_state` partition.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     epochs::EpochTail,
@@ -16,10 +16,12 @@ use crate::{
         shard::{Caller, CorruptRecord, Shard, ShardContext, ShardRecord},
     },
     event::Event,
+    ids::Uuid,
     planted::{Planted, PlantedSet},
     protocol::{ApiKey, ErrorCode, RequestBody, ResponseBody},
     share::{JobPosition, PartitionId, Progress, ShareKey, StateOp, StateResult, UNSET},
     time::Instant,
+    work::LargeMap,
 };
 
 type Effects = crate::coordinator::shard::Effects<std::convert::Infallible>;
@@ -35,7 +37,8 @@ const REQUEST_BYTES_MAX: usize = 32 << 20;
 
 #[derive(Debug)]
 pub(crate) struct StateShard {
-    snapshots: BTreeMap<ShareKey, Snapshot>,
+    snapshots: LargeMap<ShareKey, Snapshot>,
+    by_topic: BTreeMap<Uuid, BTreeSet<ShareKey>>,
     /// The estimated memory of the snapshots.
     bytes: usize,
     /// No state is created once this broker's shards have this much.
@@ -134,19 +137,32 @@ impl StateShard {
         };
         self.bytes += snapshot.as_ref().map_or(0, bytes);
         self.bytes -= self.snapshots.get(&key).map_or(0, bytes);
-        match snapshot {
-            Some(snapshot) => self.snapshots.insert(key, snapshot),
-            None => self.snapshots.remove(&key),
-        };
+        let topic = key.partition.0;
+        let keys = self.by_topic.entry(topic).or_default();
+        if let Some(snapshot) = snapshot {
+            keys.insert(key.clone());
+            self.snapshots.insert(key, snapshot);
+        } else {
+            keys.remove(&key);
+            self.snapshots.remove(&key);
+        }
+        if keys.is_empty() {
+            self.by_topic.remove(&topic);
+        }
     }
 
     fn remove_deleted_topics(&mut self, context: &ShardContext<'_>, effects: &mut Effects) {
-        let deleted = self
-            .snapshots
-            .keys()
-            .filter(|key| context.image.topic_by_id(key.partition.0).is_none());
-        let deleted: Vec<ShareKey> = deleted.cloned().collect();
-        for key in deleted {
+        let topics = self.by_topic.keys().copied();
+        let deleted: Vec<Uuid> = topics
+            .filter(|it| context.image.topic_by_id(*it).is_none())
+            .collect();
+        for topic in deleted {
+            self.remove_topic(topic, effects);
+        }
+    }
+
+    fn remove_topic(&mut self, topic: Uuid, effects: &mut Effects) {
+        for key in self.by_topic.remove(&topic).unwrap_or_default() {
             effects.records.push(tombstone(&key));
             self.set(key, None);
         }
@@ -309,7 +325,8 @@ impl Shard for StateShard {
             .broker_number("seedlog.group.state.max.bytes")
             .and_then(|bytes| bytes.try_into().ok());
         Self {
-            snapshots: BTreeMap::new(),
+            snapshots: LargeMap::default(),
+            by_topic: BTreeMap::new(),
             bytes: 0,
             max_bytes: max_bytes.unwrap_or(usize::MAX),
             planted,
@@ -376,8 +393,10 @@ impl Shard for StateShard {
         change: Option<&Change>,
         effects: &mut Effects,
     ) {
-        if matches!(change, None | Some(Change::TopicRemoved(_))) {
-            self.remove_deleted_topics(context, effects);
+        match change {
+            None => self.remove_deleted_topics(context, effects),
+            Some(Change::TopicRemoved(topic)) => self.remove_topic(topic.id(), effects),
+            Some(_) => {}
         }
     }
 

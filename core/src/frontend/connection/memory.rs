@@ -1,61 +1,174 @@
-//! Memory that a client can pin by not reading: unsent responses, and pending requests other than Produce.
+//! Memory that a peer can pin by not reading: unsent responses, and pending requests other than Produce.
 //!
-//! Waiting does not free it, so over the limit the connection that has held it longest is evicted.
+//! Waiting does not free it, so over the limit the connection that has held it longest is evicted. Clients, the controller
+//! listener and followers each have their own share.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use super::LARGE_BYTES;
-use crate::ids::ConnectionId;
+use crate::{
+    ids::{ConnectionId, NodeId},
+    time::Instant,
+};
+
+/// A connection that holds its memory through a whole period of this length has stalled.
+const STALL_MS: u64 = 1_000;
+
+/// Whose share a connection uses.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Class {
+    #[default]
+    Client,
+    Controller,
+    Follower(NodeId),
+}
 
 /// One connection's part of [`PinnedMemory`].
 #[derive(Debug, Default)]
 pub(super) struct Pinned {
-    bytes: usize,
+    class: Class,
     /// Its position among the large holders.
     rank: Option<u64>,
+    has_stalled: bool,
 }
 
-/// The total over all connections.
+impl Pinned {
+    pub(super) const fn class(&self) -> Class {
+        self.class
+    }
+}
+
+/// Counts large holders only: a few kilobytes are part of the fixed cost of a connection.
+#[derive(Debug)]
+struct Share {
+    bytes: usize,
+    /// By rank, which is by age.
+    holders: BTreeMap<u64, (ConnectionId, usize)>,
+    next_rank: u64,
+    /// The holders below this rank have stalled.
+    stalled_below: u64,
+    stalled_bytes: usize,
+    /// The start of the period, and the next rank then.
+    period: (Instant, u64),
+}
+
+impl Share {
+    const EMPTY: Self = Self {
+        bytes: 0,
+        holders: BTreeMap::new(),
+        next_rank: 0,
+        stalled_below: 0,
+        stalled_bytes: 0,
+        period: (Instant::ORIGIN, 0),
+    };
+
+    /// Returns what the connection held before.
+    fn set(&mut self, connection: ConnectionId, pinned: &mut Pinned, bytes: usize) -> usize {
+        let bytes = if bytes < LARGE_BYTES { 0 } else { bytes };
+        let rank = match pinned.rank {
+            Some(rank) => rank,
+            None if bytes == 0 => return 0,
+            None => {
+                self.next_rank += 1;
+                self.next_rank - 1
+            }
+        };
+        pinned.rank = (bytes > 0).then_some(rank);
+        let before = match pinned.rank {
+            Some(rank) => self.holders.insert(rank, (connection, bytes)),
+            None => self.holders.remove(&rank),
+        };
+        let before = before.map_or(0, |(_, bytes)| bytes);
+        self.bytes = self.bytes - before + bytes;
+        if rank < self.stalled_below {
+            self.stalled_bytes = self.stalled_bytes - before + bytes;
+            pinned.has_stalled = true;
+        }
+        before
+    }
+
+    fn age(&mut self, now: Instant) {
+        if self.period.0.plus_millis(STALL_MS) <= now {
+            self.stalled_below = std::mem::replace(&mut self.period, (now, self.next_rank)).1;
+            let stalled = self.holders.range(..self.stalled_below);
+            self.stalled_bytes = stalled.map(|(_, (_, bytes))| bytes).sum();
+        }
+    }
+
+    /// A sole holder stays, so that any one response can be delivered.
+    fn victim(&self, limit: usize) -> Option<ConnectionId> {
+        let is_over = self.bytes > limit && self.holders.len() > 1;
+        let oldest = self.holders.values().next().filter(|_| is_over);
+        oldest.map(|(connection, _)| *connection)
+    }
+}
+
+/// The totals over all connections.
 #[derive(Debug)]
 pub(super) struct PinnedMemory {
     limit: usize,
-    /// Counts large holders only: a few kilobytes are part of the fixed cost of a connection.
-    bytes: usize,
-    /// Oldest first.
-    large: BTreeSet<(u64, ConnectionId)>,
+    clients: Share,
+    controller: Share,
+    /// Evicts nobody: it has one connection per broker, and each needs its batch, however large.
+    followers: Share,
 }
 
 impl PinnedMemory {
     pub(super) const fn new(limit: usize) -> Self {
         Self {
             limit,
-            bytes: 0,
-            large: BTreeSet::new(),
+            clients: Share::EMPTY,
+            controller: Share::EMPTY,
+            followers: Share::EMPTY,
+        }
+    }
+
+    const fn share(&mut self, class: Class) -> &mut Share {
+        match class {
+            Class::Client => &mut self.clients,
+            Class::Controller => &mut self.controller,
+            Class::Follower(_) => &mut self.followers,
         }
     }
 
     pub(super) fn set(&mut self, connection: ConnectionId, pinned: &mut Pinned, bytes: usize) {
-        let bytes = if bytes < LARGE_BYTES { 0 } else { bytes };
-        self.bytes = self.bytes - pinned.bytes + bytes;
-        pinned.bytes = bytes;
-        if bytes > 0 && pinned.rank.is_none() {
-            let rank = self.large.last().map_or(0, |(rank, _)| rank + 1);
-            self.large.insert((rank, connection));
-            pinned.rank = Some(rank);
-        } else if let Some(rank) = pinned.rank.take_if(|_| bytes == 0) {
-            self.large.remove(&(rank, connection));
-        }
+        self.share(pinned.class).set(connection, pinned, bytes);
     }
 
-    /// Returns the connection to evict. A sole holder stays, so that any one response can be delivered.
+    pub(super) fn set_class(
+        &mut self,
+        connection: ConnectionId,
+        pinned: &mut Pinned,
+        class: Class,
+    ) {
+        let bytes = self.share(pinned.class).set(connection, pinned, 0);
+        pinned.class = class;
+        self.set(connection, pinned, bytes);
+    }
+
+    /// Returns the connection to evict.
     pub(super) fn victim(&self) -> Option<ConnectionId> {
-        let is_over = self.bytes > self.limit && self.large.len() > 1;
-        self.large.first().filter(|_| is_over).map(|(_, id)| *id)
+        (self.clients.victim(self.limit)).or_else(|| self.controller.victim(self.limit / 2))
     }
 
-    /// Returns how many bytes one more Fetch response may copy. Responses shrink long before anything is evicted.
-    pub(super) const fn fetch_allowance(&self) -> usize {
-        (self.limit / 2).saturating_sub(self.bytes) / 3
+    /// Returns how many bytes one more Fetch response may copy. Responses shrink long before anything is evicted, but not for the
+    /// sake of stalled connections.
+    pub(super) fn fetch_allowance(&mut self, pinned: &Pinned, now: Instant) -> usize {
+        let half = self.limit / 2;
+        if matches!(pinned.class, Class::Follower(_)) {
+            return (half.saturating_sub(self.followers.bytes) / 2).max(half / 8);
+        }
+        self.clients.age(now);
+        if pinned.has_stalled {
+            return self.unpinned() / 3;
+        }
+        let moving = self.clients.bytes - self.clients.stalled_bytes;
+        (self.unpinned() / 3).max((half.saturating_sub(moving) / 3).min(half / 8))
+    }
+
+    /// Returns what clients may pin before their responses are down to one partition.
+    pub(super) const fn unpinned(&self) -> usize {
+        (self.limit / 2).saturating_sub(self.clients.bytes)
     }
 
     pub(super) const fn limit(&self) -> usize {

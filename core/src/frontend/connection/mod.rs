@@ -12,13 +12,25 @@ use std::{
 use bytes::Bytes;
 
 mod memory;
+mod produces;
 mod restrictions;
+mod shares;
+mod state;
 
-use self::memory::{Pinned, PinnedMemory};
+pub(super) use self::restrictions::Unmuted;
+use self::{
+    memory::PinnedMemory,
+    produces::{Held, ProduceMemory},
+    state::{Connection, InFlight},
+};
 use super::authentication::Session;
 use crate::{
-    boundary::Output, config::MemoryBudget, event::Event, ids::ConnectionId, request::RequestToken,
-    storage::Frame, time::Instant,
+    boundary::Output,
+    config::MemoryBudget,
+    ids::{ConnectionId, NodeId},
+    request::RequestToken,
+    storage::Frame,
+    time::Instant,
 };
 
 /// The limits on the memory of pending requests.
@@ -26,8 +38,7 @@ use crate::{
 pub struct Budget {
     /// The bytes of pending requests at which reading from a connection pauses.
     pub connection_bytes: usize,
-    /// The bytes of pending Produce requests, over all connections, at which reading from producers pauses. Fetching connections
-    /// are still read, because follower fetches complete those requests.
+    /// The bytes of pending Produce requests, over all connections, at which reading pauses from the producers with the most.
     pub total_bytes: usize,
     /// The number of pending requests at which reading from a connection pauses.
     pub connection_frames: usize,
@@ -44,100 +55,6 @@ impl Default for Budget {
     }
 }
 
-#[derive(Debug)]
-struct InFlight {
-    seq: u64,
-    produce: bool,
-    /// Waits for logs to open, or for its turn to decompress.
-    is_held: bool,
-    bytes: usize,
-    response: Option<Option<Frame>>,
-    amendments: restrictions::Amendments,
-}
-
-#[derive(Debug)]
-struct Connection {
-    listener: u16,
-    peer: IpAddr,
-    session: Session,
-    in_flight: VecDeque<InFlight>,
-    backlog: VecDeque<Bytes>,
-    bytes: usize,
-    /// The bytes of its pending Produce requests.
-    produce_bytes: usize,
-    /// Its part of [`Connections::total_bytes`].
-    counted_bytes: usize,
-    /// Memory of responses that have not reached the socket.
-    unsent_bytes: usize,
-    pinned: Pinned,
-    next_seq: u64,
-    paused: bool,
-    closing: bool,
-    /// Set while a quota throttles the connection.
-    muted_until: Option<Instant>,
-    /// The client has disconnected, but its acks=0 requests must still be executed.
-    is_gone: bool,
-}
-
-impl Connection {
-    fn new(listener: u16, peer: IpAddr) -> Self {
-        Self {
-            listener,
-            peer,
-            session: Session::default(),
-            in_flight: VecDeque::new(),
-            backlog: VecDeque::new(),
-            bytes: 0,
-            produce_bytes: 0,
-            counted_bytes: 0,
-            unsent_bytes: 0,
-            pinned: Pinned::default(),
-            next_seq: 0,
-            paused: false,
-            closing: false,
-            muted_until: None,
-            is_gone: false,
-        }
-    }
-
-    fn may_start(&self, frame: &Bytes) -> bool {
-        self.in_flight.is_empty()
-            || (is_produce(frame)
-                && self
-                    .in_flight
-                    .iter()
-                    .all(|request| request.produce && !request.is_held))
-    }
-
-    /// Updates both totals. Produce requests behind another kind of request wait for as long as the client likes, so they
-    /// count as pinned: in `total_bytes` they would pause all other producers.
-    fn account(
-        &mut self,
-        connection: ConnectionId,
-        memory: &mut PinnedMemory,
-        total_bytes: &mut usize,
-    ) {
-        let is_producing = match self.in_flight.front() {
-            Some(request) => request.produce,
-            None => self.muted_until.is_none() && self.backlog.front().is_some_and(is_produce),
-        };
-        *total_bytes -= self.counted_bytes;
-        self.counted_bytes = if is_producing { self.produce_bytes } else { 0 };
-        *total_bytes += self.counted_bytes;
-        let bytes = self.bytes - self.counted_bytes + self.unsent_bytes;
-        memory.set(connection, &mut self.pinned, bytes);
-    }
-
-    fn frames(&self) -> usize {
-        self.in_flight.len() + self.backlog.len()
-    }
-
-    fn over(&self, budget: &Budget, produce_allowance: usize) -> bool {
-        self.bytes - self.counted_bytes.min(produce_allowance) > budget.connection_bytes
-            || self.frames() > budget.connection_frames
-    }
-}
-
 /// The threshold for a large response. The limit on pending requests per connection bounds the memory of smaller ones.
 const LARGE_BYTES: usize = 64 * 1024;
 
@@ -150,15 +67,17 @@ fn is_produce(frame: &Bytes) -> bool {
 #[derive(Debug)]
 pub struct Connections {
     connections: BTreeMap<ConnectionId, Connection>,
-    paused: BTreeSet<ConnectionId>,
+    /// The connections that are paused for the total of all producers.
+    crowded: BTreeSet<ConnectionId>,
+    /// The one connection of each broker that uses the followers' share.
+    followers: BTreeMap<NodeId, ConnectionId>,
     muted: BTreeSet<(Instant, ConnectionId)>,
     /// Connections with a large response that has not reached the socket.
     backpressured: BTreeSet<ConnectionId>,
     budget: Budget,
     /// Produce bytes that a connection may have beyond its budget. They share an fsync, which is paid per partition.
     produce_allowance: usize,
-    /// Of Produce requests, over all connections.
-    total_bytes: usize,
+    produces: ProduceMemory,
     memory: PinnedMemory,
 }
 
@@ -169,12 +88,13 @@ impl Connections {
         let connections = BTreeMap::new();
         Self {
             connections,
-            paused: BTreeSet::new(),
+            crowded: BTreeSet::new(),
+            followers: BTreeMap::new(),
             muted: BTreeSet::new(),
             backpressured: BTreeSet::new(),
             budget,
             produce_allowance: 0,
-            total_bytes: 0,
+            produces: ProduceMemory::new(budget.total_bytes),
             memory: PinnedMemory::new(MemoryBudget::DEFAULT.responses()),
         }
     }
@@ -192,32 +112,6 @@ impl Connections {
         }
     }
 
-    /// Returns a connection to evict, if the memory budget demands it.
-    pub(super) fn victim(&self) -> Option<ConnectionId> {
-        self.memory.victim()
-    }
-
-    pub(super) fn evict(&mut self, connection: ConnectionId, outputs: &mut VecDeque<Output>) {
-        self.close(connection, outputs);
-        outputs.push_back(Output::Event(Event::ConnectionEvicted {
-            connection,
-            limit: self.response_budget(),
-        }));
-    }
-
-    pub(super) const fn response_budget(&self) -> usize {
-        self.memory.limit()
-    }
-
-    /// Returns how many bytes of records one more Fetch response may hold in memory.
-    pub(super) const fn fetch_allowance(&self) -> usize {
-        self.memory.fetch_allowance()
-    }
-
-    pub(super) const fn produce_bytes(&self) -> usize {
-        self.total_bytes
-    }
-
     /// Registers an accepted connection.
     pub fn on_connected(&mut self, connection: ConnectionId, listener: u16, peer: IpAddr) {
         let state = Connection::new(listener, peer);
@@ -228,21 +122,21 @@ impl Connections {
     pub fn on_closed(&mut self, connection: ConnectionId, outputs: &mut VecDeque<Output>) {
         if let Some(mut gone) = self.connections.remove(&connection) {
             self.memory.set(connection, &mut gone.pinned, 0);
-            self.total_bytes -= gone.counted_bytes;
-            if let Some(until) = gone.muted_until {
+            self.produces.set(&mut gone.counted, Held::default());
+            if let Some(until) = gone.throttle.until {
                 self.muted.remove(&(until, connection));
             }
         }
-        self.paused.remove(&connection);
+        self.crowded.remove(&connection);
         self.backpressured.remove(&connection);
-        self.resume(outputs);
+        self.resume_crowded(outputs);
     }
 
     /// Records that all responses so far have reached the socket; returns whether that unblocks the next request.
     pub fn on_sent(&mut self, connection: ConnectionId) -> bool {
         if let Some(state) = self.connections.get_mut(&connection) {
             state.unsent_bytes = 0;
-            state.account(connection, &mut self.memory, &mut self.total_bytes);
+            state.account(connection, &mut self.memory, &mut self.produces);
         }
         self.backpressured.remove(&connection)
     }
@@ -254,7 +148,7 @@ impl Connections {
             Some(state) if state.frames() > 0 => {
                 state.is_gone = true;
                 state.paused = false;
-                self.paused.remove(&connection);
+                self.crowded.remove(&connection);
             }
             _ => self.on_closed(connection, outputs),
         }
@@ -285,18 +179,16 @@ impl Connections {
         state.bytes += frame.len();
         let is_produce = is_produce(&frame);
         if is_produce {
-            state.produce_bytes += frame.len();
+            state.produces.bytes += frame.len();
         }
         state.backlog.push_back(frame);
-        state.account(connection, &mut self.memory, &mut self.total_bytes);
-        let is_too_much = is_produce && self.total_bytes > self.budget.total_bytes;
-        let over = state.over(&self.budget, self.produce_allowance)
-            || is_too_much
-            || state.muted_until.is_some();
-        if over && !state.paused {
-            state.paused = true;
-            self.paused.insert(connection);
-            outputs.push_back(Output::PauseReading { connection });
+        state.account(connection, &mut self.memory, &mut self.produces);
+        let is_crowded = is_produce && self.produces.must_pause(state.counted);
+        if is_crowded {
+            self.crowded.insert(connection);
+        }
+        if is_crowded || state.over(&self.budget, self.produce_allowance) {
+            self.pause(connection, outputs);
         }
     }
 
@@ -306,7 +198,7 @@ impl Connections {
         let state = self.connections.get_mut(&connection)?;
         let next = state.backlog.front()?;
         let is_held_up = !is_produce(next) && self.backpressured.contains(&connection);
-        if state.closing || is_held_up || state.muted_until.is_some() || !state.may_start(next) {
+        if state.closing || is_held_up || state.throttle.is_muted() || !state.may_start(next) {
             return None;
         }
         let frame = state.backlog.pop_front()?;
@@ -317,6 +209,7 @@ impl Connections {
             seq,
             produce,
             is_held: false,
+            is_freed: false,
             bytes: frame.len(),
             response: None,
             amendments: restrictions::Amendments::default(),
@@ -354,7 +247,8 @@ impl Connections {
             };
             state.bytes -= done.bytes;
             if done.produce {
-                state.produce_bytes -= done.bytes;
+                state.produces.bytes -= done.bytes;
+                state.produces.freed_bytes -= usize::from(done.is_freed) * done.bytes;
             }
             if let Some(Some(frame)) = done.response
                 && !state.is_gone
@@ -367,12 +261,15 @@ impl Connections {
                 outputs.push_back(Output::Send { connection, frame });
             }
         }
-        state.account(connection, &mut self.memory, &mut self.total_bytes);
+        state.account(connection, &mut self.memory, &mut self.produces);
         if state.is_gone && state.frames() == 0 {
             self.on_closed(connection, outputs);
             return false;
         }
-        self.resume(outputs);
+        if state.paused {
+            self.resume(connection, outputs);
+        }
+        self.resume_crowded(outputs);
         true
     }
 
@@ -427,7 +324,9 @@ impl Connections {
     /// Returns whether reading from a connection is paused. A disconnect goes unnoticed meanwhile.
     #[must_use]
     pub fn is_paused(&self, connection: ConnectionId) -> bool {
-        self.paused.contains(&connection)
+        self.connections
+            .get(&connection)
+            .is_some_and(|it| it.paused)
     }
 
     /// Returns the number of queued and executing requests.
@@ -451,29 +350,43 @@ impl Connections {
         self.connections.keys().copied().collect()
     }
 
-    /// Resumes reading where the budgets allow it. Half of a budget must be free, to avoid flapping.
-    fn resume(&mut self, outputs: &mut VecDeque<Output>) {
-        if self.paused.is_empty() || self.total_bytes > self.budget.total_bytes / 2 {
-            return;
+    fn pause(&mut self, connection: ConnectionId, outputs: &mut VecDeque<Output>) {
+        if let Some(state) = self.connections.get_mut(&connection)
+            && !state.is_gone
+            && !std::mem::replace(&mut state.paused, true)
+        {
+            outputs.push_back(Output::PauseReading { connection });
         }
+    }
+
+    /// Resumes reading if the budgets allow it. Half of a budget must be free, to avoid flapping.
+    fn resume(&mut self, connection: ConnectionId, outputs: &mut VecDeque<Output>) {
+        let Some(state) = self.connections.get_mut(&connection).filter(|it| it.paused) else {
+            return;
+        };
         let half = Budget {
             connection_bytes: self.budget.connection_bytes / 2,
             connection_frames: self.budget.connection_frames / 2,
             ..self.budget
         };
-        self.paused.retain(|connection| {
-            let Some(state) = self.connections.get_mut(connection) else {
-                return false;
-            };
-            if state.over(&half, self.produce_allowance / 2) || state.muted_until.is_some() {
-                return true;
-            }
+        if state.over(&half, self.produce_allowance / 2) || state.throttle.is_muted() {
+            return;
+        }
+        if self.produces.may_resume(state.counted) {
             state.paused = false;
-            outputs.push_back(Output::ResumeReading {
-                connection: *connection,
-            });
-            false
-        });
+            self.crowded.remove(&connection);
+            outputs.push_back(Output::ResumeReading { connection });
+        } else {
+            self.crowded.insert(connection);
+        }
+    }
+
+    fn resume_crowded(&mut self, outputs: &mut VecDeque<Output>) {
+        while self.produces.has_room()
+            && let Some(connection) = self.crowded.pop_first()
+        {
+            self.resume(connection, outputs);
+        }
     }
 }
 

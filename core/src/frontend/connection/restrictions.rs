@@ -2,7 +2,9 @@
 
 use std::collections::VecDeque;
 
-use super::Connections;
+use bytes::Bytes;
+
+use super::{Connections, LARGE_BYTES};
 use crate::{
     boundary::Output, frontend::authorize::ResponseFilter, ids::ConnectionId,
     request::RequestToken, time::Instant,
@@ -13,6 +15,28 @@ use crate::{
 pub(in crate::frontend) struct Amendments {
     pub(in crate::frontend) filter: Option<Box<ResponseFilter>>,
     pub(in crate::frontend) throttle_ms: i32,
+}
+
+/// A connection's standing with the quotas.
+#[derive(Debug, Default)]
+pub(super) struct Throttle {
+    /// Set while it is muted.
+    pub(super) until: Option<Instant>,
+    has_produced: bool,
+    /// A request was dropped, so the connection closes when the time is over.
+    has_dropped_request: bool,
+}
+
+impl Throttle {
+    pub(super) const fn is_muted(&self) -> bool {
+        self.until.is_some()
+    }
+}
+
+/// The end of a throttle time.
+pub(in crate::frontend) enum Unmuted {
+    Runnable(ConnectionId),
+    MustClose(ConnectionId),
 }
 
 impl Connections {
@@ -33,13 +57,41 @@ impl Connections {
         )
     }
 
-    /// Starts no further request of a connection before `until`.
-    pub(in crate::frontend) fn mute(&mut self, connection: ConnectionId, until: Instant) {
+    /// Starts no further request of a connection before `until`. They wait in its socket, where they take none of the budget.
+    pub(in crate::frontend) fn mute(
+        &mut self,
+        connection: ConnectionId,
+        until: Instant,
+        outputs: &mut VecDeque<Output>,
+    ) {
         if let Some(state) = self.connections.get_mut(&connection) {
-            let earlier = state.muted_until.replace(until);
+            let earlier = state.throttle.until.replace(until);
             assert!(earlier.is_none(), "a muted connection starts no request");
             self.muted.insert((until, connection));
+            self.pause(connection, outputs);
         }
+    }
+
+    /// Returns true once per connection.
+    pub(in crate::frontend) fn is_first_produce(&mut self, connection: ConnectionId) -> bool {
+        let state = self.connections.get_mut(&connection);
+        state.is_some_and(|it| !std::mem::replace(&mut it.throttle.has_produced, true))
+    }
+
+    /// Takes back the Produce that has just started on a muted connection. Its frame is dropped if there is no memory to spare.
+    pub(in crate::frontend) fn put_back(&mut self, token: RequestToken, frame: Bytes) {
+        let state = self.connections.get_mut(&token.connection);
+        let state = state.expect("the request has just started");
+        let request = state.in_flight.pop_back();
+        assert!(request.is_some_and(|it| it.seq == token.seq));
+        if frame.len() < LARGE_BYTES || frame.len() <= self.memory.unpinned() {
+            state.backlog.push_front(frame);
+        } else {
+            state.throttle.has_dropped_request = true;
+            state.bytes -= frame.len();
+            state.produces.bytes -= frame.len();
+        }
+        state.account(token.connection, &mut self.memory, &mut self.produces);
     }
 
     pub(in crate::frontend) fn mute_deadline(&self) -> Option<Instant> {
@@ -51,25 +103,28 @@ impl Connections {
         &mut self,
         now: Instant,
         outputs: &mut VecDeque<Output>,
-    ) -> Option<ConnectionId> {
+    ) -> Option<Unmuted> {
         self.mute_deadline().filter(|until| *until <= now)?;
         let (_, connection) = self.muted.pop_first()?;
         let state = self
             .connections
             .get_mut(&connection)
             .expect("a muted connection exists");
-        state.muted_until = None;
-        state.account(connection, &mut self.memory, &mut self.total_bytes);
-        // A throttled client's requests wait in its socket, where they take none of the memory budget.
-        if state.backlog.len() <= 1 {
-            self.resume(outputs);
+        state.throttle.until = None;
+        if state.throttle.has_dropped_request {
+            return Some(Unmuted::MustClose(connection));
         }
-        Some(connection)
+        state.account(connection, &mut self.memory, &mut self.produces);
+        // A queued request may mute it again.
+        if state.backlog.is_empty() {
+            self.resume(connection, outputs);
+        }
+        Some(Unmuted::Runnable(connection))
     }
 
     pub(in crate::frontend) fn is_muted(&self, connection: ConnectionId) -> bool {
         self.connections
             .get(&connection)
-            .is_some_and(|state| state.muted_until.is_some())
+            .is_some_and(|state| state.throttle.is_muted())
     }
 }

@@ -193,3 +193,52 @@ fn a_producer_may_have_more_pending_than_other_clients() {
         assert!(matches!(outputs[0], Output::PauseReading { .. }));
     }
 }
+
+#[test]
+fn full_budget_pauses_the_largest_producers_and_not_a_modest_one() {
+    let (mut connections, mut outputs) = connected();
+    let large = [2, 3, 4].map(ConnectionId);
+    for connection in large {
+        connections.on_connected(connection, 0, HOST);
+        connections.on_frame(connection, Bytes::from(vec![0; 80]), &mut outputs);
+    }
+    connections.on_frame(A, Bytes::from_static(PRODUCE), &mut outputs);
+    assert!(connections.is_paused(large[2]) && !connections.is_paused(A));
+    connections.on_frame(A, Bytes::from(vec![0; 80]), &mut outputs);
+    assert!(connections.is_paused(A));
+    while let Some((token, _)) = connections.start_next(A) {
+        connections.answer(token, None, &mut outputs);
+    }
+    assert!(connections.is_paused(large[2]) && !connections.is_paused(A));
+}
+
+#[test]
+fn stalled_clients_shrink_no_response_of_a_follower_and_soon_none_of_other_clients() {
+    let (mut connections, mut outputs) =
+        (Connections::within(MemoryBudget::DEFAULT), VecDeque::new());
+    let (follower, other) = (ConnectionId(2), ConnectionId(3));
+    for connection in [A, follower, other] {
+        connections.on_connected(connection, 0, HOST);
+    }
+    connections.set_follower(follower, NodeId(2));
+    connections.on_frame(A, Bytes::from_static(FETCH), &mut outputs);
+    let (token, _) = connections.start_next(A).unwrap();
+    connections.answer(
+        token,
+        Some(Frame::Whole(vec![0; 32 << 20].into())),
+        &mut outputs,
+    );
+    let mut mebibytes = |second: u64| {
+        let now = Instant::ORIGIN.plus_millis(second * 1_000);
+        [follower, other].map(|it| {
+            connections.fetch_allowance(Some(it), now, crate::planted::PlantedSet::NONE) >> 20
+        })
+    };
+    assert_eq!([1, 2].map(&mut mebibytes), [[16, 0], [16, 4]]);
+    connections.set_follower(other, NodeId(2));
+    assert_eq!(
+        connections.follower(follower),
+        None,
+        "one connection per broker"
+    );
+}

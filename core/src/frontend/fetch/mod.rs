@@ -50,16 +50,7 @@ pub(super) fn execute(
     }
     let mut session = session_request(call, request);
     // A follower's session evicts others, so a client that only claims a replica id gets none.
-    if session.is_follower
-        && session.session_epoch == 0
-        && let Some(subject) = &client.subject
-        && !subject.may(
-            services.cluster.image().acls(),
-            Operation::ClusterAction,
-            Resource::Cluster,
-            CLUSTER,
-        )
-    {
+    if session.is_follower && session.session_epoch == 0 && !may_replicate(services, client) {
         session.session_epoch = SESSIONLESS_EPOCH;
     }
     let now = services.now.instant;
@@ -80,6 +71,9 @@ pub(super) fn execute(
         wait = wait.min(frontend.fetches.follower_wait_ms_max(now));
     }
     let deadline = now.plus_millis(wait);
+    if let Some(node) = follower(frontend, services, call, client, request) {
+        (services.partitions.stragglers()).on_request(node, now, deadline);
+    }
     let mut sender = Sender::new(call, request, frontend.fetches.response_bytes_max);
     sender.subject.clone_from(&client.subject);
     if sender.follower().is_none()
@@ -91,6 +85,32 @@ pub(super) fn execute(
     let id = frontend.fetches.new_id();
     fetching.start_over(services, &frontend.fetches.sessions);
     advance(frontend, services, id, fetching);
+}
+
+fn may_replicate(services: &Services<'_>, client: &RequestContext) -> bool {
+    let acls = services.cluster.image().acls();
+    (client.subject.as_ref())
+        .is_none_or(|it| it.may(acls, Operation::ClusterAction, Resource::Cluster, CLUSTER))
+}
+
+/// Returns the broker that replicates over this connection. It must have named its registered epoch.
+fn follower(
+    frontend: &mut Frontend,
+    services: &Services<'_>,
+    call: Call,
+    client: &RequestContext,
+    request: &FetchRequest,
+) -> Option<NodeId> {
+    let node = Some(NodeId(request.replica_id)).filter(|it| it.0 >= 0)?;
+    let connection = call.token.connection;
+    if frontend.connections.follower(connection) != Some(node) {
+        let registered = services.cluster.image().broker(node)?;
+        if registered.epoch != request.replica_epoch || !may_replicate(services, client) {
+            return None;
+        }
+        frontend.connections.set_follower(connection, node);
+    }
+    Some(node)
 }
 
 fn session_request(call: Call, request: &FetchRequest) -> SessionRequest<Key, FetchPartition> {
@@ -143,6 +163,10 @@ pub(super) fn reject(
 
 /// Reads partitions until the response is complete, a disk read is needed, or the request is parked.
 fn advance(frontend: &mut Frontend, services: &mut Services<'_>, id: u64, mut fetching: Fetching) {
+    let (connection, now) = (fetching.call.token.connection, services.now.instant);
+    let follower =
+        (fetching.sender.follower()).and_then(|_| frontend.connections.follower(connection));
+    let allowance = (frontend.connections).fetch_allowance(Some(connection), now, services.planted);
     while !fetching.is_read() {
         let listener = fetching
             .sender
@@ -150,8 +174,9 @@ fn advance(frontend: &mut Frontend, services: &mut Services<'_>, id: u64, mut fe
             .then(|| frontend.listener_name(fetching.call.token.connection));
         let read = frontend.fetches.new_read();
         let room = Room {
-            response_bytes: frontend.connections.fetch_allowance(),
-            for_disk_read: frontend.fetches.disk_reads.has_room(),
+            response_bytes: allowance,
+            // Each follower has one read at a time.
+            for_disk_read: follower.is_some() || frontend.fetches.disk_reads.has_room(),
         };
         let throttle = &mut frontend.fetches.throttle;
         match fetching.read_partition(services, read, listener.as_deref(), room, throttle) {
@@ -183,6 +208,9 @@ fn advance(frontend: &mut Frontend, services: &mut Services<'_>, id: u64, mut fe
     if fetching.is_outdated(services, &frontend.fetches.sessions) {
         fetching.start_over(services, &frontend.fetches.sessions);
         return advance(frontend, services, id, fetching);
+    }
+    if let Some(node) = follower {
+        services.partitions.stragglers().on_parked(node, now);
     }
     frontend.fetches.park(id, fetching);
 }

@@ -34,6 +34,9 @@ pub(super) fn respond(frontend: &mut Frontend, services: &mut Services<'_>, fetc
         .collect();
     let now = services.now.instant;
     let connection = call.token.connection;
+    if let Some(node) = frontend.connections.follower(connection) {
+        services.partitions.stragglers().on_response(node, now);
+    }
     let begins = matches!(context, FetchContext::Full { .. });
     let Frontend {
         fetches,
@@ -55,7 +58,7 @@ pub(super) fn respond(frontend: &mut Frontend, services: &mut Services<'_>, fetc
     };
     if let Some(quota) = sender.quota {
         let bytes = entries.iter().map(|entry| entry.bytes).sum();
-        response.throttle_time_ms = frontend.throttle(call, quota, bytes, now);
+        response.throttle_time_ms = frontend.throttle(services, call, quota, bytes);
     }
     if call.version >= LEADER_SINCE {
         let leaders = name_leaders(services, &mut entries);

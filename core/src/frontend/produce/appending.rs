@@ -15,13 +15,14 @@ use crate::{
     },
     controller::Capability,
     frontend::{Call, Services, TopicRef, verification::Verified},
+    ids::Offset,
     log::{SequenceError, Sequenced},
     planted::Planted,
     protocol::{
         ErrorCode, ProducePartition, ProducePartitionResponse, ProduceRequest, ProduceTopic,
         ProduceTopicResponse, SmallArray,
     },
-    replication::{AckToken, Acks, Tiers},
+    replication::{AckToken, Acks, SlotId, Tiers},
     time::Now,
 };
 
@@ -121,7 +122,7 @@ impl Appending {
                 self.batches += 1;
                 appends += usize::from(appended.is_ok());
                 self.validation.large = None;
-                let waits = matches!(appended, Ok(true));
+                let waits_for = appended.as_ref().ok().copied().flatten();
                 let mut response = ProducePartitionResponse {
                     index: partition.index,
                     ..ProducePartitionResponse::default()
@@ -137,10 +138,10 @@ impl Appending {
                     self.record_errors_left -= rejection.records.len();
                     response = rejection.into_response(partition.index);
                 }
-                partial_response.waiting += usize::from(waits);
+                partial_response.waiting += usize::from(waits_for.is_some());
                 entries.push(PendingPartition {
                     response,
-                    waits,
+                    waits_for,
                     batch,
                 });
             }
@@ -236,7 +237,7 @@ impl Target<'_> {
     }
 }
 
-/// Appends one partition's batch; returns whether its acknowledgement must be waited for.
+/// Appends one partition's batch; returns its log and the new end, if an acknowledgement follows.
 fn append(
     produces: &mut PendingProduces,
     services: &mut Services<'_>,
@@ -244,7 +245,7 @@ fn append(
     target: &Target<'_>,
     (acks, token): (i16, AckToken),
     validation: &mut Validation,
-) -> Poll<Result<bool, ProduceError>> {
+) -> Poll<Result<Option<(SlotId, Offset)>, ProduceError>> {
     if validation.large.is_none() {
         validation.earlier_error = target
             .batch
@@ -309,5 +310,6 @@ fn append(
     partitions
         .append(&mut context, slot, batch, acks, token)
         .map_err(|rejection| ProduceError::of_append(rejection, log_start))?;
-    Poll::Ready(Ok(acks != Acks::None))
+    let appended = partitions.get(slot).filter(|_| acks != Acks::None);
+    Poll::Ready(Ok(appended.map(|it| (slot, it.log().end()))))
 }

@@ -3,6 +3,7 @@
 mod appending;
 mod budget;
 mod errors;
+mod freeing;
 mod prevalidation;
 mod retries;
 
@@ -11,13 +12,14 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use super::{Call, Frontend, Services, TopicRef, verification::Verified};
 use crate::{
     batch::Validator,
-    ids::ConnectionId,
+    config::StaticConfig,
+    ids::{ConnectionId, Offset},
     planted::Planted,
     protocol::{
         ErrorCode, LeaderIdAndEpoch, NodeEndpoint, ProducePartitionResponse, ProduceRequest,
         ProduceResponse, ProduceTopicResponse,
     },
-    replication::{AckToken, Acknowledged, AppendFailure},
+    replication::{AckToken, Acknowledged, AppendFailure, SlotId},
     time::Instant,
 };
 use appending::Appending;
@@ -40,6 +42,7 @@ struct Pending {
     partial_response: PartialResponse,
     /// `None` while the request is suspended.
     deadline: Option<Instant>,
+    is_freed: bool,
 }
 
 /// A response that is filled in as partitions complete.
@@ -53,7 +56,8 @@ struct PartialResponse {
 #[derive(Debug)]
 struct PendingPartition {
     response: ProducePartitionResponse,
-    waits: bool,
+    /// The log and its end after the append, until the batch is acknowledged.
+    waits_for: Option<(SlotId, Offset)>,
     batch: Option<BatchId>,
 }
 
@@ -69,11 +73,20 @@ pub(super) struct PendingProduces {
     budget: WorkBudget,
     /// Requests that wait for the budget; at most one per connection.
     suspended: VecDeque<Appending>,
+    freeing: freeing::Freeing,
 }
 
 impl PendingProduces {
+    pub(super) fn new(fixed: &StaticConfig) -> Self {
+        Self {
+            freeing: freeing::Freeing::new(fixed),
+            ..Self::default()
+        }
+    }
+
     pub(super) fn deadline(&self) -> Option<Instant> {
         let timeout = self.deadlines.first().map(|(deadline, _)| *deadline);
+        let timeout = timeout.into_iter().chain(self.freeing.deadline()).min();
         self.budget.deadline().or(timeout)
     }
 
@@ -107,6 +120,7 @@ pub(super) fn execute(
             call,
             partial_response: PartialResponse::default(),
             deadline: None,
+            is_freed: false,
         };
         frontend.produces.pending.insert(appending.id, pending);
         return frontend.produces.suspended.push_back(appending);
@@ -152,8 +166,10 @@ fn advance(
             call,
             partial_response,
             deadline,
+            is_freed: false,
         },
     );
+    freeing::schedule(frontend, services.now.instant);
 }
 
 /// Renews the budget and spends it on the suspended requests, round-robin.
@@ -253,11 +269,11 @@ pub(super) fn on_acknowledged(
     let Some(entry) = pending
         .partial_response
         .entry(token)
-        .filter(|entry| entry.waits)
+        .filter(|entry| entry.waits_for.is_some())
     else {
         return;
     };
-    entry.waits = false;
+    entry.waits_for = None;
     match result {
         Ok(done) => {
             entry.response.base_offset = done.base_offset;
@@ -288,6 +304,7 @@ pub(super) fn on_acknowledged(
 /// Expires requests. Their unacknowledged batches may still commit.
 pub(super) fn on_timeout(frontend: &mut Frontend, services: &mut Services<'_>) {
     resume(frontend, services);
+    freeing::on_timeout(frontend, services);
     while let Some((deadline, id)) = frontend.produces.deadlines.first().copied() {
         if deadline > services.now.instant {
             break;
@@ -300,7 +317,7 @@ pub(super) fn on_timeout(frontend: &mut Frontend, services: &mut Services<'_>) {
             .entries
             .iter_mut()
             .flatten()
-            .filter(|entry| entry.waits)
+            .filter(|entry| entry.waits_for.is_some())
         {
             entry.response =
                 ProduceError::code(ErrorCode::RequestTimedOut).into_response(entry.response.index);

@@ -406,19 +406,19 @@ impl Frontend {
         services: &mut Services<'_>,
     ) -> Vec<(u64, ShareKey, StateOp)> {
         let (allowance, budget) = (
-            self.connections.fetch_allowance(),
+            (self.connections).fetch_allowance(None, services.now.instant, services.planted),
             self.connections.response_budget(),
         );
         self.shares.memory.set_limits(allowance, budget);
         while self.shares.work(services) || !self.shares.complete.is_empty() {
             for (id, mut request) in std::mem::take(&mut self.shares.complete) {
-                let (call, now) = (request.call, services.now.instant);
+                let call = request.call;
                 if !self.connections.is_open(call.token.connection) {
                     request.session_id = None;
                 }
                 self.shares.deliver(services, id, &mut request);
                 let throttle_ms = request.quota.map_or(0, |quota| {
-                    self.throttle(call, quota, request.results.record_bytes(), now)
+                    self.throttle(services, call, quota, request.results.record_bytes())
                 });
                 let lock_ms = self
                     .shares

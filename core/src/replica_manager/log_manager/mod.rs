@@ -291,10 +291,16 @@ impl LogManager {
     }
 
     /// Blocks the names of a deleted topic's partitions until no file refers to them.
-    pub(super) fn on_topic_deleted(&mut self, topic_id: Uuid, names: Vec<TopicPartition>) {
+    pub(super) fn on_topic_deleted(
+        &mut self,
+        now: Instant,
+        topic_id: Uuid,
+        names: Vec<TopicPartition>,
+    ) {
         for name in names {
             self.stale_names.add(name);
         }
+        self.stale_names.defer(now);
         self.flushed_offsets.forget(topic_id);
         self.removals.on_topic_deleted(topic_id);
     }

@@ -13,6 +13,9 @@ use crate::{
     time::Instant,
 };
 
+/// A checkpoint lists all partitions, so one rewrite serves all deletions of this period.
+const DELAY_MS: u64 = 1_000;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Presence {
     /// May still be on disk.
@@ -40,6 +43,8 @@ pub(super) struct StaleNames {
     wanted: Vec<CheckpointKind>,
     free: BTreeSet<TopicPartition>,
     retry_at: Option<Instant>,
+    /// The number of names that a new partition waits for.
+    successors: usize,
 }
 
 impl StaleNames {
@@ -58,7 +63,16 @@ impl StaleNames {
             CheckpointKind::HighWatermark,
         ];
         self.free.remove(&name);
-        self.names.insert(name, stale);
+        let replaced = self.names.insert(name, stale);
+        self.successors -= usize::from(replaced.is_some_and(|it| it.successor.is_some()));
+    }
+
+    /// Puts the checkpoints off, unless or until a new partition waits for a name.
+    pub(super) fn defer(&mut self, now: Instant) {
+        if self.successors == 0 && !self.wanted.is_empty() {
+            self.retry_at
+                .get_or_insert_with(|| now.plus_millis(DELAY_MS));
+        }
     }
 
     /// Makes a new partition wait for its name; returns false if the name is free.
@@ -66,7 +80,8 @@ impl StaleNames {
         let Some(stale) = self.names.get_mut(name) else {
             return false;
         };
-        stale.successor = Some(successor);
+        self.successors += usize::from(stale.successor.replace(successor).is_none());
+        self.retry_at = None;
         true
     }
 
@@ -129,6 +144,7 @@ impl StaleNames {
         loop {
             let name = self.free.pop_first()?;
             if let Some(successor) = self.names.remove(&name)?.successor {
+                self.successors -= 1;
                 return Some(successor);
             }
         }

@@ -20,6 +20,7 @@ impl Partition {
     pub(super) fn follow(&mut self, log: &LogContext<'_>, leader: NodeId, effects: &mut Effects) {
         debug_assert!(matches!(self.role, Role::Idle) && leader != self.assignment.local);
         let mut following = Following::new(leader, self.assignment.epoch);
+        following.retry_at = super::handover::on_follow(self, log.now.instant);
         if log.planted.has(Planted::B13) && self.high_watermark < self.log.end() {
             let truncation = Truncation::at_boundary(self.high_watermark);
             following.stage = Stage::Lowering(truncation);
@@ -258,8 +259,11 @@ impl Partition {
             ));
         }
         following.stage = Stage::Truncating;
-        (following.leader_high_watermark, following.has_producers) = (None, false);
         let restart = std::mem::take(&mut following.restart);
+        following.leader_high_watermark = None;
+        // The removal of a producer snapshot makes a restart inside a batch fail, so the retry must not fetch another one. Such
+        // a start has no remote records below it.
+        following.has_producers = !restart.is_empty();
         let old_start = self.log_start_mark();
         if !restart.is_empty() {
             self.restart_with(log, truncation.to, restart);

@@ -1,6 +1,6 @@
 //! The leader role: tracks follower fetches, proposes ISR changes, advances the high watermark and acknowledges appends.
 
-use super::{Acknowledged, Partition, PartitionAction, PartitionState, Role};
+use super::{Acknowledged, Partition, PartitionAction, Role, handover};
 use crate::{
     event::Event,
     ids::NodeId,
@@ -8,9 +8,8 @@ use crate::{
     planted::{Planted, PlantedSet},
     protocol::ErrorCode,
     replication::{
-        Effects, FetchRejection, FollowerFetch, FollowerProgress, IsrMember, IsrProposal,
-        KnownBrokers, Leadership, ParkedAcks, ProposalId, SettledProposal,
-        isr::REJECTION_BACKOFF_MS, leadership::LeaderView,
+        Effects, FetchRejection, FollowerFetch, FollowerProgress, IsrProposal, KnownBrokers,
+        Leadership, ParkedAcks, SettledProposal, leadership::LeaderView,
     },
     time::Instant,
 };
@@ -105,7 +104,7 @@ impl Partition {
         }
     }
 
-    fn propose(&self, proposal: Option<IsrProposal>, effects: &mut Effects) {
+    pub(super) fn propose(&self, proposal: Option<IsrProposal>, effects: &mut Effects) {
         let Some(proposal) = proposal else { return };
         let isr: Vec<NodeId> = proposal.isr.iter().map(|member| member.node).collect();
         effects.events.push(Event::IsrChanging {
@@ -120,48 +119,6 @@ impl Partition {
             isr,
         });
         effects.actions.push(PartitionAction::ProposeIsr(proposal));
-    }
-
-    /// Requests another leader from the ISR if this leader's log is offline. The broker still heartbeats, so the controller would
-    /// not notice. One request is sent per partition epoch, with a backoff because a rejection may bump that epoch.
-    pub(super) fn hand_over(&mut self, now: Instant, effects: &mut Effects) {
-        let due = self.hands_over_at();
-        if due.is_none_or(|due| due > now) {
-            return;
-        }
-        let assignment = &self.assignment;
-        let partition_epoch = assignment.partition_epoch;
-        let others = assignment.isr.iter().filter(|id| **id != assignment.local);
-        let others = others.map(|id| IsrMember {
-            node: *id,
-            broker_epoch: -1,
-        });
-        let proposal = IsrProposal {
-            id: ProposalId {
-                leader_epoch: assignment.epoch,
-                // Above the number of every proposal that this broker made as leader.
-                number: u64::MAX - u64::from(partition_epoch.unsigned_abs()),
-            },
-            partition_epoch,
-            isr: others.collect(),
-        };
-        self.handed_over = Some((partition_epoch, now));
-        self.propose(Some(proposal), effects);
-    }
-
-    /// Returns when to request another leader; `None` if this replica can lead or no other can.
-    pub(super) fn hands_over_at(&self) -> Option<Instant> {
-        let assignment = &self.assignment;
-        let is_offline = matches!(self.state, PartitionState::Offline(_));
-        let is_last = assignment.isr.iter().all(|id| *id == assignment.local);
-        if !is_offline || assignment.leader != Some(assignment.local) || is_last {
-            return None;
-        }
-        match self.handed_over {
-            None => Some(Instant::ORIGIN),
-            Some((partition_epoch, _)) if partition_epoch == assignment.partition_epoch => None,
-            Some((_, requested_at)) => Some(requested_at.plus_millis(REJECTION_BACKOFF_MS)),
-        }
     }
 
     /// Handles the controller's response to a proposal. Only the proposal in flight affects the ISR.
@@ -216,9 +173,11 @@ impl Partition {
             self.move_high_watermark(offset, effects);
         }
         if let Role::Leading(leadership, _) = &mut self.role {
+            leadership.update_straggler(self.high_watermark, &view);
             let proposal = leadership.maybe_expand(self.high_watermark, &view);
             self.propose(proposal, effects);
         }
+        handover::resign_if_full(self, view.now, effects);
         let log_start = super::Tiers::of(self).start();
         while let Role::Leading(_, parked) = &mut self.role
             && let Some((accepted, token)) = parked.pop_done(stored_end, self.high_watermark)
@@ -237,5 +196,20 @@ impl Partition {
     pub fn leads_for(&self, node: NodeId) -> bool {
         self.leadership()
             .is_some_and(|leadership| leadership.follower(node).is_some())
+    }
+}
+
+/// Runs a step of the leadership, if there is one, and sends the proposal that it returns.
+pub(in crate::replication) fn with_leadership(
+    partition: &mut Partition,
+    log: &mut LogContext<'_>,
+    effects: &mut Effects,
+    step: impl FnOnce(&mut Leadership, &LeaderView) -> Option<IsrProposal>,
+) {
+    let view = partition.view(log.now.instant, log.planted);
+    if let Role::Leading(leadership, _) = &mut partition.role {
+        let proposal = step(leadership, &view);
+        partition.propose(proposal, effects);
+        partition.settle(log, effects);
     }
 }

@@ -7,6 +7,7 @@ mod compacting;
 mod flush_state;
 mod following;
 pub(super) mod group_commit;
+mod handover;
 mod invariants;
 mod leading;
 mod opening;
@@ -22,6 +23,7 @@ mod watermark;
 
 pub use action::PartitionAction;
 pub use appending::{Acknowledged, AppendFailure, AppendRejection};
+pub(super) use leading::with_leadership;
 pub(crate) use staleness::Freshness;
 pub(crate) use tiers::Tiers;
 pub(crate) use truncation_guard::Elections;
@@ -40,8 +42,8 @@ use crate::{
         FlushSet, Log, LogContext, LogEvent, LookupOutcome, LookupTarget, PendingFlush, ReadId,
         ReadOutcome, ReadRequest,
     },
-    storage::Completion,
-    time::{Instant, Timestamp},
+    storage::{Completion, FaultKind, StorageFault},
+    time::Timestamp,
 };
 
 /// The flush policy: when a replica may acknowledge a record.
@@ -98,8 +100,7 @@ pub struct Partition {
     checkpoints: Checkpoints,
     flush: FlushState,
     guard: TruncationGuard,
-    /// The partition epoch and time of the last request for another leader. Its backoff spans leader epochs.
-    handed_over: Option<(i32, Instant)>,
+    handover: handover::Handover,
     shutdown: Shutdown,
     tiers: Option<Box<tiers::TierState>>,
 }
@@ -128,7 +129,7 @@ impl Partition {
             checkpoints: Checkpoints::new(was_clean),
             flush: FlushState::default(),
             guard: TruncationGuard::default(),
-            handed_over: None,
+            handover: handover::Handover::default(),
             shutdown: Shutdown::NotStarted,
             tiers: None,
         }
@@ -153,7 +154,7 @@ impl Partition {
     pub fn on_timeout(&mut self, log: &mut LogContext<'_>, effects: &mut Effects) {
         self.log.on_timeout(log);
         match &mut self.role {
-            Role::Idle => self.hand_over(log.now.instant, effects),
+            Role::Idle => handover::resign_if_offline(self, log.now.instant, effects),
             Role::Leading(..) => self.shrink_isr(log, effects),
             Role::Following(following) => following.end_pause(log.now.instant),
         }
@@ -262,7 +263,7 @@ impl Partition {
         }
         if assignment.partition_epoch == known.partition_epoch {
             // A caller that repeats an assignment, as after a snapshot, has withdrawn the pending proposal.
-            self.handed_over = None;
+            self.handover.on_withdrawn();
         }
         let is_new_epoch = assignment.epoch > known.epoch;
         self.assignment = assignment;
@@ -276,7 +277,7 @@ impl Partition {
         if (is_new_epoch || self.guard.is_isr_unconfirmed()) && self.must_open() {
             effects.actions.push(PartitionAction::Open);
         }
-        self.hand_over(log.now.instant, effects);
+        handover::resign_if_offline(self, log.now.instant, effects);
         self.settle(log, effects);
     }
 
@@ -381,6 +382,7 @@ impl Partition {
         match event {
             LogEvent::Opened { .. } => self.on_opened(log, effects),
             LogEvent::Written { .. } => {
+                self.handover.on_written();
                 // A follower fetches again only once the whole response is stored, so a partial fsync gains nothing.
                 let is_part = self.following().is_some() && self.is_writing();
                 effects.dirty |= self.settings.rule == FlushPolicy::Durable && !is_part;
@@ -392,15 +394,7 @@ impl Partition {
                     self.settings.rule == FlushPolicy::Replicated || self.settings.log.compact;
             }
             LogEvent::AppendFailed { from, fault } => {
-                effects.dirty |=
-                    self.settings.rule == FlushPolicy::Durable && self.log.needs_flush();
-                let failure = match fault.kind {
-                    crate::storage::FaultKind::NoSpace => AppendFailure::NoSpace,
-                    _ => AppendFailure::NotWritten,
-                };
-                self.fail_appends_from(from, failure, effects);
-                self.pause_following(log);
-                self.take_role(log, effects);
+                self.on_append_failed(log, from, fault, effects)
             }
             LogEvent::ReadDone { id, result } if Self::is_tail_read(id) => {
                 self.on_tail_read(log, id, result, effects);
@@ -411,7 +405,7 @@ impl Partition {
             LogEvent::Offline { reason, .. } => {
                 self.state = PartitionState::Offline(reason);
                 self.drop_role(AppendFailure::Offline, effects);
-                self.hand_over(log.now.instant, effects);
+                handover::resign_if_offline(self, log.now.instant, effects);
                 effects.opened = true;
             }
             LogEvent::SyncFailed { path, fault } => effects.sync_failed = Some((path, fault)),
@@ -452,6 +446,26 @@ impl Partition {
                 effects.moved = true;
             }
         }
+    }
+
+    fn on_append_failed(
+        &mut self,
+        log: &mut LogContext<'_>,
+        from: Offset,
+        fault: StorageFault,
+        effects: &mut Effects,
+    ) {
+        effects.dirty |= self.settings.rule == FlushPolicy::Durable && self.log.needs_flush();
+        let failure = match fault.kind {
+            FaultKind::NoSpace => AppendFailure::NoSpace,
+            _ => AppendFailure::NotWritten,
+        };
+        if failure == AppendFailure::NoSpace && self.leadership().is_some() {
+            self.handover.on_leader_disk_full(log.now.instant);
+        }
+        self.fail_appends_from(from, failure, effects);
+        self.pause_following(log);
+        self.take_role(log, effects);
     }
 
     fn is_writing(&self) -> bool {

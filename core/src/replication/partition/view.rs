@@ -143,7 +143,7 @@ impl Partition {
     #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
         let own = match &self.role {
-            Role::Idle => self.hands_over_at(),
+            Role::Idle => super::handover::deadline(self),
             Role::Leading(leadership, _) => {
                 leadership.deadline(self.config.replica_lag_time_max_ms)
             }

@@ -3,6 +3,7 @@
 mod opening;
 mod reading;
 mod remote;
+mod stragglers;
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -12,6 +13,7 @@ use std::{
 use super::{
     AckToken, Acks, AppendRejection, Effects, FetchRejection, FollowerFetch, KnownBroker,
     KnownBrokers, NewPartition, Outcome, Partition, PartitionAction, ReplicationConfig, SlotId,
+    Stragglers,
     partition::{
         group_commit::{Durable, GroupCommit},
         tail_caches::TailCaches,
@@ -25,6 +27,7 @@ use crate::{
     planted::{Planted, PlantedSet},
     storage::{Completion, FilePath, OpId, Owner, StorageFault, StorageQueue},
     time::{Instant, Now},
+    work::visited,
 };
 
 /// The broker's resources that every partition step borrows.
@@ -58,6 +61,7 @@ pub struct Partitions {
     synced: BTreeSet<SlotId>,
     actions: VecDeque<(SlotId, PartitionAction)>,
     brokers: KnownBrokers,
+    stragglers: Stragglers,
     config: ReplicationConfig,
     tail_caches: TailCaches,
     remote: remote::Remote,
@@ -79,6 +83,7 @@ impl Partitions {
             synced: BTreeSet::new(),
             actions: VecDeque::new(),
             brokers: KnownBrokers::default(),
+            stragglers: Stragglers::default(),
             config: ReplicationConfig::default(),
             tail_caches: TailCaches::new(MemoryBudget::DEFAULT.tail_caches()),
             remote: remote::Remote::new(),
@@ -203,6 +208,9 @@ impl Partitions {
         broker: Option<KnownBroker>,
     ) {
         let mut brokers = std::mem::take(&mut self.brokers);
+        if brokers.epoch(node) != broker.map(|it| it.epoch) {
+            self.stragglers.forget(node, context.now.instant);
+        }
         match broker {
             Some(broker) => brokers.set(node, broker),
             None => brokers.remove(node),
@@ -246,7 +254,8 @@ impl Partitions {
         let result = step(partition, &mut log, &mut effects);
         self.tail_caches.update(partition, cached, effects.gone);
         self.group_commit.after_step(slot, partition, effects.dirty);
-        let deadline = partition.deadline();
+        let review_at = stragglers::review_at(&self.stragglers, partition);
+        let deadline = partition.deadline().into_iter().chain(review_at).min();
         if effects.unlinked {
             let free = self
                 .group_commit
@@ -343,12 +352,14 @@ impl Partitions {
     pub fn on_timeout(&mut self, context: &mut Context<'_>) {
         self.group_commit.on_timeout(context.now.instant);
         self.retry_lookups(context.now.instant);
+        self.end_probations(context);
         while let Some((deadline, slot)) = self.timers.first().copied() {
             if deadline > context.now.instant {
                 break;
             }
             self.timers.remove(&(deadline, slot));
             self.armed.remove(&slot);
+            self.review_straggler(context, slot);
             self.with(context, slot, |partition, log, effects| {
                 partition.on_timeout(log, effects)
             });
@@ -441,7 +452,7 @@ impl Partitions {
 
     /// Iterates over all topics by name.
     pub fn topics(&self) -> impl Iterator<Item = (&TopicName, Uuid)> {
-        self.topics.iter().map(|(name, entry)| (name, entry.id))
+        visited(self.topics.iter()).map(|(name, entry)| (name, entry.id))
     }
 
     /// Iterates over the partitions of a topic.
@@ -455,8 +466,7 @@ impl Partitions {
 
     /// Iterates over all partitions in the order of their slots.
     pub fn iter(&self) -> impl Iterator<Item = (SlotId, &Partition)> {
-        self.slots
-            .iter()
+        visited(self.slots.iter())
             .enumerate()
             .filter_map(|(at, partition)| Some((SlotId::new(at)?, partition.as_deref()?)))
     }
@@ -475,6 +485,7 @@ impl Partitions {
             .into_iter()
             .chain(self.group_commit.deadline())
             .chain(self.remote.deadline())
+            .chain(self.stragglers.deadline())
             .min()
     }
 }

@@ -107,6 +107,11 @@ impl Writer<'_> {
             "Whether the disk has stopped completing operations",
             status.is_disk_stalled,
         )?;
+        self.gauges(
+            "slow_follower",
+            "A follower that this broker leaves out of ISRs because it is much slower than the others",
+            (snapshot.slow_followers.iter()).map(|it| ([("follower", it.to_string())], true)),
+        )?;
         if let Some(volume) = snapshot.volume {
             self.gauge(
                 "disk_total_bytes",

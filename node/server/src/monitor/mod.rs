@@ -54,6 +54,7 @@ pub(crate) enum Query {
 pub(crate) struct Snapshot {
     pub(crate) store: Option<StoreStatus>,
     pub(crate) conditions: Vec<Condition>,
+    pub(crate) slow_followers: Vec<seedlog_core::ids::NodeId>,
     pub(crate) status: Status,
     pub(crate) connections: usize,
     pub(crate) usage: Vec<LimitUsage>,

@@ -86,6 +86,7 @@ impl<M: Machine> Shard<M> {
             status: broker.status()?,
             store: broker.store_status(),
             conditions: broker.conditions(),
+            slow_followers: broker.slow_followers(),
             connections: self.connections.len(),
             usage: self.limit_usage(),
             longest_turn: self.monitor.recorder.as_ref()?.longest_turn(),

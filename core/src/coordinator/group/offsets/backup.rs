@@ -14,7 +14,7 @@ use crate::{
 /// Returns the key and the value of each committed offset, in turn.
 pub(in crate::coordinator) fn export(shard: &GroupShard) -> Vec<Bytes> {
     let mut fields = Vec::new();
-    for (id, group) in &shard.groups {
+    for (id, group) in shard.groups.iter() {
         for (topic, partitions) in &group.offsets.topics {
             fields.extend(partitions.iter().flat_map(|(index, offset)| {
                 [Key::Offset(topic, *index).encode(id), offset.encode()]

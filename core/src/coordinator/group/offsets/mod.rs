@@ -3,16 +3,18 @@
 pub(in crate::coordinator) mod backup;
 mod commit;
 mod fetch;
+mod index;
 mod pending;
 mod removal;
 mod txn_commit;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) use self::txn_commit::txn_commit_error;
 pub(super) use self::{
     commit::{commit, commit_error},
     fetch::{fetch, fetch_error},
+    index::TopicIndex,
     pending::OpenTransactions,
     removal::{delete, expiry},
     txn_commit::txn_commit,
@@ -32,6 +34,8 @@ pub(super) struct Offsets {
     topics: BTreeMap<Id, BTreeMap<i32, CommittedOffset>>,
     /// The commits of open transactions by partition, in log order.
     pending: BTreeMap<(Id, i32), Vec<pending::PendingOffset>>,
+    /// The topics that may have been added or removed since [`TopicIndex::update`].
+    changed_topics: BTreeSet<Id>,
     len: usize,
     bytes: usize,
 }
@@ -56,8 +60,9 @@ impl Offsets {
         })
     }
 
-    pub(super) fn has_topic(&self, topic: &str) -> bool {
-        self.topics.contains_key(topic) || self.pending.keys().any(|(name, _)| &**name == topic)
+    fn has_topic(&self, topic: &Id) -> bool {
+        let partitions = (topic.clone(), i32::MIN)..=(topic.clone(), i32::MAX);
+        self.topics.contains_key(topic) || self.pending.range(partitions).next().is_some()
     }
 
     fn get(&self, topic: &str, partition: i32) -> Option<&CommittedOffset> {
@@ -68,7 +73,11 @@ impl Offsets {
         self.supersede_pending(topic, partition);
         let partitions = match self.topics.get_mut(topic) {
             Some(partitions) => partitions,
-            None => self.topics.entry(topic.into()).or_default(),
+            None => {
+                let topic = Id::from(topic);
+                self.changed_topics.insert(topic.clone());
+                self.topics.entry(topic).or_default()
+            }
         };
         self.bytes += offset.bytes();
         match partitions.insert(partition, offset) {
@@ -87,6 +96,7 @@ impl Offsets {
         let offset = partitions.remove(&partition)?;
         if partitions.is_empty() {
             self.topics.remove(topic);
+            self.changed_topics.insert(topic.into());
         }
         self.len -= 1;
         self.bytes -= offset.bytes();
@@ -107,6 +117,9 @@ impl Offsets {
                 step.tombstone(Key::Offset(topic, partition));
                 self.len -= 1;
                 self.bytes -= offset.bytes();
+            }
+            if partitions.is_empty() {
+                self.changed_topics.insert(topic.clone());
             }
             !partitions.is_empty()
         });

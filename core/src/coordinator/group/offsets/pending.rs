@@ -37,7 +37,9 @@ impl Offsets {
         partition: i32,
         offset: CommittedOffset,
     ) {
-        let commits = self.pending.entry((topic.into(), partition)).or_default();
+        let topic = Id::from(topic);
+        self.changed_topics.insert(topic.clone());
+        let commits = self.pending.entry((topic, partition)).or_default();
         for old in commits.extract_if(.., |old| old.producer_id == producer_id) {
             self.bytes -= old.offset.bytes();
         }
@@ -63,6 +65,7 @@ impl Offsets {
         partition: i32,
     ) -> Option<CommittedOffset> {
         let mut commits = self.pending.remove(&(topic.into(), partition))?;
+        self.changed_topics.insert(topic.into());
         self.bytes -= commits
             .iter()
             .map(|commit| commit.offset.bytes())
@@ -98,6 +101,7 @@ impl Offsets {
                 .position(|commit| commit.producer_id == marker.producer_id)
             {
                 let ended = commits.remove(at);
+                self.changed_topics.insert(topic.clone());
                 self.bytes -= ended.offset.bytes();
                 if marker.is_commit && !ended.is_superseded {
                     supersede(&mut commits[..at]);

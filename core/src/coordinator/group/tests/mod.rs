@@ -229,6 +229,7 @@ impl World {
 
     fn delete_topic(&mut self, topic_id: Uuid) {
         self.apply(&Record::RemoveTopic(RemoveTopicV1 { topic_id }));
+        self.advance(0);
     }
 
     fn warned(&self, part: &str) -> bool {

@@ -1,5 +1,7 @@
 //! Tests tiered storage on three brokers and an in-memory object store.
 
+mod repairs;
+
 use std::collections::BTreeMap;
 
 use bytes::{Buf, Bytes};
@@ -150,6 +152,14 @@ impl Cluster {
         }
         assert_eq!(self.net.produce(0, "orders", "tail"), 6);
         self.run(35);
+    }
+
+    fn delete_before(&mut self, offset: i64) {
+        let mut topic = DeleteRecordsTopic::default().with_name(text("orders"));
+        topic.partitions = vec![DeleteRecordsPartition::default().with_offset(offset)];
+        let delete = DeleteRecordsRequestData::default().with_topics(vec![topic]);
+        let response = self.net.round_trip(0, 2, &delete.with_timeout_ms(5_000));
+        assert_eq!(response.topics[0].partitions[0].low_watermark, offset);
     }
 
     fn fetch(&mut self, at: usize, topics: &[&str], offset: i64) -> Vec<PartitionData> {
@@ -326,11 +336,7 @@ fn log_start_inside_a_batch_survives_enabling_tiering_and_disabling_uploads() {
     let mut cluster = Cluster::new(&[STORE]);
     assert_eq!(cluster.create("orders", &[]), 0);
     cluster.fill();
-    let mut topic = DeleteRecordsTopic::default().with_name(text("orders"));
-    topic.partitions = vec![DeleteRecordsPartition::default().with_offset(3)];
-    let delete = DeleteRecordsRequestData::default().with_topics(vec![topic]);
-    let response = cluster.net.round_trip(0, 2, &delete.with_timeout_ms(5_000));
-    assert_eq!(response.topics[0].partitions[0].low_watermark, 3);
+    cluster.delete_before(3);
     cluster.alter(TIERED);
     assert_eq!((cluster.local_start(0), cluster.manifest().end()), (6, 7));
     cluster.assert_readable(0, 3, 7);
@@ -344,6 +350,23 @@ fn log_start_inside_a_batch_survives_enabling_tiering_and_disabling_uploads() {
     assert_eq!((cluster.local_start(0), cluster.manifest().end()), (6, 7));
 }
 
+/// Cluster seed 0x730002.
+#[test]
+fn emptied_follower_restarts_inside_a_batch() {
+    let mut cluster = Cluster::new(&[STORE]);
+    assert_eq!(cluster.create("orders", &TIERED[..1]), 0);
+    cluster.net.kill(1);
+    cluster.run(30);
+    cluster.fill();
+    cluster.delete_before(3);
+    cluster.run(5);
+    assert_eq!(cluster.local_start(0), 3);
+    cluster.net.start(1);
+    cluster.run(60);
+    let orders = cluster.image().topic("orders").unwrap();
+    assert_eq!(orders.partitions()[0].isr.len(), 2);
+}
+
 #[test]
 fn broker_without_tiering_emits_no_store_request() {
     let mut cluster = Cluster::new(&[]);
@@ -351,145 +374,4 @@ fn broker_without_tiering_emits_no_store_request() {
     cluster.fill();
     cluster.assert_readable(0, 0, 7);
     assert_eq!(cluster.store_requests, 0);
-}
-
-impl Cluster {
-    /// Uploads four segments, which stay on the disks.
-    fn uploaded(properties: &[Config]) -> Self {
-        let mut cluster = Self::new(&[&[STORE], properties].concat());
-        assert_eq!(cluster.create("orders", &TIERED[..1]), 0);
-        cluster.fill();
-        assert_eq!((cluster.manifest().end(), cluster.local_start(0)), (7, 0));
-        cluster
-    }
-
-    fn conditions(&self, at: usize) -> Vec<Condition> {
-        self.broker(at).conditions()
-    }
-}
-
-#[test]
-fn lost_and_corrupt_objects_are_uploaded_again_before_local_deletion() {
-    let edits: [fn(&str, &mut Bytes) -> bool; 5] = [
-        |key, _| !key.ends_with(".chunk"),
-        |key, _| !key.ends_with(".index"),
-        |_, _| false,
-        |key, bytes| {
-            bytes.truncate(bytes.len() - usize::from(key.ends_with(".chunk")));
-            true
-        },
-        |key, bytes| {
-            if key.ends_with(".chunk") {
-                *bytes = vec![0; bytes.len()].into();
-            }
-            true
-        },
-    ];
-    for (at, edit) in edits.into_iter().enumerate() {
-        let mut cluster = Cluster::uploaded(&[("seedlog.remote.audit.max.requests", "0")]);
-        cluster.objects.retain(|key, bytes| edit(key, bytes));
-        cluster.alter(&TIERED[1..]);
-        cluster.run(5);
-        assert_eq!(
-            (cluster.local_start(0), cluster.local_start(1)),
-            (6, 6),
-            "{at}"
-        );
-        cluster.assert_readable(0, 0, 7);
-        assert_eq!(cluster.conditions(0), []);
-    }
-}
-
-#[test]
-fn audit_restores_the_very_objects_that_were_lost() {
-    for level in ["5", "6"] {
-        let mut cluster = Cluster::uploaded(&[("seedlog.initial.metadata.version", level)]);
-        let chunks: Vec<_> = (cluster.objects)
-            .extract_if(.., |key, _| key.ends_with(".chunk"))
-            .collect();
-        cluster.run(5);
-        assert!(
-            chunks.len() >= 4
-                && chunks
-                    .iter()
-                    .all(|(key, it)| cluster.objects.get(key) == Some(it))
-        );
-    }
-}
-
-#[test]
-fn idle_cluster_uploads_a_backup_again_only_if_it_is_lost() {
-    let mut cluster = Cluster::uploaded(&[]);
-    let backups = |cluster: &Cluster| {
-        let keys = cluster
-            .objects
-            .keys()
-            .filter(|it| it.starts_with("backups/"));
-        keys.cloned().collect::<Vec<_>>()
-    };
-    let before = backups(&cluster);
-    cluster.run(5);
-    assert_eq!((backups(&cluster), before.len()), (before.clone(), 1));
-    cluster.objects.remove(&before[0]);
-    cluster.run(5);
-    assert_eq!(backups(&cluster).len(), 1);
-}
-
-#[test]
-fn corruption_that_a_consumer_meets_is_named_without_the_audit() {
-    let mut cluster = Cluster::new(&[STORE, ("seedlog.remote.audit.max.requests", "0")]);
-    assert_eq!(cluster.create("orders", TIERED), 0);
-    cluster.fill();
-    let mut chunks = cluster
-        .objects
-        .iter_mut()
-        .filter(|it| it.0.ends_with(".chunk"));
-    let chunk = chunks.next().unwrap().1;
-    *chunk = vec![0; chunk.len()].into();
-    for _ in 0..3 {
-        cluster.fetch(0, &["orders"], 0);
-        cluster.run(1);
-    }
-    let conditions = cluster.conditions(0);
-    assert!(
-        conditions
-            .iter()
-            .any(|it| it.message.starts_with("offsets 0 to 1 of")),
-        "{conditions:?}"
-    );
-}
-
-#[test]
-fn range_that_no_disk_has_is_named_and_stops_nothing() {
-    let mut cluster = Cluster::tiered();
-    cluster.fill();
-    cluster
-        .objects
-        .retain(|key, _| !key.ends_with("00003.index"));
-    assert_eq!(cluster.net.produce(0, "orders", "next"), 7);
-    cluster.run(10);
-    assert_eq!((cluster.manifest().end(), cluster.local_start(0)), (8, 7));
-    let [condition] = &cluster.conditions(0)[..] else {
-        panic!("{:?}", cluster.conditions(0));
-    };
-    assert!(
-        condition
-            .message
-            .starts_with("offsets 2 to 3 of orders-0 are missing")
-    );
-}
-
-#[test]
-fn follower_keeps_its_records_until_it_has_read_them_back() {
-    let mut cluster = Cluster::uploaded(&[]);
-    cluster.cut_off = Some(1);
-    cluster.alter(&TIERED[1..]);
-    assert_eq!((cluster.local_start(0), cluster.local_start(1)), (6, 0));
-    // Only the follower has these records now.
-    cluster.objects.retain(|key, _| !key.ends_with(".chunk"));
-    cluster.cut_off = None;
-    cluster.run(5);
-    assert_eq!(cluster.local_start(1), 6);
-    cluster.assert_readable(0, 0, 7);
-    assert_eq!(cluster.conditions(0), []);
 }

@@ -1,10 +1,12 @@
 //! A leader's state within one epoch: follower progress, ISR changes and the high watermark.
 
+mod straggling;
+
 use std::collections::BTreeMap;
 
 use super::{
     FlushPolicy, FollowerFetch, FollowerProgress, IsrMember, IsrProposal, IsrResponse,
-    KnownBrokers, ProposalId, isr::Isr,
+    KnownBrokers, ProposalId, isr::Isr, stragglers::Straggler,
 };
 use crate::{
     ids::{Epoch, NodeId, Offset},
@@ -73,6 +75,7 @@ pub struct Leadership {
     end: Offset,
     /// The flush policy that the whole ISR is known to apply.
     flush_policy: FlushPolicy,
+    straggler: Option<Straggler>,
 }
 
 impl Leadership {
@@ -101,6 +104,7 @@ impl Leadership {
             stored_end: None,
             end: log_end,
             flush_policy,
+            straggler: None,
         }
     }
 
@@ -216,22 +220,25 @@ impl Leadership {
         if !self.has_min_isr(view.min_insync_replicas) && !view.planted.has(Planted::B05) {
             return None;
         }
-        let mut lowest = self.stored_end?;
-        for (node, follower) in &self.followers {
-            let holds_back = if self.isr.is_leaving(*node) && view.planted.has(Planted::B04) {
+        (self.holders(view)).try_fold(self.stored_end?, |lowest, (_, end)| Some(lowest.min(end?)))
+    }
+
+    /// Iterates over the followers that the high watermark waits for, with their offsets.
+    fn holders(&self, view: &LeaderView) -> impl Iterator<Item = (NodeId, Option<Offset>)> {
+        let holders = self.followers().filter(|(node, follower)| {
+            if self.isr.is_leaving(*node) && view.planted.has(Planted::B04) {
                 false
             } else if self.isr.maximal_contains(*node)
                 && !(view.planted.has(Planted::B113) && self.isr.joining() == Some(*node))
             {
                 true
             } else {
-                follower.is_eligible() && follower.is_caught_up(self.end, view.lag_max_ms, view.now)
-            };
-            if holds_back {
-                lowest = lowest.min(follower.end()?);
+                follower.may_join()
+                    && (!follower.is_barred() || self.is_short(view))
+                    && follower.is_caught_up(self.end, view.lag_max_ms, view.now)
             }
-        }
-        Some(lowest)
+        });
+        holders.map(|(node, follower)| (node, follower.end()))
     }
 
     pub(super) fn on_fetch(&mut self, fetch: &FollowerFetch, is_eligible: bool, now: Instant) {
@@ -269,13 +276,16 @@ impl Leadership {
         } else {
             self.epoch_start.max(high_watermark)
         };
+        let is_short = self.is_short(view);
         let committed = self.isr.committed();
         let (node, follower) = self.followers.iter_mut().find(|(node, follower)| {
             follower.may_join()
+                && (is_short || !follower.is_barred())
                 && follower.end().is_some_and(|end| end >= start)
                 && !committed.contains(node)
         })?;
         follower.admitted(view.now);
+        follower.end_probation();
         let (id, isr) = self.isr.expand(self.epoch, *node);
         Some(self.proposal(id, &isr))
     }
@@ -314,6 +324,18 @@ impl Leadership {
             follower.fell_behind(self.end);
         }
         let (id, isr) = self.isr.shrink(self.epoch, late);
+        Some(self.proposal(id, &isr))
+    }
+
+    /// Proposes an ISR without the leader, once that loses no record and another member remains.
+    pub(super) fn maybe_resign(&mut self, local: NodeId, now: Instant) -> Option<IsrProposal> {
+        let members = self.isr.committed().iter();
+        let mut others = members.filter_map(|it| self.followers.get(it)).peekable();
+        let can_take_over = others.peek().is_some() && others.all(|it| it.end() == Some(self.end));
+        if !can_take_over || !self.isr.may_propose(now) {
+            return None;
+        }
+        let (id, isr) = self.isr.shrink(self.epoch, vec![local]);
         Some(self.proposal(id, &isr))
     }
 
@@ -367,6 +389,7 @@ impl Leadership {
     /// Applies newer metadata of the same leader epoch.
     pub(super) fn on_metadata(&mut self, assignment: &LeaderAssignment) {
         self.replication_factor = assignment.replication_factor();
+        self.straggler = None;
         self.followers
             .retain(|node, _| assignment.replicas.contains(node));
         for node in assignment.followers() {

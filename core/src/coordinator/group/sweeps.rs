@@ -1,0 +1,36 @@
+//! Work on many groups, a slice at a time: expiry, and the removal of deleted topics' offsets.
+
+use std::ops::Bound;
+
+use super::{Effects, GroupShard, Id, WORK_PER_STEP, offsets};
+use crate::coordinator::shard::ShardContext;
+
+impl GroupShard {
+    /// Expires offsets and groups.
+    pub(super) fn sweep(&mut self, context: &ShardContext<'_>, effects: &mut Effects) {
+        let start = self.swept.take().map_or(Bound::Unbounded, Bound::Excluded);
+        let remaining = self.groups.range((start, Bound::Unbounded));
+        let remaining = remaining.map(|(id, _)| id.clone());
+        let ids: Vec<Id> = remaining.take(WORK_PER_STEP).collect();
+        let expire = offsets::expiry(context);
+        for id in &ids {
+            self.update(context, effects, id, &expire);
+        }
+        self.swept = ids.get(WORK_PER_STEP - 1).cloned();
+        if self.swept.is_none() {
+            self.next_sweep = context.now.instant + self.settings.retention_check_interval;
+        }
+    }
+
+    /// Removes offsets of deleted topics. OffsetFetch hides those that are left.
+    pub(super) fn forget_topics(&mut self, context: &ShardContext<'_>, effects: &mut Effects) {
+        for _ in 0..WORK_PER_STEP {
+            let Some((topic, id)) = self.by_topic.next_deletion() else {
+                return;
+            };
+            self.update(context, effects, &id, |group, step| {
+                group.offsets.forget_topic(step, &topic)
+            });
+        }
+    }
+}

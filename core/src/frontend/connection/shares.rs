@@ -1,0 +1,101 @@
+//! The connections' use of the memory budget: whose share each takes, and what is left of it.
+
+use std::collections::VecDeque;
+
+use super::{
+    Connections,
+    memory::{Class, Pinned},
+};
+use crate::{
+    boundary::Output,
+    event::Event,
+    ids::{ConnectionId, NodeId},
+    planted::{Planted, PlantedSet},
+    request::RequestToken,
+    time::Instant,
+};
+
+impl Connections {
+    pub(in crate::frontend) const fn plant(mut self, planted: PlantedSet) -> Self {
+        self.produces.pauses_all = planted.has(Planted::B206);
+        self
+    }
+
+    pub(in crate::frontend) fn set_controller(&mut self, connection: ConnectionId) {
+        self.set_class(connection, Class::Controller);
+    }
+
+    /// Gives a connection the followers' share, which the broker's earlier connection loses.
+    pub(in crate::frontend) fn set_follower(&mut self, connection: ConnectionId, node: NodeId) {
+        if let Some(earlier) = self.followers.insert(node, connection) {
+            self.set_class(earlier, Class::Client);
+        }
+        self.set_class(connection, Class::Follower(node));
+    }
+
+    pub(in crate::frontend) fn follower(&self, connection: ConnectionId) -> Option<NodeId> {
+        match self.connections.get(&connection)?.pinned.class() {
+            Class::Follower(node) => Some(node),
+            Class::Client | Class::Controller => None,
+        }
+    }
+
+    fn set_class(&mut self, connection: ConnectionId, class: Class) {
+        if let Some(state) = self.connections.get_mut(&connection) {
+            self.memory.set_class(connection, &mut state.pinned, class);
+        }
+    }
+
+    /// Returns a connection to evict, if the memory budget demands it.
+    pub(in crate::frontend) fn victim(&self) -> Option<ConnectionId> {
+        self.memory.victim()
+    }
+
+    pub(in crate::frontend) fn evict(
+        &mut self,
+        connection: ConnectionId,
+        outputs: &mut VecDeque<Output>,
+    ) {
+        self.close(connection, outputs);
+        outputs.push_back(Output::Event(Event::ConnectionEvicted {
+            connection,
+            limit: self.response_budget(),
+        }));
+    }
+
+    pub(in crate::frontend) const fn response_budget(&self) -> usize {
+        self.memory.limit()
+    }
+
+    /// Returns how many bytes of records one more response may hold in memory; without a connection, that of a client.
+    pub(in crate::frontend) fn fetch_allowance(
+        &mut self,
+        connection: Option<ConnectionId>,
+        now: Instant,
+        planted: PlantedSet,
+    ) -> usize {
+        if planted.has(Planted::B207) {
+            return self.memory.unpinned() / 3;
+        }
+        match connection.and_then(|it| self.connections.get(&it)) {
+            Some(state) => self.memory.fetch_allowance(&state.pinned, now),
+            None => self.memory.fetch_allowance(&Pinned::default(), now),
+        }
+    }
+
+    /// Returns the size of the Produce requests that are in memory.
+    pub(in crate::frontend) const fn produce_bytes(&self) -> usize {
+        self.produces.frame_bytes()
+    }
+
+    /// Records that a Produce no longer holds its frame. It still counts when producers are paused.
+    pub(in crate::frontend) fn on_freed(&mut self, token: RequestToken) {
+        if let Some(state) = self.connections.get_mut(&token.connection)
+            && let Some(request) = state.in_flight.iter_mut().find(|it| it.seq == token.seq)
+            && !std::mem::replace(&mut request.is_freed, true)
+        {
+            state.produces.freed_bytes += request.bytes;
+            state.account(token.connection, &mut self.memory, &mut self.produces);
+        }
+    }
+}

@@ -1,0 +1,107 @@
+//! One connection: its queued and executing requests, and the memory that they hold.
+
+use std::{collections::VecDeque, net::IpAddr};
+
+use bytes::Bytes;
+
+use super::{
+    Budget, is_produce,
+    memory::{Pinned, PinnedMemory},
+    produces::{Held, ProduceMemory},
+    restrictions::{Amendments, Throttle},
+};
+use crate::{frontend::authentication::Session, ids::ConnectionId, storage::Frame};
+
+#[derive(Debug)]
+pub(super) struct InFlight {
+    pub(super) seq: u64,
+    pub(super) produce: bool,
+    /// Waits for logs to open, or for its turn to decompress.
+    pub(super) is_held: bool,
+    /// Its frame is no longer in memory.
+    pub(super) is_freed: bool,
+    pub(super) bytes: usize,
+    pub(super) response: Option<Option<Frame>>,
+    pub(super) amendments: Amendments,
+}
+
+#[derive(Debug)]
+pub(super) struct Connection {
+    pub(super) listener: u16,
+    pub(super) peer: IpAddr,
+    pub(super) session: Session,
+    pub(super) in_flight: VecDeque<InFlight>,
+    pub(super) backlog: VecDeque<Bytes>,
+    pub(super) bytes: usize,
+    /// Its pending Produce requests.
+    pub(super) produces: Held,
+    /// Its part of [`ProduceMemory`].
+    pub(super) counted: Held,
+    /// Memory of responses that have not reached the socket.
+    pub(super) unsent_bytes: usize,
+    pub(super) pinned: Pinned,
+    pub(super) next_seq: u64,
+    pub(super) paused: bool,
+    pub(super) closing: bool,
+    pub(super) throttle: Throttle,
+    /// The client has disconnected, but its acks=0 requests must still be executed.
+    pub(super) is_gone: bool,
+}
+
+impl Connection {
+    pub(super) fn new(listener: u16, peer: IpAddr) -> Self {
+        Self {
+            listener,
+            peer,
+            session: Session::default(),
+            in_flight: VecDeque::new(),
+            backlog: VecDeque::new(),
+            bytes: 0,
+            produces: Held::default(),
+            counted: Held::default(),
+            unsent_bytes: 0,
+            pinned: Pinned::default(),
+            next_seq: 0,
+            paused: false,
+            closing: false,
+            throttle: Throttle::default(),
+            is_gone: false,
+        }
+    }
+
+    pub(super) fn may_start(&self, frame: &Bytes) -> bool {
+        self.in_flight.is_empty()
+            || (is_produce(frame)
+                && self
+                    .in_flight
+                    .iter()
+                    .all(|request| request.produce && !request.is_held))
+    }
+
+    /// Updates both totals. Produce requests behind another kind of request wait for as long as the client likes, so they
+    /// count as pinned: they would otherwise take the memory of other producers.
+    pub(super) fn account(
+        &mut self,
+        connection: ConnectionId,
+        memory: &mut PinnedMemory,
+        produces: &mut ProduceMemory,
+    ) {
+        let is_producing = match self.in_flight.front() {
+            Some(request) => request.produce,
+            None => !self.throttle.is_muted() && self.backlog.front().is_some_and(is_produce),
+        };
+        let counted = Some(self.produces).filter(|_| is_producing);
+        produces.set(&mut self.counted, counted.unwrap_or_default());
+        let bytes = self.bytes - self.counted.bytes + self.unsent_bytes;
+        memory.set(connection, &mut self.pinned, bytes);
+    }
+
+    pub(super) fn frames(&self) -> usize {
+        self.in_flight.len() + self.backlog.len()
+    }
+
+    pub(super) fn over(&self, budget: &Budget, produce_allowance: usize) -> bool {
+        self.bytes - self.counted.bytes.min(produce_allowance) > budget.connection_bytes
+            || self.frames() > budget.connection_frames
+    }
+}

@@ -1,0 +1,92 @@
+//! Reviews the straggler of each partition, and removes it from the ISR or lets it return.
+
+use std::collections::BTreeSet;
+
+use super::{Context, Partitions};
+use crate::{
+    ids::NodeId,
+    replication::{
+        Leadership, Partition, SlotId, Stragglers, partition::with_leadership, stragglers::Verdict,
+    },
+    time::Instant,
+};
+
+pub(super) fn review_at(stragglers: &Stragglers, partition: &Partition) -> Option<Instant> {
+    stragglers.review_at(partition.leadership()?.straggler()?)
+}
+
+impl Partitions {
+    pub(crate) const fn stragglers(&mut self) -> &mut Stragglers {
+        &mut self.stragglers
+    }
+
+    pub(crate) fn slow_followers(&self) -> Vec<NodeId> {
+        self.stragglers.slow().collect()
+    }
+
+    pub(crate) fn set_rack(&mut self, node: NodeId, rack: Option<String>) {
+        self.brokers.set_rack(node, rack);
+    }
+
+    pub(super) fn review_straggler(&mut self, context: &mut Context<'_>, slot: SlotId) {
+        let now = context.now.instant;
+        let Some(partition) = self.get(slot) else {
+            return;
+        };
+        let is_due = review_at(&self.stragglers, partition).is_some_and(|at| at <= now);
+        let Some(leadership) = partition.leadership().filter(|_| is_due) else {
+            return;
+        };
+        let mut straggler = *leadership.straggler().expect("its review is due");
+        let (node, local) = (straggler.node, partition.assignment().local);
+        let racks = |without: Option<NodeId>| {
+            let members = leadership.isr().iter().filter(|it| Some(**it) != without);
+            let racks: BTreeSet<_> = members.map(|it| self.brokers.rack(*it)).collect();
+            racks.len().min(2)
+        };
+        let keeps_racks = racks(Some(node)) == racks(None);
+        let mut others = leadership.isr().to_vec();
+        others.retain(|it| ![node, local].contains(it));
+        straggler.on_reviewed(now);
+        let verdict = self.stragglers.review(&straggler, others.into_iter(), now);
+        let is_removed = self.with(context, slot, |partition, log, effects| {
+            with_leadership(partition, log, effects, |leadership, view| {
+                let may_leave = keeps_racks && leadership.can_spare(node, view);
+                if verdict != Verdict::Wait && !may_leave {
+                    straggler.end_reviews();
+                }
+                leadership.set_straggler(straggler);
+                let leaves = verdict != Verdict::Wait && may_leave;
+                leaves.then(|| leadership.remove_straggler(verdict == Verdict::Slow, view))?
+            });
+            is_barred(partition.leadership(), node)
+        });
+        if is_removed == Some(true) {
+            self.stragglers.bar(node, slot);
+        }
+    }
+
+    pub(super) fn end_probations(&mut self, context: &mut Context<'_>) {
+        while let Some((node, slots)) =
+            self.stragglers
+                .pop_released(context.now.instant, |node, slot| {
+                    let partition = slot.index().and_then(|at| self.slots.get(at)?.as_deref());
+                    is_barred(partition.and_then(Partition::leadership), node)
+                })
+        {
+            for slot in slots {
+                self.with(context, slot, |partition, log, effects| {
+                    with_leadership(partition, log, effects, |leadership, _| {
+                        leadership.end_probation(node);
+                        None
+                    });
+                });
+            }
+        }
+    }
+}
+
+fn is_barred(leadership: Option<&Leadership>, node: NodeId) -> bool {
+    let follower = leadership.and_then(|it| it.follower(node));
+    follower.is_some_and(|it| it.is_barred())
+}

@@ -1,0 +1,293 @@
+//! Decides when one follower is so much slower than the others that it leaves the ISR before `replica.lag.time.max.ms`.
+//!
+//! A *straggler* is the only replica that holds a high watermark back. Under load some follower always is, so the evidence is its
+//! *turnaround*: the time from a Fetch response to its next request. That does not grow with the backlog, and it is compared with
+//! the turnarounds of the other followers. With `seedlog.replica.stall.timeout.ms` as T:
+//!
+//! | the straggler | leaves | returns |
+//! | --- | --- | --- |
+//! | sends no Fetch for T longer than the others | every ISR in which it then straggles | after 10 T without a long turnaround |
+//! | has long turnarounds that add up to 3 T, less a quarter of the time | the same | the same |
+//! | fetches, but not this partition for 3 T | this ISR | once it has fetched its backlog |
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use super::SlotId;
+use crate::{
+    ids::{NodeId, Offset},
+    time::Instant,
+};
+
+pub(crate) const STALL_TIMEOUT: &str = "seedlog.replica.stall.timeout.ms";
+
+/// A timeout is counted in reviews, so that a pause of the leader itself counts as one.
+const REVIEWS_PER_TIMEOUT: u32 = 5;
+const SLOW_TIMEOUTS: u32 = 3;
+const PROBATION_TIMEOUTS: u32 = 10;
+
+/// The follower that alone holds a partition's high watermark back, for as long as it stays at one offset.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Straggler {
+    pub(super) node: NodeId,
+    pub(super) end: Option<Offset>,
+    since: Instant,
+    /// `None` once it is known that it must stay.
+    reviewed_at: Option<Instant>,
+    reviews: u32,
+}
+
+impl Straggler {
+    pub(super) const fn new(node: NodeId, end: Option<Offset>, now: Instant) -> Self {
+        Self {
+            node,
+            end,
+            since: now,
+            reviewed_at: Some(now),
+            reviews: 0,
+        }
+    }
+
+    pub(super) const fn on_reviewed(&mut self, now: Instant) {
+        self.reviewed_at = Some(now);
+        self.reviews += 1;
+    }
+
+    pub(super) const fn end_reviews(&mut self) {
+        self.reviewed_at = None;
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Verdict {
+    Wait,
+    /// The follower does not fetch this partition.
+    Stuck,
+    /// The follower is on probation.
+    Slow,
+}
+
+/// One follower's fetches, over all partitions.
+#[derive(Debug, Default)]
+struct Follower {
+    /// The last response; in the future while a request is being served.
+    silent_from: Option<Instant>,
+    parked_at: Instant,
+    /// The latest first.
+    turnarounds: [Duration; 4],
+    /// Set if a partition has waited for it in this turnaround: what the other followers needed.
+    awaited: Option<Duration>,
+    /// When its long turnarounds will be forgotten.
+    debt_until: Instant,
+    probation_until: Option<Instant>,
+    /// The partitions that it may not rejoin during its probation.
+    barred: BTreeSet<SlotId>,
+}
+
+impl Follower {
+    fn silence(&self, now: Instant) -> Duration {
+        self.silent_from.map_or(Duration::MAX, |at| now.since(at))
+    }
+
+    fn longest_turnaround(&self) -> Duration {
+        self.turnarounds.into_iter().max().unwrap_or_default()
+    }
+}
+
+/// A leader's record of its followers.
+#[derive(Debug, Default)]
+pub(crate) struct Stragglers {
+    /// Zero turns early removal off.
+    timeout: Duration,
+    followers: BTreeMap<NodeId, Follower>,
+    /// The earliest end of a probation.
+    deadline: Option<Instant>,
+    has_changed: bool,
+}
+
+impl Stragglers {
+    pub(crate) fn set_timeout(&mut self, timeout: Duration, now: Instant) {
+        if std::mem::replace(&mut self.timeout, timeout) != timeout {
+            let nodes: Vec<NodeId> = self.slow().collect();
+            for node in nodes {
+                self.forget(node, now);
+            }
+        }
+    }
+
+    /// Ends a follower's probation and forgets its past, which says nothing about a new process.
+    pub(super) fn forget(&mut self, node: NodeId, now: Instant) {
+        if let Some(follower) = self.followers.get_mut(&node) {
+            *follower = Follower {
+                silent_from: Some(now),
+                probation_until: follower.probation_until.map(|_| now),
+                barred: std::mem::take(&mut follower.barred),
+                ..Follower::default()
+            };
+            self.update_deadline();
+        }
+    }
+
+    /// A Fetch has arrived, whose long poll ends at `deadline`.
+    pub(crate) fn on_request(&mut self, node: NodeId, now: Instant, deadline: Instant) {
+        let follower = self.followers.entry(node).or_default();
+        let before = follower.silent_from.replace(deadline + self.timeout);
+        let turnaround = before.map_or(Duration::ZERO, |at| now.since(at));
+        follower.turnarounds.rotate_right(1);
+        follower.turnarounds[0] = turnaround;
+        let awaited = follower.awaited.take();
+        if !self.timeout.is_zero() && turnaround > self.interval() {
+            self.on_delay(node, turnaround, awaited, now);
+        }
+    }
+
+    fn on_delay(
+        &mut self,
+        node: NodeId,
+        turnaround: Duration,
+        awaited: Option<Duration>,
+        now: Instant,
+    ) {
+        let others = awaited.unwrap_or_else(|| {
+            let healthy = self.followers.iter().filter(|(id, it)| {
+                **id != node && it.probation_until.is_none() && it.silence(now) < self.probation()
+            });
+            let turnarounds = healthy.map(|(_, it)| it.longest_turnaround());
+            turnarounds.max().unwrap_or_default()
+        });
+        if turnaround.saturating_sub(self.interval()) <= others.saturating_add(others / 2) {
+            return;
+        }
+        let follower = self.followers.entry(node).or_default();
+        if awaited.is_some() {
+            // The debt shrinks at a quarter of the speed of time.
+            follower.debt_until = follower.debt_until.max(now) + turnaround.min(self.timeout) * 4;
+        }
+        if follower.probation_until.is_some()
+            || follower.debt_until.since(now) / 4 >= self.timeout * SLOW_TIMEOUTS
+        {
+            self.begin_probation(node, now);
+        }
+    }
+
+    pub(crate) fn on_parked(&mut self, node: NodeId, now: Instant) {
+        self.followers.entry(node).or_default().parked_at = now;
+    }
+
+    pub(crate) fn on_response(&mut self, node: NodeId, now: Instant) {
+        self.followers.entry(node).or_default().silent_from = Some(now);
+    }
+
+    /// Returns when a straggler is next due for [`Self::review`].
+    pub(super) fn review_at(&self, straggler: &Straggler) -> Option<Instant> {
+        let last = straggler.reviewed_at.filter(|_| !self.timeout.is_zero())?;
+        let is_first_of_slow = straggler.reviews == 0 && self.is_slow(straggler.node);
+        Some(last + self.interval() / if is_first_of_slow { 5 } else { 1 })
+    }
+
+    /// Judges a straggler against the other followers in its ISR.
+    pub(super) fn review(
+        &mut self,
+        straggler: &Straggler,
+        others: impl Iterator<Item = NodeId>,
+        now: Instant,
+    ) -> Verdict {
+        let others = others
+            .filter_map(|node| self.followers.get(&node))
+            .map(|it| it.longest_turnaround().max(it.silence(now)))
+            .max()
+            .unwrap_or_default();
+        let follower = self.followers.entry(straggler.node).or_default();
+        let silence = follower.silence(now).min(now.since(straggler.since));
+        follower.awaited = Some(others).filter(|_| !silence.is_zero());
+        if follower.probation_until.is_some() {
+            Verdict::Slow
+        } else if straggler.reviews >= REVIEWS_PER_TIMEOUT
+            && silence.saturating_sub(others) >= self.timeout
+        {
+            self.begin_probation(straggler.node, now);
+            Verdict::Slow
+        } else if straggler.reviews >= SLOW_TIMEOUTS * REVIEWS_PER_TIMEOUT
+            && straggler.end.is_some()
+            // A fetch that names the partition would not have waited.
+            && follower.parked_at > straggler.since + self.timeout
+        {
+            Verdict::Stuck
+        } else {
+            Verdict::Wait
+        }
+    }
+
+    /// Records that a slow follower stays out of a partition's ISR until [`Self::pop_released`] returns it.
+    pub(super) fn bar(&mut self, node: NodeId, slot: SlotId) {
+        self.followers.entry(node).or_default().barred.insert(slot);
+    }
+
+    /// Ends one probation that is over. `is_barred` tells whether this broker still keeps a follower out of a partition's ISR.
+    pub(super) fn pop_released(
+        &mut self,
+        now: Instant,
+        is_barred: impl Fn(NodeId, SlotId) -> bool,
+    ) -> Option<(NodeId, BTreeSet<SlotId>)> {
+        while self.deadline.is_some_and(|at| at <= now) {
+            let mut followers = self.followers.iter_mut();
+            let (&node, follower) = followers
+                .find(|(_, it)| it.probation_until == self.deadline)
+                .expect("the deadline is the end of a probation");
+            follower.barred.retain(|slot| is_barred(node, *slot));
+            let is_silent = follower.silence(now) > self.timeout && !self.timeout.is_zero();
+            if is_silent && !follower.barred.is_empty() {
+                self.begin_probation(node, now);
+                continue;
+            }
+            (follower.probation_until, follower.debt_until) = (None, now);
+            let barred = std::mem::take(&mut follower.barred);
+            self.has_changed = true;
+            self.update_deadline();
+            return Some((node, barred));
+        }
+        None
+    }
+
+    pub(super) const fn deadline(&self) -> Option<Instant> {
+        self.deadline
+    }
+
+    /// Iterates over the followers on probation.
+    pub(crate) fn slow(&self) -> impl Iterator<Item = NodeId> {
+        let nodes = self.followers.keys().copied();
+        nodes.filter(|node| self.is_slow(*node))
+    }
+
+    /// Returns whether [`Self::slow`] has changed since the last call.
+    pub(crate) fn take_change(&mut self) -> bool {
+        std::mem::take(&mut self.has_changed)
+    }
+
+    fn is_slow(&self, node: NodeId) -> bool {
+        let follower = self.followers.get(&node);
+        follower.is_some_and(|it| it.probation_until.is_some())
+    }
+
+    fn begin_probation(&mut self, node: NodeId, now: Instant) {
+        let until = now + self.probation();
+        let follower = self.followers.entry(node).or_default();
+        self.has_changed |= follower.probation_until.replace(until).is_none();
+        self.update_deadline();
+    }
+
+    fn update_deadline(&mut self) {
+        let ends = self.followers.values().filter_map(|it| it.probation_until);
+        self.deadline = ends.min();
+    }
+
+    fn interval(&self) -> Duration {
+        self.timeout / REVIEWS_PER_TIMEOUT
+    }
+
+    fn probation(&self) -> Duration {
+        self.timeout * PROBATION_TIMEOUTS
+    }
+}

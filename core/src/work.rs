@@ -1,0 +1,58 @@
+//! Marks scans of collections that grow with the cluster. Unit tests count the visited entries; other builds do nothing.
+
+use std::{
+    borrow::Borrow,
+    collections::BTreeMap,
+    ops::{Deref, DerefMut, RangeBounds},
+};
+
+// The counter is state outside the machine, which the core must not have.
+#[cfg(test)]
+#[path = "../tests/unit/visits.rs"]
+pub(crate) mod visits;
+
+pub(crate) fn visited<I: Iterator>(entries: I) -> impl Iterator<Item = I::Item> {
+    #[cfg(test)]
+    let entries = entries.inspect(|_| visits::add());
+    entries
+}
+
+/// A map whose scans are marked.
+#[derive(Debug)]
+pub(crate) struct LargeMap<K, V>(BTreeMap<K, V>);
+
+impl<K: Ord, V> LargeMap<K, V> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
+        visited(self.0.iter())
+    }
+
+    pub(crate) fn range<T: Ord + ?Sized>(
+        &self,
+        range: impl RangeBounds<T>,
+    ) -> impl Iterator<Item = (&K, &V)>
+    where
+        K: Borrow<T>,
+    {
+        visited(self.0.range(range))
+    }
+}
+
+impl<K, V> Default for LargeMap<K, V> {
+    fn default() -> Self {
+        Self(BTreeMap::new())
+    }
+}
+
+impl<K, V> Deref for LargeMap<K, V> {
+    type Target = BTreeMap<K, V>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.0
+    }
+}
+
+impl<K, V> DerefMut for LargeMap<K, V> {
+    fn deref_mut(&mut self) -> &mut Self::Target {
+        &mut self.0
+    }
+}
