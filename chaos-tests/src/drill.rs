@@ -278,6 +278,8 @@ pub const DRILLS: &[Drill] = &[
     single(Planted::B203, &["LogStart"]),
     single(Planted::B204, &["RemoteLog"]),
     single(Planted::B205, &["LogStart", "RemoteLog"]),
+    cluster(Planted::B206, &["audit-bystander"]),
+    cluster(Planted::B207, &["audit-bystander"]),
 ];
 
 const fn single(bug: Planted, checkers: &'static [&'static str]) -> Drill {

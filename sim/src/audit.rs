@@ -54,6 +54,9 @@ pub enum Audit {
     Defaults,
     /// Declares the object store the cluster's. This is an operator's remedy and checks nothing, so [`Self::ALL`] omits it.
     Takeover,
+    /// Times a modest client on brokers 1 and 2, beside a neighbour on brokers 1 and 3 that floods, is throttled, stops reading or
+    /// sends large admin requests. No fault but of broker 3 may accompany it, so [`Self::ALL`] omits it.
+    Bystander,
 }
 
 impl Audit {
@@ -93,6 +96,7 @@ impl Audit {
             Self::ProducerExpiry => "audit-producer-expiry",
             Self::Credentials => "audit-credentials",
             Self::Defaults => "audit-defaults",
+            Self::Bystander => "audit-bystander",
             Self::Takeover => "audit-takeover",
             Self::Topics => "audit-topics",
             Self::Groups => "audit-groups",

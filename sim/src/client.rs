@@ -17,6 +17,8 @@ pub struct ClientLink(pub u32);
 impl ClientLink {
     /// A link with this bit leads to the node's listener named `SASL`, if it has one.
     pub(crate) const SASL: u32 = 1 << 31;
+    /// The socket of a link with this bit takes no response.
+    pub(crate) const UNREAD: u32 = 1 << 30;
 }
 
 /// An input to a client.

@@ -6,6 +6,7 @@ mod access;
 mod clients;
 pub(crate) mod healing;
 mod moves;
+mod neighbours;
 mod quorum;
 mod replication;
 mod sasl;
@@ -66,6 +67,7 @@ pub const PROFILES: &[Profile] = &[
     cluster(0x1c, "journal", replication::journal),
     cluster(0x1d, "tiered-elections", replication::tiered_elections),
     cluster(0x1e, "schemas", schemas::failovers),
+    cluster(0x1f, "bystander", neighbours::bystander),
     cluster(0x20, "reassignments", moves::reassignments),
     cluster(0x21, "balancing", moves::balancing),
     cluster(0x38, "voter-changes", quorum::voter_changes),

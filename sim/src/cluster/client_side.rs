@@ -271,3 +271,9 @@ impl Cluster {
 }
 
 const CLIENT_TAG: u64 = 1 << 40;
+
+/// Returns whether the dialling end of a link takes what it is sent.
+pub(super) fn is_read(cluster: &Cluster, link: LinkId) -> bool {
+    let client = cluster.links_of_clients.get(&link);
+    client.is_none_or(|(_, own)| own.0 & ClientLink::UNREAD == 0)
+}

@@ -184,7 +184,7 @@ impl Cluster {
         if until > self.engine.now() {
             // More data was queued since, and is not yet transmitted.
             self.expect_sent(node, connection, until);
-        } else if self.network.is_open(link, side) {
+        } else if self.network.is_open(link, side) && super::client_side::is_read(self, link) {
             self.feed(node, Input::Sent { connection });
         }
     }

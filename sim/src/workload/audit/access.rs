@@ -54,7 +54,7 @@ pub(super) async fn run(auditor: &mut Auditor) -> Step {
             "a DENY applies to an existing fetch session",
         )?;
     }
-    set_quota(&log, false).await?;
+    set_quota(&log, "consumer_byte_rate", false).await?;
 
     // Leaves time for a restart, which changes the leader epoch.
     auditor.io.sleep(1_500).await;
@@ -84,18 +84,18 @@ pub(super) async fn run(auditor: &mut Auditor) -> Step {
         .error_code,
     )?;
     throttled_fetch(&log).await?;
-    set_quota(&log, true).await?;
+    set_quota(&log, "consumer_byte_rate", true).await?;
     await_everywhere(auditor, (0, 0)).await
 }
 
 /// The quota is for the client id that equals the topic's name.
-async fn set_quota(log: &Partition, remove: bool) -> Step {
+pub(super) async fn set_quota(log: &Partition, key: &str, remove: bool) -> Step {
     let entity = vec![message!(EntityData {
         entity_type: text("client-id"),
         entity_name: Some(text(&log.topic))
     })];
     let ops = vec![message!(OpData {
-        key: text("consumer_byte_rate"),
+        key: text(key),
         value: RATE as f64,
         remove
     })];

@@ -9,6 +9,7 @@ macro_rules! message {
 
 mod access;
 mod brokers;
+mod bystander;
 mod cluster;
 mod compaction;
 mod credentials;
@@ -132,6 +133,7 @@ impl Auditor {
             Audit::Credentials => credentials::run(self).await,
             Audit::Defaults => defaults::run(self).await,
             Audit::Takeover => defaults::take_over_store(self).await,
+            Audit::Bystander => bystander::run(self).await,
             Audit::Topics => topics::run(self).await,
             Audit::Voters => voters::run(self).await,
             Audit::Groups => groups::run(self).await,

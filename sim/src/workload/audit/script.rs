@@ -128,6 +128,11 @@ impl Io {
         self.dial(node, ClientLink::SASL).await
     }
 
+    /// Opens a connection whose responses stay in the broker.
+    pub(super) async fn connect_without_reading(&self, node: usize) -> Step<Connection> {
+        self.dial(node, ClientLink::UNREAD).await
+    }
+
     async fn dial(&self, node: usize, flags: u32) -> Step<Connection> {
         let link = {
             let mut state = self.0.borrow_mut();
