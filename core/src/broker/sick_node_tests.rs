@@ -194,6 +194,16 @@ fn follower_on_probation_returns_at_once_when_the_other_fails() {
 }
 
 #[test]
+fn follower_on_probation_replaces_one_that_freezes_next() {
+    let mut cluster = Cluster::new(&[]);
+    for at in cluster.followers {
+        cluster.freeze(at, 4_000);
+        assert!(cluster.load(7_000, &[]) <= 2_000);
+    }
+    assert_eq!(cluster.proposals(), [2, 3, 2]);
+}
+
+#[test]
 fn follower_with_a_full_disk_leaves_the_isr_long_before_the_lag_time() {
     let mut cluster = Cluster::new(&[]);
     cluster.net.create(cluster.leader, "idle");

@@ -247,7 +247,7 @@ impl Frontend {
             listener: self.connections.listener(token.connection).unwrap_or(0),
         };
         if let RequestBody::Produce(request) = &body
-            && !self.throttle_produce(services, call, &context, (frame, request.acks))
+            && !self.throttle_produce(services, call, &context, (frame.len(), request.acks))
         {
             return;
         }

@@ -1,7 +1,7 @@
 //! Enforces produce and fetch quotas with one token bucket per entity.
 //!
 //! A request over the quota still succeeds. Its response carries the throttle time, and the connection is muted for that long
-//! (KIP-219). A new connection would evade that, so its first Produce waits while the quota is deeply overdrawn.
+//! (KIP-219). A new connection would evade that, so while a quota is deeply overdrawn, new producers share half of it.
 
 use std::{
     borrow::Cow,
@@ -10,7 +10,6 @@ use std::{
     time::Duration,
 };
 
-use bytes::Bytes;
 use siphasher::sip::SipHasher13;
 
 use super::{Call, Frontend, RequestContext, Services, connection::Unmuted};
@@ -29,6 +28,8 @@ const THROTTLE_MAX: Duration = Duration::from_secs(300);
 
 /// The default `request.timeout.ms`: clients that ignore a longer throttle time reconnect before it is over.
 const RECONNECT_AFTER: Duration = Duration::from_secs(30);
+/// How long a new connection whose Produce was dropped stays open.
+const RETRY_AFTER_MS: u64 = 5_000;
 
 /// The quota that applies to a request.
 #[derive(Clone, Copy, Debug)]
@@ -111,6 +112,23 @@ impl Buckets {
         used.saturating_sub(self.burst)
     }
 
+    /// Returns whether the first Produce of a connection may be stored. It is stored at once or never: its client might give up
+    /// during a wait, which a muted socket does not show, and the quota would go to requests that nobody awaits.
+    fn admits_new_producer(&mut self, quota: Quota, bytes: usize, now: Instant) -> bool {
+        if self.charge(quota, 0, now) <= RECONNECT_AFTER {
+            return true;
+        }
+        let half = Quota {
+            bucket: !quota.bucket,
+            bytes_per_second: quota.bytes_per_second.div_ceil(2),
+        };
+        let has_credit = self.charge(half, 0, now).is_zero();
+        if has_credit {
+            self.charge(half, bytes, now);
+        }
+        has_credit
+    }
+
     /// Returns how many bytes a Fetch may read. One second's worth keeps throttle times short. A deep overdraft allows none,
     /// so that reconnecting does not evade the quota.
     pub(super) fn fetch_allowance(&mut self, quota: Quota, now: Instant) -> usize {
@@ -139,26 +157,27 @@ impl Frontend {
         millis
     }
 
-    /// Returns false if the request is put off. One with acks=0 never is: its client does not wait for it.
+    /// Returns false if the request is dropped. One with acks=0 never is: its client would not retry.
     pub(super) fn throttle_produce(
         &mut self,
         services: &mut Services<'_>,
         call: Call,
         context: &RequestContext,
-        (frame, acks): (&Bytes, i16),
+        (bytes, acks): (usize, i16),
     ) -> bool {
         let Some(quota) = Quota::of(services.cluster.image(), context, QuotaKey::PRODUCE) else {
             return true;
         };
+        let now = services.now.instant;
         if self.connections.is_first_produce(call.token.connection)
             && acks != 0
-            && self.buckets.charge(quota, 0, services.now.instant) > RECONNECT_AFTER
+            && !self.buckets.admits_new_producer(quota, bytes, now)
         {
-            self.throttle(services, call, quota, 0);
-            self.connections.put_back(call.token, frame.clone());
+            let until = now.plus_millis(RETRY_AFTER_MS);
+            (self.connections).drop_produce(call.token, until, services.outputs);
             return false;
         }
-        let throttle_ms = self.throttle(services, call, quota, frame.len());
+        let throttle_ms = self.throttle(services, call, quota, bytes);
         if let Some(amendments) = self.connections.amendments(call.token) {
             amendments.throttle_ms = throttle_ms;
         }
@@ -176,7 +195,7 @@ pub(super) fn end_throttles(frontend: &mut Frontend, services: &mut Services<'_>
                     .outputs
                     .push_back(Output::Event(Event::ConnectionRefused {
                         connection,
-                        reason: "no memory for its Produce while producer_byte_rate was exceeded"
+                        reason: "its first Produce found producer_byte_rate over 30 s overdrawn"
                             .to_owned(),
                     }));
                 frontend.disconnect(connection, services.outputs);

@@ -34,8 +34,7 @@ pub(super) struct Straggler {
     pub(super) node: NodeId,
     pub(super) end: Option<Offset>,
     since: Instant,
-    /// `None` once it is known that it must stay.
-    reviewed_at: Option<Instant>,
+    reviewed_at: Instant,
     reviews: u32,
 }
 
@@ -45,18 +44,14 @@ impl Straggler {
             node,
             end,
             since: now,
-            reviewed_at: Some(now),
+            reviewed_at: now,
             reviews: 0,
         }
     }
 
     pub(super) const fn on_reviewed(&mut self, now: Instant) {
-        self.reviewed_at = Some(now);
+        self.reviewed_at = now;
         self.reviews += 1;
-    }
-
-    pub(super) const fn end_reviews(&mut self) {
-        self.reviewed_at = None;
     }
 }
 
@@ -67,6 +62,8 @@ pub(super) enum Verdict {
     Stuck,
     /// The follower is on probation.
     Slow,
+    /// The same, and it sends nothing at all.
+    Silent,
 }
 
 /// One follower's fetches, over all partitions.
@@ -182,32 +179,41 @@ impl Stragglers {
 
     /// Returns when a straggler is next due for [`Self::review`].
     pub(super) fn review_at(&self, straggler: &Straggler) -> Option<Instant> {
-        let last = straggler.reviewed_at.filter(|_| !self.timeout.is_zero())?;
-        let is_first_of_slow = straggler.reviews == 0 && self.is_slow(straggler.node);
-        Some(last + self.interval() / if is_first_of_slow { 5 } else { 1 })
+        let last = Some(straggler.reviewed_at).filter(|_| !self.timeout.is_zero())?;
+        if straggler.reviews >= SLOW_TIMEOUTS * REVIEWS_PER_TIMEOUT {
+            // It probably has to stay, in many partitions.
+            return Some(last + self.timeout);
+        }
+        if straggler.reviews > 0 || !self.is_slow(straggler.node) {
+            return Some(last + self.interval());
+        }
+        // A slow follower costs each further partition only a short silence, which may have begun earlier.
+        let silent_from = self.followers[&straggler.node].silent_from;
+        Some(last.max(silent_from.unwrap_or(last).min(last) + self.interval() / 5))
     }
 
-    /// Judges a straggler against the other followers in its ISR.
+    /// Judges a straggler against other followers of its partition.
     pub(super) fn review(
         &mut self,
         straggler: &Straggler,
-        others: impl Iterator<Item = NodeId>,
+        others: &[NodeId],
         now: Instant,
     ) -> Verdict {
         let others = others
-            .filter_map(|node| self.followers.get(&node))
+            .iter()
+            .filter_map(|node| self.followers.get(node))
             .map(|it| it.longest_turnaround().max(it.silence(now)))
             .max()
             .unwrap_or_default();
         let follower = self.followers.entry(straggler.node).or_default();
         let silence = follower.silence(now).min(now.since(straggler.since));
         follower.awaited = Some(others).filter(|_| !silence.is_zero());
-        if follower.probation_until.is_some() {
-            Verdict::Slow
-        } else if straggler.reviews >= REVIEWS_PER_TIMEOUT
+        if straggler.reviews >= REVIEWS_PER_TIMEOUT
             && silence.saturating_sub(others) >= self.timeout
         {
             self.begin_probation(straggler.node, now);
+            Verdict::Silent
+        } else if follower.probation_until.is_some() {
             Verdict::Slow
         } else if straggler.reviews >= SLOW_TIMEOUTS * REVIEWS_PER_TIMEOUT
             && straggler.end.is_some()

@@ -207,13 +207,22 @@ fn quota_holds_for_many_producers_and_for_those_that_reconnect() {
     let request = m::AlterClientQuotasRequestData::default().with_entries(vec![entry]);
     assert_eq!(admin.call(1, &request).unwrap().entries[0].error_code, 0);
 
-    // One request is worth 100 s.
-    let mut first = flood(broker.address(), 3);
-    first.read_exact(&mut [0; 4]).unwrap();
-    let _staying: Vec<_> = (0..50).map(|_| flood(broker.address(), 3)).collect();
+    // One request is worth 100 s. The second producer overdraws the part for new ones.
+    let _admitted = [(); 2].map(|()| {
+        let mut producer = flood(broker.address(), 3);
+        producer.read_exact(&mut [0; 4]).unwrap();
+        producer
+    });
+    let staying: Vec<_> = (0..50).map(|_| flood(broker.address(), 3)).collect();
     for _ in 0..50 {
         drop(flood(broker.address(), 1));
     }
-    assert_eq!(offset_in(&[broker.address()], ("t", 0), LATEST), 1);
+    for mut producer in staying {
+        assert!(
+            !matches!(producer.read(&mut [0]), Ok(1)),
+            "it is closed without a response"
+        );
+    }
+    assert_eq!(offset_in(&[broker.address()], ("t", 0), LATEST), 2);
     assert!(!site.read_log().contains("seedlog.memory.budget.bytes"));
 }

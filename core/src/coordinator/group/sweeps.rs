@@ -22,7 +22,7 @@ impl GroupShard {
         }
     }
 
-    /// Removes offsets of deleted topics. OffsetFetch hides those that are left.
+    /// Removes offsets of deleted topics. OffsetFetch hides those that are left by their topic id.
     pub(super) fn forget_topics(&mut self, context: &ShardContext<'_>, effects: &mut Effects) {
         for _ in 0..WORK_PER_STEP {
             let Some((topic, id)) = self.by_topic.next_deletion() else {

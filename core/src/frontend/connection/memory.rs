@@ -13,6 +13,7 @@ use crate::{
 
 /// A connection that holds its memory through a whole period of this length has stalled.
 const STALL_MS: u64 = 1_000;
+const PROBATION_RESPONSES: u8 = 16;
 
 /// Whose share a connection uses.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -29,7 +30,8 @@ pub(super) struct Pinned {
     class: Class,
     /// Its position among the large holders.
     rank: Option<u64>,
-    has_stalled: bool,
+    /// The large responses that must drain in time before a stall is forgiven.
+    probation: u8,
 }
 
 impl Pinned {
@@ -82,7 +84,9 @@ impl Share {
         self.bytes = self.bytes - before + bytes;
         if rank < self.stalled_below {
             self.stalled_bytes = self.stalled_bytes - before + bytes;
-            pinned.has_stalled = true;
+            pinned.probation = PROBATION_RESPONSES;
+        } else if bytes == 0 {
+            pinned.probation = pinned.probation.saturating_sub(1);
         }
         before
     }
@@ -159,7 +163,7 @@ impl PinnedMemory {
             return (half.saturating_sub(self.followers.bytes) / 2).max(half / 8);
         }
         self.clients.age(now);
-        if pinned.has_stalled {
+        if pinned.probation > 0 {
             return self.unpinned() / 3;
         }
         let moving = self.clients.bytes - self.clients.stalled_bytes;

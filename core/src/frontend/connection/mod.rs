@@ -238,6 +238,10 @@ impl Connections {
             return false;
         };
         request.response = Some(response);
+        // It may have to wait behind a request for a stuck partition.
+        if request.produce && !std::mem::replace(&mut request.is_freed, true) {
+            state.produces.freed_bytes += request.bytes;
+        }
         while let Some(InFlight {
             response: Some(_), ..
         }) = state.in_flight.front()
@@ -248,7 +252,7 @@ impl Connections {
             state.bytes -= done.bytes;
             if done.produce {
                 state.produces.bytes -= done.bytes;
-                state.produces.freed_bytes -= usize::from(done.is_freed) * done.bytes;
+                state.produces.freed_bytes -= done.bytes;
             }
             if let Some(Some(frame)) = done.response
                 && !state.is_gone

@@ -2,9 +2,7 @@
 
 use std::collections::VecDeque;
 
-use bytes::Bytes;
-
-use super::{Connections, LARGE_BYTES};
+use super::Connections;
 use crate::{
     boundary::Output, frontend::authorize::ResponseFilter, ids::ConnectionId,
     request::RequestToken, time::Instant,
@@ -78,20 +76,18 @@ impl Connections {
         state.is_some_and(|it| !std::mem::replace(&mut it.throttle.has_produced, true))
     }
 
-    /// Takes back the Produce that has just started on a muted connection. Its frame is dropped if there is no memory to spare.
-    pub(in crate::frontend) fn put_back(&mut self, token: RequestToken, frame: Bytes) {
-        let state = self.connections.get_mut(&token.connection);
-        let state = state.expect("the request has just started");
-        let request = state.in_flight.pop_back();
-        assert!(request.is_some_and(|it| it.seq == token.seq));
-        if frame.len() < LARGE_BYTES || frame.len() <= self.memory.unpinned() {
-            state.backlog.push_front(frame);
-        } else {
+    /// Drops a Produce without a response. The connection closes at `until`, so that its client does not retry at once.
+    pub(in crate::frontend) fn drop_produce(
+        &mut self,
+        token: RequestToken,
+        until: Instant,
+        outputs: &mut VecDeque<Output>,
+    ) {
+        self.on_freed(token);
+        self.mute(token.connection, until, outputs);
+        if let Some(state) = self.connections.get_mut(&token.connection) {
             state.throttle.has_dropped_request = true;
-            state.bytes -= frame.len();
-            state.produces.bytes -= frame.len();
         }
-        state.account(token.connection, &mut self.memory, &mut self.produces);
     }
 
     pub(in crate::frontend) fn mute_deadline(&self) -> Option<Instant> {

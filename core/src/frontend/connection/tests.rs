@@ -242,3 +242,18 @@ fn stalled_clients_shrink_no_response_of_a_follower_and_soon_none_of_other_clien
         "one connection per broker"
     );
 }
+
+#[test]
+fn produce_that_waits_behind_another_holds_no_frame() {
+    let (mut connections, mut outputs) = connected();
+    for _ in 0..2 {
+        connections.on_frame(A, Bytes::from(vec![0; 40]), &mut outputs);
+    }
+    let [stuck, done] = [(); 2].map(|()| connections.start_next(A).unwrap().0);
+    connections.answer(done, Some(frame("second")), &mut outputs);
+    assert_eq!(connections.produce_bytes(), 40);
+    connections.on_freed(stuck);
+    assert_eq!(connections.produce_bytes(), 0);
+    connections.answer(stuck, Some(frame("first")), &mut outputs);
+    assert_eq!((connections.produce_bytes(), sent(&outputs).len()), (0, 2));
+}

@@ -3,7 +3,7 @@
 use super::{LeaderView, Leadership};
 use crate::{
     ids::{NodeId, Offset},
-    replication::{IsrProposal, stragglers::Straggler},
+    replication::{FollowerProgress, IsrProposal, stragglers::Straggler},
 };
 
 impl Leadership {
@@ -36,9 +36,29 @@ impl Leadership {
         }
         let mut behind = (self.holders(view)).filter(|(_, end)| *end <= Some(high_watermark));
         let straggler = behind.next().filter(|_| behind.next().is_none())?;
-        // Without another follower in the ISR there is nothing to compare it with.
-        let others = self.isr().iter().filter(|it| **it != straggler.0);
-        (others.count() >= 2).then_some(straggler)
+        self.peers_of(straggler.0, straggler.1)
+            .next()
+            .map(|_| straggler)
+    }
+
+    /// Iterates over the followers that a straggler is compared with: the other ISR members, and those on probation that are ahead.
+    pub(in crate::replication) fn peers_of(
+        &self,
+        straggler: NodeId,
+        end: Option<Offset>,
+    ) -> impl Iterator<Item = NodeId> {
+        let peers = self.followers().filter(move |(node, follower)| {
+            *node != straggler
+                && (self.isr().contains(node) || follower.is_barred() && follower.end() > end)
+        });
+        peers.map(|(node, _)| node)
+    }
+
+    /// Lets the followers on probation return, so that one can replace a straggler that the ISR cannot spare.
+    pub(in crate::replication) fn admit_substitutes(&mut self) {
+        self.followers
+            .values_mut()
+            .for_each(FollowerProgress::end_probation);
     }
 
     /// Returns the size below which no straggler takes the ISR.

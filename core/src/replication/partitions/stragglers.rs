@@ -38,26 +38,28 @@ impl Partitions {
             return;
         };
         let mut straggler = *leadership.straggler().expect("its review is due");
-        let (node, local) = (straggler.node, partition.assignment().local);
+        let node = straggler.node;
         let racks = |without: Option<NodeId>| {
             let members = leadership.isr().iter().filter(|it| Some(**it) != without);
             let racks: BTreeSet<_> = members.map(|it| self.brokers.rack(*it)).collect();
             racks.len().min(2)
         };
         let keeps_racks = racks(Some(node)) == racks(None);
-        let mut others = leadership.isr().to_vec();
-        others.retain(|it| ![node, local].contains(it));
+        let others: Vec<NodeId> = leadership.peers_of(node, straggler.end).collect();
         straggler.on_reviewed(now);
-        let verdict = self.stragglers.review(&straggler, others.into_iter(), now);
+        let verdict = self.stragglers.review(&straggler, &others, now);
         let is_removed = self.with(context, slot, |partition, log, effects| {
             with_leadership(partition, log, effects, |leadership, view| {
-                let may_leave = keeps_racks && leadership.can_spare(node, view);
-                if verdict != Verdict::Wait && !may_leave {
-                    straggler.end_reviews();
-                }
                 leadership.set_straggler(straggler);
-                let leaves = verdict != Verdict::Wait && may_leave;
-                leaves.then(|| leadership.remove_straggler(verdict == Verdict::Slow, view))?
+                match (verdict, keeps_racks && leadership.can_spare(node, view)) {
+                    (Verdict::Silent, false) => leadership.admit_substitutes(),
+                    (Verdict::Slow | Verdict::Silent, true) => {
+                        return leadership.remove_straggler(true, view);
+                    }
+                    (Verdict::Stuck, true) => return leadership.remove_straggler(false, view),
+                    (Verdict::Wait, _) | (Verdict::Slow | Verdict::Stuck, false) => {}
+                }
+                None
             });
             is_barred(partition.leadership(), node)
         });
