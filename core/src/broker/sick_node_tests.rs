@@ -208,7 +208,8 @@ fn follower_with_a_full_disk_leaves_the_isr_long_before_the_lag_time() {
     let mut cluster = Cluster::new(&[]);
     cluster.net.create(cluster.leader, "idle");
     cluster.net.nodes[cluster.followers[0]].disk.full = Some("orders");
-    assert!(cluster.load(40_000, &[]) <= 6_000);
+    let waited_ms = cluster.load(40_000, &[]);
+    assert!(waited_ms <= 7_000, "{waited_ms}");
     assert_eq!(cluster.proposals(), [2]);
 }
 

@@ -103,10 +103,11 @@ fn offsets_of_a_deleted_topic_are_hidden_at_once_and_removed_over_several_turns(
     assert_eq!(host.committed("g999"), Ok(-1));
     assert_eq!(host.commit("g999", 7), 0);
     let (before, mut visited) = (host.broker.coordinators.groups.state_bytes(), Vec::new());
-    while host.broker.deadline() <= Some(host.now.instant) {
+    for _ in 0..20 {
         visits::take();
+        host.now.instant = host.now.instant.plus_millis(1);
         host.handle(Input::Timeout);
-        visited.push(visits::take());
+        visited.extend(Some(visits::take()).filter(|it| *it > 0));
     }
     assert!(
         visited.len() > 4 && visited.iter().all(|it| *it <= 512),

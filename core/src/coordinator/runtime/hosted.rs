@@ -55,8 +55,8 @@ pub(super) struct Hosted<S: Shard> {
     /// As of the latest step.
     other_shards_bytes: usize,
     deadline: Option<Instant>,
-    /// Its timers have work left, which waits for the broker's next timeout. Each append would otherwise start another slice.
-    pub(super) has_yielded: bool,
+    /// Timers that have work left wait until then. Each append would otherwise start another slice.
+    yields_until: Instant,
 }
 
 impl<S: Shard> Hosted<S> {
@@ -73,7 +73,7 @@ impl<S: Shard> Hosted<S> {
             backoff_ms: RELOAD_BACKOFF_MS,
             other_shards_bytes: 0,
             deadline: None,
-            has_yielded: false,
+            yields_until: now,
         }
     }
 
@@ -297,10 +297,11 @@ impl<S: Shard> Hosted<S> {
             shard.handle(&context, &caller, &request.body, &mut self.effects);
             writer.write(replica, &mut self.effects)?;
         }
-        let is_due = |shard: &S| shard.deadline().is_some_and(|at| at <= context.now.instant);
-        if !self.has_yielded && is_due(shard) {
+        let now = context.now.instant;
+        let is_due = |shard: &S| shard.deadline().is_some_and(|at| at <= now);
+        if self.yields_until <= now && is_due(shard) {
             shard.on_timeout(&context, &mut self.effects);
-            self.has_yielded = is_due(shard);
+            self.yields_until = now.plus_millis(u64::from(is_due(shard)));
             writer.write(replica, &mut self.effects)?;
         }
         writer.release(replica, &mut resources.replies);

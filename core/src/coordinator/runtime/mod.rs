@@ -322,8 +322,7 @@ impl<S: Shard> Runtime<S> {
     }
 
     pub(super) fn on_timeout(&mut self, now: Instant) {
-        for (index, shard) in &mut self.shards {
-            shard.has_yielded = false;
+        for (index, shard) in &self.shards {
             if shard.deadline().is_some_and(|deadline| deadline <= now) {
                 self.dirty.insert(*index);
             }
