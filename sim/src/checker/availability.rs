@@ -59,9 +59,10 @@ impl Checker for Availability {
                 return verdict.fail(
                     "a partition with enough intact live replicas gets a leader",
                     format!(
-                        "{} has none since {since}; it is committed up to {}, and (live broker, log end) is {ends:?}",
+                        "{} has none since {since}; it is committed up to {}, and (live broker, log end) is {ends:?}; {}",
                         model.places().partition(place),
-                        model.committed_end(place)
+                        model.committed_end(place),
+                        model.describe_holders(place)
                     ),
                 );
             }

@@ -35,9 +35,9 @@ impl Checker for SnapshotLog {
             ..
         } = probe.quorum;
         let now = (log_start, snapshot, epoch.0);
-        // A node that is still loading has opened its log, but not read its snapshot and epoch.
+        // A node that is still loading has opened its log, but not verified it or read its snapshot and epoch.
         let is_loading = epoch.0 == 0 && probe.committed_metadata == 0;
-        if is_loading && log_start > 0
+        if is_loading
             || log_end == 0
             || model.is_quorum_exempt(*node)
             || self.looked.insert(*node, now) == Some(now)
@@ -108,14 +108,19 @@ mod tests {
         assert!(started_at(0, Some(12)).rejects("it ends at 12"));
     }
 
+    /// Cluster seed 0x760123.
     #[test]
-    fn log_with_a_hole_is_rejected() {
+    fn log_with_a_hole_is_rejected_once_the_node_has_loaded_it() {
         let mut bench = Bench::new(SnapshotLog::default(), true);
         metadata(&mut bench.disk, &[(0, 5, 1), (6, 9, 1)]);
-        bench.quorum(QuorumProbe {
-            log_end: 9,
-            ..QuorumProbe::default()
-        });
+        for committed in [0, 5] {
+            assert!(bench.is_ok());
+            bench.committed_metadata = committed;
+            bench.quorum(QuorumProbe {
+                log_end: 9,
+                ..QuorumProbe::default()
+            });
+        }
         assert!(bench.rejects("6 follows 4"));
     }
 }

@@ -18,6 +18,9 @@ impl ReferenceModel {
         change: &NodeChange<'_>,
         disk: &Disk,
     ) {
+        // A starting process has its predecessor's marker, whose broker epoch its own registration supersedes.
+        let has_stale_marker = matches!(change, NodeChange::Crashed | NodeChange::LostPower { .. })
+            && self.health.of(node).starting_since.is_some();
         self.health.see_change(at, node, change);
         self.quorum.see_change(node, change, disk);
         if change.ends_process() {
@@ -83,7 +86,8 @@ impl ReferenceModel {
             }
             NodeChange::StopAsked => {}
         }
-        let is_unclean = change.ends_process() && disk.read_file(CLEAN_SHUTDOWN).is_none();
+        let is_unclean =
+            change.ends_process() && (has_stale_marker || disk.read_file(CLEAN_SHUTDOWN).is_none());
         if is_unclean || matches!(change, NodeChange::Restored { .. } | NodeChange::Damaged(_)) {
             for state in &mut self.partitions {
                 state.holders.record(node, Since::Interrupted);

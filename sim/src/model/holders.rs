@@ -151,6 +151,14 @@ impl ReferenceModel {
         self.must_recover(place) || live.contains(&Since::Nothing) || has_two || has_all || is_new
     }
 
+    /// Describes what [`Self::must_have_leader`] goes by, with broker ids.
+    pub(crate) fn describe_holders(&self, place: Place) -> String {
+        let Holders { sure, possible, .. } = &self.partitions[place.0].holders;
+        let sure: Vec<_> = sure.iter().map(|(node, since)| (node + 1, since)).collect();
+        let possible: Vec<_> = possible.iter().map(|node| node + 1).collect();
+        format!("in sync, and their faults since: {sure:?}; perhaps in sync: {possible:?}")
+    }
+
     /// Whether two logs continue differently after the committed records, so that neither need contain the other.
     fn have_diverged(&self, place: Place) -> bool {
         let live = || self.copies(place).values().filter(|replica| replica.runs);

@@ -5,6 +5,7 @@ mod history;
 mod moves;
 mod raft;
 mod replicas;
+mod restarts;
 
 use bytes::Bytes;
 use seedlog_core::{
