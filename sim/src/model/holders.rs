@@ -35,6 +35,13 @@ impl Holders {
         self.sure.keys().copied().collect()
     }
 
+    fn describe(&self) -> String {
+        let Self { sure, possible, .. } = self;
+        let sure: Vec<_> = sure.iter().map(|(node, since)| (node + 1, since)).collect();
+        let possible: Vec<_> = possible.iter().map(|node| node + 1).collect();
+        format!("in sync, and their faults since: {sure:?}; perhaps in sync: {possible:?}")
+    }
+
     pub(super) fn record(&mut self, node: usize, since: Since) {
         self.sure
             .entry(node)
@@ -153,10 +160,7 @@ impl ReferenceModel {
 
     /// Describes what [`Self::must_have_leader`] goes by, with broker ids.
     pub(crate) fn describe_holders(&self, place: Place) -> String {
-        let Holders { sure, possible, .. } = &self.partitions[place.0].holders;
-        let sure: Vec<_> = sure.iter().map(|(node, since)| (node + 1, since)).collect();
-        let possible: Vec<_> = possible.iter().map(|node| node + 1).collect();
-        format!("in sync, and their faults since: {sure:?}; perhaps in sync: {possible:?}")
+        self.partitions[place.0].holders.describe()
     }
 
     /// Whether two logs continue differently after the committed records, so that neither need contain the other.
