@@ -29,6 +29,15 @@ impl MemoryBudget {
         self.bytes / 2
     }
 
+    /// Returns how much of a share for requests may stay with Produce requests that only wait for replicas. The core frees their
+    /// frames above this, so a driver must keep reading up to it.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn waiting_produces(requests: usize) -> usize {
+        // Above the half at which the largest producers pause.
+        requests / 8 * 5
+    }
+
     /// Returns the share for unsent responses and for pending requests other than Produce.
     pub(crate) const fn responses(self) -> usize {
         self.bytes / 4

@@ -118,22 +118,33 @@ fn limping_follower_is_left_out() {
 /// The waiting requests are twice the memory for requests.
 #[test]
 fn writes_that_wait_for_a_frozen_follower_block_no_other_partition() {
+    write_beside_waiting_requests(16, 500_000);
+}
+
+/// The waiting requests take just over half of the memory for requests, and the new one does not fit beside them.
+#[test]
+fn waiting_writes_that_stay_in_memory_block_no_large_write() {
+    write_beside_waiting_requests(5, 1_900_000);
+}
+
+fn write_beside_waiting_requests(count: u64, bytes: usize) {
     let dir = temp_dir();
-    let trio = four_nodes(dir.path(), "seedlog.memory.budget.bytes=8388608\n");
+    let settings = "seedlog.memory.budget.bytes=8388608\nmessage.max.bytes=2000000\n";
+    let trio = four_nodes(dir.path(), settings);
     let mut bystander = create(&trio, "other", &[1, 2]);
     create(&trio, "stuck", &[1, 4]);
     trio.pause(4);
-    let mut waiting: Vec<_> = (0..16)
+    let mut waiting: Vec<_> = (0..count)
         .map(|_| Connection::to(trio.addresses()[0]))
         .collect();
     for producer in &mut waiting {
         producer.send_produce("stuck", -1, &batch(500_000)).unwrap();
     }
     wait_until("all appends", || {
-        trio.site(1).partition("stuck", 0).exists() && log_bytes(&trio) > 16 * 500_000
+        trio.site(1).partition("stuck", 0).exists() && log_bytes(&trio) > count * 500_000
     });
     for _ in 0..10 {
-        write(&mut bystander, "other", 500_000);
+        write(&mut bystander, "other", bytes);
     }
     assert!(
         !waiting[0].wait(Duration::from_millis(1)).unwrap(),

@@ -28,8 +28,7 @@ impl Freeing {
         let queued = queued.and_then(|it| it.trim().parse().ok().filter(|bytes| *bytes > 0));
         let limit = queued.unwrap_or_else(|| MemoryBudget::of(fixed).requests());
         Self {
-            // Above the half at which the largest producers pause.
-            above_bytes: limit / 8 * 5,
+            above_bytes: MemoryBudget::waiting_produces(limit),
             due: None,
         }
     }

@@ -2,7 +2,7 @@
 //!
 //! Responses from other nodes never wait, so clients cannot starve replication. The machine bounds their number and size.
 
-use seedlog_core::ids::ConnectionId;
+use seedlog_core::{config::MemoryBudget, ids::ConnectionId};
 
 use super::{Limits, Shard, buffers::READ_BYTES, connection::Origin};
 use crate::machine::Machine;
@@ -86,7 +86,8 @@ impl<M: Machine> Shard<M> {
         }
         if !connection.short_of_memory {
             // Partial frames free nothing by waiting for each other, so one at a time may exceed the limit.
-            if self.memory.overdraft.is_none() && pending <= limit / 2 && is_authenticated {
+            let will_be_freed = pending > MemoryBudget::waiting_produces(limit);
+            if self.memory.overdraft.is_none() && !will_be_freed && is_authenticated {
                 self.memory.overdraft = Some(id);
                 return true;
             }
