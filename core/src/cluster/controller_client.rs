@@ -14,7 +14,11 @@ use crate::{
     ids::NodeId,
     peer::{self, CallError},
     planted::Planted,
-    protocol::{ErrorCode, ResponseBody, messages::AllocateProducerIdsRequestData},
+    protocol::registration::set_replaced_epoch,
+    protocol::{
+        ErrorCode, ResponseBody,
+        messages::{AllocateProducerIdsRequestData, BrokerRegistrationResponseData},
+    },
     time::{Instant, Now},
 };
 
@@ -118,7 +122,7 @@ impl Cluster {
             return false;
         };
         if leads_here {
-            let request = request.clone();
+            let request = for_own_controller(request.clone());
             if let AnyRequest::Public(ControllerRequest::DescribeQuorum(request, version)) =
                 &request
             {
@@ -214,7 +218,7 @@ impl Cluster {
                 };
                 match registration.on_response(now.instant, &reply) {
                     Ok(false) => {}
-                    Ok(true) => self.register_again(now),
+                    Ok(true) => self.register_again(now, backs_off(&reply)),
                     Err(message) => self.events.push_back(ClusterEvent::Fatal(message)),
                 }
             }
@@ -261,7 +265,7 @@ impl Cluster {
                 let reply = request.rejected(ErrorCode::RequestTimedOut, None);
                 self.events.push_back(ClusterEvent::Reply(to, reply));
             }
-            Purpose::Registration => self.register_again(now),
+            Purpose::Registration => self.register_again(now, true),
             Purpose::OwnVoter | Purpose::Heartbeat | Purpose::RemoteLogs => {}
             Purpose::ReplicaReport => self.events.push_back(ClusterEvent::ReplicasReported(false)),
             Purpose::ProducerIds => self
@@ -273,7 +277,7 @@ impl Cluster {
         }
     }
 
-    fn register_again(&mut self, now: Now) {
+    fn register_again(&mut self, now: Now, backs_off: bool) {
         let Some(registration) = &self.registration else {
             return;
         };
@@ -282,7 +286,9 @@ impl Cluster {
         let at = self
             .controller_requests
             .add(now.instant, request, Purpose::Registration, timeout);
-        self.controller_requests.back_off(now.instant, at);
+        if backs_off {
+            self.controller_requests.back_off(now.instant, at);
+        }
     }
 
     /// Handles a reply from the local controller.
@@ -335,4 +341,17 @@ fn socket_timeout_ms(cluster: &Cluster) -> u64 {
     millis
         .filter(|millis| *millis > 0)
         .map_or(REQUEST_TIMEOUT_MS, i64::unsigned_abs)
+}
+
+/// Within one process a registration cannot be late, which saves a single node the retry at its start.
+fn for_own_controller(mut request: AnyRequest) -> AnyRequest {
+    if let AnyRequest::Public(ControllerRequest::RegisterBroker(data)) = &mut request {
+        set_replaced_epoch(data, None);
+    }
+    request
+}
+
+/// A retry with the epoch that the controller has named needs no backoff.
+const fn backs_off(reply: &BrokerRegistrationResponseData) -> bool {
+    reply.error_code != ErrorCode::StaleBrokerEpoch.code()
 }

@@ -15,6 +15,7 @@ use crate::{
     protocol::{
         ErrorCode, KafkaString, health,
         messages::registration::{Feature, Listener},
+        registration::set_replaced_epoch,
     },
     security::SecurityProtocol,
     time::Instant,
@@ -119,6 +120,8 @@ impl Registration {
             return None;
         }
         self.request.cluster_id = KafkaString::from(cluster_id.to_owned());
+        let known = self.clean_epoch.max(self.previous.unwrap_or(-1));
+        set_replaced_epoch(&mut self.request, Some(known));
         Some(self.request.clone())
     }
 
@@ -150,6 +153,10 @@ impl Registration {
                 self.epoch = Some(response.broker_epoch);
                 self.heartbeat_due = Some(Instant::ORIGIN);
                 Ok(false)
+            }
+            Some(ErrorCode::StaleBrokerEpoch) => {
+                set_replaced_epoch(&mut self.request, Some(response.broker_epoch));
+                Ok(true)
             }
             Some(ErrorCode::DuplicateBrokerRegistration) => {
                 let since = *self.rejected_since.get_or_insert(now);

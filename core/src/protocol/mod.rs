@@ -42,6 +42,7 @@ mod predicates;
 mod produce_request;
 mod produce_response;
 mod reader;
+pub(crate) mod registration;
 mod request;
 mod response;
 mod small_array;

@@ -16,7 +16,7 @@ use crate::{
         request::{ControllerReply, Ticket},
     },
     ids::NodeId,
-    protocol::health::reports_stalled_disk,
+    protocol::{ErrorCode, health::reports_stalled_disk, registration::replaced_epoch},
     time::Instant,
 };
 
@@ -32,6 +32,10 @@ impl Controller {
         let context = self.context();
         let leading = self.leading.as_ref()?;
         let image = &leading.speculative;
+        if let Some(reply) = image.broker(id).and_then(|it| reject_if_late(it, request)) {
+            self.leading.as_mut()?.park(ticket, reply);
+            return None;
+        }
         let mut session = leading.sessions.of(image, id, now);
         // This process's own broker has no live predecessor: that ended together with the previous controller.
         session.is_valid &= id != self.node_id;
@@ -171,4 +175,20 @@ fn is_same_node(known: &BrokerImage, request: &BrokerRegistrationRequestData) ->
         .iter()
         .map(|it| (it.host.as_str(), it.port)))
         && directories.eq(known.log_dirs.iter().copied())
+}
+
+/// Rejects a registration that does not name the one it would replace. A live sender retries with the epoch in the reply.
+fn reject_if_late(
+    known: &BrokerImage,
+    request: &BrokerRegistrationRequestData,
+) -> Option<ControllerReply> {
+    let is_late = replaced_epoch(request)? != known.epoch
+        && from_wire_uuid(request.incarnation_id) != known.incarnation_id;
+    is_late.then(|| {
+        ControllerReply::RegisterBroker(BrokerRegistrationResponseData {
+            error_code: ErrorCode::StaleBrokerEpoch.code(),
+            broker_epoch: known.epoch,
+            ..BrokerRegistrationResponseData::default()
+        })
+    })
 }

@@ -13,6 +13,7 @@ use crate::protocol::{
         AssignReplicasToDirsRequestData,
         assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData},
     },
+    registration::set_replaced_epoch,
 };
 
 /// Three brokers and topic "t" with so many partitions on all of them, led by broker 2.
@@ -89,6 +90,22 @@ fn new_incarnation_waits_for_the_session_of_the_one_that_lives() {
     assert_eq!(quorum.register(&third).error_code, 101);
     third.log_dirs = vec![Uuid([77; 16]).into()];
     assert_eq!(quorum.register(&third).error_code, 0);
+}
+
+/// Broker 1 shares the controller's process, and the session of broker 2 is over.
+#[test]
+fn late_registration_of_a_dead_incarnation_replaces_nobody() {
+    let (mut quorum, epochs) = three(1);
+    quorum.now = quorum.now.plus_millis(10_000);
+    for (id, epoch) in [(1, epochs[0]), (2, epochs[1])] {
+        let mut request = registration_of(id, 7);
+        set_replaced_epoch(&mut request, Some(epoch - 1));
+        let reply = quorum.register(&request);
+        assert_eq!((reply.error_code, reply.broker_epoch), (77, epoch));
+        assert_eq!(broker(&quorum, id).epoch, epoch);
+        set_replaced_epoch(&mut request, Some(epoch));
+        assert!(quorum.register(&request).broker_epoch > epoch);
+    }
 }
 
 #[test]
