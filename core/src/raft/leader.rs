@@ -42,6 +42,8 @@ pub(super) struct Fetched {
     pub(super) at: Timestamp,
     pub(super) caught_up_at: Timestamp,
     last_end: Offset,
+    /// A later fetch had a lower offset.
+    is_contradicted: bool,
 }
 
 impl Leader {
@@ -163,6 +165,12 @@ impl Leader {
         log_end: Offset,
         (now, wall): (Instant, Timestamp),
     ) {
+        // One fetch from a lower offset is a delayed one. A replica whose disk went back keeps fetching from there.
+        if let Some(last) = self.replicas.get_mut(&replica).filter(|it| end < it.end)
+            && !std::mem::replace(&mut last.is_contradicted, true)
+        {
+            return;
+        }
         let last = self.replicas.get(&replica).copied();
         let caught_up_at = match last {
             _ if end >= log_end => wall,
@@ -176,6 +184,7 @@ impl Leader {
             at: wall,
             caught_up_at,
             last_end: log_end,
+            is_contradicted: false,
         };
         if last.is_none() {
             self.replicas
@@ -285,6 +294,16 @@ mod tests {
         assert_eq!(leader.committed(&set), Some(12));
         leader.on_durable(&set, key(3), 13);
         assert_eq!(leader.committed(&set), Some(13));
+    }
+
+    /// Cluster seed 0x830123.
+    #[test]
+    fn one_delayed_fetch_does_not_lower_the_reported_offset() {
+        let mut leader = Leader::new(0, Instant::ORIGIN, vec![]);
+        for (end, reported) in [(8, 8), (3, 8), (9, 9), (3, 9), (4, 4)] {
+            leader.on_fetched(key(2), end, 9, (Instant::ORIGIN, Timestamp::NONE));
+            assert_eq!(leader.progress(key(2)).unwrap().end, reported);
+        }
     }
 
     #[test]

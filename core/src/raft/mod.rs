@@ -212,8 +212,9 @@ impl Raft {
             })?;
             return self.requests.deadline().into_iter().chain([by]).min();
         }
+        let snapshots = self.snapshots.deadline(&self.config);
         let deadlines = [
-            self.snapshots.deadline(&self.config),
+            snapshots.filter(|_| !self.is_truncating_or_installing()),
             self.log.deadline(),
             self.timing.role_deadline(),
             self.leader_deadline(),

@@ -1,6 +1,6 @@
 //! Catching up from a snapshot.
 
-use crate::raft::RaftConfig;
+use crate::raft::{Raft, RaftConfig};
 
 use super::{End, Quorum};
 
@@ -46,6 +46,31 @@ fn stalled_leader_resigns_once_a_voter_that_needs_a_snapshot_returns() {
         log_start(away) < log_start(leader),
         "it has no snapshot yet"
     );
+}
+
+/// Cluster seed 0x800048. An interval of a millisecond is sure to end during the installation.
+#[test]
+fn snapshot_timers_wait_for_an_installation() {
+    let mut quorum = Quorum::new(1, 3, 0).with(eager).found();
+    assert!(quorum.run_until(3_000, Quorum::is_settled));
+    let away = quorum.leader().unwrap() % 3 + 1;
+    busy(&mut quorum, 2);
+    quorum.end(away, End::Power);
+    busy(&mut quorum, 40);
+    quorum.start(away);
+    let is_written = |raft: &Raft| raft.snapshots.is_installing() && raft.log.is_truncating();
+    while !is_written(&quorum.live(away).raft) {
+        assert!(quorum.step(quorum.now_us + 10_000_000));
+    }
+    quorum.act(away, |node, moment| {
+        node.call(moment, |raft, cx| {
+            raft.config.max_snapshot_interval_ms = 1;
+            raft.snapshots.committed(1);
+            raft.on_timeout(cx);
+            assert!(raft.snapshots.deadline(&raft.config).unwrap() <= cx.now.instant);
+            assert!(raft.deadline().is_none_or(|it| it > cx.now.instant));
+        })
+    });
 }
 
 #[test]
