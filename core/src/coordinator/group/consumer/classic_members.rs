@@ -62,10 +62,15 @@ impl ConsumerGroup {
             step.warn("rejected a classic member: its subscription is malformed".to_owned());
             return Err(ErrorCode::UnknownServerError);
         };
-        // A removed member must learn that it lost its partitions. Otherwise it would commit their
-        // stale offsets in its new epoch.
+        // A member must learn that it lost partitions, by its removal or by a delayed JoinGroup of its own that did not claim
+        // them. Otherwise it would commit their stale offsets in its new epoch.
+        let current = roster.members.get(&id).map(|it| &it.current);
+        let is_kept = |it| {
+            current
+                .is_some_and(|own| own.assigned.contains_key(it) || own.revoking.contains_key(it))
+        };
         let is_new = identity.member.is_empty() || self.pending.remove(&id);
-        if !is_new && !roster.members.contains_key(&id) && !owned.is_empty() {
+        if !is_new && !owned.iter().all(is_kept) {
             return Err(ErrorCode::UnknownMemberId);
         }
         let admission = self.admit(step, id.clone(), replaces.cloned(), metadata)?;

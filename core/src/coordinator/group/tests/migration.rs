@@ -83,6 +83,19 @@ fn empty_group_changes_protocol_whatever_the_policy() {
     assert_eq!(world.offsets(), [(0, 5)]);
 }
 
+/// Single seed 0x83005c.
+#[test]
+fn classic_member_learns_that_its_delayed_join_released_partitions() {
+    let mut world = World::new(&[]);
+    let a = world.first_member(&join(""));
+    world.beat(&beat("b", 0, &[])).unwrap();
+    world.join(&join_with(&a, &["range"], &[])).unwrap();
+    assert_eq!(
+        world.join(&join_with(&a, &["range"], &[0, 1, 2, 3])),
+        Err(E::UnknownMemberId)
+    );
+}
+
 #[test]
 fn removed_classic_member_learns_that_it_lost_its_partitions() {
     let mut world = World::new(&[]);
