@@ -263,7 +263,12 @@ pub const DRILLS: &[Drill] = &[
     single(Planted::B191, &["RemoteLog"]),
     cluster(
         Planted::B192,
-        &["loss-budget", "lost-write", "inconsistent-offsets"],
+        &[
+            "RemoteLog",
+            "loss-budget",
+            "lost-write",
+            "inconsistent-offsets",
+        ],
     ),
     single(Planted::B193, &["RemoteLog"]),
     single(Planted::B194, &["RemoteLog"]),

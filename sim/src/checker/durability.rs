@@ -35,6 +35,8 @@ pub(super) struct Durability {
     partitions: BTreeMap<Place, Partition>,
     /// A fault destroyed data since the disks were last read.
     is_after_fault: bool,
+    /// The nodes that were fenced then. One commit can hold an election and a later record that unfences them.
+    fenced: BTreeSet<usize>,
 }
 
 #[derive(Debug, Default)]
@@ -82,6 +84,11 @@ impl Checker for Durability {
 
     fn see_disks(&mut self, model: &ReferenceModel, disks: &[&Disk], verdict: &mut Verdict<'_>) {
         let is_after_fault = std::mem::take(&mut self.is_after_fault);
+        let brokers = model.committed_image().brokers().iter();
+        let fenced = brokers
+            .filter(|(_, it)| it.fenced)
+            .filter_map(|(id, _)| model.node(*id));
+        let fenced = std::mem::replace(&mut self.fenced, fenced.collect());
         self.partitions
             .retain(|place, _| !model.places().is_gone(*place));
         for (&place, partition) in &mut self.partitions {
@@ -95,7 +102,7 @@ impl Checker for Durability {
                 deletable: deleted..deletable,
             };
             partition.find_copies(&replicas, is_after_fault, verdict);
-            partition.check_election(&replicas, verdict);
+            partition.check_election(&replicas, &fenced, verdict);
         }
     }
 }
@@ -164,7 +171,12 @@ impl Partition {
         }
     }
 
-    fn check_election(&mut self, replicas: &Replicas<'_>, verdict: &mut Verdict<'_>) -> Option<()> {
+    fn check_election(
+        &mut self,
+        replicas: &Replicas<'_>,
+        fenced: &BTreeSet<usize>,
+        verdict: &mut Verdict<'_>,
+    ) -> Option<()> {
         let Replicas { model, place, .. } = *replicas;
         let state = model
             .committed_state(place)
@@ -194,7 +206,9 @@ impl Partition {
         let mut others = state.replicas.iter().filter_map(|id| model.node(*id));
         let since =
             SimTime::from_nanos(verdict.at().as_nanos().saturating_sub(LIVE_MS * 1_000_000));
-        let better = others.find(|node| replicas.is_live(*node, since) && has_more(node))?;
+        let better = others.find(|node| {
+            !fenced.contains(node) && replicas.is_live(*node, since) && has_more(node)
+        })?;
         verdict.fail(
             "no replica is elected without an acknowledged record that a live replica has",
             format!(

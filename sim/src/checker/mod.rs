@@ -47,7 +47,7 @@ mod log_bounds;
 mod log_start;
 mod lost_write;
 mod metadata_log;
-mod no_panic;
+pub(crate) mod no_panic;
 mod poll_order;
 mod probe_diff;
 mod raft;

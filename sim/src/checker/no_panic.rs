@@ -4,7 +4,7 @@ use super::{Checker, NodeChange, Seen, Verdict};
 use crate::{history::Note, model::ReferenceModel};
 
 #[derive(Debug)]
-pub(super) struct NoPanic;
+pub(crate) struct NoPanic;
 
 impl Checker for NoPanic {
     fn name(&self) -> &'static str {

@@ -5,6 +5,7 @@ use crate::{
     disk::Disk,
     history::{Note, Place},
     model::{ReferenceModel, uploads::Uploads},
+    node::PartitionProbe,
 };
 
 pub(crate) const NAME: &str = "RemoteLog";
@@ -35,6 +36,10 @@ impl Checker for RemoteLog {
         {
             verdict.check(check_start(model, place, start));
         }
+        if let Seen::Probe { probe, .. } = seen {
+            let mut leaders = probe.partitions.iter().filter(|it| it.leads && !it.offline);
+            verdict.check(leaders.try_for_each(|it| check_overlap(model, it)));
+        }
     }
 
     fn see_disks(&mut self, model: &ReferenceModel, _disks: &[&Disk], verdict: &mut Verdict<'_>) {
@@ -45,6 +50,25 @@ impl Checker for RemoteLog {
                 .try_for_each(|place| check(model, place)),
         );
     }
+}
+
+/// Two logs that have the same leader epoch at an offset are equal up to it, so the last common offset decides.
+fn check_overlap(model: &ReferenceModel, leader: &PartitionProbe) -> Check {
+    let Some(remote) = leader
+        .place
+        .and_then(|it| Uploads::of(model, it).segments().next_back())
+    else {
+        return Ok(());
+    };
+    let offset = remote.end - 1;
+    if remote.upload_epoch < leader.leader_epoch
+        && (leader.start..leader.end).contains(&offset)
+        && let Some((local, _)) = leader.epochs.iter().rfind(|(_, start)| *start <= offset)
+    {
+        ensure!(*local == remote.epoch, NAME: "an offset has the same record in both tiers",
+            "offset {offset} of {} is from epoch {} in the store, and from {local} on its leader", leader.partition, remote.epoch);
+    }
+    Ok(())
 }
 
 fn check_start(model: &ReferenceModel, place: Place, start: i64) -> Check {

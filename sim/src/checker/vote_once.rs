@@ -13,6 +13,8 @@ use crate::model::{ReferenceModel, Voters};
 #[derive(Debug, Default)]
 pub(super) struct VoteOnce {
     nodes: BTreeMap<usize, Ballot>,
+    /// The last ballots of restored and wiped disks. The response with such a vote may still be on its way.
+    erased: BTreeMap<usize, Ballot>,
     /// The newest epoch in which each node was seen to lead.
     led: BTreeMap<usize, Epoch>,
     /// Nodes whose process ended after their vote was last seen.
@@ -74,7 +76,7 @@ impl Checker for VoteOnce {
             Seen::Node { node, change, .. }
                 if change.resets_voter() || matches!(change, NodeChange::Restored { .. }) =>
             {
-                self.nodes.remove(node);
+                self.erased.extend(self.nodes.remove_entry(node));
                 self.open.clear();
             }
             Seen::Node { node, change, .. } if change.ends_process() => {
@@ -95,10 +97,12 @@ impl VoteOnce {
         voters: Option<Voters>,
         verdict: &mut Verdict<'_>,
     ) {
+        let is_for_leader = |it: &Ballot| it.epoch == epoch && it.voted == Some(leader);
         let voted = |node: usize| {
-            self.nodes.get(&node).is_some_and(|ballot| {
-                ballot.epoch > epoch || (ballot.epoch == epoch && ballot.voted == Some(leader))
-            })
+            self.nodes
+                .get(&node)
+                .is_some_and(|it| it.epoch > epoch || is_for_leader(it))
+                || self.erased.get(&node).is_some_and(is_for_leader)
         };
         if model.is_elected_by(voters.as_ref(), epoch, voted) || model.is_beyond_any() {
             return;
@@ -202,6 +206,28 @@ mod tests {
             bench.quorum(vote(0, None));
             assert!(bench.is_ok(), "nothing was read yet");
             bench.quorum(shown);
+            assert_eq!(bench.is_ok(), is_ok);
+        }
+    }
+
+    #[test]
+    fn vote_counts_although_its_disk_is_restored_before_it_arrives() {
+        for (erased, is_ok) in [
+            (vote(3, Some(1)), true),
+            (vote(3, None), false),
+            (vote(4, None), false),
+        ] {
+            let mut bench = Bench::of(VoteOnce::default(), REPLICATED);
+            bench.on(1);
+            bench.quorum(erased);
+            bench.node(NodeChange::Restored { before: &[].into() });
+            bench.quorum(vote(2, None));
+            bench.on(0);
+            bench.quorum(QuorumProbe {
+                epoch: Epoch(3),
+                leader: Some(NodeId(1)),
+                ..vote(3, Some(1))
+            });
             assert_eq!(bench.is_ok(), is_ok);
         }
     }

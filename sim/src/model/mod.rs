@@ -16,13 +16,13 @@ use crate::{
     time::SimTime,
 };
 
-mod allowed_loss;
+pub(crate) mod allowed_loss;
 mod batches;
 mod budget;
 mod changes;
 pub(crate) mod clocks;
 mod deleted_topics;
-mod deletion;
+pub(crate) mod deletion;
 mod disk_failures;
 mod guarantee;
 pub(crate) mod health;

@@ -41,7 +41,7 @@ impl Uploads {
         first_gap(self.objects.iter().chain(&self.lost), from)
     }
 
-    pub(crate) fn segments(&self) -> impl Iterator<Item = &RemoteSegmentV1> {
+    pub(crate) fn segments(&self) -> impl DoubleEndedIterator<Item = &RemoteSegmentV1> {
         self.segments.values()
     }
 

@@ -8,7 +8,7 @@ mod tests;
 use self::history::History;
 use super::{Context, is_available, may_have_lost_data};
 use crate::{
-    model::ReferenceModel,
+    model::{ReferenceModel, allowed_loss::has_only_separate_unclean_elections},
     schemas::{SchemaObservation, partition},
     time::SimTime,
 };
@@ -35,7 +35,8 @@ impl Registry {
                     self.last_error = error.to_string();
                 }
                 for (violation, since) in self.history.receive(now, client, outcome) {
-                    if may_have_lost(context.model, since) {
+                    let is_kept = violation.checker == "SchemaId" && keeps_ids(context.model);
+                    if !is_kept && may_have_lost(context.model, since) {
                         context
                             .verdict(violation.checker)
                             .allow("schemas rolled back by an allowed loss in their topic");
@@ -80,6 +81,15 @@ fn may_have_lost(model: &ReferenceModel, since: SimTime) -> bool {
         Some(place) => may_have_lost_data(model, place, since),
         None => model.has_exceeded_one_disk(),
     }
+}
+
+/// No id repeats after an unclean election, unless it goes back beyond an earlier one.
+fn keeps_ids(model: &ReferenceModel) -> bool {
+    model.places().place(&partition()).is_some_and(|place| {
+        has_only_separate_unclean_elections(model, place)
+            && !model.is_corrupt_everywhere(place)
+            && !model.is_beyond_any()
+    })
 }
 
 fn must_serve(model: &ReferenceModel) -> bool {

@@ -227,16 +227,21 @@ impl SubjectHistory {
             return;
         };
         let may_be_new = self.deletions(true, sent).next().is_some()
-            && self
-                .known_at(sent)
-                .all(|it| it.version.number <= number || self.may_be_removed(it))
             && (!is_deleted || self.may_delete(number, false, sent));
-        if !may_be_new {
+        let higher = self
+            .known_at(sent)
+            .filter(|it| it.version.number > number && !self.may_be_removed(it));
+        let contradicted = if may_be_new {
+            higher.map(|it| it.since).max()
+        } else {
+            Some(sent)
+        };
+        if let Some(since) = contradicted {
             let seen = format!(
                 "a request of {} found version {number}, whose deletion was acknowledged at {done}",
                 new.span.sent
             );
-            found.push((self.violation(READ, &seen), sent));
+            found.push((self.violation(READ, &seen), since));
         }
     }
 
