@@ -12,6 +12,7 @@ const JOBS: &[&str] = &[
     "remote-read",
     "remote-deletion",
     "remote-storage-failed",
+    "late-store-request",
     "copy-served",
     "segment-removal",
     "flush-by-time",

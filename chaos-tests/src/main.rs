@@ -126,6 +126,9 @@ struct SweepArguments {
     /// Also fail if a kind of fault, request or job never occurred. With fresh seeds, that can happen by chance.
     #[arg(long)]
     require_coverage: bool,
+    /// Only print the seeds of the swarm and its profiles, without replacements for idle runs.
+    #[arg(long)]
+    list: bool,
     /// Number of runs, not counting idle ones.
     #[arg(long, default_value_t = 2_000)]
     seeds: u64,
@@ -269,6 +272,9 @@ fn run_sweep(arguments: &SweepArguments) -> Outcome {
     let first =
         seeds::parse(&arguments.from).ok_or("--from must be a decimal or 0x hexadecimal number")?;
     let family = family(arguments.cluster);
+    if arguments.list {
+        return list_seeds(family, first, arguments.seeds);
+    }
     let job = Job {
         family,
         seeds: first..first.saturating_add(with_spares(arguments.seeds)),
@@ -292,7 +298,7 @@ fn run_sweep(arguments: &SweepArguments) -> Outcome {
         outln!("too few runs count: {}", sweep.counted.len());
     }
     let job = Job {
-        seeds: first..first.saturating_add(arguments.seeds / 30),
+        seeds: first..first.saturating_add(arguments.seeds / SEEDS_PER_PROFILE_RUN),
         ..job
     };
     let (mut runs, mut failed) = (sweep.runs(), sweep.failed.len());
@@ -319,6 +325,19 @@ fn run_sweep(arguments: &SweepArguments) -> Outcome {
         _ => outln!("FAILED: a guarantee broke in {failed} of {runs} runs"),
     }
     Ok(failed == 0 && is_covered)
+}
+
+const SEEDS_PER_PROFILE_RUN: u64 = 30;
+
+fn list_seeds(family: Family, first: u64, count: u64) -> Outcome {
+    let seeds = |count| first..first.saturating_add(count);
+    let profiles = PROFILES.iter().filter(|it| it.family == family);
+    let focused =
+        profiles.flat_map(|it| seeds(count / SEEDS_PER_PROFILE_RUN).map(|run| it.seed(run)));
+    for seed in seeds(count).chain(focused) {
+        outln!("{seed:#x}");
+    }
+    Ok(true)
 }
 
 /// Returns the run limit for reaching `seeds` non-idle runs. Only a broken swarm needs more.

@@ -60,7 +60,7 @@ impl Family {
             return scenario.planted(planted);
         }
         let scenario = nemesis::with_schemas(self.without_schemas(seed, planted), seed);
-        nemesis::with_operator_faults(scenario, seed)
+        nemesis::with_second_faults(nemesis::with_operator_faults(scenario, seed), seed)
     }
 
     /// Draws the scenario of a swarm seed without the schema registry and the operator's mistakes.

@@ -32,3 +32,19 @@ fn a_redirect_to_a_follower_has_no_stale_high_watermark() {
         assert!(report.is_ok(), "{report}");
     }
 }
+
+/// Among them are the registrations of dead incarnations.
+#[test]
+fn requests_arrive_late_after_handovers() {
+    let profile = PROFILES.iter().find(|it| it.name == "replica-handovers");
+    let late = (0..4).map(|run| {
+        let report = drill::run(Family::Cluster, profile.unwrap().seed(run), None);
+        assert!(report.is_ok(), "{report}");
+        report
+            .tally
+            .faults
+            .get("late-request")
+            .map_or(0, |it| it.effective)
+    });
+    assert!(late.sum::<u64>() > 100);
+}

@@ -7,8 +7,9 @@ use seedlog_sim::{
     disk::{Damage, Survival},
     history::Acks,
     network::{Cut, Ends},
-    plan::{Aim, Fault, Glob, LinkFault, Order, PlannedDiskFault},
+    plan::{Aim, Fault, Glob, LinkFault, Order, PlannedDiskFault, Trigger},
     random::Streams,
+    run::Watch,
     scenario::{FlushPolicy, Producers, Scenario},
     workload::{Producer, ProducerProfile},
 };
@@ -443,4 +444,49 @@ fn node_with_a_hung_disk_can_be_stopped() {
         let mut allowed = report.findings.allowed.keys();
         assert!(allowed.all(|what| !what.contains("orderly stop")));
     }
+}
+
+#[test]
+fn offsets_and_epochs_near_their_limits_survive_a_forced_quorum() {
+    let offset = (1 << 32) - 20;
+    let scenario = scenario(
+        "offsets_and_epochs_near_their_limits_survive_a_forced_quorum",
+        3,
+    )
+    .lasting_ms(3_000)
+    .fault_at(0, Fault::StartHigh { offset })
+    .fault(Trigger::End, Fault::ForceQuorum { node: 1 });
+    let watch = Watch {
+        shown_lines: usize::MAX,
+        ..Watch::timeline()
+    };
+    for seed in seeds(2) {
+        let report = scenario.run_watched(seed, &today(), &watch);
+        report.assert_ok();
+        assert_eq!(report.tally.faults["forced-quorum"].effective, 1);
+        assert!(
+            report
+                .trace
+                .contains(&format!("acknowledged at offset {offset}"))
+        );
+        assert!(report.trace.contains("became leader in epoch 21463836"));
+    }
+}
+
+/// Only a leader sends AlterPartition, and it has a reason to once a follower is back.
+#[test]
+fn second_fault_hits_the_sender_of_a_report() {
+    let crash = Fault::Crash {
+        node: 0,
+        down_ms: 100,
+    };
+    let both = Fault::Together(vec![Fault::Pause { node: 0, for_ms: 1 }, crash.clone()]);
+    let scenario = scenario("second_fault_hits_the_sender_of_a_report", 5)
+        .lasting_ms(6_000)
+        .fault_at(1_000, aimed(Aim::Follower { place: 0, nth: 0 }, crash))
+        .fault_at(
+            1_000,
+            Fault::AfterSending("FetchSnapshot AlterPartition".to_owned(), 0, both.into()),
+        );
+    assert!(effective(&check(3, &scenario), "pause") > 0);
 }

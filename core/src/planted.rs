@@ -172,6 +172,8 @@ pub struct PlantedSet {
     bits: u128,
     #[cfg(feature = "planted-bugs")]
     limit: Option<std::num::NonZeroU8>,
+    #[cfg(feature = "planted-bugs")]
+    first_epoch: i32,
 }
 
 impl PlantedSet {
@@ -181,6 +183,8 @@ impl PlantedSet {
         bits: 0,
         #[cfg(feature = "planted-bugs")]
         limit: None,
+        #[cfg(feature = "planted-bugs")]
+        first_epoch: 0,
     };
 
     /// Makes the set that holds one bug.
@@ -189,7 +193,7 @@ impl PlantedSet {
     pub const fn only(bug: Planted) -> Self {
         Self {
             bits: 1 << bug as u8,
-            limit: None,
+            ..Self::NONE
         }
     }
 
@@ -202,6 +206,27 @@ impl PlantedSet {
             limit: Some(limit),
             ..self
         }
+    }
+
+    /// Starts the leader epochs and partition epochs of new topics at `first_epoch`.
+    #[cfg(feature = "planted-bugs")]
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn with_first_epoch(self, first_epoch: i32) -> Self {
+        Self {
+            first_epoch,
+            ..self
+        }
+    }
+
+    /// Returns the first epoch of a new topic, which is 0 outside the simulator.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn first_epoch(self) -> i32 {
+        #[cfg(feature = "planted-bugs")]
+        return self.first_epoch;
+        #[cfg(not(feature = "planted-bugs"))]
+        0
     }
 
     /// Returns the cap on internal limits: never one, without the feature.

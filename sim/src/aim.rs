@@ -49,6 +49,7 @@ impl Fault {
             | Self::Snapshot { node }
             | Self::Restore { node, .. }
             | Self::NeverReturn { node }
+            | Self::ForceQuorum { node }
             | Self::FailRequests { node, .. }
             | Self::Link { node, .. } => *node = to,
             Self::Cut { cut, .. } | Self::Jam { path: cut, .. } => {
@@ -58,6 +59,11 @@ impl Fault {
                         Ends::After(places) => *ends = Ends::Node((to + *places) % nodes),
                         Ends::Nodes | Ends::Clients | Ends::All => {}
                     }
+                }
+            }
+            Self::Together(faults) => {
+                for fault in faults {
+                    *fault = fault.clone().moved_to((to, nodes));
                 }
             }
             Self::Operator(fault) => fault.move_to(to),

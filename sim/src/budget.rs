@@ -52,6 +52,7 @@ impl Budget {
                 | PlannedDiskFault::Stall { .. }
                 | PlannedDiskFault::Hang { .. }
                 | PlannedDiskFault::ReadOnly { .. }
+                | PlannedDiskFault::NoInodes { .. }
                 | PlannedDiskFault::Full { .. } => true,
             },
             Fault::Damage { file, .. } | Fault::Corrupt { file, .. } => {
@@ -80,6 +81,11 @@ impl Budget {
             | Fault::AtAcknowledgement(..)
             | Fault::AtRare { .. }
             | Fault::After(..)
+            | Fault::AfterSending(..)
+            | Fault::Together(_)
+            | Fault::LateRequests { .. }
+            | Fault::StartHigh { .. }
+            | Fault::ForceQuorum { .. }
             | Fault::SmallLimits { .. }
             | Fault::BatchCompletions { .. }
             | Fault::Audit { .. }

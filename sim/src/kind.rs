@@ -103,6 +103,8 @@ pub const KINDS: &[&str] = &[
     "wrong-store",
     "lost-objects",
     "cluster-copy",
+    "late-request",
+    "no-inodes",
 ];
 
 /// The kinds that a multi-broker cluster has in addition to [`KINDS`].
@@ -129,4 +131,5 @@ pub const CLUSTER_KINDS: &[&str] = &[
     "majority-lost",
     "request-failure",
     "other-defaults",
+    "forced-quorum",
 ];

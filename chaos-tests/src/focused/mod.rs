@@ -4,6 +4,7 @@
 
 mod access;
 mod clients;
+mod handovers;
 pub(crate) mod healing;
 mod moves;
 mod neighbours;
@@ -82,6 +83,16 @@ pub const PROFILES: &[Profile] = &[
     cluster(0x6a, "uncommitted-state", windows::uncommitted_state),
     cluster(0x6b, "missed-epoch", windows::missed_epoch),
     cluster(0x6c, "rack-readers", windows::rack_readers),
+    single(0x6d, "lost-indexes", windows::lost_indexes),
+    cluster(0x70, "replica-handovers", handovers::replicas),
+    cluster(0x71, "controller-handovers", handovers::controllers),
+    cluster(0x72, "transaction-handovers", handovers::transactions),
+    cluster(0x73, "group-handovers", handovers::groups),
+    cluster(0x74, "share-handovers", handovers::share_groups),
+    cluster(0x75, "tiered-handovers", handovers::tiering),
+    cluster(0x76, "schema-handovers", handovers::schemas),
+    cluster(0x77, "unclean-records", handovers::unclean_records),
+    cluster(0x78, "unclean-schemas", handovers::unclean_schemas),
     single(0x60, "dense", |_, stream| dense(Family::Single, stream)),
     cluster(0x61, "dense-cluster", |_, stream| {
         dense(Family::Cluster, stream)

@@ -22,7 +22,10 @@ pub(super) fn credentials(scenario: Scenario, stream: &mut Stream) -> Scenario {
 
 /// All links authenticate, and re-authenticate every few seconds, while controllers fail.
 pub(super) fn links(scenario: Scenario, stream: &mut Stream) -> Scenario {
-    secured(elections(scenario, stream), stream, 25_000)
+    secured(elections(scenario, stream), stream, 25_000).property(
+        "seedlog.access.max.staleness.ms",
+        stream.pick::<&str>(&["2000", "3000", "30000"]),
+    )
 }
 
 fn secured(mut scenario: Scenario, stream: &mut Stream, until_ms: u64) -> Scenario {

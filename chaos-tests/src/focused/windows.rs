@@ -1,10 +1,11 @@
 //! Focused scenarios that hold a short window open, or hit it many times: between a step and its fsync, commit or announcement.
 
 use seedlog_sim::{
+    disk::Damage,
     group::{Group, Protocol},
     history::Acks,
     network::Ends,
-    plan::{Aim, Audit, Fault, Order},
+    plan::{Aim, Audit, Fault, Glob, Order, PlannedDiskFault},
     random::Stream,
     scenario::{CONTROL_PLANE, DATA_PLANE, FlushPolicy, Producers, Scenario},
     transaction::{Processor, TransactionStep},
@@ -142,5 +143,47 @@ pub(super) fn rack_readers(mut scenario: Scenario, stream: &mut Stream) -> Scena
         .follower_readers(6)
         .fault_at(1, slow(DATA_PLANE, stream.within(10..=60), 30_000))
         .lasting_ms(30_000)
+        .strict()
+}
+
+/// Indexes are lost, and lookups meet their rebuild on a disk that has no space for them.
+pub(super) fn lost_indexes(mut scenario: Scenario, stream: &mut Stream) -> Scenario {
+    for at in (3_000..20_000).step_by(2_000) {
+        let (damage, file) = (
+            *stream.pick(&[Damage::Remove, Damage::Remove, Damage::Cut]),
+            Glob::new("t0-0/*index"),
+        );
+        scenario = scenario.fault_at(
+            at,
+            Fault::Damage {
+                node: 0,
+                damage,
+                file,
+                down_ms: 10,
+                clean: stream.one_in(2),
+            },
+        );
+        if stream.one_in(2) {
+            let fault = PlannedDiskFault::NoInodes { for_ms: 1_000 };
+            scenario = scenario.fault_at(
+                at,
+                Fault::After("ready".to_owned(), 0, Fault::Disk { node: 0, fault }.into()),
+            );
+        }
+        for audit in [
+            Audit::Lookups,
+            Audit::Lookups,
+            Audit::Lookups,
+            Audit::DeleteRecords,
+        ] {
+            scenario = scenario.fault_at(at + 600, Fault::Audit { audit, place: 0 });
+        }
+    }
+    scenario
+        .topic("t0", 1, FlushPolicy::Durable)
+        .config("internal.segment.bytes", "4000")
+        .config("index.interval.bytes", "200")
+        .producers(producer())
+        .lasting_ms(20_000)
         .strict()
 }

@@ -61,8 +61,10 @@ impl Cluster {
                 has_fixed_voters,
                 target,
                 must_complete,
+                first_epoch: self.hosts[0].seat.config.planted.first_epoch(),
                 clock_spread_ms: super::clock_budget::spread_ms(self),
             };
+            self.request_faults.late.never_copy(self.visitors.len());
             self.add_application(plan.start(stream));
         }
     }

@@ -3,7 +3,10 @@
 //! A clock is *wrong* after a step of more than the tolerance. Smaller steps, drift and stalls are undetectable.
 
 use super::Cluster;
-use crate::{model::clocks::true_ms, plan::ClockFault};
+use crate::{
+    model::clocks::true_ms,
+    plan::{Audit, ClockFault, Fault},
+};
 
 #[derive(Debug, Default)]
 pub(super) struct ClockBudget {
@@ -88,7 +91,21 @@ pub(super) fn restore_majority(cluster: &mut Cluster) -> Vec<usize> {
     let voters = nodes.filter(|node| model.is_voter(*node)).count();
     // With fewer than three voters, the brokers' clocks count too.
     let has_majority = voters >= 3 && model.is_quorum(|voter| !wrong.contains(&voter));
-    if model.is_strict() || cluster.hosts.len() == 1 || has_majority {
+    if cluster.hosts.len() == 1 {
+        // It distrusts a jump for an hour or until a restart, and only this audit needs an expiry sooner.
+        let mut faults = cluster.plan.faults.iter().map(|it| &it.planned.what);
+        let needs_expiry = faults.any(|it| {
+            matches!(
+                it,
+                Fault::Audit {
+                    audit: Audit::ProducerExpiry,
+                    ..
+                }
+            )
+        });
+        return Vec::from_iter(cluster.plan.clocks.wrong.filter(|_| needs_expiry));
+    }
+    if model.is_strict() || has_majority {
         return Vec::new();
     }
     for node in &wrong {

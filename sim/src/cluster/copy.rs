@@ -1,10 +1,11 @@
-//! A copy of the cluster, started from a backup of its disks. It is a [`Cluster`] of its own, without clients, faults or
-//! checkers, which runs in slices of time and borrows the original's objects for each.
+//! A copy of the cluster, started from a backup of its disks. It is a [`Cluster`] of its own, without a model of the
+//! partitions, which runs in slices of time and borrows the original's objects for each.
 
+use bytes::Bytes;
 use seedlog_core::{
     logdir::files::{META_PROPERTIES, MetaProperties},
     recover::{FileChange, StoppedNode},
-    storage::{FileId, FileOp, OpResult, WriteData},
+    storage::{FileId, FileOp, FilePath, OpResult, WriteData},
     time::Now,
 };
 
@@ -13,7 +14,7 @@ use super::{
     inject::{Effect, millis},
 };
 use crate::{
-    checker::{Checkers, remote_log},
+    checker::{Checkers, no_panic::NoPanic, remote_log},
     disk::Disk,
     history::Places,
     model::ReferenceModel,
@@ -33,13 +34,14 @@ pub(super) struct ClusterCopy {
     running: Option<(Box<Cluster>, SimTime)>,
 }
 
-pub(super) fn back_up(cluster: &mut Cluster) -> Effect {
+pub(super) fn snapshots(cluster: &Cluster) -> Option<Vec<Disk>> {
     let stream = &mut cluster.streams.stream("backup");
-    let disks = cluster
-        .hosts
-        .iter()
-        .map(|it| it.device.disk.snapshot(stream));
-    let Some(backup) = disks.collect() else {
+    let hosts = cluster.hosts.iter();
+    hosts.map(|it| it.device.disk.snapshot(stream)).collect()
+}
+
+pub(super) fn back_up(cluster: &mut Cluster) -> Effect {
+    let Some(backup) = snapshots(cluster) else {
         return Effect::None;
     };
     cluster.disasters.mistakes.copy.claim = highest_claim(cluster);
@@ -54,7 +56,7 @@ fn highest_claim(cluster: &Cluster) -> u64 {
 }
 
 pub(super) fn start(cluster: &mut Cluster, forced: Option<usize>, for_ms: u64) -> Effect {
-    let (now, state) = (cluster.now(), &cluster.disasters.mistakes.copy);
+    let state = &cluster.disasters.mistakes.copy;
     // A copy cannot be told from a restart if the original has not reached the store since, and faults may keep it from that.
     let is_detectable = forced.is_some() || highest_claim(cluster) > state.claim + 1;
     if state.backup.is_empty()
@@ -63,15 +65,26 @@ pub(super) fn start(cluster: &mut Cluster, forced: Option<usize>, for_ms: u64) -
     {
         return Effect::None;
     }
-    let mut disks = state.backup.clone();
-    let wall = crate::clock::Clock::new(0).read(now);
-    if forced.is_some_and(|node| {
-        disks
-            .get_mut(node)
-            .and_then(|it| force_quorum(it, wall))
-            .is_none()
-    }) {
+    let Some(copy) = of(cluster, state.backup.clone(), forced) else {
         return Effect::None;
+    };
+    cluster.disasters.mistakes.copy.running = Some((Box::new(copy), SimTime::from_millis(for_ms)));
+    cluster
+        .engine
+        .schedule_in(millis(SLICE_MS), ClusterEvent::Copy);
+    Effect::Now
+}
+
+/// Makes a copy on these disks. With a quorum forced on one node, the others wait for [`Fault::Join`](crate::plan::Fault::Join).
+pub(super) fn of(
+    cluster: &Cluster,
+    mut disks: Vec<Disk>,
+    forced: Option<usize>,
+) -> Option<Cluster> {
+    let now = cluster.now();
+    if let Some(node) = forced {
+        force_quorum(disks.get_mut(node)?, crate::clock::Clock::new(0).read(now))?;
+        disks[node] = disks[node].snapshot(&mut cluster.streams.stream("backup"))?;
     }
     let seats = cluster.hosts.iter().enumerate().map(|(node, host)| {
         let mut seat = host.seat.clone();
@@ -89,17 +102,13 @@ pub(super) fn start(cluster: &mut Cluster, forced: Option<usize>, for_ms: u64) -
         Streams::new(cluster.streams.stream("copy").word()),
         seats.collect(),
         &surroundings,
-        Checkers::new(model, Vec::new()),
+        Checkers::new(model, vec![Box::new(NoPanic)]),
         Trace::new(0),
     );
     for (host, disk) in copy.hosts.iter_mut().zip(disks) {
         host.device.disk = disk;
     }
-    cluster.disasters.mistakes.copy.running = Some((Box::new(copy), SimTime::from_millis(for_ms)));
-    cluster
-        .engine
-        .schedule_in(millis(SLICE_MS), ClusterEvent::Copy);
-    Effect::Now
+    Some(copy)
 }
 
 /// Lets the copy catch up with the original's time.
@@ -125,6 +134,12 @@ pub(super) fn run_slice(cluster: &mut Cluster) {
             guarantee,
             format!("the copy sent {name} {key}"),
         );
+    } else if let Some(finding) = copy.checkers.findings().failed.first() {
+        cluster.fail(
+            "NoPanic",
+            "a copy of the cluster does not panic",
+            finding.to_string(),
+        );
     } else if copy.now() < end {
         cluster.disasters.mistakes.copy.running = Some((copy, end));
         cluster
@@ -145,29 +160,29 @@ fn force_quorum(disk: &mut Disk, now: Now) -> Option<()> {
     };
     let node = StoppedNode::read(meta, now, &mut read_only).ok()?;
     for change in node.force_quorum(Some(&[])).ok()?.changes().iter().cloned() {
-        let ops = match change {
-            FileChange::Remove(path) => vec![FileOp::Remove { path }],
-            FileChange::Replace(path, content) => {
-                let (file, len, data) = (
-                    FileId(0),
-                    content.len() as u64,
-                    WriteData::from_body(content),
-                );
-                vec![
-                    FileOp::Open {
-                        file,
-                        path,
-                        create: true,
-                    },
-                    FileOp::Write { file, at: 0, data },
-                    FileOp::Truncate { file, len },
-                    FileOp::Close { file },
-                ]
-            }
-        };
-        for op in &ops {
-            disk.apply(op).ok()?;
+        match change {
+            FileChange::Remove(path) => drop(disk.apply(&FileOp::Remove { path }).ok()?),
+            FileChange::Replace(path, content) => replace_file(disk, path, content)?,
         }
     }
     Some(())
+}
+
+pub(super) fn replace_file(disk: &mut Disk, path: FilePath, content: Bytes) -> Option<()> {
+    let (file, len, data) = (
+        FileId(0),
+        content.len() as u64,
+        WriteData::from_body(content),
+    );
+    let ops = [
+        FileOp::Open {
+            file,
+            path,
+            create: true,
+        },
+        FileOp::Write { file, at: 0, data },
+        FileOp::Truncate { file, len },
+        FileOp::Close { file },
+    ];
+    ops.iter().try_for_each(|op| disk.apply(op).ok().map(drop))
 }

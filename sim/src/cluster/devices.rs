@@ -55,6 +55,10 @@ impl Cluster {
                 device.outage.make_read_only(now.plus_millis(*for_ms));
                 return Effect::Now;
             }
+            PlannedDiskFault::NoInodes { for_ms } => {
+                device.outage.exhaust_inodes(now.plus_millis(*for_ms));
+                return Effect::Now;
+            }
             PlannedDiskFault::Full { room, for_ms } => {
                 device.limit_room(Some(*room));
                 self.engine
@@ -139,5 +143,14 @@ impl Cluster {
             }
         }
         Effect::Now
+    }
+}
+
+pub(super) fn notice_lies(cluster: &mut Cluster, node: usize) {
+    let tally = cluster.hosts[node].device.tally();
+    let lies = tally.lies + tally.lost_writes;
+    if lies > cluster.hosts[node].lies_seen {
+        cluster.hosts[node].lies_seen = lies;
+        cluster.node_changed(node, NodeChange::Lied);
     }
 }

@@ -5,8 +5,9 @@ use super::{
     applications::Awaited,
     corruption::corrupt,
     fault_budget::{age_recent_writes, may_destroy},
+    forced_quorum,
     host::{ConnectionGate, PendingRestart},
-    operator_faults, permanent_faults,
+    late_requests, operator_faults, permanent_faults,
     plan_runner::ends_process,
     rare::{Operation, arm},
     tally::{CRASH_AT_OPERATION, ENTRY_LOST, UNSYNCED_LOSS},
@@ -150,6 +151,7 @@ impl Cluster {
         }
     }
 
+    #[expect(clippy::too_many_lines, reason = "one arm for each fault")]
     pub(super) fn inject(&mut self, fault: &Fault) -> Effect {
         let health = &mut self.checkers.model_mut().health;
         health.see_fault(self.engine.now(), fault);
@@ -166,7 +168,11 @@ impl Cluster {
             }
             Fault::Pause { node, for_ms } => self.pause(*node, millis(*for_ms)),
             Fault::Limit { .. } => Effect::None,
-            Fault::SmallLimits { .. } => Effect::Later,
+            Fault::SmallLimits { .. } | Fault::StartHigh { .. } => Effect::Later,
+            Fault::LateRequests { for_ms } => late_requests::start(self, *for_ms),
+            Fault::ForceQuorum { node } => forced_quorum::inject(self, *node),
+            Fault::Together(faults) => inject_all(self, faults),
+            Fault::AfterSending(api, us, it) => arm(self, Operation::Sent(api.clone()), *us, it),
             Fault::BatchCompletions { within_us } => self.batch_completions(*within_us),
             Fault::FailRequests { node, for_ms } => self.fail_requests(*node, *for_ms),
             Fault::AtRare {
@@ -410,6 +416,18 @@ impl Cluster {
             Effect::None
         }
     }
+}
+
+fn inject_all(cluster: &mut Cluster, faults: &[Fault]) -> Effect {
+    for fault in faults {
+        let index = cluster.plan.push(fault.clone());
+        cluster.plan.faults[index].planned.when = match cluster.phase {
+            Phase::Safety => Trigger::At(0),
+            _ => Trigger::End,
+        };
+        cluster.fire(index);
+    }
+    Effect::Now
 }
 
 /// Whether a fault changed something.

@@ -34,8 +34,11 @@ mod devices;
 mod disasters;
 pub(crate) mod fault_budget;
 mod fault_targets;
+mod forced_quorum;
+pub(crate) mod high_offsets;
 mod host;
 mod inject;
+mod late_requests;
 mod lost_objects;
 mod naming;
 mod node_side;
@@ -390,6 +393,7 @@ impl Cluster {
             } => self.unreachable(node, incarnation, connection),
             ClusterEvent::Completions { node } => self.feed_completions(node),
             ClusterEvent::Store(event) => store_side::happen(self, *event),
+            ClusterEvent::Late(event) => late_requests::happen(self, *event),
             ClusterEvent::Copy => copy::run_slice(self),
             ClusterEvent::CutOver => self.release_blocked_packets(),
             ClusterEvent::Start { node } => self.start(node),

@@ -13,6 +13,7 @@ use seedlog_core::{
 use super::{
     Cluster, ClusterEvent, Status,
     corruption::corrupt,
+    devices::notice_lies,
     naming::{decisive_of, fold_input, fold_op, name_of},
     plan_runner::Strike,
 };
@@ -285,8 +286,10 @@ impl Cluster {
             let connection = ConnectionId(link.0);
             match packet {
                 Packet::Knock(listener) => self.knock(node, link, listener),
+                Packet::Frame(bytes, _)
+                    if !super::late_requests::admit(self, node, link, &bytes) => {}
                 Packet::Frame(bytes, _) => {
-                    self.tap_request(node, &bytes);
+                    self.tap_request(node, link, &bytes);
                     self.feed(node, Input::Frame { connection, bytes });
                 }
                 Packet::Closed => self.feed(node, Input::Closed { connection }),
@@ -614,15 +617,6 @@ const PREFIX: usize = 4;
 /// How often the pause before a restart doubles.
 const BACKOFF_DOUBLINGS_MAX: u32 = 3;
 const SPINS_MAX: u32 = 10_000;
-
-fn notice_lies(cluster: &mut Cluster, node: usize) {
-    let tally = cluster.hosts[node].device.tally();
-    let lies = tally.lies + tally.lost_writes;
-    if lies > cluster.hosts[node].lies_seen {
-        cluster.hosts[node].lies_seen = lies;
-        cluster.node_changed(node, NodeChange::Lied);
-    }
-}
 
 /// Assembles a frame from the current contents of its file ranges.
 fn assemble(cluster: &Cluster, node: usize, frame: Frame) -> Result<Bytes, (FileId, StorageFault)> {

@@ -19,6 +19,8 @@ pub(super) enum Operation {
     /// Any kind that has occurred at most so often.
     Rare(u64),
     Named(String),
+    /// A request of one of these APIs from this node has reached another.
+    Sent(String),
 }
 
 pub(super) fn arm(
@@ -41,21 +43,47 @@ impl Cluster {
     pub(super) fn count_on(&mut self, node: usize, name: &'static str) {
         let seen = self.tally.events.entry(name).or_default();
         *seen += 1;
-        let is_awaited = |it: &Armed| match &it.operation {
-            Operation::Rare(seen_max) => *seen <= *seen_max,
-            Operation::Named(awaited) => awaited == name,
-        };
-        let Some(at) = self.rare.0.iter().position(is_awaited) else {
-            return;
-        };
-        let Armed {
-            after_us, index, ..
-        } = self.rare.0.remove(at);
-        let fault = &mut self.plan.faults[index].planned.what;
-        *fault = fault.clone().moved_to((node, self.hosts.len()));
-        self.engine.schedule_in(
-            after_us.saturating_mul(1_000),
-            ClusterEvent::Fault { index },
-        );
+        let seen = *seen;
+        trigger(self, node, |operation| match operation {
+            Operation::Rare(seen_max) => seen <= *seen_max,
+            Operation::Named(names) => is_among(name, names),
+            Operation::Sent(_) => false,
+        });
+        super::late_requests::see_operation(self, node, name);
     }
+}
+
+pub(super) fn see_sent(cluster: &mut Cluster, sender: usize, api: &str) {
+    trigger(
+        cluster,
+        sender,
+        |it| matches!(it, Operation::Sent(apis) if is_among(api, apis)),
+    );
+}
+
+fn is_among(name: &str, names: &str) -> bool {
+    names
+        .as_bytes()
+        .split(|byte| *byte == b' ')
+        .any(|it| it == name.as_bytes())
+}
+
+fn trigger(cluster: &mut Cluster, node: usize, is_awaited: impl Fn(&Operation) -> bool) {
+    let Some(at) = cluster
+        .rare
+        .0
+        .iter()
+        .position(|it| is_awaited(&it.operation))
+    else {
+        return;
+    };
+    let Armed {
+        after_us, index, ..
+    } = cluster.rare.0.remove(at);
+    let fault = &mut cluster.plan.faults[index].planned.what;
+    *fault = fault.clone().moved_to((node, cluster.hosts.len()));
+    cluster.engine.schedule_in(
+        after_us.saturating_mul(1_000),
+        ClusterEvent::Fault { index },
+    );
 }

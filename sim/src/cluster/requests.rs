@@ -32,6 +32,7 @@ pub(super) struct RequestFaults {
     armed: BTreeMap<usize, (SimTime, BTreeMap<i16, u8>)>,
     /// By link and correlation id, the responses that are lost (`None`) or replaced.
     doomed: BTreeMap<(LinkId, i32), Option<Bytes>>,
+    pub(super) late: super::late_requests::LateRequests,
 }
 
 impl RequestFaults {

@@ -102,6 +102,9 @@ pub(super) fn submit_all(cluster: &mut Cluster, node: usize) {
             .stores
             .right
             .draw_fate(cluster.engine.now(), &request.op);
+        if matches!(endpoint, Endpoint::Right) && fate.lands.is_some() {
+            super::late_requests::see_store_request(cluster, node, &request.op);
+        }
         let lands = fate.lands.map(|at| {
             (
                 at,

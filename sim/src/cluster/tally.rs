@@ -81,6 +81,7 @@ pub const CONSEQUENCES: &[&str] = &[
     CRASH_AT_OPERATION,
     ENTRY_LOST,
     "follow-up",
+    crate::plan::LATE_REQUEST,
     LULL,
     crate::plan::SNAPSHOT,
     TORN_WRITE,

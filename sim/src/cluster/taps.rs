@@ -12,7 +12,12 @@ use seedlog_core::{
 };
 
 use super::{Cluster, host::Status};
-use crate::{batch::HEADER, history::Place, model::METADATA_FOLDER};
+use crate::{
+    batch::HEADER,
+    history::Place,
+    model::METADATA_FOLDER,
+    network::{End, LinkId},
+};
 
 #[derive(Debug, Default)]
 pub(super) struct Taps {
@@ -56,12 +61,19 @@ impl Cluster {
         }
     }
 
-    pub(super) fn tap_request(&mut self, node: usize, frame: &Bytes) {
+    pub(super) fn tap_request(&mut self, node: usize, link: LinkId, frame: &Bytes) {
         let Some(api) = short(frame, 0).and_then(ApiKey::from_i16) else {
             return;
         };
         self.count_on(node, api.spec().name);
-        if api != ApiKey::DeleteRecords {
+        if let (End::Node(sender), _) = self.network.origin(link) {
+            super::rare::see_sent(self, sender, api.spec().name);
+        }
+        self.tap_deletion(frame);
+    }
+
+    pub(super) fn tap_deletion(&mut self, frame: &Bytes) {
+        if short(frame, 0) != Some(ApiKey::DeleteRecords.key()) {
             return;
         }
         for topic in delete_records(frame).unwrap_or_default().topics {
@@ -144,6 +156,7 @@ impl Cluster {
             {
                 self.count_on(node, "metadata-snapshot")
             }
+            FileOp::Truncate { len: 1.., .. } => self.count_on(node, "file-truncated"),
             FileOp::Rename { .. } => self.count_on(node, "file-renamed"),
             _ => {}
         }
@@ -214,7 +227,7 @@ impl Cluster {
     }
 }
 
-fn short(frame: &[u8], at: usize) -> Option<i16> {
+pub(super) fn short(frame: &[u8], at: usize) -> Option<i16> {
     Some(i16::from_be_bytes(*frame.get(at..)?.first_chunk()?))
 }
 

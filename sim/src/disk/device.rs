@@ -419,7 +419,7 @@ impl Device {
 
     fn take_effect(&mut self, now: SimTime, flight: &mut InFlight) {
         let fault = self.armed_fault(now, &flight.op, flight.scope.as_ref());
-        let rejected = self.outage.rejects(now, &flight.op);
+        let rejected = self.outage.rejects(now, &flight.op, &self.disk);
         let fault_free = fault.is_none() && rejected.is_none();
         let result = match (fault, &flight.scope) {
             (Some(fault), _) => self.fail(&fault, flight),

@@ -1,7 +1,8 @@
-//! Failures of a whole disk: it hangs for good, or its file system turns read-only.
+//! Failures of a whole disk: it hangs for good, or its file system turns read-only or runs out of inodes.
 
 use seedlog_core::storage::{FaultKind, FileOp, StorageFault};
 
+use super::{Disk, errors::NO_SPACE};
 use crate::time::SimTime;
 
 /// Longer than any run.
@@ -17,6 +18,7 @@ pub(crate) struct Outage {
     fsyncs_hang: bool,
     all_hangs: bool,
     read_only_until: SimTime,
+    no_inodes_until: SimTime,
 }
 
 impl Outage {
@@ -28,9 +30,14 @@ impl Outage {
         self.read_only_until = until;
     }
 
+    pub(crate) const fn exhaust_inodes(&mut self, until: SimTime) {
+        self.no_inodes_until = until;
+    }
+
     /// A hung disk stays hung.
     pub(super) const fn heal(&mut self) {
         self.read_only_until = SimTime::START;
+        self.no_inodes_until = SimTime::START;
     }
 
     /// Returns when an operation that is due at `effect` takes effect.
@@ -42,8 +49,17 @@ impl Outage {
         }
     }
 
-    /// Returns the error of an operation that would change a read-only file system.
-    pub(super) fn rejects(&self, now: SimTime, op: &FileOp) -> Option<StorageFault> {
+    /// Returns the error of an operation that would change a read-only file system, or needs an inode that is not there.
+    pub(super) fn rejects(&self, now: SimTime, op: &FileOp, disk: &Disk) -> Option<StorageFault> {
+        if let FileOp::Open {
+            path, create: true, ..
+        }
+        | FileOp::CreateDir { dir: path } = op
+            && now < self.no_inodes_until
+            && disk.tree.resolve(path).is_none()
+        {
+            return Some(NO_SPACE);
+        }
         let is_harmless = matches!(
             op,
             FileOp::List { .. }

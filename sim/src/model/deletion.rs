@@ -146,6 +146,13 @@ impl Deletion {
     }
 }
 
+/// The scenario has moved an empty partition to an offset.
+pub(crate) fn start_at(model: &mut ReferenceModel, place: Place, offset: i64) {
+    model.partitions[place.0].deletion.end = offset;
+    model.see_delete_records(place, offset);
+    model.see_start(place, offset);
+}
+
 impl ReferenceModel {
     /// Returns the offset below which retention or a DeleteRecords request allows records to be deleted.
     pub(crate) fn deletable(&self, place: Place) -> i64 {

@@ -206,6 +206,7 @@ impl Health {
                 fault:
                     ref fault @ (PlannedDiskFault::Stall { for_ms, .. }
                     | PlannedDiskFault::Full { for_ms, .. }
+                    | PlannedDiskFault::NoInodes { for_ms }
                     | PlannedDiskFault::ReadOnly { for_ms }),
             } => {
                 let health = self.of_mut(node);

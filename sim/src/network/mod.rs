@@ -376,6 +376,12 @@ impl Network {
         self.links.get(&link).map(|link| link.ends)
     }
 
+    /// Returns who dialled an open connection, and to which listener.
+    pub(crate) fn origin(&self, link: LinkId) -> (End, u16) {
+        let link = &self.links[&link];
+        (link.ends[Side::Dialer.index()], link.listener)
+    }
+
     /// Returns whether an end of a connection is still there.
     #[must_use]
     pub fn is_open(&self, link: LinkId, side: Side) -> bool {

@@ -73,6 +73,11 @@ pub enum PlannedDiskFault {
         /// For how long, milliseconds.
         for_ms: u64,
     },
+    /// There is no space for a new file or directory, while the existing ones can grow.
+    NoInodes {
+        /// For how long, milliseconds.
+        for_ms: u64,
+    },
 }
 
 impl PlannedDiskFault {

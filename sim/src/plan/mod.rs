@@ -2,6 +2,7 @@
 
 mod devices;
 mod operator;
+mod text;
 
 pub use crate::object_store::StoreFault;
 
@@ -10,6 +11,7 @@ use serde::{Deserialize, Serialize};
 pub use self::{
     devices::{ClockFault, LinkFault, PlannedDiskFault},
     operator::{Endpoint, LostObjects, OperatorFault},
+    text::PlanError,
 };
 pub use crate::{
     admin_operation::Order,
@@ -263,14 +265,35 @@ pub enum Fault {
     /// Waits until a member of the share group next sends an acknowledgement, then so many microseconds, then injects the fault.
     AtAcknowledgement(u64, Box<Self>),
     /// Waits for the next request, event or job of this name in [`Tally::events`](crate::cluster::Tally::events), then so many
-    /// microseconds, then injects the fault on that node.
+    /// microseconds, then injects the fault on that node. Spaces separate alternative names.
     After(String, u64, Box<Self>),
     /// The object store of tiered storage misbehaves for so many milliseconds.
     Store(StoreFault, u64),
     /// The operator makes a mistake.
     Operator(OperatorFault),
+    /// Past requests of clients and nodes, and to the object store, arrive just after a leader, an epoch or an owner has changed.
+    LateRequests {
+        /// For how long, in milliseconds.
+        for_ms: u64,
+    },
+    /// As [`Fault::After`] for a request between nodes, but injects the fault on its sender.
+    AfterSending(String, u64, Box<Self>),
+    /// Several faults at one moment. When it is aimed, all hit the same node.
+    Together(Vec<Self>),
+    /// Starts leader epochs near 2³¹, and the clients' partitions at a high offset. It applies to the whole run, whatever the trigger.
+    StartHigh {
+        /// The first offset.
+        offset: i64,
+    },
+    /// The operator makes a node the only voter, and the others return with old or empty disks. Meant for [`Trigger::End`].
+    ForceQuorum {
+        /// The survivor.
+        node: usize,
+    },
 }
 
+/// The kind of [`Fault::LateRequests`].
+pub(crate) const LATE_REQUEST: &str = "late-request";
 /// The kind of [`Fault::FailRequests`].
 pub(crate) const REQUEST_FAILURE: &str = "request-failure";
 /// The kind of [`Fault::Recreate`].
@@ -318,6 +341,7 @@ impl Fault {
                 PlannedDiskFault::Full { .. } => "disk-full",
                 PlannedDiskFault::Hang { .. } => "disk-hung",
                 PlannedDiskFault::ReadOnly { .. } => "disk-read-only",
+                PlannedDiskFault::NoInodes { .. } => "no-inodes",
             },
             Self::Clock { fault, .. } => match fault {
                 ClockFault::Jump { .. } => "clock-jump",
@@ -341,7 +365,10 @@ impl Fault {
             Self::BatchCompletions { .. } => "batch-completions",
             Self::FailRequests { .. } => REQUEST_FAILURE,
             Self::AtRare { .. } => "rare-operation",
-            Self::After(..) => "follow-up",
+            Self::After(..) | Self::AfterSending(..) | Self::Together(_) => "follow-up",
+            Self::LateRequests { .. } => LATE_REQUEST,
+            Self::StartHigh { .. } => "high-start",
+            Self::ForceQuorum { .. } => "forced-quorum",
             Self::Ordered { order } => order.kind(),
             Self::Recreate { .. } => RECREATION,
             Self::Lull { .. } => "lull",
@@ -377,6 +404,10 @@ impl Fault {
             | Self::AtAcknowledgement(..)
             | Self::AtRare { .. }
             | Self::After(..)
+            | Self::AfterSending(..)
+            | Self::Together(_)
+            | Self::LateRequests { .. }
+            | Self::StartHigh { .. }
             | Self::SmallLimits { .. }
             | Self::BatchCompletions { .. }
             | Self::Audit { .. }
@@ -398,6 +429,7 @@ impl Fault {
             | Self::Snapshot { node }
             | Self::Restore { node, .. }
             | Self::NeverReturn { node }
+            | Self::ForceQuorum { node }
             | Self::FailRequests { node, .. }
             | Self::Link { node, .. } => Some(*node),
         }
@@ -418,75 +450,5 @@ impl Plan {
     pub fn recreates(&self) -> bool {
         let mut faults = self.faults.iter();
         faults.any(|fault| matches!(fault.what, Fault::Recreate { .. }))
-    }
-
-    /// Writes the plan as text that [`Plan::from_text`] reads.
-    #[must_use]
-    pub fn to_text(&self) -> String {
-        let lines = self.faults.iter().map(|fault| {
-            serde_json::to_string(fault).unwrap_or_else(|error| format!("\"{error}\""))
-        });
-        let mut text = lines.collect::<Vec<_>>().join("\n");
-        text.push('\n');
-        text
-    }
-
-    /// Parses a plan with one fault per line, skipping empty lines and `#` comments.
-    ///
-    /// # Errors
-    ///
-    /// Returns the invalid line.
-    pub fn from_text(text: &str) -> Result<Self, PlanError> {
-        let mut faults = Vec::new();
-        for (line, text) in (1..).zip(text.lines()) {
-            let text = text.trim();
-            if text.is_empty() || text.starts_with('#') {
-                continue;
-            }
-            let fault = serde_json::from_str(text).map_err(|source| PlanError { line, source })?;
-            faults.push(fault);
-        }
-        Ok(Self { faults })
-    }
-}
-
-/// An invalid line in a plan.
-#[derive(Debug, thiserror::Error)]
-#[error("line {line} of the plan is no fault: {source}")]
-pub struct PlanError {
-    line: usize,
-    source: serde_json::Error,
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn plan_is_text_that_people_can_edit() {
-        let plan = Plan {
-            faults: vec![
-                PlannedFault {
-                    when: Trigger::At(1_500),
-                    what: Fault::power_loss(0, 20, Survival::Scattered),
-                },
-                PlannedFault {
-                    when: Trigger::Storage {
-                        node: 0,
-                        kind: OpKind::Sync,
-                        file: Glob::new("*.log"),
-                        nth: 3,
-                        moment: Moment::After,
-                    },
-                    what: Fault::crash(0, 5),
-                },
-            ],
-        };
-        let text = plan.to_text();
-        assert_eq!(text.lines().count(), 2);
-        let edited = format!("# by hand\n\n{text}");
-        assert_eq!(Plan::from_text(&edited).unwrap(), plan);
-        let error = Plan::from_text("{\"when\":1}").unwrap_err().to_string();
-        assert!(error.starts_with("line 1 of the plan"), "{error}");
     }
 }

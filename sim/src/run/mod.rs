@@ -10,7 +10,7 @@ use self::healing::{converge, settle, settle_groups};
 use crate::{
     audit::FINAL_ATTEMPTS,
     checker::{self, Checkers, Findings, Moment, Phase, Verdict},
-    cluster::{Cluster, clock_budget, fault_budget},
+    cluster::{Cluster, clock_budget, fault_budget, high_offsets},
     digest::Digest,
     group::Protocol,
     history::Acks,
@@ -230,7 +230,15 @@ fn set_up(cluster: &mut Cluster, scenario: &Scenario, streams: Streams) -> bool 
     let is_ready = |cluster: &Cluster| cluster.all_idle() && cluster.all_ready();
     // `run` notices late that a quiet cluster is ready, which would start a kit test's timeline half a minute in.
     let is_kit = !scenario.applications.foreign_topics.is_empty();
-    (is_kit && cluster.run(SimTime::from_millis(1_000), is_ready)) || cluster.run(limit, is_ready)
+    let is_set_up = (is_kit && cluster.run(SimTime::from_millis(1_000), is_ready))
+        || cluster.run(limit, is_ready);
+    is_set_up
+        && scenario.first_offset().is_none_or(|offset| {
+            // Followers may learn of a topic after its leader.
+            cluster.run(cluster.now().plus_millis(3_000), |_| false);
+            high_offsets::start_logs_at(cluster, offset);
+            cluster.run(cluster.now().plus_millis(SET_UP_MS), is_ready)
+        })
 }
 
 fn work(cluster: &mut Cluster, scenario: &Scenario, streams: Streams, targets: &[Target]) {

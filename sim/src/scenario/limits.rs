@@ -36,6 +36,12 @@ impl Scenario {
         if let Some(limit) = self.small_limit() {
             scenario.planted = scenario.planted.with_small_limits(limit);
         }
+        // Such epochs imply a forced quorum, after which a tiered log's start may go back. A single broker's must not.
+        #[cfg(feature = "planted-bugs")]
+        if self.first_offset().is_some() && !(self.is_tiered() && self.nodes() == 1) {
+            // Leaves room for the epochs that a forced quorum skips.
+            scenario.planted = scenario.planted.with_first_epoch(i32::MAX - 1_100_000);
+        }
         scenario
             .plan
             .faults
@@ -46,6 +52,13 @@ impl Scenario {
     pub(crate) fn small_limit(&self) -> Option<NonZeroU8> {
         self.plan.faults.iter().find_map(|fault| match fault.what {
             Fault::SmallLimits { to } => NonZeroU8::new(to),
+            _ => None,
+        })
+    }
+
+    pub(crate) fn first_offset(&self) -> Option<i64> {
+        self.plan.faults.iter().find_map(|fault| match fault.what {
+            Fault::StartHigh { offset } => Some(offset.clamp(1, i64::MAX / 2)),
             _ => None,
         })
     }
@@ -117,6 +130,7 @@ impl Scenario {
             count(clients.map(|(_, size)| size).sum(), "client"),
         ];
         facts.extend(self.small_limit().map(|to| format!("limits of {to}")));
+        facts.extend(self.first_offset().map(|it| format!("offsets from {it}")));
         let bugs = seedlog_core::planted::Planted::ALL
             .into_iter()
             .filter(|bug| self.planted.has(*bug));

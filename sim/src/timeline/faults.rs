@@ -38,6 +38,8 @@ pub(super) fn entry(injected: &Injected, at: SimTime, names: &Names) -> Entry {
         | Fault::AtAcknowledgement(..)
         | Fault::AtRare { .. }
         | Fault::After(..)
+        | Fault::AfterSending(..)
+        | Fault::Together(_)
         | Fault::BatchCompletions { .. }
         | Fault::Audit { .. } => Entry::new(Kind::Detail, text),
         _ => Entry {
@@ -127,6 +129,8 @@ fn wording(fault: &Fault, names: &Names) -> Wording {
             pause_ms,
         ),
         Fault::FailRequests { for_ms, .. } => lasting("some requests fail", for_ms),
+        Fault::LateRequests { for_ms } => lasting("requests arrive late", for_ms),
+        Fault::ForceQuorum { .. } => ("forced to be the only voter".to_owned(), None),
         Fault::Store(fault, for_ms) => lasting(format!("object store: {fault:?}"), for_ms),
         Fault::Operator(fault) => operator(fault),
         Fault::Lull { for_ms } => lasting("producers idle", for_ms),
@@ -183,6 +187,7 @@ fn disk(fault: &PlannedDiskFault) -> Wording {
         PlannedDiskFault::Hang { syncs_only: true } => ("fsync hangs for good".to_owned(), None),
         PlannedDiskFault::Hang { .. } => ("disk hangs for good".to_owned(), None),
         PlannedDiskFault::ReadOnly { for_ms } => lasting("disk is read-only", for_ms),
+        PlannedDiskFault::NoInodes { for_ms } => lasting("disk has no free inode", for_ms),
         PlannedDiskFault::Full { room, for_ms } => {
             lasting(format!("disk has {room} bytes free"), for_ms)
         }

@@ -34,6 +34,7 @@ pub use setup::{SetUp, TopicPlan};
 #[cfg(all(feature = "madsim", madsim))]
 pub(crate) use shipped::bridge::{Bridge, Condition};
 pub(crate) use shipped::{ShippedConsumer, ShippedProcessor, ShippedProducer};
+pub(crate) use wire::CLIENT_ID;
 pub use wire::Target;
 
 // Released names.

@@ -437,7 +437,7 @@ pub(super) fn decode<R: ClientRequest>(version: i16, bytes: &Bytes) -> Result<R:
         .map_err(|error| error.to_string())
 }
 
-pub(super) const CLIENT_ID: &str = "workload";
+pub(crate) const CLIENT_ID: &str = "workload";
 /// The versions since which topics are named by id.
 const PRODUCE_BY_ID: i16 = 13;
 const FETCH_BY_ID: i16 = 13;

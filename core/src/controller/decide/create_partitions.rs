@@ -154,7 +154,7 @@ fn record(
     number: i32,
     replicas: Vec<NodeId>,
 ) -> Option<Record> {
-    partition_record(image, topic.id(), number, replicas)
+    partition_record(image, topic.id(), number, replicas, 0)
 }
 
 fn additional(topic: &TopicImage, request: &CreatePartitionsTopic) -> Result<i32, ApiError> {

@@ -281,7 +281,8 @@ impl Creation<'_> {
             }
             let replicas = check_assignment(self.image, &assignment.broker_ids, factor)?;
             factor = Some(replicas.len());
-            match partition_record(self.image, topic_id, number, replicas) {
+            let epoch = self.context.planted.first_epoch();
+            match partition_record(self.image, topic_id, number, replicas, epoch) {
                 Some(record) => partitions.insert(number, record),
                 None => {
                     return reject(format!(
@@ -337,7 +338,8 @@ impl Creation<'_> {
         (0..count)
             .map(|number| {
                 let placed = placer.place(replicas, rng);
-                partition_record(self.image, topic_id, number, placed).ok_or_else(|| {
+                let epoch = self.context.planted.first_epoch();
+                partition_record(self.image, topic_id, number, placed, epoch).ok_or_else(|| {
                     unable("All brokers are currently fenced or in controlled shutdown.")
                 })
             })

@@ -60,6 +60,7 @@ pub(super) fn partition_record(
     topic_id: Uuid,
     partition_id: i32,
     replicas: Vec<NodeId>,
+    first_epoch: i32,
 ) -> Option<Record> {
     let active = |id: &NodeId| {
         image
@@ -84,8 +85,8 @@ pub(super) fn partition_record(
         adding_replicas: Vec::new(),
         leader,
         leader_recovering: false,
-        leader_epoch: Epoch(0),
-        partition_epoch: 0,
+        leader_epoch: Epoch(first_epoch),
+        partition_epoch: first_epoch,
     };
     Some(record.into())
 }

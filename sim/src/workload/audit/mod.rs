@@ -50,6 +50,8 @@ pub(crate) struct AuditPlan {
     pub(crate) target: Target,
     /// The cluster is healthy, so running out of attempts is a failure.
     pub(crate) must_complete: bool,
+    /// The leader epoch of a new topic.
+    pub(crate) first_epoch: i32,
     /// How far a broker's timestamps may be ahead of the majority's time, by which state expires.
     pub(crate) clock_spread_ms: u64,
 }

@@ -54,7 +54,7 @@ impl Partition {
             broker: auditor.any_broker().await?,
             topic: auditor.name.clone(),
             index: 0,
-            epoch: 0,
+            epoch: auditor.plan.first_epoch,
         })
     }
 

@@ -19,7 +19,7 @@ use crate::{
 pub(super) const MAX_TIMESTAMP: i64 = -3;
 /// The replica id with which a follower serves ListOffsets too.
 const DEBUGGING_REPLICA: i32 = -2;
-const UNREACHED_OFFSET: i64 = 1 << 40;
+const UNREACHED_OFFSET: i64 = i64::MAX - 1;
 const FETCHES_MAX: usize = 40;
 
 /// Decodes a Fetch response from an offset on. A control batch counts as one record.
@@ -85,6 +85,18 @@ async fn lookups_from(auditor: &mut Auditor, log: &mut Partition, start: i64) ->
         code,
         ErrorCode::OffsetOutOfRange,
         "a fetch past the log end is rejected",
+    )?;
+    let mut request = log.fetch_request(end, 1);
+    request.topics[0].partitions[0].last_fetched_epoch = i32::MAX;
+    expect_error(
+        super::partition::fetched(
+            log.broker
+                .call(super::partition::FETCH_VERSION, &request)
+                .await?,
+        )?
+        .error_code,
+        ErrorCode::OffsetOutOfRange,
+        "a fetch that continues an unknown leader epoch is rejected",
     )?;
     for (epoch, error) in [
         (log.epoch - 1, ErrorCode::FencedLeaderEpoch),

@@ -7,6 +7,7 @@ mod fetcher;
 mod offsets;
 mod profile;
 mod responses;
+mod zombie;
 
 use std::collections::BTreeSet;
 
@@ -20,6 +21,7 @@ use self::{
     coordinator::Coordinator,
     fetcher::Fetcher,
     profile::{Identity, Profile},
+    zombie::Zombie,
 };
 use super::Target;
 use crate::{
@@ -70,14 +72,6 @@ enum Step {
     Join,
     Sync(Box<SyncGroupRequestData>),
     Stable,
-}
-
-/// A frozen process that still believes in its assignment.
-#[derive(Debug)]
-struct Zombie {
-    identity: Identity,
-    offsets: Offsets,
-    wakes_at: Instant,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -287,7 +281,7 @@ impl Member {
             }
             Task::FetchOffsets => {
                 self.process.audit_at = now.instant.plus_millis(self.stream.within(100..=2_000));
-                let body = offsets::fetch_request(&self.profile);
+                let body = offsets::fetch_request(&self.profile, &self.process.identity);
                 self.coordinator.send(
                     now,
                     (now.instant, Request::OffsetFetch),
@@ -297,6 +291,7 @@ impl Member {
             }
             Task::Revoke => {
                 let (_, kept) = self.process.revoking.take().expect("a revocation is due");
+                self.delay_commit(now, &kept);
                 self.own(kept);
                 self.process.heartbeat_at = now.instant;
             }

@@ -13,7 +13,7 @@ use super::{
     Failure, check,
     profile::{Identity, Profile},
 };
-use crate::{application::Offsets, workload::wire};
+use crate::{application::Offsets, group::Protocol, workload::wire};
 
 pub(super) fn commit_request(
     profile: &Profile,
@@ -53,7 +53,7 @@ pub(super) fn read_commit(profile: &Profile, bytes: &Bytes) -> Result<(), Failur
 }
 
 /// Requests all subscribed partitions, so that members check each other's commits.
-pub(super) fn fetch_request(profile: &Profile) -> OffsetFetchRequestData {
+pub(super) fn fetch_request(profile: &Profile, identity: &Identity) -> OffsetFetchRequestData {
     let (group_id, places) = (profile.group.clone(), profile.places().collect());
     let topics = profile.by_topic(&places);
     if profile.versions.fetch < 8 {
@@ -73,11 +73,14 @@ pub(super) fn fetch_request(profile: &Profile) -> OffsetFetchRequestData {
         partition_indexes,
         ..Default::default()
     });
-    let group = OffsetFetchRequestGroup {
+    let mut group = OffsetFetchRequestGroup {
         group_id,
         topics: Some(topics.collect()),
         ..Default::default()
     };
+    if profile.protocol == Protocol::Consumer {
+        (group.member_id, group.member_epoch) = (Some(identity.member_id.clone()), identity.epoch);
+    }
     OffsetFetchRequestData {
         groups: vec![group],
         ..Default::default()

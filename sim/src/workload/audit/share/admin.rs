@@ -86,7 +86,32 @@ pub(super) async fn create_and_delete_group(brokers: &mut Brokers, plan: &ShareP
     let group = &names
         .find(|name| offsets_partition(name) == offsets_partition(GROUP))
         .expect("the names never end");
+    // Only the brokers' own late requests may reach a later group of this name, so it is given up if one of ours can.
+    brokers.has_lost_request = false;
+    let mut offsets = vec![NO_OFFSET];
+    loop {
+        set_start_offset(brokers, plan, group, &mut offsets).await?;
+        let is_last = brokers.has_lost_request || brokers.stream.one_in(4);
+        if is_last || brokers.stream.one_in(2) {
+            delete(brokers, plan, group).await?;
+        }
+        if is_last || brokers.has_lost_request {
+            break;
+        }
+    }
+    brokers.count("share-admin");
+    Ok(())
+}
+
+/// `offsets` are those that the group has had.
+async fn set_start_offset(
+    brokers: &mut Brokers,
+    plan: &SharePlan,
+    group: &str,
+    offsets: &mut Vec<i64>,
+) -> Step {
     let (target, start_offset) = (&plan.data[0], brokers.stream.below(1_000).cast_signed());
+    offsets.push(start_offset);
     let partitions = vec![message!(AlterPartition {
         partition_index: target.partition,
         start_offset
@@ -108,12 +133,15 @@ pub(super) async fn create_and_delete_group(brokers: &mut Brokers, plan: &ShareP
     let found = positions(brokers, plan, group).await?[0].filter(|(code, ..)| *code == 0);
     let seen = found.map_or(NO_OFFSET, |(_, start, _)| start);
     check(
-        [start_offset, NO_OFFSET].contains(&seen),
-        "a group has no start offset but the one that was set",
+        offsets.contains(&seen),
+        "a group has no start offset but one that was set",
         (seen, start_offset),
     )?;
-    require(seen == start_offset, "the start offset is not visible")?;
+    require(seen == start_offset, "the start offset is not visible")
+}
 
+async fn delete(brokers: &mut Brokers, plan: &SharePlan, group: &str) -> Step {
+    let target = &plan.data[0];
     if brokers.stream.one_in(2) {
         let topics = vec![message!(DeleteTopic {
             topic_name: text(&target.topic)
@@ -141,7 +169,5 @@ pub(super) async fn create_and_delete_group(brokers: &mut Brokers, plan: &ShareP
                 response.results[0].error_code
             })
             .await?,
-    )?;
-    brokers.count("share-admin");
-    Ok(())
+    )
 }

@@ -96,6 +96,7 @@ impl Member {
         if self.brokers.io.now() < self.next_heartbeat {
             return Ok(());
         }
+        let leaves = self.epoch > 0 && self.one_in(40);
         let topics: BTreeSet<&str> = self
             .plan
             .data
@@ -105,7 +106,7 @@ impl Member {
         let request = message!(m::ShareGroupHeartbeatRequestData {
             group_id: text(GROUP),
             member_id: text(&self.id()),
-            member_epoch: self.epoch,
+            member_epoch: if leaves { -1 } else { self.epoch },
             subscribed_topic_names: Some(topics.into_iter().map(text).collect())
         });
         let response = self
@@ -121,7 +122,7 @@ impl Member {
             (self.epoch, self.assigned) = (0, Vec::new());
         }
         succeeded(response.error_code)?;
-        self.epoch = response.member_epoch;
+        self.epoch = response.member_epoch.max(0);
         self.next_heartbeat = self
             .brokers
             .io

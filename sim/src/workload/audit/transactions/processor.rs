@@ -56,7 +56,13 @@ async fn run(plan: &LoopPlan, brokers: &mut Brokers, id: &mut TransactionId) -> 
     };
     loop {
         *id = id.next();
-        session.transact(*id).await?;
+        match session.transact(*id).await {
+            // Kafka's producer recovers from an abortable error with its previous epoch (KIP-360).
+            Err(Stop::Interrupted(_)) if session.brokers.stream.one_in(2) => {
+                session.bump_epoch().await?
+            }
+            result => result?,
+        }
         session.read_output().await?;
         let pause = session.brokers.stream.magnitude(4..=2_000);
         session.brokers.io.sleep(pause).await;
@@ -140,19 +146,36 @@ impl Session<'_> {
             self.sequences.clear();
         } else if self.brokers.has_lost_request {
             // Under v1, only a new epoch keeps a delayed request out of the next transaction.
-            self.identity = identity.init(self.brokers).await?;
-            // If the id had expired, that succeeded even though another instance ran in between.
-            self.offset = resume(plan, self.brokers).await?;
-            self.sequences.clear();
+            self.bump_epoch().await?;
         }
+        Ok(())
+    }
+
+    async fn bump_epoch(&mut self) -> Step {
+        self.identity = self.identity.init(self.brokers).await?;
+        // If the id had expired, that succeeded even though another instance ran in between.
+        self.offset = resume(self.plan, self.brokers).await?;
+        self.sequences.clear();
         Ok(())
     }
 
     async fn write(&mut self, writes: &[(&Target, ValueId)], offset: i64) -> Step {
         let mut added = BTreeSet::new();
+        if !self.identity.is_v2() && self.brokers.stream.one_in(2) {
+            added.extend(writes.iter().map(|(target, _)| target.place));
+            let targets: Vec<_> = self
+                .plan
+                .data
+                .iter()
+                .filter(|it| added.contains(&it.place))
+                .collect();
+            self.identity.add_partitions(self.brokers, &targets).await?;
+        }
         for (target, value) in writes {
             if !self.identity.is_v2() && added.insert(target.place) {
-                self.identity.add_partition(self.brokers, target).await?;
+                self.identity
+                    .add_partitions(self.brokers, &[target])
+                    .await?;
             }
             succeeded(self.produce(target, *value).await?)?;
             self.disturb().await?;

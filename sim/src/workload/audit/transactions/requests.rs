@@ -92,20 +92,26 @@ impl<'a> Identity<'a> {
         })
     }
 
-    pub(super) async fn add_partition(self, brokers: &mut Brokers, target: &Target) -> Step {
+    pub(super) async fn add_partitions(self, brokers: &mut Brokers, targets: &[&Target]) -> Step {
         let version = self.start(brokers, TransactionStep::AddPartitions, &[0, 2, 3], 3);
-        let topic = message!(AddPartitionsToTxnTopic {
-            name: text(&target.topic),
-            partitions: vec![target.partition]
+        let topics = targets.chunk_by(|a, b| a.topic == b.topic).map(|targets| {
+            message!(AddPartitionsToTxnTopic {
+                name: text(&targets[0].topic),
+                partitions: targets.iter().map(|it| it.partition).collect()
+            })
         });
         let request = message!(m::AddPartitionsToTxnRequestData {
             v3_and_below_transactional_id: self.name(),
             v3_and_below_producer_id: self.producer_id,
             v3_and_below_producer_epoch: self.epoch,
-            v3_and_below_topics: vec![topic]
+            v3_and_below_topics: topics.collect()
         });
         let code = brokers.code(&self.plan.state, version, &request, |response| {
-            response.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code
+            let topics = response.results_by_topic_v3_and_below.iter();
+            let mut codes = topics
+                .flat_map(|it| &it.results_by_partition)
+                .map(|it| it.partition_error_code);
+            codes.find(|code| *code != 0).unwrap_or(0)
         });
         succeeded(code.await?)
     }

@@ -1,0 +1,150 @@
+//! Forces a quorum on the disks of a finished run, and reads its partitions again.
+//!
+//! That breaks Raft's invariants on purpose, so the recovered nodes are a [copy](super::copy) that only clients judge.
+
+use std::{cell::RefCell, collections::BTreeMap, rc::Rc};
+
+use seedlog_core::time::{Instant, Now};
+
+use super::{Cluster, copy, inject::Effect};
+use crate::{
+    batch::SeenRecord,
+    client::{Client, ClientInput, ClientOutput},
+    disk::Survival,
+    history::{Note, Place},
+    plan::Fault,
+    workload::{Drain, Target},
+};
+
+const CHECKER: &str = "ForcedQuorum";
+const RECOVERY_MS: u64 = 120_000;
+
+pub(super) fn inject(cluster: &mut Cluster, survivor: usize) -> Effect {
+    let model = cluster.checkers.ghost();
+    let is_possible = model.is_whole() && model.is_voter(survivor) && cluster.all_ready();
+    let disks = copy::snapshots(cluster).filter(|_| is_possible);
+    let Some(mut recovered) = disks.and_then(|it| copy::of(cluster, it, Some(survivor))) else {
+        return Effect::None;
+    };
+    recovered.stores.right.objects = cluster.stores.right.objects.clone();
+    bring_back_the_others(&mut recovered, survivor);
+    let mut reads = Vec::new();
+    for place in model.places().of_clients() {
+        if model.drained_bounds(place).is_some()
+            && model.in_sync_at_last_commit(place).contains(&survivor)
+        {
+            let (read, stream) = (Rc::default(), cluster.streams.stream("forced-quorum"));
+            let drain = Drain::new(
+                cluster.hosts.len(),
+                Target::new(model.places(), place),
+                stream,
+            );
+            recovered.add_client(Box::new(Reader(drain, Rc::clone(&read))));
+            reads.push((place, read));
+        }
+    }
+    if reads.is_empty() {
+        return Effect::None;
+    }
+    let is_serving = recovered.run(recovered.now().plus_millis(RECOVERY_MS), |it| {
+        it.all_ready() && it.all_idle()
+    });
+    cluster.engine.fold(recovered.engine.digest());
+    if !is_serving {
+        let failed = recovered.checkers.findings().failed.first();
+        let seen = failed.map_or_else(
+            || {
+                format!(
+                    "{}; exits: {:?}",
+                    recovered.client_status(),
+                    recovered.tally.last_words
+                )
+            },
+            ToString::to_string,
+        );
+        cluster.fail(
+            CHECKER,
+            "after a forced quorum, all nodes return and serve",
+            seen,
+        );
+        return Effect::Now;
+    }
+    // Retention has gone on.
+    let end = cluster.now().plus_millis(recovered.now().as_millis());
+    cluster.checkers.model_mut().see_timer(survivor, end);
+    for (place, read) in reads {
+        compare(cluster, place, &read.borrow());
+    }
+    Effect::Now
+}
+
+/// Each returns with its old disk or an empty one. The survivor, on which all rely, may lose power once.
+fn bring_back_the_others(recovered: &mut Cluster, survivor: usize) {
+    if recovered.chance.one_in(2) {
+        let until = recovered
+            .now()
+            .plus_millis(recovered.chance.magnitude(1..=2_000));
+        recovered.run(until, |_| false);
+        recovered.inject(&Fault::power_loss(survivor, 10, Survival::Scattered));
+    }
+    for node in (0..recovered.hosts.len()).filter(|it| *it != survivor) {
+        recovered.run(recovered.now().plus_millis(5_000), |_| false);
+        if recovered.chance.one_in(2) {
+            recovered.replace_disk(node);
+        }
+        recovered.inject(&Fault::Join { node });
+    }
+}
+
+fn compare(cluster: &mut Cluster, place: Place, read: &BTreeMap<i64, SeenRecord>) {
+    let model = cluster.checkers.ghost();
+    let mut kept = model.drained(place).range(model.deletable(place)..);
+    if let Some((offset, _)) = kept.find(|(offset, record)| read.get(offset) != Some(record)) {
+        let seen = format!(
+            "offset {offset} of {} has {:?}",
+            model.places().partition(place),
+            read.get(offset)
+        );
+        cluster.fail(
+            CHECKER,
+            "a partition with a surviving in-sync replica keeps its records",
+            seen,
+        );
+    }
+}
+
+/// Keeps what it reads to itself, since a copy has no model of the partitions.
+#[derive(Debug)]
+struct Reader(Drain, Rc<RefCell<BTreeMap<i64, SeenRecord>>>);
+
+impl Client for Reader {
+    fn handle(&mut self, now: Now, input: ClientInput) {
+        self.0.handle(now, input);
+    }
+
+    fn poll_output(&mut self) -> Option<ClientOutput> {
+        loop {
+            let note = match self.0.poll_output()? {
+                ClientOutput::Note(note) | ClientOutput::NoteOn(_, note) => note,
+                output => return Some(output),
+            };
+            if let Note::Polled { records, .. } = note {
+                self.1
+                    .borrow_mut()
+                    .extend(records.into_iter().map(|it| (it.offset, it)));
+            }
+        }
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        self.0.deadline()
+    }
+
+    fn is_idle(&self) -> bool {
+        self.0.is_idle()
+    }
+
+    fn status(&self) -> String {
+        self.0.status()
+    }
+}
