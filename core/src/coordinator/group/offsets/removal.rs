@@ -104,6 +104,10 @@ fn expire(group: &mut Group, step: &mut Step<'_>, now: Timestamp, retention_ms: 
                 .is_none_or(|topics| topics.contains(topic))
     };
     let (now, image) = (now.as_millis(), step.image);
+    // Those of deleted topics have not expired, so the event leaves them out.
+    group
+        .offsets
+        .remove_if(step, |topic, offset| offset.is_orphaned(image, topic));
     let before = group.offsets.len();
     group.offsets.remove_if(step, |topic, offset| {
         let expiry = match offset.expire_timestamp {
@@ -113,7 +117,7 @@ fn expire(group: &mut Group, step: &mut Step<'_>, now: Timestamp, retention_ms: 
                 .saturating_add(retention_ms),
             explicit => explicit,
         };
-        (now >= expiry && !in_use(topic)) || offset.is_orphaned(image, topic)
+        now >= expiry && !in_use(topic)
     });
     if group.offsets.len() < before {
         step.effects.events.push(Event::GroupOffsetsExpired {

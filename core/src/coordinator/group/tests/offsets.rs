@@ -155,6 +155,8 @@ fn recreated_topic_does_not_inherit_offsets() {
     );
     missed.advance(MINUTE);
     missed.assert_drained();
+    let is_expiry = |it: &Event| matches!(it, Event::GroupOffsetsExpired { .. });
+    assert!(!missed.events.iter().any(is_expiry));
 }
 
 #[test]
