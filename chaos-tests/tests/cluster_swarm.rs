@@ -48,3 +48,9 @@ fn requests_arrive_late_after_handovers() {
     });
     assert!(late.sum::<u64>() > 100);
 }
+
+/// The store loses a segment's index while its extension awaits the commit.
+#[test]
+fn repair_does_not_overtake_an_extension() {
+    drill::run(Family::Cluster, 0x83030a, None).assert_ok();
+}

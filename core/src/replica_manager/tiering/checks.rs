@@ -7,6 +7,7 @@ use std::{
 
 use super::{
     audit::{Audit, Losses},
+    leader::Leader,
     upload::{Progress, Upload},
 };
 use crate::{
@@ -201,6 +202,7 @@ impl Checks {
         &mut self,
         env: &mut Env<'_>,
         partitions: &mut Partitions,
+        leaders: &BTreeMap<SlotId, Leader>,
         log_starts: &mut LogStarts<SlotId>,
     ) -> Vec<SlotId> {
         let mut reads: usize = self
@@ -211,7 +213,8 @@ impl Checks {
             .sum();
         let mut ended = Vec::new();
         for (key @ (slot, _), mut check) in std::mem::take(&mut self.running) {
-            let Some(is_intact) = self.step(env, partitions, slot, &mut check) else {
+            let leader = leaders.get(&slot);
+            let Some(is_intact) = self.step(env, partitions, (slot, leader), &mut check) else {
                 let is_audit = check.is_audit;
                 while reads < READS_MAX
                     && check.proof().is_some_and(|it| it.read(partitions.store()))
@@ -246,7 +249,7 @@ impl Checks {
         &mut self,
         env: &mut Env<'_>,
         partitions: &mut Partitions,
-        slot: SlotId,
+        (slot, leader): (SlotId, Option<&Leader>),
         check: &mut Check,
     ) -> Option<bool> {
         let segment = check.segment;
@@ -287,11 +290,16 @@ impl Checks {
             }
         };
         let is_on_disk = Tiers::of(partition).can_upload_again(&segment);
+        // The index of an extension names the present blocks. Committed after a repair with other blocks, it would lose them.
+        let must_wait = match leader {
+            Some(leader) => leader.has_proposed_extension(Tiers::of(partition), &segment),
+            None => proof.index().is_none() && may_be_extended(partition, &segment),
+        };
         let from = segment.base.max(partition.log().start());
         let keys = partitions.store().keys().expect("it was read").clone();
         self.losses
             .add(slot, name, segment, (keys.object(object), is_on_disk));
-        if !is_on_disk || was_uploaded {
+        if !is_on_disk || was_uploaded || must_wait {
             return Some(false);
         }
         let mut upload = Upload::again(slot, keys, (header, segment), from, proof.index());
@@ -337,6 +345,15 @@ impl Checks {
         });
         deadlines.min()
     }
+}
+
+/// Returns whether a follower's leader may be adding records to a segment.
+fn may_be_extended(partition: &Partition, segment: &RemoteSegmentV1) -> bool {
+    let tiers = Tiers::of(partition);
+    tiers.uploads()
+        && segment.upload_epoch == partition.assignment().epoch
+        && segment.end == tiers.manifest().end()
+        && segment.end < partition.log().end()
 }
 
 impl Due {

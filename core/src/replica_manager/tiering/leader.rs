@@ -76,6 +76,15 @@ impl Leader {
             .take_if(|it| it.segment.attempt == segment.attempt);
     }
 
+    pub(super) fn has_proposed_extension(
+        &self,
+        tiers: Tiers<'_>,
+        segment: &RemoteSegmentV1,
+    ) -> bool {
+        self.uncommitted(tiers)
+            .is_some_and(|it| it.attempt == segment.attempt)
+    }
+
     pub(super) const fn back_off(&mut self) {
         self.is_backing_off = true;
     }

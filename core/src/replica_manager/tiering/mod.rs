@@ -292,7 +292,9 @@ impl Tiering {
         partitions: &mut Partitions,
         log_starts: &mut LogStarts<SlotId>,
     ) {
-        let ended = self.checks.advance(env, partitions, log_starts);
+        let ended = self
+            .checks
+            .advance(env, partitions, &self.leaders, log_starts);
         self.to_review.extend(ended);
         while let Some((slot, segment)) = self.checks.poll_rewritten() {
             if self
