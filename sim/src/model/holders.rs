@@ -83,6 +83,7 @@ impl ReferenceModel {
             .committed_state(place)
             .map(|state| self.nodes_of(&state.isr));
         let has_min_isr = isr.len() >= self.min_isr(place, metadata_end).0;
+        let is_outdated = Some(leader.leader_epoch) < self.agreed_epoch(place);
         let partition_state = &mut self.partitions[place.0];
         let holders = &mut partition_state.holders;
         let now = (leader.leader_epoch, leader.high_watermark);
@@ -100,7 +101,11 @@ impl ReferenceModel {
         if leader.is_isr_changing {
             return;
         }
-        for node in isr {
+        // A leader that has missed a reassignment still lists the replicas that it deleted.
+        for node in isr
+            .into_iter()
+            .filter(|it| !is_outdated || committed.iter().flatten().any(|id| id == it))
+        {
             let since = holders.sure.entry(node).or_insert(Since::Interrupted);
             // The leader's ISR may predate the node's restart.
             if self.health.of(node).is_ready()
@@ -149,7 +154,7 @@ impl ReferenceModel {
             .map(|(_, since)| *since)
             .collect();
         // Under `durable`, at most one disk has lost anything.
-        let has_two = state.guarantee.durable && live.len() >= 2 && !self.have_diverged(place);
+        let has_two = state.guarantee.durable && live.len() >= 2 && !have_diverged(self, place);
         // Records behind an I/O error are intact, and out of reach until a restart.
         let is_unreadable = |node: &usize| !is_intact(node) && state.io_errors.contains(node);
         let is_reachable = |node: &usize| !self.is_left_behind(*node) && !is_unreadable(node);
@@ -163,21 +168,12 @@ impl ReferenceModel {
         self.partitions[place.0].holders.describe()
     }
 
-    /// Whether two logs continue differently after the committed records, so that neither need contain the other.
-    fn have_diverged(&self, place: Place) -> bool {
-        let live = || self.copies(place).values().filter(|replica| replica.runs);
-        live().any(|one| {
-            one.end > one.holds
-                && live().any(|other| other.end > one.holds && other.last_epoch > one.last_epoch)
-        })
-    }
-
     /// Whether a replica has committed records that left the log in a loss beyond the fault budget. It need not follow a leader.
     /// A fault that changes its segments can undo a truncation, and the replica cannot tell the records that return from such records.
     /// Only the log start ends this: an upload of other records at those offsets does not give them up.
     pub(crate) fn is_stranded(&self, node: usize, place: Place) -> bool {
         self.copies(place).get(&node).is_some_and(|replica| {
-            replica.high_watermark > replica.holds.max(self.start(place))
+            replica.high_watermark > replica.holds.max(super::uploads::log_start(self, place))
                 && (self.is_corrupt_on(node, place) && !self.is_strict()
                     || self
                         .lost_unsynced(place)
@@ -197,4 +193,13 @@ impl ReferenceModel {
         self.must_have_leader(place)
             && (is_complete || nodes().count() - away >= self.min_isr_now(place).1)
     }
+}
+
+/// Whether two logs continue differently after the committed records, so that neither need contain the other.
+fn have_diverged(model: &ReferenceModel, place: Place) -> bool {
+    let live = || model.copies(place).values().filter(|replica| replica.runs);
+    live().any(|one| {
+        one.end > one.holds
+            && live().any(|other| other.end > one.holds && other.last_epoch > one.last_epoch)
+    })
 }

@@ -53,6 +53,15 @@ impl Uploads {
     }
 }
 
+/// Returns the start of both tiers. Retention may allow more than it has deleted from the store.
+pub(super) fn log_start(model: &ReferenceModel, place: Place) -> i64 {
+    let uploads = Uploads::of(model, place);
+    match uploads.segments.is_empty() {
+        true => model.start(place),
+        false => model.start(place).min(uploads.committed_start),
+    }
+}
+
 /// Returns the offset below which replicas have rightly dropped their records.
 pub(crate) fn local_start(model: &ReferenceModel, place: Place) -> i64 {
     model
