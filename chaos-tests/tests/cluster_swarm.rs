@@ -54,3 +54,9 @@ fn requests_arrive_late_after_handovers() {
 fn repair_does_not_overtake_an_extension() {
     drill::run(Family::Cluster, 0x83030a, None).assert_ok();
 }
+
+/// The retry of a checkpoint is due while a new log's topic id is not durable yet.
+#[test]
+fn checkpoint_that_waits_for_an_fsync_does_not_spin() {
+    drill::run(Family::Cluster, 0x850126, None).assert_ok();
+}

@@ -157,6 +157,8 @@ impl LogManager {
         self.stray_directories
             .on_timeout(env.io.storage, LOG_DIR, now);
         self.stale_names.on_timeout(now);
+        self.new_starts.on_timeout(now);
+        self.new_watermarks.on_timeout(now);
         if let Some(cleaner) = &mut self.cleaner {
             cleaner.on_timeout(env, partitions);
         }

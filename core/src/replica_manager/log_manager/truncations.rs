@@ -132,6 +132,11 @@ impl AwaitedCheckpoint {
         self.writing.remove(&slot);
     }
 
+    /// Ends the pause. The write may still wait for an fsync, and must leave no deadline in the past meanwhile.
+    pub(super) fn on_timeout(&mut self, now: Instant) {
+        self.retry_at.take_if(|at| *at <= now);
+    }
+
     pub(super) fn is_due(&self, now: Instant) -> bool {
         !self.wanted.is_empty() && self.retry_at.is_none_or(|at| at <= now)
     }
