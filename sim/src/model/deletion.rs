@@ -148,7 +148,8 @@ impl Deletion {
 
 /// The scenario has moved an empty partition to an offset.
 pub(crate) fn start_at(model: &mut ReferenceModel, place: Place, offset: i64) {
-    model.partitions[place.0].deletion.end = offset;
+    let deletion = &mut model.partitions[place.0].deletion;
+    (deletion.end, deletion.uploads.committed_start) = (offset, offset);
     model.see_delete_records(place, offset);
     model.see_start(place, offset);
 }
