@@ -60,3 +60,9 @@ fn repair_does_not_overtake_an_extension() {
 fn checkpoint_that_waits_for_an_fsync_does_not_spin() {
     drill::run(Family::Cluster, 0x850126, None).assert_ok();
 }
+
+/// A follower that saves its tail is elected, and must truncate to the remote log.
+#[test]
+fn election_abandons_a_tail_backup() {
+    drill::run(Family::Cluster, 0x8501f6, None).assert_ok();
+}

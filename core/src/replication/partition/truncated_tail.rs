@@ -61,6 +61,8 @@ impl Partition {
         truncation: Truncation,
         effects: &mut Effects,
     ) -> bool {
+        // A new tiered leader truncates in the turn of its role change.
+        self.drop_stale_backup(log);
         let from = truncation.to.max(self.log.start());
         let from = first_unuploaded(self, truncation).map_or(from, |at| at.min(from));
         if from >= self.log.end() || log.planted.has(Planted::B151) {
