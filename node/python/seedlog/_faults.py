@@ -11,6 +11,7 @@ from typing import Any, TypedDict
 from ._binary import SeedlogError
 
 _TIMEOUT_SECONDS = 30
+_OPTIONS = ("broker", "api", "client_id", "topic", "error_code", "nth", "times", "duration_ms")
 
 
 class FaultOptions(TypedDict, total=False):
@@ -20,6 +21,10 @@ class FaultOptions(TypedDict, total=False):
     """Matches only this API, by its name in Kafka's protocol guide."""
     client_id: str
     """Matches only this `client.id`."""
+    topic: str
+    """Matches only the Produce, OffsetCommit and TxnOffsetCommit requests that have this topic."""
+    error_code: str
+    """The error of `reject_produce`, such as `NOT_ENOUGH_REPLICAS`."""
     nth: int
     """Starts at the nth match from now; the default is 1."""
     times: int
@@ -31,6 +36,7 @@ class FaultOptions(TypedDict, total=False):
 class FaultApi:
     def __init__(self, address: str) -> None:
         self._address = address
+        self._last_forgotten_id = 0
 
     def call(self, method: str, path: str, body: Mapping[str, object] | None = None) -> Any:
         # urllib would send the request to the proxy in `http_proxy`.
@@ -44,6 +50,30 @@ class FaultApi:
         if response.status >= 400:
             raise SeedlogError(document["error"])
         return document
+
+    def recent(self) -> list[dict[str, Any]]:
+        """Returns the faults since the last `reset`."""
+        return [each for each in self.call("GET", "/faults") if each["id"] > self._last_forgotten_id]
+
+    def reset(self) -> bool:
+        """Heals all faults, and leaves them out of later reports. Returns whether there was a new one."""
+        previous = self._last_forgotten_id
+        self._last_forgotten_id = max((each["id"] for each in self.call("DELETE", "/faults")), default=previous)
+        return self._last_forgotten_id != previous
+
+    def report(self) -> str:
+        try:
+            return "\n".join(map(describe, self.recent()))
+        except SeedlogError as error:
+            # An error here would hide the test's own.
+            return f"cannot list the faults: {error}"
+
+
+def describe(fault: Mapping[str, Any]) -> str:
+    options = "".join(f" {name}={fault[name]}" for name in _OPTIONS if fault.get(name) is not None and (name, fault[name]) != ("nth", 1))
+    hits = {0: "never fired", 1: "fired once"}.get(fault["hits"], f"fired {fault['hits']} times")
+    state = "ended" if fault["ended"] else "active" if fault["active"] else "waiting"
+    return f"{fault['action']}{options}: {hits}, {state}"
 
 
 class Fault:

@@ -4,19 +4,23 @@ from __future__ import annotations
 
 import atexit
 import os
+import re
 import shutil
 import subprocess
 import tempfile
 import threading
+import warnings
 from collections import deque
 from collections.abc import Sequence
 from pathlib import Path
 from subprocess import PIPE
 
 from ._binary import SeedlogError, binary
+from ._faults import FaultApi
 
 _START_TIMEOUT_SECONDS = 60
 _LOG_LINES_MAX = 500
+_UNKNOWN_SETTING = re.compile(r"(unknown setting .+?) is ignored(; did you mean \S+\?)?")
 
 running: list[DevProcess] = []
 
@@ -33,7 +37,7 @@ class DevProcess:
                 # The kernel closes the pipe to its stdin however this process ends. In its own session it does not get the
                 # terminal's Ctrl-C, so that other fixtures can still use it in their teardown.
                 self._process = subprocess.Popen(
-                    command, bufsize=0, cwd=self._directory, stdin=PIPE, stdout=PIPE, stderr=log, start_new_session=True
+                    command, bufsize=0, cwd=self._directory, env=_environment(), stdin=PIPE, stdout=PIPE, stderr=log, start_new_session=True
                 )
         except OSError as error:
             shutil.rmtree(self._directory, ignore_errors=True)
@@ -45,8 +49,9 @@ class DevProcess:
         timeout.start()
         try:
             self.schema_registry_url = self._read_line("schema-registry url=") if schema_registry else None
-            self.faults_address = self._read_line("faults url=http://")
+            self.faults = FaultApi(self._read_line("faults url=http://"))
             self.bootstrap_servers = self._read_line("ready bootstrap=")
+            self._check_settings()
         except BaseException:
             self._remove()
             raise
@@ -75,6 +80,14 @@ class DevProcess:
         assert self._process.stdin is not None
         self._process.stdin.close()
 
+    def _check_settings(self) -> None:
+        unknown = dict(_UNKNOWN_SETTING.findall(self._log.read_text(encoding="utf-8", errors="replace")))
+        if misspelt := [message + suggestion for message, suggestion in unknown.items() if suggestion]:
+            raise SeedlogError("\n".join(misspelt))
+        # A name that resembles none may be real: that of an older Kafka, or of a vendor.
+        for message in unknown:
+            warnings.warn(f"seedlog: {message} is ignored", stacklevel=4)
+
     def _read_line(self, prefix: str) -> str:
         assert self._process.stdout is not None
         line = self._process.stdout.readline().decode(errors="replace")
@@ -87,6 +100,15 @@ class DevProcess:
         with self._process:
             self._process.kill()
         shutil.rmtree(self._directory, ignore_errors=True)
+
+
+def _environment() -> dict[str, str]:
+    """Keeps warnings in the log, since only they name unknown settings."""
+    environment = dict(os.environ)
+    levels = environment.get("SEEDLOG_LOG")
+    if levels and {"warn", "info", "debug", "trace"}.isdisjoint(levels.lower().split(",")):
+        environment["SEEDLOG_LOG"] = f"{levels},warn"
+    return environment
 
 
 def _disown_after_fork() -> None:

@@ -1,4 +1,4 @@
-"""The `seedlog_cluster` fixture and the `seedlog` marker."""
+"""The fixtures, the `seedlog` marker and the report of a failure."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from . import _process
 from ._cluster import Cluster
 
 _MARKER = "seedlog(brokers=1, settings={}, schema_registry=False)"
+_session_clusters: list[Cluster] = []
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -34,10 +35,37 @@ def seedlog_cluster(request: pytest.FixtureRequest, tmp_path_factory: pytest.Tem
         yield cluster
 
 
+@pytest.fixture(scope="session")
+def seedlog_session_options() -> dict[str, Any]:
+    """The keyword arguments of the `Cluster` in `seedlog_session_cluster`. Override this fixture in the top `conftest.py`."""
+    return {}
+
+
+@pytest.fixture(scope="session")
+def seedlog_session_cluster(seedlog_session_options: dict[str, Any], tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    """Brokers that all tests share, with their topics and groups. Faults are healed after each test."""
+    with Cluster(**{"directory": tmp_path_factory.getbasetemp(), **seedlog_session_options}) as cluster:
+        _session_clusters.append(cluster)
+        yield cluster
+        _session_clusters.remove(cluster)
+
+
+@pytest.fixture(autouse=True)
+def _seedlog_heal() -> Iterator[None]:
+    yield
+    for cluster in _session_clusters:
+        if cluster._api.reset():
+            cluster.wait_until_healed()
+
+
 # An old-style wrapper, which pytest 7 supports too.
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_makereport() -> Generator[None, Any, None]:
-    """Adds the log of every running cluster, also those of wider fixtures, to the report of a failure."""
+    """Adds the log and the faults of every running cluster, also those of wider fixtures, to the report of a failure."""
     report: pytest.TestReport = (yield).get_result()
     if report.failed:
-        report.sections.extend((f"Captured seedlog log {each.bootstrap_servers}", each.log()) for each in _process.running)
+        for each in _process.running:
+            report.sections.append((f"Captured seedlog log {each.bootstrap_servers}", each.log()))
+            # Another thread may still be starting this cluster.
+            if each.bootstrap_servers and (faults := each.faults.report()):
+                report.sections.append((f"Captured seedlog faults {each.bootstrap_servers}", faults))

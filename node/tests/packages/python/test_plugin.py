@@ -6,6 +6,7 @@ import subprocess
 import sys
 import time
 from pathlib import Path
+from urllib.request import ProxyHandler, build_opener
 
 import pytest
 from confluent_kafka import Consumer, Producer
@@ -107,6 +108,110 @@ def test_errors_name_their_cause(seedlog_cluster, tmp_path, monkeypatch):
     with pytest.raises(SeedlogError, match="cannot find the executable"):
         Cluster(directory=tmp_path)
     assert not list(tmp_path.iterdir())
+
+
+@pytest.mark.parametrize(("brokers", "level", "log_format"), [(1, "", ""), (3, "error", "json")])
+def test_a_misspelt_setting_is_an_error(tmp_path, monkeypatch, brokers, level, log_format):
+    monkeypatch.setenv("SEEDLOG_LOG", level)
+    monkeypatch.setenv("SEEDLOG_LOG_FORMAT", log_format)
+    with pytest.raises(SeedlogError, match=r"^unknown setting num\.partitons; did you mean num\.partitions\?$"):
+        Cluster(brokers, {"num.partitons": 3}, directory=tmp_path)
+    assert not list(tmp_path.iterdir())
+
+
+def test_real_settings_without_effect_are_accepted():
+    with pytest.warns(UserWarning, match=r"log\.message\.format\.version"):
+        Cluster(settings={"num.io.threads": 2, "log.message.format.version": "3.0"}).close()
+
+
+@pytest.mark.seedlog(brokers=3, schema_registry=True)
+def test_the_registry_url_suits_an_http_client(seedlog_cluster):
+    assert len(set(seedlog_cluster.schema_registry_urls)) == 3
+    with build_opener(ProxyHandler({})).open(f"{seedlog_cluster.schema_registry_url}/subjects") as response:
+        assert response.read().strip() == b"[]"
+
+
+def test_a_rejection_selects_its_topic_and_error(seedlog_cluster):
+    seedlog_cluster.run("topic", "create", "orders", "refunds")
+    seedlog_cluster.reject_produce(topic="refunds", error_code="TOPIC_AUTHORIZATION_FAILED")
+    seedlog_cluster.run("produce", "orders", stdin="tea\n")
+    with pytest.raises(SeedlogError, match="TOPIC_AUTHORIZATION_FAILED"):
+        seedlog_cluster.run("produce", "refunds", stdin="tea\n")
+
+
+def test_reading_keeps_every_byte(seedlog_cluster):
+    seedlog_cluster.create_topic("orders", 2)
+    assert seedlog_cluster.read("orders") == []
+    text = "a\n\u2028b".encode()
+    producer = Producer({"bootstrap.servers": seedlog_cluster.bootstrap_servers})
+    producer.produce("orders", None, b"\xff", partition=1, headers=[("a", b""), ("a", None)])
+    producer.produce("orders", text, partition=0)
+    assert producer.flush(60) == 0
+    records = [(each.partition, each.key, each.value, each.headers) for each in seedlog_cluster.read("orders")]
+    assert records == [(0, None, text, ()), (1, b"\xff", None, (("a", b""), ("a", None)))]
+
+
+def test_a_group_lags_by_records_and_open_transactions_only(seedlog_cluster):
+    def lags(message):
+        with pytest.raises(SeedlogError, match=message):
+            seedlog_cluster.wait_until_consumed("billing", "orders", timeout=0)
+
+    seedlog_cluster.create_topic("orders", 2)
+    producer = Producer({"bootstrap.servers": seedlog_cluster.bootstrap_servers, "transactional.id": "shop"})
+    producer.init_transactions(60)
+    producer.begin_transaction()
+    producer.produce("orders", "tea", partition=0)
+    producer.commit_transaction(60)
+    lags("does not exist")
+    seedlog_cluster.run("group", "reset-offsets", "billing", "--topic=orders:1", "--to-earliest", "--execute")
+    lags("orders-0 has lag")
+    seedlog_cluster.run("group", "reset-offsets", "billing", "--topic=orders:0", "--to-offset=1", "--execute")
+    producer.begin_transaction()
+    producer.produce("orders", "coffee", partition=0)
+    assert producer.flush(60) == 0
+    lags("at offset 1 of 3")
+    producer.abort_transaction(60)
+    seedlog_cluster.wait_until_consumed("billing", "orders")
+    assert [each.value for each in seedlog_cluster.read("orders")] == [b"tea"]
+
+
+def test_a_share_group_catches_up(seedlog_cluster):
+    seedlog_cluster.create_topic("orders")
+    seedlog_cluster.run("produce", "orders", stdin="tea\n")
+    seedlog_cluster.run("group", "reset-offsets", "billing", "--share", "--topic=orders", "--to-earliest", "--execute")
+    with pytest.raises(SeedlogError, match="orders-0 has lag 1"):
+        seedlog_cluster.wait_until_consumed("billing", "orders", timeout=0)
+    seedlog_cluster.run("consume", "orders", "--share-group=billing", "-n1")
+    seedlog_cluster.wait_until_consumed("billing", "orders")
+
+
+def test_a_shared_cluster_heals_and_reports_the_faults_of_each_test(tmp_path):
+    source = """
+import pytest
+@pytest.fixture(scope="session")
+def seedlog_session_options(): return {"brokers": 3}
+@pytest.fixture(scope="session")
+def cluster(seedlog_session_cluster): return seedlog_session_cluster
+def test_first(cluster):
+    cluster.create_topic("orders")
+    with cluster.drop_request(topic="orders", times=2):
+        cluster.run("produce", "orders", stdin="tea")
+    cluster.kill(2)
+    cluster.wait_until_healed(timeout=0.2)
+def test_second(cluster):
+    assert cluster.log().count("ready: clients can connect") == 4
+    cluster.run("cluster", "status", "--check")
+    assert len(cluster.read("orders")) == 1
+def test_third(cluster):
+    cluster.drop_response(api="EndTxn", nth=3)
+    assert False
+"""
+    output = subprocess.run(pytest_command(tmp_path, source), capture_output=True, text=True).stdout
+    assert "2 failed, 1 passed in" in output, output
+    assert "did not heal within 0.2 s: kill broker=2: fired once, active" in output
+    assert output.count("topic=orders times=2: fired 2 times, ended") == 1
+    assert "drop-response api=EndTxn nth=3: never fired, waiting" in output
+    assert not brokers_below(tmp_path)
 
 
 def test_closing_reports_brokers_that_exited(tmp_path):

@@ -15,6 +15,8 @@ import java.util.Deque;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
+import java.util.regex.Matcher;
+import java.util.regex.Pattern;
 import java.util.stream.Stream;
 
 /** Owns a {@code seedlog dev} process and its directory. */
@@ -23,6 +25,7 @@ final class DevProcess {
     private static final int COMMAND_TIMEOUT_SECONDS = 120;
     private static final int LOG_LINES_MAX = 500;
     private static final String LOG = "brokers.log";
+    private static final Pattern UNKNOWN_SETTING = Pattern.compile("(unknown setting .+?) is ignored(; did you mean \\S+\\?)?");
 
     private final Path directory;
     private final Process process;
@@ -39,6 +42,9 @@ final class DevProcess {
             arguments.add("--schema-registry=127.0.0.1:0");
         }
         ProcessBuilder command = SeedlogBinary.command(arguments);
+        // Only the warnings in the log name unknown settings.
+        command.environment().computeIfPresent("SEEDLOG_LOG",
+            (name, levels) -> levels.isEmpty() || levels.matches("(?i)(.*,)?(warn|info|debug|trace)(,.*)?") ? levels : levels + ",warn");
         directory = Files.createTempDirectory("seedlog-");
         try {
             process = command.directory(directory.toFile()).redirectError(directory.resolve(LOG).toFile()).start();
@@ -56,6 +62,7 @@ final class DevProcess {
             schemaRegistryUrl = schemaRegistry ? readLine("schema-registry url=") : null;
             faults = new FaultApi(readLine("faults url="));
             bootstrapServers = readLine("ready bootstrap=");
+            checkSettings();
         } catch (IOException | RuntimeException error) {
             remove();
             throw error;
@@ -98,9 +105,13 @@ final class DevProcess {
 
     /** Runs a client command against the brokers, and returns its standard output. */
     String run(List<String> arguments) {
+        return runAt(bootstrapServers, arguments);
+    }
+
+    String runAt(String servers, List<String> arguments) {
         String name = "seedlog " + String.join(" ", arguments);
         ProcessBuilder command = SeedlogBinary.command(arguments);
-        command.command().add("--bootstrap-server=" + bootstrapServers);
+        command.command().add("--bootstrap-server=" + servers);
         // That file holds the credentials for another cluster.
         command.environment().remove("SEEDLOG_COMMAND_CONFIG");
         if (schemaRegistryUrl != null) {
@@ -132,6 +143,22 @@ final class DevProcess {
         remove();
         if (early != null) {
             throw new SeedlogException(early);
+        }
+    }
+
+    private void checkSettings() throws IOException {
+        List<String> misspelt = new ArrayList<>();
+        Matcher unknown = UNKNOWN_SETTING.matcher(text(directory.resolve(LOG)));
+        while (unknown.find()) {
+            if (unknown.group(2) != null) {
+                misspelt.add(unknown.group(1) + unknown.group(2));
+            } else {
+                // A name that resembles none may be real: that of an older Kafka, or of a vendor.
+                System.err.println("seedlog: " + unknown.group());
+            }
+        }
+        if (!misspelt.isEmpty()) {
+            throw new SeedlogException(String.join("\n", misspelt));
         }
     }
 

@@ -30,7 +30,7 @@ public final class Fault implements AutoCloseable {
     /** Returns the first broker that it hit, or before that the broker that it is limited to. */
     public OptionalInt broker() {
         String broker = field("broker");
-        return broker.equals("null") ? OptionalInt.empty() : OptionalInt.of(Integer.parseInt(broker));
+        return broker == null ? OptionalInt.empty() : OptionalInt.of(Integer.parseInt(broker));
     }
 
     /** Returns whether it has fired and has not ended. */
@@ -44,6 +44,6 @@ public final class Fault implements AutoCloseable {
     }
 
     private String field(String name) {
-        return FaultApi.field(api.call("GET", path, ""), name);
+        return api.call("GET", path, "").text(name);
     }
 }

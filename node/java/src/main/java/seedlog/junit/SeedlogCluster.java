@@ -1,8 +1,11 @@
 package seedlog.junit;
 
 import java.io.IOException;
+import java.time.Duration;
 import java.util.ArrayList;
+import java.util.HashSet;
 import java.util.List;
+import java.util.Set;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 import org.junit.jupiter.api.extension.AfterEachCallback;
@@ -15,12 +18,17 @@ import org.junit.jupiter.api.extension.ExtensionContext;
  *
  * <pre>{@code @RegisterExtension SeedlogCluster cluster = new SeedlogCluster().brokers(3);}</pre>
  *
- * <p>An instance field gives each test new brokers. The tests of a class share those of a static field. A failed test prints their log.
+ * <p>An instance field gives each test new brokers. The tests of a class share those of a static field. A failed test prints their log
+ * and faults.
  */
 public final class SeedlogCluster implements BeforeAllCallback, BeforeEachCallback, AfterEachCallback, AutoCloseable {
+    private static final Duration WAIT_TIMEOUT = Duration.ofSeconds(60);
+
+    private final Set<String> runningTests = new HashSet<>();
     private final List<String> overrides = new ArrayList<>();
     private int brokers = 1;
     private boolean schemaRegistry;
+    private boolean shared;
     private DevProcess process;
     private int owners;
     private boolean closed;
@@ -35,7 +43,7 @@ public final class SeedlogCluster implements BeforeAllCallback, BeforeEachCallba
         return this;
     }
 
-    /** Sets one of Kafka's broker settings. */
+    /** Sets one of Kafka's broker settings. A misspelt name fails the start. */
     public synchronized SeedlogCluster setting(String name, Object value) {
         requireNotStarted();
         overrides.add("--override=" + name + "=" + value);
@@ -49,9 +57,21 @@ public final class SeedlogCluster implements BeforeAllCallback, BeforeEachCallba
         return this;
     }
 
-    /** Returns the value for a client's {@code schema.registry.url}: one URL per broker, comma-separated. */
+    /** Keeps the brokers of a static field until the JVM ends, for every class that registers it, and heals faults between tests. */
+    public synchronized SeedlogCluster shared() {
+        requireNotStarted();
+        shared = true;
+        return this;
+    }
+
+    /** Returns the URL of the schema registry on broker 1. */
     public String schemaRegistryUrl() {
-        return process().schemaRegistryUrl();
+        return schemaRegistryUrls().get(0);
+    }
+
+    /** Returns one URL per broker. Join them with commas for a {@code schema.registry.url} that survives the loss of a broker. */
+    public List<String> schemaRegistryUrls() {
+        return List.of(process().schemaRegistryUrl().split(","));
     }
 
     /** Returns the value for a client's {@code bootstrap.servers}. */
@@ -83,6 +103,31 @@ public final class SeedlogCluster implements BeforeAllCallback, BeforeEachCallba
         return Integer.parseInt(leader.group(1));
     }
 
+    /** Returns the records that a {@code read_committed} consumer gets now, by partition and offset. */
+    public List<StoredRecord> read(String topic) {
+        return new Queries(process()).read(topic);
+    }
+
+    /** Like {@link #waitUntilHealed(Duration)}, for 60 s. */
+    public void waitUntilHealed() {
+        waitUntilHealed(WAIT_TIMEOUT);
+    }
+
+    /** Waits until every broker is ready and every ISR is full. Ends no fault. */
+    public void waitUntilHealed(Duration timeout) {
+        new Queries(process()).waitUntilHealed(timeout);
+    }
+
+    /** Like {@link #waitUntilConsumed(String, String, Duration)}, for 60 s. */
+    public void waitUntilConsumed(String group, String topic) {
+        waitUntilConsumed(group, topic, WAIT_TIMEOUT);
+    }
+
+    /** Waits until a group has committed every record of a topic. */
+    public void waitUntilConsumed(String group, String topic, Duration timeout) {
+        new Queries(process()).waitUntilConsumed(group, topic, timeout);
+    }
+
     /** Closes the connection instead of handling a request. */
     public Fault dropRequest(Target target) {
         return inject("drop-request", target);
@@ -93,7 +138,7 @@ public final class SeedlogCluster implements BeforeAllCallback, BeforeEachCallba
         return inject("drop-response", target);
     }
 
-    /** Fails a Produce request with INVALID_RECORD, which clients do not retry. */
+    /** Fails a Produce request with {@link Target#errorCode}; by default INVALID_RECORD, which clients do not retry. */
     public Fault rejectProduce(Target target) {
         return inject("reject-produce", target);
     }
@@ -146,7 +191,8 @@ public final class SeedlogCluster implements BeforeAllCallback, BeforeEachCallba
     }
 
     @Override
-    public void beforeEach(ExtensionContext context) {
+    public synchronized void beforeEach(ExtensionContext context) {
+        runningTests.add(context.getUniqueId());
         startIn(context);
     }
 
@@ -154,6 +200,15 @@ public final class SeedlogCluster implements BeforeAllCallback, BeforeEachCallba
     public synchronized void afterEach(ExtensionContext context) {
         if (process != null && context.getExecutionException().isPresent()) {
             System.err.print("The log of seedlog at " + process.bootstrapServers() + ":\n" + process.log());
+            String faults = process.faults().report();
+            if (!faults.isEmpty()) {
+                System.err.print("The faults of seedlog at " + process.bootstrapServers() + ":\n" + faults);
+            }
+        }
+        runningTests.remove(context.getUniqueId());
+        // A test that runs in parallel may still need its faults.
+        if (shared && process != null && runningTests.isEmpty() && process.faults().reset()) {
+            waitUntilHealed();
         }
     }
 
@@ -166,7 +221,7 @@ public final class SeedlogCluster implements BeforeAllCallback, BeforeEachCallba
 
     /** A static field of a base class serves several test classes, at once or in turn. The next use starts new brokers. */
     private synchronized void release() {
-        if (--owners == 0) {
+        if (--owners == 0 && !shared) {
             stop();
         }
     }
@@ -197,7 +252,7 @@ public final class SeedlogCluster implements BeforeAllCallback, BeforeEachCallba
 
     private Fault inject(String action, Target target) {
         FaultApi api = process().faults();
-        return new Fault(api, FaultApi.field(api.call("POST", "/faults", target.toJson(action)), "id"));
+        return new Fault(api, api.call("POST", "/faults", target.toJson(action)).text("id"));
     }
 
     private void requireNotStarted() {

@@ -38,6 +38,16 @@ public final class Target {
         return with("client_id", FaultApi.quote(id));
     }
 
+    /** Also requires a Produce, OffsetCommit or TxnOffsetCommit request that has this topic. */
+    public Target topic(String name) {
+        return with("topic", FaultApi.quote(name));
+    }
+
+    /** Sets the error of {@link SeedlogCluster#rejectProduce}, such as {@code NOT_ENOUGH_REPLICAS}. */
+    public Target errorCode(String name) {
+        return with("error_code", FaultApi.quote(name));
+    }
+
     /** Starts at the nth match from now; the default is 1. */
     public Target nth(int nth) {
         return with("nth", nth);

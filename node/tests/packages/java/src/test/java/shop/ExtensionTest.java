@@ -9,6 +9,7 @@ import static org.junit.platform.engine.discovery.DiscoverySelectors.selectClass
 
 import java.io.ByteArrayOutputStream;
 import java.io.PrintStream;
+import java.net.URI;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
@@ -19,6 +20,7 @@ import java.util.concurrent.CountDownLatch;
 import java.util.function.Function;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
+import org.apache.kafka.common.errors.TopicAuthorizationException;
 import org.apache.kafka.common.serialization.StringSerializer;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.RegisterExtension;
@@ -83,6 +85,32 @@ class ExtensionTest {
         }
     }
 
+    static class LeavesFaults {
+        @RegisterExtension
+        static SeedlogCluster cluster = new SeedlogCluster().brokers(3).shared();
+
+        @Test
+        void fails() {
+            cluster.createTopic("orders", 1);
+            cluster.dropRequest(Target.any().topic("orders")).heal();
+            cluster.kill(Target.broker(2));
+            cluster.waitUntilHealed(Duration.ZERO);
+        }
+    }
+
+    static class FindsThemHealed {
+        @RegisterExtension
+        static SeedlogCluster cluster = LeavesFaults.cluster;
+
+        @Test
+        void fails() {
+            cluster.run("cluster", "status", "--check");
+            assertThat(cluster.read("orders")).isEmpty();
+            cluster.dropResponse(Target.api("EndTxn").nth(3));
+            throw new AssertionError("on purpose");
+        }
+    }
+
     static class Hangs {
         public static void main(String[] arguments) throws InterruptedException {
             System.out.println(new SeedlogCluster().brokers(3).pause(Target.broker(1)).active());
@@ -90,18 +118,22 @@ class ExtensionTest {
         }
     }
 
-    @Test
-    void onlyAFailurePrintsTheLogAndEveryClusterStops() {
+    private static String standardErrorOf(Class<?> testClass, int succeeded) {
         PrintStream original = System.err;
         var printed = new ByteArrayOutputStream();
         System.setErr(new PrintStream(printed, true, UTF_8));
         try {
-            var events = EngineTestKit.engine("junit-jupiter").selectors(selectClass(PassesAndFails.class)).execute().testEvents();
-            events.assertStatistics(tests -> tests.succeeded(1).failed(1));
+            var events = EngineTestKit.engine("junit-jupiter").selectors(selectClass(testClass)).execute().testEvents();
+            events.assertStatistics(tests -> tests.succeeded(succeeded).failed(1));
         } finally {
             System.setErr(original);
         }
-        assertThat(printed.toString(UTF_8).lines().filter(line -> line.contains("ready: clients can connect"))).hasSize(2);
+        return printed.toString(UTF_8);
+    }
+
+    @Test
+    void onlyAFailurePrintsTheLogAndEveryClusterStops() {
+        assertThat(standardErrorOf(PassesAndFails.class, 1).lines().filter(line -> line.contains("ready: clients can connect"))).hasSize(2);
         assertThat(PassesAndFails.SHARED).hasSize(2).containsOnly(PassesAndFails.SHARED.get(0));
         assertThat(ProcessHandle.current().children()).isEmpty();
     }
@@ -170,9 +202,64 @@ class ExtensionTest {
 
     @Test
     void aSchemaRegistryStartsOnRequest(@TempDir Path directory) throws Exception {
-        try (var cluster = new SeedlogCluster().schemaRegistry()) {
+        try (var cluster = new SeedlogCluster().brokers(3).schemaRegistry()) {
+            assertThat(URI.create(cluster.schemaRegistryUrl())).hasHost("127.0.0.1").hasPath("");
+            assertThat(cluster.schemaRegistryUrls()).hasSize(3);
             cluster.run("schema", "register", "names", Files.writeString(directory.resolve("name.avsc"), "\"string\"").toString());
             assertThat(cluster.run("schema", "list", "--schema-registry=" + cluster.schemaRegistryUrl())).isEqualTo("names\n");
+        }
+    }
+
+    @Test
+    void aSharedClusterHealsAndReportsTheFaultsOfEachTest() {
+        try {
+            assertThat(standardErrorOf(LeavesFaults.class, 0))
+                .contains("drop-request topic=orders: never fired, ended\nkill broker=2: fired once, active\n");
+            assertThat(standardErrorOf(FindsThemHealed.class, 0)).contains(":\ndrop-response api=EndTxn nth=3: never fired, waiting\n");
+        } finally {
+            LeavesFaults.cluster.close();
+        }
+    }
+
+    @Test
+    void readsAndAwaitsOnlyCommittedRecords() throws Exception {
+        String text = "\"},\\\n\t\0\u2028\ud83c\udf75";
+        try (var cluster = new SeedlogCluster(); var producer = new KafkaProducer<>(
+                Map.<String, Object>of("bootstrap.servers", cluster.bootstrapServers(), "transactional.id", "shop"),
+                new StringSerializer(), new StringSerializer())) {
+            cluster.run("topic", "create", "orders", "refunds");
+            cluster.rejectProduce(Target.any().topic("refunds").errorCode("TOPIC_AUTHORIZATION_FAILED"));
+            var order = new ProducerRecord<String, String>("orders", text);
+            order.headers().add("null", new byte[] {-1});
+            producer.initTransactions();
+            producer.beginTransaction();
+            producer.send(order);
+            producer.commitTransaction();
+            Runnable check = () -> cluster.waitUntilConsumed("billing", "orders", Duration.ZERO);
+            cluster.run("group", "reset-offsets", "billing", "--topic=refunds", "--to-earliest", "--execute");
+            assertThatThrownBy(check::run).hasMessageContaining("orders-0 has lag");
+            cluster.run("group", "reset-offsets", "billing", "--topic=orders", "--to-offset=1", "--execute");
+            producer.beginTransaction();
+            producer.send(new ProducerRecord<>("orders", "aborted")).get();
+            assertThatThrownBy(check::run).hasMessageContaining("at offset 1 of 3");
+            assertThatThrownBy(producer.send(new ProducerRecord<>("refunds", "tea"))::get).hasCauseInstanceOf(TopicAuthorizationException.class);
+            producer.abortTransaction();
+            cluster.waitUntilConsumed("billing", "orders");
+            assertThat(cluster.read("orders")).singleElement().satisfies(record -> {
+                assertThat(record.key()).isNull();
+                assertThat(record.valueText()).isEqualTo(text);
+                assertThat(record.headers().get(0).key()).isEqualTo("null");
+                assertThat(record.headers().get(0).value()).containsExactly(-1);
+            });
+        }
+    }
+
+    @Test
+    void onlyAMisspeltSettingIsAnError() {
+        assertThatThrownBy(new SeedlogCluster().setting("num.partitons", 3)::bootstrapServers)
+            .hasMessage("unknown setting num.partitons; did you mean num.partitions?");
+        try (var cluster = new SeedlogCluster().setting("num.io.threads", 2).setting("log.message.format.version", "3.0")) {
+            cluster.waitUntilHealed();
         }
     }
 
