@@ -100,6 +100,20 @@ impl Broker {
         }
     }
 
+    /// Returns the name of a topic in this broker's metadata.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn topic_name(&self, id: crate::ids::Uuid) -> Option<&str> {
+        Some(
+            self.cluster
+                .as_ref()?
+                .image()
+                .topic_by_id(id)?
+                .name()
+                .as_str(),
+        )
+    }
+
     /// Returns the hosts of `max.connections.per.ip.overrides` with their limits. [`Output::LimitConnections`] follows a change.
     #[must_use]
     pub fn connection_overrides(&self) -> &[(String, usize)] {

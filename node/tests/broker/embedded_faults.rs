@@ -201,3 +201,39 @@ async fn a_rejected_record_is_not_appended_and_its_producer_goes_on() {
     }
     assert_eq!(values(&client).await, ["first", "a", "c"]);
 }
+
+#[tokio::test]
+async fn a_rejection_gives_its_error_to_its_topic_alone() {
+    let (cluster, client, _) = start(1).await;
+    // Both topics then share a request.
+    let producer = client.with("linger.ms", 200).producer().unwrap();
+    let send = |topic| producer.send(Record::new(topic, "next"));
+    send("dead").await.unwrap();
+    let fault = Fault::new(Action::RejectProduce).topic("dead");
+    let id = cluster
+        .inject(fault.clone().error_code("TOPIC_AUTHORIZATION_FAILED"))
+        .unwrap();
+    send("t").await.unwrap();
+    assert_eq!(cluster.hits(id), 0);
+    let (spared, rejected) = tokio::join!(send("t"), send("dead"));
+    assert_eq!(spared.unwrap().offset, Some(2));
+    assert_eq!(
+        rejected.unwrap_err().code(),
+        Some(ErrorCode::TopicAuthorizationFailed)
+    );
+    assert_eq!(client.read_to_end("dead").await.unwrap().len(), 1);
+
+    let drop = Fault::new(Action::DropResponse).topic("t");
+    let id = cluster.inject(drop.clone()).unwrap();
+    for (topic, hits) in [("dead", 0), ("t", 1)] {
+        send(topic).await.unwrap();
+        assert_eq!(cluster.hits(id), hits);
+    }
+    for invalid in [
+        fault.error_code("NONE"),
+        drop.clone().api("Fetch"),
+        drop.error_code("INVALID_RECORD"),
+    ] {
+        assert!(cluster.inject(invalid).is_err());
+    }
+}

@@ -220,10 +220,12 @@ fn parse(body: &[u8]) -> Result<Fault, String> {
             "times" => fault.times(count()?),
             "broker" => fault.broker(number()?),
             "client_id" => fault.client_id(text()?),
+            "topic" => fault.topic(text()?),
+            "error_code" => fault.error_code(text()?),
             "duration_ms" => fault.duration(Duration::from_millis(count()?)),
             _ => {
                 return Err(format!(
-                    "unknown field {name:?}: the fields are action, api, nth, times, broker, client_id and duration_ms"
+                    "unknown field {name:?}: the fields are action, api, nth, times, broker, client_id, topic, error_code and duration_ms"
                 ));
             }
         };
@@ -244,6 +246,8 @@ fn describe(id: FaultId, status: &Status) -> Value {
         "times": fault.times,
         "broker": status.broker.or(fault.broker),
         "client_id": fault.client_id,
+        "topic": fault.topic,
+        "error_code": fault.error,
         "duration_ms": fault.duration.and_then(|duration| u64::try_from(duration.as_millis()).ok()),
         "hits": status.hits,
         "active": status.is_active,

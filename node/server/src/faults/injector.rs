@@ -25,7 +25,8 @@ use super::{
     Action, FaultId, Registry,
     header::{Header, correlation_id},
     registry::{Hold, Message},
-    rejection,
+    rejection::Rejection,
+    topics,
 };
 use crate::{Machine, recording::RecordedBroker};
 
@@ -88,8 +89,8 @@ struct InFlight {
     correlation_id: i32,
     api: i16,
     on_response: Option<OnResponse>,
-    /// Sent in place of the broker's response.
-    rejection: Option<Bytes>,
+    topics: Vec<String>,
+    rejection: Option<Rejection>,
 }
 
 impl Injector {
@@ -130,6 +131,7 @@ impl Injector {
 
     /// Returns whether a frame goes to the broker now. Otherwise it is held or dropped.
     fn admit(&mut self, id: ConnectionId, frame: &Bytes) -> bool {
+        let topics = self.topics_of(id, frame);
         let Some(connection) = self.connections.get_mut(&id) else {
             return false;
         };
@@ -147,6 +149,7 @@ impl Injector {
             listener: connection.endpoint,
             api: header.api,
             client_id: header.client_id,
+            topics: &topics,
             is_response: false,
         });
         match hit {
@@ -160,7 +163,7 @@ impl Injector {
                 self.outputs
                     .push_back(Output::PauseReading { connection: id });
             }
-            Some((_, Action::RejectProduce)) => self.reject(id, frame),
+            Some((fault, Action::RejectProduce)) => self.reject(id, frame, fault),
             Some(_) => self.reset(id),
             None if self.is_alive() => {
                 self.track(id, frame);
@@ -171,8 +174,21 @@ impl Injector {
         false
     }
 
-    fn reject(&mut self, connection: ConnectionId, frame: &Bytes) {
-        let Some((bytes, response)) = rejection::frames(frame) else {
+    /// Returns a request's topics while a fault needs them.
+    fn topics_of(&mut self, id: ConnectionId, frame: &Bytes) -> Vec<String> {
+        match self.broker.as_broker() {
+            Some(broker) if !id.is_dialled() && self.registry.matches_topics() => {
+                topics::of_request(broker, frame)
+            }
+            _ => Vec::new(),
+        }
+    }
+
+    fn reject(&mut self, connection: ConnectionId, frame: &Bytes, fault: FaultId) {
+        let parts = self.registry.status(fault).zip(self.broker.as_broker());
+        let Some((rejection, bytes)) =
+            parts.and_then(|(it, broker)| Rejection::split(frame, &it.fault, broker))
+        else {
             return self.reset(connection);
         };
         self.track(connection, frame);
@@ -183,13 +199,14 @@ impl Injector {
         requests
             .and_then(VecDeque::back_mut)
             .expect("the request is tracked")
-            .rejection = Some(response);
+            .rejection = Some(rejection);
         self.broker
             .handle(self.now, Input::Frame { connection, bytes });
     }
 
     /// Remembers a request that the broker is about to handle.
     fn track(&mut self, id: ConnectionId, frame: &Bytes) {
+        let topics = self.topics_of(id, frame);
         let (Some(connection), Some(header)) =
             (self.connections.get_mut(&id), Header::of_client(frame))
         else {
@@ -203,6 +220,7 @@ impl Injector {
         connection.in_flight.push_back(InFlight {
             correlation_id: header.correlation_id,
             api: header.api,
+            topics,
             rejection: None,
             on_response: observer
                 .and_then(|observer| observer.on_request(self.id, connection.endpoint, frame)),
@@ -221,7 +239,12 @@ impl Injector {
         let request =
             position.and_then(|position| connection.in_flight.drain(..=position).next_back());
         let rejection = request.as_ref().and_then(|it| it.rejection.clone());
-        let frame = rejection.map_or(frame, Frame::Whole);
+        let Some(frame) = rejection
+            .map(|it| it.response(&frame))
+            .unwrap_or(Some(frame))
+        else {
+            return self.reset(id);
+        };
         let is_queued = !connection.outbound.is_empty();
         let hit = request.as_ref().filter(|_| !is_queued).and_then(|request| {
             self.registry.on_message(&Message {
@@ -229,6 +252,7 @@ impl Injector {
                 listener: connection.endpoint,
                 api: request.api,
                 client_id: &connection.client_id,
+                topics: &request.topics,
                 is_response: true,
             })
         });

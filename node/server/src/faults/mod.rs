@@ -23,10 +23,11 @@ mod schema_ports;
 #[doc(hidden)]
 pub mod schema_proxy;
 mod supervisor;
+mod topics;
 
 use std::time::Duration;
 
-use seedlog_core::protocol::ApiKey;
+use seedlog_core::protocol::{ApiKey, ErrorCode};
 
 pub(crate) use self::supervisor::reserve_ports;
 #[doc(hidden)]
@@ -57,7 +58,7 @@ pub enum Action {
     Partition,
     /// Stalls the other brokers' connections to a broker, so that they cannot replicate from it. It keeps its leaderships.
     HoldReplication,
-    /// Fails a Produce request with INVALID_RECORD, which clients do not retry. Nothing is appended.
+    /// Fails a Produce request with INVALID_RECORD, which clients do not retry, or with [`Fault::error_code`]. Nothing is appended.
     RejectProduce,
 }
 
@@ -100,13 +101,15 @@ pub struct Fault {
     times: Option<u64>,
     broker: Option<i32>,
     client_id: Option<String>,
+    topic: Option<String>,
+    error: Option<String>,
     listener: Option<u16>,
     duration: Option<Duration>,
 }
 
 impl Fault {
     /// A drop or a rejection hits the next request, and a hold every request. An action on a broker needs [`Self::broker`] and starts at once,
-    /// unless [`Self::api`] or [`Self::client_id`] gives it a trigger.
+    /// unless [`Self::api`], [`Self::client_id`] or [`Self::topic`] gives it a trigger.
     pub const fn new(action: Action) -> Self {
         Self {
             action,
@@ -115,6 +118,8 @@ impl Fault {
             times: None,
             broker: None,
             client_id: None,
+            topic: None,
+            error: None,
             listener: None,
             duration: None,
         }
@@ -151,6 +156,18 @@ impl Fault {
         self
     }
 
+    /// Matches only the Produce, OffsetCommit and TxnOffsetCommit requests that have this topic. A rejection spares their other topics.
+    pub fn topic(mut self, name: &str) -> Self {
+        self.topic = Some(name.to_owned());
+        self
+    }
+
+    /// Rejects with this error, by its name in Kafka's protocol guide, such as `NOT_ENOUGH_REPLICAS`.
+    pub fn error_code(mut self, name: &str) -> Self {
+        self.error = Some(name.to_owned());
+        self
+    }
+
     /// Ends this long after the first hit.
     pub const fn duration(mut self, duration: Duration) -> Self {
         self.duration = Some(duration);
@@ -165,7 +182,19 @@ impl Fault {
     }
 
     fn is_immediate(&self) -> bool {
-        self.action.affects_broker() && self.api.is_none() && self.client_id.is_none()
+        self.action.affects_broker()
+            && self.api.is_none()
+            && self.client_id.is_none()
+            && self.topic.is_none()
+    }
+
+    /// Returns `None` for an unknown name.
+    fn code(&self) -> Option<ErrorCode> {
+        let name = self.error.as_deref().unwrap_or("INVALID_RECORD");
+        ErrorCode::ALL
+            .iter()
+            .copied()
+            .find(|it| it.is_error() && it.name().eq_ignore_ascii_case(name))
     }
 
     /// Returns the key of the API that it matches.
@@ -180,6 +209,10 @@ impl Fault {
         } else if self.is_immediate() && (self.broker.is_none() || self.nth > 1) {
             "an action on a broker needs an api as its trigger, or else a broker and no nth"
                 .to_owned()
+        } else if self.error.is_some() && self.action != Action::RejectProduce {
+            "only reject-produce returns an error: remove error_code".to_owned()
+        } else if let (Some(name), None) = (&self.error, self.code()) {
+            format!("unknown error_code {name:?}: expected a name such as NOT_ENOUGH_REPLICAS")
         } else if self.action == Action::RejectProduce {
             if self
                 .api
@@ -194,6 +227,9 @@ impl Fault {
                 .iter()
                 .find(|api| api.spec().name.eq_ignore_ascii_case(name))
             {
+                Some(api) if self.topic.is_some() && !topics::APIS.contains(api) => {
+                    "topic matches only Produce, OffsetCommit and TxnOffsetCommit".to_owned()
+                }
                 Some(api) => return Ok(Some(api.key())),
                 None => format!(
                     "unknown api {name:?}: expected a name such as Produce, OffsetCommit or EndTxn"

@@ -65,6 +65,7 @@ pub(super) struct Message<'a> {
     pub(super) listener: u16,
     pub(super) api: i16,
     pub(super) client_id: &'a [u8],
+    pub(super) topics: &'a [String],
     pub(super) is_response: bool,
 }
 
@@ -120,6 +121,10 @@ impl Entry {
                 .client_id
                 .as_ref()
                 .is_none_or(|id| id.as_bytes() == message.client_id)
+            && fault
+                .topic
+                .as_ref()
+                .is_none_or(|it| message.topics.contains(it))
             && !self.is_exhausted()
             && !self.has_ended();
         self.matches += u64::from(matches);
@@ -240,6 +245,14 @@ impl Registry {
                 entry.end.get_or_insert(end);
             }
         }
+    }
+
+    /// Returns whether requests must be decoded for their topics.
+    pub(super) fn matches_topics(&self) -> bool {
+        self.lock()
+            .faults
+            .values()
+            .any(|it| it.fault.topic.is_some() && !it.has_ended())
     }
 
     /// Counts a message, and returns the oldest drop or hold that hits it. Starts the broker faults that it triggers.
