@@ -144,7 +144,18 @@ impl ConsumerGroup {
                 .filter(|partition| self.roster.owned.get(partition) > 0)
                 .collect()
         });
+        let rejoined = self
+            .roster
+            .members
+            .get(&id)
+            .filter(|_| request.member_epoch == 0);
+        let before: Vec<Partition> = rejoined
+            .iter()
+            .flat_map(|it| it.current.owned())
+            .copied()
+            .collect();
         let changed = self.advance(step, admission, owned.as_ref())?;
+        self.fence_if_released(step, &id, &before);
         // A client sends every field when it joins and after it has missed a response.
         let full_request = request.rebalance_timeout_ms != -1
             && owned.is_some()
@@ -158,6 +169,24 @@ impl ConsumerGroup {
             assignment: (changed || full_request).then(|| assignment(current).into()),
             ..Default::default()
         })
+    }
+
+    /// A join may be a late copy of an earlier one. If it has released partitions, the client may still consume them, so its earlier
+    /// epochs become invalid. Kafka accepts them, and the client never learns that it shared those partitions.
+    fn fence_if_released(&mut self, step: &mut Step<'_>, id: &Id, before: &[Partition]) {
+        let assigned = &self.roster.members[id].current.assigned;
+        if before.iter().all(|it| assigned.contains_key(it)) {
+            return;
+        }
+        self.roster.update(id, |member| {
+            let current = &mut member.current;
+            current.previous_epoch = 0;
+            current
+                .assigned
+                .values_mut()
+                .for_each(|since| *since = current.epoch);
+            step.write(Key::CurrentAssignment(id), current);
+        });
     }
 
     pub(crate) fn leave(

@@ -63,6 +63,19 @@ fn old_epoch_is_accepted_only_for_partitions_that_the_member_kept() {
 }
 
 #[test]
+fn late_join_that_releases_partitions_fences_earlier_epochs() {
+    let mut world = revoking();
+    assert_eq!(world.beat(&beat("a", 0, &[])), Ok((3, vec![0, 1])));
+    world.fail_over();
+    assert_eq!(
+        world.beat(&beat("a", 2, &[0, 1])),
+        Err(E::FencedMemberEpoch)
+    );
+    assert_eq!(world.commit("a", 2, 0, 9), E::StaleMemberEpoch);
+    assert_eq!(world.commit("a", 3, 0, 9), E::None);
+}
+
+#[test]
 fn member_that_heartbeats_but_never_revokes_is_removed() {
     let mut world = revoking();
     world.advance(REBALANCE - 1);
