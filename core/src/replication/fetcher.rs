@@ -87,6 +87,8 @@ pub struct Delivery {
 }
 
 const INITIAL_EPOCH: i32 = 0;
+/// The long poll beside a ListOffsets request. After a whole one, the leader's log start may have moved again.
+const QUERY_WAIT_MS: u64 = 10;
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Session {
@@ -283,11 +285,15 @@ impl Fetcher {
         } else {
             self.difference(changed)
         };
+        let mut max_wait_ms = self.config.replica_fetch_wait_max_ms;
+        if !self.queries.is_empty() {
+            max_wait_ms = max_wait_ms.min(QUERY_WAIT_MS);
+        }
         Some(ReplicaFetchRequest {
             number: self.number,
             session_id: self.session.id,
             session_epoch: self.session.epoch,
-            max_wait_ms: self.config.replica_fetch_wait_max_ms,
+            max_wait_ms,
             wanted,
             forgotten,
         })
