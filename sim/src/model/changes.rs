@@ -129,13 +129,19 @@ impl ReferenceModel {
                 state.offline.remove(&node);
                 state.losses.bound(node, state.deletion.end);
             }
-            if state.unseen.contains(&node) {
-                let flushed_offset = flushed_offsets::synced(
-                    disk,
-                    &partition_table::real(self.places.partition(place)),
-                );
-                state.flushed_offset.insert(node, flushed_offset);
-            }
+            state.unopened.insert(node);
+            self.read_flushed_offset(node, place, disk);
+        }
+    }
+
+    /// Reads the checkpoint of a corrupt log that awaits its recovery.
+    pub(super) fn read_flushed_offset(&mut self, node: usize, place: Place, disk: &Disk) {
+        let state = &mut self.partitions[place.0];
+        if state.unseen.contains(&node) && state.unopened.contains(&node) {
+            let partition = partition_table::real(self.places.partition(place));
+            state
+                .flushed_offset
+                .insert(node, flushed_offsets::synced(disk, &partition));
         }
     }
 

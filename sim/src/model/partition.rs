@@ -67,6 +67,8 @@ pub(super) struct PartitionModel {
     pub(super) reopened: BTreeSet<usize>,
     /// Nodes whose replica was corrupted since the log last opened.
     pub(super) unseen: BTreeSet<usize>,
+    /// Nodes that have started and not opened the log yet.
+    pub(super) unopened: BTreeSet<usize>,
     /// By node, the checkpointed flushed offset that the next recovery of a corrupt log will read.
     pub(super) flushed_offset: BTreeMap<usize, i64>,
     /// When a sole replica was recovered with corruption, and the offset from which that could pass for a torn tail.
@@ -96,6 +98,7 @@ impl PartitionModel {
             start: 0,
             corrupted: BTreeSet::new(),
             reopened: BTreeSet::new(),
+            unopened: BTreeSet::new(),
             unseen: BTreeSet::new(),
             flushed_offset: BTreeMap::new(),
             past_checkpoint: Vec::new(),
@@ -350,6 +353,7 @@ impl PartitionModel {
     pub(super) fn on_log_opened(&mut self, at: SimTime, node: usize, end: i64) {
         self.offline.remove(&node);
         self.unseen.remove(&node);
+        self.unopened.remove(&node);
         self.opened_past.remove(&node);
         if let Some(flushed_offset) = self.flushed_offset.remove(&node) {
             let from = flushed_offset.max(end);
