@@ -66,3 +66,21 @@ fn checkpoint_that_waits_for_an_fsync_does_not_spin() {
 fn election_abandons_a_tail_backup() {
     drill::run(Family::Cluster, 0x8501f6, None).assert_ok();
 }
+
+/// The store loses objects, and earlier PUTs land after their repair.
+#[test]
+fn repairs_survive_late_puts() {
+    drill::run(Family::Cluster, 0x8502ee, None).assert_ok();
+}
+
+/// A late copy of a member's join releases partitions that it still consumes.
+#[test]
+fn late_join_fences_its_member() {
+    drill::run(Family::Cluster, 0x8501fa, None).assert_ok();
+}
+
+/// The leader's log start moves more often than a long poll ends.
+#[test]
+fn follower_catches_a_moving_log_start() {
+    drill::run(Family::Cluster, 0x85026e, None).assert_ok();
+}

@@ -162,6 +162,8 @@ pub(crate) enum Capability {
     BrokerDefaults,
     /// Claims and markers in the object store.
     StoreClaims,
+    /// Repair copies of remote segments, which earlier releases sweep away.
+    RepairCopies,
 }
 
 impl Capability {
@@ -184,6 +186,7 @@ impl Capability {
             Self::TieredStorage => ("tiered topics", METADATA_VERSION, 5),
             Self::SchemaRegistry => ("schemas", METADATA_VERSION, 5),
             Self::BrokerDefaults => ("published defaults", METADATA_VERSION, 6),
+            Self::RepairCopies => ("repair copies of remote segments", METADATA_VERSION, 6),
             Self::StoreClaims => ("claims to the object store", METADATA_VERSION, 6),
             Self::ShareGroups => ("share groups", SHARE_VERSION, 1),
             Self::Groups => ("consumer groups", METADATA_VERSION, 2),

@@ -16,7 +16,7 @@ use crate::{
 /// A smaller chunk costs no more to read whole than to probe.
 const SMALL_CHUNK_BYTES: u64 = 64 << 10;
 const READS_MAX: usize = 4;
-/// An upload without the index replaces intact chunks with others, so an index is corrupt only if this many reads agree.
+/// A repair without the index cannot restore the same blocks, so an index is corrupt only if this many reads agree.
 const CONFIRMATIONS: usize = 3;
 const INDEX_READS_MAX: usize = 8;
 
@@ -34,7 +34,7 @@ pub(crate) enum Depth {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     Intact,
-    /// This object is missing or corrupt.
+    /// This object is missing or corrupt, and there is no intact repair copy.
     Lost(ObjectName),
     /// The store failed.
     Unknown,
@@ -52,6 +52,8 @@ pub(crate) struct Proof {
     unread: VecDeque<Vec<BlockEntry>>,
     reading: BTreeMap<u64, Vec<BlockEntry>>,
     failure: Option<Verdict>,
+    /// While the repair copy is read: the original's lost object, and its index.
+    original: Option<(ObjectName, Option<Index>)>,
 }
 
 impl Proof {
@@ -65,12 +67,13 @@ impl Proof {
             unread: VecDeque::from([Vec::new()]),
             reading: BTreeMap::new(),
             failure: None,
+            original: None,
         }
     }
 
-    /// Returns the index, if it was intact.
-    pub(crate) const fn index(&self) -> Option<&Index> {
-        self.index.as_ref()
+    /// Returns the index of a lost segment, if it was intact.
+    pub(crate) fn index(&self) -> Option<&Index> {
+        self.original.as_ref()?.1.as_ref()
     }
 
     pub(crate) fn reads(&self) -> usize {
@@ -105,6 +108,16 @@ impl Proof {
         let Some(blocks) = self.reading.remove(&id) else {
             return;
         };
+        self.check(&blocks, result);
+        if let (Some(Verdict::Lost(object)), None) = (self.verdict(), &self.original) {
+            self.original = Some((object, self.index.take()));
+            self.name.attempt = self.segment.repair_copy().attempt;
+            (self.failure, self.invalid) = (None, Vec::new());
+            self.unread = VecDeque::from([Vec::new()]);
+        }
+    }
+
+    fn check(&mut self, blocks: &[BlockEntry], result: &StoreResult) {
         let is_intact = match (result, blocks.last()) {
             (Err(StoreError::Failed(_)), _) => {
                 self.failure.get_or_insert(Verdict::Unknown);
@@ -119,7 +132,8 @@ impl Proof {
         };
         if !is_intact {
             let chunk = blocks.last().map(|it| self.name.chunk(it.chunk));
-            self.failure = Some(Verdict::Lost(chunk.unwrap_or(self.name)));
+            let object = self.original.as_ref().map(|it| it.0).or(chunk);
+            self.failure = Some(Verdict::Lost(object.unwrap_or(self.name)));
         }
     }
 
@@ -180,6 +194,10 @@ mod tests {
             flip.iter().for_each(|at| bytes[*at] ^= 1);
             proof.reading.insert(1, proof.unread.pop_front().unwrap());
             proof.on_result(1, &Ok(bytes.into()));
+        }
+        if proof.original.is_some() {
+            proof.reading.insert(1, proof.unread.pop_front().unwrap());
+            proof.on_result(1, &Err(StoreError::Missing));
         }
         proof.verdict()
     }

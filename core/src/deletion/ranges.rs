@@ -76,7 +76,7 @@ pub(crate) fn is_garbage(image: &MetadataImage, name: ObjectName) -> bool {
         return name.generation < manifest.generation();
     }
     match owner(manifest, name) {
-        Some(owner) => (owner.base, owner.attempt) != (name.base, name.attempt),
+        Some(owner) => !owner.is_named(name.base, name.attempt),
         None => name.offset < manifest.start(),
     }
 }
@@ -86,7 +86,7 @@ pub(super) fn is_committed(image: &MetadataImage, name: ObjectName) -> bool {
         .remote
         .get(name.partition)
         .and_then(|it| owner(it, name));
-    owner.is_some_and(|it| (it.base, it.attempt) == (name.base, name.attempt))
+    owner.is_some_and(|it| it.is_named(name.base, name.attempt))
 }
 
 fn owner(manifest: &Manifest, name: ObjectName) -> Option<&RemoteSegmentV1> {

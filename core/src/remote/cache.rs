@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, ops::Range};
 
 use bytes::Bytes;
 
-use super::{Store, StoreError, StoreOp, StoreResult, keys::ObjectName};
+use super::{Store, StoreError, StoreResult, keys::ObjectName};
 use crate::time::Instant;
 
 /// The least that an entry counts for, which bounds their number.
@@ -17,6 +17,8 @@ const IDLE_MS: u64 = 30_000;
 
 /// An object, and the position and CRC of a block in it.
 pub(crate) type CacheKey = (ObjectName, u64, u32);
+/// [`Store::get`], or [`Store::read_back`] for an object that need not exist.
+pub(crate) type Get = fn(&mut Store, String, Range<u64>) -> u64;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Miss {
@@ -57,6 +59,13 @@ impl<T: Clone> Cache<T> {
         (entry.value.is_ok() || now < entry.pinned_until).then(|| entry.value.clone())
     }
 
+    /// Returns whether the last download found the object missing or corrupt, even if a retry is due.
+    pub(crate) fn was_unreadable(&self, key: &CacheKey) -> bool {
+        self.entries
+            .get(key)
+            .is_some_and(|it| matches!(it.value, Err(Miss::Unreadable)))
+    }
+
     /// Makes a downloaded entry evictable, after those that were used earlier.
     pub(crate) fn unpin(&mut self, now: Instant, key: &CacheKey) {
         self.entries
@@ -76,7 +85,7 @@ impl<T: Clone> Cache<T> {
     pub(crate) fn download(
         &mut self,
         now: Instant,
-        store: &mut Store,
+        (store, get): (&mut Store, Get),
         key: CacheKey,
         range: Range<u64>,
     ) -> bool {
@@ -97,11 +106,8 @@ impl<T: Clone> Cache<T> {
             };
             self.remove(&oldest);
         }
-        let op = StoreOp::Get {
-            key: keys.object(key.0),
-            range,
-        };
-        self.downloads.insert(store.submit(op), key);
+        let object = keys.object(key.0);
+        self.downloads.insert(get(store, object, range), key);
         self.insert(key, Err(Miss::Later), bytes, Instant::NEVER);
         true
     }

@@ -55,8 +55,11 @@ impl Chain {
         match Index::decode(object, name) {
             Some(index) if index.chunks().all(|it| self.listed.contains(&it)) => {
                 self.header.start = self.header.start.max(index.log.start);
-                self.segments
-                    .push((index.segment, index.chunks().chain([name]).collect()));
+                // A listing cannot show which of the two is intact.
+                let copy = ObjectName::index(&index.log, &index.segment.repair_copy());
+                let copy = self.listed.range(copy.chunk(copy.base)..=copy).copied();
+                let objects = index.chunks().chain([name]).chain(copy);
+                self.segments.push((index.segment, objects.collect()));
             }
             Some(_) => {}
             None => self.corrupt_indexes += 1,

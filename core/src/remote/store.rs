@@ -77,9 +77,13 @@ impl Store {
         self.last_id
     }
 
+    pub(crate) fn get(&mut self, key: String, range: Range<u64>) -> u64 {
+        self.submit(StoreOp::Get { key, range })
+    }
+
     /// Reads from an object to learn whether it is there.
     pub(crate) fn read_back(&mut self, key: String, range: Range<u64>) -> u64 {
-        let id = self.submit(StoreOp::Get { key, range });
+        let id = self.get(key, range);
         self.read_backs.insert(id);
         id
     }

@@ -63,6 +63,27 @@ fn version_1_keeps_its_keys_and_bytes() {
 }
 
 #[test]
+fn repair_copy_keeps_its_keys_and_is_restored_with_its_original() {
+    let original = index(10..20, 3, 7);
+    let copy = Index {
+        segment: original.segment.repair_copy(),
+        ..original.clone()
+    };
+    assert_eq!(copy.segment.attempt, 0xb_0000_0007);
+    assert_eq!(copy.segment.repair_copy(), original.segment);
+    let all = [&original, &copy];
+    let listed = all.iter().flat_map(|it| it.chunks().chain([it.name()]));
+    let mut chain = Chain::new(original.log, listed.collect());
+    while let Some(name) = chain.next_index(0) {
+        chain.on_index(
+            name,
+            &all.iter().find(|it| it.name() == name).unwrap().encode(),
+        );
+    }
+    assert_eq!((chain.segments().count(), chain.objects().count()), (1, 4));
+}
+
+#[test]
 fn changed_or_misplaced_index_is_rejected() {
     let name = index(10..20, 3, 7).name();
     for at in 0..FIXTURE.len() {
@@ -107,7 +128,7 @@ fn full_cache_evicts_only_what_was_read() {
     store.enable(Keys::new("c"));
     let key = |position| (index(0..1, 0, 0).name(), position, 0);
     for position in 0..2 {
-        assert!(cache.download(now, &mut store, key(position), 0..1 << 20));
+        assert!(cache.download(now, (&mut store, Store::get), key(position), 0..1 << 20));
         let id = store.poll_request().unwrap().id;
         cache.on_result(
             now,
@@ -116,9 +137,9 @@ fn full_cache_evicts_only_what_was_read() {
             |_, _| Some(()),
         );
     }
-    assert!(!cache.download(now, &mut store, key(2), 0..1 << 20));
+    assert!(!cache.download(now, (&mut store, Store::get), key(2), 0..1 << 20));
     cache.unpin(now, &key(1));
-    assert!(cache.download(now, &mut store, key(2), 0..1 << 20));
+    assert!(cache.download(now, (&mut store, Store::get), key(2), 0..1 << 20));
     assert_eq!(
         [0, 1].map(|it| cache.get(now, &key(it))),
         [Some(Ok(())), None]

@@ -9,7 +9,7 @@ use crate::{
     log::{AbortedTxn, FetchSlice, FoundOffset, ReadRequest, tiering},
     remote::{
         Store, StoreResult,
-        cache::{Cache, CacheKey, Miss},
+        cache::{Cache, CacheKey, Get, Miss},
         format::{Block, BlockEntry, INDEX_RANGE, Index},
         keys::ObjectName,
     },
@@ -56,10 +56,6 @@ impl RemoteReader {
         let entry = &index.blocks_from(request.offset)[0];
         let block = self.block(now, &index, entry);
         self.read_ahead(now, partition, entry.end);
-        if matches!(block, Err(Miss::Unreadable)) {
-            // The segment may have been uploaded again, with other blocks.
-            self.indexes.remove(&(index.name(), 0, 0));
-        }
         let block = block?;
         let slice = tiering::select(block.batches(), request);
         if slice.next_offset >= entry.end {
@@ -135,10 +131,24 @@ impl RemoteReader {
         segment: &RemoteSegmentV1,
     ) -> Result<Arc<Index>, Miss> {
         self.store.keys().ok_or(Miss::Unreadable)?;
-        let key = (ObjectName::index(&tiers.header(), segment), 0, 0);
+        let [original, copy] =
+            [*segment, segment.repair_copy()].map(|it| ObjectName::index(&tiers.header(), &it));
+        let has_copy = matches!(self.indexes.get(now, &(copy, 0, 0)), Some(Ok(_)));
+        let fallback = (has_copy || self.indexes.was_unreadable(&(original, 0, 0)))
+            .then(|| self.load_index(now, copy, Store::read_back));
+        match fallback {
+            Some(Ok(index)) => Ok(index),
+            _ => self
+                .load_index(now, original, Store::get)
+                .or_else(|miss| fallback.unwrap_or(Err(miss))),
+        }
+    }
+
+    fn load_index(&mut self, now: Instant, name: ObjectName, get: Get) -> Result<Arc<Index>, Miss> {
+        let key = (name, 0, 0);
         let Some(cached) = self.indexes.get(now, &key) else {
             self.indexes
-                .download(now, &mut self.store, key, INDEX_RANGE);
+                .download(now, (&mut self.store, get), key, INDEX_RANGE);
             return Err(Miss::Later);
         };
         cached.inspect(|_| self.indexes.unpin(now, &key))
@@ -146,6 +156,18 @@ impl RemoteReader {
 
     fn block(&mut self, now: Instant, index: &Index, entry: &BlockEntry) -> Result<Block, Miss> {
         let key = block_key(index, entry);
+        if self.blocks.was_unreadable(&key) {
+            // The next try uses the repair copy, or an index with other blocks.
+            let other = ObjectName::index(&index.log, &index.segment.repair_copy());
+            if matches!(
+                self.load_index(now, other, Store::read_back),
+                Err(Miss::Later)
+            ) && self.blocks.get(now, &key).is_some()
+            {
+                return Err(Miss::Later);
+            }
+            self.indexes.remove(&(index.name(), 0, 0));
+        }
         if let Some(cached) = self.blocks.get(now, &key) {
             return cached;
         }
@@ -154,7 +176,7 @@ impl RemoteReader {
             .is_none_or(|rate| self.throttle.credit(now, rate).is_ok())
             && self.blocks.download(
                 now,
-                &mut self.store,
+                (&mut self.store, Store::get),
                 key,
                 key.1..key.1 + u64::from(entry.len),
             )

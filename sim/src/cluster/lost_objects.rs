@@ -7,7 +7,7 @@ use super::{Cluster, inject::Effect};
 use crate::{
     disk::oracle::intact_end,
     history::Place,
-    model::uploads::{self, Uploads, local_start},
+    model::uploads::{self, Uploads, local_start, shared_part},
     plan::LostObjects,
 };
 
@@ -23,7 +23,7 @@ pub(super) fn inject(cluster: &mut Cluster, objects: LostObjects) -> Effect {
         segments.extend(
             committed
                 .filter(|it| may_lose(cluster, place, it))
-                .map(|it| it.attempt),
+                .map(|it| shared_part(it.attempt)),
         );
     }
     if segments.is_empty() {
@@ -68,5 +68,5 @@ fn may_lose(cluster: &Cluster, place: Place, segment: &RemoteSegmentV1) -> bool 
         && !holders.is_empty()
         && holders.iter().all(has_records)
         // The store cannot tell a proof from another read.
-        && !cluster.stores.read_attempts.contains(&segment.attempt)
+        && !cluster.stores.read_attempts.contains(&shared_part(segment.attempt))
 }

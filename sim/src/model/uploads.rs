@@ -97,9 +97,15 @@ fn field(key: &str, nth: usize) -> Option<&str> {
     key.strip_prefix("segments/")?.rsplit(['-', '.']).nth(nth)
 }
 
-/// Returns the random number that all objects of one remote segment share.
+/// Returns the random number that all objects of one remote segment and its repair copies share.
 pub(crate) fn attempt_of(key: &str) -> Option<u64> {
-    u64::from_str_radix(field(key, 2)?, 16).ok()
+    u64::from_str_radix(field(key, 2)?, 16)
+        .ok()
+        .map(shared_part)
+}
+
+pub(crate) const fn shared_part(attempt: u64) -> u64 {
+    attempt & u32::MAX as u64
 }
 
 fn offsets_of(key: &str, content: &[u8]) -> Option<Range<i64>> {
@@ -207,7 +213,7 @@ pub(crate) fn is_orphan(model: &ReferenceModel, key: &str) -> bool {
             let uploads = Uploads::of(model, place);
             let owner = uploads.segments.range(..=offset).next_back();
             offset < uploads.committed_end()
-                && owner.is_none_or(|(_, it)| attempt_of(key) != Some(it.attempt))
+                && owner.is_none_or(|(_, it)| attempt_of(key) != Some(shared_part(it.attempt)))
         })
 }
 

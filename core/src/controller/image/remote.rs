@@ -106,7 +106,7 @@ impl Manifest {
 }
 
 fn is_same(one: &RemoteSegmentV1, other: &RemoteSegmentV1) -> bool {
-    (one.base, one.attempt) == (other.base, other.attempt)
+    one.is_named(other.base, other.attempt)
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

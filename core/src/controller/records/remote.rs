@@ -42,6 +42,23 @@ pub struct RemoteSegmentV1 {
     pub uploaded_ms: i64,
 }
 
+impl RemoteSegmentV1 {
+    /// Returns the segment under the keys of its *repair copy*, which a repair writes if it cannot restore the original's blocks.
+    /// Each length has its own keys, and the copy of a copy is the original.
+    pub(crate) const fn repair_copy(self) -> Self {
+        let length = self.end.abs_diff(self.base) % u32::MAX as u64 + 1;
+        Self {
+            attempt: self.attempt ^ (length << u32::BITS),
+            ..self
+        }
+    }
+
+    /// Returns whether a base offset and an attempt name this segment or a repair copy of it, at any length.
+    pub(crate) const fn is_named(&self, base: Offset, attempt: u64) -> bool {
+        self.base == base && (self.attempt ^ attempt).trailing_zeros() >= u32::BITS
+    }
+}
+
 /// A deleted topic whose objects may be deleted. Only snapshots have this record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]

@@ -11,7 +11,7 @@ use super::{
     upload::{Progress, Upload},
 };
 use crate::{
-    controller::records::RemoteSegmentV1,
+    controller::{Capability, records::RemoteSegmentV1},
     deletion::{Depth, LocalStep, Proof, Verdict, local_step},
     event::Event,
     ids::{Epoch, Offset},
@@ -302,7 +302,9 @@ impl Checks {
         if !is_on_disk || was_uploaded || must_wait {
             return Some(false);
         }
-        let mut upload = Upload::again(slot, keys, (header, segment), from, proof.index());
+        let may_copy = env.cluster().image().supports(Capability::RepairCopies);
+        let mut upload =
+            Upload::again(slot, keys, (header, segment), from, proof.index(), may_copy);
         let is_running = matches!(upload.advance(env, partitions, None), Progress::Running);
         check.step = Step::Uploading(Box::new(upload));
         self.rewritten.push((slot, segment));

@@ -97,14 +97,21 @@ impl Upload {
         }
     }
 
-    /// Replaces the objects of a committed segment with the local records from `from` on.
+    /// Uploads the local records of a committed segment from `from` on. An earlier PUT may still land, so other blocks than the
+    /// original's get the keys of the repair copy. They are as full as possible, and thus the same on every replica.
     pub(super) fn again(
         slot: SlotId,
         keys: Keys,
         (log, segment): (RemoteLogV1, RemoteSegmentV1),
         from: Offset,
         index: Option<&Index>,
+        may_copy: bool,
     ) -> Self {
+        let index = index.filter(|it| !may_copy || it.blocks[0].chunk == from);
+        let target = match index {
+            None if may_copy => segment.repair_copy(),
+            _ => segment,
+        };
         let blocks = index.iter().flat_map(|it| &it.blocks);
         let original = Original {
             segment,
@@ -115,7 +122,7 @@ impl Upload {
             log,
             segment: RemoteSegmentV1 {
                 end: from,
-                ..segment
+                ..target
             },
             blocks: Vec::new(),
         };
@@ -201,7 +208,7 @@ impl Upload {
             };
         }
         match std::mem::replace(&mut self.step, Step::Paused(now)) {
-            Step::Read(Ok(slice)) if slice.size > 0 => {
+            Step::Read(Ok(slice)) if slice.size > 0 || self.filled_bytes() > 0 => {
                 if let Some((throttle, rate)) = throttle {
                     throttle.charge(now, rate, slice.size);
                 }
@@ -213,7 +220,10 @@ impl Upload {
                     if self.index.segment.end != original.segment.end {
                         return Progress::Failed;
                     }
-                    self.index.segment = original.segment;
+                    self.index.segment = RemoteSegmentV1 {
+                        attempt: self.index.segment.attempt,
+                        ..original.segment
+                    };
                 }
                 self.put(
                     partitions.store(),
@@ -256,16 +266,20 @@ impl Upload {
             Part::File(_) => unreachable!("unsettled records are returned as bytes"),
         });
         let mut parts: Vec<Bytes> = parts.collect();
+        let mut end = slice.next_offset;
         let mut ends_chunk = self.chunk.len() + 1 == BLOCKS_PER_CHUNK;
         if let Some(Original {
             layout, partial, ..
         }) = &mut self.original
         {
             partial.0.append(&mut parts);
-            partial.1 = slice.next_offset;
-            if layout.front().is_some_and(|it| slice.next_offset < it.end) {
-                return;
+            if slice.size > 0 {
+                partial.1 = end;
+                if end < layout.front().map_or(self.end, |it| it.end) {
+                    return;
+                }
             }
+            end = partial.1;
             parts = std::mem::take(&mut partial.0);
             layout.pop_front();
             ends_chunk = layout.front().map_or(ends_chunk, |it| it.position == 0);
@@ -278,7 +292,7 @@ impl Upload {
             .get(self.slot)
             .expect("the upload is wanted")
             .log();
-        let chunk = self.add_block(log, batches, slice.next_offset);
+        let chunk = self.add_block(log, batches, end);
         let is_last = self.index.segment.end >= self.end || self.index.blocks.len() == BLOCKS_MAX;
         if is_last || ends_chunk {
             let parts = std::mem::take(&mut self.chunk).into_flattened();
@@ -287,6 +301,12 @@ impl Upload {
         if is_last {
             self.step = Step::StoringChunks;
         }
+    }
+
+    /// Returns the size so far of a repair's block that has no given end.
+    fn filled_bytes(&self) -> u32 {
+        let original = self.original.as_ref().filter(|it| it.layout.is_empty());
+        original.map_or(0, |it| length(it.partial.0.iter().map(Bytes::len).sum()))
     }
 
     /// The log has the aborted transactions only from its start on.
@@ -318,8 +338,9 @@ impl Upload {
                 .io
                 .planted
                 .small_limit()
-                .map_or(BLOCK_BYTES, |it| u32::from(it) << 10),
-            min_one_batch: true,
+                .map_or(BLOCK_BYTES, |it| u32::from(it) << 10)
+                .saturating_sub(self.filled_bytes()),
+            min_one_batch: self.filled_bytes() == 0,
             limit: block.map_or(self.end, |it| it.end),
             // With nothing settled, the log returns verified bytes and never a file range.
             settled: 0,

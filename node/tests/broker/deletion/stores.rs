@@ -1,6 +1,6 @@
 //! The object store is the wrong one, or loses objects.
 
-use std::path::Path;
+use std::{fs, path::Path};
 
 use seedlog_test_support::{features::eventually, paths::temp_dir, trio::Trio};
 
@@ -144,6 +144,38 @@ fn audit_uploads_lost_chunks_again() {
     nodes.await_healthy(&[]);
     nodes.run("topic alter orders --config local.retention.bytes=1");
     nodes.assert_offloads(orders, 1000);
+}
+
+#[test]
+fn late_put_of_the_first_upload_does_not_undo_a_repair() {
+    let dir = temp_dir();
+    let root = dir.path().join("bucket");
+    let bucket = Bucket::Directory(root.clone());
+    fs::create_dir(&root).unwrap();
+    let mut trio = tiered_trio(dir.path(), &bucket);
+    trio.start(&NODES);
+    let nodes = Nodes::of(&trio);
+    let orders = nodes.create("orders", 1, TIERED);
+    nodes.run("topic alter orders --config segment.bytes=10000000");
+    // Each extends the remote segment, which gives it blocks that a repair cannot know.
+    for end in [100, 200, 300] {
+        nodes.produce(orders, end - 100..end, 0);
+        nodes.await_uploaded(orders, end);
+    }
+    let objects = bucket.objects(PREFIX);
+    let late = [objects.first(), objects.last()].map(|key| {
+        let path = root.join(key.unwrap());
+        (fs::read(&path).unwrap(), path)
+    });
+    objects.iter().rev().for_each(|it| bucket.delete(it));
+    nodes.run("topic alter orders --config local.retention.ms=1");
+    nodes.await_deleted(orders, 300);
+
+    for (content, path) in late {
+        fs::write(path, content).unwrap();
+    }
+    nodes.assert_holds(orders, 0..300);
+    nodes.await_healthy(&[]);
 }
 
 #[test]
