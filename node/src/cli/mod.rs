@@ -78,7 +78,7 @@ enum Command {
     #[command(after_help = "Examples:
   seedlog test --seed 1 --input in --output out --expect exactly-once -- python app.py
   seedlog test --input orders --template '{\"order\":\"{id}\"}' --check ./check-rows.sh -- ./sink --brokers {bootstrap}")]
-    Test(test::TestArgs),
+    Test(Box<test::TestArgs>),
     /// Show cluster status and feature levels, and finalize an upgrade
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
@@ -240,10 +240,30 @@ fn data_directory(text: &str) -> Result<String, &'static str> {
 
 /// Parses the arguments or exits. Clap echoes a bad argument raw, so the error comes from an escaped copy.
 fn parse() -> Cli {
-    Cli::try_parse().unwrap_or_else(|error| {
-        let escaped = std::env::args_os().map(|argument| output::escaped(argument.display()));
+    let (mut arguments, mut options) = (
+        Vec::from_iter(std::env::args_os()),
+        test::Options::default(),
+    );
+    if arguments.get(1).is_some_and(|it| it == "test") {
+        options = test::Options::read(arguments.drain(2..)).unwrap_or_else(|error| {
+            clap::Error::raw(
+                clap::error::ErrorKind::InvalidValue,
+                output::escaped(error) + "\n",
+            )
+            .exit()
+        });
+        arguments.extend(options.words());
+    }
+    let mut cli = Cli::try_parse_from(&arguments).unwrap_or_else(|error| {
+        let escaped = arguments
+            .iter()
+            .map(|argument| output::escaped(argument.display()));
         Cli::try_parse_from(escaped).err().unwrap_or(error).exit()
-    })
+    });
+    if let Command::Test(args) = &mut cli.command {
+        args.options = options;
+    }
+    cli
 }
 
 /// Runs the command that the process was started with.

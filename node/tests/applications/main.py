@@ -18,6 +18,8 @@ from pathlib import Path
 from typing import Any
 from xml.etree import ElementTree
 
+from postgres import postgres
+
 HERE = Path(__file__).resolve().parent
 SEEDLOG = os.environ["SEEDLOG"]
 CLIENTS = Path(os.environ["CLIENTS"])
@@ -62,6 +64,7 @@ SHAPES: dict[str, tuple[str | None, str]] = {
         """--input in,more --output out --expect at-least-once --listen "localhost:$PORT" --sasl 'shop:a:"b\\'""",
         "commit-before-output",
     ),
+    "revoke": (COPIES, "commit-after-revoke"),
     "sink": (None, "check"),
     "aggregation": (None, "check"),
     "service": (None, "ignored-delivery-error"),
@@ -69,9 +72,24 @@ SHAPES: dict[str, tuple[str | None, str]] = {
     "container": (None, "commit-before-output"),
     "ci": (None, "commit-before-output"),
 }
+INVOICES = """--input in --check 'ls "$SEEDLOG_TEST_DIR" | grep invoice | cut -d. -f2 | diff "$SEEDLOG_INPUT_IDS" -'"""
+# Bugs that need an aimed fault: the arguments, or None for a recipe, and a part of the cause or its explanation. Every seed must find them.
+AIMED: dict[str, tuple[str | None, str]] = {
+    "timer": (f'{COPIES} -- "$CLIENTS/go-pipeline" timer', "commit-before-output"),
+    "outbox": (f"{COPIES} -- python shapes.py outbox", "outbox"),
+    "rare-path": ("--input in --output out,dead --expect at-least-once -- node shapes.js rare-path", "commit-before-output"),
+    "two-steps": (f"{INVOICES} -- python shapes.py two-steps", "read again after a crash"),
+    "out-of-order": (f'{COPIES} -- "$CLIENTS/go-pipeline" out-of-order', "commit-past-unfinished"),
+    "tombstone": (f"{COPIES} --bad-input -- node shapes.js tombstone", "bad-input"),
+    "undecodable": (f"{COPIES} --bad-input -- python shapes.py undecodable", "bad-input"),
+    "upstream-duplicates": (f"{INVOICES} --bad-input duplicate -- python shapes.py upstream-duplicates", "in the input twice"),
+    "aggregate": (f"{' '.join(EXACTLY_ONCE)} -- python shapes.py aggregate", "redelivery"),
+    "inbox": (None, "read again after a crash"),
+}
+SHRUNK = ["rare-path", "two-steps", "out-of-order"]
 CORRECT = [*PROGRAMS["python"], "at-least-once"]
 STATUS = {"passed": 0, "violated": 1, "inconclusive": 2}
-TIMEOUT = 600
+TIMEOUT = 1800
 
 Report = dict[str, Any]
 Case = Callable[[Path], None]
@@ -110,15 +128,15 @@ def judge(work: Path, options: list[str], command: list[str], seed: int = 1) -> 
     return report_of(work, [SEEDLOG, "test", "--json", "--seed", str(seed), *options, "--", *command], seed)
 
 
-def judge_script(work: Path, script: str, seed: int, is_buggy: bool) -> Report:
-    for file in ("../clients/python/shapes.py", "invoices.py", "order.avsc"):
+def judge_script(work: Path, script: str, seed: int, is_buggy: bool, **environment: str) -> Report:
+    for file in ("../clients/python/shapes.py", "../clients/js/shapes.js", "invoices.py", "order.avsc"):
         shutil.copy(HERE / file, work)
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
     return report_of(
         work, ["sh", "-c", script], seed, SEED=str(seed), BUG=str(int(is_buggy)), PORT=str(port),
         GUARANTEE="at_least_once" if is_buggy else "exactly_once_v2", PATH=f"{HERE}/bin:{CLIENTS}/python/bin:{os.environ['PATH']}",
-        CLASSPATH=f"{CLIENTS}/java:{JARS}", JAVA_TOOL_OPTIONS=" ".join(JAVA[1:-1]), no_proxy="127.0.0.1",
+        CLASSPATH=f"{CLIENTS}/java:{JARS}", JAVA_TOOL_OPTIONS=" ".join(JAVA[1:-1]), no_proxy="127.0.0.1", **environment,
     )
 
 
@@ -157,7 +175,7 @@ def passes(options: list[str], command: list[str], seed: int, work: Path) -> Non
 
 def first_violation(work: Path, options: list[str], command: list[str], cause: str) -> Report:
     for seed in (1, 2, 3):
-        report = judge(work, options, command, seed)
+        report = judge(work, [*options, "--settle", "10"], command, seed)
         if report["verdict"] == "violated":
             break
     expect(report, "violated", cause)
@@ -172,11 +190,11 @@ def fails(options: list[str], command: list[str], cause: str, work: Path) -> Non
     first_seed[work] = run["seed"] == 1
 
 
-def script_of(shape: str) -> str:
+def script_of(shape: str, settle: str = "") -> str:
     options = SHAPES[shape][0]
     # A lower rate lets more cases run at once.
     rate = 50 if shape in ("slow", "two-stages") else 20
-    return f"seedlog test --rate {rate} {options} -- python shapes.py {shape}" if options else (HERE / f"recipes/{shape}.sh").read_text()
+    return f"seedlog test --rate {rate} {settle} {options} -- python shapes.py {shape}" if options else (HERE / f"recipes/{shape}.sh").read_text()
 
 
 def shape_passes(shape: str, seed: int, work: Path) -> None:
@@ -185,7 +203,7 @@ def shape_passes(shape: str, seed: int, work: Path) -> None:
 
 def shape_fails(shape: str, work: Path) -> None:
     for seed in (1, 2, 3):
-        report = judge_script(work, script_of(shape), seed, is_buggy=True)
+        report = judge_script(work, script_of(shape, "--settle 10"), seed, is_buggy=True)
         if report["verdict"] == "violated":
             break
     first_seed[work] = seed == 1
@@ -193,6 +211,27 @@ def shape_fails(shape: str, work: Path) -> None:
     assert set(causes(report["runs"][0])) <= {SHAPES[shape][1], "unknown"}, report
     assert shape != "thread" or "runs, but stopped" in report["runs"][0]["findings"][0]["summary"], report
     assert shape != "ci" or ElementTree.parse(work / "reports/seedlog.xml").findall("testcase/failure")
+
+
+def judge_aimed(name: str, seed: int, is_buggy: bool, work: Path) -> None:
+    arguments, cause = AIMED[name]
+    shrinks = is_buggy and seed == 1 and name in SHRUNK
+    if arguments:
+        report = judge_script(work, f"seedlog test {'--shrink' * shrinks} --html timeline.html {arguments}", seed, is_buggy)
+    else:
+        with postgres(work / "postgres.log") as port:
+            (work / "seedlog-test.toml").write_text((HERE / f"recipes/{name}.toml").read_text().replace("5432", str(port)))
+            report = judge_script(work, "seedlog test", seed, is_buggy, PGUSER="postgres")
+    [run] = report["runs"]
+    if is_buggy:
+        assert run["verdict"] == "violated" and cause in "{cause} {explanation}".format(**run["findings"][0]), run["findings"] or run
+    else:
+        expect(report, "passed")
+        assert run["exercised"]["kills"] >= 8 and all(topic["faults"] for topic in run["exercised"]["topics"]), run["exercised"]
+    if shrinks:
+        shrunk = report["shrunk"]
+        say(f"          {work.name}: {shrunk}")
+        assert shrunk and len(shrunk["faults"]) <= 2 and shrunk["failures"] >= 4 and shrunk["runs"] == 5, shrunk
 
 
 def bug_has_no_verdict(arguments: str, reason: str, work: Path) -> None:
@@ -283,6 +322,14 @@ def two_runs_are_two_junit_cases(work: Path) -> None:
     assert not any(case.findall("failure") + case.findall("error") for case in cases)
 
 
+def exploration_takes_new_seeds_until_one_fails(work: Path) -> None:
+    options = ["--topic", "out", "--only", "drop-produce-response", "--check", "echo >> runs; [ $(wc -l < runs) != 3 ]"]
+    report = judge(work, [*options, "--for", "1h"], [*PROGRAMS["go"], "producer"])
+    assert [(run["seed"], run["verdict"]) for run in report["runs"]] == [(1, "passed"), (2, "passed"), (3, "violated")], report
+    assert "--seed 3 " in report["repeat"] and "--for" not in report["repeat"], report["repeat"]
+    expect(judge(work, [*options, "--for", "1s"], [*PROGRAMS["go"], "producer"]), "passed")
+
+
 def violation_in_junit_and_timeline(work: Path) -> None:
     markup = '</script>]]><!--<b id="injected">&amp;'
     options = [*AT_LEAST_ONCE, "--junit", "junit.xml", "--html", "timeline.html"]
@@ -297,6 +344,10 @@ def violation_in_junit_and_timeline(work: Path) -> None:
 
 
 def all_cases(seeds: int) -> Iterator[tuple[str, Case]]:
+    for name in AIMED:
+        for seed in (1, 2, 3):
+            yield f"aimed-{name}-buggy-{seed}", partial(judge_aimed, name, seed, True)
+            yield f"aimed-{name}-correct-{seed}", partial(judge_aimed, name, seed, False)
     # The languages alternate, so that few JVMs start at once.
     for _, options, bugs in FORMS:
         for bug in bugs:
@@ -307,6 +358,9 @@ def all_cases(seeds: int) -> Iterator[tuple[str, Case]]:
         yield f"buggy-shape-{shape}", partial(shape_fails, shape)
     yield "command-survivor", partial(bug_has_no_verdict, f"{COPIES} -- docker run --name shop", "connections stayed open")
     yield "command-empty-output", partial(bug_has_no_verdict, "--input in --input payments --output out -- python shapes.py join", "empty")
+    yield "command-missed-kill", partial(
+        bug_has_no_verdict, '--input in --topic out --timeout 10 --only kill-before-commit -- env PERIOD=1h "$CLIENTS/go-pipeline" timer', "commit more often"
+    )
     yield "command-crashes-on-input", crashes_are_reported
     yield "command-ctrl-c", ctrl_c_leaves_no_process
     yield "command-never-connects", partial(is_inconclusive, ["sleep", "600"], "connect")
@@ -315,6 +369,7 @@ def all_cases(seeds: int) -> Iterator[tuple[str, Case]]:
     yield "command-check-and-template", check_sees_the_ids_of_a_template
     yield "command-bootstrap-argument", bootstrap_is_replaced_in_an_argument
     yield "command-two-runs", two_runs_are_two_junit_cases
+    yield "command-explores", exploration_takes_new_seeds_until_one_fails
     yield "command-timeline", violation_in_junit_and_timeline
     for seed in range(1, seeds + 1):
         for form, options, _ in FORMS:

@@ -16,6 +16,8 @@ async function check(browser, width) {
   await page.goto(url);
   await page.screenshot({ path: file.replace(/\.html$/, `-${width}.png`), fullPage: true });
   assert.equal(await page.locator(".fault").count(), Number(fired));
+  assert.equal(await page.locator(".suspect").count(), 1);
+  for (const lane of ["rect.rebalance", ".owner", ".lag"]) assert.ok(await page.locator(lane).count(), lane);
   assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), width, "horizontal overflow");
   assert.equal(await page.locator("#injected").count(), 0, "the command was parsed as markup");
   assert.ok((await page.innerText("body")).includes(markup), "the command is not shown");

@@ -103,6 +103,12 @@ fn invalid_options_are_named() {
         ("--listen localhost:9092 --instances 2", "--instances 1"),
         ("--sasl alice", "USER:PASSWORD"),
         ("--skip zombi", "zombie"),
+        ("--only zombie:t", "have a target"),
+        ("--for 10", "such as 90s"),
+        ("--input t --bad-input", "good records"),
+        ("--proxy DB=postgres://localhost:5432", "DB=localhost:5432"),
+        ("--proxy DB=127.0.0.1:0", "--proxy DB: cannot connect"),
+        ("--config missing.toml", "missing.toml"),
         ("--input a,", "expected topics"),
         ("--setup false", "--setup failed"),
         ("--input t --output t", "must be different"),
@@ -120,5 +126,33 @@ fn invalid_options_are_named() {
             "{options}: {}",
             errors(&output)
         );
+    }
+}
+
+#[test]
+fn options_come_from_a_file_unless_the_command_line_has_them() {
+    let run = |file: &str| {
+        let directory = temp_dir();
+        std::fs::write(directory.path().join("seedlog-test.toml"), file).unwrap();
+        let output = Command::new(env!("CARGO_BIN_EXE_seedlog"))
+            .args(["test", "--seed", "7", "--timeout=1"])
+            .env("TMPDIR", directory.path())
+            .current_dir(directory.path())
+            .output()
+            .unwrap();
+        assert_eq!(output.status.code(), Some(2));
+        errors(&output) + &String::from_utf8_lossy(&output.stdout)
+    };
+    for (file, expected) in [
+        (
+            "\u{feff}command = ['sleep', 600]\r\ntimeout = 99\r\nfor = '1h'\r\ninput = ['a', 'b']\r\n[override]\r\nnum.partitions = 2\r\n",
+            "repeat: seedlog test --seed 7 --timeout=1 --input a --input b --override num.partitions=2 -- sleep 600\n",
+        ),
+        ("inptu = 'in'", "unknown option \"inptu\""),
+        ("command = 'python app.py'", "must be a list"),
+        ("json = true\ninput = in", "seedlog-test.toml: line 2"),
+    ] {
+        let text = run(file);
+        assert!(text.contains(expected), "{text}");
     }
 }

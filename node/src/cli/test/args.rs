@@ -2,23 +2,32 @@
 
 use std::{ffi::OsString, net::SocketAddr, path::PathBuf, time::Duration};
 
-use clap::{
-    builder::{ArgPredicate, PossibleValuesParser},
-    value_parser,
-};
+use clap::{builder::ArgPredicate, value_parser};
 use seedlog_core::registry;
 
-use super::plan;
+use super::{
+    Options,
+    plan::{self, Selector},
+};
 use crate::faults::http::loopback_address;
 
-#[derive(Debug, clap::Args)]
+#[derive(Clone, Debug, clap::Args)]
 pub(in crate::cli) struct TestArgs {
+    /// Read options from a TOML file [default without a command: seedlog-test.toml]
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
     /// Selects the order, targets and lengths of the faults [default: random]
     #[arg(long, value_name = "N")]
     pub(super) seed: Option<u64>,
     /// Run the same faults this many times, and count the failures
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = value_parser!(u16).range(1..=1000))]
     pub(super) runs: u16,
+    /// Start runs with further seeds for this long, such as 90s, 10m or 2h, until one does not pass
+    #[arg(long = "for", value_name = "DURATION", value_parser = duration)]
+    pub(super) duration: Option<Duration>,
+    /// After a violation, look for the fewest faults that repeat it
+    #[arg(long)]
+    pub(super) shrink: bool,
     #[command(flatten)]
     pub(super) workload: Workload,
     /// The number of brokers
@@ -37,9 +46,15 @@ pub(in crate::cli) struct TestArgs {
     /// Require this login over SASL_PLAINTEXT, with PLAIN or SCRAM
     #[arg(long, value_name = "USER:PASSWORD")]
     sasl: Option<String>,
-    /// Leave out a fault; repeatable
-    #[arg(long, value_name = "FAULT", value_delimiter = ',', value_parser = PossibleValuesParser::new(plan::names()))]
-    pub(super) skip: Vec<String>,
+    /// Leave out a fault, or FAULT:TOPIC for one topic; repeatable
+    #[arg(long, value_name = "FAULT", value_delimiter = ',', long_help = format!("Leave out a fault, or FAULT:TOPIC for one topic; repeatable\n\nThe faults: {}", plan::names()))]
+    pub(super) skip: Vec<Selector>,
+    /// Inject only these faults, each as often as it is named
+    #[arg(long, value_name = "FAULT", value_delimiter = ',')]
+    pub(super) only: Vec<Selector>,
+    /// Also inject faults on the way to a database or service; the variable NAME has the address to use; repeatable
+    #[arg(long = "proxy", value_name = "NAME=HOST:PORT", value_parser = proxy)]
+    pub(super) proxies: Vec<(String, String)>,
     /// A shell command that sends $SEEDLOG_SIGNAL to an instance outside its process group, such as a container
     #[arg(long, value_name = "COMMAND")]
     pub(super) signal: Option<String>,
@@ -49,17 +64,22 @@ pub(in crate::cli) struct TestArgs {
     /// A shell command to run at the end; any exit status but 0 is a violation
     #[arg(long, value_name = "COMMAND")]
     pub(super) check: Option<String>,
-    /// How long the application may take to start, to recover from a fault, and to finish its input
+    /// How long the application may take to start, to commit, to recover from a fault, and to finish its input
     #[arg(long, value_name = "SECONDS", default_value_t = 90, value_parser = value_parser!(u64).range(1..=3600))]
     pub(super) timeout: u64,
+    /// How long to wait for missing ids at the end [default: --timeout]
+    #[arg(long, value_name = "SECONDS", value_parser = value_parser!(u64).range(0..=3600))]
+    pub(super) settle: Option<u64>,
     #[command(flatten)]
     pub(super) reports: Reports,
     /// The application; {bootstrap} in an argument becomes the brokers' addresses
     #[arg(last = true, required = true, value_name = "COMMAND")]
     pub(super) command: Vec<OsString>,
+    #[arg(skip)]
+    pub(in crate::cli) options: Options,
 }
 
-#[derive(Debug, clap::Args)]
+#[derive(Clone, Debug, clap::Args)]
 pub(super) struct Reports {
     /// Print the verdict as JSON
     #[arg(long)]
@@ -72,7 +92,7 @@ pub(super) struct Reports {
     pub(super) html: Option<PathBuf>,
 }
 
-#[derive(Debug, clap::Args)]
+#[derive(Clone, Debug, clap::Args)]
 #[command(group(clap::ArgGroup::new("source").args(["input", "feed"]).multiple(true)))]
 pub(super) struct Workload {
     /// Create this topic, and feed it records with unique ids; A,B take turns, and each repeated --input gets every id
@@ -94,6 +114,16 @@ pub(super) struct Workload {
     /// A shell command that writes the input: it reads one id per line, and prints those that were accepted
     #[arg(long, value_name = "COMMAND", conflicts_with_all = ["template", "keys"])]
     pub(super) feed: Option<String>,
+    /// Also write such records among the input [default without a value: all kinds]
+    #[arg(
+        long,
+        value_name = "KINDS",
+        value_delimiter = ',',
+        requires = "input",
+        conflicts_with = "feed"
+    )]
+    #[arg(num_args = 0..=1, default_missing_value = "tombstone,undecodable,duplicate")]
+    pub(super) bad_input: Vec<BadInput>,
     /// Create a further topic; repeatable
     #[arg(long = "topic", value_name = "TOPIC")]
     pub(super) topics: Vec<String>,
@@ -128,7 +158,37 @@ pub(super) enum Guarantee {
     ExactlyOnce,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(super) enum BadInput {
+    Tombstone,
+    Undecodable,
+    Duplicate,
+}
+
 impl TestArgs {
+    pub(super) fn settle(&self) -> Duration {
+        Duration::from_secs(self.settle.unwrap_or(self.timeout))
+    }
+
+    /// Returns how often to inject a fault, if it applies.
+    pub(super) fn times(&self, fault: &Selector) -> usize {
+        let count =
+            |selectors: &[Selector]| selectors.iter().filter(|it| it.selects(fault)).count();
+        match count(&self.skip) {
+            0 if self.only.is_empty() => 1,
+            0 => count(&self.only),
+            _ => 0,
+        }
+    }
+
+    /// Returns the command for one seed. It has the options of the file too.
+    pub(super) fn repeat(&self, seed: u64) -> String {
+        let options = self.options.clone().without(&["config", "for", "shrink"]);
+        options
+            .with("seed", seed)
+            .command(self.login().map(|it| it.1))
+    }
+
     pub(super) const fn timeout(&self) -> Duration {
         Duration::from_secs(self.timeout)
     }
@@ -143,6 +203,7 @@ impl TestArgs {
 
     pub(super) fn validate(&self) -> Result<(), &'static str> {
         let it = &self.workload;
+        let proxies_named = |name: &String| self.proxies.iter().filter(|it| it.0 == *name).count();
         if it
             .input_topics()
             .iter()
@@ -157,6 +218,19 @@ impl TestArgs {
             Err("--listen needs --instances 1, because their addresses tell instances apart")
         } else if self.sasl.is_some() && self.login().is_none() {
             Err("--sasl needs USER:PASSWORD")
+        } else if self.proxies.iter().any(|it| proxies_named(&it.0) > 1) {
+            Err("each --proxy needs its own NAME")
+        } else if self.skip.iter().chain(&self.only).any(|it| {
+            it.is_proxied() && it.target.as_ref().is_some_and(|it| proxies_named(it) == 0)
+        }) {
+            Err("the target of a proxy fault must be the NAME of a --proxy")
+        } else if !it.bad_input.is_empty()
+            && self.check.is_none()
+            && (it.expect.is_none() || it.outputs.is_empty())
+        {
+            Err(
+                "--bad-input needs --expect with --output, or --check, to see whether the good records get through",
+            )
         } else {
             Ok(())
         }
@@ -213,4 +287,41 @@ fn template(text: &str) -> Result<String, &'static str> {
         return Err(r#"expected a text that contains {id}, such as '{"order":"{id}"}'"#);
     }
     Ok(text.to_owned())
+}
+
+fn duration(text: &str) -> Result<Duration, &'static str> {
+    let seconds = [('s', 1), ('m', 60), ('h', 3600)]
+        .into_iter()
+        .find_map(|(unit, seconds)| {
+            text.strip_suffix(unit)?
+                .parse::<u64>()
+                .ok()?
+                .checked_mul(seconds)
+        });
+    seconds
+        .filter(|it| (1..=168 * 3600).contains(it))
+        .map(Duration::from_secs)
+        .ok_or("expected a duration from 1s to 168h, such as 90s, 10m or 2h")
+}
+
+fn proxy(text: &str) -> Result<(String, String), &'static str> {
+    let is_name = |it: &str| {
+        it.starts_with(|it: char| it.is_ascii_alphabetic())
+            && it.chars().all(|it| it.is_ascii_alphanumeric() || it == '_')
+    };
+    let is_address = |it: &str| {
+        it.rsplit_once(':').is_some_and(|(host, port)| {
+            !host.is_empty() && !host.contains(['/', '@']) && port.parse::<u16>().is_ok()
+        })
+    };
+    let (name, address) = text
+        .split_once('=')
+        .filter(|(name, address)| is_name(name) && is_address(address))
+        .ok_or("expected a variable and an address, such as DB=localhost:5432")?;
+    if name.starts_with("SEEDLOG_")
+        || ["KAFKA_BOOTSTRAP_SERVERS", "PATH", "bootstrap"].contains(&name)
+    {
+        return Err("that name is in use");
+    }
+    Ok((name.to_owned(), address.to_owned()))
 }

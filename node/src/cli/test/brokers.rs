@@ -6,7 +6,7 @@ use clap::ValueEnum;
 use seedlog_core::{
     client::{AdminRequest, AdminResponse},
     protocol::messages::{
-        IncrementalAlterConfigsRequestData, LeaveGroupRequestData,
+        ElectLeadersRequestData, IncrementalAlterConfigsRequestData, LeaveGroupRequestData,
         incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
         leave_group_request::MemberIdentity,
     },
@@ -28,8 +28,10 @@ use crate::{
     faults::SchemaPorts,
 };
 
-/// Failovers and the sessions that brokers define are shorter than by default, so that a run takes about a minute.
-const SETTINGS: [(&str, &str); 4] = [
+/// Failovers and the sessions that brokers define are shorter than by default, so that a run takes a minute or two.
+const SETTINGS: [(&str, &str); 5] = [
+    // A follower that left the ISR early would stay out for seconds after its fault.
+    ("seedlog.replica.stall.timeout.ms", "0"),
     ("broker.session.timeout.ms", "2000"),
     ("broker.heartbeat.interval.ms", "300"),
     ("group.initial.rebalance.delay.ms", "1000"),
@@ -172,6 +174,18 @@ pub(super) async fn expire(bootstrap: Bootstrap, member: Member) {
             break;
         }
     }
+}
+
+/// Spreads the leaderships, which faults on brokers gather on one.
+pub(super) async fn elect_preferred_leaders(bootstrap: Bootstrap) -> Result<(), CommandError> {
+    let (mut session, request) = (
+        ExtendedSession::new(&bootstrap)?,
+        ElectLeadersRequestData::default(),
+    );
+    session
+        .request(None, &request, |it| check(it.error_code, None))
+        .await
+        .map(drop)
 }
 
 /// A share group starts at the log end when a broker first loads its partition, which may be after the first input.

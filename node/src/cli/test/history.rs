@@ -1,6 +1,6 @@
 //! The application's writes, fetches and commits, as the brokers saw them.
 
-use super::incarnation::Incarnation;
+use super::{incarnation::Incarnation, judge::Library};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
@@ -13,6 +13,8 @@ use std::{
 /// Input ids are this prefix and [`ID_DIGITS`] digits, so that they can be found anywhere in a record.
 const ID_PREFIX: &str = "seedlog-";
 const ID_DIGITS: usize = 7;
+/// The requests of a dead process can arrive this late. Its successor starts later.
+pub(super) const IN_FLIGHT: Duration = Duration::from_millis(150);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Id(pub(super) u32);
@@ -65,6 +67,8 @@ pub(super) struct Content {
     pub(super) timestamp: i64,
     /// Each input id once.
     pub(super) ids: Vec<Id>,
+    /// Each further occurrence of an id in the value, sorted.
+    repeats: Vec<Id>,
 }
 
 impl Content {
@@ -83,12 +87,25 @@ impl Content {
             .chain(headers)
             .flat_map(Id::all_in)
             .collect();
+        let mut in_value = Vec::from_iter(Id::all_in(value.unwrap_or_default()));
+        in_value.sort_unstable();
         Self {
+            repeats: in_value
+                .chunk_by(Id::eq)
+                .flat_map(|it| &it[1..])
+                .copied()
+                .collect(),
             hash: hasher.finish(),
             key_hash,
             timestamp,
             ids: ids.into_iter().collect(),
         }
+    }
+
+    /// Returns how often the record holds one of its ids.
+    pub(super) fn count(&self, id: Id) -> usize {
+        1 + self.repeats.partition_point(|it| *it <= id)
+            - self.repeats.partition_point(|it| *it < id)
     }
 }
 
@@ -194,9 +211,34 @@ pub(super) struct History {
     pub(super) share_groups: BTreeSet<String>,
     /// The API in which a share consumer last acknowledged records.
     pub(super) share_commit_api: Option<&'static str>,
+    /// Each group's generations or epochs in which a member got an assignment.
+    pub(super) generations: BTreeSet<(String, i32)>,
+    pub(super) libraries: BTreeSet<Library>,
 }
 
 impl History {
+    pub(super) fn has_commits(&self) -> bool {
+        self.consumed.values().any(|it| !it.commits.is_empty())
+    }
+
+    /// Returns whether a group has committed, or has yet to: it has records, and no new process has resumed at its own offsets.
+    pub(super) fn should_commit(&self) -> bool {
+        let has_resumed = |consumption: &Consumption| {
+            self.restarts.iter().any(|(at, instance)| {
+                let fetches = consumption
+                    .fetches_since(*at + IN_FLIGHT)
+                    .filter(|it| it.instance == *instance);
+                fetches
+                    .last()
+                    .is_some_and(|it| Some(it.offsets.start) > consumption.start)
+            })
+        };
+        self.has_commits()
+            || self.uses_groups
+                && self.fetches_since(Duration::ZERO).next().is_some()
+                && !self.consumed.values().any(has_resumed)
+    }
+
     /// An application may pick a new group id at each start.
     pub(super) fn is_abandoned(&self, group: &str) -> bool {
         self.incarnations

@@ -95,7 +95,15 @@ impl Instance {
         directory: &Directory,
     ) -> Self {
         let mut arguments = args.command.iter().map(|argument| match argument.to_str() {
-            Some(text) => text.replace("{bootstrap}", bootstrap).into(),
+            Some(text) => {
+                let variables = directory.proxy_variables(number);
+                let text = text.replace("{bootstrap}", bootstrap);
+                variables
+                    .fold(text, |text, (name, value)| {
+                        text.replace(&format!("{{{name}}}"), value)
+                    })
+                    .into()
+            }
             None => argument.clone(),
         });
         let mut command = Command::new(
@@ -226,6 +234,8 @@ pub(super) struct Directory {
     root: tempfile::TempDir,
     /// For the environment of every command.
     pub(super) schema_registry_url: Option<String>,
+    /// The instance, the name and the address of each --proxy.
+    pub(super) proxies: Vec<(u16, String, String)>,
 }
 
 impl Directory {
@@ -235,6 +245,7 @@ impl Directory {
         let directory = Self {
             root: tempfile::TempDir::with_prefix("seedlog-test-")?,
             schema_registry_url: None,
+            proxies: Vec::new(),
         };
         fs::create_dir(directory.join(Self::SCRATCH))?;
         Ok(directory)
@@ -250,11 +261,25 @@ impl Directory {
         command
     }
 
+    fn proxy_variables(&self, instance: u16) -> impl Iterator<Item = (String, &str)> {
+        let own = self.proxies.iter().filter(move |it| it.0 == instance);
+        own.flat_map(|(_, name, address)| {
+            let (host, port) = address.rsplit_once(':').expect("the address was parsed");
+            [
+                ("", &**address),
+                ("_HOST", host.trim_matches(['[', ']'])),
+                ("_PORT", port),
+            ]
+            .map(|(suffix, value)| (format!("{name}{suffix}"), value))
+        })
+    }
+
     fn set_environment(&self, command: &mut Command, instance: u16, bootstrap: &str) {
         command
             .env("SEEDLOG_INSTANCE", instance.to_string())
             .env("KAFKA_BOOTSTRAP_SERVERS", bootstrap)
             .envs(self.schema_registry_url.iter().map(|it| (URL_VARIABLE, it)))
+            .envs(self.proxy_variables(instance))
             .env("SEEDLOG_TEST_DIR", self.join(Self::SCRATCH));
     }
 

@@ -1,26 +1,35 @@
 //! `seedlog test`: runs an unmodified application under faults, and judges it by what the brokers saw.
 
+mod activity;
 mod args;
 mod brokers;
+mod exercised;
 mod feeder;
 mod history;
 mod incarnation;
 mod instances;
 mod judge;
 mod logs;
+mod options;
 mod plan;
+mod proxy;
 mod recorder;
 mod report;
 mod run;
 mod scenarios;
+mod shrink;
 mod story;
 mod template;
 mod timeline;
+mod timing;
 
-use std::{fs, path::Path, process::ExitCode};
+use std::{fs, path::Path, process::ExitCode, time::Instant};
 
-pub(super) use self::args::TestArgs;
-use self::{args::Guarantee, report::Report};
+use self::{
+    args::Guarantee,
+    report::{Report, RunReport, Verdict},
+};
+pub(super) use self::{args::TestArgs, options::Options};
 use super::{
     bootstrap::{CommandError, block_on},
     json,
@@ -64,25 +73,53 @@ async fn run_and_report(args: &TestArgs) -> Result<u8, CommandError> {
         || sys::random().map(|bytes| u32::from_ne_bytes(bytes).into()),
         Ok,
     )?;
-    let mut runs = Vec::new();
-    for number in 1..=args.runs {
-        print_note(format_args!("seed {seed}, run {number} of {}", args.runs));
-        runs.push(
-            run::run(args, seed)
-                .await
-                .map_err(|error| CommandError::Message(error.into()))?,
-        );
-    }
-    let report = Report {
+    let failure = |error: String| CommandError::Message(error.into());
+    let runs = explore(args, seed).await.map_err(failure)?;
+    let seed = runs.last().expect("--runs is at least 1").seed;
+    let mut report = Report {
         seed,
-        repeat: repeat_command(args, args.seed.is_none().then_some(seed)),
+        repeat: args.repeat(seed),
         runs,
+        shrunk: None,
     };
+    // Shrinking takes minutes, and may be interrupted.
+    write_files(args, &report)?;
+    if !args.reports.json {
+        report.text().iter().try_for_each(print)?;
+    }
+    if args.shrink && report.verdict() == Verdict::Violated {
+        match shrink::shrink(args, report.worst()).await {
+            Ok(shrunk) => report.shrunk = Some(shrunk),
+            Err(error) => print_error(format!("cannot shrink: {error}")),
+        }
+        write_files(args, &report)?;
+    }
     if args.reports.json {
         json::print(report.json())?;
     } else {
-        report.text().iter().try_for_each(print)?;
+        report.shrunk_lines().iter().try_for_each(print)?;
     }
+    Ok(report.verdict().exit_status())
+}
+
+/// Runs a seed, and with --for the following ones, until one does not pass.
+async fn explore(args: &TestArgs, mut seed: u64) -> run::Result<Vec<RunReport>> {
+    let (start, mut runs) = (Instant::now(), Vec::new());
+    loop {
+        for number in 1..=args.runs {
+            print_note(format_args!("seed {seed}, run {number} of {}", args.runs));
+            runs.push(run::run(args, seed).await?);
+        }
+        if args.duration.is_none_or(|it| start.elapsed() >= it)
+            || runs.iter().any(|it| it.verdict() != Verdict::Passed)
+        {
+            return Ok(runs);
+        }
+        seed = seed.wrapping_add(1);
+    }
+}
+
+fn write_files(args: &TestArgs, report: &Report) -> Result<(), CommandError> {
     args.reports
         .junit
         .iter()
@@ -90,76 +127,11 @@ async fn run_and_report(args: &TestArgs) -> Result<u8, CommandError> {
     args.reports
         .html
         .iter()
-        .try_for_each(|path| write(path, &timeline::page(&report)))?;
-    Ok(report.verdict().exit_status())
+        .try_for_each(|path| write(path, &timeline::page(report)))
 }
 
 fn write(path: &Path, text: &str) -> Result<(), CommandError> {
     fs::write(path, text).map_err(|error| {
         CommandError::Message(format!("cannot write {}: {error}", path.display()).into())
     })
-}
-
-fn repeat_command(args: &TestArgs, random_seed: Option<u64>) -> String {
-    // Reports end up in CI logs.
-    let word = |text: &str| match args.login() {
-        Some((_, password)) if text.contains(password) => {
-            let parts = text.split(password).map(|it| {
-                if it.is_empty() {
-                    String::new()
-                } else {
-                    shell_word(it)
-                }
-            });
-            Vec::from_iter(parts).join(r#""$SASL_PASSWORD""#)
-        }
-        _ => shell_word(text),
-    };
-    let mut words = vec!["seedlog test".to_owned()];
-    words.extend(random_seed.map(|seed| format!("--seed {seed}")));
-    words.extend(
-        std::env::args_os()
-            .skip(2)
-            .map(|argument| word(&argument.to_string_lossy())),
-    );
-    words.join(" ")
-}
-
-fn shell_word(text: &str) -> String {
-    let is_plain = !text.is_empty()
-        && text
-            .chars()
-            .all(|it| it.is_ascii_alphanumeric() || "-_./:=,@+".contains(it));
-    if is_plain {
-        text.to_owned()
-    } else {
-        format!("'{}'", text.replace('\'', r"'\''"))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::process::Command;
-
-    use super::*;
-
-    #[test]
-    fn a_shell_reads_each_word_back() {
-        for text in [
-            "plain",
-            "",
-            "a b",
-            "it's",
-            "$HOME `id` \"x\" \\ *",
-            "{a,b}",
-            "~",
-        ] {
-            let script = format!("printf '[%s]' {}", shell_word(text));
-            let output = Command::new("sh").args(["-c", &script]).output().unwrap();
-            assert_eq!(
-                String::from_utf8(output.stdout).unwrap(),
-                format!("[{text}]")
-            );
-        }
-    }
 }

@@ -1,13 +1,17 @@
 //! The verdict as text, JSON and JUnit XML.
 
-use std::{fmt, ops::Range, path::PathBuf, time::Duration};
+use std::{collections::BTreeSet, fmt, ops::Range, path::PathBuf, time::Duration};
 
 use serde_json::{Value, json};
 
 use super::{
-    history::History,
+    activity::Activity,
+    exercised::Exercised,
+    history::Id,
     instances::Exits,
-    judge::{Cause, Finding},
+    judge::{Cause, Finding, Library},
+    plan::Selector,
+    shrink::{RUNS_MAX, Reproduction},
 };
 use crate::cli::output::escaped;
 
@@ -39,82 +43,45 @@ impl Verdict {
 
 #[derive(Clone, Debug)]
 pub(super) struct FaultReport {
-    pub(super) kind: &'static str,
+    pub(super) selector: Selector,
     pub(super) has_fired: bool,
+    /// The run cannot pass unless it fires.
+    pub(super) is_required: bool,
+    /// The running processes that it killed.
+    pub(super) kills: usize,
+    /// The ids that it fed a second time.
+    pub(super) duplicates: Vec<Id>,
     pub(super) detail: String,
     pub(super) time: Range<Duration>,
 }
 
 impl fmt::Display for FaultReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.kind, self.detail)
+        write!(f, "{}: {}", self.selector.kind, self.detail)
     }
 }
 
-/// In which slices of a run an instance fetched records, had writes acknowledged, committed offsets, and exited.
-#[derive(Debug)]
-pub(super) struct Activity(pub(super) [(&'static str, [bool; Self::SLICES]); 4]);
-
-impl Activity {
-    pub(super) const SLICES: usize = 300;
-
-    pub(super) fn of(
-        history: &History,
-        instances: u16,
-        length: Duration,
-        exits: &[(Duration, u16)],
-    ) -> Vec<Self> {
-        let of_instance = |number: u16| {
-            let slices = |events: &mut dyn Iterator<Item = (Duration, u16)>| {
-                let mut slices = [false; Self::SLICES];
-                for (at, _) in events.filter(|(_, instance)| *instance == number) {
-                    slices[((at.div_duration_f64(length) * Self::SLICES as f64) as usize)
-                        .min(Self::SLICES - 1)] = true;
-                }
-                slices
-            };
-            Self([
-                (
-                    "fetch",
-                    slices(
-                        &mut history
-                            .fetches_since(Duration::ZERO)
-                            .map(|it| (it.at, it.instance)),
-                    ),
-                ),
-                (
-                    "write",
-                    slices(
-                        &mut history
-                            .acknowledged_since(Duration::ZERO)
-                            .map(|it| (it.at, it.instance)),
-                    ),
-                ),
-                (
-                    "commit",
-                    slices(
-                        &mut history
-                            .commits_since(Duration::ZERO)
-                            .map(|it| (it.at, it.instance)),
-                    ),
-                ),
-                ("exit", slices(&mut exits.iter().copied())),
-            ])
-        };
-        (1..=instances).map(of_instance).collect()
-    }
+/// The time that missing ids were given at the end.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Wait {
+    pub(super) length: Duration,
+    /// When their number last fell, from the start of the wait.
+    pub(super) last_arrival: Duration,
 }
 
 #[derive(Debug)]
 pub(super) struct RunReport {
+    pub(super) seed: u64,
     pub(super) seconds: Duration,
     /// Why it cannot be judged, in one or more lines.
     pub(super) reason: Option<String>,
     pub(super) findings: Vec<Finding>,
     pub(super) totals: String,
     pub(super) faults: Vec<FaultReport>,
-    /// One entry per instance.
-    pub(super) activity: Vec<Activity>,
+    pub(super) exercised: Exercised,
+    pub(super) wait: Option<Wait>,
+    pub(super) libraries: BTreeSet<Library>,
+    pub(super) activity: Activity,
     pub(super) exits: Vec<(u16, Exits)>,
     /// Holds the instances' output and the brokers' recordings, unless the run passed.
     pub(super) directory: Option<PathBuf>,
@@ -148,15 +115,25 @@ impl RunReport {
             .map(|line| format!("  | {line}"))
             .collect();
         if let Some(first) = self.findings.first() {
-            let [_, cause, fix] = first.cause.describe();
+            let [_, cause, fix] = first.describe(&self.libraries);
             lines.extend(first.story.iter().map(|line| format!("  {line}")));
             lines.extend([format!("cause:  {cause}"), format!("fix:    {fix}")]);
         }
         for [before, finding] in self.findings.array_windows() {
-            let [name, _, fix] = finding.cause.describe();
+            let [name, _, fix] = finding.describe(&self.libraries);
             lines.push(format!("also:   {} ({name})", finding.summary));
             lines.extend((before.cause != finding.cause).then(|| format!("fix:    {fix}")));
         }
+        lines.extend(self.wait.map(|it| match self.verdict() {
+            Verdict::Violated => format!(
+                "waited: {} s for those ids; raise --settle if the application repairs them later",
+                it.length.as_secs()
+            ),
+            _ => format!(
+                "waited: the check passed only after a restart and {} s more",
+                it.length.as_secs()
+            ),
+        }));
         for (number, Exits { count, status, .. }) in &self.exits {
             let times = if *count == 1 {
                 "once,".to_owned()
@@ -171,10 +148,13 @@ impl RunReport {
         let is_unexplained = self
             .findings
             .first()
-            .is_some_and(|it| it.cause >= Cause::Stalled)
+            .is_some_and(|it| it.cause >= Cause::BadInput)
             || self.reason.as_ref().is_some_and(|it| !it.contains('\n'));
         if let Some((_, exits)) = self.exits.last().filter(|_| is_unexplained) {
             lines.extend(exits.output.iter().map(|line| format!("  | {line}")));
+        }
+        if !self.faults.is_empty() {
+            lines.extend(self.exercised.lines());
         }
         lines
     }
@@ -188,12 +168,19 @@ impl RunReport {
         )];
         lines.extend(self.details());
         for (label, has_fired) in [("faults:", true), ("missed:", false)] {
-            let kinds: Vec<&str> = self
+            let mut kinds: Vec<String> = self
                 .faults
                 .iter()
                 .filter(|it| it.has_fired == has_fired)
-                .map(|it| it.kind)
+                .map(|it| {
+                    if has_fired {
+                        it.selector.kind.to_owned()
+                    } else {
+                        it.selector.to_string()
+                    }
+                })
                 .collect();
+            kinds.dedup();
             for (index, kinds) in kinds.chunks(KINDS_PER_LINE).enumerate() {
                 lines.push(format!(
                     "{:8}{}",
@@ -210,26 +197,28 @@ impl RunReport {
         lines
     }
 
-    fn json(&self, seed: u64) -> Value {
+    fn json(&self) -> Value {
         let finding = |finding: &Finding| {
-            let [cause, explanation, fix] = finding.cause.describe();
+            let [cause, explanation, fix] = finding.describe(&self.libraries);
             let Finding {
                 summary,
                 count,
                 story,
                 ..
             } = finding;
-            json!({ "cause": cause, "summary": summary, "count": count, "story": story, "explanation": explanation, "fix": fix })
+            json!({ "cause": cause, "summary": summary, "count": count, "story": story, "explanation": explanation, "fix": fix, "fault": finding.suspects.first() })
         };
-        let fault = |it: &FaultReport| json!({ "kind": it.kind, "fired": it.has_fired, "detail": it.detail, "at": seconds(it.time.start) });
+        let fault = |it: &FaultReport| json!({ "kind": it.selector.kind, "target": it.selector.target, "kills": it.kills, "fired": it.has_fired, "detail": it.detail, "at": seconds(it.time.start) });
         let exits = |(number, it): &(u16, Exits)| json!({ "instance": number, "count": it.count, "status": it.status.to_string(), "output": it.output });
         json!({
-            "seed": seed,
+            "seed": self.seed,
             "verdict": self.verdict().name(),
             "seconds": seconds(self.seconds),
             "reason": self.reason,
             "findings": self.findings.iter().map(finding).collect::<Value>(),
             "faults": self.faults.iter().map(fault).collect::<Value>(),
+            "exercised": self.exercised.json(),
+            "waited": self.wait.map(|it| seconds(it.length)),
             "exits": self.exits.iter().map(exits).collect::<Value>(),
             "directory": self.directory.as_ref().map(|directory| directory.to_string_lossy()),
         })
@@ -245,6 +234,8 @@ pub(super) struct Report {
     pub(super) seed: u64,
     pub(super) repeat: String,
     pub(super) runs: Vec<RunReport>,
+    /// The result of --shrink, once it has run.
+    pub(super) shrunk: Option<Option<Reproduction>>,
 }
 
 impl Report {
@@ -254,7 +245,7 @@ impl Report {
         self.worst().verdict()
     }
 
-    fn worst(&self) -> &RunReport {
+    pub(super) fn worst(&self) -> &RunReport {
         self.runs
             .iter()
             .rev()
@@ -280,9 +271,25 @@ impl Report {
         lines
     }
 
+    pub(super) fn shrunk_lines(&self) -> Vec<String> {
+        match &self.shrunk {
+            None => Vec::new(),
+            Some(None) => vec![format!(
+                "shrunk: no shorter run failed, within the limit of {RUNS_MAX} runs"
+            )],
+            Some(Some(it)) => vec![
+                format!("shrunk: {}", it.command),
+                format!("        failed in {} of {} runs", it.failures, it.runs),
+            ],
+        }
+    }
+
     pub(super) fn json(&self) -> Value {
-        let runs: Value = self.runs.iter().map(|run| run.json(self.seed)).collect();
-        json!({ "verdict": self.verdict().name(), "repeat": self.repeat, "runs": runs })
+        let shrunk = self.shrunk.as_ref().and_then(Option::as_ref).map(|it| {
+            json!({ "command": it.command, "faults": it.faults, "failures": it.failures, "runs": it.runs })
+        });
+        let runs: Value = self.runs.iter().map(RunReport::json).collect();
+        json!({ "verdict": self.verdict().name(), "repeat": self.repeat, "runs": runs, "shrunk": shrunk })
     }
 
     pub(super) fn junit(&self) -> String {
@@ -291,6 +298,7 @@ impl Report {
                 .text()
                 .into_iter()
                 .chain([format!("repeat: {}", self.repeat)])
+                .chain(self.shrunk_lines())
                 .map(markup)
                 .collect();
             let element = |name| {
@@ -305,7 +313,7 @@ impl Report {
                 Verdict::Violated => element("failure"),
                 Verdict::Inconclusive => element("error"),
             };
-            let (seed, time) = (self.seed, seconds(run.seconds));
+            let (seed, time) = (run.seed, seconds(run.seconds));
             format!(
                 "  <testcase classname=\"seedlog\" name=\"seed {seed}, run {number}\" time=\"{time}\">{body}</testcase>\n"
             )

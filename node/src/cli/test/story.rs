@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{
-    history::{CommitKind, Consumption, Content, Event, Id, Producer, Write},
+    history::{CommitKind, Consumption, Content, Event, History, Id, Producer, Write},
     judge::{Evidence, Position},
 };
 use seedlog_core::protocol::ErrorCode;
@@ -19,6 +19,9 @@ pub(super) struct Story {
     subject: String,
     events: Vec<(Duration, String)>,
     outcome: Option<String>,
+    /// When a write of the record failed, or a process ended that had not finished it.
+    failed_at: Option<Duration>,
+    fault: Option<usize>,
 }
 
 impl Story {
@@ -46,6 +49,7 @@ impl Story {
             subject: format!("{}, written to {}", name(&write.content), write.partition),
             events: attempts.map(|write| describe(evidence, write)).collect(),
             outcome: Some(outcome("the partition", &positions)),
+            ..Self::default()
         };
         story.with_fault(evidence)
     }
@@ -93,11 +97,23 @@ impl Story {
                         ),
                     )
                 }));
+            let failed = history
+                .held
+                .iter()
+                .chain(&history.writes)
+                .filter(has_id)
+                .filter(|it| it.acknowledged.is_none());
+            story.failed_at = failed.map(|it| it.at).max();
             story.outcome = (!topics.is_empty()).then(|| {
-                outcome(
-                    "the output",
-                    &evidence.ids_in(topics).remove(&id).unwrap_or_default(),
-                )
+                let positions = evidence.ids_in(topics).remove(&id).unwrap_or_default();
+                let counts = positions.iter().map(|(partition, offset)| {
+                    evidence.logs[partition].records[offset].content.count(id)
+                });
+                let within = counts
+                    .max()
+                    .filter(|it| *it > 1)
+                    .map(|it| format!(", and {it} times within one value"));
+                outcome("the output", &positions) + &within.unwrap_or_default()
             });
         }
         if let Some((partition, offset)) = position {
@@ -118,6 +134,18 @@ impl Story {
                     .into_iter()
                     .flat_map(|it| fetches_and_commits(it, offset, stored.is_aborted)),
             );
+            let consumption = history
+                .consumed
+                .get(partition)
+                .filter(|_| !stored.is_aborted);
+            if let Some((at, instance)) =
+                consumption.and_then(|it| interruption(history, it, offset))
+            {
+                story
+                    .events
+                    .push((at, format!("the process of instance {instance} ended")));
+                story.failed_at.get_or_insert(at);
+            }
         }
         story.with_fault(evidence)
     }
@@ -127,9 +155,12 @@ impl Story {
         self
     }
 
-    /// Adds the first fault during the story or else the one before it, and the first event of each kind.
+    /// Adds the fault of the failure, or else the first during the story or the one before it, and the first event of each kind.
     fn with_fault(mut self, evidence: &Evidence<'_>) -> Self {
         self.events.sort();
+        // A client's retries.
+        self.events
+            .dedup_by(|a, b| a.1 == b.1 && a.1.contains(" returned "));
         let (Some((start, _)), Some((end, _))) = (self.events.first(), self.events.last()) else {
             return self;
         };
@@ -146,21 +177,37 @@ impl Story {
                 .find(|it| it.2 == event && (*start..*end + IN_FLIGHT).contains(&it.0))?;
             Some((*at, format!("instance {instance} {text}")))
         });
-        let mut faults = evidence
+        let fired = evidence
             .faults
             .iter()
-            .filter(|fault| fault.has_fired && fault.time.start <= *end + IN_FLIGHT);
-        if let Some(fault) = faults
+            .enumerate()
+            .filter(|(_, it)| it.has_fired);
+        let mut earlier = fired
             .clone()
-            .find(|fault| fault.time.end >= *start)
-            .or_else(|| faults.next_back())
-        {
+            .filter(|(_, it)| it.time.start <= *end + IN_FLIGHT);
+        let at = |moment: Duration| {
+            fired
+                .clone()
+                .rfind(|(_, it)| it.time.start <= moment + IN_FLIGHT / 3)
+        };
+        let fault = self
+            .failed_at
+            .and_then(at)
+            .or_else(|| earlier.clone().find(|(_, it)| it.time.end >= *start))
+            .or_else(|| earlier.next_back());
+        if let Some((index, fault)) = fault {
+            self.fault = Some(index);
             self.events
                 .push((fault.time.start, format!("fault: {}", fault.detail)));
         }
         self.events.extend(steps.into_iter().flatten());
         self.events.sort();
         self
+    }
+
+    /// Returns the position of its fault among those of the run.
+    pub(super) const fn fault(&self) -> Option<usize> {
+        self.fault
     }
 
     pub(super) fn start(&self) -> Option<Duration> {
@@ -184,6 +231,27 @@ impl Story {
         lines.extend(self.outcome.map(|outcome| format!("     end  {outcome}")));
         lines
     }
+}
+
+/// Returns the first end of a process that had fetched a record, unless that was well after its commit.
+fn interruption(
+    history: &History,
+    consumption: &Consumption,
+    offset: i64,
+) -> Option<(Duration, u16)> {
+    let commit = consumption.commits.iter().find(|it| it.covers(offset));
+    let until = commit.map_or(Duration::MAX, |it| it.at + IN_FLIGHT);
+    let mut fetches = consumption
+        .fetches
+        .iter()
+        .filter(|it| it.offsets.contains(&offset));
+    fetches.find_map(|fetch| {
+        history
+            .restarts
+            .iter()
+            .copied()
+            .find(|(at, instance)| *instance == fetch.instance && (fetch.at..until).contains(at))
+    })
 }
 
 fn fetches_and_commits(

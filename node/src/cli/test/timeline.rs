@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use super::report::{Activity, FaultReport, Report, RunReport, markup};
+use super::{
+    activity::{Activity, Lane, SLICES},
+    report::{Report, RunReport, markup},
+};
 
 const STYLE: &str = include_str!("timeline.css");
 
@@ -18,7 +21,13 @@ pub(super) fn page(report: &Report) -> String {
          <h1>Seed {seed}: <span class=\"{verdict}\">{verdict}</span></h1>\n<pre>{repeat}</pre>\n<p>{timing}</p>\n{runs}</html>\n",
         verdict = report.verdict().name(),
         seed = report.seed,
-        repeat = markup(&report.repeat),
+        repeat = Vec::from_iter(
+            [report.repeat.clone()]
+                .into_iter()
+                .chain(report.shrunk_lines())
+                .map(markup)
+        )
+        .join("\n"),
         timing = markup(Report::TIMING),
     )
 }
@@ -50,21 +59,29 @@ fn section(number: usize, run: &RunReport) -> String {
         })
         .collect();
     let mut rows = row("", &axis);
-    for (number, activity) in (1..).zip(&run.activity) {
-        rows += &row(&format!("instance {number}"), &lanes(activity));
+    for (label, lane) in activity_rows(&run.activity) {
+        rows += &row(&label, &lane);
     }
-    for FaultReport {
-        kind,
-        has_fired,
-        detail,
-        time,
-    } in &run.faults
-    {
-        let (left, width) = (percent(time.start), percent(time.end - time.start));
-        let bar = format!("<i class=\"fault\" style=\"left:{left:.2}%;width:{width:.2}%\"></i>");
+    let suspect = run.findings.first().and_then(|it| it.suspects.first());
+    for (index, fault) in run.faults.iter().enumerate() {
+        let (left, width) = (
+            percent(fault.time.start),
+            percent(fault.time.end - fault.time.start),
+        );
+        let (class, note) = if suspect == Some(&index) {
+            (" suspect", " <strong>suspected</strong>")
+        } else {
+            ("", "")
+        };
+        let bar =
+            format!("<i class=\"fault{class}\" style=\"left:{left:.2}%;width:{width:.2}%\"></i>");
         rows += &row(
-            &format!("{kind}<small>{}</small>", markup(detail)),
-            if *has_fired { &bar } else { "" },
+            &format!(
+                "{}{note}<small>{}</small>",
+                fault.selector.kind,
+                markup(&fault.detail)
+            ),
+            if fault.has_fired { &bar } else { "" },
         );
     }
     let details: Vec<String> = run.details().iter().map(markup).collect();
@@ -75,7 +92,8 @@ fn section(number: usize, run: &RunReport) -> String {
     };
     format!(
         "<h2>Run {number}: {}</h2>\n{details}<p class=\"legend\"><i class=\"fetch\"></i>records fetched <i class=\"write\"></i>writes \
-         acknowledged <i class=\"commit\"></i>offsets committed <i class=\"exit\"></i>exited by itself{}</p>\n\
+         acknowledged <i class=\"commit\"></i>offsets committed <i class=\"rebalance\"></i>rebalance \
+         <i class=\"exit\"></i>exited by itself{}</p>\n\
          <div class=\"timeline\">\n{rows}</div>\n",
         markup(run.headline()),
         if example.is_some() {
@@ -86,23 +104,47 @@ fn section(number: usize, run: &RunReport) -> String {
     )
 }
 
-fn lanes(activity: &Activity) -> String {
-    let mut bars = String::new();
-    for (y, (class, slices)) in activity.0.iter().enumerate() {
-        let mut x = 0;
-        for streak in slices.chunk_by(PartialEq::eq) {
-            if streak[0] {
-                bars += &format!(
-                    "<rect class=\"{class}\" x=\"{x}\" y=\"{y}.1\" width=\"{}\" height=\"0.8\"/>",
-                    streak.len()
-                );
-            }
-            x += streak.len();
-        }
+/// Returns the label and the content of each row.
+fn activity_rows(activity: &Activity) -> Vec<(String, String)> {
+    let svg = |height: u32, bars: String| {
+        format!("<svg viewBox=\"0 0 {SLICES} {height}\" preserveAspectRatio=\"none\">{bars}</svg>")
+    };
+    let mut rows = Vec::new();
+    for (number, lanes) in (1..).zip(&activity.instances) {
+        let bars = lanes.iter().enumerate().flat_map(|(y, (class, lane))| {
+            streaks(lane).map(move |(x, width, _)| format!("<rect class=\"{class}\" x=\"{x}\" y=\"{y}.1\" width=\"{width}\" height=\"0.8\"/>"))
+        });
+        rows.push((
+            format!("instance {number}"),
+            svg(lanes.len() as u32, bars.collect()),
+        ));
     }
-    format!(
-        "<svg viewBox=\"0 0 {} {}\" preserveAspectRatio=\"none\">{bars}</svg>",
-        Activity::SLICES,
-        activity.0.len()
-    )
+    for (partition, lane) in &activity.owners {
+        let owners = streaks(lane).map(|(x, width, instance)| {
+            let [left, width] = [x, width].map(|it| 100.0 * it as f64 / SLICES as f64);
+            format!("<i class=\"owner\" style=\"left:{left:.2}%;width:{width:.2}%;--instance:{instance}\">{instance}</i>")
+        });
+        rows.push((format!("owner of {}", markup(partition)), owners.collect()));
+    }
+    if let Some(most @ 1..) = activity.lag.into_iter().max() {
+        let bars = streaks(&activity.lag).map(|(x, width, lag)| {
+            format!(
+                "<rect class=\"lag\" x=\"{x}\" y=\"{}\" width=\"{width}\" height=\"{lag}\"/>",
+                most - lag
+            )
+        });
+        rows.push((
+            format!("lag<small>up to {most} ids neither written nor committed</small>"),
+            svg(most, bars.collect()),
+        ));
+    }
+    rows
+}
+
+/// Returns the start, the length and the value of each run of equal slices that have one.
+fn streaks(lane: &Lane) -> impl Iterator<Item = (usize, usize, u32)> {
+    let streaks = lane.chunk_by(PartialEq::eq).scan(0, |x, it| {
+        Some((std::mem::replace(x, *x + it.len()), it.len(), it[0]))
+    });
+    streaks.filter(|it| it.2 > 0)
 }

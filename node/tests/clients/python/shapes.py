@@ -9,7 +9,9 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from http.server import BaseHTTPRequestHandler, HTTPServer
+from pathlib import Path
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer, ShareConsumer, TopicPartition
 
@@ -43,6 +45,10 @@ class Input:
     def offsets(self) -> list[TopicPartition]:
         ends = {(message.topic(), message.partition()): message.offset() + 1 for message in self.batch}
         return [TopicPartition(*partition, offset) for partition, offset in ends.items()]
+
+    def rewind(self) -> None:
+        for partition, offset in {it.partition(): it.offset() for it in reversed(self.batch)}.items():
+            self.consumer.seek(TopicPartition("in", partition, offset))
 
     def commit(self) -> None:
         for partition in self.consumer.commit(offsets=self.offsets(), asynchronous=False):
@@ -114,8 +120,7 @@ def transactions(suffixes: list[bytes], rewinds: bool = True, sends_offsets: boo
                 raise
             producer.abort_transaction()
             if rewinds:
-                for partition, offset in {it.partition(): it.offset() for it in reversed(batch)}.items():
-                    source.consumer.seek(TopicPartition("in", partition, offset))
+                source.rewind()
         signal.alarm(0)
 
 
@@ -216,6 +221,122 @@ def fixed_settings() -> None:
     route(source, lambda _: "out")
 
 
+def outbox() -> None:
+    def store() -> None:
+        source, rows = Input(), database()
+        for batch in source:
+            rows.execute("begin immediate")
+            rows.executemany("insert or ignore into outbox values (?, 0)", [(it.value(),) for it in batch])
+            rows.execute("commit")
+            source.commit()
+
+    def relay() -> None:
+        producer, rows = new_producer(), database()
+        while True:
+            time.sleep(0.2)
+            now, lease = time.time(), 1e9 if BUG else 60
+            claimed = rows.execute("update outbox set leased = ? where leased < ? returning id", (now + lease, now)).fetchall()
+            for (value,) in claimed:
+                producer.produce("out", value, value, on_delivery=check)
+            producer.flush()
+            rows.execute("begin immediate")
+            rows.executemany("delete from outbox where id = ?", claimed)
+            rows.execute("commit")
+
+    database().execute("create table if not exists outbox (id primary key, leased)")
+    run_threads(store, relay)
+
+
+def two_steps() -> None:
+    source, directory = Input(), Path(os.environ["SEEDLOG_TEST_DIR"])
+    for batch in source:
+        for message in batch:
+            seen, invoice = (directory / f"{kind}.{message.value().decode()}" for kind in ("seen", "invoice"))
+            if not seen.exists():
+                for step in (seen, invoice) if BUG else (invoice, seen):
+                    step.touch()
+                    time.sleep(0.002)
+        source.commit()
+
+
+def undecodable() -> None:
+    source, producer = Input(), new_producer()
+    for batch in source:
+        for messages in [batch] if BUG else [[it] for it in batch]:
+            with suppress(UnicodeError):
+                send(producer, [it for it in messages if it.value() and it.value().decode()])
+        producer.flush()
+        source.commit()
+
+
+def upstream_duplicates() -> None:
+    source, directory = Input(), Path(os.environ["SEEDLOG_TEST_DIR"])
+    for batch in source:
+        for message in batch:
+            (directory / f"invoice.{message.value().decode()}.{message.offset() if BUG else ''}").touch()
+        source.commit()
+
+
+def aggregate() -> None:
+    producer = Producer(CLIENT | {"transactional.id": f"shapes-{INSTANCE}"})
+    producer.init_transactions()
+    source, window = Input(), list[bytes]()
+    for batch in source:
+        signal.alarm(15)
+        window += [it.value() for it in batch]
+        producer.begin_transaction()
+        producer.produce("out", b" ".join(window))
+        try:
+            producer.send_offsets_to_transaction(source.offsets(), source.consumer.consumer_group_metadata())
+            producer.commit_transaction()
+            window.clear()
+        except KafkaException as failure:
+            if not failure.args[0].txn_requires_abort():
+                raise
+            producer.abort_transaction()
+            source.rewind()
+            if not BUG:
+                window.clear()
+            # The next batch then has all the rewound records.
+            time.sleep(1)
+        signal.alarm(0)
+
+
+def revoke() -> None:
+    def on_revoke(*_: object) -> None:
+        if BUG and source.batch:
+            source.commit()
+        source.batch.clear()
+
+    source, producer = Input(), new_producer()
+    source.consumer.subscribe(["in"], on_revoke=on_revoke)
+    while True:
+        deadline = time.monotonic() + 1.3
+        while time.monotonic() < deadline or not source.batch:
+            if message := source.consumer.poll(0.1):
+                check(message.error())
+                source.batch.append(message)
+        send(producer, source.batch)
+        producer.flush()
+        source.commit()
+        source.batch.clear()
+
+
+def inbox() -> None:
+    import psycopg
+
+    source, rows = Input(), psycopg.connect(host=os.environ["DB_HOST"], port=os.environ["DB_PORT"])
+    for batch in source:
+        for message in batch:
+            order = [message.value().decode()]
+            if rows.execute("insert into inbox values (%s) on conflict do nothing", order).rowcount:
+                if BUG:
+                    rows.commit()
+                rows.execute("insert into orders values (%s)", order)
+            rows.commit()
+        source.commit()
+
+
 SHAPES: dict[str, Callable[[], None]] = {
     "copy": lambda: route(Input(), lambda _: "out"),
     "shutdown": shutdown,
@@ -236,5 +357,12 @@ SHAPES: dict[str, Callable[[], None]] = {
     "sink": sink,
     "service": service,
     "fixed-settings": fixed_settings,
+    "outbox": outbox,
+    "two-steps": two_steps,
+    "undecodable": undecodable,
+    "upstream-duplicates": upstream_duplicates,
+    "aggregate": aggregate,
+    "revoke": revoke,
+    "inbox": inbox,
 }
 SHAPES[sys.argv[1]]()

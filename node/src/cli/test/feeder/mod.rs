@@ -1,6 +1,7 @@
 //! Writes the input in the background.
 
 mod command;
+mod load;
 mod pace;
 mod records;
 
@@ -8,6 +9,7 @@ use std::{collections::BTreeSet, process::Command, sync::Arc};
 
 use tokio::{sync::oneshot, task::JoinHandle};
 
+pub(super) use self::load::Load;
 use self::{command::Feed, pace::Pace, records::Source};
 use super::{TestArgs, history::Id, instances::Directory, recorder::Recorder, template::Template};
 use crate::client::Client;
@@ -33,9 +35,13 @@ impl Feeder {
         template: &Template,
         client: &Client,
         recorder: Arc<Recorder>,
+        load: Load,
         directory: &Directory,
     ) -> Result<Self, String> {
-        let ((running, stopped), pace) = (oneshot::channel(), Pace::new(&args.workload, recorder));
+        let ((running, stopped), pace) = (
+            oneshot::channel(),
+            Pace::new(&args.workload, recorder, load),
+        );
         let (source, task) = if let Some(command) = command {
             let feed = Feed::start(command, directory)
                 .map_err(|error| format!("cannot start --feed: {error}"))?;

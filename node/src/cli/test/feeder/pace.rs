@@ -8,6 +8,7 @@ use std::{
 
 use super::super::{
     args::{Topics, Workload},
+    feeder::Load,
     history::{Consumption, History, Id},
     recorder::Recorder,
 };
@@ -22,6 +23,7 @@ const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) struct Pace {
     recorder: Arc<Recorder>,
+    load: Load,
     interval: Duration,
     /// The inputs that are known to get one record per id.
     inputs: Vec<Topics>,
@@ -39,10 +41,11 @@ pub(super) struct Pace {
 }
 
 impl Pace {
-    pub(super) fn new(workload: &Workload, recorder: Arc<Recorder>) -> Self {
+    pub(super) fn new(workload: &Workload, recorder: Arc<Recorder>, load: Load) -> Self {
         let start = recorder.now();
         Self {
             recorder,
+            load,
             interval: Duration::from_secs(1) / workload.rate,
             inputs: if workload.feed.is_none() {
                 workload.inputs.clone()
@@ -65,9 +68,12 @@ impl Pace {
         loop {
             let now = self.recorder.now();
             let due = self.last_tick + self.interval + self.delay(now);
-            if now >= due {
-                (self.last_tick, self.fed) =
-                    (due.max(now.saturating_sub(SAMPLE_INTERVAL)), self.fed + 1);
+            if now >= due || self.load.is_bursting() {
+                self.load.on_fed();
+                (self.last_tick, self.fed) = (
+                    due.clamp(now.saturating_sub(SAMPLE_INTERVAL), now),
+                    self.fed + 1,
+                );
                 return;
             }
             tokio::time::sleep(SAMPLE_INTERVAL.min(due - now)).await;
@@ -79,6 +85,7 @@ impl Pace {
         if now >= at + SAMPLE_INTERVAL {
             finished = Arc::clone(&self.recorder).read(|history| self.finished(history, now));
             self.progress.push_back((now, finished));
+            self.load.on_backlog(now, self.fed - finished);
             let horizons = (now - self.start).div_duration_f64(HORIZON).max(1.0);
             self.capacity = self.capacity.max((finished as f64 / horizons) as i64);
             self.progress.retain(|(at, _)| *at + HORIZON > now);

@@ -13,7 +13,7 @@ use tokio::{sync::oneshot, task::JoinSet, time};
 
 use super::{
     super::{
-        args::{Topics, Workload},
+        args::{BadInput, Topics, Workload},
         history::Id,
         template::Template,
     },
@@ -44,15 +44,63 @@ impl Source {
     /// Returns the next id, and its record for each --input.
     fn next(&self) -> Result<(Id, Vec<Record>), String> {
         let id = Id(self.last_id.fetch_add(1, Ordering::Relaxed) + 1);
-        let key = self
-            .keys
-            .map_or_else(|| id.to_string(), |keys| format!("key-{}", id.0 % keys));
-        let mut records = Vec::new();
-        for topics in &self.inputs {
-            let topic = &topics[id.0 as usize % topics.len()];
-            records.push(Record::new(topic, self.template.value(topic, id)?).key(key.clone()));
+        Ok((id, self.records(id, None)?))
+    }
+
+    /// Returns an id's records, or bad ones for the same topics. Those have no id.
+    fn records(&self, id: Id, bad: Option<BadInput>) -> Result<Vec<Record>, String> {
+        /// Neither UTF-8, nor the wire format of a schema registry, nor a Protobuf field.
+        const UNDECODABLE: &[u8] = b"\xff\xfe{undecodable\x80";
+        let key = |own: String| self.keys.map_or(own, |keys| format!("key-{}", id.0 % keys));
+        let record = |topics: &Topics| {
+            let (topic, bad_key) = (&topics[id.0 as usize % topics.len()], || {
+                key(format!("bad-{}", id.0))
+            });
+            Ok(match bad {
+                Some(BadInput::Tombstone) => Record::tombstone(topic, bad_key()),
+                Some(BadInput::Undecodable) => Record::new(topic, UNDECODABLE).key(bad_key()),
+                Some(BadInput::Duplicate) | None => {
+                    Record::new(topic, self.template.value(topic, id)?).key(key(id.to_string()))
+                }
+            })
+        };
+        self.inputs.iter().map(record).collect()
+    }
+
+    /// Writes bad records amid good ones, in the same batches. Returns the ids that they are made from.
+    pub(in super::super) async fn write_bad(
+        self,
+        kind: BadInput,
+    ) -> Result<Vec<Id>, Box<dyn std::error::Error>> {
+        const IDS: usize = 30;
+        const PAUSE: Duration = Duration::from_millis(500);
+        let (producer, mut ids) = (self.client.with("linger.ms", 20).producer()?, Vec::new());
+        // The duplicates of the second round are those of an earlier batch.
+        for round in 0..2 {
+            time::sleep(PAUSE * round as u32).await;
+            let mut records = Vec::new();
+            for index in 0..IDS {
+                let (id, good) = self.next()?;
+                ids.push(id);
+                records.extend(good);
+                if index == IDS / 2 {
+                    for id in &ids[3 * round..][..3] {
+                        records.extend(self.records(*id, Some(kind))?);
+                    }
+                }
+            }
+            let sends = JoinSet::from_iter(records.into_iter().map(|record| {
+                let producer = producer.clone();
+                async move { producer.send(record).await }
+            }));
+            sends
+                .join_all()
+                .await
+                .into_iter()
+                .try_for_each(|it| it.map(drop))?;
         }
-        Ok((id, records))
+        ids.truncate(6);
+        Ok(ids)
     }
 
     /// Writes records in a transaction and aborts it. Returns the number of those in the log.

@@ -1,12 +1,17 @@
 //! Finds why an id is missing from an output, or repeated in it. A cause needs evidence in the requests; otherwise it is unknown.
 
 use std::{
+    cell::OnceCell,
     collections::{BTreeMap, BTreeSet},
     time::Duration,
 };
 
+use seedlog_core::protocol::ErrorCode;
+
 use super::{
-    super::history::{Commit, CommitKind, Event, History, Id, Partition, Producer, Write},
+    super::history::{
+        Commit, CommitKind, Event, History, IN_FLIGHT, Id, Partition, Producer, Write,
+    },
     Cause, Evidence, Position,
 };
 
@@ -25,6 +30,8 @@ pub(super) struct Blame<'a> {
     commits: BTreeMap<Position<'a>, &'a Commit>,
     has_plain_commits: bool,
     has_unfenced_commits: bool,
+    has_outbox: OnceCell<bool>,
+    commits_finished_records: OnceCell<bool>,
 }
 
 impl<'a> Blame<'a> {
@@ -83,6 +90,8 @@ impl<'a> Blame<'a> {
                 .collect(),
             last_skipped: skipped.iter().copied().collect(),
             commits,
+            has_outbox: OnceCell::new(),
+            commits_finished_records: OnceCell::new(),
             has_plain_commits: has_commit(CommitKind::Plain),
             has_unfenced_commits: has_commit(CommitKind::Unfenced),
         }
@@ -94,6 +103,7 @@ impl<'a> Blame<'a> {
 
     pub(super) fn repeated(&self, id: Id, position: Option<Position<'_>>) -> Cause {
         match () {
+            () if self.evidence.is_duplicated(id) => Cause::UpstreamDuplicate,
             () if self.retried.contains(&id) => Cause::Retry,
             () if !position
                 .is_some_and(|it| self.evidence.is_read_again(it) && self.has_one_group(it.0)) =>
@@ -113,7 +123,12 @@ impl<'a> Blame<'a> {
         }
     }
 
-    pub(super) fn missing(&self, id: Id, position: Option<Position<'a>>) -> Cause {
+    pub(super) fn missing(
+        &self,
+        id: Id,
+        position: Option<Position<'a>>,
+        may_be_filtered: bool,
+    ) -> Cause {
         let attempts = self.attempts(id);
         let commit = position.and_then(|(partition, offset)| {
             let (_, commit) = self
@@ -139,6 +154,18 @@ impl<'a> Blame<'a> {
             && (is_passed_on || commit.is_none_or(Commit::is_transactional))
         {
             Cause::Stalled
+        } else if attempts.is_empty() && may_be_filtered {
+            Cause::Unknown
+        } else if attempts.is_empty()
+            && position.is_some_and(|it| self.evidence.is_beside_bad_input(it))
+        {
+            Cause::BadInput
+        } else if self.has_outbox() {
+            if attempts.iter().any(|it| it.acknowledged.is_some()) {
+                Cause::Unknown
+            } else {
+                Cause::Outbox
+            }
         } else if attempts
             .last()
             .is_some_and(|it| self.has_ignored_error(it, commit))
@@ -152,6 +179,65 @@ impl<'a> Blame<'a> {
                     self.of_commit(commit, position, attempts)
                 })
         }
+    }
+
+    /// Returns whether processes write ids that they never fetched, and so took from a store.
+    fn has_outbox(&self) -> bool {
+        *self.has_outbox.get_or_init(|| {
+            let (history, input) = (self.history, self.evidence.ids_in(self.evidence.inputs));
+            let is_relayed = |(id, attempts): (&Id, &Vec<&Write>)| {
+                let (write, since) = (
+                    attempts[0],
+                    history.started(
+                        attempts[0].instance,
+                        attempts[0].at.saturating_sub(IN_FLIGHT),
+                    ),
+                );
+                let has_fetched = |(partition, offset): &Position<'_>| {
+                    let mut fetches = history
+                        .consumed
+                        .get(*partition)
+                        .into_iter()
+                        .flat_map(|it| it.fetches_since(since));
+                    fetches.any(|it| it.instance == write.instance && it.offsets.contains(offset))
+                };
+                write.content.ids.len() == 1
+                    && !write.partition.is_in(self.evidence.inputs)
+                    && input.get(id).is_some_and(|it| !it.iter().any(has_fetched))
+            };
+            self.attempts.iter().any(is_relayed)
+        })
+    }
+
+    /// Returns whether every commit came after the output of its last record, if not of those before it.
+    fn commits_finished_records(&self) -> bool {
+        let is_finished = |((partition, end), commit): (&Position<'_>, &&Commit)| {
+            let last = self
+                .evidence
+                .logs
+                .get(*partition)
+                .and_then(|it| it.records.get(&(end - 1)));
+            let mut ids = last.into_iter().flat_map(|it| &it.content.ids);
+            ids.all(|id| {
+                self.attempts(*id)
+                    .iter()
+                    .any(|it| it.acknowledged.is_some() && it.at < commit.at)
+            })
+        };
+        *self
+            .commits_finished_records
+            .get_or_init(|| self.commits.iter().all(is_finished))
+    }
+
+    /// Returns whether a process lost a partition after a fetch, and lived on after its commit.
+    fn is_revoked(&self, commit: &Commit, fetched: Duration) -> bool {
+        self.history.has_event(
+            commit.instance,
+            Event::Rebalance,
+            fetched..commit.at + MOMENT / 5,
+        ) && !self
+            .history
+            .has_restarted(commit.instance, fetched..commit.at + 2 * MOMENT)
     }
 
     /// With several, a fetch or a commit may be that of an unrelated consumer.
@@ -172,7 +258,10 @@ impl<'a> Blame<'a> {
             .filter(|it| it.instance == write.instance && has_exited())
             .map_or(write.at, |it| it.at.max(write.at));
 
-        write.error.is_some()
+        // The client retries the error of hold-topic in the background.
+        write
+            .error
+            .is_some_and(|it| it != ErrorCode::NotEnoughReplicas.code())
             && write.producer != Producer::Transactional
             && self.history.acknowledged_since(since + MOMENT).any(|it| {
                 it.instance == write.instance
@@ -217,8 +306,20 @@ impl<'a> Blame<'a> {
         }
         // Without a write of its own, the process may have dropped the record as a duplicate.
         let is_redelivered = own.is_none() && fetches.any(|it| !is_own(it.instance, it.at));
-        if is_redelivered || attempts.iter().any(|it| it.acknowledged.is_some()) {
+        if attempts.iter().any(|it| it.acknowledged.is_some()) {
             return Cause::Unknown;
+        }
+        if own.is_none() && !is_redelivered && self.is_revoked(commit, fetched) {
+            return Cause::CommitAfterRevoke;
+        }
+        if is_redelivered {
+            // After a crash, it may also have had no time for the record.
+            let has_crashed = history.has_restarted(instance, fetched..commit.at + 6 * MOMENT);
+            return if has_crashed || self.is_revoked(commit, fetched) {
+                Cause::Unknown
+            } else {
+                Cause::Redelivery
+            };
         }
         if history.has_event(instance, Event::Sigterm, started..commit.at)
             && !history.consumed[partition]
@@ -252,6 +353,9 @@ impl<'a> Blame<'a> {
             ) =>
             {
                 Cause::Unknown
+            }
+            _ if self.topics.len() == 1 && self.commits_finished_records() => {
+                Cause::CommitPastUnfinished
             }
             _ => Cause::CommitBeforeOutput,
         }

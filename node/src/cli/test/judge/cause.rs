@@ -8,6 +8,7 @@ pub(in super::super) enum Cause {
     Retry,
     OffsetReset,
     CommitBeforeOutput,
+    CommitPastUnfinished,
     AcceptBeforeOutput,
     CommitAtShutdown,
     DeliveryError,
@@ -16,24 +17,21 @@ pub(in super::super) enum Cause {
     OffsetsOutside,
     Zombie,
     NoTransaction,
+    Outbox,
+    CommitAfterRevoke,
+    Redelivery,
+    UpstreamDuplicate,
     Order,
+    BadInput,
     Stalled,
     Check,
     Unknown,
 }
 
 impl Cause {
-    /// Returns whether output that is only late can look like this.
-    pub(in super::super) const fn may_be_delay(self) -> bool {
-        matches!(
-            self,
-            Self::CommitBeforeOutput | Self::AcceptBeforeOutput | Self::Unknown
-        )
-    }
-
     /// Returns its name in reports, what the application does wrong, and the fix.
     #[expect(clippy::too_many_lines, reason = "one table")]
-    pub(in super::super) const fn describe(self) -> [&'static str; 3] {
+    pub(super) const fn describe(self) -> [&'static str; 3] {
         match self {
             Self::Broker => [
                 "broker",
@@ -58,7 +56,37 @@ impl Cause {
             Self::CommitBeforeOutput => [
                 "commit-before-output",
                 "the consumer commits an offset before the record's output is acknowledged",
-                "set enable.auto.commit=false, and commit after flushing the producer and checking its results",
+                "wait for the result of each send before the offset can be committed, also by an automatic commit",
+            ],
+            Self::CommitPastUnfinished => [
+                "commit-past-unfinished",
+                "records finish out of order, and the commit of a later one passes an unfinished one",
+                "commit only up to the first unfinished record of each partition",
+            ],
+            Self::CommitAfterRevoke => [
+                "commit-after-revoke",
+                "in a rebalance, the consumer drops the records of a revoked partition, and still commits them",
+                "when a partition is revoked, finish its records, or discard their offsets with them",
+            ],
+            Self::Outbox => [
+                "outbox",
+                "records pass through a store, and one that is taken from it is not sent again after a failure",
+                "mark an entry as sent only after its acknowledgement, let claims expire, and commit the input only after storing it",
+            ],
+            Self::Redelivery => [
+                "redelivery",
+                "the records were read again after a crash or a rebalance, and their first handling had left state behind",
+                "store a record's effect and its id in one transaction, and skip known ids; state in memory must rewind with the offsets",
+            ],
+            Self::UpstreamDuplicate => [
+                "upstream-duplicate",
+                "a record that is in the input twice takes effect twice",
+                "skip records whose id was processed before; if duplicates may pass, leave them out of --bad-input",
+            ],
+            Self::BadInput => [
+                "bad-input",
+                "a bad record stops the application, or takes good records with it",
+                "catch the error of each record alone, and skip that record or send it to a dead-letter topic",
             ],
             Self::AcceptBeforeOutput => [
                 "accept-before-output",
@@ -83,7 +111,7 @@ impl Cause {
             Self::Order => [
                 "order",
                 "the records of a key overtake each other, or go to different partitions",
-                "process each key on one thread, keep the key, and set enable.idempotence=true",
+                "process each key on one thread, keep the key, and use an idempotent producer",
             ],
             Self::ReadUncommitted => [
                 "read-uncommitted",
@@ -93,17 +121,17 @@ impl Cause {
             Self::OffsetsOutside => [
                 "offsets-outside-transaction",
                 "the output and the offsets are committed separately",
-                "set enable.auto.commit=false, and commit offsets only with sendOffsetsToTransaction",
+                "send the offsets to the transaction, and let the consumer commit none",
             ],
             Self::Zombie => [
                 "zombie",
                 "transactions commit offsets without the group generation, so an evicted member is not fenced",
-                "pass the consumer's current groupMetadata() to sendOffsetsToTransaction",
+                "pass the consumer's current group metadata with the transaction's offsets",
             ],
             Self::NoTransaction => [
                 "no-transaction",
                 "the output is not transactional, so input that is read again is written again",
-                "set transactional.id and commit offsets in the transaction; in Kafka Streams, processing.guarantee=exactly_once_v2",
+                "give the producer a transactional id, and commit the offsets in its transactions",
             ],
             Self::Stalled => [
                 "stalled",
@@ -113,12 +141,12 @@ impl Cause {
             Self::Check => [
                 "check",
                 "see the output of --check",
-                "compare that output with the faults",
+                "compare that output with the faults; a check that prints ids gets the history of one, and time for late ones",
             ],
             Self::Unknown => [
                 "unknown",
                 "the requests show none of the known mistakes",
-                "follow the example record; --expect with --output needs every input id there, so judge a filter with --check",
+                "follow the example record; --shrink looks for the fault that causes it",
             ],
         }
     }

@@ -1,7 +1,10 @@
 //! Compares the history with the final logs, and names the likely cause of each violation.
 
+mod advice;
+mod aggregates;
 mod blame;
 mod cause;
+mod check;
 mod output;
 #[cfg(test)]
 mod tests;
@@ -11,7 +14,7 @@ use std::{
     time::Duration,
 };
 
-pub(super) use self::cause::Cause;
+pub(super) use self::{advice::Library, cause::Cause};
 use self::{blame::Blame, output::Output};
 use super::{
     Guarantee,
@@ -34,6 +37,58 @@ pub(super) struct Finding {
     /// The history of the first affected record, and its start time.
     pub(super) story: Vec<String>,
     pub(super) at: Option<Duration>,
+    pub(super) symptom: Symptom,
+    /// The positions of the faults that may have caused it, the most likely first.
+    pub(super) suspects: Vec<usize>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Symptom {
+    /// With whether the ids are spread evenly, which no fault explains.
+    Missing {
+        is_throughout: bool,
+    },
+    Repeated,
+    /// A check printed ids, with the cause that most of them suggest.
+    Check(Option<Cause>),
+    Other,
+}
+
+impl Finding {
+    pub(super) const fn new(cause: Cause, summary: String, story: Vec<String>) -> Self {
+        Self {
+            cause,
+            summary,
+            count: 1,
+            story,
+            at: None,
+            symptom: Symptom::Other,
+            suspects: Vec::new(),
+        }
+    }
+
+    /// Ranks the faults in a sample of the records' stories, and shows a story with the first.
+    fn add_stories<T>(&mut self, records: &[T], story: impl Fn(&T) -> Story) {
+        const SAMPLE_MAX: usize = 16;
+        let mut stories = Vec::from_iter(
+            records
+                .iter()
+                .step_by(records.len() / SAMPLE_MAX + 1)
+                .map(story),
+        );
+        let faults = Vec::from_iter(stories.iter().map(Story::fault));
+        stories.sort_by_key(|story| {
+            (
+                faults.iter().filter(|it| **it != story.fault()).count(),
+                story.fault(),
+            )
+        });
+        self.suspects = stories.iter().filter_map(Story::fault).collect();
+        self.suspects.dedup();
+        let first = stories.swap_remove(0);
+        self.at = first.start();
+        self.story.extend(first.into_lines());
+    }
 }
 
 #[derive(Debug)]
@@ -133,14 +188,42 @@ impl<'a> Evidence<'a> {
         if self.hung.is_empty() && self.lag.is_some() && (missing.is_some() || !is_compared) {
             let summary = "the application did not finish its input".to_owned();
             findings.push(Finding {
-                cause: Cause::Stalled,
-                summary,
                 count: missing.unwrap_or(1),
-                story,
-                at: None,
+                suspects: Vec::from_iter(self.faults.iter().rposition(|it| it.has_fired)),
+                ..Finding::new(Cause::Stalled, summary, story)
             });
         }
         findings.extend_from_slice(self.hung);
+        // No fault follows one that the application has not recovered from.
+        if let Some(fault) = self.faults.last().filter(|it| it.selector.is_bad_input()) {
+            for finding in findings.iter_mut().filter(|it| it.cause == Cause::Stalled) {
+                finding.cause = Cause::BadInput;
+                if finding.at.is_none() {
+                    finding.story.insert(
+                        0,
+                        format!("{:6.2} s  fault {fault}", fault.time.start.as_secs_f64()),
+                    );
+                }
+            }
+        }
+    }
+
+    fn is_duplicated(&self, id: Id) -> bool {
+        self.faults.iter().any(|it| it.duplicates.contains(&id))
+    }
+
+    /// Returns whether a record was committed while the application met bad input.
+    fn is_beside_bad_input(&self, (partition, offset): Position<'_>) -> bool {
+        let commit = self
+            .history
+            .consumed
+            .get(partition)
+            .and_then(|it| it.commits.iter().find(|it| it.covers(offset)));
+        commit.is_some_and(|commit| {
+            self.faults
+                .iter()
+                .any(|it| it.selector.is_bad_input() && it.time.contains(&commit.at))
+        })
     }
 
     /// Returns the ids that the application must process.
@@ -321,7 +404,7 @@ fn finding<T>(
     what: &str,
     story: impl Fn(&T) -> Story,
 ) -> Option<Finding> {
-    let (story, count) = (story(records.first()?), records.len());
+    let count = Some(records.len()).filter(|it| *it > 0)?;
     let subject = format!("{count} {adjective}");
     let summary = format!(
         "{} {} {what}",
@@ -332,11 +415,10 @@ fn finding<T>(
             "records were"
         }
     );
-    Some(Finding {
-        cause,
-        summary,
+    let mut finding = Finding {
         count,
-        at: story.start(),
-        story: story.into_lines(),
-    })
+        ..Finding::new(cause, summary, Vec::new())
+    };
+    finding.add_stories(records, story);
+    Some(finding)
 }

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
-    Blame, Cause, Evidence, Finding, Guarantee, Id, Partition, Position, Positions, Story, finding,
+    Blame, Cause, Evidence, Finding, Guarantee, Id, Partition, Position, Positions, Story, Symptom,
+    aggregates, finding,
 };
 
 pub(super) struct Output<'a> {
@@ -19,11 +20,17 @@ impl<'a> Output<'a> {
         input: &'a Positions<'a>,
         topics: &'a [String],
     ) -> Self {
+        let (mut ids, replaced) = (
+            evidence.ids_in(topics),
+            aggregates::replaced(evidence, topics),
+        );
+        ids.values_mut()
+            .for_each(|it| it.retain(|at| !replaced.contains(at)));
         Self {
             evidence,
             input,
             topics,
-            ids: evidence.ids_in(topics),
+            ids,
         }
     }
 
@@ -72,6 +79,8 @@ impl<'a> Output<'a> {
             format!("in {output} more than once"),
         );
         let (diverted, is_repeated) = (self.diverted(), self.repetition());
+        let counted_twice = aggregates::counted_twice(evidence, self.input, &self.ids);
+        let is_throughout = self.is_missing_throughout();
         let mut violations: BTreeMap<(Cause, &str), Vec<_>> = BTreeMap::new();
         for (id, inputs) in self
             .input
@@ -79,13 +88,32 @@ impl<'a> Output<'a> {
             .filter(|(id, _)| !diverted.contains_key(id))
         {
             let position = inputs.first().copied();
+            // The duplicates of --bad-input must not reach the output.
+            let inputs = if evidence.is_duplicated(*id) {
+                &inputs[..inputs.len().min(1)]
+            } else {
+                inputs
+            };
             let violation = match self.ids.get(id) {
-                None => (blame.missing(*id, position), &*missing),
+                None => (blame.missing(*id, position, is_throughout), &*missing),
                 Some(outputs)
                     if evidence.guarantee == Some(Guarantee::ExactlyOnce)
                         && is_repeated(inputs, outputs) =>
                 {
                     (blame.repeated(*id, position), &*repeated)
+                }
+                Some(_)
+                    if evidence.guarantee == Some(Guarantee::ExactlyOnce)
+                        && counted_twice.contains(id) =>
+                {
+                    (
+                        if evidence.is_duplicated(*id) {
+                            Cause::UpstreamDuplicate
+                        } else {
+                            Cause::Redelivery
+                        },
+                        &*repeated,
+                    )
                 }
                 Some(_) => continue,
             };
@@ -95,11 +123,28 @@ impl<'a> Output<'a> {
                 .push((*id, position));
         }
         for ((cause, what), records) in violations {
-            findings.extend(finding(cause, &records, "input", what, |(id, position)| {
+            let symptom = if what == missing {
+                Symptom::Missing { is_throughout }
+            } else {
+                Symptom::Repeated
+            };
+            let finding = finding(cause, &records, "input", what, |(id, position)| {
                 Story::of_id(evidence, Some(*id), *position, self.topics)
-            }));
+            });
+            findings.extend(finding.map(|it| Finding { symptom, ..it }));
         }
         diverted.values().next().map_or(Ok(()), |topic| Err(format!("input went to {topic:?} instead of {name:?}; if that is intended, pass --output {name},{topic}")))
+    }
+
+    /// Returns whether nearly every stretch of the input lacks an id, as behind a filter.
+    fn is_missing_throughout(&self) -> bool {
+        const STRETCHES: usize = 30;
+        let ids = Vec::from_iter(self.input.keys());
+        let stretches = ids.chunks((ids.len() / STRETCHES).max(1));
+        stretches
+            .filter(|it| it.iter().any(|id| !self.ids.contains_key(id)))
+            .count()
+            >= STRETCHES - 3
     }
 
     /// Returns the missing ids that went to a dead-letter topic or the like. Unlike an audit log, that has few of the other ids.

@@ -431,7 +431,7 @@ fn a_redelivery_that_is_dropped_is_no_early_commit() {
         .send(3, None);
     case.input().fetches[1].instance = 2;
     case.input().commits[0].instance = 2;
-    assert_eq!(case.causes(ALO), [(Cause::Unknown, 1)]);
+    assert_eq!(case.causes(ALO), [(Cause::Redelivery, 1)]);
 }
 
 #[test]
@@ -451,4 +451,78 @@ fn an_exit_after_the_batch_with_a_failed_send_is_no_ignored_error() {
             .extend(exits.then_some((Duration::from_secs(4), 1, Event::Exit)));
         assert_eq!(case.causes(ALO), [(cause, 1)]);
     }
+}
+
+fn with_aggregates(mut case: Case, records: &[Vec<u32>]) -> Case {
+    for ids in records {
+        let (offset, value) = (
+            case.store("out", 0),
+            String::from_iter(ids.iter().map(|it| Id(*it).to_string())),
+        );
+        let log = case.logs.get_mut(&partition("out")).unwrap();
+        log.records.get_mut(&offset).unwrap().content =
+            Content::new((Some(b"key"), Some(value.as_bytes())), [].into_iter(), 7);
+    }
+    case
+}
+
+#[test]
+fn a_redelivered_id_may_be_in_a_value_only_as_often_as_the_others() {
+    let causes = |ids: &[u32]| {
+        let case = consumed(Producer::Transactional, CommitKind::Transactional).fetch(3..4, true);
+        with_aggregates(case, &[ids.to_vec()]).causes(EOS)
+    };
+    assert_eq!(causes(&[0, 1, 2, 3, 3]), [(Cause::Redelivery, 1)]);
+    assert_eq!(causes(&[0, 0, 1, 1, 2, 2, 3, 3]), []);
+}
+
+#[test]
+fn an_update_of_a_changelog_replaces_the_previous_one_and_a_replayed_batch_does_not() {
+    let causes = |updates| {
+        let case = consumed(Producer::Transactional, CommitKind::Transactional);
+        with_aggregates(
+            case,
+            &Vec::from_iter((3..3 + updates).map(|end| (0..end).collect())),
+        )
+        .causes(EOS)
+    };
+    assert_eq!((causes(30), causes(2)), (vec![], vec![(Cause::Unknown, 3)]));
+}
+
+#[test]
+fn commits_past_unfinished_and_revoked_records_have_their_own_causes() {
+    let case = || {
+        let mut case = consumed(Producer::Idempotent, CommitKind::Plain).write(&[0, 1, 3]);
+        case.input().commits[0].at = Duration::from_secs(9);
+        case
+    };
+    assert_eq!(
+        case().send(2, None).causes(ALO),
+        [(Cause::CommitPastUnfinished, 1)]
+    );
+    let mut revoked = case();
+    revoked
+        .history
+        .events
+        .push((Duration::from_secs(9), 1, Event::Rebalance));
+    assert_eq!(revoked.causes(ALO), [(Cause::CommitAfterRevoke, 1)]);
+}
+
+#[test]
+fn a_fix_has_the_terms_of_the_client_and_of_the_symptom() {
+    let case = || consumed(Producer::Idempotent, CommitKind::Plain);
+    let early = case().write(&[0, 1, 2]).send(3, None).judge(ALO).unwrap();
+    for (name, expected) in [
+        ("apache-kafka-java", "Spring"),
+        ("shop@host (github.com/segmentio/kafka-go)", "FetchMessage"),
+        ("shop", "wait for the result"),
+    ] {
+        let [.., fix] = early[0].describe(&BTreeSet::from_iter(Library::named(name)));
+        assert!(
+            fix.contains(expected) && !fix.contains("enable.auto.commit"),
+            "{fix}"
+        );
+    }
+    let repeated = case().write(&[0, 1, 1, 2, 3]).judge(EOS).unwrap();
+    assert!(!repeated[0].describe(&BTreeSet::new())[2].contains("filter"));
 }

@@ -34,6 +34,12 @@ impl Recorder {
             it.joining.insert(request.group_id.to_string());
         }
         self.on_response::<messages::JoinGroupRequestData>(origin, move |state, response, _, _| {
+            if response.error_code == 0 {
+                state
+                    .history
+                    .generations
+                    .insert((request.group_id.to_string(), response.generation_id));
+            }
             let Some(it) = state.sender(origin) else {
                 return;
             };
@@ -48,16 +54,27 @@ impl Recorder {
         })
     }
 
+    /// `outcome` returns the error, and the epoch of an assignment.
     pub(super) fn on_heartbeat<R: ClientRequest + 'static>(
         self: Arc<Self>,
         origin: Origin,
         request: &R,
         group: fn(&R) -> &KafkaString,
-        error: fn(R::Response) -> i16,
+        outcome: fn(R::Response) -> (i16, Option<i32>),
     ) -> OnResponse {
         self.on_group(origin, group(request));
+        let group = group(request).to_string();
         self.on_response::<R>(origin, move |state, response, at, _| {
-            if let Some(it) = state.sender(origin).filter(|_| error(response) == 0) {
+            let (error, epoch) = outcome(response);
+            if let Some(epoch) = epoch {
+                state.history.generations.insert((group, epoch));
+                state
+                    .history
+                    .events
+                    .push((at, origin.instance, Event::Rebalance));
+                state.events += 1;
+            }
+            if let Some(it) = state.sender(origin).filter(|_| error == 0) {
                 it.last_poll = Some(at);
             }
         })

@@ -22,8 +22,9 @@ use seedlog_core::{
 
 use super::{
     brokers,
-    history::{Commit, Content, Event, Fetch, History, Partition, Producer, Write},
+    history::{Commit, Content, Event, Fetch, History, IN_FLIGHT, Partition, Producer, Write},
     incarnation::Incarnation,
+    judge::Library,
 };
 use crate::{
     cli::frames::flatten,
@@ -33,8 +34,6 @@ use crate::{
 /// The verdict needs the history and the records in memory.
 const EVENTS_MAX: usize = 1_000_000;
 const RECORD_BYTES_MAX: usize = 256 << 20;
-/// The requests of a dead process can arrive this late. Its successor starts later.
-const IN_FLIGHT: Duration = Duration::from_millis(150);
 
 #[derive(Debug)]
 pub(super) struct Recorder {
@@ -178,6 +177,14 @@ impl Recorder {
     ) -> Option<(Origin, ApiKey, RequestBody)> {
         let instance = instance_of(listener).filter(|_| !self.lock().is_full())?;
         let request = decode_request(frame, &DecodeLimits::new(Listener::Broker)).ok()?;
+        if let RequestBody::ApiVersions(body) = &request.body {
+            let client_id = String::from_utf8_lossy(request.header.client_id.as_bytes());
+            let names = [&client_id, body.client_software_name.as_str()];
+            self.lock()
+                .history
+                .libraries
+                .extend(names.into_iter().filter_map(Library::named));
+        }
         let (version, at) = (request.header.version, self.now());
         Some((
             Origin {
@@ -409,15 +416,24 @@ impl Observer for Recorder {
             RequestBody::ShareFetch(request) => self.on_share_fetch(origin, request),
             RequestBody::ShareAcknowledge(request) => self.on_share_acknowledge(origin, request),
             RequestBody::JoinGroup(request) => self.on_join(origin, request),
-            RequestBody::Heartbeat(request) => {
-                self.on_heartbeat(origin, &request, |it| &it.group_id, |it| it.error_code)
-            }
-            RequestBody::ConsumerGroupHeartbeat(request) => {
-                self.on_heartbeat(origin, &request, |it| &it.group_id, |it| it.error_code)
-            }
-            RequestBody::ShareGroupHeartbeat(request) => {
-                self.on_heartbeat(origin, &request, |it| &it.group_id, |it| it.error_code)
-            }
+            RequestBody::Heartbeat(request) => self.on_heartbeat(
+                origin,
+                &request,
+                |it| &it.group_id,
+                |it| (it.error_code, None),
+            ),
+            RequestBody::ConsumerGroupHeartbeat(request) => self.on_heartbeat(
+                origin,
+                &request,
+                |it| &it.group_id,
+                |it| (it.error_code, it.assignment.map(|_| it.member_epoch)),
+            ),
+            RequestBody::ShareGroupHeartbeat(request) => self.on_heartbeat(
+                origin,
+                &request,
+                |it| &it.group_id,
+                |it| (it.error_code, it.assignment.map(|_| it.member_epoch)),
+            ),
             RequestBody::OffsetFetch(request) => {
                 self.on_group(
                     origin,

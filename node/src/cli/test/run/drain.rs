@@ -13,7 +13,7 @@ use super::{
 
 /// The application has finished when it neither writes nor receives a record for this long.
 const QUIET: Duration = Duration::from_secs(1);
-/// A check runs only once, so it also waits for output that a timer flushes.
+/// A check also waits for output that a timer flushes.
 const QUIET_BEFORE_CHECK: Duration = Duration::from_secs(6);
 
 /// One past the last committed record, by topic and partition.
@@ -55,13 +55,14 @@ impl Run<'_> {
 
     async fn await_quiet(&mut self) -> Result<()> {
         // No request shows when a sink that keeps its own offsets has processed what it fetched.
-        if self.recorder.read(|history| {
-            history.writes.is_empty() && history.commits_since(Duration::ZERO).next().is_none()
-        }) {
+        if self
+            .recorder
+            .read(|history| history.writes.is_empty() && !history.has_commits())
+        {
             self.sleep(SHORT_TIMEOUT).await?;
         }
         let quiet = if self.args.check.is_some() {
-            QUIET_BEFORE_CHECK
+            QUIET_BEFORE_CHECK.max(self.timing.period() + QUIET)
         } else {
             QUIET
         };
@@ -70,7 +71,9 @@ impl Run<'_> {
                 .read(|history| history.last_activity(|_| true))
                 .is_none_or(|at| at + quiet < run.now())
         };
-        self.wait(SHORT_TIMEOUT, is_quiet).await.map(drop)
+        self.wait(SHORT_TIMEOUT.max(quiet), is_quiet)
+            .await
+            .map(drop)
     }
 
     async fn consumed_ends(&mut self) -> Result<Ends> {

@@ -1,11 +1,15 @@
 //! One run: start, faults, drain, verdict.
 
+mod check;
 mod drain;
+mod observe;
 mod recovery;
+mod schedule;
 mod start;
 mod verdict;
 
 use std::{
+    collections::BTreeMap,
     fmt::Display,
     pin::pin,
     process::{Command, ExitStatus},
@@ -17,16 +21,18 @@ use tokio::{net::TcpListener, task::JoinSet, time};
 
 use super::{
     TestArgs,
+    activity::Activity,
     brokers::{self, listener},
-    feeder::Feeder,
+    exercised::Exercised,
+    feeder::{Feeder, Load},
     history::{Event, History},
     incarnation::Member,
     instances::{Directory, Instance, Process, tail},
-    plan,
+    proxy::Proxy,
     recorder::Recorder,
-    report::{Activity, FaultReport, RunReport},
-    scenarios,
+    report::{FaultReport, RunReport, Wait},
     template::Template,
+    timing::Timing,
 };
 use crate::{
     cli::output::print_note,
@@ -47,6 +53,10 @@ pub(super) struct Run<'a> {
     pub(super) recorder: Arc<Recorder>,
     instances: Vec<Instance>,
     pub(super) feeder: Option<Feeder>,
+    pub(super) load: Load,
+    pub(super) timing: Timing,
+    pub(super) proxies: BTreeMap<String, Arc<Proxy>>,
+    wait: Option<Wait>,
     template: Template,
     client: Client,
     admin: Admin,
@@ -62,8 +72,9 @@ pub(super) struct Run<'a> {
 
 /// Fails only if the cluster or the topics cannot be set up.
 pub(super) async fn run(args: &TestArgs, seed: u64) -> Result<RunReport> {
-    let mut run = Run::set_up(args).await.map_err(|error| error.to_string())?;
+    let mut run = Run::on_unused_ports(args).await?;
     run.create_topics().await?;
+    run.check_proxy_targets().await?;
     run.template = Template::prepare(args, &run.cluster).map_err(|error| error.to_string())?;
     let outcome = run.execute(seed).await;
     run.tasks.shutdown().await;
@@ -77,7 +88,6 @@ pub(super) async fn run(args: &TestArgs, seed: u64) -> Result<RunReport> {
         cluster,
         directory,
         faults,
-        exits,
         ..
     } = run;
     let last_exits = (1..)
@@ -85,7 +95,10 @@ pub(super) async fn run(args: &TestArgs, seed: u64) -> Result<RunReport> {
         .filter_map(|(number, it)| Some((number, it.exits()?.clone())))
         .collect();
     drop((instances, cluster));
-    let activity = recorder.read(|history| Activity::of(history, args.instances, seconds, &exits));
+    let activity =
+        recorder.read(|history| Activity::of(history, args, seconds, &run.load.backlogs()));
+    let exercised =
+        recorder.read(|it| Exercised::new(it, &faults, run.timing, args.workload.output_topics()));
     let has_passed = outcome
         .as_ref()
         .is_ok_and(|(findings, _)| findings.is_empty());
@@ -95,6 +108,10 @@ pub(super) async fn run(args: &TestArgs, seed: u64) -> Result<RunReport> {
         |judged| (judged, None),
     );
     Ok(RunReport {
+        seed,
+        exercised,
+        wait: run.wait,
+        libraries: recorder.read(|it| it.libraries.clone()),
         seconds,
         reason,
         findings,
@@ -126,6 +143,7 @@ impl<'a> Run<'a> {
                 cluster.schema_addresses().into(),
             ));
         }
+        let proxies = start::proxies(args, &mut directory, &mut tasks).await?;
         let client = connect(&cluster.bootstrap())?
             .with("client.id", "seedlog-test")
             .with("allow.auto.create.topics", false)
@@ -152,6 +170,10 @@ impl<'a> Run<'a> {
             recorder,
             instances,
             feeder: None,
+            load: Load::default(),
+            timing: Timing::default(),
+            proxies,
+            wait: None,
             template: Template::default(),
             client,
             admin,
@@ -162,26 +184,6 @@ impl<'a> Run<'a> {
             ended: Vec::new(),
             tasks,
         })
-    }
-
-    /// Returns whether the application recovered from each.
-    async fn inject_faults(&mut self, seed: u64) -> Result<bool> {
-        for step in plan::draw(seed, self.args.instances, self.args.brokers) {
-            // A restart needs no request as its trigger, so it could replace an instance that hangs.
-            if step.kind == plan::Kind::Restart && !self.await_recovery(true).await? {
-                return Ok(false);
-            }
-            let Some(fault) = scenarios::perform(self, step).await? else {
-                continue;
-            };
-            self.progress(&fault);
-            self.faults.push(fault);
-            if !self.await_recovery(false).await? {
-                self.progress("the application has not recovered; skipping the other faults");
-                return Ok(false);
-            }
-        }
-        self.await_recovery(true).await
     }
 
     pub(super) fn now(&self) -> Duration {

@@ -97,9 +97,9 @@ impl Progress<'_> {
 
 impl Run<'_> {
     /// Waits until the cluster and the application work again, so that the next fault finds its target. Returns whether they do.
-    pub(super) async fn await_recovery(&mut self, is_thorough: bool) -> Result<bool> {
+    pub(in super::super) async fn await_recovery(&mut self, is_thorough: bool) -> Result<bool> {
         self.await_closed_connections().await?;
-        let deadline = self.now() + self.args.timeout();
+        let deadline = self.now() + self.args.timeout() + self.timing.period();
         let topics: BTreeSet<_> = self
             .args
             .workload
@@ -148,7 +148,7 @@ impl Run<'_> {
                         .any(|it| it.instance == *number && it.at + SHORT_TIMEOUT / 3 < self.now())
                 };
                 history.writes.is_empty()
-                    && history.commits_since(Duration::ZERO).next().is_none()
+                    && !history.has_commits()
                     && !history.incarnations.iter().any(has_survived)
             })
     }
@@ -159,10 +159,11 @@ impl Run<'_> {
         let describe = |number: u16, process: &Incarnation, (what, at): (&str, Duration)| {
             let line =
                 |at: Duration, text: String| (at, format!("{:6.2} s  {text}", at.as_secs_f64()));
-            let fault = self
+            let suspect = self
                 .faults
                 .iter()
-                .rfind(|it| it.has_fired && it.time.start <= at + IN_FLIGHT);
+                .rposition(|it| it.has_fired && it.time.start <= at + IN_FLIGHT);
+            let fault = suspect.map(|it| &self.faults[it]);
             let request = process.last_request.map(|(at, api)| {
                 line(
                     at,
@@ -174,26 +175,25 @@ impl Run<'_> {
                 .chain(fault.map(|it| line(it.time.start, format!("fault {it}"))))
                 .collect();
             let output = self.instances[usize::from(number - 1)].last_output();
+            let summary = format!(
+                "instance {number} runs, but stopped {what} for {} s",
+                (now - at).as_secs()
+            );
+            let story = events
+                .into_iter()
+                .map(|(_, line)| line)
+                .chain(output.iter().map(|line| format!("| {line}")));
             Finding {
-                cause: Cause::Stalled,
-                summary: format!(
-                    "instance {number} runs, but stopped {what} for {} s",
-                    (now - at).as_secs()
-                ),
-                count: 1,
-                story: events
-                    .into_iter()
-                    .map(|(_, line)| line)
-                    .chain(output.iter().map(|line| format!("| {line}")))
-                    .collect(),
                 at: Some(at),
+                suspects: Vec::from_iter(suspect),
+                ..Finding::new(Cause::Stalled, summary, story.collect())
             }
         };
         self.recorder.read(|history| {
             let progress = Progress {
                 history,
                 inputs,
-                since: now.saturating_sub(self.args.timeout() / 2),
+                since: now.saturating_sub(self.args.timeout() / 2 + self.timing.period()),
                 now,
                 is_thorough: true,
             };
@@ -224,7 +224,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    pub(super) async fn input_ends(&self) -> client::Result<BTreeMap<Partition, i64>> {
+    pub(in super::super) async fn input_ends(&self) -> client::Result<BTreeMap<Partition, i64>> {
         let mut ends = BTreeMap::new();
         for topic in self.args.workload.input_topics() {
             for (index, end) in self.admin.end_offsets(&topic).await? {

@@ -1,17 +1,78 @@
 //! Prepares the topics, and detects from its requests when the application has started.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+    sync::Arc,
+    time::Duration,
+};
+
+use tokio::{net::TcpStream, task::JoinSet, time};
 
 use super::{
-    super::{brokers, feeder::Feeder, history::History, instances::Exits},
+    super::{
+        TestArgs, brokers,
+        feeder::Feeder,
+        history::History,
+        instances::{Directory, Exits},
+        proxy::Proxy,
+    },
     Result, Run, SHORT_TIMEOUT,
 };
 use crate::client::{ErrorCode, Topic};
 
 /// An instance that exits this often before it does any work crashes at every start.
 const CRASHES_MAX: u32 = 5;
+/// Just above the reconnect backoff of most clients.
+const RECONNECT_TIME: Duration = Duration::from_millis(1200);
 
-impl Run<'_> {
+/// Starts each --proxy. The commands get the real address.
+pub(super) async fn proxies(
+    args: &TestArgs,
+    directory: &mut Directory,
+    tasks: &mut JoinSet<()>,
+) -> io::Result<BTreeMap<String, Arc<Proxy>>> {
+    let mut proxies = BTreeMap::new();
+    for (name, target) in &args.proxies {
+        let proxy = Proxy::new(target);
+        directory.proxies.push((0, name.clone(), target.clone()));
+        for instance in 1..=args.instances {
+            let address = Arc::clone(&proxy).listen(instance, tasks).await?;
+            directory
+                .proxies
+                .push((instance, name.clone(), address.to_string()));
+        }
+        proxies.insert(name.clone(), proxy);
+    }
+    Ok(proxies)
+}
+
+impl<'a> Run<'a> {
+    /// A client of an earlier cluster may still call one of the ports. Its requests would count as the application's.
+    pub(super) async fn on_unused_ports(args: &'a TestArgs) -> Result<Self> {
+        for _ in 0..3 {
+            let mut run = Self::set_up(args)
+                .await
+                .map_err(|error| error.to_string())?;
+            time::sleep(RECONNECT_TIME).await;
+            if run.recorder.read(|it| it.connected.is_empty()) {
+                return Ok(run);
+            }
+            run.tasks.shutdown().await;
+        }
+        Err("another Kafka client connected before the application started; stop it, or choose another port for --listen".to_owned())
+    }
+
+    pub(super) async fn check_proxy_targets(&self) -> Result<()> {
+        for (name, target) in &self.args.proxies {
+            let connection = time::timeout(SHORT_TIMEOUT, TcpStream::connect(target)).await;
+            connection.unwrap_or_else(|elapsed| Err(elapsed.into())).map_err(|error| {
+                format!("--proxy {name}: cannot connect to {target}: {error}; start that server first")
+            })?;
+        }
+        Ok(())
+    }
+
     /// Runs --setup, and creates the topics that it has not.
     pub(super) async fn create_topics(&self) -> Result<()> {
         if let Some(script) = &self.args.setup {
@@ -118,6 +179,7 @@ impl Run<'_> {
                 &self.template,
                 &self.client,
                 Arc::clone(&self.recorder),
+                self.load.clone(),
                 &self.directory,
             )?);
         }
@@ -131,10 +193,10 @@ impl Run<'_> {
                 format!("the application exited at every start ({count} times, last with {status})")
             }
             _ if self.recorder.read(|history| history.connected.is_empty()) => format!(
-                "the application did not connect within {seconds} s: it must use KAFKA_BOOTSTRAP_SERVERS, {{bootstrap}} or the address of --listen"
+                "the application did not connect within {seconds} s: raise --timeout if it starts slowly; it must use KAFKA_BOOTSTRAP_SERVERS, {{bootstrap}} or the address of --listen"
             ),
             (_, Some(input)) => format!(
-                "the application did not fetch from every partition of {input:?} within {seconds} s"
+                "the application did not fetch from every partition of {input:?} within {seconds} s; raise --timeout if it starts slowly"
             ),
             (_, None) => format!(
                 "the application neither wrote nor received a record within {seconds} s; --input or --feed feeds it"

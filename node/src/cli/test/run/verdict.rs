@@ -1,71 +1,55 @@
 //! Takes a run through its faults, and gathers the evidence for its verdict.
 
-use std::{collections::BTreeSet, fs, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use super::{
     super::{
         history::{History, Id},
         instances::Instance,
-        judge::{Cause, Evidence, Finding, Judgement},
-        logs,
-        report::FaultReport,
+        judge::{Evidence, Finding, Judgement, Symptom},
+        logs::{self, Logs},
+        report::Wait,
     },
     Result, Run, SHORT_TIMEOUT,
 };
 
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The state at the end of a run.
+#[derive(Default)]
+pub(super) struct Ending {
+    history: History,
+    logs: Logs,
+    inputs: Vec<String>,
+    accepted: BTreeSet<Id>,
+    lag: Option<String>,
+    hung: Vec<Finding>,
+}
+
 impl Run<'_> {
     /// Returns the findings, and a line of totals.
     pub(super) async fn execute(&mut self, seed: u64) -> Result<(Vec<Finding>, String)> {
         let has_recovered = self.inject_faults(seed).await?;
-        let mut hung = if has_recovered {
-            Vec::new()
-        } else {
-            self.hung_instances()
-        };
-        let accepted = match self.feeder.take() {
-            Some(feeder) => self.during(feeder.finish()).await??,
-            None => BTreeSet::new(),
-        };
-        let mut lag = self
-            .drain(if has_recovered {
-                self.args.timeout()
-            } else {
-                SHORT_TIMEOUT
-            })
-            .await?;
-        if has_recovered && lag.is_some() {
-            hung = self.hung_instances();
-            // An application that commits every so many records commits the rest when it stops.
-            self.stop_instances().await?;
-            lag = self.drain(Duration::ZERO).await?;
-            hung.retain(|_| lag.is_some());
-        }
+        let mut ending = self.end_input(has_recovered).await?;
         let Judgement {
             mut findings,
             doubt,
             mut totals,
             input_ids,
-        } = self
-            .judge_when_settled(&accepted, lag.as_deref(), &hung)
-            .await?;
+        } = self.judge_when_settled(&mut ending).await?;
         self.stop_instances().await?;
-        match self.check(&input_ids).await {
+        match self.check(&ending, &input_ids, findings.is_empty()).await {
             Err(reason) if findings.is_empty() => return Err(reason),
             check => findings.extend(check.unwrap_or_default()),
         }
         let workload = &self.args.workload;
-        if workload.expect.is_some()
-            && workload.is_fed()
-            && workload.outputs.is_empty()
-            && self.args.check.is_none()
-        {
-            totals += "; only --output or --check can find lost input";
+        if workload.is_fed() && self.args.check.is_none() {
+            totals += match (workload.expect, workload.outputs.is_empty()) {
+                (Some(_), false) => "",
+                (Some(_), true) => "; only --output or --check can find lost input",
+                (None, _) => "; only --expect with --output, or --check, can find lost input",
+            };
         }
-        let is_aimed = |fault: &FaultReport| {
-            fault.has_fired && !fault.kind.starts_with("broker-") && fault.kind != "restart"
-        };
         match doubt {
             _ if !findings.is_empty() => Ok((findings, totals)),
             Some(reason) => Err(reason),
@@ -73,14 +57,38 @@ impl Run<'_> {
                 "the application did not work again within {} s of a fault, so the other faults were skipped",
                 self.args.timeout
             )),
-            None if !self.faults.iter().any(is_aimed) => {
-                Err("no fault that is aimed at the application fired".to_owned())
-            }
-            None => Ok((findings, totals)),
+            None => self.check_coverage().map(|()| (findings, totals)),
         }
     }
 
-    async fn stop_instances(&mut self) -> Result<()> {
+    async fn end_input(&mut self, has_recovered: bool) -> Result<Ending> {
+        let mut it = Ending {
+            inputs: self.args.workload.input_topics(),
+            ..Ending::default()
+        };
+        if !has_recovered {
+            it.hung = self.hung_instances();
+        }
+        if let Some(feeder) = self.feeder.take() {
+            it.accepted = self.during(feeder.finish()).await??;
+        }
+        let timeout = if has_recovered {
+            self.args.timeout()
+        } else {
+            SHORT_TIMEOUT
+        };
+        it.lag = self.drain(timeout + self.timing.period()).await?;
+        if has_recovered && it.lag.is_some() {
+            it.hung = self.hung_instances();
+            // An application that commits every so many records commits the rest when it stops.
+            self.stop_instances().await?;
+            it.lag = self.drain(Duration::ZERO).await?;
+            it.hung.retain(|_| it.lag.is_some());
+        }
+        Ok(it)
+    }
+
+    pub(super) async fn stop_instances(&mut self) -> Result<()> {
         self.instances.iter_mut().for_each(Instance::terminate);
         self.wait(STOP_TIMEOUT, |run| {
             !run.instances.iter().any(Instance::is_running)
@@ -90,76 +98,91 @@ impl Run<'_> {
         Ok(())
     }
 
-    async fn judge_when_settled(
-        &mut self,
-        accepted: &BTreeSet<Id>,
-        lag: Option<&str>,
-        hung: &[Finding],
-    ) -> Result<Judgement> {
-        self.progress("reading the topics");
-        let (workload, client, deadline) = (
-            &self.args.workload,
-            self.client.clone(),
-            self.now() + self.args.timeout(),
-        );
-        loop {
-            let history = &self.recorder.read(History::clone);
-            let topics: BTreeSet<_> = workload
-                .all_topics()
-                .map(Arc::from)
-                .chain(history.topics())
-                .collect();
-            let logs = self.during(logs::read(&client, topics, history)).await?;
-            let evidence = Evidence {
-                history,
-                logs: &logs.map_err(|error| format!("cannot read the topics: {error}"))?,
-                faults: &self.faults,
-                inputs: &workload.input_topics(),
-                outputs: &workload.outputs,
-                accepted,
-                guarantee: workload.expect,
-                is_ordered: workload.ordered,
-                lag,
-                hung,
-            };
-            let judgement = evidence.judge();
-            // Output can trail the committed offsets.
-            let may_change = judgement
-                .findings
-                .first()
-                .map_or_else(|| judgement.doubt.is_some(), |it| it.cause.may_be_delay());
-            if !may_change
-                || self.now() >= deadline
-                || !self
-                    .wait_for(SHORT_TIMEOUT, |it| it.writes.len() > history.writes.len())
-                    .await?
-            {
-                return Ok(judgement);
+    pub(super) fn resume_instances(&mut self) {
+        for number in 1..=self.args.instances {
+            if !self.instance(number).is_running() {
+                self.kill(number);
+                self.instance(number).start();
             }
-            self.sleep(STOP_TIMEOUT).await?;
         }
     }
 
-    async fn check(&self, ids: &[Id]) -> Result<Option<Finding>> {
-        let Some(script) = &self.args.check else {
-            return Ok(None);
-        };
-        let (list, lines) = (
-            self.directory.join("input-ids"),
-            ids.iter().map(|id| format!("{id}\n")),
+    pub(super) fn evidence<'e>(&'e self, ending: &'e Ending) -> Evidence<'e> {
+        let workload = &self.args.workload;
+        Evidence {
+            history: &ending.history,
+            logs: &ending.logs,
+            faults: &self.faults,
+            inputs: &ending.inputs,
+            outputs: &workload.outputs,
+            accepted: &ending.accepted,
+            guarantee: workload.expect,
+            is_ordered: workload.ordered,
+            lag: ending.lag.as_deref(),
+            hung: &ending.hung,
+        }
+    }
+
+    async fn judge(&mut self, ending: &mut Ending) -> Result<Judgement> {
+        ending.history = self.recorder.read(History::clone);
+        let named = self.args.workload.all_topics().map(Arc::from);
+        let (topics, client) = (
+            BTreeSet::from_iter(named.chain(ending.history.topics())),
+            self.client.clone(),
         );
-        fs::write(&list, String::from_iter(lines))
-            .map_err(|error| format!("cannot start the check: {error}"))?;
-        let (status, story) = self
-            .run_command("check", self.shell(script).env("SEEDLOG_INPUT_IDS", list))
+        let logs = self
+            .during(logs::read(&client, topics, &ending.history))
             .await?;
-        let summary = format!("the check failed with {status}");
-        Ok((!status.success()).then_some(Finding {
-            cause: Cause::Check,
-            summary,
-            count: 1,
-            story,
-            at: None,
-        }))
+        ending.logs = logs.map_err(|error| format!("cannot read the topics: {error}"))?;
+        Ok(self.evidence(ending).judge())
+    }
+
+    /// Output can trail the committed offsets, as until a lease or a retry schedule ends.
+    async fn judge_when_settled(&mut self, ending: &mut Ending) -> Result<Judgement> {
+        self.progress("reading the topics");
+        let mut judgement = self.judge(ending).await?;
+        let (start, mut fewest, mut last_arrival) = (self.now(), usize::MAX, Duration::ZERO);
+        loop {
+            let is_missing = |it: &&Finding| matches!(it.symptom, Symptom::Missing { .. });
+            let (missing, others): (Vec<_>, Vec<_>) =
+                judgement.findings.iter().partition(is_missing);
+            let (count, length) = (missing.iter().map(|it| it.count).sum(), self.now() - start);
+            if count < fewest {
+                (fewest, last_arrival) = (count, length);
+            }
+            let (subject, limit) = match (count, &judgement.doubt, others.is_empty()) {
+                (0, Some(doubt), true) => (doubt.clone(), self.args.settle()),
+                (0, ..) => return Ok(judgement),
+                (_, _, true) => (
+                    format!("the output lacks {count} of the ids"),
+                    self.args.settle(),
+                ),
+                // The verdict is certain already.
+                _ => (
+                    format!("the output lacks {count} of the ids"),
+                    self.args.settle().min(SHORT_TIMEOUT),
+                ),
+            };
+            let Some(left) = (last_arrival + limit).checked_sub(length) else {
+                self.wait = (count > 0 && others.is_empty()).then_some(Wait {
+                    length,
+                    last_arrival,
+                });
+                return Ok(judgement);
+            };
+            self.progress(format_args!(
+                "{subject}; waiting up to {:.0} s more",
+                left.as_secs_f64()
+            ));
+            self.resume_instances();
+            let seen = ending.history.writes.len();
+            if self
+                .wait_for(left.min(2 * SHORT_TIMEOUT), |it| it.writes.len() > seen)
+                .await?
+            {
+                self.sleep(STOP_TIMEOUT).await?;
+            }
+            judgement = self.judge(ending).await?;
+        }
     }
 }

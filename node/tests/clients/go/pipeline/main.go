@@ -33,6 +33,10 @@ func main() {
 		withoutSession()
 	case "producer", "retry-without-idempotence":
 		produce()
+	case "timer":
+		onTimer()
+	case "out-of-order":
+		outOfOrder()
 	default:
 		log.Fatalf("unknown form: %s", form)
 	}

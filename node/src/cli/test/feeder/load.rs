@@ -1,0 +1,53 @@
+//! The state that the input shares with the faults: its bursts and its backlog.
+
+use std::{
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+#[derive(Clone, Debug, Default)]
+pub(in super::super) struct Load(Arc<Mutex<State>>);
+
+#[derive(Debug, Default)]
+struct State {
+    burst: u32,
+    fed: u32,
+    backlogs: Vec<(Duration, u32)>,
+}
+
+impl Load {
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Feeds the next ids without a pause.
+    pub(in super::super) fn set_burst(&self, ids: u32) {
+        self.lock().burst = ids;
+    }
+
+    pub(in super::super) fn is_bursting(&self) -> bool {
+        self.lock().burst > 0
+    }
+
+    pub(in super::super) fn fed(&self) -> u32 {
+        self.lock().fed
+    }
+
+    /// Returns how many ids have shown neither in a write nor in a commit.
+    pub(in super::super) fn backlog(&self) -> u32 {
+        self.lock().backlogs.last().map_or(0, |it| it.1)
+    }
+
+    pub(in super::super) fn backlogs(&self) -> Vec<(Duration, u32)> {
+        self.lock().backlogs.clone()
+    }
+
+    pub(super) fn on_fed(&self) {
+        let state = &mut *self.lock();
+        (state.fed, state.burst) = (state.fed + 1, state.burst.saturating_sub(1));
+    }
+
+    pub(super) fn on_backlog(&self, at: Duration, ids: i64) {
+        self.lock().backlogs.push((at, ids.try_into().unwrap_or(0)));
+    }
+}

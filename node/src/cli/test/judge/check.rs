@@ -1,0 +1,65 @@
+//! Explains a failed --check by the input ids that it printed.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use super::{Cause, Evidence, Finding, Id, Position, Story, Symptom};
+
+const SAMPLE_MAX: usize = 200;
+/// Work that is committed this long before a crash has usually ended.
+const IN_PROGRESS: Duration = Duration::from_secs(3);
+
+impl Evidence<'_> {
+    pub(in super::super) fn failed_check(
+        &self,
+        summary: String,
+        output: Vec<String>,
+        ids: &[Id],
+    ) -> Finding {
+        let (input, mut causes) = (self.input_ids(), BTreeMap::<_, Vec<_>>::new());
+        let sample = ids.iter().step_by(ids.len() / SAMPLE_MAX + 1);
+        for id in sample.clone() {
+            let position = input.get(id).and_then(|it| it.first().copied());
+            let cause = position.and_then(|it| self.likely_cause(*id, it));
+            causes.entry(cause).or_default().push((*id, position));
+        }
+        let mut finding = Finding::new(Cause::Check, summary, output);
+        if let Some((cause, records)) = causes.into_iter().max_by_key(|(_, it)| it.len()) {
+            let story = |(id, position): &(Id, _)| Story::of_id(self, Some(*id), *position, &[]);
+            finding.symptom =
+                Symptom::Check(cause.filter(|_| 3 * records.len() >= 2 * sample.count()));
+            finding.story.push(format!(
+                "it printed {} of the input ids, such as:",
+                ids.len()
+            ));
+            finding.add_stories(&records, story);
+        }
+        finding
+    }
+
+    fn likely_cause(&self, id: Id, position @ (partition, offset): Position<'_>) -> Option<Cause> {
+        if self.is_duplicated(id) {
+            return Some(Cause::UpstreamDuplicate);
+        }
+        if self.is_beside_bad_input(position) {
+            return Some(Cause::BadInput);
+        }
+        let consumption = self.history.consumed.get(partition)?;
+        let commit = consumption.commits.iter().find(|it| it.covers(offset))?;
+        let crashed_before = |by, at| self.history.has_restarted(by, at..commit.at);
+        let mut fetches = consumption
+            .fetches
+            .iter()
+            .filter(|it| it.offsets.contains(&offset));
+        let is_redelivered =
+            fetches.any(|it| it.instance != commit.instance || crashed_before(it.instance, it.at));
+        let crashed_after = self.history.has_restarted(
+            commit.instance,
+            commit.at.saturating_sub(IN_PROGRESS / 30)..commit.at + IN_PROGRESS,
+        );
+        match (is_redelivered, crashed_after) {
+            (true, _) => Some(Cause::Redelivery),
+            (false, true) => Some(Cause::CommitBeforeOutput),
+            (false, false) => None,
+        }
+    }
+}

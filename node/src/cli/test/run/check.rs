@@ -1,0 +1,80 @@
+//! Runs --check, and again while the ids that it prints may only be late.
+
+use std::{
+    collections::BTreeSet,
+    fs::{self, File},
+    io::Read,
+    time::Duration,
+};
+
+use super::{
+    super::{history::Id, judge::Finding, report::Wait},
+    Result, Run, SHORT_TIMEOUT,
+    verdict::Ending,
+};
+
+const OUTPUT_BYTES_MAX: u64 = 32 << 20;
+
+impl Run<'_> {
+    /// The instances have stopped. `input` is sorted.
+    pub(super) async fn check(
+        &mut self,
+        ending: &Ending,
+        input: &[Id],
+        decides: bool,
+    ) -> Result<Option<Finding>> {
+        let Some(script) = &self.args.check else {
+            return Ok(None);
+        };
+        let (list, log) = (
+            self.directory.join("input-ids"),
+            self.directory.join("check.log"),
+        );
+        let (mut wait, mut fewest) = (Wait::default(), usize::MAX);
+        loop {
+            fs::write(
+                &list,
+                String::from_iter(input.iter().map(|id| format!("{id}\n"))),
+            )
+            .and_then(|()| fs::write(&log, ""))
+            .map_err(|error| format!("cannot start the check: {error}"))?;
+            let (status, output) = self
+                .run_command("check", self.shell(script).env("SEEDLOG_INPUT_IDS", &list))
+                .await?;
+            let mut text = Vec::new();
+            File::open(&log)
+                .and_then(|it| it.take(OUTPUT_BYTES_MAX).read_to_end(&mut text))
+                .map_err(|error| format!("cannot read the output of the check: {error}"))?;
+            let ids = Vec::from_iter(BTreeSet::from_iter(
+                Id::all_in(&text).filter(|it| input.binary_search(it).is_ok()),
+            ));
+            if ids.len() < fewest {
+                (fewest, wait.last_arrival) = (ids.len(), wait.length);
+            }
+            if wait.length > Duration::ZERO {
+                self.wait = Some(wait);
+            }
+            if status.success() {
+                return Ok(None);
+            }
+            let left = (wait.last_arrival + self.args.settle()).saturating_sub(wait.length);
+            if !decides || ids.is_empty() || left.is_zero() {
+                let summary = format!("the check failed with {status}");
+                return Ok(Some(
+                    self.evidence(ending).failed_check(summary, output, &ids),
+                ));
+            }
+            self.progress(format_args!(
+                "the check failed on {} of the ids; running the application for up to {} s more",
+                ids.len(),
+                left.as_secs()
+            ));
+            // Few and long, because each start resets the application's timers.
+            let pause = left.min(2 * SHORT_TIMEOUT + 3 * wait.length);
+            self.resume_instances();
+            self.sleep(pause).await?;
+            self.stop_instances().await?;
+            wait.length += pause;
+        }
+    }
+}

@@ -1,0 +1,111 @@
+//! Looks for the fewest faults that repeat a violation.
+
+use std::fs;
+
+use super::{
+    TestArgs,
+    plan::Selector,
+    report::{RunReport, Verdict},
+    run::{self, Result, SHORT_TIMEOUT},
+};
+use crate::cli::output::print_note;
+
+const RUNS: u32 = 5;
+const FAILURES_MIN: u32 = 4;
+pub(super) const RUNS_MAX: u32 = 30;
+
+#[derive(Debug)]
+pub(super) struct Reproduction {
+    pub(super) command: String,
+    pub(super) faults: Vec<String>,
+    pub(super) failures: u32,
+    pub(super) runs: u32,
+}
+
+struct Search<'a> {
+    args: &'a TestArgs,
+    failed: &'a RunReport,
+    runs: u32,
+    best: Option<Reproduction>,
+}
+
+/// Tries the suspected faults alone and in pairs, and then each other fault. Returns `None` if none failed.
+pub(super) async fn shrink(args: &TestArgs, failed: &RunReport) -> Result<Option<Reproduction>> {
+    let selector = |index: usize| failed.faults[index].selector.clone();
+    let suspects = Vec::from_iter(failed.findings.iter().flat_map(|it| &it.suspects).copied());
+    let mut candidates = Vec::from_iter(suspects.iter().map(|it| vec![selector(*it)]));
+    if let Some(&first) = suspects.first() {
+        let before = (0..first).rfind(|it| failed.faults[*it].has_fired);
+        // The start of the application occurs only once.
+        let again = Some(first).filter(|_| before.is_some());
+        candidates.extend(
+            again
+                .into_iter()
+                .chain(before)
+                .map(|it| vec![selector(it), selector(first)]),
+        );
+    }
+    let mut others = Vec::from_iter(failed.faults.iter().filter(|it| it.has_fired));
+    others.sort_by_key(|it| it.kills == 0);
+    let suspected = candidates.len();
+    candidates.extend(others.iter().map(|it| vec![it.selector.clone()]));
+    let mut search = Search {
+        args,
+        failed,
+        runs: 0,
+        best: None,
+    };
+    for (index, faults) in candidates.iter().enumerate() {
+        let is_new = !candidates[..index].contains(faults);
+        if is_new
+            && search.runs + RUNS <= RUNS_MAX
+            && search.fails_often(faults, index < suspected).await?
+        {
+            break;
+        }
+    }
+    Ok(search.best)
+}
+
+impl Search<'_> {
+    async fn fails_often(&mut self, faults: &[Selector], is_suspected: bool) -> Result<bool> {
+        let names = Vec::from_iter(faults.iter().map(Selector::to_string));
+        let (mut args, mut failures, mut runs) = (self.args.clone(), 0, 0);
+        args.only = faults.to_vec();
+        while runs < RUNS && (failures > 0 || runs <= u32::from(is_suspected)) {
+            (runs, self.runs) = (runs + 1, self.runs + 1);
+            print_note(format_args!(
+                "shrinking: --only {}, run {runs}",
+                names.join(",")
+            ));
+            let run = run::run(&args, self.failed.seed).await?;
+            let _stays_in_the_temporary_directory = run.directory.as_ref().map(fs::remove_dir_all);
+            if run.verdict() == Verdict::Violated {
+                failures += 1;
+                // This run has shown for how long missing ids still arrive.
+                if let (Some(wait), None) = (run.wait, args.settle) {
+                    args.settle = Some(
+                        (wait.last_arrival + SHORT_TIMEOUT)
+                            .as_secs()
+                            .min(args.timeout),
+                    );
+                }
+            }
+        }
+        if failures > self.best.as_ref().map_or(0, |it| it.failures) {
+            let mut options = args.options.clone().without(&["only", "runs"]);
+            if let Some(seconds) = args.settle {
+                options = options.with("settle", seconds);
+            }
+            args.options = options.with("only", names.join(","));
+            let command = args.repeat(self.failed.seed);
+            self.best = Some(Reproduction {
+                command,
+                faults: names,
+                failures,
+                runs,
+            });
+        }
+        Ok(failures >= FAILURES_MIN)
+    }
+}
