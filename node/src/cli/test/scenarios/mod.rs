@@ -282,12 +282,15 @@ impl Scenario<'_, '_> {
 
     /// Gives the victim the time for a commit past the records that the fault has hit. An earlier one may be for earlier records.
     async fn await_commit(&mut self, delay: Duration) -> Result<()> {
-        self.await_commit_since(self.start + self.step.extra, delay)
+        self.await_commit_since(self.start + REACTION_TIME / 2 + self.step.extra, delay)
             .await
     }
 
     async fn await_commit_since(&mut self, since: Duration, delay: Duration) -> Result<()> {
-        let (victim, hit) = (self.victim, since.saturating_sub(self.step.extra));
+        let (victim, hit) = (
+            self.victim,
+            since.saturating_sub(REACTION_TIME / 2 + self.step.extra),
+        );
         let deadline =
             since + REACTION_TIME + delay + self.run.timing.commit_interval.unwrap_or_default();
         let is_over = |it: &History| {

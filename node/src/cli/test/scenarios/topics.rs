@@ -137,7 +137,8 @@ impl Scenario<'_, '_> {
                 .min(20 * self.run.args.workload.partitions.unsigned_abs()),
         );
         self.run.sleep(REACTION_TIME).await?;
-        self.await_commit(Duration::ZERO).await?;
+        self.await_commit_since(self.run.now() + self.step.extra, Duration::ZERO)
+            .await?;
         self.kill(&[hold]);
         Ok(Some(format!(
             "held one Produce of instance {} while its other connections flowed, then killed it",
