@@ -49,7 +49,7 @@ pub(in crate::cli) struct TestArgs {
     /// Leave out a fault, or FAULT:TOPIC for one topic; repeatable
     #[arg(long, value_name = "FAULT", value_delimiter = ',', long_help = format!("Leave out a fault, or FAULT:TOPIC for one topic; repeatable\n\nThe faults: {}", plan::names()))]
     pub(super) skip: Vec<Selector>,
-    /// Inject only these faults, each as often as it is named
+    /// Inject only these faults, each as often as it is named, or none
     #[arg(long, value_name = "FAULT", value_delimiter = ',')]
     pub(super) only: Vec<Selector>,
     /// Also inject faults on the way to a database or service; the variable NAME has the address to use; repeatable
@@ -72,7 +72,7 @@ pub(in crate::cli) struct TestArgs {
     pub(super) settle: Option<u64>,
     #[command(flatten)]
     pub(super) reports: Reports,
-    /// The application; {bootstrap} in an argument becomes the brokers' addresses
+    /// The application, unless the options file has it; {bootstrap} in an argument becomes the brokers' addresses
     #[arg(last = true, required = true, value_name = "COMMAND")]
     pub(super) command: Vec<OsString>,
     #[arg(skip)]
@@ -224,6 +224,13 @@ impl TestArgs {
             it.is_proxied() && it.target.as_ref().is_some_and(|it| proxies_named(it) == 0)
         }) {
             Err("the target of a proxy fault must be the NAME of a --proxy")
+        } else if self.only.iter().any(|fault| {
+            fault.is_proxied() && self.proxies.is_empty()
+                || fault.is_bad_input() && it.bad_input.is_empty()
+        }) {
+            Err("a fault of --only needs its --proxy or --bad-input")
+        } else if self.only.iter().any(|fault| self.times(fault) == 0) {
+            Err("--skip leaves out a fault of --only")
         } else if !it.bad_input.is_empty()
             && self.check.is_none()
             && (it.expect.is_none() || it.outputs.is_empty())

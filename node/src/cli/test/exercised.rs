@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::{history::History, report::FaultReport, timing::Timing};
 
 /// A fault learns of its request up to this much later.
-const DETECTION: Duration = Duration::from_millis(200);
+const DETECTION: Duration = Duration::from_millis(500);
 const TOPICS_SHOWN: usize = 10;
 
 #[derive(Debug)]
@@ -38,7 +38,10 @@ impl Exercised {
                 .0 += 1;
         }
         for FaultReport { selector, time, .. } in faults.iter().filter(|it| it.has_fired) {
-            let writes = if selector.kind == "drop-produce-response" {
+            let writes = if matches!(
+                selector.kind,
+                "drop-produce-response" | "unreplicated-write"
+            ) {
                 &history.writes
             } else {
                 &history.held

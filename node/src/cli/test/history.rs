@@ -221,6 +221,11 @@ impl History {
         self.consumed.values().any(|it| !it.commits.is_empty())
     }
 
+    /// No request shows when a sink that keeps its own offsets has processed what it fetched.
+    pub(super) fn shows_progress(&self) -> bool {
+        !self.writes.is_empty() || self.has_commits()
+    }
+
     /// Returns whether a group has committed, or has yet to: it has records, and no new process has resumed at its own offsets.
     pub(super) fn should_commit(&self) -> bool {
         let has_resumed = |consumption: &Consumption| {

@@ -11,6 +11,7 @@ use clap::Args as _;
 use toml::{Table, Value};
 
 use super::TestArgs;
+use crate::cli::output::print_note;
 
 const DEFAULT_FILE: &str = "seedlog-test.toml";
 const FILE_BYTES_MAX: usize = 1 << 20;
@@ -47,6 +48,16 @@ impl Options {
             stored.0.retain(|(name, _)| !options.has(name));
             options.0.append(&mut stored.0);
             options.0.sort_by_key(|(name, _)| name == COMMAND);
+            print_note(format_args!("options from {}", path.display()));
+        } else if !options.has("help") && options.has(COMMAND) == Path::new(DEFAULT_FILE).exists() {
+            print_note(format_args!(
+                "{DEFAULT_FILE} {}",
+                if options.has(COMMAND) {
+                    "is not read beside a command, unless --config names it"
+                } else {
+                    "was not found"
+                }
+            ));
         }
         Ok(options)
     }
@@ -138,7 +149,12 @@ fn read_file(path: &Path) -> Result<Options, String> {
         let option = known
             .get_arguments()
             .find(|it| it.get_long() == Some(&name) && name != "config");
-        let words = match (option.map(|it| it.get_action().takes_values()), &value) {
+        let words = match (
+            option.map(|it| {
+                it.get_action().takes_values() && !(name == "bad-input" && value.is_bool())
+            }),
+            &value,
+        ) {
             (None, Value::Array(_)) if name == COMMAND => ["--".to_owned()]
                 .into_iter()
                 .chain(texts(&value))

@@ -68,6 +68,12 @@ pub(super) struct Selector {
 }
 
 impl Selector {
+    /// Selects no fault.
+    pub(super) const NONE: Self = Self {
+        kind: "none",
+        target: None,
+    };
+
     pub(super) fn selects(&self, fault: &Self) -> bool {
         self.kind == fault.kind && (self.target.is_none() || self.target == fault.target)
     }
@@ -91,6 +97,9 @@ impl FromStr for Selector {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
+        if text == Self::NONE.kind {
+            return Ok(Self::NONE);
+        }
         let (name, target) = text
             .split_once(':')
             .map_or((text, None), |(name, it)| (name, Some(it.to_owned())));

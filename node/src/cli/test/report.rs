@@ -126,7 +126,7 @@ impl RunReport {
         }
         lines.extend(self.wait.map(|it| match self.verdict() {
             Verdict::Violated => format!(
-                "waited: {} s for those ids; raise --settle if the application repairs them later",
+                "waited: {} s for late records; raise --settle if the application needs longer",
                 it.length.as_secs()
             ),
             _ => format!(

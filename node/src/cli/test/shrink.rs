@@ -1,11 +1,11 @@
 //! Looks for the fewest faults that repeat a violation.
 
-use std::fs;
+use std::{fs, mem::discriminant};
 
 use super::{
     TestArgs,
     plan::Selector,
-    report::{RunReport, Verdict},
+    report::RunReport,
     run::{self, Result, SHORT_TIMEOUT},
 };
 use crate::cli::output::print_note;
@@ -29,7 +29,7 @@ struct Search<'a> {
     best: Option<Reproduction>,
 }
 
-/// Tries the suspected faults alone and in pairs, and then each other fault. Returns `None` if none failed.
+/// Tries no fault, the suspected faults alone and in pairs, and then each other fault. Returns `None` if none failed.
 pub(super) async fn shrink(args: &TestArgs, failed: &RunReport) -> Result<Option<Reproduction>> {
     let selector = |index: usize| failed.faults[index].selector.clone();
     let suspects = Vec::from_iter(failed.findings.iter().flat_map(|it| &it.suspects).copied());
@@ -55,6 +55,10 @@ pub(super) async fn shrink(args: &TestArgs, failed: &RunReport) -> Result<Option
         runs: 0,
         best: None,
     };
+    // Otherwise the first suspect would get the blame for a plain bug.
+    if search.fails_often(&[Selector::NONE], false).await? {
+        return Ok(search.best);
+    }
     for (index, faults) in candidates.iter().enumerate() {
         let is_new = !candidates[..index].contains(faults);
         if is_new
@@ -80,7 +84,12 @@ impl Search<'_> {
             ));
             let run = run::run(&args, self.failed.seed).await?;
             let _stays_in_the_temporary_directory = run.directory.as_ref().map(fs::remove_dir_all);
-            if run.verdict() == Verdict::Violated {
+            if run.findings.iter().any(|it| {
+                self.failed
+                    .findings
+                    .iter()
+                    .any(|known| discriminant(&known.symptom) == discriminant(&it.symptom))
+            }) {
                 failures += 1;
                 // This run has shown for how long missing ids still arrive.
                 if let (Some(wait), None) = (run.wait, args.settle) {

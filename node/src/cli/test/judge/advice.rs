@@ -100,10 +100,11 @@ impl Finding {
         match (self.cause, self.symptom) {
             (_, Symptom::Check(Some(Cause::CommitBeforeOutput))) => {
                 explanation =
-                    "the printed ids were committed just before a crash, and never read again";
-                fix = "commit an offset only after the record's effect is stored";
+                    "the printed ids were passed just before a crash, and never read again";
+                fix = "commit or store an offset only after the record's effect is stored";
             }
             (_, Symptom::Check(Some(likely))) => [_, explanation, fix] = likely.describe(),
+            (_, Symptom::Check(None)) => [.., fix] = Cause::Unknown.describe(),
             (Cause::Unknown, Symptom::Repeated) => {
                 fix = "follow the example record: find what writes it again, or pass --expect at-least-once if that is allowed";
             }

@@ -354,7 +354,10 @@ impl<'a> Blame<'a> {
             {
                 Cause::Unknown
             }
-            _ if self.topics.len() == 1 && self.commits_finished_records() => {
+            _ if self.topics.len() == 1
+                && own.is_none_or(|it| it.partition.is_in(self.topics))
+                && self.commits_finished_records() =>
+            {
                 Cause::CommitPastUnfinished
             }
             _ => Cause::CommitBeforeOutput,

@@ -20,6 +20,8 @@ pub(in super::super) enum Cause {
     Outbox,
     CommitAfterRevoke,
     Redelivery,
+    LostState,
+    LostResponse,
     UpstreamDuplicate,
     Order,
     BadInput,
@@ -77,6 +79,16 @@ impl Cause {
                 "redelivery",
                 "the records were read again after a crash or a rebalance, and their first handling had left state behind",
                 "store a record's effect and its id in one transaction, and skip known ids; state in memory must rewind with the offsets",
+            ],
+            Self::LostState => [
+                "lost-state",
+                "an aggregate starts again from nothing after a restart or a rebalance",
+                "store the state with the offsets, or rebuild it from the output when a partition is assigned",
+            ],
+            Self::LostResponse => [
+                "lost-response",
+                "the other system handled a request whose response was lost or late, and the application repeated it or gave up",
+                "retry with an idempotency key, such as the record's id",
             ],
             Self::UpstreamDuplicate => [
                 "upstream-duplicate",

@@ -44,22 +44,31 @@ impl Evidence<'_> {
             return Some(Cause::BadInput);
         }
         let consumption = self.history.consumed.get(partition)?;
-        let commit = consumption.commits.iter().find(|it| it.covers(offset))?;
-        let crashed_before = |by, at| self.history.has_restarted(by, at..commit.at);
+        let commit = consumption.commits.iter().find(|it| it.covers(offset));
         let mut fetches = consumption
             .fetches
             .iter()
             .filter(|it| it.offsets.contains(&offset));
-        let is_redelivered =
-            fetches.any(|it| it.instance != commit.instance || crashed_before(it.instance, it.at));
-        let crashed_after = self.history.has_restarted(
-            commit.instance,
-            commit.at.saturating_sub(IN_PROGRESS / 30)..commit.at + IN_PROGRESS,
-        );
-        match (is_redelivered, crashed_after) {
-            (true, _) => Some(Cause::Redelivery),
-            (false, true) => Some(Cause::CommitBeforeOutput),
-            (false, false) => None,
+        let first = fetches.next()?;
+        if fetches.any(|it| {
+            it.instance != first.instance
+                || self.history.has_restarted(it.instance, first.at..it.at)
+        }) {
+            return Some(Cause::Redelivery);
         }
+        let end = commit.map_or(first.at, |it| it.at);
+        let lost_response = self.faults.iter().any(|it| {
+            it.selector.is_proxied()
+                && it.kills == 0
+                && it.has_fired
+                && it.time.start <= end
+                && first.at <= it.time.end
+        });
+        let has_crashed = self
+            .history
+            .has_restarted(first.instance, first.at..end + IN_PROGRESS);
+        lost_response
+            .then_some(Cause::LostResponse)
+            .or_else(|| has_crashed.then_some(Cause::CommitBeforeOutput))
     }
 }

@@ -96,6 +96,9 @@ impl<'a> Output<'a> {
             };
             let violation = match self.ids.get(id) {
                 None => (blame.missing(*id, position, is_throughout), &*missing),
+                Some(outputs) if outputs.is_empty() => {
+                    (Cause::LostState, "dropped from their aggregate")
+                }
                 Some(outputs)
                     if evidence.guarantee == Some(Guarantee::ExactlyOnce)
                         && is_repeated(inputs, outputs) =>
@@ -180,7 +183,12 @@ impl<'a> Output<'a> {
             .collect();
         let (logs, usual) = (
             self.evidence.logs,
-            self.ids.values().map(Vec::len).min().unwrap_or(1),
+            self.ids
+                .values()
+                .map(Vec::len)
+                .filter(|it| *it > 0)
+                .min()
+                .unwrap_or(1),
         );
         let is_redelivered = |(id, _): &(&Id, _)| {
             self.input

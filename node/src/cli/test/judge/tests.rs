@@ -526,3 +526,31 @@ fn a_fix_has_the_terms_of_the_client_and_of_the_symptom() {
     let repeated = case().write(&[0, 1, 1, 2, 3]).judge(EOS).unwrap();
     assert!(!repeated[0].describe(&BTreeSet::new())[2].contains("filter"));
 }
+
+#[test]
+fn an_aggregate_that_starts_anew_only_at_restarts_has_lost_its_state() {
+    let causes = |restarts| {
+        let records = (0..40).map(|at| [at / 10].into_iter().chain(10..10 + at % 10).collect());
+        let case = with_aggregates(
+            consumed(Producer::Transactional, CommitKind::Transactional),
+            &Vec::from_iter(records),
+        );
+        let mut case = (0..40).fold(case, |case, offset| case.send(0, Some(offset)));
+        for (write, stored) in case
+            .history
+            .writes
+            .iter_mut()
+            .zip(case.logs[&partition("out")].records.values())
+        {
+            write.content = stored.content.clone();
+        }
+        case.history
+            .restarts
+            .extend((1..=restarts).map(|it| (Duration::from_millis(it * 10_000 - 500), 1)));
+        case.causes(EOS)
+    };
+    assert_eq!(
+        (causes(3), causes(2)),
+        (vec![(Cause::LostState, 3)], vec![])
+    );
+}

@@ -8,7 +8,11 @@ use std::{
 };
 
 use super::{
-    super::{history::Id, judge::Finding, report::Wait},
+    super::{
+        history::{History, Id},
+        judge::Finding,
+        report::Wait,
+    },
     Result, Run, SHORT_TIMEOUT,
     verdict::Ending,
 };
@@ -57,16 +61,30 @@ impl Run<'_> {
             if status.success() {
                 return Ok(None);
             }
+            if matches!(status.code(), Some(126 | 127)) {
+                return Err([
+                    vec![format!("the shell could not run --check ({status})")],
+                    output,
+                ]
+                .concat()
+                .join("\n"));
+            }
+            let may_lag =
+                self.args.workload.is_fed() && !self.recorder.read(History::shows_progress);
             let left = (wait.last_arrival + self.args.settle()).saturating_sub(wait.length);
-            if !decides || ids.is_empty() || left.is_zero() {
-                let summary = format!("the check failed with {status}");
+            if !decides || ids.is_empty() && !may_lag || left.is_zero() {
+                let hint = if may_lag {
+                    "; no request shows the application's progress, so lower --rate if it lags"
+                } else {
+                    ""
+                };
+                let summary = format!("the check failed with {status}{hint}");
                 return Ok(Some(
                     self.evidence(ending).failed_check(summary, output, &ids),
                 ));
             }
             self.progress(format_args!(
-                "the check failed on {} of the ids; running the application for up to {} s more",
-                ids.len(),
+                "the check failed; running the application for up to {} s more",
                 left.as_secs()
             ));
             // Few and long, because each start resets the application's timers.

@@ -54,11 +54,7 @@ impl Run<'_> {
     }
 
     async fn await_quiet(&mut self) -> Result<()> {
-        // No request shows when a sink that keeps its own offsets has processed what it fetched.
-        if self
-            .recorder
-            .read(|history| history.writes.is_empty() && !history.has_commits())
-        {
+        if !self.recorder.read(History::shows_progress) {
             self.sleep(SHORT_TIMEOUT).await?;
         }
         let quiet = if self.args.check.is_some() {

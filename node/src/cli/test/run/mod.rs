@@ -190,7 +190,7 @@ impl<'a> Run<'a> {
         self.recorder.now()
     }
 
-    fn progress(&self, what: impl Display) {
+    pub(super) fn progress(&self, what: impl Display) {
         print_note(format_args!("{:6.1} s  {what}", self.now().as_secs_f64()));
     }
 

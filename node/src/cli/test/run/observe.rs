@@ -102,6 +102,9 @@ impl Run<'_> {
             Some(work) if !self.recorder.read(has_stages) => {
                 f64::from(self.args.instances) * BUSY.div_duration_f64(work)
             }
+            None if !self.recorder.read(History::shows_progress) => {
+                BUSY.as_secs_f64() * f64::from(workload.rate)
+            }
             _ => f64::from(ids) * BUSY.div_duration_f64(self.now() - burst.at),
         });
         Ok(())

@@ -105,7 +105,7 @@ impl Run<'_> {
             .args
             .only
             .iter()
-            .find(|wanted| !fired().any(|it| wanted.selects(it)))
+            .find(|wanted| **wanted != Selector::NONE && !fired().any(|it| wanted.selects(it)))
         {
             return Err(format!(
                 "--only {wanted} did not fire, or does not apply to this application and these options"

@@ -50,6 +50,13 @@ impl Run<'_> {
                 (None, _) => "; only --expect with --output, or --check, can find lost input",
             };
         }
+        for topic in workload
+            .output_topics()
+            .iter()
+            .filter(|it| !ending.history.topics().contains(it.as_str()))
+        {
+            totals += &format!("; nothing went to {topic:?}, so that path is untested");
+        }
         match doubt {
             _ if !findings.is_empty() => Ok((findings, totals)),
             Some(reason) => Err(reason),

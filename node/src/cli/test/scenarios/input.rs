@@ -84,6 +84,8 @@ impl Scenario<'_, '_> {
             .input_ends()
             .await
             .map_err(|error| format!("cannot read the input: {error}"))?;
+        self.run
+            .progress("waiting for the application to get past bad input");
         let restarts = self.run.recorder.read(|it| it.restarts.len());
         let has_passed = |history: &History| {
             ends.iter().all(|(partition, end)| {

@@ -117,14 +117,17 @@ impl Scenario<'_, '_> {
             Profile { writes: true, .. } => "Produce",
             Profile { .. } => app.commit,
         };
-        let mut hold = self.trigger(Action::HoldRequest, api).await?;
-        if hold.is_none() && api == "Produce" {
-            api = app.commit;
+        let mut hold = None;
+        if app.writes || app.commits {
             hold = self.trigger(Action::HoldRequest, api).await?;
+            if hold.is_none() && api == "Produce" && app.commits {
+                api = app.commit;
+                hold = self.trigger(Action::HoldRequest, api).await?;
+            }
         }
-        let Some(hold) = hold else {
+        if hold.is_none() && (app.commits || !self.await_backlog().await?) {
             return Ok(None);
-        };
+        }
         let (victim, since) = (self.victim, self.start);
         self.run.instance(victim).signal(Signal::STOP);
         self.run.expire(self.members(), &Weak::new());
@@ -149,13 +152,37 @@ impl Scenario<'_, '_> {
                 .await?;
         }
         let paused = (self.run.now() - since).as_secs_f64();
-        self.run.cluster.heal(hold);
+        self.run.cluster.heal_all();
         self.run.instance(victim).signal(Signal::CONT);
         // A fenced instance usually exits now.
         self.run.sleep(REACTION_TIME / 2).await?;
+        let then = hold.map_or_else(
+            || "let it go on with its fetched records".to_owned(),
+            |_| format!("delivered its delayed {api}"),
+        );
         Ok(Some(format!(
-            "paused instance {victim} for {paused:.1} s, then delivered its delayed {api}"
+            "paused instance {victim} for {paused:.1} s, then {then}"
         )))
+    }
+
+    /// A sink with its own offsets sends no request to hold. Returns whether it has just fetched a burst.
+    async fn await_backlog(&mut self) -> Result<bool> {
+        let (victim, since) = (self.victim, self.run.now());
+        self.run.load.set_burst(self.run.timing.burst);
+        let has_fetched = |it: &History, count| {
+            it.fetches_since(since)
+                .any(|it| it.instance == victim && it.offsets.clone().count() >= count)
+        };
+        let has_records = self
+            .run
+            .wait_for(REACTION_TIME, |it| has_fetched(it, 3))
+            .await?
+            || self
+                .run
+                .wait_for(self.patience(), |it| has_fetched(it, 1))
+                .await?;
+        self.start = self.run.now();
+        Ok(has_records)
     }
 
     fn members(&self) -> BTreeSet<Member> {
