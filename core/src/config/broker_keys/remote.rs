@@ -45,6 +45,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
     key("seedlog.remote.audit.max.requests", Int, Some("64"), AtLeast(0), ClusterWide, "How many requests the audit of the store makes per remote.log.manager.task.interval.ms; 0 turns it off.").internal(),
     key("seedlog.remote.storage.credentials.file", String, None, NonEmpty, ReadOnly, "An AWS shared credentials file, which replaces the AWS_* variables and may change at run time.").internal(),
     key("seedlog.remote.storage.endpoint", String, None, NonEmpty, ReadOnly, "The URL of an S3-compatible server; by default AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL or Amazon S3.").internal(),
+    key("seedlog.remote.storage.instance.role", Boolean, None, Any, ReadOnly, "Whether to ask the EC2 metadata service for credentials if there are no others; by default, if AWS_EC2_METADATA_SERVICE_ENDPOINT is set.").internal(),
     key("seedlog.remote.storage.path.style", Boolean, None, Any, ReadOnly, "Whether the bucket is named in the path instead of the host; by default, if an endpoint is set.").internal(),
     key("seedlog.remote.storage.region", String, None, NonEmpty, ReadOnly, "The region of the bucket; by default AWS_REGION, AWS_DEFAULT_REGION or us-east-1.").internal(),
     key("seedlog.remote.storage.takeover", Long, None, AtLeast(-1), ClusterWide, "Voids the claims to the store up to this number, which status names. With -1, which a forced quorum sets, the cluster only reads the store.").internal(),

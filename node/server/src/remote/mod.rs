@@ -2,7 +2,11 @@
 
 mod credentials;
 mod directory;
+mod failure;
+mod http;
+mod retry;
 mod s3;
+mod xml;
 
 use std::{
     io,
@@ -21,7 +25,7 @@ use seedlog_core::{
     remote::{StoreError, StoreOp, StoreResult},
 };
 
-use self::{directory::Directory, s3::S3};
+use self::{directory::Directory, failure::Failure, s3::S3};
 
 pub(crate) const ENABLE: &str = "remote.log.storage.system.enable";
 pub(crate) const URL: &str = "seedlog.remote.storage.url";
@@ -29,7 +33,6 @@ pub(crate) const URL_FORMS: &str = "s3://BUCKET/PREFIX or file:///DIRECTORY";
 
 const THREADS: usize = 16;
 const MAPPED_BYTES_MIN: usize = 128 << 10;
-const BACKOFFS_MS: [u64; 4] = [100, 500, 2000, 8000];
 
 /// Looks up an environment variable. Tests replace it, so that they never use the machine's credentials.
 type Variables<'a> = &'a dyn Fn(&str) -> Option<String>;
@@ -83,6 +86,10 @@ impl ObjectStore {
     ///
     /// If the object is missing or the store fails.
     pub fn perform(&self, op: &StoreOp) -> StoreResult {
+        self.attempt(op).map_err(StoreError::from)
+    }
+
+    fn attempt(&self, op: &StoreOp) -> Result<Bytes, Failure> {
         let is_valid = match op {
             StoreOp::Put { key, .. } | StoreOp::Delete { key } => is_key(key),
             StoreOp::Get { key, range } => is_key(key) && !range.is_empty(),
@@ -90,16 +97,20 @@ impl ObjectStore {
             StoreOp::Copy { from, to } => is_key(from) && is_key(to),
         };
         match &self.0 {
-            _ if !is_valid => Err(failed("invalid key or range")),
-            Backend::Directory(directory) => directory.perform(op),
+            _ if !is_valid => Err("invalid key or range".into()),
+            Backend::Directory(directory) => Ok(directory.perform(op)?),
             Backend::S3(s3) => s3.perform(op),
         }
     }
 
     /// Performs operations in parallel with retries, and returns their results in order. Once one has used up its retries, the
-    /// remaining ones fail with its error.
+    /// remaining ones fail with its error. Throttled operations are retried without limit, with a periodic warning on stderr.
     #[must_use]
     pub fn perform_all(&self, ops: Vec<StoreOp>) -> Vec<StoreResult> {
+        self.perform_batch(ops, retry::UNIT)
+    }
+
+    fn perform_batch(&self, ops: Vec<StoreOp>, backoff: Duration) -> Vec<StoreResult> {
         let slots: Vec<(StoreOp, OnceLock<StoreResult>)> =
             ops.into_iter().map(|op| (op, OnceLock::new())).collect();
         let (next, failure) = (AtomicUsize::new(0), OnceLock::new());
@@ -107,7 +118,7 @@ impl ObjectStore {
             for _ in 0..slots.len().min(THREADS) {
                 scope.spawn(|| {
                     while let Some((op, result)) = slots.get(next.fetch_add(1, Ordering::Relaxed)) {
-                        result.get_or_init(|| self.retry(op, &failure));
+                        result.get_or_init(|| retry::run(backoff, &failure, || self.attempt(op)));
                     }
                 });
             }
@@ -116,24 +127,6 @@ impl ObjectStore {
             .into_iter()
             .filter_map(|(_, result)| result.into_inner())
             .collect()
-    }
-
-    fn retry(&self, op: &StoreOp, failure: &OnceLock<String>) -> StoreResult {
-        let mut backoffs = BACKOFFS_MS.into_iter();
-        loop {
-            if let Some(text) = failure.get() {
-                return Err(failed(text));
-            }
-            match (self.perform(op), backoffs.next()) {
-                (Err(StoreError::Failed(_)), Some(millis)) => {
-                    thread::sleep(Duration::from_millis(millis))
-                }
-                (Err(StoreError::Failed(text)), None) => {
-                    return Err(failed(failure.get_or_init(|| text)));
-                }
-                (result, _) => return result,
-            }
-        }
     }
 }
 

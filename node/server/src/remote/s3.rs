@@ -1,36 +1,39 @@
-//! An object store in an S3 bucket. Request URLs are signed and error bodies can quote them, so neither may appear in an error.
+//! An object store in an S3 bucket. Request URLs are signed, so they must not appear in an error.
 
 use std::{
     fmt,
     io::{self, Read},
     ops::Range,
-    sync::{Arc, LazyLock},
     time::{Duration, Instant},
 };
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
-use rusty_s3::{Bucket, Credentials, S3Action, UrlStyle, actions::ListObjectsV2};
-use seedlog_core::{
-    config::OverrideMap,
-    remote::{StoreError, StoreOp, StoreResult},
-};
+use percent_encoding::percent_decode_str;
+use rusty_s3::{Bucket, Credentials, S3Action, UrlStyle};
+use seedlog_core::{config::OverrideMap, remote::StoreOp};
 use ureq::{
-    Agent, AsSendBody, Body,
+    AsSendBody, Body,
     http::{Request, Response},
-    tls::{Certificate, RootCerts, TlsConfig},
 };
 
 use super::{
-    THREADS, URL, Variables, credentials::Source, failed, fill, flag, is_key, is_name, setting,
+    URL, Variables,
+    credentials::Source,
+    failure::Failure,
+    fill, flag,
+    http::{Client, Timeouts, read_at_most, read_text},
+    is_key, is_name, setting,
+    xml::Document,
 };
 
 pub(super) const ENDPOINT: &str = "seedlog.remote.storage.endpoint";
 const PATH_STYLE: &str = "seedlog.remote.storage.path.style";
 const REGION: &str = "seedlog.remote.storage.region";
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const TIMEOUT: Duration = Duration::from_secs(30);
+/// The size of a copy is unknown, and some servers are silent until it is done.
+const COPY_TIMEOUTS: Timeouts = Timeouts::fixed(Duration::from_secs(300));
 /// A request gets one more second for this many bytes.
 const BYTES_PER_SECOND_MIN: u64 = 256 << 10;
 /// The clock skew that S3 tolerates.
@@ -42,8 +45,7 @@ pub(super) struct S3 {
     /// Empty, or ends with a slash.
     prefix: String,
     credentials: Source,
-    /// Lazy, because it reads the system's CA certificates.
-    agent: LazyLock<Agent>,
+    client: Client,
 }
 
 impl fmt::Debug for S3 {
@@ -72,20 +74,20 @@ impl S3 {
             bucket: bucket(name, properties, variables)?,
             prefix,
             credentials: Source::find(properties, variables)?,
-            agent: LazyLock::new(agent),
+            client: Client::new(variables)?,
         })
     }
 
-    pub(super) fn perform(&self, op: &StoreOp) -> StoreResult {
-        let credentials = &self.credentials.load().map_err(StoreError::Failed)?;
+    pub(super) fn perform(&self, op: &StoreOp) -> Result<Bytes, Failure> {
+        let credentials = &self.credentials.load(&self.client)?;
         let object = &self.object(op.describe().1);
         match op {
             StoreOp::Put { parts, .. } => self.put(credentials, object, &parts.concat()),
             StoreOp::Get { range, .. } => self.get(credentials, object, range),
             StoreOp::Delete { .. } => {
                 let action = self.bucket.delete_object(Some(credentials), object);
-                match read_xml(self.send(action, (), 0)?) {
-                    Ok(_) | Err(StoreError::Missing) => Ok(Bytes::new()),
+                match read_xml(self.send(action, (), timeouts(0))?, credentials) {
+                    Ok(_) | Err(Failure::Missing) => Ok(Bytes::new()),
                     Err(error) => Err(error),
                 }
             }
@@ -98,46 +100,53 @@ impl S3 {
         format!("{}{key}", self.prefix)
     }
 
-    fn put(&self, credentials: &Credentials, object: &str, body: &[u8]) -> StoreResult {
+    fn put(&self, credentials: &Credentials, object: &str, body: &[u8]) -> Result<Bytes, Failure> {
         let mut action = self.bucket.put_object(Some(credentials), object);
         let checksum = STANDARD.encode(crc32c::crc32c(body).to_be_bytes());
         action
             .headers_mut()
             .insert("x-amz-checksum-crc32c", checksum);
-        let response = self.send(action, body, body.len() as u64)?;
-        read_xml(response).map(|_| Bytes::new())
+        let response = self.send(action, body, timeouts(body.len() as u64))?;
+        read_xml(response, credentials).map(|_| Bytes::new())
     }
 
-    fn get(&self, credentials: &Credentials, object: &str, range: &Range<u64>) -> StoreResult {
+    fn get(
+        &self,
+        credentials: &Credentials,
+        object: &str,
+        range: &Range<u64>,
+    ) -> Result<Bytes, Failure> {
         let length = range.end - range.start;
         let mut action = self.bucket.get_object(Some(credentials), object);
         action
             .headers_mut()
             .insert("range", format!("bytes={}-{}", range.start, range.end - 1));
-        let response = self.send(action, (), length)?;
+        let response = self.send(action, (), timeouts(length))?;
         let status = response.status().as_u16();
         let (skip, expected) = match status {
             // The server ignored the range, and sends the whole object.
             200 => (range.start, 0),
             206 => (
                 0,
-                partial_length(&response, range)
-                    .ok_or_else(|| failed("HTTP 206 with the wrong range"))?,
+                partial_length(&response, range).ok_or("HTTP 206 with the wrong range")?,
             ),
             416 => return Ok(Bytes::new()),
-            _ => return Err(rejection(status, &read_xml(response)?)),
+            _ => {
+                read_xml(response, credentials)?;
+                return Err(Failure::Other(format!("HTTP {status}")));
+            }
         };
         let mut body = response.into_body().into_reader();
-        io::copy(&mut body.by_ref().take(skip), &mut io::sink()).map_err(transport_error)?;
+        io::copy(&mut body.by_ref().take(skip), &mut io::sink()).map_err(Failure::transport)?;
         if status == 206 {
-            return fill(expected, |buffer| body.read_exact(buffer)).map_err(transport_error);
+            return fill(expected, |buffer| body.read_exact(buffer)).map_err(Failure::transport);
         }
         let bytes = read_at_most(body, length)?;
         // The cache counts lengths, so free the spare capacity.
         Ok(bytes.into_boxed_slice().into())
     }
 
-    fn list(&self, credentials: &Credentials, prefix: &str, after: &str) -> StoreResult {
+    fn list(&self, credentials: &Credentials, prefix: &str, after: &str) -> Result<Bytes, Failure> {
         let began = Instant::now();
         let mut token: Option<String> = None;
         while began.elapsed() < TIMEOUT {
@@ -148,37 +157,42 @@ impl S3 {
             } else if !after.is_empty() {
                 action.with_start_after(self.object(after));
             }
-            let xml = read_xml(self.send(action, (), 0)?)?;
-            let listing = ListObjectsV2::parse_response(&xml)
-                .map_err(|_| failed("the response is not an S3 listing"))?;
-            let page: String = listing
-                .contents
-                .iter()
-                .filter(|object| object.key.starts_with(prefix))
-                .filter_map(|object| object.key.strip_prefix(self.prefix.as_str()))
-                .filter(|key| is_key(key) && *key > after)
-                .flat_map(|key| [key, "\n"])
-                .collect();
-            token = listing.next_continuation_token;
+            let listing = read_xml(self.send(action, (), timeouts(0))?, credentials)?;
+            token = continuation(&listing)?.map(str::to_owned);
+            let is_encoded = listing.text("/EncodingType") == Some("url");
+            let mut page = String::new();
+            for object in listing.all("/Contents/Key") {
+                let object = match is_encoded {
+                    true => percent_decode_str(object).decode_utf8_lossy(),
+                    false => object.into(),
+                };
+                if object.starts_with(prefix)
+                    && let Some(key) = object.strip_prefix(self.prefix.as_str())
+                    && is_key(key)
+                    && key > after
+                {
+                    page.extend([key, "\n"]);
+                }
+            }
             // An empty page would end the caller's listing.
             if !page.is_empty() || token.is_none() {
                 return Ok(page.into());
             }
         }
-        Err(failed("the listing timed out"))
+        Err("the listing timed out".into())
     }
 
-    fn copy(&self, credentials: &Credentials, from: &str, to: &str) -> StoreResult {
+    fn copy(&self, credentials: &Credentials, from: &str, to: &str) -> Result<Bytes, Failure> {
         let mut action = self.bucket.put_object(Some(credentials), to);
         action.headers_mut().insert(
             "x-amz-copy-source",
             format!("/{}/{from}", self.bucket.name()),
         );
         // S3 sends the status before it copies.
-        if read_xml(self.send(action, "", 0)?)?.contains("</CopyObjectResult>") {
+        if read_xml(self.send(action, "", COPY_TIMEOUTS)?, credentials)?.has("/CopyObjectResult") {
             Ok(Bytes::new())
         } else {
-            Err(failed("the response does not confirm the copy"))
+            Err("the response does not confirm the copy".into())
         }
     }
 
@@ -186,8 +200,8 @@ impl S3 {
         &self,
         mut action: A,
         body: impl AsSendBody,
-        size: u64,
-    ) -> Result<Response<Body>, StoreError> {
+        timeouts: Timeouts,
+    ) -> Result<Response<Body>, Failure> {
         let url = action.sign(SIGNATURE_LIFETIME);
         let mut request = Request::builder()
             .method(A::METHOD.to_str())
@@ -195,22 +209,18 @@ impl S3 {
         for (name, value) in action.headers_mut().iter() {
             request = request.header(name, value);
         }
-        let request = request.body(body).map_err(transport_error)?;
-        let timeout = TIMEOUT + Duration::from_secs(size / BYTES_PER_SECOND_MIN);
-        let request = self
-            .agent
-            .configure_request(request)
-            .timeout_global(Some(timeout))
-            .build();
-        self.agent.run(request).map_err(transport_error)
+        self.client.send(request, body, timeouts)
     }
 }
 
-fn bucket(
-    name: &str,
-    properties: &OverrideMap,
-    variables: Variables<'_>,
-) -> Result<Bucket, String> {
+pub(super) fn timeouts(size: u64) -> Timeouts {
+    Timeouts {
+        total: TIMEOUT + Duration::from_secs(size / BYTES_PER_SECOND_MIN),
+        idle: TIMEOUT,
+    }
+}
+
+pub(super) fn region(properties: &OverrideMap, variables: Variables<'_>) -> Result<String, String> {
     let region = setting(properties, REGION)
         .or_else(|| variables("AWS_REGION"))
         .or_else(|| variables("AWS_DEFAULT_REGION"))
@@ -220,6 +230,15 @@ fn bucket(
             "{REGION} or AWS_REGION: expected a name such as us-east-1"
         ));
     }
+    Ok(region)
+}
+
+fn bucket(
+    name: &str,
+    properties: &OverrideMap,
+    variables: Variables<'_>,
+) -> Result<Bucket, String> {
+    let region = region(properties, variables)?;
     let endpoint = setting(properties, ENDPOINT)
         .or_else(|| variables("AWS_ENDPOINT_URL_S3"))
         .or_else(|| variables("AWS_ENDPOINT_URL"));
@@ -248,28 +267,19 @@ fn bucket(
     })
 }
 
-#[expect(deprecated, reason = "ring is the provider that TLS already links")]
-fn agent() -> Agent {
-    let authorities = rustls_native_certs::load_native_certs().certs;
-    let authorities = authorities
-        .iter()
-        .map(|der| Certificate::from_der(der).to_owned());
-    let tls = TlsConfig::builder()
-        .unversioned_rustls_crypto_provider(Arc::new(rustls::crypto::ring::default_provider()))
-        .root_certs(RootCerts::from(authorities))
-        .build();
-    Agent::config_builder()
-        .tls_config(tls)
-        .http_status_as_error(false)
-        .max_redirects(0)
-        .proxy(None)
-        .max_idle_connections(THREADS)
-        .max_idle_connections_per_host(THREADS)
-        .timeout_connect(Some(CONNECT_TIMEOUT))
-        // A range can be far larger than its object, so a stalled read must not wait for the whole timeout.
-        .timeout_per_read(Some(TIMEOUT))
-        .build()
-        .new_agent()
+/// Returns the token of the next page. Nothing else may pass for the last one, or a restore would miss objects.
+fn continuation(listing: &Document) -> Result<Option<&str>, Failure> {
+    if !listing.has("/ListBucketResult") {
+        return Err("the response is not an S3 listing".into());
+    }
+    match (
+        listing.text("/IsTruncated"),
+        listing.text("/NextContinuationToken"),
+    ) {
+        (Some("false" | "0"), _) => Ok(None),
+        (Some(_), None) => Err("the listing is truncated, and has no continuation token".into()),
+        (_, token) => Ok(token),
+    }
 }
 
 /// Returns the expected length of a partial response, or `None` if it starts at the wrong position.
@@ -281,47 +291,23 @@ fn partial_length(response: &Response<Body>, range: &Range<u64>) -> Option<u64> 
         .then(|| range.end.min(size).saturating_sub(range.start))
 }
 
-fn read_at_most(body: impl Read, limit: u64) -> Result<Vec<u8>, StoreError> {
-    let mut bytes = Vec::new();
-    body.take(limit)
-        .read_to_end(&mut bytes)
-        .map_err(transport_error)?;
-    Ok(bytes)
-}
-
 /// Returns the body of a successful response. An error can also come with status 200.
-fn read_xml(response: Response<Body>) -> Result<String, StoreError> {
-    let status = response.status();
-    let bytes = read_at_most(response.into_body().into_reader(), XML_BYTES_MAX)?;
-    let xml = String::from_utf8_lossy(&bytes);
-    if status.is_success() && !xml.contains("</Error>") {
-        Ok(xml.into_owned())
-    } else {
-        Err(rejection(status.as_u16(), &xml))
+fn read_xml(response: Response<Body>, credentials: &Credentials) -> Result<Document, Failure> {
+    let (head, body) = response.into_parts();
+    let xml = read_text(body, XML_BYTES_MAX)?;
+    let body = Document::parse(&xml).unwrap_or_default();
+    // A malformed error is still an error.
+    if head.status.is_success() && !body.has("/Error") && !xml.contains("</Error>") {
+        return Ok(body);
     }
-}
-
-fn rejection(status: u16, xml: &str) -> StoreError {
-    match xml
-        .split_once("<Code>")
-        .and_then(|(_, rest)| rest.split_once("</Code>"))
-    {
-        Some(("NoSuchKey", _)) => StoreError::Missing,
-        Some((code, _)) if code.len() <= 64 && is_name(code) => {
-            failed(format!("HTTP {status} {code}"))
-        }
-        _ => failed(format!("HTTP {status}")),
-    }
-}
-
-fn transport_error(error: impl Into<ureq::Error>) -> StoreError {
-    match error.into() {
-        ureq::Error::Io(error) => failed(error.to_string()),
-        ureq::Error::Rustls(error) => failed(error.to_string()),
-        ureq::Error::Timeout(_) => failed("the request timed out"),
-        ureq::Error::HostNotFound => failed("host not found"),
-        ureq::Error::ConnectionFailed => failed("connection failed"),
-        // The others can quote the URL or the response.
-        _ => failed("invalid HTTP request or response"),
-    }
+    let region = head.headers.get("x-amz-bucket-region");
+    let region = region.and_then(|it| it.to_str().ok());
+    let token = credentials.token().unwrap_or_default();
+    let secrets = [credentials.key(), credentials.secret(), token];
+    Err(Failure::rejection(
+        head.status.as_u16(),
+        &body,
+        region,
+        &secrets,
+    ))
 }

@@ -1,3 +1,7 @@
+mod roles;
+mod server;
+mod stores;
+
 use std::{
     fs::{self, File},
     io::{BufRead as _, BufReader, Write as _},
@@ -130,19 +134,19 @@ fn a_directory_meets_the_contract() {
 }
 
 #[test]
-fn s3_errors_have_only_the_status_and_code() {
+fn s3_errors_have_the_status_and_code_but_no_key() {
     for (op, status, code, expected) in [
         (
             get("a", 0..1),
             "403 Forbidden",
             "AccessDenied",
-            failed("HTTP 403 AccessDenied"),
+            failed("HTTP 403 AccessDenied: [hidden]"),
         ),
         (
             get("a", 0..1),
             "404 Not Found",
             "NoSuchBucket",
-            failed("HTTP 404 NoSuchBucket"),
+            failed("HTTP 404 NoSuchBucket: [hidden]"),
         ),
         (
             get("a", 0..1),
@@ -154,7 +158,7 @@ fn s3_errors_have_only_the_status_and_code() {
             copy("a", "b"),
             "200 OK",
             "SlowDown",
-            failed("HTTP 200 SlowDown"),
+            failed("HTTP 200 SlowDown: [hidden]"),
         ),
     ] {
         let body = format!("<Error><Code>{code}</Code><Message>hunter2</Message></Error>");
@@ -209,11 +213,11 @@ fn a_credentials_file_overrides_variables_and_can_change() {
         file.path().display().to_string(),
     )]);
     let source = credentials::Source::find(&properties, &variables).unwrap();
-    let old = source.load().unwrap();
+    let old = source.load(&http::Client::default()).unwrap();
     assert_eq!(
         (old.key(), old.secret(), old.token()),
         ("old", "s", Some("t=="))
     );
     fs::write(&file, text.replace("old", "new")).unwrap();
-    assert_eq!(source.load().unwrap().key(), "new");
+    assert_eq!(source.load(&http::Client::default()).unwrap().key(), "new");
 }
