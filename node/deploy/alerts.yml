@@ -72,3 +72,21 @@ groups:
         for: 1m
         annotations:
           description: Committed objects are missing or corrupt. Restore them, and check the bucket's lifecycle rules. Run seedlog cluster status for details.
+      - alert: SeedlogUploadLagGrowing
+        # The lag rises and falls with each upload, so compare whole windows.
+        expr: >-
+          max by (topic, partition) (min_over_time(seedlog_remote_upload_lag_records[30m]))
+          > max by (topic, partition) (max_over_time(seedlog_remote_upload_lag_records[30m] offset 1h))
+        for: 90m
+        annotations:
+          description: Uploads fall behind, so disks fill and a restore would lose more. Check the store, the upload quota, remote.log.copy.disable and open transactions.
+      - alert: SeedlogRemoteSegmentsNearLimit
+        expr: max(seedlog_remote_segments / seedlog_remote_segments_limit) > 0.8
+        for: 10m
+        annotations:
+          description: Uploads stop at the limit of remote segments, and then disks fill. Shorten the retention of tiered topics.
+      - alert: SeedlogRestoreUnfinished
+        expr: max(seedlog_condition{kind="restore_unfinished"}) == 1
+        for: 1h
+        annotations:
+          description: A restored cluster still needs the old cluster's objects. Copy them with seedlog recover --from-remote. Run seedlog cluster status for details.

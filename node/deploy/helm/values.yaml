@@ -23,3 +23,26 @@ resources: {}
 clusterDomain: cluster.local
 # The pause between two pods of a rolling restart, after the restarted one has caught up.
 minReadySeconds: 30
+
+tiering:
+  # s3://BUCKET/PREFIX turns tiered storage on.
+  url: ""
+  region: ""
+  # The URL of a store other than Amazon S3.
+  endpoint: ""
+
+# Added to every container, in the form of a pod's spec.
+env: []
+envFrom: []
+
+serviceAccount:
+  create: false
+  # By default the release's name if the account is created, and otherwise the namespace's default account.
+  name: ""
+  annotations: {}
+
+restore:
+  # Pod 0 restores the cluster from tiered storage, if no pod's volume belongs to a cluster.
+  enabled: false
+  # The cluster to restore, if the store has several.
+  clusterId: ""

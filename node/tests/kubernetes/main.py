@@ -3,12 +3,13 @@
 import itertools
 import json
 import re
+import shutil
 import subprocess
 import sys
 import time
 from pathlib import Path
 
-from pods import CHART, Network, Pod, wait
+from pods import CHART, Network, Pod, render, wait
 
 CERTIFICATES = """
 openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=ca -keyout ca.key -out ca.pem
@@ -120,10 +121,69 @@ def drain_rejects_no_write(network, work):
         pod.kill()
 
 
+def credentials_reach_every_container(_network, work):
+    page = (CHART.parents[2] / "book/src/operations/kubernetes.md").read_text()
+    extra = "restore: {enabled: true}\nenv: [{name: A, value: b}]\nenvFrom: [{secretRef: {name: keys}}]"
+    (work / "values.yaml").write_text(re.search(r"```yaml\n(tiering.*?)```", page, re.S)[1] + extra)
+    objects = render(work)
+    spec = objects["StatefulSet", "kafka"]["spec"]["template"]["spec"]
+    assert "eks.amazonaws.com/role-arn" in objects["ServiceAccount", spec["serviceAccountName"]]["metadata"]["annotations"]
+    for container in spec["initContainers"] + spec["containers"]:
+        assert {"name": "A", "value": "b"} in container["env"] and container["envFrom"] == [{"secretRef": {"name": "keys"}}]
+
+
+def a_restore_runs_once(network, work):
+    def start(*indexes):
+        started = [Pod(network, work, index) for index in indexes]
+        for pod in started:
+            pod.publish()
+        return started
+
+    def seedlog(words, records=None):
+        for pod in pods:
+            pod.wait_for("readinessProbe")
+        return subprocess.check_output(["seedlog", *words.split(), "-b", pods[0].name], input=records, text=True)
+
+    def lose_volumes(*indexes):
+        for pod in pods:
+            pod.kill()
+        for index in indexes:
+            shutil.rmtree(work / f"data-{index}")
+
+    (work / "store").mkdir()
+    config = {"remote.log.manager.task.interval.ms": 200, "seedlog.remote.upload.max.wait.ms": 200}
+    values = {"tiering": {"url": f"file://{work}/store"}, "config": config}
+    (work / "values.yaml").write_text(json.dumps(values))
+    pods = start(0, 1, 2)
+    seedlog("topic create orders -p 1 --config remote.storage.enable=true")
+    seedlog("produce orders", "old\n")
+    wait("an upload", lambda: any(it.is_file() for it in work.glob("store/segments/**/*")))
+    # The index and the metadata backup follow.
+    time.sleep(5)
+    old = cluster_ids(work)[0]
+    lose_volumes(0, 1, 2)
+
+    (work / "values.yaml").write_text(json.dumps({**values, "restore": {"enabled": True, "clusterId": old}}))
+    pods = start(0, 1, 2)
+    seedlog("produce orders", "new\n")
+    pods[0].exec("seedlog", "recover", "--from-remote=/run/seedlog/restore.properties", f"--cluster-id={old}", "--accept-data-loss")
+    restored = cluster_ids(work)
+    lose_volumes(0)
+
+    (work / "kafka-0.log").rename(work / "restore.log")
+    pods = start(0)
+    wait("pod 0 to wait", lambda: "waiting for" in (work / "kafka-0.log").read_text())
+    pods += start(1, 2)
+    assert seedlog("consume orders --from-beginning -n 2").split() == ["old", "new"]
+    assert cluster_ids(work) == restored
+    lose_volumes()
+
+
 def main():
     root = Path(sys.argv[1]).resolve()
     network = Network(root)
     cases = [(any_start_order_forms_one_cluster, order) for order in itertools.permutations(range(3))]
+    cases += [(credentials_reach_every_container,), (a_restore_runs_once,)]
     for number, (case, *arguments) in enumerate([*cases, (drain_rejects_no_write,), (rolling_restart_loses_nothing,)]):
         work = root / str(number)
         work.mkdir()

@@ -26,6 +26,14 @@ def wait(what: str, is_done: Callable[[], bool]) -> None:
         time.sleep(0.2)
 
 
+def render(work: Path) -> dict[tuple[str, str], dict]:
+    """Returns the chart's objects by kind and name, with the values in `work`."""
+    rendered = subprocess.check_output(
+        ["helm", "template", "kafka", CHART, "--namespace", "shop", "--set", "image=seedlog", "--values", work / "values.yaml"]
+    )
+    return {(it["kind"], it["metadata"]["name"]): it for it in yaml.safe_load_all(rendered)}
+
+
 class Network:
     """A bridge and a hosts file. The caller must be in its own network and mount namespaces."""
 
@@ -54,10 +62,7 @@ class Network:
 class Pod:
     def __init__(self, network: Network, work: Path, index: int) -> None:
         """Starts a pod of the chart with the values in `work`. Its name does not resolve to it yet."""
-        rendered = subprocess.check_output(
-            ["helm", "template", "kafka", CHART, "--namespace", "shop", "--set", "image=seedlog", "--values", work / "values.yaml"]
-        )
-        objects = {(it["kind"], it["metadata"]["name"]): it for it in yaml.safe_load_all(rendered)}
+        objects = render(work)
         stateful_set = objects["StatefulSet", "kafka"]["spec"]
         service = objects["Service", stateful_set["serviceName"]]
         assert index < stateful_set["replicas"] and stateful_set["podManagementPolicy"] == "Parallel"
@@ -91,6 +96,9 @@ class Pod:
         fields = {"metadata.labels['apps.kubernetes.io/pod-index']": str(index)}
         for it in self._container["env"]:
             environment[it["name"]] = expand(it["value"]) if "value" in it else fields[it["valueFrom"]["fieldRef"]["fieldPath"]]
+        for init in self._spec.get("initContainers", []):
+            assert all(init[it] == self._container[it] for it in ("env", "volumeMounts"))
+            script += f"; {shlex.join(map(expand, init['command']))}"
         isolation = ["nsenter", f"--net=/run/netns/{self._namespace}", "unshare", "--mount", "--uts"]
         command = [*isolation, "sh", "-ec", f'{script}; exec "$@"', "sh", *map(expand, self._container["command"])]
         with open(work / f"kafka-{index}.log", "a") as log:
@@ -98,6 +106,9 @@ class Pod:
 
     def publish(self) -> None:
         self._network.publish(self.name, self._address)
+
+    def exec(self, *command: str) -> None:
+        subprocess.run(["nsenter", f"--target={self._process.pid}", "--net", "--mount", *command], check=True)
 
     def limit_inbound(self, rate: str) -> None:
         sh(f"tc qdisc add dev {self._namespace} root tbf rate {rate} burst 128kb latency 50ms")

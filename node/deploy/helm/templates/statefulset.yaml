@@ -17,6 +17,9 @@ spec:
       annotations:
         checksum/config: {{ include "seedlog.properties" . | sha256sum | quote }}
     spec:
+      {{- with include "seedlog.serviceAccount" . }}
+      serviceAccountName: {{ quote . }}
+      {{- end }}
       automountServiceAccountToken: false
       enableServiceLinks: false
       terminationGracePeriodSeconds: 120
@@ -33,9 +36,36 @@ spec:
           whenUnsatisfiable: DoNotSchedule
           labelSelector:
             matchLabels: {{- include "seedlog.labels" . | nindent 14 }}
+      {{- if (.Values.restore).enabled }}
+      {{- if not (include "seedlog.properties" . | contains "seedlog.remote.storage.url=") }}
+      {{- fail "restore.enabled needs tiering.url" }}
+      {{- end }}
+      {{- $ids := until (int .Values.replicas) }}
+      # In the broker's container, the liveness probe would end a long restore.
+      initContainers:
+        - name: restore
+          {{- include "seedlog.container" . | nindent 10 }}
+          command:
+            - bash
+            - -c
+            - |
+              {{- .Files.Get "restore.bash" | trim | nindent 14 }}
+            - restore
+            - {{ get .Values.config "log.dirs" | default "/var/lib/seedlog/data" | quote }}
+            - "{{ range rest $ids }} {{ $.Release.Name }}-{{ . }}.{{ include "seedlog.domain" $ }}{{ end }}"
+            - seedlog
+            - recover
+            - --from-remote=/run/seedlog/restore.properties
+            - --brokers={{ join "," $ids }}
+            {{- with .Values.restore.clusterId }}
+            - {{ print "--cluster-id=" . | quote }}
+            {{- end }}
+            - --accept-data-loss
+            - --no-copy
+      {{- end }}
       containers:
         - name: seedlog
-          image: {{ required "set image to one built from node/deploy/Dockerfile" .Values.image | quote }}
+          {{- include "seedlog.container" . | nindent 10 }}
           command:
             - sh
             - -c
@@ -49,13 +79,6 @@ spec:
               exec seedlog start --config /run/seedlog/server.properties \
                 --override "node.id=$NODE_ID" --override "process.roles=$roles" --override "listeners=$listeners" \
                 --override "advertised.listeners=CLIENT://$HOST:9092,NODE://$HOST:9094"
-          env:
-            - name: NODE_ID
-              valueFrom:
-                fieldRef:
-                  fieldPath: metadata.labels['apps.kubernetes.io/pod-index']
-            - name: HOST
-              value: {{ .Release.Name }}-$(NODE_ID).{{ include "seedlog.domain" . }}
           ports:
             - {name: client, containerPort: 9092}
             - {name: controller, containerPort: 9093}
@@ -69,17 +92,6 @@ spec:
             httpGet: {path: /in-sync, port: http}
             timeoutSeconds: 6
             periodSeconds: 2
-          resources: {{ toJson .Values.resources }}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
-          volumeMounts:
-            - {name: data, mountPath: /var/lib/seedlog}
-            - {name: config, mountPath: /run/seedlog, readOnly: true}
-            {{- if .Values.secretName }}
-            - {name: secret, mountPath: /run/secrets/seedlog, readOnly: true}
-            {{- end }}
       volumes:
         - name: config
           configMap:
