@@ -86,6 +86,7 @@ impl Budget {
             | Fault::LateRequests { .. }
             | Fault::StartHigh { .. }
             | Fault::ForceQuorum { .. }
+            | Fault::Tiered(_)
             | Fault::SmallLimits { .. }
             | Fault::BatchCompletions { .. }
             | Fault::Audit { .. }

@@ -58,7 +58,7 @@ mod retain;
 mod scan;
 mod stored;
 mod validate;
-mod varint;
+pub(crate) mod varint;
 
 #[cfg(test)]
 mod tests;

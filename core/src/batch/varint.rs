@@ -12,7 +12,7 @@ pub(super) fn read_i32(bytes: &mut &[u8]) -> Option<i32> {
 }
 
 #[inline(always)]
-pub(super) fn read_i64(bytes: &mut &[u8]) -> Option<i64> {
+pub(crate) fn read_i64(bytes: &mut &[u8]) -> Option<i64> {
     if let Some(raw) = read_short(bytes) {
         return Some(i64::from(raw >> 1) ^ -i64::from(raw & 1));
     }
@@ -58,7 +58,7 @@ pub(super) fn write_i32(out: &mut Vec<u8>, value: i32) {
     write_i64(out, i64::from(value));
 }
 
-pub(super) fn write_i64(out: &mut Vec<u8>, value: i64) {
+pub(crate) fn write_i64(out: &mut Vec<u8>, value: i64) {
     let mut raw = zigzag(value);
     while raw > 0x7f {
         let [low, ..] = raw.to_le_bytes();

@@ -3,6 +3,7 @@
 use super::{Broker, Stage};
 use crate::{
     cluster::{agreement, remote_logs},
+    controller::image::remote_segments_max,
     ids::Uuid,
     remote::{StoreRequest, StoreResult, StoreStatus},
     replica_manager::CoordinatorState,
@@ -19,13 +20,25 @@ impl Broker {
     /// Describes the object store, if this broker has or needs one.
     #[must_use]
     pub fn store_status(&self) -> Option<StoreStatus> {
-        self.replicas.partitions().store_status()
+        store_status(self)
     }
 
     /// Completes a [`StoreRequest`], and queues the resulting outputs.
     pub fn on_store_result(&mut self, now: Now, id: u64, result: &StoreResult) {
         on_result(self, now, id, result);
     }
+}
+
+fn store_status(broker: &Broker) -> Option<StoreStatus> {
+    let (status, image) = (
+        broker.replicas.partitions().store_status()?,
+        broker.cluster.as_ref()?.image(),
+    );
+    Some(StoreStatus {
+        segments: image.remote.segment_count() as u64,
+        segments_limit: remote_segments_max(image) as u64,
+        ..status
+    })
 }
 
 fn on_result(broker: &mut Broker, now: Now, id: u64, result: &StoreResult) {

@@ -316,6 +316,7 @@ mod tests {
             "local.retention.ms",
             "remote.log.copy.disable",
             "remote.log.delete.on.disable",
+            "seedlog.remote.skip.offsets",
         ];
         for key in topic_keys()
             .iter()

@@ -47,6 +47,7 @@ pub(super) const TOPIC_KEYS: &[ConfigKey] = &[
     key("remote.storage.enable", Boolean, Some("false"), Any, ClusterWide, "Whether the topic uses tiered storage."),
     key("retention.bytes", Long, Some("-1"), Any, ClusterWide, "The size per partition above which old segments are deleted; -1 for no limit."),
     key("retention.ms", Long, Some("604800000"), AtLeast(-1), ClusterWide, "The age above which old segments are deleted; -1 for no limit."),
+    key("seedlog.remote.skip.offsets", List, None, Any, ClusterWide, "Lost remote offsets that consumers skip while they are unreadable, as a list of PARTITION:FIRST-LAST.").internal(),
     key("segment.bytes", Int, Some("1073741824"), AtLeast(1_048_576), ClusterWide, "Size at which a segment rolls."),
     key("segment.index.bytes", Int, Some("10485760"), AtLeast(4), ClusterWide, "The largest size of an index file."),
     key("segment.jitter.ms", Long, Some("0"), AtLeast(0), ClusterWide, "Maximum random amount subtracted from segment.ms."),

@@ -164,6 +164,10 @@ pub(crate) enum Capability {
     StoreClaims,
     /// Repair copies of remote segments, which earlier releases sweep away.
     RepairCopies,
+    /// Packed remote segments, backups of manifests, and links between a restored cluster and its source.
+    ManifestBackups,
+    /// `seedlog.remote.skip.offsets`.
+    SkippedOffsets,
 }
 
 impl Capability {
@@ -187,6 +191,8 @@ impl Capability {
             Self::SchemaRegistry => ("schemas", METADATA_VERSION, 5),
             Self::BrokerDefaults => ("published defaults", METADATA_VERSION, 6),
             Self::RepairCopies => ("repair copies of remote segments", METADATA_VERSION, 6),
+            Self::ManifestBackups => ("backups of manifests", METADATA_VERSION, 6),
+            Self::SkippedOffsets => ("skipped remote offsets", METADATA_VERSION, 6),
             Self::StoreClaims => ("claims to the object store", METADATA_VERSION, 6),
             Self::ShareGroups => ("share groups", SHARE_VERSION, 1),
             Self::Groups => ("consumer groups", METADATA_VERSION, 2),

@@ -22,7 +22,7 @@ pub(crate) use self::{
     defaults::Defaults,
     ownership::{Ownership, RESTORED, Standing, TAKEOVER},
     proof::{Depth, Proof, Verdict},
-    ranges::{LocalStep, expired_segments, is_garbage, local_step, retention_end},
+    ranges::{LocalStep, expired_segments, expiry_ms, is_garbage, local_step, retention_end},
 };
 use crate::{
     config::{Layers, StaticConfig},

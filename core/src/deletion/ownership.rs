@@ -18,7 +18,7 @@ use crate::{
     protocol::health::{Condition, ConditionKind},
     remote::{
         Store, StoreOp, StoreResult,
-        keys::{Keys, Mark},
+        keys::{Keys, Link, Mark},
     },
     time::Instant,
 };
@@ -32,6 +32,7 @@ const WATCH_MS_MIN: u64 = 2_000;
 const LEASE_TICKS: u64 = 2;
 const LEASE_MS_MIN: u64 = 10_000;
 const MARKS_MAX: usize = 10_000;
+const SOURCES_MAX: usize = 16;
 const DELETES_MAX: usize = 8;
 /// The content of a marker or a claim: the version of their format.
 const VERSION: &[u8] = &[1];
@@ -67,6 +68,14 @@ enum Access {
     Unshared(usize),
 }
 
+/// The other clusters of unfinished restores.
+#[derive(Clone, Debug, Default)]
+struct Links {
+    sources: Vec<Keys>,
+    /// The key of a link.
+    reader: Option<String>,
+}
+
 /// A listing of the marks, and if they do not show that the store is the cluster's, of the segments.
 #[derive(Debug, Default)]
 struct Survey {
@@ -75,6 +84,7 @@ struct Survey {
     lists_segments: bool,
     after: String,
     marks: BTreeSet<Mark>,
+    links: Links,
     has_committed_object: bool,
     /// It follows a tick, and not a change that this broker waited for.
     is_periodic: bool,
@@ -101,6 +111,7 @@ pub(crate) struct Ownership {
     claim: Option<StoreClaimV1>,
     proposed: u64,
     puts: BTreeSet<u64>,
+    links: Links,
 }
 
 impl Ownership {
@@ -195,6 +206,7 @@ impl Ownership {
             && image.supports(Capability::StoreClaims);
         !image.remote.has_segments()
             || survey.has_committed_object
+            || !survey.links.sources.is_empty()
             || survey.claims().any(|it| is_recent(it.sequence))
             || (standing.takeover).is_some_and(|it| it.try_into().is_ok_and(is_recent))
             || is_emptied
@@ -202,6 +214,8 @@ impl Ownership {
 
     fn conclude(&mut self, standing: &Standing<'_>, store: &mut Store, survey: &Survey) {
         let (now, image) = (standing.now, standing.image);
+        self.links = survey.links.clone();
+        store.set_sources(survey.links.sources.clone());
         let void = standing.takeover.map_or(0, |it| it.max(0).unsigned_abs());
         self.highest_in_store = survey.claims().map(|it| it.sequence).max().unwrap_or(0);
         let is_foreign = |claim: StoreClaimV1| claim.sequence > void && !image.remote.knows(claim);
@@ -310,6 +324,26 @@ impl Ownership {
         self.access.1.plus_millis(wait_ms) <= now
     }
 
+    /// Returns whether a restored cluster may need objects that this one has dropped.
+    pub(crate) const fn has_reader(&self) -> bool {
+        self.links.reader.is_some()
+    }
+
+    pub(crate) fn restore_conditions(&self) -> impl Iterator<Item = Condition> {
+        let source = self.links.sources.first().map(|it| format!(
+            "this cluster still reads {} in the object store, so keep that; if no copy is running, resume it on the first node with \
+             `seedlog recover --from-remote --accept-data-loss`",
+            it.segments()
+        ));
+        let reader = self.links.reader.as_ref().map(|key| format!(
+            "a restored cluster is copying this cluster's objects, so none is deleted; if that restore is abandoned, delete {key} from the object store"
+        ));
+        source
+            .into_iter()
+            .chain(reader)
+            .map(|it| Condition::new(ConditionKind::RestoreUnfinished, it))
+    }
+
     pub(crate) fn condition(&self, standing: &Standing<'_>) -> Option<Condition> {
         let (id, image) = (standing.node_id, standing.image);
         let number = self.highest_in_store.max(image.remote.claim().sequence);
@@ -385,6 +419,13 @@ impl Survey {
                     keys.parse_mark(key)
                         .filter(|_| self.marks.len() < MARKS_MAX),
                 );
+                self.links.sources.extend(
+                    keys.parse_link(Link::Source, key)
+                        .filter(|_| self.links.sources.len() < SOURCES_MAX),
+                );
+                if keys.parse_link(Link::Reader, key).is_some() {
+                    self.links.reader = Some(key.to_owned());
+                }
                 self.has_committed_object |=
                     keys.parse(key).is_some_and(|it| is_committed(image, it));
             }

@@ -1,15 +1,20 @@
 //! Reads one remote segment back from the store. Only checksummed content counts: a server may return 200 for anything.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    ops::Range,
+};
 
 use bytes::Bytes;
 
 use crate::{
     controller::records::{RemoteLogV1, RemoteSegmentV1},
+    ids::Offset,
     remote::{
         Store, StoreError, StoreResult,
         format::{BlockEntry, INDEX_RANGE, Index},
         keys::ObjectName,
+        skips::merged,
     },
 };
 
@@ -54,6 +59,9 @@ pub(crate) struct Proof {
     failure: Option<Verdict>,
     /// While the repair copy is read: the original's lost object, and its index.
     original: Option<(ObjectName, Option<Index>)>,
+    /// The first lost object of the version that is being read.
+    lost_object: Option<ObjectName>,
+    lost: Vec<Range<Offset>>,
 }
 
 impl Proof {
@@ -68,12 +76,19 @@ impl Proof {
             reading: BTreeMap::new(),
             failure: None,
             original: None,
+            lost_object: None,
+            lost: Vec::new(),
         }
     }
 
     /// Returns the index of a lost segment, if it was intact.
     pub(crate) fn index(&self) -> Option<&Index> {
         self.original.as_ref()?.1.as_ref()
+    }
+
+    /// Returns the unreadable offsets of a lost segment.
+    pub(crate) fn lost_offsets(&self) -> Vec<Range<Offset>> {
+        merged(self.lost.clone())
     }
 
     pub(crate) fn reads(&self) -> usize {
@@ -112,7 +127,7 @@ impl Proof {
         if let (Some(Verdict::Lost(object)), None) = (self.verdict(), &self.original) {
             self.original = Some((object, self.index.take()));
             self.name.attempt = self.segment.repair_copy().attempt;
-            (self.failure, self.invalid) = (None, Vec::new());
+            (self.failure, self.lost_object, self.invalid) = (None, None, Vec::new());
             self.unread = VecDeque::from([Vec::new()]);
         }
     }
@@ -133,7 +148,19 @@ impl Proof {
         if !is_intact {
             let chunk = blocks.last().map(|it| self.name.chunk(it.chunk));
             let object = self.original.as_ref().map(|it| it.0).or(chunk);
-            self.failure = Some(Verdict::Lost(object.unwrap_or(self.name)));
+            self.lost_object
+                .get_or_insert_with(|| object.unwrap_or(self.name));
+            if blocks.is_empty() && self.original.is_none() {
+                self.lost.push(self.segment.base..self.segment.end);
+            }
+            let is_whole = blocks.last().is_some_and(|it| self.reads_whole(it));
+            let mut start = blocks.first().map_or(0, |it| it.chunk);
+            for block in blocks {
+                let offsets = std::mem::replace(&mut start, block.end)..block.end;
+                if !(is_whole && result.as_ref().is_ok_and(|it| matches(block, it))) {
+                    self.lost.push(offsets);
+                }
+            }
         }
     }
 
@@ -142,6 +169,8 @@ impl Proof {
             Index::decode(bytes, self.name).filter(|it| it.segment.epoch == self.segment.epoch);
         if let Some(index) = self.index.as_ref().filter(|_| self.depth != Depth::Index) {
             let chunks = index.blocks.chunk_by(|a, b| a.chunk == b.chunk);
+            // Readers prefer a repair copy that has an index.
+            self.lost.clear();
             self.unread = chunks.map(<[BlockEntry]>::to_vec).collect();
         }
         self.index.is_some()
@@ -166,6 +195,7 @@ impl Proof {
     pub(crate) fn verdict(&self) -> Option<Verdict> {
         let intact = || self.unread.is_empty().then_some(Verdict::Intact);
         let verdict = self.failure.clone().or_else(intact);
+        let verdict = verdict.map(|it| self.lost_object.map_or(it, Verdict::Lost));
         verdict.filter(|_| self.reading.is_empty())
     }
 }

@@ -39,8 +39,8 @@ pub(crate) fn local_step(manifest: &Manifest, local_start: Offset, wanted: Offse
     if local_start < wanted.min(manifest.start()) {
         return LocalStep::Delete(wanted.min(manifest.start()));
     }
-    match manifest.segments_from(local_start).first() {
-        Some(segment) if segment.end <= wanted => LocalStep::Prove(*segment),
+    match manifest.segments_from(local_start).next() {
+        Some(segment) if segment.end <= wanted => LocalStep::Prove(segment),
         _ => LocalStep::Wait,
     }
 }
@@ -51,19 +51,23 @@ pub(crate) fn expired_segments(
     config: TierConfig,
     other_bytes: u64,
     now: Timestamp,
-) -> impl Iterator<Item = &RemoteSegmentV1> {
+) -> impl Iterator<Item = RemoteSegmentV1> {
     let mut bytes = manifest.bytes() + other_bytes;
-    manifest.segments().iter().take_while(move |segment| {
+    manifest.segments().take_while(move |segment| {
         bytes -= segment.bytes;
-        let newest = if segment.max_timestamp < 0 {
-            segment.uploaded_ms
-        } else {
-            segment.max_timestamp
-        };
-        let age = now.as_millis().saturating_sub(newest);
-        config.ms.total.is_some_and(|limit| age > limit)
+        expiry_ms(segment, config).is_some_and(|at| now.as_millis() > at)
             || (config.bytes.total).is_some_and(|limit| bytes >= limit.unsigned_abs())
     })
+}
+
+/// Returns the time after which `retention.ms` lets a segment go.
+pub(crate) fn expiry_ms(segment: &RemoteSegmentV1, config: TierConfig) -> Option<i64> {
+    let newest = if segment.max_timestamp < 0 {
+        segment.uploaded_ms
+    } else {
+        segment.max_timestamp
+    };
+    Some(newest.saturating_add(config.ms.total?))
 }
 
 /// No later change makes garbage live, so any committed image may decide, and a late DELETE does no harm. An object above the
@@ -89,7 +93,7 @@ pub(super) fn is_committed(image: &MetadataImage, name: ObjectName) -> bool {
     owner.is_some_and(|it| it.is_named(name.base, name.attempt))
 }
 
-fn owner(manifest: &Manifest, name: ObjectName) -> Option<&RemoteSegmentV1> {
-    let first = manifest.segments_from(name.offset).first();
+fn owner(manifest: &Manifest, name: ObjectName) -> Option<RemoteSegmentV1> {
+    let first = manifest.segments_from(name.offset).next();
     first.filter(|it| it.base <= name.offset)
 }

@@ -389,7 +389,7 @@ fn tier_boundary(partition: &Partition, timestamp: i64) -> Option<FoundOffset> {
     let offset = match timestamp {
         // A follower serves only its local log, and its metadata may predate a deletion.
         EARLIEST if tiers.was_ever_tiered() && partition.leadership().is_some() => tiers.start(),
-        LATEST_TIERED => tiers.manifest().segments().last()?.end - 1,
+        LATEST_TIERED => tiers.manifest().last()?.end - 1,
         EARLIEST_PENDING_UPLOAD if tiers.is_tiered() => tiers.pending_start(),
         _ => return None,
     };

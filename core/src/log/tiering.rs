@@ -1,12 +1,14 @@
 //! What tiered storage needs from the local log. The log itself knows of no remote tier: its start is the local start.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 
 use super::{
     FetchSlice, FoundOffset, Log, ReadError, ReadRequest, read::search_batch, scan::BatchMetadata,
 };
 use crate::{
-    batch::BatchIter,
+    batch::{Batch, BatchBuilder, BatchHeader, BatchIter, Compression, NewRecord},
     ids::{Epoch, Offset},
     storage::Part,
 };
@@ -85,4 +87,37 @@ pub(crate) fn largest_timestamp(log: &Log) -> i64 {
         .iter()
         .filter_map(|it| it.max_timestamp())
         .fold(0, |largest, it| largest.max(it.timestamp))
+}
+
+/// Returns the offset after batches that have valid checksums, and no gap from `start` on.
+pub(crate) fn verified_end(bytes: &[u8], start: Offset) -> Option<Offset> {
+    let (mut end, mut size) = (start, 0);
+    for batch in BatchIter::new(bytes, 0).with_crc() {
+        let batch = batch.ok()?.bytes();
+        (end, size) = (
+            BatchMetadata::read(batch)
+                .filter(|it| it.base == end)?
+                .next(),
+            size + batch.len(),
+        );
+    }
+    (size == bytes.len() && size > 0).then_some(end)
+}
+
+/// Returns batches without records, which take a consumer past these offsets.
+pub(crate) fn fillers(epoch: Epoch, offsets: Range<Offset>) -> Bytes {
+    let mut model = BatchBuilder::new(Compression::None).leader_epoch(epoch);
+    let model = model
+        .append(&NewRecord::new(0, None, None))
+        .and_then(|()| model.build())
+        .expect("the record is empty");
+    let header = BatchHeader::read(&model).expect("it was just built");
+    let bases = offsets.clone().step_by(i32::MAX as usize);
+    let batches = bases.filter_map(|base| {
+        Batch::filler(
+            header,
+            base..offsets.end.min(base.saturating_add(i32::MAX.into())),
+        )
+    });
+    batches.flat_map(|it| it.head().to_vec()).collect()
 }

@@ -39,6 +39,8 @@ pub enum ConditionKind {
     Unknown,
     /// A follower is much slower than the others, and is left out of ISRs.
     SlowFollower,
+    /// A restored cluster still reads the objects of the old one.
+    RestoreUnfinished,
 }
 
 impl ConditionKind {
@@ -51,6 +53,7 @@ impl ConditionKind {
         Self::StoreNotOwned,
         Self::ObjectsMissing,
         Self::SlowFollower,
+        Self::RestoreUnfinished,
     ];
 
     /// Returns the name in metrics and log lines.
@@ -64,6 +67,7 @@ impl ConditionKind {
             Self::StoreNotOwned => "store_not_owned",
             Self::ObjectsMissing => "objects_missing",
             Self::SlowFollower => "slow_follower",
+            Self::RestoreUnfinished => "restore_unfinished",
             Self::Unknown => "unknown",
         }
     }

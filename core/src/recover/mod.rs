@@ -26,7 +26,7 @@ use crate::{
 };
 
 pub use self::{
-    remote::{PerformAll, RemoteBackup},
+    remote::{Gap, PerformAll, Progress, RemoteBackup, RemoteHistory},
     replica::ReplicaPlan,
     salvage::salvage_metadata,
 };

@@ -12,13 +12,11 @@ const ENTRY_BYTES_MIN: usize = 16 << 10;
 const DOWNLOADS_MAX: usize = 16;
 /// How long a download is safe from eviction, so that its reader gets it even if the cache is contended.
 const PIN_MS: u64 = 2_000;
-const RETRY_MS: u64 = 300;
+pub(crate) const RETRY_MS: u64 = 300;
 const IDLE_MS: u64 = 30_000;
 
 /// An object, and the position and CRC of a block in it.
 pub(crate) type CacheKey = (ObjectName, u64, u32);
-/// [`Store::get`], or [`Store::read_back`] for an object that need not exist.
-pub(crate) type Get = fn(&mut Store, String, Range<u64>) -> u64;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Miss {
@@ -37,6 +35,8 @@ struct Entry<T> {
 
 #[derive(Debug)]
 pub(crate) struct Cache<T> {
+    /// How long a missing or corrupt object is not tried again.
+    unreadable_ms: u64,
     bytes_max: usize,
     bytes: usize,
     entries: BTreeMap<CacheKey, Entry<T>>,
@@ -44,8 +44,9 @@ pub(crate) struct Cache<T> {
 }
 
 impl<T: Clone> Cache<T> {
-    pub(crate) const fn new(bytes_max: usize) -> Self {
+    pub(crate) const fn new(unreadable_ms: u64, bytes_max: usize) -> Self {
         Self {
+            unreadable_ms,
             bytes_max,
             bytes: 0,
             entries: BTreeMap::new(),
@@ -85,7 +86,7 @@ impl<T: Clone> Cache<T> {
     pub(crate) fn download(
         &mut self,
         now: Instant,
-        (store, get): (&mut Store, Get),
+        store: &mut Store,
         key: CacheKey,
         range: Range<u64>,
     ) -> bool {
@@ -107,7 +108,7 @@ impl<T: Clone> Cache<T> {
             self.remove(&oldest);
         }
         let object = keys.object(key.0);
-        self.downloads.insert(get(store, object, range), key);
+        self.downloads.insert(store.read_back(object, range), key);
         self.insert(key, Err(Miss::Later), bytes, Instant::NEVER);
         true
     }
@@ -126,21 +127,15 @@ impl<T: Clone> Cache<T> {
             Err(StoreError::Missing) => Err(Miss::Unreadable),
             Err(StoreError::Failed(_)) => Err(Miss::Later),
         };
+        // The audit reports the range. The store itself works.
         if matches!(value, Err(Miss::Unreadable)) {
             store.suspect = Some(key.0);
         }
-        if result.is_ok() && value.is_err() {
-            store.fail(
-                now,
-                "corruption",
-                format!(
-                    "{} is corrupt at position {}",
-                    store.keys()?.object(key.0),
-                    key.1
-                ),
-            );
-        }
-        let pinned_until = now.plus_millis(if value.is_ok() { PIN_MS } else { RETRY_MS });
+        let pinned_until = now.plus_millis(match result {
+            _ if value.is_ok() => PIN_MS,
+            Err(StoreError::Failed(_)) => RETRY_MS,
+            _ => self.unreadable_ms,
+        });
         self.insert(
             key,
             value,

@@ -5,8 +5,6 @@
 
 use std::collections::BTreeSet;
 
-use bytes::Bytes;
-
 use super::{format::Index, keys::ObjectName};
 use crate::{
     controller::records::{RemoteLogV1, RemoteSegmentV1},
@@ -19,9 +17,8 @@ pub(crate) struct Chain {
     listed: BTreeSet<ObjectName>,
     /// Indexes, the best one last.
     candidates: Vec<ObjectName>,
-    /// The latest first, each with its objects.
-    segments: Vec<(RemoteSegmentV1, Vec<ObjectName>)>,
-    corrupt_indexes: usize,
+    /// The latest first.
+    segments: Vec<RemoteSegmentV1>,
 }
 
 impl Chain {
@@ -37,32 +34,30 @@ impl Chain {
             listed,
             candidates,
             segments: Vec::new(),
-            corrupt_indexes: 0,
         }
     }
 
     /// Takes the index to read next, of those that reach `from`.
     pub(crate) fn next_index(&mut self, from: Offset) -> Option<ObjectName> {
-        let missing = from.max(self.header.start)
-            ..self
-                .segments
-                .last()
-                .map_or(Offset::MAX, |(next, _)| next.base);
+        let missing =
+            from.max(self.header.start)..self.segments.last().map_or(Offset::MAX, |next| next.base);
         std::iter::from_fn(|| self.candidates.pop()).find(|it| missing.contains(&it.offset))
     }
 
-    pub(crate) fn on_index(&mut self, name: ObjectName, object: &Bytes) {
-        match Index::decode(object, name) {
-            Some(index) if index.chunks().all(|it| self.listed.contains(&it)) => {
-                self.header.start = self.header.start.max(index.log.start);
-                // A listing cannot show which of the two is intact.
-                let copy = ObjectName::index(&index.log, &index.segment.repair_copy());
-                let copy = self.listed.range(copy.chunk(copy.base)..=copy).copied();
-                let objects = index.chunks().chain([name]).chain(copy);
-                self.segments.push((index.segment, objects.collect()));
-            }
-            Some(_) => {}
-            None => self.corrupt_indexes += 1,
+    /// Takes that index, if it is intact. An upload that lacks a chunk yields to another from its base, since it may be garbage.
+    pub(crate) fn on_index(&mut self, index: Option<&Index>) {
+        let Some(index) = index else { return };
+        let name = index.name();
+        let is_rival = |it: &ObjectName| {
+            (it.base, it.upload_epoch) == (name.base, name.upload_epoch)
+                && it.attempt != name.attempt
+                && it.offset >= name.offset
+        };
+        if index.chunks().all(|it| self.listed.contains(&it))
+            || !self.candidates.iter().any(is_rival)
+        {
+            self.header.start = self.header.start.max(index.log.start);
+            self.segments.push(index.segment);
         }
     }
 
@@ -71,36 +66,7 @@ impl Chain {
         self.header.start
     }
 
-    pub(crate) const fn corrupt_indexes(&self) -> usize {
-        self.corrupt_indexes
-    }
-
-    pub(crate) fn segments(&self) -> impl DoubleEndedIterator<Item = RemoteSegmentV1> {
-        self.segments.iter().rev().map(|(segment, _)| *segment)
-    }
-
-    pub(crate) fn objects(&self) -> impl Iterator<Item = ObjectName> {
-        self.segments
-            .iter()
-            .rev()
-            .flat_map(|(_, names)| names)
-            .copied()
-    }
-
-    /// Returns the records that build a manifest of these segments alone.
-    pub(crate) fn records(&self) -> impl Iterator<Item = RemoteLogV1> {
-        let start = self
-            .segments()
-            .next()
-            .map_or(0, |first| first.base)
-            .max(self.header.start);
-        self.segments()
-            .map(Some)
-            .chain([None])
-            .map(move |segment| RemoteLogV1 {
-                segment,
-                start,
-                ..self.header
-            })
+    pub(crate) fn segments(&self) -> impl Iterator<Item = RemoteSegmentV1> {
+        self.segments.iter().rev().copied()
     }
 }

@@ -10,7 +10,7 @@ use super::keys::ObjectName;
 use crate::{
     controller::records::{Record, RemoteLogV1, RemoteSegmentV1},
     ids::Offset,
-    log::AbortedTxn,
+    log::{AbortedTxn, tiering},
 };
 
 const VERSION: u8 = 1;
@@ -85,6 +85,25 @@ impl Block {
             aborted: take_field(&mut bytes)?,
             batches: take_field(&mut bytes)?,
         })
+    }
+
+    /// Returns the entries of a chunk whose index is lost, if its batches are intact.
+    pub(crate) fn entries(content: &Bytes, chunk: Offset) -> Option<Vec<BlockEntry>> {
+        let (mut rest, mut entries) = (content.clone(), Vec::<BlockEntry>::new());
+        while !rest.is_empty() || entries.is_empty() {
+            let position = content.len() - rest.len();
+            let (_, batches) = (take_field(&mut rest)?, take_field(&mut rest)?);
+            let block = &content[position..content.len() - rest.len()];
+            entries.push(BlockEntry {
+                end: tiering::verified_end(&batches, entries.last().map_or(chunk, |it| it.end))?,
+                max_timestamp: tiering::max_timestamp(&batches),
+                chunk,
+                position: length(position),
+                len: length(block.len()),
+                crc: crc32c::crc32c(block),
+            });
+        }
+        Some(entries)
     }
 
     pub(crate) const fn batches(&self) -> &Bytes {

@@ -34,6 +34,15 @@ pub(crate) enum Mark {
     Claim(StoreClaimV1),
 }
 
+/// An object among a cluster's marks that names another cluster, while a restore copies from one to the other.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Link {
+    /// The other has the objects that this one lacks.
+    Source,
+    /// The other needs this one's objects.
+    Reader,
+}
+
 impl ObjectName {
     pub(crate) const fn index(log: &RemoteLogV1, segment: &RemoteSegmentV1) -> Self {
         Self {
@@ -107,6 +116,29 @@ impl Keys {
         (self.mark(mark) == key).then_some(mark)
     }
 
+    pub(crate) fn link(&self, link: Link, other: &Self) -> String {
+        let kind = match link {
+            Link::Source => "source",
+            Link::Reader => "reader",
+        };
+        format!("{}{kind}-{}", self.marks(), other.cluster)
+    }
+
+    /// Returns the other cluster.
+    pub(crate) fn parse_link(&self, link: Link, key: &str) -> Option<Self> {
+        let cluster = key.rsplit_once('/')?.1.split_once('-')?.1.to_owned();
+        Some(Self { cluster }).filter(|it| self.link(link, it) == key)
+    }
+
+    /// Returns a key that sorts before the objects of the segments from `base` on, and after those of earlier ones.
+    pub(crate) fn before_segment(&self, log: &RemoteLogV1, base: Offset) -> String {
+        format!(
+            "{}{:010}-{base:020}",
+            self.partition((log.topic_id, log.partition_id)),
+            log.generation
+        )
+    }
+
     pub(crate) fn topic(&self, topic_id: Uuid) -> String {
         format!("{}{topic_id}/", self.segments())
     }
@@ -149,7 +181,7 @@ impl Keys {
     }
 }
 
-/// Returns the directory of a backup's key. The last key in a directory supersedes the others.
+/// Returns the directory of a backup's key. Its keys sort from the oldest to the latest.
 pub(crate) fn backup_series(key: &str) -> Option<&str> {
     let (series, version) = key
         .strip_prefix(BACKUPS)?
@@ -159,4 +191,15 @@ pub(crate) fn backup_series(key: &str) -> Option<&str> {
         .bytes()
         .all(|byte| byte.is_ascii_digit() || byte == b'-')
         .then_some(series)
+}
+
+/// Returns the topic of a manifest's backup.
+pub(crate) fn manifest_topic(key: &str) -> Option<Uuid> {
+    Uuid::from_base64(
+        backup_series(key)?
+            .split_once("/manifest-")?
+            .1
+            .rsplit_once('-')?
+            .0,
+    )
 }

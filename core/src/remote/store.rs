@@ -30,6 +30,10 @@ pub struct StoreStatus {
     pub requests: u64,
     /// The number of those that failed.
     pub failed_requests: u64,
+    /// The remote segments of the whole cluster.
+    pub segments: u64,
+    /// The number of those at which uploads wait.
+    pub segments_limit: u64,
 }
 
 #[derive(Debug, Default)]
@@ -49,6 +53,10 @@ pub(crate) struct Store {
     read_backs: BTreeSet<u64>,
     /// An object that a reader has just found missing or corrupt.
     pub(crate) suspect: Option<ObjectName>,
+    /// The clusters that have the objects that a restore has yet to copy.
+    sources: Vec<Keys>,
+    /// For each such read in flight: the id that its caller knows, its range, and the source to try next.
+    fallbacks: BTreeMap<u64, (u64, Range<u64>, usize)>,
 }
 
 impl Store {
@@ -77,15 +85,46 @@ impl Store {
         self.last_id
     }
 
-    pub(crate) fn get(&mut self, key: String, range: Range<u64>) -> u64 {
-        self.submit(StoreOp::Get { key, range })
-    }
-
     /// Reads from an object to learn whether it is there.
     pub(crate) fn read_back(&mut self, key: String, range: Range<u64>) -> u64 {
-        let id = self.get(key, range);
+        let id = self.submit(StoreOp::Get {
+            key,
+            range: range.clone(),
+        });
+        if !self.sources.is_empty() {
+            self.fallbacks.insert(id, (id, range, 0));
+        }
         self.read_backs.insert(id);
         id
+    }
+
+    pub(crate) fn set_sources(&mut self, sources: Vec<Keys>) {
+        self.sources = sources;
+    }
+
+    /// Returns the id that a result's caller knows, or `None` if the missing object is now read from a source.
+    pub(crate) fn resolve(&mut self, id: u64, result: &StoreResult) -> Option<u64> {
+        let Some((first, range, next)) = self.fallbacks.remove(&id) else {
+            return Some(id);
+        };
+        let source = self
+            .sources
+            .get(next)
+            .filter(|_| *result == Err(StoreError::Missing));
+        let Some(key) = source
+            .and_then(|it| Some(it.object(self.keys()?.parse(&self.pending.get(&first)?.1)?)))
+        else {
+            return Some(first);
+        };
+        self.last_id += 1;
+        self.totals.requests += 1;
+        self.fallbacks
+            .insert(self.last_id, (first, range.clone(), next + 1));
+        self.queue.push_back(StoreRequest {
+            id: self.last_id,
+            op: StoreOp::Get { key, range },
+        });
+        None
     }
 
     pub(crate) fn poll_request(&mut self) -> Option<StoreRequest> {

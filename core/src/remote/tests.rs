@@ -63,7 +63,7 @@ fn version_1_keeps_its_keys_and_bytes() {
 }
 
 #[test]
-fn repair_copy_keeps_its_keys_and_is_restored_with_its_original() {
+fn repair_copy_keeps_its_keys() {
     let original = index(10..20, 3, 7);
     let copy = Index {
         segment: original.segment.repair_copy(),
@@ -71,16 +71,6 @@ fn repair_copy_keeps_its_keys_and_is_restored_with_its_original() {
     };
     assert_eq!(copy.segment.attempt, 0xb_0000_0007);
     assert_eq!(copy.segment.repair_copy(), original.segment);
-    let all = [&original, &copy];
-    let listed = all.iter().flat_map(|it| it.chunks().chain([it.name()]));
-    let mut chain = Chain::new(original.log, listed.collect());
-    while let Some(name) = chain.next_index(0) {
-        chain.on_index(
-            name,
-            &all.iter().find(|it| it.name() == name).unwrap().encode(),
-        );
-    }
-    assert_eq!((chain.segments().count(), chain.objects().count()), (1, 4));
 }
 
 #[test]
@@ -99,8 +89,8 @@ fn changed_or_misplaced_index_is_rejected() {
 }
 
 #[test]
-fn chain_skips_deposed_leaders_and_incomplete_uploads() {
-    let (deposed, incomplete) = (index(0..90, 1, 1), index(30..40, 2, 4));
+fn chain_skips_deposed_leaders_and_incomplete_rivals() {
+    let (deposed, incomplete) = (index(0..90, 1, 1), index(10..30, 2, 4));
     let valid = [index(0..10, 1, 1), index(10..30, 2, 3)];
     let all = [
         &valid[0],
@@ -114,21 +104,18 @@ fn chain_skips_deposed_leaders_and_incomplete_uploads() {
         .flat_map(|it| it.chunks().filter(|it| it.attempt != 4).chain([it.name()]));
     let mut chain = Chain::new(deposed.log, listed.collect());
     while let Some(name) = chain.next_index(0) {
-        chain.on_index(
-            name,
-            &all.iter().find(|it| it.name() == name).unwrap().encode(),
-        );
+        chain.on_index(all.into_iter().find(|it| it.name() == name));
     }
     assert!(chain.segments().eq(valid.iter().map(|it| it.segment)));
 }
 
 #[test]
 fn full_cache_evicts_only_what_was_read() {
-    let (mut cache, mut store, now) = (Cache::new(2 << 20), Store::default(), Instant::ORIGIN);
+    let (mut cache, mut store, now) = (Cache::new(300, 2 << 20), Store::default(), Instant::ORIGIN);
     store.enable(Keys::new("c"));
     let key = |position| (index(0..1, 0, 0).name(), position, 0);
     for position in 0..2 {
-        assert!(cache.download(now, (&mut store, Store::get), key(position), 0..1 << 20));
+        assert!(cache.download(now, &mut store, key(position), 0..1 << 20));
         let id = store.poll_request().unwrap().id;
         cache.on_result(
             now,
@@ -137,9 +124,9 @@ fn full_cache_evicts_only_what_was_read() {
             |_, _| Some(()),
         );
     }
-    assert!(!cache.download(now, (&mut store, Store::get), key(2), 0..1 << 20));
+    assert!(!cache.download(now, &mut store, key(2), 0..1 << 20));
     cache.unpin(now, &key(1));
-    assert!(cache.download(now, (&mut store, Store::get), key(2), 0..1 << 20));
+    assert!(cache.download(now, &mut store, key(2), 0..1 << 20));
     assert_eq!(
         [0, 1].map(|it| cache.get(now, &key(it))),
         [Some(Ok(())), None]

@@ -9,7 +9,7 @@ use crate::{
     log::{AbortedTxn, FetchSlice, FoundOffset, ReadRequest, tiering},
     remote::{
         Store, StoreResult,
-        cache::{Cache, CacheKey, Get, Miss},
+        cache::{Cache, CacheKey, Miss, RETRY_MS},
         format::{Block, BlockEntry, INDEX_RANGE, Index},
         keys::ObjectName,
     },
@@ -18,6 +18,8 @@ use crate::{
 
 const BLOCK_CACHE_BYTES: usize = 24 << 20;
 const INDEX_CACHE_BYTES: usize = 8 << 20;
+/// A reader knows that a block is lost only while it knows that there is no repair copy.
+const LOST_INDEX_MS: u64 = 2_000;
 const READ_AHEAD_BLOCKS: usize = 8;
 
 #[derive(Debug)]
@@ -35,8 +37,8 @@ impl RemoteReader {
             store: Store::default(),
             rate: None,
             throttle: Throttle::NEW,
-            indexes: Cache::new(INDEX_CACHE_BYTES),
-            blocks: Cache::new(BLOCK_CACHE_BYTES),
+            indexes: Cache::new(LOST_INDEX_MS, INDEX_CACHE_BYTES),
+            blocks: Cache::new(RETRY_MS, BLOCK_CACHE_BYTES),
         }
     }
 
@@ -48,15 +50,30 @@ impl RemoteReader {
         request: &ReadRequest,
     ) -> Result<(FetchSlice, Vec<AbortedTxn>), Miss> {
         let tiers = Tiers::of(partition);
-        let index = self.index(
-            now,
-            tiers,
-            &tiers.manifest().segments_from(request.offset)[0],
-        )?;
+        let segment = tiers
+            .manifest()
+            .segments_from(request.offset)
+            .next()
+            .expect("the offset is below the end");
+        let from = request.offset.max(segment.base);
+        let skip = |miss, end| {
+            let fillers = tiering::fillers(
+                segment.epoch,
+                from..skipped_end(tiers, from, miss)?.min(end),
+            );
+            Ok((tiering::select(&fillers, request), Vec::new()))
+        };
+        let index = match self.index(now, tiers, &segment) {
+            Ok(index) => index,
+            Err(miss) => return skip(miss, segment.end),
+        };
         let entry = &index.blocks_from(request.offset)[0];
         let block = self.block(now, &index, entry);
         self.read_ahead(now, partition, entry.end);
-        let block = block?;
+        let block = match block {
+            Ok(block) => block,
+            Err(miss) => return skip(miss, entry.end),
+        };
         let slice = tiering::select(block.batches(), request);
         if slice.next_offset >= entry.end {
             self.blocks.unpin(now, &block_key(&index, entry));
@@ -74,7 +91,7 @@ impl RemoteReader {
             {
                 return;
             }
-            let Ok(index) = self.index(now, tiers, segment) else {
+            let Ok(index) = self.index(now, tiers, &segment) else {
                 left -= 1;
                 continue;
             };
@@ -100,17 +117,28 @@ impl RemoteReader {
     ) -> Result<Option<FoundOffset>, Miss> {
         let segments = tiers
             .manifest()
-            .segments_from(*from)
-            .iter()
+            .matching(*from, |it| it.max_timestamp >= time)
             .take_while(|it| it.base < until);
-        for segment in segments.filter(|it| it.max_timestamp >= time) {
-            let index = self.index(now, tiers, segment)?;
+        for segment in segments {
+            let index = match self.index(now, tiers, &segment) {
+                Ok(index) => index,
+                Err(miss) => {
+                    *from = skipped_end(tiers, segment.end - 1, miss)?.min(segment.end);
+                    continue;
+                }
+            };
             for entry in index
                 .blocks_from(*from)
                 .iter()
                 .filter(|it| it.max_timestamp >= time)
             {
-                let block = self.block(now, &index, entry)?;
+                let block = match self.block(now, &index, entry) {
+                    Ok(block) => block,
+                    Err(miss) => {
+                        *from = skipped_end(tiers, entry.end - 1, miss)?.min(entry.end);
+                        continue;
+                    }
+                };
                 self.blocks.unpin(now, &block_key(&index, entry));
                 if let Some(found) =
                     tiering::search(block.batches(), time, *from).map_err(|_| Miss::Unreadable)?
@@ -135,20 +163,20 @@ impl RemoteReader {
             [*segment, segment.repair_copy()].map(|it| ObjectName::index(&tiers.header(), &it));
         let has_copy = matches!(self.indexes.get(now, &(copy, 0, 0)), Some(Ok(_)));
         let fallback = (has_copy || self.indexes.was_unreadable(&(original, 0, 0)))
-            .then(|| self.load_index(now, copy, Store::read_back));
+            .then(|| self.load_index(now, copy));
         match fallback {
             Some(Ok(index)) => Ok(index),
             _ => self
-                .load_index(now, original, Store::get)
+                .load_index(now, original)
                 .or_else(|miss| fallback.unwrap_or(Err(miss))),
         }
     }
 
-    fn load_index(&mut self, now: Instant, name: ObjectName, get: Get) -> Result<Arc<Index>, Miss> {
+    fn load_index(&mut self, now: Instant, name: ObjectName) -> Result<Arc<Index>, Miss> {
         let key = (name, 0, 0);
         let Some(cached) = self.indexes.get(now, &key) else {
             self.indexes
-                .download(now, (&mut self.store, get), key, INDEX_RANGE);
+                .download(now, &mut self.store, key, INDEX_RANGE);
             return Err(Miss::Later);
         };
         cached.inspect(|_| self.indexes.unpin(now, &key))
@@ -159,10 +187,8 @@ impl RemoteReader {
         if self.blocks.was_unreadable(&key) {
             // The next try uses the repair copy, or an index with other blocks.
             let other = ObjectName::index(&index.log, &index.segment.repair_copy());
-            if matches!(
-                self.load_index(now, other, Store::read_back),
-                Err(Miss::Later)
-            ) && self.blocks.get(now, &key).is_some()
+            if matches!(self.load_index(now, other), Err(Miss::Later))
+                && self.blocks.get(now, &key).is_some()
             {
                 return Err(Miss::Later);
             }
@@ -176,7 +202,7 @@ impl RemoteReader {
             .is_none_or(|rate| self.throttle.credit(now, rate).is_ok())
             && self.blocks.download(
                 now,
-                (&mut self.store, Store::get),
+                &mut self.store,
                 key,
                 key.1..key.1 + u64::from(entry.len),
             )
@@ -212,6 +238,14 @@ impl RemoteReader {
         self.indexes.drop_idle(now);
         self.blocks.drop_idle(now);
     }
+}
+
+/// Returns the offset up to which a reader may skip what it could not read.
+fn skipped_end(tiers: Tiers<'_>, offset: Offset, miss: Miss) -> Result<Offset, Miss> {
+    tiers
+        .skip_end(offset)
+        .filter(|_| miss == Miss::Unreadable)
+        .ok_or(miss)
 }
 
 fn block_key(index: &Index, entry: &BlockEntry) -> CacheKey {

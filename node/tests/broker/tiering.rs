@@ -235,7 +235,10 @@ fn corrupt_chunk_is_never_served() {
         assert_eq!(error, ErrorCode::KafkaStorageError.code());
     }
     wait_until("the log line", || {
-        fixture.site.read_log().contains(".chunk is corrupt")
+        fixture
+            .site
+            .read_log()
+            .contains("of t-0 are missing or corrupt")
     });
     assert_eq!(connection.read_all("t", 0, 10).unwrap().len(), 25);
 }

@@ -86,9 +86,19 @@ pub(super) fn of(
         force_quorum(disks.get_mut(node)?, crate::clock::Clock::new(0).read(now))?;
         disks[node] = disks[node].snapshot(&mut cluster.streams.stream("backup"))?;
     }
+    let is_late = |node: usize| forced.map_or(cluster.hosts[node].is_absent, |only| only != node);
+    Some(on_disks(cluster, disks, is_late))
+}
+
+pub(super) fn on_disks(
+    cluster: &Cluster,
+    disks: Vec<Disk>,
+    is_late: impl Fn(usize) -> bool,
+) -> Cluster {
+    let now = cluster.now();
     let seats = cluster.hosts.iter().enumerate().map(|(node, host)| {
         let mut seat = host.seat.clone();
-        seat.is_late = forced.map_or(host.is_absent, |only| only != node);
+        seat.is_late = is_late(node);
         (seat, host.release.clone())
     });
     let ids = cluster.hosts.iter().map(|it| it.seat.id).collect();
@@ -108,7 +118,11 @@ pub(super) fn of(
     for (host, disk) in copy.hosts.iter_mut().zip(disks) {
         host.device.disk = disk;
     }
-    Some(copy)
+    copy
+}
+
+pub(super) fn identity(disk: &Disk) -> Option<MetaProperties> {
+    MetaProperties::parse(disk.read_file(META_PROPERTIES)?).ok()
 }
 
 /// Lets the copy catch up with the original's time.
@@ -152,7 +166,7 @@ pub(super) fn run_slice(cluster: &mut Cluster) {
 
 /// Does what `seedlog recover` does to make a node the only voter. Returns `None` if the command rejects the disk.
 fn force_quorum(disk: &mut Disk, now: Now) -> Option<()> {
-    let meta = MetaProperties::parse(disk.read_file(META_PROPERTIES)?).ok()?;
+    let meta = identity(disk)?;
     let mut scratch = disk.clone();
     let mut read_only = |op| match op {
         FileOp::List { .. } | FileOp::Open { .. } | FileOp::Read { .. } => scratch.apply(&op),

@@ -2,7 +2,7 @@
 //!
 //! That breaks Raft's invariants on purpose, so the recovered nodes are a [copy](super::copy) that only clients judge.
 
-use std::{cell::RefCell, collections::BTreeMap, rc::Rc};
+use std::{cell::RefCell, collections::BTreeMap, ops::Range, rc::Rc};
 
 use seedlog_core::time::{Instant, Now};
 
@@ -28,24 +28,63 @@ pub(super) fn inject(cluster: &mut Cluster, survivor: usize) -> Effect {
     };
     recovered.stores.right.objects = cluster.stores.right.objects.clone();
     bring_back_the_others(&mut recovered, survivor);
-    let mut reads = Vec::new();
-    for place in model.places().of_clients() {
-        if model.drained_bounds(place).is_some()
-            && model.in_sync_at_last_commit(place).contains(&survivor)
-        {
-            let (read, stream) = (Rc::default(), cluster.streams.stream("forced-quorum"));
-            let drain = Drain::new(
-                cluster.hosts.len(),
-                Target::new(model.places(), place),
-                stream,
-            );
-            recovered.add_client(Box::new(Reader(drain, Rc::clone(&read))));
-            reads.push((place, read));
-        }
-    }
-    if reads.is_empty() {
+    let survives = |it: &Place| {
+        model.drained_bounds(*it).is_some() && model.in_sync_at_last_commit(*it).contains(&survivor)
+    };
+    let required = Vec::from_iter(
+        model
+            .places()
+            .of_clients()
+            .filter(survives)
+            .map(Required::all),
+    );
+    if required.is_empty() {
         return Effect::None;
     }
+    read_again(
+        cluster,
+        &mut recovered,
+        &required,
+        (
+            CHECKER,
+            "a partition with a surviving in-sync replica keeps its records",
+        ),
+    );
+    Effect::Now
+}
+
+/// The records of the finished run that a copy must serve.
+pub(super) struct Required {
+    pub(super) place: Place,
+    pub(super) offsets: Range<i64>,
+    pub(super) except: Vec<Range<i64>>,
+}
+
+impl Required {
+    pub(super) const fn all(place: Place) -> Self {
+        Self {
+            place,
+            offsets: 0..i64::MAX,
+            except: Vec::new(),
+        }
+    }
+}
+
+pub(super) fn read_again(
+    cluster: &mut Cluster,
+    recovered: &mut Cluster,
+    required: &[Required],
+    (checker, guarantee): (&'static str, &str),
+) {
+    let reads = Vec::from_iter(required.iter().map(|it| {
+        let (read, stream) = (Rc::default(), cluster.streams.stream("forced-quorum"));
+        let target = Target::new(cluster.checkers.ghost().places(), it.place);
+        recovered.add_client(Box::new(Reader(
+            Drain::new(cluster.hosts.len(), target, stream),
+            Rc::clone(&read),
+        )));
+        read
+    }));
     let is_serving = recovered.run(recovered.now().plus_millis(RECOVERY_MS), |it| {
         it.all_ready() && it.all_idle()
     });
@@ -62,24 +101,26 @@ pub(super) fn inject(cluster: &mut Cluster, survivor: usize) -> Effect {
             },
             ToString::to_string,
         );
-        cluster.fail(
-            CHECKER,
-            "after a forced quorum, all nodes return and serve",
+        return cluster.fail(
+            checker,
+            &format!("all nodes return and serve, and {guarantee}"),
             seen,
         );
-        return Effect::Now;
     }
     // Retention has gone on.
     let end = cluster.now().plus_millis(recovered.now().as_millis());
-    cluster.checkers.model_mut().see_timer(survivor, end);
-    for (place, read) in reads {
-        compare(cluster, place, &read.borrow());
+    (0..cluster.hosts.len()).for_each(|node| cluster.checkers.model_mut().see_timer(node, end));
+    if let Some(seen) = required
+        .iter()
+        .zip(reads)
+        .find_map(|(it, read)| difference(cluster, it, &read.borrow()))
+    {
+        cluster.fail(checker, guarantee, seen);
     }
-    Effect::Now
 }
 
 /// Each returns with its old disk or an empty one. The survivor, on which all rely, may lose power once.
-fn bring_back_the_others(recovered: &mut Cluster, survivor: usize) {
+pub(super) fn bring_back_the_others(recovered: &mut Cluster, survivor: usize) {
     if recovered.chance.one_in(2) {
         let until = recovered
             .now()
@@ -96,21 +137,29 @@ fn bring_back_the_others(recovered: &mut Cluster, survivor: usize) {
     }
 }
 
-fn compare(cluster: &mut Cluster, place: Place, read: &BTreeMap<i64, SeenRecord>) {
-    let model = cluster.checkers.ghost();
-    let mut kept = model.drained(place).range(model.deletable(place)..);
-    if let Some((offset, _)) = kept.find(|(offset, record)| read.get(offset) != Some(record)) {
-        let seen = format!(
-            "offset {offset} of {} has {:?}",
-            model.places().partition(place),
-            read.get(offset)
-        );
-        cluster.fail(
-            CHECKER,
-            "a partition with a surviving in-sync replica keeps its records",
-            seen,
-        );
-    }
+fn difference(
+    cluster: &Cluster,
+    required: &Required,
+    read: &BTreeMap<i64, SeenRecord>,
+) -> Option<String> {
+    let (
+        model,
+        Required {
+            place,
+            offsets,
+            except,
+        },
+    ) = (cluster.checkers.ghost(), required);
+    let is_required =
+        |offset| offsets.contains(offset) && !except.iter().any(|it| it.contains(offset));
+    let mut kept = model.drained(*place).range(model.deletable(*place)..);
+    let (offset, _) =
+        kept.find(|(offset, record)| is_required(*offset) && read.get(offset) != Some(record))?;
+    Some(format!(
+        "offset {offset} of {} has {:?}",
+        model.places().partition(*place),
+        read.get(offset)
+    ))
 }
 
 /// Keeps what it reads to itself, since a copy has no model of the partitions.

@@ -170,6 +170,7 @@ impl Cluster {
             Fault::Limit { .. } => Effect::None,
             Fault::SmallLimits { .. } | Fault::StartHigh { .. } => Effect::Later,
             Fault::LateRequests { for_ms } => late_requests::start(self, *for_ms),
+            Fault::Tiered(step) => super::tiered_recovery::inject(self, *step),
             Fault::ForceQuorum { node } => forced_quorum::inject(self, *node),
             Fault::Together(faults) => inject_all(self, faults),
             Fault::AfterSending(api, us, it) => arm(self, Operation::Sent(api.clone()), *us, it),

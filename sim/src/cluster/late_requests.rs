@@ -300,7 +300,7 @@ pub(super) fn happen(cluster: &mut Cluster, event: LateEvent) {
     }
 }
 
-fn deliver(cluster: &mut Cluster, node: usize, listener: u16, bytes: Bytes) {
+pub(super) fn deliver(cluster: &mut Cluster, node: usize, listener: u16, bytes: Bytes) {
     cluster.tally.fault(LATE_REQUEST).effective += 1;
     cluster.request_faults.late.connections += 1;
     let connection = ConnectionId(FIRST_CONNECTION + cluster.request_faults.late.connections);

@@ -46,6 +46,7 @@ pub(super) fn inject(cluster: &mut Cluster, objects: LostObjects) -> Effect {
     let stored = &mut cluster.stores.right.objects;
     let lost: Vec<_> = stored.extract_if(.., is_lost).collect();
     for (key, content) in &lost {
+        cluster.stores.has_lost = true;
         uploads::see_loss(cluster.checkers.model_mut(), key, content);
     }
     if lost.is_empty() {

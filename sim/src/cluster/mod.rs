@@ -51,6 +51,7 @@ mod requests;
 pub(crate) mod store_side;
 mod tally;
 mod taps;
+mod tiered_recovery;
 mod topic_incarnations;
 
 pub use client_side::ClientId;

@@ -21,6 +21,9 @@ pub(super) struct Stores {
     /// The remote segments of which any object was requested, except by the upload that verifies its index.
     pub(super) read_attempts: BTreeSet<u64>,
     unverified_indexes: BTreeSet<String>,
+    /// A fault has removed objects, or sent a write elsewhere.
+    pub(super) has_lost: bool,
+    pub(super) moment: Option<super::tiered_recovery::Moment>,
     /// The operation and the key of the first request that changes an object.
     pub(super) first_write: Option<(&'static str, String)>,
 }
@@ -33,6 +36,8 @@ impl Stores {
             read_attempts: BTreeSet::new(),
             unverified_indexes: BTreeSet::new(),
             first_write: None,
+            has_lost: false,
+            moment: None,
         }
     }
 
@@ -130,6 +135,7 @@ pub(super) fn happen(cluster: &mut Cluster, event: StoreEvent) {
         StoreEvent::Completes(result, caller) => complete(cluster, result, caller),
         StoreEvent::Lands(op, endpoint @ (Endpoint::Other | Endpoint::WebServer), caller) => {
             if let StoreOp::Put { key, parts } = &op {
+                cluster.stores.has_lost = true;
                 uploads::see_misdirected(cluster.checkers.model_mut(), key, &parts.concat());
             }
             let result = match endpoint {

@@ -108,7 +108,7 @@ pub(crate) const fn shared_part(attempt: u64) -> u64 {
     attempt & u32::MAX as u64
 }
 
-fn offsets_of(key: &str, content: &[u8]) -> Option<Range<i64>> {
+pub(crate) fn offsets_of(key: &str, content: &[u8]) -> Option<Range<i64>> {
     if key.ends_with(".chunk") {
         return offsets_in(content);
     }
@@ -116,7 +116,7 @@ fn offsets_of(key: &str, content: &[u8]) -> Option<Range<i64>> {
     Some(number(4)?..number(1)? + 1)
 }
 
-fn place_of(model: &ReferenceModel, key: &str) -> Option<Place> {
+pub(crate) fn place_of(model: &ReferenceModel, key: &str) -> Option<Place> {
     let (topic_id, index) = partition_of(key)?;
     model.places.by_id(topic_id, index)
 }

@@ -4,7 +4,9 @@ use super::cluster::survival;
 use crate::{
     network::{Cut, Ends},
     partition_table::topic_partition,
-    plan::{Aim, Fault, Order, PlannedDiskFault, PlannedFault, StoreFault, Trigger},
+    plan::{
+        Aim, Fault, Order, PlannedDiskFault, PlannedFault, StoreFault, TieredRecovery, Trigger,
+    },
     random::{Stream, Streams},
     scenario::{CONTROL_PLANE, DATA_PLANE, Scenario},
 };
@@ -67,7 +69,32 @@ pub fn with_second_faults(mut scenario: Scenario, seed: u64) -> Scenario {
         let (when, what) = (Trigger::End, Fault::ForceQuorum { node });
         scenario.plan.faults.insert(0, PlannedFault { when, what });
     }
-    scenario
+    with_tiered_recovery(scenario, stream)
+}
+
+/// Ends a tiered run with a restore, and half of them with one of the other steps too.
+fn with_tiered_recovery(mut scenario: Scenario, stream: &mut Stream) -> Scenario {
+    if !scenario.is_tiered() {
+        return scenario;
+    }
+    let other = [TieredRecovery::Adopt, TieredRecovery::Disable]
+        .get(stream.index(4))
+        .copied();
+    for what in other
+        .into_iter()
+        .chain([TieredRecovery::Restore])
+        .map(Fault::Tiered)
+    {
+        scenario.plan.faults.insert(
+            0,
+            PlannedFault {
+                when: Trigger::End,
+                what,
+            },
+        );
+    }
+    let at = stream.below(scenario.safety_ms);
+    scenario.fault_at(at, Fault::Tiered(TieredRecovery::Snapshot))
 }
 
 /// Moves the roles again and again, each time with a second fault or with late requests.

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::{
     devices::{ClockFault, LinkFault, PlannedDiskFault},
-    operator::{Endpoint, LostObjects, OperatorFault},
+    operator::{Endpoint, LostObjects, OperatorFault, TieredRecovery},
     text::PlanError,
 };
 pub use crate::{
@@ -290,6 +290,8 @@ pub enum Fault {
         /// The survivor.
         node: usize,
     },
+    /// The operator recovers or reconfigures a copy of a tiered cluster.
+    Tiered(TieredRecovery),
 }
 
 /// The kind of [`Fault::LateRequests`].
@@ -369,6 +371,7 @@ impl Fault {
             Self::LateRequests { .. } => LATE_REQUEST,
             Self::StartHigh { .. } => "high-start",
             Self::ForceQuorum { .. } => "forced-quorum",
+            Self::Tiered(step) => step.kind(),
             Self::Ordered { order } => order.kind(),
             Self::Recreate { .. } => RECREATION,
             Self::Lull { .. } => "lull",
@@ -412,6 +415,7 @@ impl Fault {
             | Self::BatchCompletions { .. }
             | Self::Audit { .. }
             | Self::LoseMajority { .. }
+            | Self::Tiered(_)
             | Self::Store(..)
             | Self::Lull { .. } => None,
             Self::Operator(fault) => fault.node(),

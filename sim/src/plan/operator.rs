@@ -97,3 +97,28 @@ impl OperatorFault {
         }
     }
 }
+
+/// A step of [`Fault::Tiered`](super::Fault::Tiered). All but the first are meant for [`Trigger::End`](super::Trigger::End).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum TieredRecovery {
+    /// Saves the store and the metadata logs.
+    Snapshot,
+    /// Restores a new cluster from the saved store or the present one, which may lose an object. The copy is killed twice.
+    Restore,
+    /// Forces a quorum on a saved metadata log, which lacks the later uploads.
+    Adopt,
+    /// Turns tiering off for a topic, and on again.
+    Disable,
+}
+
+impl TieredRecovery {
+    pub(crate) const fn kind(self) -> &'static str {
+        match self {
+            Self::Snapshot => super::SNAPSHOT,
+            Self::Restore => "store-restore",
+            Self::Adopt => "upload-adoption",
+            Self::Disable => "tiering-disabled",
+        }
+    }
+}

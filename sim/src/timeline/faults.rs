@@ -130,6 +130,7 @@ fn wording(fault: &Fault, names: &Names) -> Wording {
         ),
         Fault::FailRequests { for_ms, .. } => lasting("some requests fail", for_ms),
         Fault::LateRequests { for_ms } => lasting("requests arrive late", for_ms),
+        Fault::Tiered(step) => (format!("tiered storage: {}", step.kind()), None),
         Fault::ForceQuorum { .. } => ("forced to be the only voter".to_owned(), None),
         Fault::Store(fault, for_ms) => lasting(format!("object store: {fault:?}"), for_ms),
         Fault::Operator(fault) => operator(fault),

@@ -67,22 +67,7 @@ impl Versions {
         name: &str,
         value: &str,
     ) -> Bytes {
-        let request = IncrementalAlterConfigsRequestData {
-            resources: vec![AlterConfigsResource {
-                resource_type: TOPIC,
-                resource_name: target.topic.clone().into(),
-                configs: vec![AlterableConfig {
-                    name: name.to_owned().into(),
-                    config_operation: SET,
-                    value: Some(value.to_owned().into()),
-                    ..Default::default()
-                }],
-                ..Default::default()
-            }],
-            validate_only: false,
-            ..Default::default()
-        };
-        frame(ALTER_CONFIGS, correlation, &request)
+        configure_topic(correlation, target, name, value)
     }
 
     /// Returns the error code of the change of one topic's settings.
@@ -92,6 +77,25 @@ impl Versions {
         let resource = resource.ok_or("IncrementalAlterConfigs answer without the topic")?;
         Ok(resource.error_code)
     }
+}
+
+pub(crate) fn configure_topic(correlation: i32, target: &Target, name: &str, value: &str) -> Bytes {
+    let request = IncrementalAlterConfigsRequestData {
+        resources: vec![AlterConfigsResource {
+            resource_type: TOPIC,
+            resource_name: target.topic.clone().into(),
+            configs: vec![AlterableConfig {
+                name: name.to_owned().into(),
+                config_operation: SET,
+                value: Some(value.to_owned().into()),
+                ..Default::default()
+            }],
+            ..Default::default()
+        }],
+        validate_only: false,
+        ..Default::default()
+    };
+    frame(ALTER_CONFIGS, correlation, &request)
 }
 
 /// The first DeleteTopics version with topic ids.

@@ -19,6 +19,7 @@ mod setup;
 mod shipped;
 mod wire;
 
+pub(crate) use self::admin::configure_topic;
 pub use admin_command::AdminCommand;
 pub(crate) use audit::AuditPlan;
 pub(crate) use audit::transactions::{final_read, processor};

@@ -21,6 +21,7 @@ use crate::{
         balancing::{tagged, untagged},
         messages::AssignReplicasToDirsRequestData,
     },
+    remote::skips::{self, SKIP},
 };
 
 const ENABLE: &str = "remote.storage.enable";
@@ -115,6 +116,14 @@ pub(super) fn check_configs(
     topic: &str,
     configs: &OverrideMap,
 ) -> Result<(), ApiError> {
+    match skips::parse(configs).as_deref() {
+        None => Err(format!(
+            "{SKIP} must be a list of PARTITION:FIRST-LAST, such as 0:100-199,2:50-59."
+        )),
+        Some([]) => Ok(()),
+        Some(_) => image.require(Capability::SkippedOffsets),
+    }
+    .map_err(|message| ApiError::new(ErrorCode::InvalidConfig, message))?;
     match (is_set(image.topic_configs(topic), ENABLE), is_set(configs, ENABLE)) {
         (_, true) if is_internal_topic(topic) => Err("An internal topic cannot use tiered storage.".to_owned()),
         (_, true) => image.require(Capability::TieredStorage),

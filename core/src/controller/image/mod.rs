@@ -11,6 +11,7 @@ mod configs;
 mod credentials;
 mod error;
 mod index;
+mod manifest;
 mod offline;
 mod partition;
 mod recovery;
@@ -24,7 +25,6 @@ pub(crate) use self::access::QuotaKey;
 pub(crate) use self::balancing::without;
 pub(crate) use self::offline::{LOST_DIRECTORY, io_error_marker, is_offline_in, offline_marker};
 pub(crate) use self::recovery::{FORCED_EPOCH_SKIP, PRODUCER_ID_SKIP};
-pub(crate) use self::remote::{Manifest, REMOTE_SEGMENTS_MAX};
 pub use self::{
     cluster::BrokerImage,
     configs::{ConfigResource, ResourceKind},
@@ -32,6 +32,7 @@ pub use self::{
     partition::{NO_LEADER, PartitionImage},
     topics::TopicImage,
 };
+pub(crate) use self::{manifest::Manifest, remote::remote_segments_max};
 
 use self::{cluster::Brokers, configs::Configs, topics::Topics};
 use super::records::{
@@ -160,7 +161,12 @@ impl MetadataImage {
             Record::Partition(record) => self.replay_partition(record),
             Record::PartitionChange(record) => self.replay_partition_change(record),
             Record::LeaderRecovery(record) => Ok(self.recoveries.set(*record)),
-            Record::RemoteLog(record) => Ok(self.remote.replay(record)),
+            Record::RemoteLog(it) => Ok(self
+                .remote
+                .replay((it.topic_id, it.partition_id), |to| to.apply(it))),
+            Record::RemoteSegments(it) => Ok(self
+                .remote
+                .replay((it.topic_id, it.partition_id), |to| to.apply_packed(it))),
             Record::RemoteTombstone(record) => Ok(self.remote.add_tombstone(record.topic_id)),
             Record::ManualAssignment(record) => Ok(self.balancing.mark(record)),
             Record::Balancing(record) => Ok(self.balancing.set_goals(record)),

@@ -5,108 +5,25 @@ use std::{
     sync::Arc,
 };
 
-use super::Change;
+use super::{Change, Manifest, MetadataImage};
 use crate::{
-    controller::records::{Record, RemoteLogV1, RemoteSegmentV1, RemoteTombstoneV1, StoreClaimV1},
-    ids::{Offset, Uuid},
+    controller::{
+        Capability,
+        records::{Record, RemoteTombstoneV1, StoreClaimV1},
+    },
+    ids::Uuid,
 };
 
-/// Every node holds all remote segments of the cluster in memory.
-pub(crate) const REMOTE_SEGMENTS_MAX: usize = 500_000;
 const TOMBSTONES_MAX: usize = 10_000;
 const TOKENS_MAX: usize = 16;
 
-/// One partition's remote log. Within a generation, its start and end only rise, and an offset never changes its segment.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Manifest {
-    generation: u32,
-    start: Offset,
-    /// In offset order. A gap follows a loss that an operator accepted.
-    segments: Vec<RemoteSegmentV1>,
-    bytes: u64,
-}
-
-impl Manifest {
-    pub(crate) const EMPTY: &Self = &Self {
-        generation: 0,
-        start: 0,
-        segments: Vec::new(),
-        bytes: 0,
-    };
-
-    pub(crate) const fn generation(&self) -> u32 {
-        self.generation
+/// Every node holds all remote segments of the cluster in memory.
+pub(crate) fn remote_segments_max(image: &MetadataImage) -> usize {
+    if image.supports(Capability::ManifestBackups) {
+        25_000_000
+    } else {
+        500_000
     }
-
-    pub(crate) const fn start(&self) -> Offset {
-        self.start
-    }
-
-    /// Returns the offset from which records await their upload.
-    pub(crate) fn end(&self) -> Offset {
-        self.segments.last().map_or(self.start, |last| last.end)
-    }
-
-    pub(crate) const fn bytes(&self) -> u64 {
-        self.bytes
-    }
-
-    pub(crate) fn segments(&self) -> &[RemoteSegmentV1] {
-        &self.segments
-    }
-
-    /// Returns the segments that end above `offset`.
-    pub(crate) fn segments_from(&self, offset: Offset) -> &[RemoteSegmentV1] {
-        &self.segments[self.segments.partition_point(|it| it.end <= offset)..]
-    }
-
-    pub(crate) fn accepts(&self, segment: &RemoteSegmentV1) -> bool {
-        let extends = self
-            .segments
-            .last()
-            .is_some_and(|last| is_same(last, segment));
-        segment.end > segment.base.max(self.end()) && (extends || segment.base >= self.end())
-    }
-
-    /// Returns a record that changes nothing.
-    pub(crate) const fn header(&self, (topic_id, partition_id): (Uuid, i32)) -> RemoteLogV1 {
-        RemoteLogV1 {
-            topic_id,
-            partition_id,
-            generation: self.generation,
-            segment: None,
-            start: self.start,
-        }
-    }
-
-    fn apply(&mut self, record: &RemoteLogV1) {
-        if record.generation > self.generation {
-            *self = Self {
-                generation: record.generation,
-                start: self.start,
-                ..Self::default()
-            };
-        }
-        if let Some(segment) = record.segment {
-            self.bytes -= self
-                .segments
-                .pop_if(|last| is_same(last, &segment))
-                .map_or(0, |last| last.bytes);
-            self.bytes += segment.bytes;
-            self.segments.push(segment);
-        }
-        self.start = self.start.max(record.start);
-        let expired = self.segments.len() - self.segments_from(self.start).len();
-        self.bytes -= self
-            .segments
-            .drain(..expired)
-            .map(|it| it.bytes)
-            .sum::<u64>();
-    }
-}
-
-fn is_same(one: &RemoteSegmentV1, other: &RemoteSegmentV1) -> bool {
-    one.is_named(other.base, other.attempt)
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -158,19 +75,19 @@ impl RemoteLogs {
         self.segments > 0
     }
 
-    pub(crate) const fn is_full(&self) -> bool {
-        self.segments >= REMOTE_SEGMENTS_MAX
+    pub(crate) const fn segment_count(&self) -> usize {
+        self.segments
     }
 
-    pub(super) fn replay(&mut self, record: &RemoteLogV1) -> Change {
-        let manifest = Arc::make_mut(
-            self.manifests
-                .entry((record.topic_id, record.partition_id))
-                .or_default(),
-        );
-        self.segments -= manifest.segments.len();
-        manifest.apply(record);
-        self.segments += manifest.segments.len();
+    pub(super) fn replay(
+        &mut self,
+        partition: (Uuid, i32),
+        apply: impl FnOnce(&mut Manifest),
+    ) -> Change {
+        let manifest = Arc::make_mut(self.manifests.entry(partition).or_default());
+        self.segments -= manifest.len();
+        apply(manifest);
+        self.segments += manifest.len();
         Change::None
     }
 
@@ -179,7 +96,7 @@ impl RemoteLogs {
             .manifests
             .extract_if((topic_id, 0)..=(topic_id, i32::MAX), |_, _| true);
         if let Some(segments) = removed
-            .map(|(_, it)| it.segments.len())
+            .map(|(_, it)| it.len())
             .reduce(|sum, count| sum + count)
         {
             self.segments -= segments;
@@ -202,17 +119,9 @@ impl RemoteLogs {
     }
 
     /// Emits the rest of a snapshot, after the [`Self::headers`].
-    pub(super) fn for_each_record(&self, emit: &mut dyn FnMut(Record)) {
+    pub(super) fn for_each_record(&self, is_packed: bool, emit: &mut dyn FnMut(Record)) {
         for (partition, manifest) in &self.manifests {
-            for segment in &manifest.segments {
-                emit(
-                    RemoteLogV1 {
-                        segment: Some(*segment),
-                        ..manifest.header(*partition)
-                    }
-                    .into(),
-                );
-            }
+            manifest.for_each_record(*partition, is_packed, emit);
         }
         for &topic_id in &self.tombstones {
             emit(RemoteTombstoneV1 { topic_id }.into());

@@ -6,6 +6,7 @@ use crate::controller::records::{
     TopicV1, VotersV1,
 };
 use crate::fnv::Fnv;
+use crate::{controller::Capability, ids::Uuid};
 
 impl MetadataImage {
     /// Returns the shortest list of records that builds this image from nothing, in an order fixed by names.
@@ -27,11 +28,12 @@ impl MetadataImage {
 
     fn for_each_record(&self, emit: &mut dyn FnMut(Record)) {
         self.for_each_but_segments(emit);
-        self.remote.for_each_record(emit);
+        self.remote
+            .for_each_record(self.supports(Capability::ManifestBackups), emit);
     }
 
-    /// Emits a snapshot without the remote segments, tombstones and claims.
-    pub(crate) fn for_each_but_segments(&self, emit: &mut dyn FnMut(Record)) {
+    /// Emits the feature levels and the cluster id.
+    fn for_each_of_identity(&self, emit: &mut dyn FnMut(Record)) {
         // The metadata version comes first, because it gates the other records.
         let first = self.features.get_key_value(METADATA_VERSION);
         let rest = self
@@ -55,6 +57,38 @@ impl MetadataImage {
                 .into(),
             );
         }
+    }
+
+    /// Emits a manifest, after enough of the cluster and of its topic to restore it alone. The last partition gives their number.
+    pub(crate) fn for_each_of_manifest(
+        &self,
+        key @ (topic_id, _): (Uuid, i32),
+        emit: &mut dyn FnMut(Record),
+    ) -> Option<()> {
+        let (topic, manifest) = (self.topic_by_id(topic_id)?, self.remote.get(key)?);
+        self.for_each_of_identity(emit);
+        emit(
+            TopicV1 {
+                topic_id,
+                name: topic.name().as_str().to_owned(),
+            }
+            .into(),
+        );
+        emit(
+            topic
+                .partitions()
+                .last()?
+                .to_record(topic_id, topic.partition_count() - 1)
+                .into(),
+        );
+        emit(manifest.header(key).into());
+        manifest.for_each_record(key, true, emit);
+        Some(())
+    }
+
+    /// Emits a snapshot without the remote segments, tombstones and claims.
+    pub(crate) fn for_each_but_segments(&self, emit: &mut dyn FnMut(Record)) {
+        self.for_each_of_identity(emit);
         if !self.voters.is_empty() {
             emit(
                 VotersV1 {

@@ -21,7 +21,7 @@ pub use self::{
         UnregisterBrokerV1, VoterV1, VotersV1,
     },
     credentials::{RemoveScramCredentialV1, ScramCredentialV1},
-    remote::{RemoteLogV1, RemoteSegmentV1, RemoteTombstoneV1, StoreClaimV1},
+    remote::{RemoteLogV1, RemoteSegmentV1, RemoteSegmentsV1, RemoteTombstoneV1, StoreClaimV1},
     topics::{
         ClearElrV1, LeaderRecoveryV1, PartitionChangeV1, PartitionV1, RemoveTopicV1, TopicV1,
     },
@@ -203,6 +203,8 @@ records! {
     BrokerDefaults(BrokerDefaultsV1) = 34 v 1 level 6,
     /// The cluster renews its claim to the object store.
     StoreClaim(StoreClaimV1) = 35 v 1 level 6,
+    /// Older remote segments of a partition.
+    RemoteSegments(RemoteSegmentsV1) = 36 v 1 level 6,
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! Bodies of the records about tiered storage. Frozen: a change is a new version beside the old one.
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{Epoch, Offset, Uuid};
@@ -32,7 +33,7 @@ pub struct RemoteSegmentV1 {
     pub epoch: Epoch,
     /// The epoch of the leader that uploaded it.
     pub upload_epoch: Epoch,
-    /// A random number that makes its keys unique.
+    /// Makes its keys unique. A leader counts its uploads from a random number.
     pub attempt: u64,
     /// The size of its batches.
     pub bytes: u64,
@@ -56,6 +57,47 @@ impl RemoteSegmentV1 {
     /// Returns whether a base offset and an attempt name this segment or a repair copy of it, at any length.
     pub(crate) const fn is_named(&self, base: Offset, attempt: u64) -> bool {
         self.base == base && (self.attempt ^ attempt).trailing_zeros() >= u32::BITS
+    }
+}
+
+/// A page of a manifest. Only snapshots and backups have this record.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct RemoteSegmentsV1 {
+    /// The topic.
+    pub topic_id: Uuid,
+    /// The partition index.
+    pub partition_id: i32,
+    /// Each segment as its differences from the one before it.
+    #[serde(with = "whole")]
+    pub packed: Bytes,
+}
+
+/// Copies bytes at once, where a `Vec<u8>` would take them one by one.
+mod whole {
+    use bytes::Bytes;
+    use serde::{Deserializer, Serializer, de};
+
+    pub(super) fn serialize<S: Serializer>(bytes: &Bytes, to: S) -> Result<S::Ok, S::Error> {
+        to.serialize_bytes(bytes)
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Bytes, D::Error> {
+        from.deserialize_byte_buf(Visitor)
+    }
+
+    struct Visitor;
+
+    impl de::Visitor<'_> for Visitor {
+        type Value = Bytes;
+
+        fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+            f.write_str("bytes")
+        }
+
+        fn visit_byte_buf<E>(self, bytes: Vec<u8>) -> Result<Bytes, E> {
+            Ok(bytes.into())
+        }
     }
 }
 

@@ -81,6 +81,12 @@ fn access_samples() -> Vec<Record> {
             token: 3,
         }
         .into(),
+        RemoteSegmentsV1 {
+            topic_id: Uuid([0xaa; 16]),
+            partition_id: 1,
+            packed: vec![2, 20].into(),
+        }
+        .into(),
     ]
 }
 

@@ -6,11 +6,12 @@ use bytes::Bytes;
 use rand::SeedableRng;
 use rand_chacha::ChaCha12Rng;
 
-use super::{PerformAll, RemoteBackup, TRIES_MAX, segments};
+use super::{PerformAll, RemoteBackup, RemoteHistory};
 use crate::{
     batch::{BatchBuilder, Compression, NewRecord},
     boundary::BrokerConfig,
     controller::{
+        Capability,
         decide::{OFFSETS_TOPIC, invalid_topic_name},
         image::{FORCED_EPOCH_SKIP, LOST_DIRECTORY, MetadataImage, NO_LEADER, PRODUCER_ID_SKIP},
         records::{
@@ -43,13 +44,33 @@ impl RemoteBackup {
     /// # Errors
     /// If the store fails, or the node is not both a broker and a controller.
     pub fn restore(
-        mut self,
+        self,
         config: &BrokerConfig,
         brokers: Option<&[NodeId]>,
         seed: [u8; 32],
         now: Timestamp,
         perform: PerformAll<'_>,
     ) -> Result<Plan, RecoverError> {
+        let (mut plan, history) = self.prepare(config, brokers, seed, now, perform)?;
+        plan.report.extend(
+            history
+                .copy(perform, &mut |_, _| {})?
+                .iter()
+                .map(ToString::to_string),
+        );
+        Ok(plan)
+    }
+
+    /// As [`Self::restore`], but leaves the copy to the caller. The same seed gives the same new cluster.
+    #[doc(hidden)]
+    pub fn prepare(
+        mut self,
+        config: &BrokerConfig,
+        brokers: Option<&[NodeId]>,
+        seed: [u8; 32],
+        now: Timestamp,
+        perform: PerformAll<'_>,
+    ) -> Result<(Plan, RemoteHistory), RecoverError> {
         let node = config.node_id;
         if !config.is_broker()
             || !(config.is_alone() || config.listeners.iter().any(|it| it.is_controller()))
@@ -67,14 +88,10 @@ impl RemoteBackup {
             return Err(RecoverError(problem));
         }
         let rng = &mut ChaCha12Rng::from_seed(seed);
+        rng.set_stream(
+            crc32c::crc32c(self.image.cluster_id().unwrap_or_default().as_bytes()).into(),
+        );
         let (cluster_id, directory_id) = (random_id(rng).to_string(), random_id(rng));
-        let to = Keys::new(&cluster_id);
-        let mut report = self.copy(&to, now, perform).map_err(|error| {
-            RecoverError(format!(
-                "{error}; delete {} from the store, and repeat the command",
-                to.segments()
-            ))
-        })?;
         let meta = MetaProperties {
             cluster_id: Some(cluster_id.clone()),
             node_id: node,
@@ -98,57 +115,22 @@ impl RemoteBackup {
             root().join(files::META_PROPERTIES),
             meta.encode(),
         ));
-        report.push(format!(
-            "The new cluster is {cluster_id}. Its replicas are on brokers {}.",
-            join([node].iter().chain(&peers))
-        ));
-        Ok(Plan {
-            report,
+        let plan = Plan {
+            report: vec![format!(
+                "The new cluster is {cluster_id}. Its replicas are on brokers {}.",
+                join([node].iter().chain(&peers))
+            )],
             loses_data: true,
             changes,
             next_step: format!(
                 "Start node {node}, then any other nodes with empty log directories."
             ),
-        })
-    }
-
-    /// A running cluster may delete an object after it was listed, so its partition is then read again.
-    fn copy(
-        &mut self,
-        to: &Keys,
-        now: Timestamp,
-        perform: PerformAll<'_>,
-    ) -> Result<Vec<String>, RecoverError> {
-        let mut report = Vec::new();
-        for (&key, chain) in &mut self.partitions {
-            let name = format!(
-                "{}-{}",
-                self.image
-                    .topic_by_id(key.0)
-                    .expect("the partition is of this image")
-                    .name(),
-                key.1
-            );
-            let (mut copied, mut tries) = (BTreeSet::new(), 1);
-            while !segments::copy(chain, (&self.keys, to), &mut copied, perform)? {
-                if tries == TRIES_MAX {
-                    return Err(RecoverError(format!(
-                        "the objects of {name} changed during {TRIES_MAX} copies"
-                    )));
-                }
-                (*chain, tries) = (
-                    segments::read(&self.keys, &self.image, key, perform)?,
-                    tries + 1,
-                );
-            }
-            report.extend((tries > 1).then(|| {
-                format!(
-                    "{name} changed during the copy: {}.",
-                    segments::describe(chain, now)
-                )
-            }));
+        };
+        self.history.clusters.insert(0, Keys::new(&cluster_id));
+        if image.supports(Capability::ManifestBackups) {
+            self.history.link(perform)?;
         }
-        Ok(report)
+        Ok((plan, self.history))
     }
 
     fn schema_log(
@@ -158,7 +140,7 @@ impl RemoteBackup {
     ) -> Result<Vec<FileChange>, RecoverError> {
         if image
             .topic(registry::TOPIC)
-            .is_some_and(|it| self.partitions.contains_key(&(it.id(), 0)))
+            .is_some_and(|it| self.history.manifests.contains_key(&(it.id(), 0)))
         {
             return Ok(Vec::new());
         }

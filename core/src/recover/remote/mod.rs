@@ -1,31 +1,36 @@
 //! Restores a cluster from its object store alone.
 //!
-//! The new cluster has a new id and its own copy of every object. The old one may therefore go on writing and deleting.
+//! The new cluster has a new id, and gets its own copy of every object. The old one may therefore go on.
 
+mod backups;
 mod bootstrap;
+mod history;
+mod salvage;
 mod segments;
+mod store;
+#[cfg(test)]
+mod tests;
+mod topics;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use bytes::Bytes;
-
+pub use self::history::{Gap, Progress, RemoteHistory};
+use self::{
+    backups::{Backup, Catalogue, records},
+    segments::{Manifests, manifests_of},
+};
 use super::{RecoverError, join, replay};
 use crate::{
     config::tiering::is_set,
     controller::{
+        Capability,
         decide::is_internal_topic,
         image::{MetadataImage, TopicImage},
-        records::Record,
+        records::{Record, RemoteLogV1},
     },
     coordinator::RestoredOffset,
-    ids::Uuid,
     registry,
-    remote::{
-        StoreError, StoreOp, StoreResult,
-        chain::Chain,
-        format::{BACKUP_RANGE, decode_fields},
-        keys::{BACKUPS, Keys, backup_series},
-    },
+    remote::{StoreOp, StoreResult, keys::Keys},
     time::Timestamp,
 };
 
@@ -34,92 +39,136 @@ pub type PerformAll<'a> = &'a mut dyn FnMut(Vec<StoreOp>) -> Vec<StoreResult>;
 
 /// How often to read again what a running cluster keeps replacing.
 const TRIES_MAX: usize = 10;
-
-#[derive(Debug)]
-struct Backup {
-    fields: Vec<Bytes>,
-    uploaded_ms: i64,
-}
+const PARTITIONS_PER_STEP: usize = 32;
 
 /// Everything that a cluster has uploaded.
 #[derive(Debug)]
 pub struct RemoteBackup {
-    keys: Keys,
     /// Without remote segments.
     image: MetadataImage,
-    uploaded_ms: i64,
-    partitions: BTreeMap<(Uuid, i32), Chain>,
+    uploaded_ms: Option<i64>,
+    history: RemoteHistory,
     groups: Vec<Backup>,
     schemas: Option<Backup>,
+    problems: Vec<String>,
 }
 
 impl RemoteBackup {
-    /// Reads the backups and the indexes, and changes nothing. A store with several clusters needs a `cluster_id`.
+    /// Reads the backups and the latest indexes, and changes nothing. A store with several clusters needs a `cluster_id`.
     ///
     /// # Errors
-    /// If the store fails, the cluster is not unique, or a backup is corrupt.
+    /// If the store fails, the cluster is not unique, or no backup of its topics is intact.
     pub fn read(
         cluster_id: Option<&str>,
         now: Timestamp,
         perform: PerformAll<'_>,
     ) -> Result<Self, RecoverError> {
-        let listing = list(perform, BACKUPS)?;
-        let series: BTreeSet<&str> = listing
-            .iter()
-            .filter_map(|key| backup_series(key))
-            .collect();
-        let cluster = choose_cluster(&series, cluster_id, now, perform)?;
+        Self::read_with_progress(cluster_id, now, perform, &mut |_, _| {})
+    }
+
+    /// As [`Self::read`], with its progress in partitions.
+    #[doc(hidden)]
+    pub fn read_with_progress(
+        cluster_id: Option<&str>,
+        now: Timestamp,
+        perform: PerformAll<'_>,
+        progress: Progress<'_>,
+    ) -> Result<Self, RecoverError> {
+        let (catalogue, mut problems) = (Catalogue::list(perform)?, Vec::new());
+        let cluster = catalogue.choose_cluster(cluster_id, now, perform)?;
         // Offsets first: while the cluster runs, later reads see more, so fewer offsets are clamped.
-        let groups = series
-            .iter()
-            .filter(|it| it.starts_with(&format!("{cluster}/groups-")));
-        let groups = groups
-            .map(|it| latest(perform, it))
-            .collect::<Result<_, _>>()?;
-        let metadata = latest(perform, &format!("{cluster}/metadata"))?;
-        let mut image = MetadataImage::new();
-        for field in &metadata.fields {
-            replay(
-                &mut image,
-                &Record::decode(field).map_err(|error| RecoverError(error.to_string()))?,
-            )?;
+        let groups = catalogue.read(&format!("{cluster}/groups-"), &mut problems, perform)?;
+        let metadata = catalogue
+            .read(&format!("{cluster}/metadata"), &mut problems, perform)?
+            .pop();
+        // The listing makes up for a corrupt manifest.
+        let manifests =
+            catalogue.read(&format!("{cluster}/manifest-"), &mut Vec::new(), perform)?;
+        let (image, lasts, mut stored) = load(metadata.as_ref(), manifests, &mut problems)?;
+        let id = image
+            .cluster_id()
+            .ok_or_else(|| RecoverError(join(&problems)))?;
+        let mut clusters = vec![Keys::new(id)];
+        // The cluster may itself have been restored, and lost before its copy ended.
+        if let Some(earlier) = RemoteHistory::resume(id, perform)? {
+            (clusters, stored) = (
+                earlier.clusters,
+                earlier.manifests.into_iter().chain(stored).collect(),
+            );
         }
-        let (keys, mut partitions) = (
-            Keys::new(image.cluster_id().unwrap_or_default()),
-            BTreeMap::new(),
-        );
-        for topic in image.topics().filter(|it| {
-            is_set(
-                image.topic_configs(it.name().as_str()),
-                "remote.storage.enable",
-            )
-        }) {
-            for key in (0..topic.partition_count()).map(|index| (topic.id(), index)) {
-                partitions.insert(key, segments::read(&keys, &image, key, perform)?);
+        let tiered = || {
+            image
+                .topics()
+                .filter(|it| is_set(image.topic_configs(it.name().as_str()), topics::ENABLE))
+        };
+        let keys = tiered()
+            .flat_map(|topic| (0..topic.partition_count()).map(|index| (topic.id(), index)));
+        let mut manifests =
+            Manifests::from_iter(keys.map(|key| (key, stored.remove(&key).unwrap_or_default())));
+        let (mut done, total) = (0, manifests.len());
+        for step in Vec::from_iter(&mut manifests).chunks_mut(PARTITIONS_PER_STEP) {
+            segments::complete(&clusters[0], step, &lasts, perform)?;
+            done += step.len();
+            progress(done, total);
+        }
+        // Otherwise a topic is in a backup before its first upload.
+        if !image.supports(Capability::ManifestBackups) || !problems.is_empty() {
+            for id in topics::unknown(&clusters[0], &image, perform)? {
+                problems.push(format!("{} has the records of a topic that is in no backup: it is newer, or was deleted", clusters[0].topic(id)));
             }
         }
         // Schemas last, so that they cover as many of the records as possible.
-        let schemas = series
-            .get(format!("{cluster}/schemas").as_str())
-            .map(|it| latest(perform, it))
-            .transpose()?;
+        let schemas = Catalogue::list(perform)?
+            .read(&format!("{cluster}/schemas"), &mut problems, perform)?
+            .pop();
+        let topics = tiered()
+            .map(|it| (it.id(), it.name().to_string()))
+            .collect();
+        let history = RemoteHistory {
+            clusters,
+            topics,
+            manifests,
+            is_linked: false,
+        };
         Ok(Self {
-            keys,
             image,
-            uploaded_ms: metadata.uploaded_ms,
-            partitions,
+            uploaded_ms: metadata.map(|it| it.uploaded_ms),
+            history,
             groups,
             schemas,
+            problems,
         })
+    }
+
+    /// Returns whether the [`Self::report`] names a backup or a topic that is missing.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn has_problems(&self) -> bool {
+        !self.problems.is_empty()
+    }
+
+    /// Lists every object, and returns what is missing. Its progress is in segments.
+    #[doc(hidden)]
+    pub fn check(
+        &self,
+        perform: PerformAll<'_>,
+        progress: Progress<'_>,
+    ) -> Result<Vec<Gap>, RecoverError> {
+        self.history.walk(false, perform, progress)
     }
 
     /// Describes what a restore would bring back, and how old that is.
     #[must_use]
     pub fn report(&self, now: Timestamp) -> Vec<String> {
         let cluster = self.image.cluster_id().unwrap_or_default().escape_debug();
-        let mut lines = vec![format!(
-            "Cluster {cluster}: topics and configs were uploaded {}.",
-            age(now, self.uploaded_ms)
+        let mut lines = vec![self.uploaded_ms.map_or_else(
+            || format!("Cluster {cluster}:"),
+            |at| {
+                format!(
+                    "Cluster {cluster}: topics and configs were uploaded {}.",
+                    age(now, at)
+                )
+            },
         )];
         for topic in self
             .image
@@ -137,6 +186,7 @@ impl RemoteBackup {
             ),
         });
         lines.push("Not restored: later records and changes, SCRAM users, the configs of single brokers, transactional ids and share groups.".to_owned());
+        lines.extend(self.problems.iter().map(|it| format!("Incomplete: {it}.")));
         lines
     }
 
@@ -151,13 +201,14 @@ impl RemoteBackup {
                 "  {name}: the schema registry, last uploaded {}",
                 age(now, schemas.uploaded_ms)
             ));
-        } else if !self.partitions.contains_key(&(topic.id(), 0)) {
+        } else if !self.history.manifests.contains_key(&(topic.id(), 0)) {
             lines.push(format!(
                 "  {name}: not tiered, so it is restored without records"
             ));
         }
         for ((_, index), partition) in self
-            .partitions
+            .history
+            .manifests
             .range((topic.id(), 0)..=(topic.id(), i32::MAX))
         {
             lines.push(format!(
@@ -169,9 +220,23 @@ impl RemoteBackup {
 
     fn with_segments(&self) -> MetadataImage {
         let mut image = self.image.clone();
-        for record in self.partitions.values().flat_map(Chain::records) {
+        let is_packed = image.supports(Capability::ManifestBackups);
+        for (key, manifest) in &self.history.manifests {
+            let start = manifest
+                .segments()
+                .next()
+                .map_or(0, |it| it.base)
+                .max(manifest.start());
             // This fails only below the feature level that a tiered topic needs.
-            let _ = image.replay(&record.into());
+            let emit = &mut |record| drop(image.replay(&record));
+            emit(
+                RemoteLogV1 {
+                    start,
+                    ..manifest.header(*key)
+                }
+                .into(),
+            );
+            manifest.for_each_record(*key, is_packed, emit);
         }
         image
     }
@@ -184,123 +249,42 @@ impl RemoteBackup {
     }
 }
 
-fn choose_cluster<'a>(
-    series: &BTreeSet<&'a str>,
-    wanted: Option<&str>,
-    now: Timestamp,
-    perform: PerformAll<'_>,
-) -> Result<&'a str, RecoverError> {
-    let clusters: Vec<&str> = series
-        .iter()
-        .filter_map(|it| it.strip_suffix("/metadata"))
-        .collect();
-    match (
-        &clusters[..],
-        clusters.iter().find(|it| Some(**it) == wanted),
-    ) {
-        (_, Some(cluster)) => return Ok(cluster),
-        ([only], _) if wanted.is_none() => return Ok(only),
-        ([], _) => {
-            return Err(RecoverError(
-                "the store has no backup; check seedlog.remote.storage.url".to_owned(),
-            ));
+/// Returns the image, the last segments that the metadata's backup names, and the manifests.
+fn load(
+    metadata: Option<&Backup>,
+    mut backups: Vec<Backup>,
+    problems: &mut Vec<String>,
+) -> Result<(MetadataImage, Manifests, Manifests), RecoverError> {
+    let (mut image, mut manifests) = (MetadataImage::new(), Manifests::new());
+    let all = records(metadata.map_or(&[], |it| &it.fields))?;
+    let lasts = manifests_of(&all);
+    for mut record in all {
+        if let Record::RemoteLog(log) = &mut record {
+            log.segment = None;
         }
-        _ => {}
+        replay(&mut image, &record)?;
     }
-    let describe = |cluster: &&str| {
-        let backup = latest(perform, &format!("{cluster}/metadata"));
-        format!(
-            "{} ({})",
-            cluster.escape_debug(),
-            backup.map_or_else(
-                |error| error.0,
-                |it| format!("uploaded {}", age(now, it.uploaded_ms))
-            )
-        )
-    };
-    Err(RecoverError(format!(
-        "choose one of the store's clusters with --cluster-id: {}",
-        join(clusters.iter().map(describe))
-    )))
-}
-
-fn latest(perform: PerformAll<'_>, series: &str) -> Result<Backup, RecoverError> {
-    let prefix = format!("{BACKUPS}{series}/");
-    for _ in 0..TRIES_MAX {
-        let Some(key) = list(perform, &prefix)?
-            .into_iter()
-            .rfind(|it| backup_series(it) == Some(series))
-        else {
-            continue;
-        };
-        let Some(object) = perform_one(
-            perform,
-            StoreOp::Get {
-                key: key.clone(),
-                range: BACKUP_RANGE,
-            },
-        )?
-        else {
-            continue;
-        };
-        let backup = decode_fields(&object).and_then(|mut fields| {
-            Some(Backup {
-                uploaded_ms: i64::from_be_bytes(*fields.pop()?.first_chunk()?),
-                fields,
-            })
-        });
-        return backup
-            .ok_or_else(|| RecoverError(format!("{key} is corrupt, or from a later release")));
+    if metadata.is_none() {
+        problems.push("no backup of the metadata is intact, so only tiered topics are restored, without ACLs, group offsets or schemas".to_owned());
     }
-    Err(RecoverError(format!(
-        "{prefix} changed during {TRIES_MAX} reads; repeat the command"
-    )))
-}
-
-fn list(perform: PerformAll<'_>, prefix: &str) -> Result<Vec<String>, RecoverError> {
-    let mut keys: Vec<String> = Vec::new();
-    loop {
-        let (after, count) = (keys.last().cloned().unwrap_or_default(), keys.len());
-        let page = perform_one(
-            perform,
-            StoreOp::List {
-                prefix: prefix.to_owned(),
-                after: after.clone(),
-            },
-        )?
-        .unwrap_or_default();
-        keys.extend(
-            String::from_utf8_lossy(&page)
-                .lines()
-                .filter(|key| *key > after.as_str())
-                .map(str::to_owned),
-        );
-        if keys.len() == count {
-            return Ok(keys);
+    backups.sort_by(|a, b| a.version.cmp(&b.version));
+    for backup in backups {
+        let records = records(&backup.fields)?;
+        let own = manifests_of(&records);
+        // An older one may be that of a deleted topic.
+        if metadata.is_none_or(|it| it.version < backup.version)
+            && own.values().any(|it| it.len() > 0)
+        {
+            let added = topics::add(&mut image, &records)?;
+            problems.extend(added.map(|it| {
+                format!(
+                    "the configs of topic {it} are in no backup, so it gets unlimited retention"
+                )
+            }));
         }
+        manifests.extend(own);
     }
-}
-
-fn perform_one(perform: PerformAll<'_>, op: StoreOp) -> Result<Option<Bytes>, RecoverError> {
-    Ok(perform_many(perform, &[op])?.pop().flatten())
-}
-
-/// A result is `None` if its object is missing.
-fn perform_many(
-    perform: PerformAll<'_>,
-    ops: &[StoreOp],
-) -> Result<Vec<Option<Bytes>>, RecoverError> {
-    let results = perform(ops.to_vec());
-    assert_eq!(results.len(), ops.len(), "each operation has a result");
-    let check = |(result, op): (StoreResult, &StoreOp)| match result {
-        Err(StoreError::Failed(text)) => Err(RecoverError(format!(
-            "{} {}: {text}",
-            op.describe().0,
-            op.describe().1
-        ))),
-        result => Ok(result.ok()),
-    };
-    results.into_iter().zip(ops).map(check).collect()
+    Ok((image, lasts, manifests))
 }
 
 fn age(now: Timestamp, then_ms: i64) -> String {

@@ -67,6 +67,10 @@ impl Access {
         }
     }
 
+    pub(super) const fn has_reader(&self) -> bool {
+        self.ownership.has_reader()
+    }
+
     pub(super) const fn has_claim(&self) -> bool {
         self.ownership.has_claim()
     }
@@ -89,7 +93,8 @@ impl Access {
         });
         let ownership = self.ownership.condition(&standing(env));
         let all: Vec<_> = (ownership.into_iter().chain(failure))
-            .chain(losses.conditions(node))
+            .chain(self.ownership.restore_conditions())
+            .chain(losses.conditions(node, env.cluster().image()))
             .collect();
         if all != self.conditions.0 {
             self.conditions = (all, true);

@@ -9,7 +9,7 @@ use crate::{
     remote::{
         Store, StoreError, StoreOp, StoreResult,
         chain::Chain,
-        format::INDEX_RANGE,
+        format::{INDEX_RANGE, Index},
         keys::{Keys, ObjectName},
     },
     replication::{SlotId, Tiers},
@@ -123,7 +123,9 @@ impl Adoption {
                     key.clone_into(after);
                 }
             }
-            (Step::Read(chain, Some(name)), Ok(object)) => chain.on_index(*name, object),
+            (Step::Read(chain, Some(name)), Ok(object)) => {
+                chain.on_index(Index::decode(object, *name).as_ref())
+            }
             (Step::Read(..), Err(StoreError::Missing)) => {}
             _ => return false,
         }

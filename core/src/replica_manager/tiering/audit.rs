@@ -1,13 +1,17 @@
 //! Walks the remote segments of the partitions that this broker leads, at a bounded rate, and remembers the lost ones.
 
-use std::{collections::BTreeMap, ops::Bound};
+use std::{
+    collections::BTreeMap,
+    ops::{Bound, Range},
+};
 
 use rand::Rng;
 
 use crate::{
-    controller::records::RemoteSegmentV1,
+    controller::{Capability, image::MetadataImage, records::RemoteSegmentV1},
     ids::{NodeId, Offset, TopicPartition},
     protocol::health::{Condition, ConditionKind},
+    remote::skips::{self, SKIP},
     replication::{Partitions, SlotId, Tiers},
 };
 
@@ -31,16 +35,24 @@ pub(super) struct Audit {
 
 impl Audit {
     /// Begins the first round anywhere, so that a broker that restarts often reaches all segments.
-    pub(super) fn begin(&mut self, rng: &mut impl Rng, partitions: &Partitions, tiered: &[SlotId]) {
-        if tiered.is_empty() || std::mem::replace(&mut self.has_begun, true) {
+    pub(super) fn begin<T>(
+        &mut self,
+        rng: &mut impl Rng,
+        partitions: &Partitions,
+        leaders: &BTreeMap<SlotId, T>,
+    ) {
+        if leaders.is_empty() || std::mem::replace(&mut self.has_begun, true) {
             return;
         }
         let mut index = |len: usize| (rng.next_u32() as usize).checked_rem(len).unwrap_or(0);
-        let slot = tiered[index(tiered.len())];
-        let segments = partitions
-            .get(slot)
-            .map_or(&[][..], |it| Tiers::of(it).manifest().segments());
-        let offset = segments.get(index(segments.len())).map_or(0, |it| it.base);
+        let slot = *leaders
+            .keys()
+            .nth(index(leaders.len()))
+            .expect("it is in range");
+        let manifest = partitions.get(slot).map(|it| Tiers::of(it).manifest());
+        let offset = manifest
+            .and_then(|it| it.segments().nth(index(it.len())))
+            .map_or(0, |it| it.base);
         self.position = Some((Bound::Included(slot), offset));
     }
 
@@ -72,8 +84,8 @@ impl Audit {
     ) -> Option<(SlotId, RemoteSegmentV1, bool)> {
         let segment_at = |(slot, offset): Position| {
             let manifest = Tiers::of(partitions.get(slot)?).manifest();
-            let segment = manifest.segments_from(offset).first()?;
-            Some((slot, *segment, losses.has(slot, segment.base)))
+            let segment = manifest.segments_from(offset).next()?;
+            Some((slot, segment, losses.has(slot, segment.base)))
         };
         if let Some((slot, segment, false)) = self.suspect.take().and_then(segment_at) {
             return Some((slot, segment, true));
@@ -91,6 +103,8 @@ impl Audit {
             if found.is_some() {
                 return found;
             }
+            // Bounds the walk over empty partitions.
+            self.credit -= i64::from(!is_same);
         }
         None
     }
@@ -100,6 +114,7 @@ impl Audit {
 struct Loss {
     partition: TopicPartition,
     segment: RemoteSegmentV1,
+    offsets: Vec<Range<Offset>>,
     key: String,
     is_on_disk: bool,
 }
@@ -118,12 +133,13 @@ impl Losses {
         slot: SlotId,
         partition: TopicPartition,
         segment: RemoteSegmentV1,
-        (key, is_on_disk): (String, bool),
+        (offsets, key, is_on_disk): (Vec<Range<Offset>>, String, bool),
     ) {
         if self.all.len() < LOSSES_MAX {
             let loss = Loss {
                 partition,
                 segment,
+                offsets,
                 key,
                 is_on_disk,
             };
@@ -162,34 +178,56 @@ impl Losses {
     }
 
     /// Describes the first few, with adjacent segments as one range.
-    pub(super) fn conditions(&self, node: NodeId) -> Vec<Condition> {
-        let mut ranges: Vec<(&Loss, Offset)> = Vec::new();
+    pub(super) fn conditions(&self, node: NodeId, image: &MetadataImage) -> Vec<Condition> {
+        let configs = |loss: &Loss| image.topic_configs(loss.partition.topic.as_str());
+        let mut ranges: Vec<(&Loss, Range<Offset>)> = Vec::new();
         for loss in self.all.values() {
-            match ranges.last_mut() {
-                Some((first, end))
-                    if (&first.partition, first.is_on_disk, *end)
-                        == (&loss.partition, loss.is_on_disk, loss.segment.base) =>
-                {
-                    *end = loss.segment.end
+            let skipped = skips::of_partition(configs(loss), loss.partition.partition);
+            for offsets in &loss.offsets {
+                match ranges.last_mut() {
+                    _ if !loss.is_on_disk
+                        && skipped
+                            .iter()
+                            .any(|it| it.start <= offsets.start && offsets.end <= it.end) => {}
+                    Some((first, all))
+                        if (&first.partition, first.is_on_disk, all.end)
+                            == (&loss.partition, loss.is_on_disk, offsets.start) =>
+                    {
+                        all.end = offsets.end
+                    }
+                    _ => ranges.push((loss, offsets.clone())),
                 }
-                _ => ranges.push((loss, loss.segment.end)),
             }
         }
-        let describe = |(loss, end): &(&Loss, Offset)| {
-            let Loss { partition, key, .. } = loss;
+        let describe = |(loss, offsets): &(&Loss, Range<Offset>)| {
+            let (Loss { partition, key, .. }, first, last) = (loss, offsets.start, offsets.end - 1);
+            let (topic, index) = (&partition.topic, partition.partition);
+            let cannot = "cannot upload them again: restore the objects, or";
             let remedy = if loss.is_on_disk {
-                format!("broker {node} keeps those records and uploads them again")
+                "keeps those records and uploads them again".to_owned()
+            } else if image.supports(Capability::SkippedOffsets) {
+                let others = skips::parse(configs(loss)).unwrap_or_default().into_iter();
+                let others = String::from_iter(
+                    others.map(|(index, it)| format!("{index}:{}-{},", it.start, it.end - 1)),
+                );
+                // A heartbeat's report is small.
+                if others.len() > 1000 {
+                    format!(
+                        "{cannot} let consumers skip them by adding {index}:{first}-{last} to the topic's {SKIP}"
+                    )
+                } else {
+                    format!(
+                        "{cannot} let consumers skip them with: seedlog topic alter {topic} --config {SKIP}={others}{index}:{first}-{last}"
+                    )
+                }
             } else {
                 format!(
-                    "broker {node} cannot upload them again: restore the objects, or give up all records before them too with: \
-                     seedlog topic trim {} -p {} --before-offset {end}",
-                    partition.topic, partition.partition
+                    "{cannot} give up all records before them too with: seedlog topic trim {topic} -p {index} --before-offset {}",
+                    loss.segment.end.max(offsets.end)
                 )
             };
             format!(
-                "offsets {} to {} of {partition} are missing or corrupt in the object store, first {key}; {remedy}",
-                loss.segment.base,
-                end - 1
+                "offsets {first} to {last} of {partition} are missing or corrupt in the object store, first {key}; broker {node} {remedy}"
             )
         };
         let more = (ranges.len() > NAMED_MAX).then(|| {

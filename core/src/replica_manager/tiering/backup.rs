@@ -1,24 +1,30 @@
-//! Uploads what a restore needs besides the records: the metadata without its secrets, the offsets of groups, and the schemas.
+//! Uploads what a restore needs besides the records: the metadata without its secrets, the manifests, the offsets of groups, and the schemas.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 
 use crate::{
     cluster::remote_logs,
-    config::broker_key,
+    config::{broker_key, tiering::is_set},
     controller::{
+        Capability,
         decide::OFFSETS_TOPIC,
-        image::{MetadataImage, ResourceKind},
+        image::{Manifest, MetadataImage, ResourceKind},
         records::Record,
     },
     deletion::TAKEOVER,
-    ids::Offset,
+    ids::{Offset, Uuid},
     registry,
-    remote::{StoreError, StoreOp, StoreResult, format::encode_fields},
+    remote::{StoreError, StoreOp, StoreResult, format::encode_fields, keys::Keys},
     replica_manager::Env,
     replication::Partitions,
 };
+
+/// Brokers other than the housekeeper back the metadata up once in this many ticks, in case that one cannot.
+const SPARE_TICKS: u64 = 10;
+
+type PartitionId = (Uuid, i32);
 
 /// The state that this broker's coordinators have loaded.
 #[derive(Clone, Copy)]
@@ -34,6 +40,7 @@ enum Series {
     Metadata,
     Groups(i32),
     Schemas,
+    Manifest(PartitionId),
 }
 
 /// A key holds the position of the source log, so it sorts after earlier backups, and an unchanged log is not uploaded again.
@@ -48,11 +55,24 @@ pub(super) struct Backups {
     checks: usize,
     checking: Option<(u64, Series)>,
     is_check_due: bool,
+    ticks: u64,
+    /// The tiered partitions in this broker's last metadata backup, and in the one that it is uploading.
+    covered: [BTreeSet<PartitionId>; 2],
+    /// An upload has asked for a metadata backup since the last tick.
+    is_demanded: bool,
+    /// The generation, the start and the last base of the manifests of the partitions that this broker leads.
+    manifests: BTreeMap<PartitionId, (u32, Offset, Option<Offset>)>,
+    /// Those that are uploaded now, and after the next tick.
+    changed: [BTreeSet<PartitionId>; 2],
 }
 
 impl Backups {
-    pub(super) fn tick(&mut self, has_metadata: bool, partitions: &Partitions) {
-        self.is_check_due = true;
+    pub(super) fn tick(&mut self, is_housekeeper: bool, partitions: &Partitions) {
+        (self.is_check_due, self.is_demanded, self.ticks) = (true, false, self.ticks + 1);
+        if self.changed[0].is_empty() {
+            self.changed.swap(0, 1);
+        }
+        let has_metadata = is_housekeeper || self.ticks.is_multiple_of(SPARE_TICKS);
         if self.due.is_empty() {
             self.due.extend(has_metadata.then_some(Series::Metadata));
             self.due
@@ -62,6 +82,47 @@ impl Backups {
                     .of_topic(OFFSETS_TOPIC)
                     .map(|(_, it)| Series::Groups(it.name().partition)),
             );
+        }
+    }
+
+    /// Returns whether a restore would know a partition, and otherwise sees to that. Its records stay on disk until then.
+    pub(super) fn covers(&mut self, partition: PartitionId) -> bool {
+        let is_covered = self.covered[0].contains(&partition);
+        if !is_covered && !std::mem::replace(&mut self.is_demanded, true) {
+            self.metadata_end = None;
+            self.due.push_front(Series::Metadata);
+        }
+        is_covered
+    }
+
+    /// A restore finds the extensions of the last segment in a listing, so they need no backup.
+    pub(super) fn on_manifest(&mut self, partition: PartitionId, manifest: &Manifest) {
+        let state = (
+            manifest.generation(),
+            manifest.start(),
+            manifest.last().map(|it| it.base),
+        );
+        let before = self.manifests.insert(partition, state).unwrap_or_default();
+        if before.0 != state.0 {
+            // A backup from the time without tiering may be the latest.
+            self.covered.iter_mut().for_each(|it| {
+                it.remove(&partition);
+            });
+        }
+        if before != state {
+            self.changed[1].insert(partition);
+        }
+    }
+
+    pub(super) fn forget(&mut self, partition: PartitionId) {
+        self.manifests.remove(&partition);
+        self.uploaded.remove(&Series::Manifest(partition));
+    }
+
+    fn retry(&mut self, series: Series) {
+        self.uploaded.remove(&series);
+        if let Series::Manifest(partition) = series {
+            self.changed[1].insert(partition);
         }
     }
 
@@ -80,7 +141,10 @@ impl Backups {
                 .map(|(series, key)| (partitions.store().read_back(key.clone(), 0..1), *series));
         }
         while self.uploading.is_none()
-            && let Some(series) = self.due.pop_front()
+            && let Some(series) = self
+                .due
+                .pop_front()
+                .or_else(|| self.changed[0].pop_first().map(Series::Manifest))
         {
             if series == Series::Metadata && !self.has_new_metadata(env) {
                 continue;
@@ -91,7 +155,8 @@ impl Backups {
                 continue;
             };
             let fields = match series {
-                Series::Metadata => Some(metadata(env.cluster().image())),
+                Series::Metadata => Some(metadata(env.cluster().image(), &mut self.covered[1])),
+                Series::Manifest(partition) => manifest(env.cluster().image(), partition),
                 Series::Groups(index) => (state.offsets)(index),
                 Series::Schemas => state.schemas.map(|(it, _)| it.export()),
             };
@@ -116,20 +181,30 @@ impl Backups {
         !self.uploaded.contains_key(&Series::Metadata)
     }
 
-    /// Returns the prefix under which earlier backups are now garbage.
-    pub(super) fn on_result(&mut self, id: u64, result: &StoreResult) -> Option<String> {
+    /// Returns the prefixes to sweep. Expired segments go after the backup of their manifest, so that a restore does not miss them.
+    pub(super) fn on_result(&mut self, keys: &Keys, id: u64, result: &StoreResult) -> Vec<String> {
         if let Some((_, series)) = self.checking.take_if(|it| it.0 == id)
             && matches!(result.as_deref(), Ok([]) | Err(StoreError::Missing))
         {
-            self.uploaded.remove(&series);
+            self.retry(series);
         }
-        let (_, series, key) = self
-            .uploading
-            .take_if(|it| it.0 == id)
-            .filter(|_| result.is_ok())?;
-        let prefix = key[..=key.rfind('/')?].to_owned();
-        self.uploaded.insert(series, key);
-        Some(prefix)
+        let Some((_, series, key)) = self.uploading.take_if(|it| it.0 == id) else {
+            return Vec::new();
+        };
+        if result.is_err() {
+            self.retry(series);
+            return Vec::new();
+        }
+        let mut prefixes = Vec::from_iter(key.rfind('/').map(|at| key[..=at].to_owned()));
+        match series {
+            Series::Metadata => self.covered.swap(0, 1),
+            Series::Manifest(partition) => prefixes.push(keys.partition(partition)),
+            Series::Groups(_) | Series::Schemas => {}
+        }
+        if !matches!(series, Series::Manifest(it) if !self.manifests.contains_key(&it)) {
+            self.uploaded.insert(series, key);
+        }
+        prefixes
     }
 }
 
@@ -143,6 +218,10 @@ fn key(
     Some(match series {
         Series::Metadata => format!(
             "{prefix}metadata/{:020}.backup",
+            remote_logs::committed_end(env.cluster())
+        ),
+        Series::Manifest((topic_id, index)) => format!(
+            "{prefix}manifest-{topic_id}-{index}/{:020}.backup",
             remote_logs::committed_end(env.cluster())
         ),
         Series::Groups(index) => {
@@ -169,9 +248,35 @@ fn key(
     })
 }
 
-fn metadata(image: &MetadataImage) -> Vec<Bytes> {
+fn manifest(image: &MetadataImage, partition: PartitionId) -> Option<Vec<Bytes>> {
     let mut fields = Vec::new();
-    image.for_each_but_segments(&mut |record| {
+    image.for_each_of_manifest(partition, &mut |it| {
+        fields.push(it.encode().expect("the record was committed").into())
+    })?;
+    Some(fields)
+}
+
+fn metadata(image: &MetadataImage, tiered: &mut BTreeSet<PartitionId>) -> Vec<Bytes> {
+    let mut fields = Vec::new();
+    tiered.clear();
+    image.for_each_but_segments(&mut |mut record| {
+        if let Record::RemoteLog(log) = &mut record {
+            let partition = (log.topic_id, log.partition_id);
+            let configs = image
+                .topic_by_id(log.topic_id)
+                .map(|it| image.topic_configs(it.name().as_str()));
+            tiered.extend(
+                configs
+                    .filter(|it| is_set(it, "remote.storage.enable"))
+                    .map(|_| partition),
+            );
+            // A restore then knows the committed end, even if its objects are lost.
+            log.segment = image
+                .remote
+                .get(partition)
+                .filter(|_| image.supports(Capability::ManifestBackups))
+                .and_then(|it| it.last());
+        }
         let is_included = match &record {
             Record::Config(it) if it.resource_type != ResourceKind::Topic.code() => {
                 it.resource_name.is_empty()

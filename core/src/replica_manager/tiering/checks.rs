@@ -103,6 +103,10 @@ impl Checks {
             .tick(audit_requests, self.losses.next_to_recheck());
     }
 
+    pub(super) fn due(&self) -> impl Iterator<Item = SlotId> {
+        self.due.keys().copied()
+    }
+
     /// Moves a replica towards the local start that is due.
     pub(super) fn review(
         &mut self,
@@ -297,8 +301,12 @@ impl Checks {
         };
         let from = segment.base.max(partition.log().start());
         let keys = partitions.store().keys().expect("it was read").clone();
-        self.losses
-            .add(slot, name, segment, (keys.object(object), is_on_disk));
+        self.losses.add(
+            slot,
+            name,
+            segment,
+            (proof.lost_offsets(), keys.object(object), is_on_disk),
+        );
         if !is_on_disk || was_uploaded || must_wait {
             return Some(false);
         }

@@ -7,20 +7,26 @@ use crate::{
     config::tiering::TierConfig,
     controller::records::{RemoteLogV1, RemoteSegmentV1},
     deletion::expired_segments,
-    ids::{Epoch, Offset},
+    ids::{Epoch, Offset, Uuid},
     log::tiering::{epoch_at, segments_from},
     planted::{Planted, PlantedSet},
-    remote::{format::Index, keys::ObjectName},
+    remote::{
+        format::{BLOCKS_MAX, Index},
+        keys::ObjectName,
+    },
     replica_manager::Env,
     replication::{Leadership, Partition, Tiers},
     time::Instant,
 };
 
-/// Uploads from the active segment extend a remote segment up to this size, so a slow partition adds little metadata.
-const EXTENDED_BLOCKS_MAX: usize = 128;
+/// Uploads from the active segment extend a remote segment until it rolls, so a partition adds little metadata. Each writes the
+/// whole index again, so a segment of small blocks ends earlier.
+const SMALL_BLOCKS_MAX: usize = 128;
+const SMALL_BLOCK_BYTES: u64 = 128 << 10;
 
 #[derive(Debug, Default)]
 pub(super) struct Leader {
+    pub(super) partition: (Uuid, i32),
     epoch: Epoch,
     /// The log start offset to commit.
     start: Offset,
@@ -31,6 +37,8 @@ pub(super) struct Leader {
     /// The last upload, until the controller rejects it or the next one starts.
     uploaded: Option<Index>,
     pub(super) adoption: Option<Box<Adoption>>,
+    /// The last attempt. Counting keeps the manifest small.
+    attempt: Option<u64>,
     is_queued: bool,
     is_backing_off: bool,
     is_waiting: bool,
@@ -47,6 +55,7 @@ impl Leader {
         };
         // The records of earlier leaders have waited for an unknown time.
         Self {
+            partition: (partition.topic_id(), partition.name().partition),
             epoch: leadership.epoch(),
             due_end: leadership.epoch_start(),
             start,
@@ -91,6 +100,20 @@ impl Leader {
 
     pub(super) const fn tick(&mut self) {
         (self.is_backing_off, self.is_retention_due) = (false, true);
+    }
+
+    /// Returns whether the coming review is that of a tick.
+    pub(super) const fn is_ticked(&self) -> bool {
+        self.is_retention_due
+    }
+
+    /// Returns whether a tick has nothing to do until the partition changes or a segment expires.
+    pub(super) fn is_idle(&self, partition: &Partition) -> bool {
+        let (tiers, log) = (Tiers::of(partition), partition.log());
+        self.adoption.is_none()
+            && self.proposal(partition).is_none()
+            && tiers.manifest().start() <= log.start()
+            && (!tiers.uploads() || log.end() <= tiers.pending_start())
     }
 
     pub(super) const fn count_bytes(&mut self, bytes: u64) {
@@ -243,10 +266,10 @@ impl Leader {
         let (base, uploaded_ms) = (tiers.pending_start(), env.io.now.wall.as_millis());
         // Taking it ensures that a failed upload is never repeated under the same keys.
         let last = self.uploaded.take().filter(|it| {
-            tiers.manifest().segments().last() == Some(&it.segment)
+            tiers.manifest().last() == Some(it.segment)
                 && (it.segment.end, it.segment.epoch) == (base, epoch)
                 && next_base(partition, it.segment.base) > base
-                && it.blocks.len() < EXTENDED_BLOCKS_MAX
+                && may_extend(it)
         });
         let (segment, blocks) = match last {
             Some(it) => (
@@ -262,7 +285,10 @@ impl Leader {
                     end: base,
                     epoch,
                     upload_epoch: self.epoch,
-                    attempt: env.rng.next_u64(),
+                    attempt: *self.attempt.insert(
+                        self.attempt
+                            .map_or_else(|| env.rng.next_u64(), |it| it.wrapping_add(1)),
+                    ),
                     bytes: 0,
                     max_timestamp: -1,
                     uploaded_ms,
@@ -281,6 +307,12 @@ impl Leader {
     }
 }
 
+const fn may_extend(index: &Index) -> bool {
+    let blocks = index.blocks.len();
+    blocks < SMALL_BLOCKS_MAX
+        || blocks < BLOCKS_MAX && index.segment.bytes >= blocks as u64 * SMALL_BLOCK_BYTES
+}
+
 /// Returns the base of the first local segment that starts above `offset`.
 fn next_base(partition: &Partition, offset: Offset) -> Offset {
     segments_from(partition.log(), offset)
@@ -294,13 +326,17 @@ pub(super) fn planted_deletions(
     change: &RemoteLogV1,
     planted: PlantedSet,
 ) -> Vec<ObjectName> {
-    let is_doomed = |it: &&RemoteSegmentV1| {
+    let is_doomed = |it: &RemoteSegmentV1| {
         planted.has(Planted::B194) && it.end <= change.start
             || planted.has(Planted::B196) && change.segment.is_some_and(|new| new.base == it.base)
     };
-    let segments = Tiers::of(partition).manifest().segments().iter();
+    let is_planted = planted.has(Planted::B194) || planted.has(Planted::B196);
+    let segments = Tiers::of(partition)
+        .manifest()
+        .segments()
+        .take_while(|_| is_planted);
     segments
         .filter(is_doomed)
-        .map(|it| ObjectName::index(change, it).chunk(it.base))
+        .map(|it| ObjectName::index(change, &it).chunk(it.base))
         .collect()
 }

@@ -9,43 +9,36 @@ mod audit;
 mod backup;
 mod checks;
 mod leader;
+mod leading;
 mod proposals;
+mod reviews;
 mod settings;
 mod sweep;
 mod upload;
 
 use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeMap, VecDeque},
     ops::Bound,
 };
 
 pub(crate) use self::backup::CoordinatorState;
 use self::{
-    access::Access,
-    adoption::Searches,
-    backup::Backups,
-    checks::Checks,
-    leader::Leader,
-    proposals::Proposals,
-    settings::Settings,
-    sweep::Sweeper,
-    upload::{Progress, Upload},
+    access::Access, adoption::Searches, backup::Backups, checks::Checks, leader::Leader,
+    proposals::Proposals, reviews::Reviews, settings::Settings, sweep::Sweeper, upload::Upload,
 };
 use super::Env;
 use crate::{
     config::tiering::{TierConfig, has_store},
-    controller::{Capability, image::REMOTE_SEGMENTS_MAX, records::Record},
+    controller::{Capability, records::Record},
     ids::{Epoch, Offset, Uuid},
     log::{FetchSlice, ReadError, ReadId},
     logdir::LogStarts,
-    planted::Planted,
     protocol::health::Condition,
-    remote::{StoreOp, StoreResult, keys::Keys},
-    replication::{PartitionState, Partitions, SlotId, Throttle, Tiers, tiers},
+    remote::{StoreResult, keys::Keys, skips},
+    replication::{Partitions, SlotId, Throttle, Tiers, tiers},
     time::Instant,
 };
 
-const UPLOADS_MAX: usize = 4;
 const NO_STORE: &str =
     "the cluster has tiered topics, but this broker lacks remote.log.storage.system.enable=true";
 
@@ -55,7 +48,7 @@ pub(crate) struct Tiering {
     /// `None` until the broker has a store or a tiered partition.
     next_tick: Option<Instant>,
     leaders: BTreeMap<SlotId, Leader>,
-    to_review: BTreeSet<SlotId>,
+    to_review: Reviews,
     /// Partitions that wait to upload, in turn.
     queue: VecDeque<SlotId>,
     uploads: BTreeMap<SlotId, Upload>,
@@ -77,7 +70,7 @@ impl Tiering {
             settings: Settings::default(),
             next_tick: None,
             leaders: BTreeMap::new(),
-            to_review: BTreeSet::new(),
+            to_review: Reviews::default(),
             queue: VecDeque::new(),
             uploads: BTreeMap::new(),
             throttle: Throttle::NEW,
@@ -140,16 +133,24 @@ impl Tiering {
         if config.is_none() && manifest.is_none() && !before.was_ever_tiered() {
             return;
         }
+        let skips = skips::of_partition(
+            env.cluster()
+                .image()
+                .topic_configs(partition.name().topic.as_str()),
+            key.1,
+        );
         let has_moved = manifest
             .as_ref()
             .is_some_and(|it| it.header(key) != before.header());
         partitions.with(&mut env.io, slot, |partition, log, _| {
-            tiers::update(partition, config, manifest, log.planted)
+            tiers::update(partition, config, manifest, skips, log.planted)
         });
         if has_moved && self.leaders.contains_key(&slot) {
             partitions.wake(slot);
-            self.sweeper
-                .add(partitions.store().keys().map(|keys| keys.partition(key)));
+            if !env.cluster().image().supports(Capability::ManifestBackups) {
+                self.sweeper
+                    .add(partitions.store().keys().map(|keys| keys.partition(key)));
+            }
         }
         self.next_tick.get_or_insert(env.io.now.instant);
         self.to_review.insert(slot);
@@ -162,8 +163,13 @@ impl Tiering {
         topic_id: Uuid,
     ) {
         if is_housekeeper(env) && env.cluster().image().remote.is_deleted(topic_id) {
-            self.sweeper
-                .add(partitions.store().keys().map(|keys| keys.topic(topic_id)));
+            self.sweeper.add(
+                partitions
+                    .store()
+                    .keys()
+                    .into_iter()
+                    .flat_map(|keys| [keys.topic(topic_id), keys.backups()]),
+            );
             self.is_woken = true;
         }
     }
@@ -177,6 +183,7 @@ impl Tiering {
 
     pub(super) fn forget(&mut self, slot: SlotId) {
         self.checks.forget(slot);
+        self.end_leadership(slot);
     }
 
     pub(super) fn on_role_changed(&mut self, slot: SlotId) {
@@ -186,8 +193,10 @@ impl Tiering {
     }
 
     pub(super) fn on_high_watermark(&mut self, slot: SlotId) {
-        if self.leaders.get(&slot).is_some_and(Leader::is_waiting) {
-            self.to_review.insert(slot);
+        match self.leaders.get(&slot).map(Leader::is_waiting) {
+            Some(true) => self.to_review.insert(slot),
+            Some(false) => self.to_review.at_next_tick(slot),
+            None => {}
         }
     }
 
@@ -207,6 +216,9 @@ impl Tiering {
         result: &StoreResult,
     ) {
         let now = env.io.now.instant;
+        let Some(id) = partitions.store().resolve(id, result) else {
+            return;
+        };
         partitions.on_store_result(now, id, result);
         self.access.on_result(env, partitions.store(), id, result);
         self.checks.on_result(now, id, result);
@@ -218,7 +230,9 @@ impl Tiering {
             .for_each(|upload| upload.on_result(now, id, result));
         self.sweeper
             .on_result(env.cluster().image(), partitions.store(), id, result);
-        self.sweeper.add(self.backups.on_result(id, result));
+        if let Some(keys) = partitions.store().keys() {
+            self.sweeper.add(self.backups.on_result(keys, id, result));
+        }
         self.is_woken = true;
     }
 
@@ -272,7 +286,9 @@ impl Tiering {
         if self.access.run(env, partitions.store()) {
             self.start_uploads(env, partitions);
             self.backups.run(env, partitions, state);
-            self.sweeper.run(partitions.store());
+            if !self.access.has_reader() {
+                self.sweeper.run(partitions.store());
+            }
             let leaders = |from| Some(*self.leaders.range((from, Bound::Unbounded)).next()?.0);
             self.checks.start(env, partitions, leaders);
         }
@@ -319,147 +335,35 @@ impl Tiering {
         self.settings = settings;
         (self.next_tick, self.is_woken) = (Some(now.plus_millis(settings.interval_ms)), true);
         partitions.configure_remote(now, settings.fetch_rate, settings.lookup_timeout_ms);
-        let tiered: Vec<SlotId> = partitions
-            .iter()
-            .filter(|(_, it)| Tiers::of(it).is_tiered())
-            .map(|(slot, _)| slot)
-            .collect();
-        self.leaders.values_mut().for_each(Leader::tick);
-        self.to_review.extend(&tiered);
+        for slot in self.to_review.tick(env.io.now.wall) {
+            self.leaders
+                .get_mut(slot)
+                .into_iter()
+                .for_each(Leader::tick);
+        }
+        self.to_review.extend(self.checks.due());
         let is_enabled = env.cluster().image().supports(Capability::TieredStorage);
         (self.access).tick(is_enabled.then_some(settings.interval_ms));
-        match partitions.store().keys() {
+        match partitions.store().keys().cloned() {
             Some(keys) if is_enabled => {
-                let full = is_housekeeper(env).then_some((keys, settings.sweep_interval_ms));
+                let full = is_housekeeper(env).then_some((&keys, settings.sweep_interval_ms));
                 self.sweeper.tick(now, full);
                 self.backups.tick(is_housekeeper(env), partitions);
-                self.checks.audit.begin(env.rng, partitions, &tiered);
+                self.checks.audit.begin(env.rng, partitions, &self.leaders);
                 self.checks.tick(partitions, settings.audit_requests);
             }
-            None if !tiered.is_empty() || env.cluster().image().remote.has_segments() => partitions
-                .store()
-                .fail(now, "settings", NO_STORE.to_owned()),
+            None if env.cluster().image().remote.has_segments()
+                || partitions.iter().any(|(_, it)| Tiers::of(it).is_tiered()) =>
+            {
+                partitions
+                    .store()
+                    .fail(now, "settings", NO_STORE.to_owned())
+            }
             _ => {}
         }
         if let Some(event) = partitions.store().check_recovery(now) {
             env.emit(event);
         }
-    }
-
-    fn review(
-        &mut self,
-        env: &mut Env<'_>,
-        partitions: &mut Partitions,
-        log_starts: &mut LogStarts<SlotId>,
-        slot: SlotId,
-    ) {
-        if let Some(partition) = partitions.get(slot) {
-            self.checks.review(env, (slot, partition), log_starts);
-        }
-        let partition = partitions
-            .get(slot)
-            .filter(|it| Tiers::of(it).was_ever_tiered());
-        let epoch = partition.and_then(|it| it.leader_epoch());
-        if self
-            .leaders
-            .get(&slot)
-            .is_some_and(|it| Some(it.epoch()) != epoch)
-        {
-            self.leaders.remove(&slot);
-            self.uploads.remove(&slot);
-        }
-        let Some(partition) = partition else { return };
-        if partition.state() == PartitionState::Closed && !partition.log().is_uncreated() {
-            partitions.open(&mut env.io, slot);
-            return;
-        }
-        let Some(leadership) = partition.leadership() else {
-            return;
-        };
-        let leader = self
-            .leaders
-            .entry(slot)
-            .or_insert_with(|| Leader::new(partition, leadership, env.io.planted));
-        leader.review(env, partition, self.settings);
-        let start = Tiers::of(partition)
-            .manifest()
-            .start()
-            .min(partition.high_watermark());
-        if start > partition.log().start() {
-            log_starts.want(slot, start);
-        }
-        if !self.uploads.contains_key(&slot) && leader.enqueue(partition) {
-            self.queue.push_back(slot);
-        }
-        let proposal = leader.proposal(partition);
-        let doomed = proposal.map(|it| leader::planted_deletions(partition, &it, env.io.planted));
-        if proposal.is_some() {
-            self.proposals.add(slot);
-        }
-        let is_search_over = leader.adoptable(partition) == Some(None);
-        if leader.adoption.is_some() {
-            self.searches.add(slot);
-        }
-        if leader.needs_flush(partition) {
-            partitions.mark_dirty(slot);
-        }
-        if is_search_over {
-            partitions.with(&mut env.io, slot, |partition, _, _| {
-                tiers::end_search(partition)
-            });
-        }
-        for name in doomed.into_iter().flatten() {
-            if let Some(key) = partitions.store().keys().map(|keys| keys.object(name)) {
-                partitions.store().submit(StoreOp::Delete { key });
-            }
-        }
-    }
-
-    fn start_uploads(&mut self, env: &mut Env<'_>, partitions: &mut Partitions) {
-        if env.cluster().image().remote.is_full() {
-            let message = format!(
-                "uploads wait at the limit of {REMOTE_SEGMENTS_MAX} remote segments; lower the retention, and raise segment.bytes"
-            );
-            return partitions
-                .store()
-                .fail(env.io.now.instant, "limit", message);
-        }
-        while self.uploads.len() < env.io.planted.limit(UPLOADS_MAX)
-            && let Some(slot) = self.queue.pop_front()
-        {
-            if let Some(keys) = partitions.store().keys().cloned()
-                && let Some((leader, partition)) =
-                    self.leaders.get_mut(&slot).zip(partitions.get(slot))
-                && !self.uploads.contains_key(&slot)
-                && let Some((index, end)) = leader.begin_upload(env, partition)
-            {
-                self.uploads
-                    .insert(slot, Upload::new(slot, keys, index, end));
-            }
-        }
-    }
-
-    fn advance_uploads(&mut self, env: &mut Env<'_>, partitions: &mut Partitions) {
-        self.uploads.retain(|slot, upload| {
-            let leader = self
-                .leaders
-                .get_mut(slot)
-                .expect("an upload ends with its leader");
-            let throttle = self
-                .settings
-                .copy_rate
-                .map(|rate| (&mut self.throttle, rate));
-            let progress = upload.advance(env, partitions, throttle);
-            let failed_bytes = upload.take_failed_bytes();
-            leader.count_bytes(failed_bytes * u64::from(env.io.planted.has(Planted::B191)));
-            match progress {
-                Progress::Running => return true,
-                Progress::Done(index) => leader.on_uploaded(index),
-                Progress::Failed => leader.back_off(),
-            }
-            self.to_review.insert(*slot);
-            false
-        });
     }
 
     pub(crate) fn has_proposals(&self) -> bool {

@@ -7,12 +7,16 @@ use crate::{
     deletion::is_garbage,
     remote::{
         Store, StoreOp, StoreResult,
-        keys::{Keys, backup_series},
+        keys::{Keys, backup_series, manifest_topic},
     },
     time::Instant,
 };
 
 const DELETES_MAX: usize = 8;
+/// A restore falls back to an earlier backup if the latest is corrupt.
+const GENERATIONS: usize = 3;
+/// Listing a large store takes days, so it yields to the other sweeps after this many keys per tick.
+const KEYS_PER_TICK: usize = 100_000;
 
 #[derive(Debug, Default)]
 struct Sweep {
@@ -21,14 +25,19 @@ struct Sweep {
     listing: Option<u64>,
     garbage: Vec<String>,
     is_listed: bool,
+    /// The latest backups of the series that is being listed.
+    generations: Vec<String>,
+    keys: usize,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Sweeper {
     prefixes: BTreeSet<String>,
-    /// Retried at the next tick.
+    /// Retried or resumed at the next tick.
     failed: BTreeSet<String>,
     current: Sweep,
+    /// The last key of the full sweep, if that has yielded.
+    resume_after: String,
     deletes: BTreeSet<u64>,
     next_full_sweep: Instant,
     errors: usize,
@@ -37,8 +46,8 @@ pub(super) struct Sweeper {
 }
 
 impl Sweeper {
-    pub(super) fn add(&mut self, prefix: Option<String>) {
-        self.prefixes.extend(prefix);
+    pub(super) fn add(&mut self, prefixes: impl IntoIterator<Item = String>) {
+        self.prefixes.extend(prefixes);
     }
 
     /// `full` is set on the broker that sweeps everything, with the interval.
@@ -64,6 +73,11 @@ impl Sweeper {
         if !self.deletes.is_empty() || sweep.listing.is_some() {
             return;
         }
+        let is_full = |prefix: &str| store.keys().is_some_and(|it| it.segments() == prefix);
+        if sweep.keys >= KEYS_PER_TICK && !sweep.is_listed && is_full(&sweep.prefix) {
+            self.failed.insert(sweep.prefix.clone());
+            (self.resume_after, sweep.is_listed) = (sweep.after.clone(), true);
+        }
         if sweep.is_listed || sweep.prefix.is_empty() {
             // In rotation, so that a prefix that keeps coming back starves no other.
             let next = self
@@ -74,6 +88,11 @@ impl Sweeper {
             let Some(prefix) = next.cloned() else { return };
             self.prefixes.remove(&prefix);
             *sweep = Sweep {
+                after: if is_full(&prefix) {
+                    std::mem::take(&mut self.resume_after)
+                } else {
+                    String::new()
+                },
                 prefix,
                 ..Sweep::default()
             };
@@ -121,16 +140,24 @@ impl Sweep {
             if key <= self.after.as_str() || !key.starts_with(&self.prefix) {
                 continue;
             }
-            let previous = std::mem::replace(&mut self.after, key.to_owned());
+            key.clone_into(&mut self.after);
+            self.keys += 1;
             self.is_listed = false;
             match keys.parse(key) {
                 Some(name) if is_garbage(image, name) => self.garbage.push(key.to_owned()),
                 // Expired segments come first, so the sweep of one partition need not list the rest.
                 Some(name) => self.is_listed = self.prefix == keys.partition(name.partition),
-                None if backup_series(key)
-                    .is_some_and(|it| backup_series(&previous) == Some(it)) =>
-                {
-                    self.garbage.push(previous)
+                None if manifest_topic(key).is_some_and(|it| image.remote.is_deleted(it)) => {
+                    self.garbage.push(key.to_owned())
+                }
+                None if backup_series(key).is_some() => {
+                    self.generations
+                        .retain(|it| backup_series(it) == backup_series(key));
+                    self.generations.push(key.to_owned());
+                    self.garbage.extend(
+                        self.generations
+                            .drain(..self.generations.len().saturating_sub(GENERATIONS)),
+                    );
                 }
                 None => {}
             }

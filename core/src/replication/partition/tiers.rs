@@ -3,7 +3,7 @@
 //! Replication sees only the local log. The leader deletes uploaded segments, and followers follow its local start once they have
 //! read those segments back. Clients see the start of the [`Manifest`].
 
-use std::sync::Arc;
+use std::{ops::Range, sync::Arc};
 
 use super::{Partition, Role};
 use crate::{
@@ -32,6 +32,7 @@ use crate::{
 pub(super) struct TierState {
     config: Option<TierConfig>,
     manifest: Option<Arc<Manifest>>,
+    skips: Vec<Range<Offset>>,
     planted_start: Option<Offset>,
     /// The store was searched in vain for the records below this offset.
     searched_end: Offset,
@@ -63,6 +64,19 @@ impl<'a> Tiers<'a> {
             .unwrap_or(Manifest::EMPTY)
     }
 
+    /// Returns the end of the range around an offset that consumers may skip if it is lost.
+    pub(crate) fn skip_end(self, offset: Offset) -> Option<Offset> {
+        Some(
+            self.0
+                .tiers
+                .as_ref()?
+                .skips
+                .iter()
+                .find(|it| it.contains(&offset))?
+                .end,
+        )
+    }
+
     pub(crate) fn has_manifest(self) -> bool {
         self.0
             .tiers
@@ -85,7 +99,7 @@ impl<'a> Tiers<'a> {
     }
 
     fn has_segments(self) -> bool {
-        !self.manifest().segments().is_empty()
+        self.manifest().last().is_some()
     }
 
     /// Returns whether a forced quorum may have lost the commits of the records below the local start.
@@ -129,11 +143,11 @@ impl<'a> Tiers<'a> {
         let Some((base, size)) = segments.next() else {
             return 0;
         };
-        let overlapping = self.manifest().segments_from(base);
-        let uploaded: u64 = overlapping.iter().map(|it| it.bytes).sum();
+        let overlapping = || self.manifest().segments_from(base);
+        let uploaded: u64 = overlapping().map(|it| it.bytes).sum();
         // The size of the part that has left the remote log is unknown.
-        let is_known = overlapping
-            .first()
+        let is_known = overlapping()
+            .next()
             .map_or_else(|| self.pending_start(), |it| it.base)
             <= base;
         size.saturating_sub(uploaded) * u64::from(is_known)
@@ -153,7 +167,7 @@ impl<'a> Tiers<'a> {
 
     /// Returns whether the manifest has this very segment.
     pub(crate) fn lists(self, segment: &RemoteSegmentV1) -> bool {
-        self.manifest().segments_from(segment.base).first() == Some(segment)
+        self.manifest().segments_from(segment.base).next() == Some(*segment)
     }
 
     /// Returns whether the local log has all that is left of a remote segment.
@@ -168,14 +182,14 @@ impl<'a> Tiers<'a> {
         let remote = self
             .manifest()
             .segments_from(offset)
-            .first()
+            .next()
             .map(|it| it.epoch);
         remote.or_else(|| Some(epoch_at(&self.0.log, offset)?.0))
     }
 
     /// As [`Log::epoch_end`](crate::log::Log::epoch_end), with the epochs of remote records.
     pub(crate) fn epoch_end(self, epoch: Epoch) -> Option<(Epoch, Offset)> {
-        let (log, segments) = (&self.0.log, self.manifest().segments());
+        let (log, manifest) = (&self.0.log, self.manifest());
         let local = log.epoch_end(epoch)?;
         if log
             .epoch_entries()
@@ -184,11 +198,12 @@ impl<'a> Tiers<'a> {
         {
             return Some(local);
         }
-        let (earlier, later) = segments.split_at(segments.partition_point(|it| it.epoch <= epoch));
+
         Some((
-            earlier.last().map_or(epoch, |it| it.epoch),
-            later
-                .first()
+            manifest.floor_epoch(epoch).unwrap_or(epoch),
+            manifest
+                .matching(0, |it| it.epoch > epoch)
+                .next()
                 .map_or(local.1, |it| it.base.max(self.start())),
         ))
     }
@@ -196,7 +211,7 @@ impl<'a> Tiers<'a> {
     /// Returns the first offset at which the local log has another record than the remote one.
     pub(super) fn divergence(self) -> Option<Offset> {
         let log = &self.0.log;
-        let overlapping = self.manifest().segments_from(log.start()).iter();
+        let overlapping = self.manifest().segments_from(log.start());
         overlapping
             .map(|it| (it, it.base.max(log.start())))
             .take_while(|(_, from)| *from < log.end())
@@ -222,17 +237,19 @@ pub(crate) fn update(
     partition: &mut Partition,
     config: Option<TierConfig>,
     manifest: Option<Arc<Manifest>>,
+    skips: Vec<Range<Offset>>,
     planted: PlantedSet,
 ) {
     let regressed = manifest
         .as_ref()
         .filter(|it| planted.has(Planted::B198) && it.end() > Tiers(partition).manifest().end());
     let searched_end = partition.tiers.as_ref().map_or(0, |it| it.searched_end);
-    let planted_start = regressed.and_then(|it| Some(it.segments().first()?.base));
+    let planted_start = regressed.and_then(|it| Some(it.segments().next()?.base));
     partition.tiers = (config.is_some() || manifest.is_some()).then(|| {
         Box::new(TierState {
             config,
             manifest,
+            skips,
             planted_start,
             searched_end,
         })

@@ -81,14 +81,9 @@ impl Remote {
             let newest = local
                 .map(|it| it.timestamp)
                 .or_else(|| Some(largest_timestamp(partition?.log())))?;
-            let segments = tiers
+            tiers
                 .manifest()
-                .segments()
-                .iter()
-                .take_while(|it| it.base < left.end);
-            segments
-                .map(|it| it.max_timestamp)
-                .max()
+                .max_timestamp(left.end)
                 .filter(|max| *max >= newest)
         };
         let time = time.filter(|_| !left.is_empty());

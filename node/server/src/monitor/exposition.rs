@@ -322,6 +322,20 @@ impl Writer<'_> {
             "Whether the object store has no current failure",
             store.error.is_none(),
         )?;
+        for (name, help, count) in [
+            (
+                "remote_segments",
+                "Remote segments of the whole cluster",
+                store.segments,
+            ),
+            (
+                "remote_segments_limit",
+                "Remote segments at which uploads wait",
+                store.segments_limit,
+            ),
+        ] {
+            self.gauge(name, help, count.cast_signed())?;
+        }
         [
             (
                 "remote_store_requests",

@@ -30,6 +30,8 @@ mod node;
 mod remote;
 mod scan;
 
+/// The exit status of a restore that lacks something that was uploaded.
+const INCOMPLETE: u8 = 3;
 const NOT_A_LOG_DIR: &str = "not a log directory: it has no meta.properties";
 
 /// Options of `seedlog recover`.
@@ -77,6 +79,9 @@ pub(super) struct RecoverArgs {
     #[arg(long, value_name = "IDS", value_delimiter = ',', value_parser = clap::value_parser!(i32).range(0..))]
     #[arg(conflicts_with = "log_dir")]
     brokers: Option<Vec<i32>>,
+    /// With --from-remote: exit once the cluster can start; the same command without this option then copies its history
+    #[arg(long, conflicts_with = "log_dir", requires = "accept_data_loss")]
+    no_copy: bool,
     /// Apply the recovery; the broker must be stopped
     #[arg(long)]
     accept_data_loss: bool,
@@ -92,7 +97,10 @@ pub(super) fn run(args: &RecoverArgs) -> ExitCode {
                 overrides: Vec::new(),
             };
             match start::load(&source) {
-                Ok(config) => remote::recover(args, &config),
+                Ok(config) => match remote::recover(args, &config) {
+                    Ok(false) => return ExitCode::from(INCOMPLETE),
+                    result => result.map(drop),
+                },
                 Err(error) => return start::config_error(error),
             }
         }

@@ -3,19 +3,22 @@
 use std::{
     fs, io,
     path::{Path, PathBuf},
+    time::{Duration, Instant},
 };
 
 use seedlog_core::{
     broker::{BrokerConfig, Listener},
     ids::NodeId,
-    recover::{FileChange, RemoteBackup},
+    logdir::files::{META_PROPERTIES, MetaProperties},
+    recover::{FileChange, Gap, PerformAll, RecoverError, RemoteBackup, RemoteHistory},
+    time::Timestamp,
 };
 use seedlog_server::remote::ObjectStore;
 
-use super::{RecoverArgs, apply, failure, set_owner, sync};
+use super::{RecoverArgs, failure, read, remove, replace, set_owner, sync};
 use crate::{
     Clock,
-    cli::output::{print, print_error},
+    cli::output::{print, print_error, print_note},
     config::NodeConfig,
     files::{DirLock, private},
     sys,
@@ -23,55 +26,150 @@ use crate::{
 
 const NO_STORE: &str =
     "--from-remote needs remote.log.storage.system.enable=true and seedlog.remote.storage.url";
+/// Holds the seed of the new cluster until its files are complete, so that a repeated command continues with the same one.
+const SEED_FILE: &str = "unfinished-restore";
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
-pub(super) fn recover(args: &RecoverArgs, node: &NodeConfig) -> io::Result<()> {
+/// Returns whether nothing is missing.
+pub(super) fn recover(args: &RecoverArgs, node: &NodeConfig) -> io::Result<bool> {
     for note in &node.notes {
         print_error(format_args!("warning: {note}"));
     }
-    let (config, now) = (unbound_config(node), || Clock::start().now().wall);
+    let config = unbound_config(node);
     let store = ObjectStore::from_properties(&config.properties).map_err(io::Error::other)?;
     let store = store.ok_or_else(|| io::Error::other(NO_STORE))?;
-    let mut perform = |ops| store.perform_all(ops);
-    let backup = RemoteBackup::read(args.cluster_id.as_deref(), now(), &mut perform)
-        .map_err(io::Error::other)?;
-    backup.report(now()).iter().try_for_each(print)?;
+    let perform = &mut |ops| store.perform_all(ops);
     let root = node
         .log_dirs
         .first()
         .expect("a valid config has a log directory");
-    if !args.accept_data_loss {
-        return print(format_args!(
-            "Nothing was changed. To restore into {}, repeat this command with --accept-data-loss.",
-            root.display()
-        ));
+    if args.accept_data_loss
+        && let Some(meta) = read(&root.join(META_PROPERTIES))?
+    {
+        let id = MetaProperties::parse(&meta)
+            .ok()
+            .and_then(|it| it.cluster_id);
+        let history = id
+            .map(|it| RemoteHistory::resume(&it, perform))
+            .transpose()
+            .map_err(io::Error::other)?;
+        let message = "the log directory is not empty, and its cluster has nothing left to copy; for a new restore, set log.dirs to an empty directory";
+        let history = history.flatten().ok_or_else(|| failure(root, message))?;
+        remove(root, SEED_FILE)?;
+        return finish(args, &history, perform);
     }
+    let (id, reading) = (
+        args.cluster_id.as_deref(),
+        &mut progress("read", "partitions"),
+    );
+    let backup =
+        RemoteBackup::read_with_progress(id, now(), perform, reading).map_err(io::Error::other)?;
+    backup.report(now()).iter().try_for_each(print)?;
+    let has_backups = !backup.has_problems();
+    if args.accept_data_loss {
+        return Ok(restore(args, (root, &config), backup, perform)? && has_backups);
+    }
+    let has_records = report(backup.check(perform, &mut progress("checked", "segments")))?;
+    print(format_args!(
+        "Nothing was changed. To restore into {}, repeat this command with --accept-data-loss.",
+        root.display()
+    ))?;
+    Ok(has_records && has_backups)
+}
+
+fn restore(
+    args: &RecoverArgs,
+    (root, config): (&Path, &BrokerConfig),
+    backup: RemoteBackup,
+    perform: PerformAll<'_>,
+) -> io::Result<bool> {
     let mut unsynced = Vec::new();
-    let _lock = DirLock::take(root, &mut unsynced).map_err(io::Error::other)?;
-    check_empty(root, store_directory(&config).as_deref())
-        .and_then(|()| unsynced.iter().try_for_each(|dir| sync(dir)))
+    let lock = DirLock::take(root, &mut unsynced).map_err(io::Error::other)?;
+    let saved = read(&root.join(SEED_FILE))?.and_then(|it| <[u8; 32]>::try_from(&it[..]).ok());
+    if saved.is_none() || root.join(META_PROPERTIES).exists() {
+        check_empty(root, store_directory(config).as_deref())
+            .map_err(|error| failure(root, error))?;
+    }
+    let seed = saved.map_or_else(sys::random, Ok)?;
+    unsynced
+        .iter()
+        .try_for_each(|dir| sync(dir))
         .map_err(|error| failure(root, error))?;
-    print("Copying the objects for the new cluster. The old cluster's objects are not changed.")?;
+    replace(root, SEED_FILE, &seed)?;
     let brokers: Option<Vec<NodeId>> = args
         .brokers
         .as_ref()
         .map(|ids| ids.iter().copied().map(NodeId).collect());
-    let plan = backup
-        .restore(
-            &config,
-            brokers.as_deref(),
-            sys::random()?,
-            now(),
-            &mut perform,
-        )
+    let (plan, history) = backup
+        .prepare(config, brokers.as_deref(), seed, now(), perform)
         .map_err(io::Error::other)?;
+    let copied = (!history.is_read_in_place())
+        .then(|| copy(&history, perform))
+        .transpose()?;
     plan.report().iter().try_for_each(print)?;
     for change in plan.changes() {
-        if let FileChange::Replace(path, _) = change {
-            let path = root.join(path.relative());
-            create_parents(root, &path).map_err(|error| failure(&path, error))?;
+        let FileChange::Replace(path, content) = change else {
+            unreachable!("an empty directory has nothing to remove");
+        };
+        let whole = root.join(path.relative());
+        create_parents(root, &whole).map_err(|error| failure(&whole, error))?;
+        replace(root, path.relative(), content)?;
+    }
+    remove(root, SEED_FILE)?;
+    drop(lock);
+    print(plan.next_step())?;
+    copied.map_or_else(|| finish(args, &history, perform), Ok)
+}
+
+fn finish(
+    args: &RecoverArgs,
+    history: &RemoteHistory,
+    perform: PerformAll<'_>,
+) -> io::Result<bool> {
+    print(format_args!(
+        "The new cluster can serve now. Until its history is copied, keep {} in the store.",
+        history.old_prefixes()
+    ))?;
+    if args.no_copy {
+        return print(
+            "To copy it, and to learn of missing records, repeat this command without --no-copy.",
+        )
+        .map(|()| true);
+    }
+    copy(history, perform)
+}
+
+fn copy(history: &RemoteHistory, perform: PerformAll<'_>) -> io::Result<bool> {
+    print("Copying the objects for the new cluster. The old cluster's objects are not changed.")?;
+    print_note("after an interruption, the same command resumes");
+    let is_complete = report(history.copy(perform, &mut progress("copied", "segments")))?;
+    print(format_args!(
+        "The history is copied. Once the old cluster is gone, {} may be deleted.",
+        history.old_prefixes()
+    ))?;
+    Ok(is_complete)
+}
+
+/// Returns whether there is no gap.
+fn report(gaps: Result<Vec<Gap>, RecoverError>) -> io::Result<bool> {
+    let gaps = gaps.map_err(io::Error::other)?;
+    gaps.iter()
+        .try_for_each(|gap| print(format_args!("Incomplete: {gap}.")))?;
+    Ok(gaps.is_empty())
+}
+
+fn progress(verb: &str, noun: &str) -> impl FnMut(usize, usize) {
+    let mut next = Instant::now();
+    move |done, total| {
+        if done == total || Instant::now() >= next {
+            print_note(format_args!("{verb} {done} of {total} {noun}"));
+            next = Instant::now() + PROGRESS_INTERVAL;
         }
     }
-    apply(root, &plan)
+}
+
+fn now() -> Timestamp {
+    Clock::start().now().wall
 }
 
 /// Binds no port, since the old cluster may still use them.
@@ -97,7 +195,8 @@ fn check_empty(root: &Path, store: Option<&Path>) -> io::Result<()> {
         let entry = entry?;
         let name = entry.file_name();
         let holds_store = store.is_some_and(|store| store.starts_with(entry.path()));
-        if name != ".lock" && name != "lost+found" && !holds_store {
+        let is_own = name.to_string_lossy().starts_with(SEED_FILE);
+        if !is_own && name != ".lock" && name != "lost+found" && !holds_store {
             return Err(io::Error::other(format!(
                 "the log directory is not empty: it contains {}; set log.dirs to an empty directory",
                 name.display()

@@ -94,7 +94,7 @@ impl Bucket {
             .max()
     }
 
-    fn list(&self, prefix: &str, kind: &str) -> BTreeSet<String> {
+    pub(super) fn list(&self, prefix: &str, kind: &str) -> BTreeSet<String> {
         match self {
             Self::Directory(dir) => files(dir, &format!("{prefix}/{kind}")),
             Self::Minio { api, .. } => {
@@ -105,6 +105,14 @@ impl Bucket {
                 keys.map(|it| it.split('<').next().unwrap().to_owned())
                     .collect()
             }
+        }
+    }
+
+    /// Replaces an object with an empty one.
+    pub(super) fn corrupt(&self, key: &str) {
+        match self {
+            Self::Directory(dir) => fs::write(dir.join(key), "").unwrap(),
+            Self::Minio { api, .. } => drop(request(*api, "PUT", &format!("/{key}")).unwrap()),
         }
     }
 
@@ -140,7 +148,7 @@ fn request(server: SocketAddr, method: &str, rest: &str) -> Option<String> {
     let output = Command::new("curl")
         .args("-sf -m 30 --noproxy * --aws-sigv4 aws:amz:us-east-1:s3".split(' '))
         .args(["-H", "x-amz-content-sha256:UNSIGNED-PAYLOAD", "-X", method])
-        .args(["-u", &format!("{KEY}:{SECRET}")])
+        .args(["-H", "Content-Length:0", "-u", &format!("{KEY}:{SECRET}")])
         .arg(format!("http://{server}/bucket{rest}"))
         .output()
         .expect("curl runs");

@@ -8,6 +8,7 @@ mod bucket;
 mod clocks;
 mod copies;
 mod defaults;
+mod restores;
 mod stores;
 
 use std::{fs, net::SocketAddr, ops::Range, path::Path, process::Command};

@@ -210,5 +210,6 @@ fn missing_index_affects_only_its_range() {
 
     nodes.run_remedy(&warning);
     nodes.await_healthy(&[]);
-    nodes.assert_holds(idle, 300..400);
+    nodes.assert_reads(("idle", 0), 0..200);
+    nodes.assert_reads(("idle", 0), 300..400);
 }

@@ -1,0 +1,173 @@
+//! Reviews the partitions that this broker leads, and runs their uploads.
+
+use super::{
+    Env, Leader, Reviews, Tiering, leader,
+    upload::{Progress, Upload},
+};
+use crate::{
+    controller::{Capability, image::remote_segments_max},
+    deletion::expiry_ms,
+    logdir::LogStarts,
+    planted::Planted,
+    remote::StoreOp,
+    replication::{Partition, PartitionState, Partitions, SlotId, Tiers, tiers},
+};
+
+const UPLOADS_MAX: usize = 4;
+
+impl Tiering {
+    pub(super) fn end_leadership(&mut self, slot: SlotId) {
+        if let Some(leader) = self.leaders.remove(&slot) {
+            self.backups.forget(leader.partition);
+            self.uploads.remove(&slot);
+            self.to_review.at_expiry(slot, None);
+        }
+    }
+
+    pub(super) fn review(
+        &mut self,
+        env: &mut Env<'_>,
+        partitions: &mut Partitions,
+        log_starts: &mut LogStarts<SlotId>,
+        slot: SlotId,
+    ) {
+        if let Some(partition) = partitions.get(slot) {
+            self.checks.review(env, (slot, partition), log_starts);
+        }
+        let partition = partitions
+            .get(slot)
+            .filter(|it| Tiers::of(it).was_ever_tiered());
+        let epoch = partition.and_then(|it| it.leader_epoch());
+        if self
+            .leaders
+            .get(&slot)
+            .is_some_and(|it| Some(it.epoch()) != epoch)
+        {
+            self.end_leadership(slot);
+        }
+        let Some(partition) = partition else { return };
+        if partition.state() == PartitionState::Closed && !partition.log().is_uncreated() {
+            partitions.open(&mut env.io, slot);
+            self.to_review.at_next_tick(slot);
+            return;
+        }
+        let Some(leadership) = partition.leadership() else {
+            return;
+        };
+        let leader = self
+            .leaders
+            .entry(slot)
+            .or_insert_with(|| Leader::new(partition, leadership, env.io.planted));
+        let is_ticked = leader.is_ticked();
+        leader.review(env, partition, self.settings);
+        plan_next_review(
+            &mut self.to_review,
+            (slot, partition),
+            is_ticked && leader.is_idle(partition),
+        );
+        if env.cluster().image().supports(Capability::ManifestBackups) {
+            self.backups
+                .on_manifest(leader.partition, Tiers::of(partition).manifest());
+        }
+        let start = Tiers::of(partition)
+            .manifest()
+            .start()
+            .min(partition.high_watermark());
+        if start > partition.log().start() {
+            log_starts.want(slot, start);
+        }
+        if !self.uploads.contains_key(&slot) && leader.enqueue(partition) {
+            self.queue.push_back(slot);
+        }
+        let proposal = leader.proposal(partition);
+        let doomed = proposal.map(|it| leader::planted_deletions(partition, &it, env.io.planted));
+        if proposal.is_some() {
+            self.proposals.add(slot);
+        }
+        let is_search_over = leader.adoptable(partition) == Some(None);
+        if leader.adoption.is_some() {
+            self.searches.add(slot);
+        }
+        if leader.needs_flush(partition) {
+            partitions.mark_dirty(slot);
+        }
+        if is_search_over {
+            partitions.with(&mut env.io, slot, |partition, _, _| {
+                tiers::end_search(partition)
+            });
+        }
+        for name in doomed.into_iter().flatten() {
+            if let Some(key) = partitions.store().keys().map(|keys| keys.object(name)) {
+                partitions.store().submit(StoreOp::Delete { key });
+            }
+        }
+    }
+
+    pub(super) fn start_uploads(&mut self, env: &mut Env<'_>, partitions: &mut Partitions) {
+        let limit = remote_segments_max(env.cluster().image());
+        if env.cluster().image().remote.segment_count() >= limit {
+            let message = format!(
+                "uploads wait at the limit of {limit} remote segments; lower the retention, and raise segment.bytes"
+            );
+            return partitions
+                .store()
+                .fail(env.io.now.instant, "limit", message);
+        }
+        while self.uploads.len() < env.io.planted.limit(UPLOADS_MAX)
+            && let Some(at) = self.queue.iter().position(|slot| {
+                let leader = self.leaders.get(slot).filter(|_| {
+                    partitions
+                        .get(*slot)
+                        .is_some_and(|it| Tiers::of(it).uploads())
+                });
+                leader.is_none_or(|it| self.backups.covers(it.partition))
+            })
+            && let Some(slot) = self.queue.remove(at)
+        {
+            if let Some(keys) = partitions.store().keys().cloned()
+                && let Some((leader, partition)) =
+                    self.leaders.get_mut(&slot).zip(partitions.get(slot))
+                && !self.uploads.contains_key(&slot)
+                && let Some((index, end)) = leader.begin_upload(env, partition)
+            {
+                self.uploads
+                    .insert(slot, Upload::new(slot, keys, index, end));
+            }
+        }
+    }
+
+    pub(super) fn advance_uploads(&mut self, env: &mut Env<'_>, partitions: &mut Partitions) {
+        self.uploads.retain(|slot, upload| {
+            let leader = self
+                .leaders
+                .get_mut(slot)
+                .expect("an upload ends with its leader");
+            let throttle = self
+                .settings
+                .copy_rate
+                .map(|rate| (&mut self.throttle, rate));
+            let progress = upload.advance(env, partitions, throttle);
+            let failed_bytes = upload.take_failed_bytes();
+            leader.count_bytes(failed_bytes * u64::from(env.io.planted.has(Planted::B191)));
+            match progress {
+                Progress::Running => return true,
+                Progress::Done(index) => leader.on_uploaded(index),
+                Progress::Failed => leader.back_off(),
+            }
+            self.to_review.insert(*slot);
+            false
+        });
+    }
+}
+
+fn plan_next_review(reviews: &mut Reviews, (slot, partition): (SlotId, &Partition), is_idle: bool) {
+    if !is_idle {
+        return reviews.at_next_tick(slot);
+    }
+    let tiers = Tiers::of(partition);
+    let config = tiers.config().filter(|_| partition.settings().log.delete);
+    reviews.at_expiry(
+        slot,
+        config.and_then(|it| expiry_ms(&tiers.manifest().segments().next()?, it)),
+    );
+}
