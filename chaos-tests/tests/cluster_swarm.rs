@@ -84,3 +84,29 @@ fn late_join_fences_its_member() {
 fn follower_catches_a_moving_log_start() {
     drill::run(Family::Cluster, 0x85026e, None).assert_ok();
 }
+
+/// After unclean elections, a follower's committed records differ from those that its leader has deleted.
+#[test]
+fn follower_keeps_no_diverged_record_below_the_log_start() {
+    drill::run(Family::Cluster, 0x86031c, None).assert_ok();
+}
+
+#[test]
+fn tiered_seeds_restore_adopt_and_disable() {
+    let mut left = vec!["store-restore", "upload-adoption", "tiering-disabled"];
+    for seed in (2..200).step_by(4) {
+        let report = drill::run(Family::Single, seed, None);
+        assert!(report.is_ok(), "{report}");
+        left.retain(|kind| {
+            report
+                .tally
+                .faults
+                .get(kind)
+                .is_none_or(|it| it.effective == 0)
+        });
+        if left.is_empty() {
+            return;
+        }
+    }
+    panic!("no seed had {left:?}");
+}

@@ -19,6 +19,7 @@ mod log_config;
 mod memory;
 mod properties;
 mod security;
+pub(crate) mod skips;
 mod static_config;
 mod synonyms;
 pub(crate) mod tiering;

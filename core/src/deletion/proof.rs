@@ -8,13 +8,13 @@ use std::{
 use bytes::Bytes;
 
 use crate::{
+    config::skips::merged,
     controller::records::{RemoteLogV1, RemoteSegmentV1},
     ids::Offset,
     remote::{
         Store, StoreError, StoreResult,
         format::{BlockEntry, INDEX_RANGE, Index},
         keys::ObjectName,
-        skips::merged,
     },
 };
 

@@ -8,7 +8,6 @@ pub(crate) mod cache;
 pub(crate) mod chain;
 pub(crate) mod format;
 pub(crate) mod keys;
-pub(crate) mod skips;
 mod status;
 mod store;
 #[cfg(test)]

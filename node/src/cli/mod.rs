@@ -261,7 +261,7 @@ fn parse() -> Cli {
         Cli::try_parse_from(escaped).err().unwrap_or(error).exit()
     });
     if let Command::Test(args) = &mut cli.command {
-        args.options = options;
+        args.search.options = options;
     }
     cli
 }

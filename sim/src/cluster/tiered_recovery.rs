@@ -109,31 +109,9 @@ fn restore(cluster: &mut Cluster) -> Outcome {
     let mut new = copy::on_disks(cluster, disks.collect(), |_| true);
     new.stores.right.objects = moment.objects.clone();
     let lost = lose_an_object(cluster, &mut new);
-    let read = |cluster: &mut Cluster, new: &mut Cluster, gaps: &[Gap]| {
-        let required = places.iter().map(|place| {
-            let gaps = gaps
-                .iter()
-                .filter(|it| it.partition == *cluster.checkers.ghost().places().partition(*place));
-            Required {
-                place: *place,
-                offsets: 0..moment.logs[place].0,
-                except: gaps.map(|it| it.offsets.clone()).collect(),
-            }
-        });
-        let required = Vec::from_iter(required);
-        forced_quorum::read_again(
-            cluster,
-            new,
-            &required,
-            (
-                CHECKER,
-                "a restore serves every uploaded record that it does not name as missing",
-            ),
-        );
-    };
     let gaps = start(cluster, &mut new, first).and_then(|(id, history)| {
         if lost.is_none() {
-            read(cluster, &mut new, &[]);
+            read(cluster, &mut new, &moment, &[]);
         }
         copy_history(&mut new, &id, history)
     });
@@ -170,8 +148,32 @@ fn restore(cluster: &mut Cluster) -> Outcome {
         down_ms: 10,
         survival: Survival::Scattered,
     });
-    read(cluster, &mut new, &gaps);
+    read(cluster, &mut new, &moment, &gaps);
     Some(Ok(()))
+}
+
+fn read(cluster: &mut Cluster, new: &mut Cluster, moment: &Moment, gaps: &[Gap]) {
+    let places = moment.places(cluster);
+    let required = places.iter().map(|place| {
+        let gaps = gaps
+            .iter()
+            .filter(|it| it.partition == *cluster.checkers.ghost().places().partition(*place));
+        Required {
+            place: *place,
+            offsets: 0..moment.logs[place].0,
+            except: gaps.map(|it| it.offsets.clone()).collect(),
+        }
+    });
+    let required = Vec::from_iter(required);
+    forced_quorum::read_again(
+        cluster,
+        new,
+        &required,
+        (
+            CHECKER,
+            "a restore serves every uploaded record that it does not name as missing",
+        ),
+    );
 }
 
 /// In half of the runs, removes a chunk, or an index that a later one follows. Returns the offsets that are then lost.

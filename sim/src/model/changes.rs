@@ -3,10 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{LogView, ReferenceModel, holders::Since, safe_ends, view};
-use crate::{
-    checker::NodeChange, disk::Disk, flushed_offsets, history::Place, partition_table,
-    time::SimTime,
-};
+use crate::{checker::NodeChange, disk::Disk, history::Place, time::SimTime};
 
 const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 
@@ -129,19 +126,8 @@ impl ReferenceModel {
                 state.offline.remove(&node);
                 state.losses.bound(node, state.deletion.end);
             }
-            state.unopened.insert(node);
-            self.read_flushed_offset(node, place, disk);
-        }
-    }
-
-    /// Reads the checkpoint of a corrupt log that awaits its recovery.
-    pub(super) fn read_flushed_offset(&mut self, node: usize, place: Place, disk: &Disk) {
-        let state = &mut self.partitions[place.0];
-        if state.unseen.contains(&node) && state.unopened.contains(&node) {
-            let partition = partition_table::real(self.places.partition(place));
-            state
-                .flushed_offset
-                .insert(node, flushed_offsets::synced(disk, &partition));
+            state.flushed_offset.entry(node).or_default();
+            state.read_flushed_offset(node, self.places.partition(place), disk);
         }
     }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use seedlog_core::{
     config::OverrideMap,
-    ids::{Epoch, NodeId},
+    ids::{Epoch, NodeId, TopicPartition},
 };
 
 use super::{
@@ -19,6 +19,7 @@ use crate::{
     admin_operation::Order,
     batch::SeenRecord,
     disk::Disk,
+    flushed_offsets,
     history::{Acks, Note},
     node::{PartitionProbe, Probe},
     partition_table,
@@ -67,10 +68,9 @@ pub(super) struct PartitionModel {
     pub(super) reopened: BTreeSet<usize>,
     /// Nodes whose replica was corrupted since the log last opened.
     pub(super) unseen: BTreeSet<usize>,
-    /// Nodes that have started and not opened the log yet.
-    pub(super) unopened: BTreeSet<usize>,
-    /// By node, the checkpointed flushed offset that the next recovery of a corrupt log will read.
-    pub(super) flushed_offset: BTreeMap<usize, i64>,
+
+    /// The nodes that have yet to open the log; if it is corrupt, with the checkpointed flushed offset that their recovery will read.
+    pub(super) flushed_offset: BTreeMap<usize, Option<i64>>,
     /// When a sole replica was recovered with corruption, and the offset from which that could pass for a torn tail.
     pub(super) past_checkpoint: Vec<(SimTime, i64)>,
     /// That offset for the last recovery on each node, if the log was corrupt.
@@ -98,7 +98,7 @@ impl PartitionModel {
             start: 0,
             corrupted: BTreeSet::new(),
             reopened: BTreeSet::new(),
-            unopened: BTreeSet::new(),
+
             unseen: BTreeSet::new(),
             flushed_offset: BTreeMap::new(),
             past_checkpoint: Vec::new(),
@@ -350,12 +350,31 @@ impl PartitionModel {
         }
     }
 
+    /// Reads the checkpoint of a corrupt log that awaits its recovery.
+    pub(super) fn read_flushed_offset(
+        &mut self,
+        node: usize,
+        partition: &TopicPartition,
+        disk: &Disk,
+    ) {
+        if let Some(offset) = self
+            .flushed_offset
+            .get_mut(&node)
+            .filter(|_| self.unseen.contains(&node))
+        {
+            *offset = Some(flushed_offsets::synced(
+                disk,
+                &partition_table::real(partition),
+            ));
+        }
+    }
+
     pub(super) fn on_log_opened(&mut self, at: SimTime, node: usize, end: i64) {
         self.offline.remove(&node);
         self.unseen.remove(&node);
-        self.unopened.remove(&node);
+
         self.opened_past.remove(&node);
-        if let Some(flushed_offset) = self.flushed_offset.remove(&node) {
+        if let Some(flushed_offset) = self.flushed_offset.remove(&node).flatten() {
             let from = flushed_offset.max(end);
             self.opened_past.insert(node, from);
             if self.guarantee.copies == 1 {

@@ -78,7 +78,7 @@ impl ReferenceModel {
         if state.guarantee.copies > 1 {
             state.lose(at, node, (from, state.end().max(from + 1)), true);
         }
-        self.read_flushed_offset(node, place, disk);
+        state.read_flushed_offset(node, self.places.partition(place), disk);
     }
 
     /// Checks a corrupt replica at its first append after it reopened, which is at `base`; returns whether that ends its

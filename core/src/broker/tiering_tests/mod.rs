@@ -275,7 +275,7 @@ fn controller_ignores_a_commit_from_an_old_leader_epoch_or_with_an_overlap() {
     let controller = usize::try_from(probe.quorum.leader.unwrap().0 - 1).unwrap();
     let broker_epoch = cluster.image().brokers()[&NodeId(2)].epoch;
     let mut change = cluster.manifest().header(cluster.key("orders"));
-    let mut segment = *cluster.manifest().segments().last().unwrap();
+    let mut segment = cluster.manifest().segments().last().unwrap();
     segment.attempt ^= 1;
     // The last commit is valid, and differs from each of the others in one field.
     for (epoch, base, end) in [(Epoch(epoch.0 - 1), 7, 7), (epoch, 6, 7), (epoch, 7, 9)] {
@@ -374,4 +374,26 @@ fn broker_without_tiering_emits_no_store_request() {
     cluster.fill();
     cluster.assert_readable(0, 0, 7);
     assert_eq!(cluster.store_requests, 0);
+}
+
+#[test]
+fn ticks_visit_no_idle_partition() {
+    let visits = [0, 5].map(|others| {
+        let mut cluster = Cluster::tiered();
+        cluster.fill();
+        for at in 0..5 {
+            assert_eq!(
+                cluster.create(
+                    &format!("idle-{at}"),
+                    if at < others { TIERED } else { &[] }
+                ),
+                0
+            );
+        }
+        cluster.run(2);
+        crate::work::visits::take();
+        cluster.run(3);
+        crate::work::visits::take()
+    });
+    assert_eq!(visits[0], visits[1]);
 }

@@ -78,10 +78,18 @@ fn idle_cluster_uploads_a_backup_again_only_if_it_is_lost() {
     };
     let before = backups(&cluster);
     cluster.run(5);
-    assert_eq!((backups(&cluster), before.len()), (before.clone(), 1));
-    cluster.objects.remove(&before[0]);
+    assert_eq!(backups(&cluster), before);
+    cluster.objects.retain(|key, _| !before.contains(key));
     cluster.run(5);
-    assert_eq!(backups(&cluster).len(), 1);
+    for series in ["/metadata/", "/manifest-"] {
+        let count = |keys: &[String]| keys.iter().filter(|it| it.contains(series)).count();
+        assert!(
+            [count(&before), count(&backups(&cluster))]
+                .iter()
+                .all(|it| (1..=3).contains(it)),
+            "{series}"
+        );
+    }
 }
 
 #[test]

@@ -9,7 +9,11 @@ use bytes::{Buf, BufMut, Bytes};
 
 use super::{ApiError, is_internal_topic};
 use crate::{
-    config::{OverrideMap, tiering::is_set},
+    config::{
+        OverrideMap,
+        skips::{self, SKIP},
+        tiering::is_set,
+    },
     controller::{
         Capability,
         image::{Manifest, MetadataImage},
@@ -21,7 +25,6 @@ use crate::{
         balancing::{tagged, untagged},
         messages::AssignReplicasToDirsRequestData,
     },
-    remote::skips::{self, SKIP},
 };
 
 const ENABLE: &str = "remote.storage.enable";

@@ -16,13 +16,13 @@ use super::{
     store::{list, perform_many, put, read_all},
 };
 use crate::{
+    config::skips::merged,
     controller::records::{Record, RemoteLogV1, RemoteSegmentV1, TopicV1},
     ids::{Offset, TopicName, TopicPartition, Uuid},
     remote::{
         StoreOp,
         format::{BACKUP_RANGE, decode_fields, encode_fields},
         keys::{Keys, Link},
-        skips::merged,
     },
 };
 

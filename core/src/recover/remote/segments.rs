@@ -103,28 +103,37 @@ pub(super) fn complete(
             }
             chain.on_index(indexes[&name].as_ref());
         }
-        let header = RemoteLogV1 {
-            start: chain.start(),
-            ..manifest.header(**key)
-        };
-        manifest.apply(&header);
-        let mut found = Vec::from_iter(chain.segments().chain(last));
-        found.sort_by_key(|it| (it.base, it.end));
-        for next in found {
-            for segment in without_index(manifest, &next, &listed)
-                .into_iter()
-                .chain([next])
-            {
-                if manifest.accepts(&segment) {
-                    manifest.apply(&RemoteLogV1 {
-                        segment: Some(segment),
-                        ..header
-                    });
-                }
+        extend((**key, manifest), &chain, last, &listed);
+    }
+    Ok(())
+}
+
+fn extend(
+    (key, manifest): ((Uuid, i32), &mut Manifest),
+    chain: &Chain,
+    last: Option<RemoteSegmentV1>,
+    listed: &BTreeSet<ObjectName>,
+) {
+    let header = RemoteLogV1 {
+        start: chain.start(),
+        ..manifest.header(key)
+    };
+    manifest.apply(&header);
+    let mut found = Vec::from_iter(chain.segments().chain(last));
+    found.sort_by_key(|it| (it.base, it.end));
+    for next in found {
+        for segment in without_index(manifest, &next, listed)
+            .into_iter()
+            .chain([next])
+        {
+            if manifest.accepts(&segment) {
+                manifest.apply(&RemoteLogV1 {
+                    segment: Some(segment),
+                    ..header
+                });
             }
         }
     }
-    Ok(())
 }
 
 fn read_indexes(

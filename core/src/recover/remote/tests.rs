@@ -249,8 +249,7 @@ fn copy_gives_nothing_up_while_the_old_prefix_is_gone() {
     assert!(bucket.resume(None).unwrap().is_empty());
 }
 
-/// Each partition takes 100 kB/s in segments of 1 GiB, and changes its leader twice a week. With `SEEDLOG_BUCKET`, the backups go to
-/// that directory, from which a real node can be restored.
+/// Each partition takes 100 kB/s in segments of 1 GiB, and changes its leader twice a week.
 #[test]
 #[ignore = "slow: .ci/long slow-tests"]
 fn five_years_of_a_thousand_partitions_fit() {
@@ -303,13 +302,4 @@ fn five_years_of_a_thousand_partitions_fit() {
     println!("{count} segments with {stored} bytes, in a snapshot of {size} bytes");
     assert!(loaded == image && stored >= YEARS_MS.cast_unsigned() * 100_000);
     assert!(count < remote_segments_max(&image) / 10 * 8 && size < 18 * count);
-    if let Some(root) = std::env::var_os("SEEDLOG_BUCKET") {
-        let mut bucket = Bucket::default();
-        bucket.back_up(&image);
-        for (key, content) in bucket.objects {
-            let path = std::path::Path::new(&root).join(key);
-            std::fs::create_dir_all(path.parent().unwrap()).unwrap();
-            std::fs::write(path, content).unwrap();
-        }
-    }
 }

@@ -8,10 +8,10 @@ use std::{
 use rand::Rng;
 
 use crate::{
+    config::skips::{self, SKIP},
     controller::{Capability, image::MetadataImage, records::RemoteSegmentV1},
     ids::{NodeId, Offset, TopicPartition},
     protocol::health::{Condition, ConditionKind},
-    remote::skips::{self, SKIP},
     replication::{Partitions, SlotId, Tiers},
 };
 

@@ -340,3 +340,20 @@ pub(super) fn planted_deletions(
         .map(|it| ObjectName::index(change, &it).chunk(it.base))
         .collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn remote_segment_grows_to_a_default_local_one_unless_its_blocks_are_small() {
+        let extends = |blocks: usize, block_bytes: u64| {
+            let mut index = crate::remote::tests::index(0..1, 0, 0);
+            (index.blocks, index.segment.bytes) =
+                (index.blocks.repeat(blocks), blocks as u64 * block_bytes);
+            may_extend(&index)
+        };
+        assert!(extends(2048, 512 << 10) && extends(127, 100));
+        assert!(!extends(128, 100) && !extends(BLOCKS_MAX, 256 << 10));
+    }
+}

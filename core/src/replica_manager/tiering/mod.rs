@@ -28,15 +28,19 @@ use self::{
 };
 use super::Env;
 use crate::{
-    config::tiering::{TierConfig, has_store},
+    config::{
+        skips,
+        tiering::{TierConfig, has_store},
+    },
     controller::{Capability, records::Record},
     ids::{Epoch, Offset, Uuid},
     log::{FetchSlice, ReadError, ReadId},
     logdir::LogStarts,
     protocol::health::Condition,
-    remote::{StoreResult, keys::Keys, skips},
+    remote::{StoreResult, keys::Keys},
     replication::{Partitions, SlotId, Throttle, Tiers, tiers},
     time::Instant,
+    work,
 };
 
 const NO_STORE: &str =
@@ -335,7 +339,7 @@ impl Tiering {
         self.settings = settings;
         (self.next_tick, self.is_woken) = (Some(now.plus_millis(settings.interval_ms)), true);
         partitions.configure_remote(now, settings.fetch_rate, settings.lookup_timeout_ms);
-        for slot in self.to_review.tick(env.io.now.wall) {
+        for slot in work::visited(self.to_review.tick(env.io.now.wall).iter()) {
             self.leaders
                 .get_mut(slot)
                 .into_iter()

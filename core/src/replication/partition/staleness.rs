@@ -66,9 +66,10 @@ impl Partition {
 }
 
 /// Returns whether a follower's records below the leader's local start may differ from the leader's. In a tiered partition those
-/// are not deleted, so committed ones count too: an unclean election may have replaced them.
+/// are not deleted, so committed ones count too: an unclean election may have replaced them. They also count if the logs diverge below
+/// the high watermark.
 pub(super) fn may_differ_below(follower: &Partition, leader_start: Offset) -> bool {
-    let verified_end = if follower.tiers.is_some() {
+    let verified_end = if follower.tiers.is_some() || follower.high_watermark > leader_start {
         follower.log.start()
     } else {
         follower.high_watermark

@@ -2,7 +2,6 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
-    fmt::Debug,
     mem::take,
     sync::Arc,
     thread,
@@ -22,7 +21,7 @@ use seedlog_core::{
 };
 
 use super::{
-    Action, FaultId, Registry,
+    Action, FaultId, Observer, OnResponse, Registry,
     header::{Header, correlation_id},
     registry::{Hold, Message},
     rejection::Rejection,
@@ -35,24 +34,6 @@ pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(POLL_MS);
 const POLL_MS: u64 = 5;
 /// Bounds the requests that are remembered per connection: those with `acks=0` get no response.
 const IN_FLIGHT_MAX: usize = 1024;
-
-/// Sees the client requests that reach a broker.
-pub trait Observer: Debug + Send + Sync {
-    /// Takes a request. Returns a callback if it needs the response too.
-    fn on_request(self: Arc<Self>, broker: i32, listener: u16, frame: &Bytes)
-    -> Option<OnResponse>;
-
-    /// Takes a request that a fault holds. If it is delivered later, `on_request` follows.
-    fn on_held(&self, _broker: i32, _listener: u16, _frame: &Bytes) {}
-
-    /// Returns a token that an accepted connection keeps until it closes.
-    fn on_connected(&self, _listener: u16) -> Option<Arc<()>> {
-        None
-    }
-}
-
-/// Takes the response, and whether it is sent to the client.
-pub type OnResponse = Box<dyn FnOnce(&Frame, bool)>;
 
 pub(super) struct Injector {
     id: i32,

@@ -17,6 +17,7 @@ mod header;
 #[doc(hidden)]
 pub mod http;
 mod injector;
+mod observer;
 mod registry;
 mod rejection;
 mod schema_ports;
@@ -32,7 +33,7 @@ use seedlog_core::protocol::{ApiKey, ErrorCode};
 pub(crate) use self::supervisor::reserve_ports;
 #[doc(hidden)]
 pub use self::{
-    injector::{Observer, OnResponse},
+    observer::{Observer, OnResponse},
     registry::{Registry, Status},
     schema_ports::SchemaPorts,
     supervisor::Supervisor,

@@ -13,21 +13,8 @@ use crate::faults::http::loopback_address;
 
 #[derive(Clone, Debug, clap::Args)]
 pub(in crate::cli) struct TestArgs {
-    /// Read options from a TOML file [default without a command: seedlog-test.toml]
-    #[arg(long, value_name = "FILE")]
-    config: Option<PathBuf>,
-    /// Selects the order, targets and lengths of the faults [default: random]
-    #[arg(long, value_name = "N")]
-    pub(super) seed: Option<u64>,
-    /// Run the same faults this many times, and count the failures
-    #[arg(long, value_name = "N", default_value_t = 1, value_parser = value_parser!(u16).range(1..=1000))]
-    pub(super) runs: u16,
-    /// Start runs with further seeds for this long, such as 90s, 10m or 2h, until one does not pass
-    #[arg(long = "for", value_name = "DURATION", value_parser = duration)]
-    pub(super) duration: Option<Duration>,
-    /// After a violation, look for the fewest faults that repeat it
-    #[arg(long)]
-    pub(super) shrink: bool,
+    #[command(flatten)]
+    pub(in crate::cli) search: Search,
     #[command(flatten)]
     pub(super) workload: Workload,
     /// The number of brokers
@@ -46,15 +33,8 @@ pub(in crate::cli) struct TestArgs {
     /// Require this login over SASL_PLAINTEXT, with PLAIN or SCRAM
     #[arg(long, value_name = "USER:PASSWORD")]
     sasl: Option<String>,
-    /// Leave out a fault, or FAULT:TOPIC for one topic; repeatable
-    #[arg(long, value_name = "FAULT", value_delimiter = ',', long_help = format!("Leave out a fault, or FAULT:TOPIC for one topic; repeatable\n\nThe faults: {}", plan::names()))]
-    pub(super) skip: Vec<Selector>,
-    /// Inject only these faults, each as often as it is named, or none
-    #[arg(long, value_name = "FAULT", value_delimiter = ',')]
-    pub(super) only: Vec<Selector>,
-    /// Also inject faults on the way to a database or service; the variable NAME has the address to use; repeatable
-    #[arg(long = "proxy", value_name = "NAME=HOST:PORT", value_parser = proxy)]
-    pub(super) proxies: Vec<(String, String)>,
+    #[command(flatten)]
+    pub(super) faults: Faults,
     /// A shell command that sends $SEEDLOG_SIGNAL to an instance outside its process group, such as a container
     #[arg(long, value_name = "COMMAND")]
     pub(super) signal: Option<String>,
@@ -75,8 +55,40 @@ pub(in crate::cli) struct TestArgs {
     /// The application, unless the options file has it; {bootstrap} in an argument becomes the brokers' addresses
     #[arg(last = true, required = true, value_name = "COMMAND")]
     pub(super) command: Vec<OsString>,
+}
+
+#[derive(Clone, Debug, clap::Args)]
+pub(in crate::cli) struct Search {
+    /// Read options from a TOML file [default without a command: seedlog-test.toml]
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// Selects the order, targets and lengths of the faults [default: random]
+    #[arg(long, value_name = "N")]
+    pub(super) seed: Option<u64>,
+    /// Run the same faults this many times, and count the failures
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = value_parser!(u16).range(1..=1000))]
+    pub(super) runs: u16,
+    /// Start runs with further seeds for this long, such as 90s, 10m or 2h, until one does not pass
+    #[arg(long = "for", value_name = "DURATION", value_parser = duration)]
+    pub(super) duration: Option<Duration>,
+    /// After a violation, look for the fewest faults that repeat it
+    #[arg(long)]
+    pub(super) shrink: bool,
     #[arg(skip)]
     pub(in crate::cli) options: Options,
+}
+
+#[derive(Clone, Debug, clap::Args)]
+pub(super) struct Faults {
+    /// Leave out a fault, or FAULT:TOPIC for one topic; repeatable
+    #[arg(long, value_name = "FAULT", value_delimiter = ',', long_help = format!("Leave out a fault, or FAULT:TOPIC for one topic; repeatable\n\nThe faults: {}", plan::names()))]
+    pub(super) skip: Vec<Selector>,
+    /// Inject only these faults, each as often as it is named, or none
+    #[arg(long, value_name = "FAULT", value_delimiter = ',')]
+    pub(super) only: Vec<Selector>,
+    /// Also inject faults on the way to a database or service; the variable NAME has the address to use; repeatable
+    #[arg(long = "proxy", value_name = "NAME=HOST:PORT", value_parser = proxy)]
+    pub(super) proxies: Vec<(String, String)>,
 }
 
 #[derive(Clone, Debug, clap::Args)]
@@ -174,16 +186,20 @@ impl TestArgs {
     pub(super) fn times(&self, fault: &Selector) -> usize {
         let count =
             |selectors: &[Selector]| selectors.iter().filter(|it| it.selects(fault)).count();
-        match count(&self.skip) {
-            0 if self.only.is_empty() => 1,
-            0 => count(&self.only),
+        match count(&self.faults.skip) {
+            0 if self.faults.only.is_empty() => 1,
+            0 => count(&self.faults.only),
             _ => 0,
         }
     }
 
     /// Returns the command for one seed. It has the options of the file too.
     pub(super) fn repeat(&self, seed: u64) -> String {
-        let options = self.options.clone().without(&["config", "for", "shrink"]);
+        let options = self
+            .search
+            .options
+            .clone()
+            .without(&["config", "for", "shrink"]);
         options
             .with("seed", seed)
             .command(self.login().map(|it| it.1))
@@ -203,7 +219,13 @@ impl TestArgs {
 
     pub(super) fn validate(&self) -> Result<(), &'static str> {
         let it = &self.workload;
-        let proxies_named = |name: &String| self.proxies.iter().filter(|it| it.0 == *name).count();
+        let proxies_named = |name: &String| {
+            self.faults
+                .proxies
+                .iter()
+                .filter(|it| it.0 == *name)
+                .count()
+        };
         if it
             .input_topics()
             .iter()
@@ -218,18 +240,23 @@ impl TestArgs {
             Err("--listen needs --instances 1, because their addresses tell instances apart")
         } else if self.sasl.is_some() && self.login().is_none() {
             Err("--sasl needs USER:PASSWORD")
-        } else if self.proxies.iter().any(|it| proxies_named(&it.0) > 1) {
+        } else if self
+            .faults
+            .proxies
+            .iter()
+            .any(|it| proxies_named(&it.0) > 1)
+        {
             Err("each --proxy needs its own NAME")
-        } else if self.skip.iter().chain(&self.only).any(|it| {
+        } else if self.faults.skip.iter().chain(&self.faults.only).any(|it| {
             it.is_proxied() && it.target.as_ref().is_some_and(|it| proxies_named(it) == 0)
         }) {
             Err("the target of a proxy fault must be the NAME of a --proxy")
-        } else if self.only.iter().any(|fault| {
-            fault.is_proxied() && self.proxies.is_empty()
+        } else if self.faults.only.iter().any(|fault| {
+            fault.is_proxied() && self.faults.proxies.is_empty()
                 || fault.is_bad_input() && it.bad_input.is_empty()
         }) {
             Err("a fault of --only needs its --proxy or --bad-input")
-        } else if self.only.iter().any(|fault| self.times(fault) == 0) {
+        } else if self.faults.only.iter().any(|fault| self.times(fault) == 0) {
             Err("--skip leaves out a fault of --only")
         } else if !it.bad_input.is_empty()
             && self.check.is_none()

@@ -69,7 +69,7 @@ async fn run_and_report(args: &TestArgs) -> Result<u8, CommandError> {
         .iter()
         .chain(&args.reports.html)
         .try_for_each(|path| write(path, ""))?;
-    let seed = args.seed.map_or_else(
+    let seed = args.search.seed.map_or_else(
         || sys::random().map(|bytes| u32::from_ne_bytes(bytes).into()),
         Ok,
     )?;
@@ -87,7 +87,7 @@ async fn run_and_report(args: &TestArgs) -> Result<u8, CommandError> {
     if !args.reports.json {
         report.text().iter().try_for_each(print)?;
     }
-    if args.shrink && report.verdict() == Verdict::Violated {
+    if args.search.shrink && report.verdict() == Verdict::Violated {
         match shrink::shrink(args, report.worst()).await {
             Ok(shrunk) => report.shrunk = Some(shrunk),
             Err(error) => print_error(format!("cannot shrink: {error}")),
@@ -106,11 +106,14 @@ async fn run_and_report(args: &TestArgs) -> Result<u8, CommandError> {
 async fn explore(args: &TestArgs, mut seed: u64) -> run::Result<Vec<RunReport>> {
     let (start, mut runs) = (Instant::now(), Vec::new());
     loop {
-        for number in 1..=args.runs {
-            print_note(format_args!("seed {seed}, run {number} of {}", args.runs));
+        for number in 1..=args.search.runs {
+            print_note(format_args!(
+                "seed {seed}, run {number} of {}",
+                args.search.runs
+            ));
             runs.push(run::run(args, seed).await?);
         }
-        if args.duration.is_none_or(|it| start.elapsed() >= it)
+        if args.search.duration.is_none_or(|it| start.elapsed() >= it)
             || runs.iter().any(|it| it.verdict() != Verdict::Passed)
         {
             return Ok(runs);

@@ -75,7 +75,7 @@ impl Search<'_> {
     async fn fails_often(&mut self, faults: &[Selector], is_suspected: bool) -> Result<bool> {
         let names = Vec::from_iter(faults.iter().map(Selector::to_string));
         let (mut args, mut failures, mut runs) = (self.args.clone(), 0, 0);
-        args.only = faults.to_vec();
+        args.faults.only = faults.to_vec();
         while runs < RUNS && (failures > 0 || runs <= u32::from(is_suspected)) {
             (runs, self.runs) = (runs + 1, self.runs + 1);
             print_note(format_args!(
@@ -102,11 +102,11 @@ impl Search<'_> {
             }
         }
         if failures > self.best.as_ref().map_or(0, |it| it.failures) {
-            let mut options = args.options.clone().without(&["only", "runs"]);
+            let mut options = args.search.options.clone().without(&["only", "runs"]);
             if let Some(seconds) = args.settle {
                 options = options.with("settle", seconds);
             }
-            args.options = options.with("only", names.join(","));
+            args.search.options = options.with("only", names.join(","));
             let command = args.repeat(self.failed.seed);
             self.best = Some(Reproduction {
                 command,

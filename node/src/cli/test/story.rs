@@ -104,17 +104,7 @@ impl Story {
                 .filter(has_id)
                 .filter(|it| it.acknowledged.is_none());
             story.failed_at = failed.map(|it| it.at).max();
-            story.outcome = (!topics.is_empty()).then(|| {
-                let positions = evidence.ids_in(topics).remove(&id).unwrap_or_default();
-                let counts = positions.iter().map(|(partition, offset)| {
-                    evidence.logs[partition].records[offset].content.count(id)
-                });
-                let within = counts
-                    .max()
-                    .filter(|it| *it > 1)
-                    .map(|it| format!(", and {it} times within one value"));
-                outcome("the output", &positions) + &within.unwrap_or_default()
-            });
+            story.outcome = (!topics.is_empty()).then(|| outcome_of_id(evidence, id, topics));
         }
         if let Some((partition, offset)) = position {
             let stored = &evidence.logs[partition].records[&offset];
@@ -346,6 +336,18 @@ fn describe(evidence: &Evidence<'_>, write: &Write) -> (Duration, String) {
             write.instance, write.partition
         ),
     )
+}
+
+fn outcome_of_id(evidence: &Evidence<'_>, id: Id, topics: &[String]) -> String {
+    let positions = evidence.ids_in(topics).remove(&id).unwrap_or_default();
+    let counts = positions
+        .iter()
+        .map(|(partition, offset)| evidence.logs[partition].records[offset].content.count(id));
+    let within = counts
+        .max()
+        .filter(|it| *it > 1)
+        .map(|it| format!(", and {it} times within one value"));
+    outcome("the output", &positions) + &within.unwrap_or_default()
 }
 
 fn outcome(location: &str, positions: &[Position<'_>]) -> String {

@@ -73,7 +73,7 @@ impl Issuer {
         }
         let name = "AWS_EC2_METADATA_SERVICE_ENDPOINT";
         let endpoint = variables(name);
-        if !flag(properties, INSTANCE_ROLE).unwrap_or(endpoint.is_some()) {
+        if !flag(properties, INSTANCE_ROLE).unwrap_or_else(|| endpoint.is_some()) {
             return Ok(None);
         }
         if variables("AWS_EC2_METADATA_DISABLED").is_some_and(|it| it.eq_ignore_ascii_case("true"))

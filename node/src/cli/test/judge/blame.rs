@@ -269,6 +269,21 @@ impl<'a> Blame<'a> {
             })
     }
 
+    /// A client queues further records behind a request that is held until its process dies.
+    fn is_queued(&self, commit: &Commit, is_own: impl Fn(u16, Duration) -> bool) -> bool {
+        self.history.held.iter().any(|it| {
+            let is_undelivered = |id: &Id| {
+                !self
+                    .attempts(*id)
+                    .iter()
+                    .any(|it| it.acknowledged.is_some())
+            };
+            is_own(it.instance, it.at)
+                && it.at <= commit.at + MOMENT
+                && it.content.ids.iter().any(is_undelivered)
+        })
+    }
+
     /// `commit` was the first to cover a missing record.
     fn of_commit(
         &self,
@@ -329,22 +344,8 @@ impl<'a> Blame<'a> {
         {
             return Cause::CommitAtShutdown;
         }
-        // A client queues further records behind a request that is held until its process dies.
-        let is_queued = || {
-            history.held.iter().any(|it| {
-                let is_undelivered = |id: &Id| {
-                    !self
-                        .attempts(*id)
-                        .iter()
-                        .any(|it| it.acknowledged.is_some())
-                };
-                is_own(it.instance, it.at)
-                    && it.at <= commit.at + MOMENT
-                    && it.content.ids.iter().any(is_undelivered)
-            })
-        };
         match commit.kind {
-            _ if own.is_none() && !is_queued() => Cause::Unknown,
+            _ if own.is_none() && !self.is_queued(commit, is_own) => Cause::Unknown,
             CommitKind::Share(_) => Cause::AcceptBeforeOutput,
             _ if history.has_event(
                 instance,

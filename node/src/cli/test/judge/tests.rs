@@ -478,7 +478,7 @@ fn a_redelivered_id_may_be_in_a_value_only_as_often_as_the_others() {
 
 #[test]
 fn an_update_of_a_changelog_replaces_the_previous_one_and_a_replayed_batch_does_not() {
-    let causes = |updates| {
+    let causes = |updates: u32| {
         let case = consumed(Producer::Transactional, CommitKind::Transactional);
         with_aggregates(
             case,
@@ -529,7 +529,7 @@ fn a_fix_has_the_terms_of_the_client_and_of_the_symptom() {
 
 #[test]
 fn an_aggregate_that_starts_anew_only_at_restarts_has_lost_its_state() {
-    let causes = |restarts| {
+    let causes = |restarts: u64| {
         let records = (0..40).map(|at| [at / 10].into_iter().chain(10..10 + at % 10).collect());
         let case = with_aggregates(
             consumed(Producer::Transactional, CommitKind::Transactional),

@@ -48,16 +48,21 @@ pub(super) const SHORT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Why the run cannot be judged.
 pub(super) type Result<T> = std::result::Result<T, String>;
 
+#[derive(Default)]
+pub(super) struct Input {
+    pub(super) feeder: Option<Feeder>,
+    pub(super) load: Load,
+    template: Template,
+}
+
 pub(super) struct Run<'a> {
     pub(super) args: &'a TestArgs,
     pub(super) recorder: Arc<Recorder>,
     instances: Vec<Instance>,
-    pub(super) feeder: Option<Feeder>,
-    pub(super) load: Load,
+    pub(super) input: Input,
     pub(super) timing: Timing,
     pub(super) proxies: BTreeMap<String, Arc<Proxy>>,
     wait: Option<Wait>,
-    template: Template,
     client: Client,
     admin: Admin,
     pub(super) cluster: Cluster,
@@ -75,10 +80,11 @@ pub(super) async fn run(args: &TestArgs, seed: u64) -> Result<RunReport> {
     let mut run = Run::on_unused_ports(args).await?;
     run.create_topics().await?;
     run.check_proxy_targets().await?;
-    run.template = Template::prepare(args, &run.cluster).map_err(|error| error.to_string())?;
+    run.input.template =
+        Template::prepare(args, &run.cluster).map_err(|error| error.to_string())?;
     let outcome = run.execute(seed).await;
     run.tasks.shutdown().await;
-    if let Some(feeder) = run.feeder.take() {
+    if let Some(feeder) = run.input.feeder.take() {
         feeder.abort();
     }
     let seconds = run.now();
@@ -96,7 +102,7 @@ pub(super) async fn run(args: &TestArgs, seed: u64) -> Result<RunReport> {
         .collect();
     drop((instances, cluster));
     let activity =
-        recorder.read(|history| Activity::of(history, args, seconds, &run.load.backlogs()));
+        recorder.read(|history| Activity::of(history, args, seconds, &run.input.load.backlogs()));
     let exercised =
         recorder.read(|it| Exercised::new(it, &faults, run.timing, args.workload.output_topics()));
     let has_passed = outcome
@@ -169,12 +175,11 @@ impl<'a> Run<'a> {
             args,
             recorder,
             instances,
-            feeder: None,
-            load: Load::default(),
+            input: Input::default(),
             timing: Timing::default(),
             proxies,
             wait: None,
-            template: Template::default(),
+
             client,
             admin,
             cluster,
@@ -251,7 +256,7 @@ impl<'a> Run<'a> {
         self.cluster
             .check_alive()
             .map_err(|error| error.to_string())?;
-        if let Some(feeder) = self.feeder.take_if(|feeder| feeder.has_failed()) {
+        if let Some(feeder) = self.input.feeder.take_if(|feeder| feeder.has_failed()) {
             feeder.finish().await?;
         }
         for number in 1..=self.args.instances {

@@ -19,7 +19,7 @@ impl Run<'_> {
         } else if !self.inject(plan[0], plan[0].selector(None)).await? {
             return Ok(false);
         }
-        self.observe().await?;
+        super::observe::observe(self).await?;
         // The second pass has the faults that have come to apply, such as those of a rare topic, and those that missed.
         for _ in 0..2 {
             for step in &plan[1..] {
@@ -103,6 +103,7 @@ impl Run<'_> {
         };
         if let Some(wanted) = self
             .args
+            .faults
             .only
             .iter()
             .find(|wanted| **wanted != Selector::NONE && !fired().any(|it| wanted.selects(it)))
@@ -111,7 +112,7 @@ impl Run<'_> {
                 "--only {wanted} did not fire, or does not apply to this application and these options"
             ));
         }
-        if self.args.only.is_empty()
+        if self.args.faults.only.is_empty()
             && fired().all(|it| it.kind.starts_with("broker-") || it.kind == "restart")
         {
             return Err("no fault that is aimed at the application fired".to_owned());

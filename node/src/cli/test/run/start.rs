@@ -33,7 +33,7 @@ pub(super) async fn proxies(
     tasks: &mut JoinSet<()>,
 ) -> io::Result<BTreeMap<String, Arc<Proxy>>> {
     let mut proxies = BTreeMap::new();
-    for (name, target) in &args.proxies {
+    for (name, target) in &args.faults.proxies {
         let proxy = Proxy::new(target);
         directory.proxies.push((0, name.clone(), target.clone()));
         for instance in 1..=args.instances {
@@ -64,7 +64,7 @@ impl<'a> Run<'a> {
     }
 
     pub(super) async fn check_proxy_targets(&self) -> Result<()> {
-        for (name, target) in &self.args.proxies {
+        for (name, target) in &self.args.faults.proxies {
             let connection = time::timeout(SHORT_TIMEOUT, TcpStream::connect(target)).await;
             connection.unwrap_or_else(|elapsed| Err(elapsed.into())).map_err(|error| {
                 format!("--proxy {name}: cannot connect to {target}: {error}; start that server first")
@@ -173,13 +173,13 @@ impl<'a> Run<'a> {
                 .feed
                 .as_ref()
                 .map(|script| self.shell(script));
-            self.feeder = Some(Feeder::start(
+            self.input.feeder = Some(Feeder::start(
                 self.args,
                 command,
-                &self.template,
+                &self.input.template,
                 &self.client,
                 Arc::clone(&self.recorder),
-                self.load.clone(),
+                self.input.load.clone(),
                 &self.directory,
             )?);
         }

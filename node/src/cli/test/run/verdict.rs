@@ -38,7 +38,7 @@ impl Run<'_> {
             input_ids,
         } = self.judge_when_settled(&mut ending).await?;
         self.stop_instances().await?;
-        match self.check(&ending, &input_ids, findings.is_empty()).await {
+        match super::check::check(self, &ending, &input_ids, findings.is_empty()).await {
             Err(reason) if findings.is_empty() => return Err(reason),
             check => findings.extend(check.unwrap_or_default()),
         }
@@ -76,7 +76,7 @@ impl Run<'_> {
         if !has_recovered {
             it.hung = self.hung_instances();
         }
-        if let Some(feeder) = self.feeder.take() {
+        if let Some(feeder) = self.input.feeder.take() {
             it.accepted = self.during(feeder.finish()).await??;
         }
         let timeout = if has_recovered {

@@ -21,16 +21,18 @@ impl Scenario<'_, '_> {
             .timing
             .work
             .map_or(REACTION_TIME, |it| it * burst / u32::from(instances));
-        let usual = self.run.load.backlog();
+        let usual = self.run.input.load.backlog();
         (self.is_required, self.miss) = (true, "no instance received a record".to_owned());
         for _ in 0..ROUNDS_MAX {
             if self.kills >= KILLS || self.kills > 0 && !self.await_recovery().await? {
                 break;
             }
             let since = self.run.now();
-            self.run
-                .load
-                .set_burst(burst.saturating_sub(self.run.load.backlog()).max(burst / 2));
+            self.run.input.load.set_burst(
+                burst
+                    .saturating_sub(self.run.input.load.backlog())
+                    .max(burst / 2),
+            );
             let has_arrived = |it: &History| {
                 it.fetches_since(since)
                     .map(|it| it.offsets.clone().count())
@@ -62,18 +64,25 @@ impl Scenario<'_, '_> {
                 }
             }
         }
-        self.run.load.set_burst(0);
+        self.run.input.load.set_burst(0);
         // Behind a backlog, the next fault would find no prompt commit.
         if !self.is_stuck {
             self.run
-                .wait(SHORT_TIMEOUT, |run| run.load.backlog() <= usual + burst / 4)
+                .wait(SHORT_TIMEOUT, |run| {
+                    run.input.load.backlog() <= usual + burst / 4
+                })
                 .await?;
         }
         Ok((self.kills > 0).then(|| format!("killed instances {} times at random moments, after bursts of up to {burst} records", self.kills)))
     }
 
     pub(super) async fn bad_input(&mut self, kind: BadInput) -> Result<Detail> {
-        let source = self.run.feeder.as_ref().and_then(|it| it.source.clone());
+        let source = self
+            .run
+            .input
+            .feeder
+            .as_ref()
+            .and_then(|it| it.source.clone());
         let written = self
             .run
             .during(source.expect("--bad-input needs --input").write_bad(kind))
@@ -116,7 +125,13 @@ impl Scenario<'_, '_> {
     }
 
     pub(super) async fn aborted_input(&mut self) -> Result<Option<Detail>> {
-        let Some(source) = self.run.feeder.as_ref().and_then(|it| it.source.clone()) else {
+        let Some(source) = self
+            .run
+            .input
+            .feeder
+            .as_ref()
+            .and_then(|it| it.source.clone())
+        else {
             return Ok(None);
         };
         let count = self

@@ -91,7 +91,7 @@ pub(super) fn selectors(run: &Run<'_>, step: Step) -> Vec<Selector> {
         if step.kind == Kind::HoldTopic
             && targets.len() == 1
             && run.timing.write_interval.is_some()
-            && run.args.only.is_empty()
+            && run.args.faults.only.is_empty()
         {
             targets.clear();
         }
@@ -100,6 +100,7 @@ pub(super) fn selectors(run: &Run<'_>, step: Step) -> Vec<Selector> {
     }
     targets.extend(
         run.args
+            .faults
             .only
             .iter()
             .filter(|it| any.selects(it))

@@ -56,8 +56,8 @@ impl Scenario<'_, '_> {
         } else {
             SHORT_TIMEOUT
         };
-        let may_consume =
-            self.run.feeder.is_some() || self.run.recorder.read(|history| history.uses_groups);
+        let may_consume = self.run.input.feeder.is_some()
+            || self.run.recorder.read(|history| history.uses_groups);
         if !may_consume || !self.run.wait(timeout, |run| victim(run).is_some()).await? {
             self.run.cluster.heal_all();
             self.miss = format!(
@@ -168,7 +168,7 @@ impl Scenario<'_, '_> {
     /// A sink with its own offsets sends no request to hold. Returns whether it has just fetched a burst.
     async fn await_backlog(&mut self) -> Result<bool> {
         let (victim, since) = (self.victim, self.run.now());
-        self.run.load.set_burst(self.run.timing.burst);
+        self.run.input.load.set_burst(self.run.timing.burst);
         let has_fetched = |it: &History, count| {
             it.fetches_since(since)
                 .any(|it| it.instance == victim && it.offsets.clone().count() >= count)

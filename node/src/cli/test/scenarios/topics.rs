@@ -56,8 +56,8 @@ impl Scenario<'_, '_> {
             .await?
             && self.run.now() < deadline
         {
-            if bursts < BURSTS_MAX && self.run.load.backlog() < self.run.timing.burst {
-                self.run.load.set_burst(self.run.timing.burst);
+            if bursts < BURSTS_MAX && self.run.input.load.backlog() < self.run.timing.burst {
+                self.run.input.load.set_burst(self.run.timing.burst);
                 bursts += 1;
             }
         }
@@ -130,7 +130,7 @@ impl Scenario<'_, '_> {
             return Ok(None);
         };
         // Later records of each partition can then overtake the held one.
-        self.run.load.set_burst(
+        self.run.input.load.set_burst(
             self.run
                 .timing
                 .burst
