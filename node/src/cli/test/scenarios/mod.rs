@@ -290,7 +290,7 @@ impl Scenario<'_, '_> {
     async fn await_commit_since(&mut self, since: Duration, delay: Duration) -> Result<()> {
         let (victim, hit) = (
             self.victim,
-            since.saturating_sub(REACTION_TIME / 2 + self.step.extra),
+            since.saturating_sub(REACTION_TIME + self.step.extra),
         );
         let deadline =
             since + REACTION_TIME + delay + self.run.timing.commit_interval.unwrap_or_default();

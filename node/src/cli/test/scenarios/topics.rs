@@ -3,7 +3,8 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use super::{
-    super::brokers, Action, Detail, Fault, FaultId, REACTION_TIME, Result, Run, Scenario, listener,
+    super::brokers, Action, Detail, Fault, FaultId, REACTION_TIME, Result, Run, SHORT_TIMEOUT,
+    Scenario, listener,
 };
 
 const TOPICS_MAX: usize = 8;
@@ -106,7 +107,10 @@ impl Scenario<'_, '_> {
         };
         // A kill before the commit would hide that the records were dropped.
         self.run.sleep(REACTION_TIME).await?;
-        self.await_commit(delay).await?;
+        if self.run.timing.commit_interval.is_some() {
+            self.await_commit_since(self.run.now(), delay + SHORT_TIMEOUT)
+                .await?;
+        }
         Ok(Some(format!(
             "rejected one Produce of instance {} to {topic:?} with INVALID_RECORD",
             self.victim
