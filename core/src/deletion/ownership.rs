@@ -332,7 +332,7 @@ impl Ownership {
     pub(crate) fn restore_conditions(&self) -> impl Iterator<Item = Condition> {
         let source = self.links.sources.first().map(|it| format!(
             "this cluster still reads {} in the object store, so keep that; if no copy is running, resume it on the first node with \
-             `seedlog recover --from-remote --accept-data-loss`",
+             `seedlog recover --from-remote FILE --accept-data-loss`",
             it.segments()
         ));
         let reader = self.links.reader.as_ref().map(|key| format!(

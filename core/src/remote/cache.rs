@@ -40,7 +40,8 @@ pub(crate) struct Cache<T> {
     bytes_max: usize,
     bytes: usize,
     entries: BTreeMap<CacheKey, Entry<T>>,
-    downloads: BTreeMap<u64, CacheKey>,
+    /// Each with whether a missing object is lost.
+    downloads: BTreeMap<u64, (CacheKey, bool)>,
 }
 
 impl<T: Clone> Cache<T> {
@@ -108,7 +109,8 @@ impl<T: Clone> Cache<T> {
             self.remove(&oldest);
         }
         let object = keys.object(key.0);
-        self.downloads.insert(store.read_back(object, range), key);
+        self.downloads
+            .insert(store.read_back(object, range), (key, store.knows_sources));
         self.insert(key, Err(Miss::Later), bytes, Instant::NEVER);
         true
     }
@@ -121,8 +123,9 @@ impl<T: Clone> Cache<T> {
         (id, result): (u64, &StoreResult),
         decode: impl FnOnce(&Bytes, CacheKey) -> Option<T>,
     ) -> Option<ObjectName> {
-        let key = self.downloads.remove(&id)?;
+        let (key, is_final) = self.downloads.remove(&id)?;
         let value = match result {
+            Err(StoreError::Missing) if !is_final => Err(Miss::Later),
             Ok(bytes) => decode(bytes, key).ok_or(Miss::Unreadable),
             Err(StoreError::Missing) => Err(Miss::Unreadable),
             Err(StoreError::Failed(_)) => Err(Miss::Later),
@@ -131,10 +134,10 @@ impl<T: Clone> Cache<T> {
         if matches!(value, Err(Miss::Unreadable)) {
             store.suspect = Some(key.0);
         }
-        let pinned_until = now.plus_millis(match result {
-            _ if value.is_ok() => PIN_MS,
-            Err(StoreError::Failed(_)) => RETRY_MS,
-            _ => self.unreadable_ms,
+        let pinned_until = now.plus_millis(match value {
+            Ok(_) => PIN_MS,
+            Err(Miss::Later) => RETRY_MS,
+            Err(Miss::Unreadable) => self.unreadable_ms,
         });
         self.insert(
             key,

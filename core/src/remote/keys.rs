@@ -41,6 +41,8 @@ pub(crate) enum Link {
     Source,
     /// The other needs this one's objects.
     Reader,
+    /// The copy from the other has ended with gaps, which a later one may fill. Brokers ignore it.
+    Gaps,
 }
 
 impl ObjectName {
@@ -120,6 +122,7 @@ impl Keys {
         let kind = match link {
             Link::Source => "source",
             Link::Reader => "reader",
+            Link::Gaps => "gaps",
         };
         format!("{}{kind}-{}", self.marks(), other.cluster)
     }

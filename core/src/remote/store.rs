@@ -55,6 +55,8 @@ pub(crate) struct Store {
     pub(crate) suspect: Option<ObjectName>,
     /// The clusters that have the objects that a restore has yet to copy.
     sources: Vec<Keys>,
+    /// Until the sources are known, a missing object need not be lost.
+    pub(crate) knows_sources: bool,
     /// For each such read in flight: the id that its caller knows, its range, and the source to try next.
     fallbacks: BTreeMap<u64, (u64, Range<u64>, usize)>,
 }
@@ -99,7 +101,7 @@ impl Store {
     }
 
     pub(crate) fn set_sources(&mut self, sources: Vec<Keys>) {
-        self.sources = sources;
+        (self.sources, self.knows_sources) = (sources, true);
     }
 
     /// Returns the id that a result's caller knows, or `None` if the missing object is now read from a source.

@@ -23,6 +23,17 @@ pub(super) fn run(args: &StartArgs) -> ExitCode {
         Ok(config) => config,
         Err(error) => return config_error(error),
     };
+    if let Some(dir) = config
+        .log_dirs
+        .iter()
+        .find(|it| super::recover::is_half_restored(it))
+    {
+        print_error(format_args!(
+            "{} holds an unfinished restore: repeat seedlog recover --from-remote, or empty it",
+            dir.display()
+        ));
+        return ExitCode::FAILURE;
+    }
     start_logging();
     if !config.may_become_initial_voter() {
         return exit_code(node::run_broker(&config, Stop::Signals, None));

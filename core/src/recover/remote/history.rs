@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, fmt, ops::Range};
 use bytes::Bytes;
 
 use super::{
-    PerformAll, RecoverError, TRIES_MAX,
+    PerformAll, RecoverError, RemoteBackup, TRIES_MAX,
     backups::records,
     join,
     salvage::Salvage,
@@ -24,6 +24,7 @@ use crate::{
         format::{BACKUP_RANGE, decode_fields, encode_fields},
         keys::{Keys, Link},
     },
+    time::Timestamp,
 };
 
 /// The segments and the bytes of one step.
@@ -61,44 +62,104 @@ pub struct RemoteHistory {
     pub(super) clusters: Vec<Keys>,
     pub(super) topics: BTreeMap<Uuid, String>,
     pub(super) manifests: Manifests,
+    pub(super) problems: Vec<String>,
     pub(super) is_linked: bool,
 }
 
 impl RemoteHistory {
-    /// Returns the unfinished copy of a restored cluster.
+    /// Returns the copy of a restored cluster, if it is unfinished or has left gaps.
     pub fn resume(cluster_id: &str, perform: PerformAll<'_>) -> Result<Option<Self>, RecoverError> {
-        let keys = Keys::new(cluster_id);
-        let mut links = list(perform, &keys.marks())?;
-        links.retain(|it| keys.parse_link(Link::Source, it).is_some());
-        if links.is_empty() {
-            return Ok(None);
+        match Self::linked(cluster_id, &[Link::Source, Link::Gaps], perform)? {
+            // The link is corrupt, and the cluster's own backups have the manifests too.
+            Some(Self {
+                is_linked: false,
+                clusters,
+                ..
+            }) => {
+                let history =
+                    RemoteBackup::read(Some(cluster_id), Timestamp::NONE, perform)?.history;
+                Ok(Some(Self {
+                    clusters,
+                    is_linked: true,
+                    ..history
+                }))
+            }
+            history => Ok(history),
         }
-        let fields = read_all(perform, (&links, BACKUP_RANGE.end), |_, it| {
+    }
+
+    /// Reads the first of these kinds of link that a cluster has. If they are corrupt, it has only the clusters.
+    pub(super) fn linked(
+        cluster_id: &str,
+        kinds: &[Link],
+        perform: PerformAll<'_>,
+    ) -> Result<Option<Self>, RecoverError> {
+        let keys = Keys::new(cluster_id);
+        let marks = list(perform, &keys.marks())?;
+        let of_kind = |kind: &Link| -> (Vec<_>, Vec<_>) {
+            marks
+                .iter()
+                .filter_map(|it| Some((it.clone(), keys.parse_link(*kind, it)?)))
+                .collect()
+        };
+        let Some((links, sources)) = kinds.iter().map(of_kind).find(|it| !it.0.is_empty()) else {
+            return Ok(None);
+        };
+        let mut fields = read_all(perform, (&links, BACKUP_RANGE.end), |_, it| {
             decode_fields(it)
         })?
         .into_iter()
         .flatten()
-        .next();
-        let records = records(&fields.ok_or_else(|| {
-            RecoverError(format!(
-                "{} is corrupt, or the copy has just ended",
-                links[0]
-            ))
-        })?)?;
+        .next()
+        .unwrap_or_default();
+        let (problems, records) = (fields.pop(), records(&fields)?);
         let topics = records.iter().filter_map(|record| match record {
             Record::Topic(it) => Some((it.topic_id, it.name.clone())),
             _ => None,
         });
-        let sources = links
-            .iter()
-            .filter_map(|it| keys.parse_link(Link::Source, it));
-        let clusters = [keys.clone()].into_iter().chain(sources).collect();
         Ok(Some(Self {
-            clusters,
+            clusters: [keys].into_iter().chain(sources).collect(),
             topics: topics.collect(),
             manifests: manifests_of(&records),
-            is_linked: true,
+            is_linked: problems.is_some(),
+            problems: String::from_utf8_lossy(&problems.unwrap_or_default())
+                .lines()
+                .map(str::to_owned)
+                .collect(),
         }))
+    }
+
+    /// Describes the backups and the topics that are missing.
+    #[must_use]
+    pub fn problems(&self) -> &[String] {
+        &self.problems
+    }
+
+    #[must_use]
+    pub fn has_source(&self, cluster_id: &str) -> bool {
+        self.clusters[1..]
+            .iter()
+            .any(|it| it.marks() == Keys::new(cluster_id).marks())
+    }
+
+    /// Returns why the old prefixes are still needed after a whole copy.
+    pub fn reason_to_keep(&self, perform: PerformAll<'_>) -> Result<Option<String>, RecoverError> {
+        for keys in &self.clusters[1..] {
+            let is_other = |it: &String| {
+                keys.parse_link(Link::Reader, it).is_some_and(|it| {
+                    self.clusters
+                        .iter()
+                        .all(|known| known.marks() != it.marks())
+                })
+            };
+            if let Some(link) = list(perform, &keys.marks())?.into_iter().find(is_other) {
+                return Ok(Some(format!(
+                    "while another restore reads them, as {link} shows"
+                )));
+            }
+        }
+        let backups = self.clusters[0].backups();
+        Ok(is_empty(backups.clone(), perform)?.then(|| format!("until the old cluster is gone, and the new one has run for a few minutes and written {backups}")))
     }
 
     /// Returns whether the new cluster may start before the copy has ended.
@@ -118,6 +179,13 @@ impl RemoteHistory {
     }
 
     pub(super) fn link(&mut self, perform: PerformAll<'_>) -> Result<(), RecoverError> {
+        self.set_links(Link::Reader, Some(encode_fields(&[])), perform)?;
+        self.set_links(Link::Source, Some(self.encode()), perform)?;
+        self.is_linked = true;
+        Ok(())
+    }
+
+    fn encode(&self) -> Bytes {
         let mut fields: Vec<Bytes> = Vec::new();
         let emit =
             &mut |it: Record| fields.push(it.encode().expect("the record was decoded").into());
@@ -134,35 +202,26 @@ impl RemoteHistory {
             emit(manifest.header(*key).into());
             manifest.for_each_record(*key, true, emit);
         }
-        for (keys, content) in self
-            .links()
-            .into_iter()
-            .zip([&[][..], &fields].map(encode_fields))
-        {
-            perform_many(
-                perform,
-                keys.into_iter()
-                    .map(|key| put(key, content.clone()))
-                    .collect(),
-            )?;
-        }
-        self.is_linked = true;
-        Ok(())
+        fields.push(self.problems.join("\n").into());
+        encode_fields(&fields)
     }
 
-    /// Returns the keys under the old prefixes, and those under the new one.
-    fn links(&self) -> [Vec<String>; 2] {
-        let (new, sources) = (&self.clusters[0], &self.clusters[1..]);
-        [
-            sources
-                .iter()
-                .map(|it| it.link(Link::Reader, new))
-                .collect(),
-            sources
-                .iter()
-                .map(|it| new.link(Link::Source, it))
-                .collect(),
-        ]
+    /// Writes the links of a kind, or without a content deletes them.
+    fn set_links(
+        &self,
+        kind: Link,
+        content: Option<Bytes>,
+        perform: PerformAll<'_>,
+    ) -> Result<(), RecoverError> {
+        let keys = self.clusters[1..].iter().map(|source| match kind {
+            Link::Reader => source.link(kind, &self.clusters[0]),
+            Link::Source | Link::Gaps => self.clusters[0].link(kind, source),
+        });
+        let ops = keys.map(|key| match &content {
+            Some(content) => put(key, content.clone()),
+            None => StoreOp::Delete { key },
+        });
+        perform_many(perform, ops.collect()).map(drop)
     }
 
     /// Copies the objects that are still to be copied, and returns what is missing.
@@ -172,13 +231,14 @@ impl RemoteHistory {
         progress: Progress<'_>,
     ) -> Result<Vec<Gap>, RecoverError> {
         let gaps = self.walk(true, perform, progress)?;
-        for keys in self.links().into_iter().filter(|_| self.is_linked) {
-            perform_many(
-                perform,
-                keys.into_iter()
-                    .map(|key| StoreOp::Delete { key })
-                    .collect(),
-            )?;
+        self.set_links(
+            Link::Gaps,
+            (!gaps.is_empty()).then(|| self.encode()),
+            perform,
+        )?;
+        if self.is_linked {
+            self.set_links(Link::Reader, None, perform)?;
+            self.set_links(Link::Source, None, perform)?;
         }
         Ok(gaps)
     }
@@ -235,7 +295,7 @@ impl RemoteHistory {
     ) -> Result<Salvage<'_>, RecoverError> {
         for _ in 0..TRIES_MAX {
             let salvage = Salvage::read(&self.clusters, log, segments, perform)?;
-            // With a lost mount or a moved prefix, everything would be given up for good.
+            // With a lost mount or a moved prefix, consumers would pass over everything.
             if copies && salvage.lost().next().is_some() {
                 self.check_sources(perform)?;
             }
@@ -249,20 +309,33 @@ impl RemoteHistory {
     }
 
     fn check_sources(&self, perform: PerformAll<'_>) -> Result<(), RecoverError> {
-        let ops = self.clusters[1..].iter().map(|it| StoreOp::List {
-            prefix: it.backups(),
-            after: String::new(),
-        });
-        if perform_many(perform, ops.collect())?
-            .iter()
-            .flatten()
-            .all(Bytes::is_empty)
-        {
-            let prefix = self.clusters[1].backups();
-            return Err(RecoverError(format!(
-                "objects are missing, and so is {prefix}; bring the old cluster's objects back, or to give them up, put any object there"
-            )));
+        for keys in &self.clusters[1..] {
+            // A source that was itself restored may have no segments of its own.
+            let is_restored = list(perform, &keys.marks())?
+                .iter()
+                .any(|it| keys.parse_link(Link::Source, it).is_some());
+            let prefix = if is_restored {
+                keys.backups()
+            } else {
+                keys.segments()
+            };
+            if is_empty(prefix.clone(), perform)? {
+                return Err(RecoverError(format!(
+                    "objects are missing, and {prefix} is empty; bring the old cluster's objects back, or to give them up, put any object there"
+                )));
+            }
         }
         Ok(())
     }
+}
+
+fn is_empty(prefix: String, perform: PerformAll<'_>) -> Result<bool, RecoverError> {
+    let page = perform_many(
+        perform,
+        vec![StoreOp::List {
+            prefix,
+            after: String::new(),
+        }],
+    )?;
+    Ok(page.iter().flatten().all(Bytes::is_empty))
 }

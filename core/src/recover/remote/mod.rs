@@ -24,13 +24,16 @@ use crate::{
     config::tiering::is_set,
     controller::{
         Capability,
-        decide::is_internal_topic,
+        decide::{OFFSETS_TOPIC, is_internal_topic},
         image::{MetadataImage, TopicImage},
         records::{Record, RemoteLogV1},
     },
     coordinator::RestoredOffset,
     registry,
-    remote::{StoreOp, StoreResult, keys::Keys},
+    remote::{
+        StoreOp, StoreResult,
+        keys::{Keys, Link},
+    },
     time::Timestamp,
 };
 
@@ -50,7 +53,6 @@ pub struct RemoteBackup {
     history: RemoteHistory,
     groups: Vec<Backup>,
     schemas: Option<Backup>,
-    problems: Vec<String>,
 }
 
 impl RemoteBackup {
@@ -85,12 +87,14 @@ impl RemoteBackup {
         let manifests =
             catalogue.read(&format!("{cluster}/manifest-"), &mut Vec::new(), perform)?;
         let (image, lasts, mut stored) = load(metadata.as_ref(), manifests, &mut problems)?;
-        let id = image
-            .cluster_id()
-            .ok_or_else(|| RecoverError(join(&problems)))?;
+        let id = image.cluster_id().ok_or_else(|| {
+            RecoverError(format!(
+                "no backup of the metadata or of a manifest of cluster {cluster} is intact"
+            ))
+        })?;
         let mut clusters = vec![Keys::new(id)];
         // The cluster may itself have been restored, and lost before its copy ended.
-        if let Some(earlier) = RemoteHistory::resume(id, perform)? {
+        if let Some(earlier) = RemoteHistory::linked(id, &[Link::Source], perform)? {
             (clusters, stored) = (
                 earlier.clusters,
                 earlier.manifests.into_iter().chain(stored).collect(),
@@ -111,12 +115,7 @@ impl RemoteBackup {
             done += step.len();
             progress(done, total);
         }
-        // Otherwise a topic is in a backup before its first upload.
-        if !image.supports(Capability::ManifestBackups) || !problems.is_empty() {
-            for id in topics::unknown(&clusters[0], &image, perform)? {
-                problems.push(format!("{} has the records of a topic that is in no backup: it is newer, or was deleted", clusters[0].topic(id)));
-            }
-        }
+        note_absences(&clusters[0], (&image, &groups), &mut problems, perform)?;
         // Schemas last, so that they cover as many of the records as possible.
         let schemas = Catalogue::list(perform)?
             .read(&format!("{cluster}/schemas"), &mut problems, perform)?
@@ -128,6 +127,7 @@ impl RemoteBackup {
             clusters,
             topics,
             manifests,
+            problems,
             is_linked: false,
         };
         Ok(Self {
@@ -136,7 +136,6 @@ impl RemoteBackup {
             history,
             groups,
             schemas,
-            problems,
         })
     }
 
@@ -144,7 +143,7 @@ impl RemoteBackup {
     #[doc(hidden)]
     #[must_use]
     pub const fn has_problems(&self) -> bool {
-        !self.problems.is_empty()
+        !self.history.problems.is_empty()
     }
 
     /// Lists every object, and returns what is missing. Its progress is in segments.
@@ -186,7 +185,12 @@ impl RemoteBackup {
             ),
         });
         lines.push("Not restored: later records and changes, SCRAM users, the configs of single brokers, transactional ids and share groups.".to_owned());
-        lines.extend(self.problems.iter().map(|it| format!("Incomplete: {it}.")));
+        lines.extend(
+            self.history
+                .problems
+                .iter()
+                .map(|it| format!("Incomplete: {it}.")),
+        );
         lines
     }
 
@@ -265,6 +269,7 @@ fn load(
         replay(&mut image, &record)?;
     }
     if metadata.is_none() {
+        problems.clear();
         problems.push("no backup of the metadata is intact, so only tiered topics are restored, without ACLs, group offsets or schemas".to_owned());
     }
     backups.sort_by(|a, b| a.version.cmp(&b.version));
@@ -285,6 +290,31 @@ fn load(
         manifests.extend(own);
     }
     Ok((image, lasts, manifests))
+}
+
+/// Describes what should have a backup, and has none.
+fn note_absences(
+    keys: &Keys,
+    (image, groups): (&MetadataImage, &[Backup]),
+    problems: &mut Vec<String>,
+    perform: PerformAll<'_>,
+) -> Result<(), RecoverError> {
+    // Otherwise a topic is in a backup before its first upload.
+    if !image.supports(Capability::ManifestBackups) || !problems.is_empty() {
+        for id in topics::unknown(keys, image, perform)? {
+            problems.push(format!(
+                "{} has the records of a topic that is in no backup: it is newer, or was deleted",
+                keys.topic(id)
+            ));
+        }
+    }
+    if groups.is_empty() && image.topic(OFFSETS_TOPIC).is_some() {
+        problems.push(
+            "the cluster had groups, and no backup has their offsets, if they committed any"
+                .to_owned(),
+        );
+    }
+    Ok(())
 }
 
 fn age(now: Timestamp, then_ms: i64) -> String {

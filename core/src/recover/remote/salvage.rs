@@ -27,8 +27,8 @@ const DOWNLOADS_MAX: usize = 16;
 pub(super) struct Salvage<'a> {
     /// In the order of preference. A copy goes to the first.
     clusters: &'a [Keys],
-    /// The first cluster that has each object.
-    objects: BTreeMap<ObjectName, usize>,
+    /// The clusters that have each object.
+    objects: BTreeMap<ObjectName, Vec<usize>>,
     /// The index that each segment should have, and whether the first cluster has it.
     indexes: Vec<(Index, bool)>,
 }
@@ -45,22 +45,56 @@ impl<'a> Salvage<'a> {
             after: keys.before_segment(&log, segments[0].base),
             before: segments.last().map(|it| keys.before_segment(&log, it.end)),
         };
-        let mut it = Self {
-            clusters,
-            objects: BTreeMap::new(),
-            indexes: Vec::new(),
-        };
+        let mut objects = BTreeMap::<_, Vec<_>>::new();
         for (at, listing) in list_all(perform, clusters.iter().map(range).collect())?
             .iter()
             .enumerate()
-            .rev()
         {
-            it.objects.extend(
-                listing
-                    .iter()
-                    .filter_map(|key| Some((clusters[at].parse(key)?, at))),
-            );
+            listing
+                .iter()
+                .filter_map(|key| clusters[at].parse(key))
+                .for_each(|name| objects.entry(name).or_default().push(at));
         }
+        let mut it = Self {
+            clusters,
+            objects,
+            indexes: Vec::new(),
+        };
+        it.indexes = it.plan(log, segments, perform)?;
+        // What an earlier copy gave up may be back.
+        for (at, segment) in segments.iter().enumerate() {
+            let (index, is_stored) = &it.indexes[at];
+            if !is_stored || lost_count(index) == 0 || clusters.len() == 1 {
+                continue;
+            }
+            for name in lost(index)
+                .map(|it| index.name().chunk(it.start))
+                .chain([index.name()])
+            {
+                let sources = it
+                    .objects
+                    .remove(&name)
+                    .into_iter()
+                    .flatten()
+                    .filter(|at| *at > 0);
+                it.objects
+                    .extend(Some((name, Vec::from_iter(sources))).filter(|it| !it.1.is_empty()));
+            }
+            let again = it.plan(log, &[*segment], perform)?.remove(0);
+            if lost_count(&again.0) < lost_count(index) {
+                it.indexes[at] = again;
+            }
+        }
+        Ok(it)
+    }
+
+    fn plan(
+        &self,
+        log: RemoteLogV1,
+        segments: &[RemoteSegmentV1],
+        perform: PerformAll<'_>,
+    ) -> Result<Vec<(Index, bool)>, RecoverError> {
+        let mut indexes = Vec::new();
         // A repair copy exists because the original failed.
         let versions = |segment: &RemoteSegmentV1| [segment.repair_copy(), *segment];
         let name = |segment| ObjectName::index(&log, &segment);
@@ -69,9 +103,9 @@ impl<'a> Salvage<'a> {
                 .iter()
                 .flat_map(versions)
                 .map(name)
-                .filter(|name| it.objects.contains_key(name)),
+                .filter(|name| self.objects.contains_key(name)),
         );
-        let read = read_all(perform, (&it.keys(&names), INDEX_RANGE.end), |at, it| {
+        let read = read_all(perform, (&self.keys(&names), INDEX_RANGE.end), |at, it| {
             Index::decode(it, names[at])
         })?;
         let stored = BTreeMap::from_iter(read.into_iter().flatten().map(|it| (it.name(), it)));
@@ -86,24 +120,22 @@ impl<'a> Salvage<'a> {
                 candidates = versions(segment)
                     .into_iter()
                     .rev()
-                    .map(|segment| it.rebuild(log, segment, perform))
+                    .map(|segment| self.rebuild(log, segment, perform))
                     .collect::<Result<_, _>>()?;
             }
-            let filled = candidates.into_iter().map(|index| it.with_fillers(index));
-            let index = filled
-                .min_by_key(|it| lost(it).map(|it| it.end - it.start).sum::<Offset>())
-                .expect("one was rebuilt");
+            let filled = candidates.into_iter().map(|index| self.with_fillers(index));
+            let index = filled.min_by_key(lost_count).expect("one was rebuilt");
             let is_stored =
-                stored.get(&index.name()) == Some(&index) && it.objects[&index.name()] == 0;
-            it.indexes.push((index, is_stored));
+                stored.get(&index.name()) == Some(&index) && self.objects[&index.name()][0] == 0;
+            indexes.push((index, is_stored));
         }
-        Ok(it)
+        Ok(indexes)
     }
 
     fn keys(&self, names: &[ObjectName]) -> Vec<String> {
         names
             .iter()
-            .map(|it| self.clusters[self.objects[it]].object(*it))
+            .map(|it| self.clusters[self.objects[it][0]].object(*it))
             .collect()
     }
 
@@ -184,7 +216,7 @@ impl<'a> Salvage<'a> {
                         to.object(name),
                         filler(&index.segment, block.chunk..block.end).1,
                     ));
-                } else if let Some(&from @ 1..) = self.objects.get(&name) {
+                } else if let Some(from @ 1..) = self.objects.get(&name).map(|it| it[0]) {
                     copies.push(StoreOp::Copy {
                         from: self.clusters[from].object(name),
                         to: to.object(name),
@@ -207,6 +239,10 @@ fn lost(index: &Index) -> impl Iterator<Item = Range<Offset>> {
         .iter()
         .filter(|it| it.max_timestamp == FILLER)
         .map(|it| it.chunk..it.end)
+}
+
+fn lost_count(index: &Index) -> Offset {
+    lost(index).map(|it| it.end - it.start).sum()
 }
 
 /// Returns the entry and the content of a chunk without records.

@@ -216,7 +216,12 @@ fn copy_that_is_killed_at_any_request_ends_the_same() {
             "t-1: offsets 300 to 349 are missing"
         ]
     );
-    assert!(!whole.objects.keys().any(|it| it.starts_with("clusters/")));
+    assert!(
+        !whole
+            .objects
+            .keys()
+            .any(|it| it.contains("/source-") || it.contains("/reader-"))
+    );
     for kill_after in 1..=whole.requests - started.requests {
         let mut bucket = started.clone();
         bucket.resume(Some(kill_after)).unwrap_err();
@@ -236,7 +241,7 @@ fn copy_gives_nothing_up_while_the_old_prefix_is_gone() {
     let away = Vec::from_iter(
         bucket
             .objects
-            .extract_if(.., |key, _| key.contains("/old/")),
+            .extract_if(.., |key, _| key.starts_with("segments/old/")),
     );
     assert!(
         bucket
@@ -247,6 +252,21 @@ fn copy_gives_nothing_up_while_the_old_prefix_is_gone() {
     );
     bucket.objects.extend(away);
     assert!(bucket.resume(None).unwrap().is_empty());
+}
+
+#[test]
+fn later_copy_fills_the_gaps_whose_objects_are_back() {
+    let mut bucket = Bucket::with(4, 2);
+    bucket.start();
+    let mut whole = bucket.clone();
+    whole.resume(None).unwrap();
+    let away = Vec::from_iter(bucket.objects.extract_if(.., |key, _| {
+        key.contains("0100-2-") || key.ends_with("350.chunk")
+    }));
+    assert_eq!(bucket.resume(None).unwrap().len(), 2);
+    bucket.objects.extend(away);
+    assert!(bucket.resume(None).unwrap().is_empty());
+    assert_eq!(bucket.objects, whole.objects);
 }
 
 /// Each partition takes 100 kB/s in segments of 1 GiB, and changes its leader twice a week.

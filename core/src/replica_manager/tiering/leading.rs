@@ -46,7 +46,10 @@ impl Tiering {
             self.end_leadership(slot);
         }
         let Some(partition) = partition else { return };
-        if partition.state() == PartitionState::Closed && !partition.log().is_uncreated() {
+        // A restored partition has remote records, and no files yet.
+        let has_records =
+            !partition.log().is_uncreated() || Tiers::of(partition).manifest().len() > 0;
+        if partition.state() == PartitionState::Closed && has_records {
             partitions.open(&mut env.io, slot);
             self.to_review.at_next_tick(slot);
             return;

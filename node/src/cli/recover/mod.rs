@@ -30,6 +30,8 @@ mod node;
 mod remote;
 mod scan;
 
+pub(super) use self::remote::is_half_restored;
+
 /// The exit status of a restore that lacks something that was uploaded.
 const INCOMPLETE: u8 = 3;
 const NOT_A_LOG_DIR: &str = "not a log directory: it has no meta.properties";

@@ -30,6 +30,11 @@ const NO_STORE: &str =
 const SEED_FILE: &str = "unfinished-restore";
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
+/// A node on such a directory would start an empty cluster.
+pub(in crate::cli) fn is_half_restored(root: &Path) -> bool {
+    root.join(SEED_FILE).exists() && !root.join(META_PROPERTIES).exists()
+}
+
 /// Returns whether nothing is missing.
 pub(super) fn recover(args: &RecoverArgs, node: &NodeConfig) -> io::Result<bool> {
     for note in &node.notes {
@@ -46,17 +51,7 @@ pub(super) fn recover(args: &RecoverArgs, node: &NodeConfig) -> io::Result<bool>
     if args.accept_data_loss
         && let Some(meta) = read(&root.join(META_PROPERTIES))?
     {
-        let id = MetaProperties::parse(&meta)
-            .ok()
-            .and_then(|it| it.cluster_id);
-        let history = id
-            .map(|it| RemoteHistory::resume(&it, perform))
-            .transpose()
-            .map_err(io::Error::other)?;
-        let message = "the log directory is not empty, and its cluster has nothing left to copy; for a new restore, set log.dirs to an empty directory";
-        let history = history.flatten().ok_or_else(|| failure(root, message))?;
-        remove(root, SEED_FILE)?;
-        return finish(args, &history, perform);
+        return resume(args, root, &meta, perform);
     }
     let (id, reading) = (
         args.cluster_id.as_deref(),
@@ -75,6 +70,40 @@ pub(super) fn recover(args: &RecoverArgs, node: &NodeConfig) -> io::Result<bool>
         root.display()
     ))?;
     Ok(has_records && has_backups)
+}
+
+fn resume(
+    args: &RecoverArgs,
+    root: &Path,
+    meta: &[u8],
+    perform: PerformAll<'_>,
+) -> io::Result<bool> {
+    let id = MetaProperties::parse(meta)
+        .ok()
+        .and_then(|it| it.cluster_id);
+    let history = id
+        .map(|it| RemoteHistory::resume(&it, perform))
+        .transpose()
+        .map_err(io::Error::other)?;
+    let message = "the log directory is not empty, and the store has no unfinished copy for its cluster: the copy has ended, or this is not its store; a new restore needs an empty log.dirs";
+    let history = history.flatten().ok_or_else(|| failure(root, message))?;
+    if args
+        .cluster_id
+        .as_ref()
+        .is_some_and(|it| !history.has_source(it))
+    {
+        return Err(failure(
+            root,
+            "it was restored from another cluster; a new restore needs an empty log.dirs",
+        ));
+    }
+    remove(root, SEED_FILE)?;
+    print("The log directory is restored already, so only its copy goes on.")?;
+    history
+        .problems()
+        .iter()
+        .try_for_each(|it| print(format_args!("Incomplete: {it}.")))?;
+    Ok(finish(args, &history, perform)? && history.problems().is_empty())
 }
 
 fn restore(
@@ -143,9 +172,20 @@ fn copy(history: &RemoteHistory, perform: PerformAll<'_>) -> io::Result<bool> {
     print("Copying the objects for the new cluster. The old cluster's objects are not changed.")?;
     print_note("after an interruption, the same command resumes");
     let is_complete = report(history.copy(perform, &mut progress("copied", "segments")))?;
+    let reason = match (is_complete, history.problems()) {
+        (false, _) => {
+            Some("if the missing objects may return: this command then fills the gaps".to_owned())
+        }
+        (true, []) => history.reason_to_keep(perform).map_err(io::Error::other)?,
+        (true, _) => Some("until you have checked what is incomplete".to_owned()),
+    };
+    let old = history.old_prefixes();
+    let advice = reason.map_or_else(
+        || format!("Once the old cluster is gone, {old} may be deleted"),
+        |it| format!("Keep {old} {it}"),
+    );
     print(format_args!(
-        "The history is copied. Once the old cluster is gone, {} may be deleted.",
-        history.old_prefixes()
+        "The history is copied; a corrupt chunk shows only when it is read. {advice}."
     ))?;
     Ok(is_complete)
 }

@@ -191,13 +191,19 @@ fn corrupt_backups_cost_only_their_content() {
     backups("/metadata/")
         .iter()
         .for_each(|it| bucket.corrupt(it));
-    recover(
-        &new,
-        &[APPLY],
-        3,
-        &["only tiered topics are restored", "configs of topic orders"],
-    );
+    for flags in [&[APPLY, "--no-copy"][..], &[APPLY]] {
+        recover(
+            &new,
+            flags,
+            3,
+            &["only tiered topics are restored", "configs of topic orders"],
+        );
+    }
+    let before = backups("/manifest-").len();
     let _process = new.start();
+    eventually("backups of idle partitions", || {
+        (backups("/manifest-").len() >= before + 2).then_some(())
+    });
     Nodes(vec![&new]).assert_holds(orders, 0..300);
 }
 
@@ -247,9 +253,22 @@ fn cluster_serves_before_the_copy_and_the_old_one_deletes_nothing_meanwhile() {
 
     recover(
         &new_site,
+        &[APPLY, "--cluster-id", "other"],
+        1,
+        &["another cluster"],
+    );
+    bucket.corrupt(
+        bucket
+            .list(PREFIX, "clusters")
+            .iter()
+            .find(|it| it.contains("/source-"))
+            .unwrap(),
+    );
+    recover(
+        &new_site,
         &[APPLY],
         0,
-        &["copied 5 of 5 segments", "may be deleted"],
+        &["copied 7 of 7 segments", "may be deleted"],
     );
     eventually("the deletion", || {
         bucket.objects(PREFIX).is_disjoint(&objects).then_some(())
@@ -259,7 +278,20 @@ fn cluster_serves_before_the_copy_and_the_old_one_deletes_nothing_meanwhile() {
     new.assert_holds(orders, 0..700);
     new.await_healthy(&[]);
     old.await_healthy(&[]);
-    recover(&new_site, &[APPLY], 1, &["nothing left to copy"]);
+    recover(&new_site, &[APPLY], 1, &["no unfinished copy"]);
+}
+
+#[test]
+fn node_does_not_start_on_an_unfinished_restore() {
+    let dir = temp_dir();
+    let site = single_node(dir.path(), "");
+    std::fs::create_dir_all(site.log_dir()).unwrap();
+    std::fs::write(site.log_dir().join("unfinished-restore"), [0; 32]).unwrap();
+    assert!(
+        site.start_rejected()
+            .1
+            .contains("repeat seedlog recover --from-remote")
+    );
 }
 
 #[test]
