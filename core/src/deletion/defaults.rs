@@ -100,6 +100,39 @@ fn value(layers: &Layers<'_>, (name, rule): (&str, Rule)) -> Option<i64> {
     })
 }
 
+fn retention_settings() -> impl Iterator<Item = (&'static str, Rule)> {
+    SETTINGS
+        .into_iter()
+        .filter(|(name, _)| matches!(*name, "cleanup.policy" | "retention.bytes" | "retention.ms"))
+}
+
+/// Returns the broker settings by which the records of a topic without configs expire.
+pub(crate) fn retention_defaults(layers: &Layers<'_>) -> Vec<(String, String)> {
+    let entry = |it: (_, Rule)| {
+        Some((
+            broker_names(it.0)[0].to_owned(),
+            it.1.text(value(layers, it)?),
+        ))
+    };
+    retention_settings().filter_map(entry).collect()
+}
+
+/// Returns those of some [`retention_defaults`] that keep records which `layers` would delete.
+pub(crate) fn longer_retention(
+    defaults: &OverrideMap,
+    layers: &Layers<'_>,
+) -> Vec<(&'static str, String)> {
+    let entry = |(name, rule): (_, Rule)| {
+        let key = broker_names(name)[0];
+        let (old, new) = (
+            rule.parse(defaults.get(key)?)?,
+            value(layers, (name, rule))?,
+        );
+        (rule.merge([old, new].into_iter())? != new).then(|| (key, rule.text(old)))
+    };
+    retention_settings().filter_map(entry).collect()
+}
+
 #[derive(Debug)]
 pub(crate) struct Defaults {
     node_id: NodeId,

@@ -19,7 +19,7 @@ mod tests;
 
 pub(crate) use self::{
     clock::{Clock, Members},
-    defaults::Defaults,
+    defaults::{Defaults, longer_retention, retention_defaults},
     ownership::{Ownership, RESTORED, Standing, TAKEOVER},
     proof::{Depth, Proof, Verdict},
     ranges::{LocalStep, expired_segments, expiry_ms, is_garbage, local_step, retention_end},

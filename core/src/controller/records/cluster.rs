@@ -174,3 +174,8 @@ pub struct BrokerDefaultsV1 {
     /// The names and values of those that it sets.
     pub values: Vec<(String, String)>,
 }
+
+impl BrokerDefaultsV1 {
+    /// In a backup, the id of the values that applied to all brokers.
+    pub(crate) const AGREED: NodeId = NodeId(-1);
+}

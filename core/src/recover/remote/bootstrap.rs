@@ -10,16 +10,21 @@ use super::{PerformAll, RemoteBackup, RemoteHistory};
 use crate::{
     batch::{BatchBuilder, Compression, NewRecord},
     boundary::BrokerConfig,
+    config::StaticConfig,
     controller::{
         Capability,
         decide::{OFFSETS_TOPIC, invalid_topic_name},
-        image::{FORCED_EPOCH_SKIP, LOST_DIRECTORY, MetadataImage, NO_LEADER, PRODUCER_ID_SKIP},
+        image::{
+            FORCED_EPOCH_SKIP, LOST_DIRECTORY, MetadataImage, NO_LEADER, PRODUCER_ID_SKIP,
+            ResourceKind,
+        },
         records::{
-            BalancingV1, ClusterIdV1, PartitionV1, ProducerIdsV1, Record, ScramCredentialV1,
-            VoterV1, VotersV1,
+            BalancingV1, BrokerDefaultsV1, ClusterIdV1, ConfigV1, PartitionV1, ProducerIdsV1,
+            Record, ScramCredentialV1, VoterV1, VotersV1,
         },
     },
     coordinator::partition_for,
+    deletion::{longer_retention, retention_defaults},
     ids::{Epoch, NodeId, Uuid},
     log::{partition_metadata, segment_name},
     logdir::{
@@ -102,6 +107,7 @@ impl RemoteBackup {
         for record in first_records(&image, config, &meta, seed, now) {
             replay(&mut image, &record)?;
         }
+        let mut report = self.keep_retention(&mut image, config)?;
         let offsets = self.offsets(&image, now);
         let offsets = offsets
             .iter()
@@ -115,11 +121,12 @@ impl RemoteBackup {
             root().join(files::META_PROPERTIES),
             meta.encode(),
         ));
+        report.push(format!(
+            "The new cluster is {cluster_id}. Its replicas are on brokers {}.",
+            join([node].iter().chain(&peers))
+        ));
         let plan = Plan {
-            report: vec![format!(
-                "The new cluster is {cluster_id}. Its replicas are on brokers {}.",
-                join([node].iter().chain(&peers))
-            )],
+            report,
             loses_data: true,
             changes,
             next_step: format!(
@@ -131,6 +138,37 @@ impl RemoteBackup {
             self.history.link(perform)?;
         }
         Ok((plan, self.history))
+    }
+
+    /// The first node starts alone, so a shorter default in its file would delete the restored records. Returns what to report.
+    fn keep_retention(
+        &self,
+        image: &mut MetadataImage,
+        config: &BrokerConfig,
+    ) -> Result<Vec<String>, RecoverError> {
+        let fixed = StaticConfig::new(config.properties.clone()).unwrap_or_default();
+        let layers = self.image.layers(&fixed, config.node_id);
+        let Some(old) = self.image.broker_defaults(BrokerDefaultsV1::AGREED) else {
+            let own = retention_defaults(&layers)
+                .into_iter()
+                .map(|(name, value)| format!("{name}={value}"));
+            return Ok(vec![format!(
+                "The backup lacks the old cluster's default retention. Before you start the node, check that its own keeps enough: {}.",
+                Vec::from_iter(own).join(", ")
+            )]);
+        };
+        let mut report = Vec::new();
+        for (name, value) in longer_retention(old, &layers) {
+            report.push(format!("This node's file would delete records that the old cluster kept, so {name}={value} is now a cluster-wide config."));
+            let record = ConfigV1 {
+                resource_type: ResourceKind::Broker.code(),
+                resource_name: String::new(),
+                name: name.to_owned(),
+                value: Some(value),
+            };
+            replay(image, &record.into())?;
+        }
+        Ok(report)
     }
 
     fn schema_log(
@@ -185,6 +223,7 @@ impl RemoteBackup {
                 Record::Partition(partition) => {
                     reassign(partition, image.partition_count(), meta, peers)?
                 }
+                Record::BrokerDefaults(_) => continue,
                 _ => {}
             }
             replay(&mut image, &record)?;

@@ -5,15 +5,15 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use bytes::Bytes;
 
 use crate::{
-    cluster::remote_logs,
+    cluster::{Cluster, remote_logs},
     config::{broker_key, tiering::is_set},
     controller::{
         Capability,
         decide::OFFSETS_TOPIC,
         image::{Manifest, MetadataImage, ResourceKind},
-        records::Record,
+        records::{BrokerDefaultsV1, Record},
     },
-    deletion::TAKEOVER,
+    deletion::{TAKEOVER, retention_defaults},
     ids::{Offset, Uuid},
     registry,
     remote::{StoreError, StoreOp, StoreResult, format::encode_fields, keys::Keys},
@@ -155,7 +155,7 @@ impl Backups {
                 continue;
             };
             let fields = match series {
-                Series::Metadata => Some(metadata(env.cluster().image(), &mut self.covered[1])),
+                Series::Metadata => Some(metadata(env.cluster(), &mut self.covered[1])),
                 Series::Manifest(partition) => manifest(env.cluster().image(), partition),
                 Series::Groups(index) => (state.offsets)(index),
                 Series::Schemas => state.schemas.map(|(it, _)| it.export()),
@@ -256,8 +256,8 @@ fn manifest(image: &MetadataImage, partition: PartitionId) -> Option<Vec<Bytes>>
     Some(fields)
 }
 
-fn metadata(image: &MetadataImage, tiered: &mut BTreeSet<PartitionId>) -> Vec<Bytes> {
-    let mut fields = Vec::new();
+fn metadata(cluster: &Cluster, tiered: &mut BTreeSet<PartitionId>) -> Vec<Bytes> {
+    let (image, mut fields) = (cluster.image(), Vec::new());
     tiered.clear();
     image.for_each_but_segments(&mut |mut record| {
         if let Record::RemoteLog(log) = &mut record {
@@ -299,5 +299,12 @@ fn metadata(image: &MetadataImage, tiered: &mut BTreeSet<PartitionId>) -> Vec<By
             fields.push(record.encode().expect("the record was committed").into());
         }
     });
+    if image.supports(Capability::BrokerDefaults) {
+        let record = Record::from(BrokerDefaultsV1 {
+            broker_id: BrokerDefaultsV1::AGREED,
+            values: retention_defaults(&cluster.layers()),
+        });
+        fields.push(record.encode().expect("the record is small").into());
+    }
     fields
 }

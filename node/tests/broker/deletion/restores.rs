@@ -129,6 +129,37 @@ fn bucket_of_a_release_is_read_and_restored() {
 }
 
 #[test]
+fn shorter_default_retention_of_the_new_node_deletes_nothing() {
+    let dir = temp_dir();
+    let bucket = Bucket::new(dir.path());
+    let old = node(dir.path(), "old", &bucket);
+    let process = old.start();
+    let orders = Nodes(vec![&old]).create("orders", 1, OFFLOADED);
+    Nodes(vec![&old]).produce(orders, 0..1000, 0);
+    Nodes(vec![&old]).assert_offloads(orders, 1000);
+    process.kill();
+
+    let mut new = single_node(
+        &dir.path().join("new"),
+        "log.retention.ms=1\nlog.retention.bytes=1\n",
+    );
+    bucket.attach(&mut new, PREFIX);
+    recover(
+        &new,
+        &[APPLY],
+        0,
+        &[
+            "log.retention.ms=604800000 is now",
+            "log.retention.bytes=-1 is now",
+        ],
+    );
+    let _process = new.start();
+    Nodes(vec![&new]).produce(orders, 1000..2000, 0);
+    Nodes(vec![&new]).assert_offloads(orders, 2000);
+    assert!(consume(&new).into_iter().eq(0..2000));
+}
+
+#[test]
 fn operator_skips_exactly_a_lost_range() {
     let dir = temp_dir();
     let bucket = Bucket::new(dir.path());
