@@ -16,7 +16,11 @@ use crate::{
     deletion::{TAKEOVER, retention_defaults},
     ids::{Offset, Uuid},
     registry,
-    remote::{StoreError, StoreOp, StoreResult, format::encode_fields, keys::Keys},
+    remote::{
+        StoreError, StoreOp, StoreResult,
+        format::encode_fields,
+        keys::{Keys, ObjectName},
+    },
     replica_manager::Env,
     replication::Partitions,
 };
@@ -64,6 +68,39 @@ pub(super) struct Backups {
     manifests: BTreeMap<PartitionId, (u32, Offset, Option<Offset>)>,
     /// Those that are uploaded now, and after the next tick.
     changed: [BTreeSet<PartitionId>; 2],
+    starts: BackupStarts,
+}
+
+/// Where the remote logs start in this broker's backups.
+#[derive(Debug, Default)]
+struct BackupStarts {
+    uploaded: BTreeMap<PartitionId, Offset>,
+    uploading: BTreeMap<PartitionId, Offset>,
+}
+
+impl BackupStarts {
+    fn begin<'a>(
+        &mut self,
+        image: &MetadataImage,
+        partitions: impl IntoIterator<Item = &'a PartitionId>,
+    ) {
+        let start = |it: &PartitionId| Some((*it, first_base(image.remote.get(*it)?)));
+        self.uploading = partitions.into_iter().filter_map(start).collect();
+    }
+
+    fn finish(&mut self, has_all: bool) {
+        if has_all {
+            self.uploaded.clear();
+        }
+        self.uploaded.extend(std::mem::take(&mut self.uploading));
+    }
+}
+
+fn first_base(manifest: &Manifest) -> Offset {
+    let first = manifest.segments().next();
+    first
+        .map_or(Offset::MAX, |it| it.base)
+        .min(manifest.start())
 }
 
 impl Backups {
@@ -114,6 +151,19 @@ impl Backups {
         }
     }
 
+    /// Returns whether an object has expired since the last backup, so that a restore would miss it.
+    pub(super) fn may_name(&self, image: &MetadataImage, name: ObjectName) -> bool {
+        let from = self
+            .starts
+            .uploaded
+            .get(&name.partition)
+            .map_or(0, |it| *it);
+        image.supports(Capability::ManifestBackups)
+            && image.remote.get(name.partition).is_some_and(|it| {
+                it.generation() == name.generation && (from..first_base(it)).contains(&name.base)
+            })
+    }
+
     pub(super) fn forget(&mut self, partition: PartitionId) {
         self.manifests.remove(&partition);
         self.uploaded.remove(&Series::Manifest(partition));
@@ -161,6 +211,12 @@ impl Backups {
                 Series::Schemas => state.schemas.map(|(it, _)| it.export()),
             };
             let Some(mut fields) = fields else { continue };
+            let image = env.cluster().image();
+            match &series {
+                Series::Metadata => self.starts.begin(image, &self.covered[1]),
+                Series::Manifest(partition) => self.starts.begin(image, [partition]),
+                Series::Groups(_) | Series::Schemas => self.starts.begin(image, []),
+            }
             fields.push(Bytes::copy_from_slice(
                 &env.io.now.wall.as_millis().to_be_bytes(),
             ));
@@ -195,6 +251,7 @@ impl Backups {
             self.retry(series);
             return Vec::new();
         }
+        self.starts.finish(series == Series::Metadata);
         let mut prefixes = Vec::from_iter(key.rfind('/').map(|at| key[..=at].to_owned()));
         match series {
             Series::Metadata => self.covered.swap(0, 1),

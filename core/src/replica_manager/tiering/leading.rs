@@ -38,11 +38,8 @@ impl Tiering {
             .get(slot)
             .filter(|it| Tiers::of(it).was_ever_tiered());
         let epoch = partition.and_then(|it| it.leader_epoch());
-        if self
-            .leaders
-            .get(&slot)
-            .is_some_and(|it| Some(it.epoch()) != epoch)
-        {
+        let leader = self.leaders.get(&slot);
+        if leader.is_some_and(|it| Some(it.epoch()) != epoch) {
             self.end_leadership(slot);
         }
         let Some(partition) = partition else { return };

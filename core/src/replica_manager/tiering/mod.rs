@@ -232,8 +232,8 @@ impl Tiering {
         self.uploads
             .values_mut()
             .for_each(|upload| upload.on_result(now, id, result));
-        self.sweeper
-            .on_result(env.cluster().image(), partitions.store(), id, result);
+        let (image, store) = (env.cluster().image(), partitions.store());
+        (self.sweeper).on_result(image, &self.backups, store, id, result);
         if let Some(keys) = partitions.store().keys() {
             self.sweeper.add(self.backups.on_result(keys, id, result));
         }

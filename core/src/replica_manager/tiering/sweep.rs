@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use super::backup::Backups;
 use crate::{
     controller::image::MetadataImage,
     deletion::is_garbage,
@@ -106,6 +107,7 @@ impl Sweeper {
     pub(super) fn on_result(
         &mut self,
         image: &MetadataImage,
+        backups: &Backups,
         store: &Store,
         id: u64,
         result: &StoreResult,
@@ -118,6 +120,7 @@ impl Sweeper {
         match result {
             Ok(page) if is_listing => sweep.on_page(
                 image,
+                backups,
                 store.keys().expect("the store was listed"),
                 &String::from_utf8_lossy(page),
             ),
@@ -134,7 +137,7 @@ impl Sweeper {
 }
 
 impl Sweep {
-    fn on_page(&mut self, image: &MetadataImage, keys: &Keys, page: &str) {
+    fn on_page(&mut self, image: &MetadataImage, backups: &Backups, keys: &Keys, page: &str) {
         self.is_listed = true;
         for key in page.lines() {
             if key <= self.after.as_str() || !key.starts_with(&self.prefix) {
@@ -144,7 +147,9 @@ impl Sweep {
             self.keys += 1;
             self.is_listed = false;
             match keys.parse(key) {
-                Some(name) if is_garbage(image, name) => self.garbage.push(key.to_owned()),
+                Some(name) if is_garbage(image, name) && !backups.may_name(image, name) => {
+                    self.garbage.push(key.to_owned())
+                }
                 // Expired segments come first, so the sweep of one partition need not list the rest.
                 Some(name) => self.is_listed = self.prefix == keys.partition(name.partition),
                 None if manifest_topic(key).is_some_and(|it| image.remote.is_deleted(it)) => {
