@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use seedlog_core::{
+    log::checkpoint::parse_offsets,
+    logdir::files::LOG_START,
     protocol::FRAME_PREFIX_BYTES,
     recover::{FileChange, Gap, RecoverError, RemoteBackup, RemoteHistory},
     remote::{StoreError, StoreOp, StoreResult},
@@ -420,6 +422,13 @@ fn first_offset(cluster: &Cluster, directory: &str) -> i64 {
                     .ok()
             })
             .min()
+            .or_else(|| {
+                // An empty log may have no segment.
+                let starts = parse_offsets(cluster.disk(node).read_file(LOG_START)?).ok()?;
+                starts
+                    .into_iter()
+                    .find_map(|(it, start)| (it.to_string() == directory).then_some(start))
+            })
     };
     (0..cluster.hosts.len())
         .filter_map(first)
