@@ -2,14 +2,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::leader::Leader;
+use bytes::Bytes;
+
+use super::{backup::manifest_backups, leader::Leader};
 use crate::{
-    controller::{image::FORCED_EPOCH_SKIP, records::RemoteLogV1},
+    controller::{
+        image::FORCED_EPOCH_SKIP,
+        records::{Record, RemoteLogV1},
+    },
     ids::{Epoch, Offset},
     remote::{
         Store, StoreError, StoreOp, StoreResult,
         chain::Chain,
-        format::{INDEX_RANGE, Index},
+        format::{BACKUP_RANGE, INDEX_RANGE, Index, decode_fields},
         keys::{Keys, ObjectName},
     },
     replication::{SlotId, Tiers},
@@ -57,6 +62,9 @@ impl Searches {
 
 #[derive(Debug)]
 enum Step {
+    /// Only the manifest's backups know a log start that no upload followed. The objects below it may be gone.
+    ListBackups,
+    ReadBackups(Vec<String>),
     List(String, BTreeSet<ObjectName>),
     Read(Chain, Option<ObjectName>),
 }
@@ -76,7 +84,7 @@ impl Adoption {
             header: tiers.header(),
             from: tiers.manifest().end(),
             epoch,
-            step: Step::List(String::new(), BTreeSet::new()),
+            step: Step::ListBackups,
             request: None,
         }
     }
@@ -92,9 +100,18 @@ impl Adoption {
     /// Submits the next request, unless one is in flight.
     fn submit(&mut self, store: &mut Store) -> Option<u64> {
         let keys = store.keys().filter(|_| self.request.is_none())?;
+        let partition = (self.header.topic_id, self.header.partition_id);
         let op = match &self.step {
+            Step::ListBackups => StoreOp::List {
+                prefix: manifest_backups(keys, partition),
+                after: String::new(),
+            },
+            Step::ReadBackups(left) => StoreOp::Get {
+                key: left.last()?.clone(),
+                range: BACKUP_RANGE,
+            },
             Step::List(after, _) => StoreOp::List {
-                prefix: keys.partition((self.header.topic_id, self.header.partition_id)),
+                prefix: keys.partition(partition),
                 after: after.clone(),
             },
             Step::Read(_, name) => StoreOp::Get {
@@ -112,6 +129,22 @@ impl Adoption {
             return false;
         }
         match (&mut self.step, result) {
+            (Step::ListBackups, Ok(page)) => {
+                self.step = Step::ReadBackups(
+                    String::from_utf8_lossy(page)
+                        .lines()
+                        .map(str::to_owned)
+                        .collect(),
+                );
+            }
+            (Step::ReadBackups(left), Ok(_) | Err(StoreError::Missing)) => {
+                left.pop();
+                let start = result
+                    .as_ref()
+                    .ok()
+                    .and_then(|it| start_in(it, &self.header));
+                self.header.start = self.header.start.max(start.unwrap_or(0));
+            }
             (Step::List(_, names), Ok(page)) if page.is_empty() => {
                 self.step = Step::Read(Chain::new(self.header, std::mem::take(names)), None)
             }
@@ -129,9 +162,24 @@ impl Adoption {
             (Step::Read(..), Err(StoreError::Missing)) => {}
             _ => return false,
         }
-        if let Step::Read(chain, next) = &mut self.step {
-            *next = chain.next_index(self.from);
+        match &mut self.step {
+            Step::ReadBackups(left) if left.is_empty() => {
+                self.step = Step::List(String::new(), BTreeSet::new())
+            }
+            Step::Read(chain, next) => *next = chain.next_index(self.from),
+            _ => {}
         }
         true
     }
+}
+
+/// Returns the log start in an intact backup of the same remote log.
+fn start_in(backup: &Bytes, log: &RemoteLogV1) -> Option<Offset> {
+    let id = |it: &RemoteLogV1| (it.topic_id, it.partition_id, it.generation);
+    decode_fields(backup)?
+        .iter()
+        .find_map(|it| match Record::decode(it) {
+            Ok(Record::RemoteLog(it)) if id(&it) == id(log) => Some(it.start),
+            _ => None,
+        })
 }

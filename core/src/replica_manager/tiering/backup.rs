@@ -265,6 +265,10 @@ impl Backups {
     }
 }
 
+pub(super) fn manifest_backups(keys: &Keys, (topic_id, index): PartitionId) -> String {
+    format!("{}manifest-{topic_id}-{index}/", keys.backups())
+}
+
 fn key(
     env: &Env<'_>,
     partitions: &mut Partitions,
@@ -277,8 +281,9 @@ fn key(
             "{prefix}metadata/{:020}.backup",
             remote_logs::committed_end(env.cluster())
         ),
-        Series::Manifest((topic_id, index)) => format!(
-            "{prefix}manifest-{topic_id}-{index}/{:020}.backup",
+        Series::Manifest(partition) => format!(
+            "{}{:020}.backup",
+            manifest_backups(partitions.store().keys()?, partition),
             remote_logs::committed_end(env.cluster())
         ),
         Series::Groups(index) => {
