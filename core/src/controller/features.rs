@@ -164,6 +164,8 @@ pub(crate) enum Capability {
     StoreClaims,
     /// Repair copies of remote segments, which earlier releases sweep away.
     RepairCopies,
+    /// Producer state in the indexes of remote segments.
+    RemoteProducers,
     /// Packed remote segments, backups of manifests, and links between a restored cluster and its source.
     ManifestBackups,
     /// `seedlog.remote.skip.offsets`.
@@ -190,6 +192,7 @@ impl Capability {
             Self::TieredStorage => ("tiered topics", METADATA_VERSION, 5),
             Self::SchemaRegistry => ("schemas", METADATA_VERSION, 5),
             Self::BrokerDefaults => ("published defaults", METADATA_VERSION, 6),
+            Self::RemoteProducers => ("uploaded producer state", METADATA_VERSION, 6),
             Self::RepairCopies => ("repair copies of remote segments", METADATA_VERSION, 6),
             Self::ManifestBackups => ("backups of manifests", METADATA_VERSION, 6),
             Self::SkippedOffsets => ("skipped remote offsets", METADATA_VERSION, 6),

@@ -17,6 +17,8 @@ const VERSION: u8 = 1;
 const ENTRY_BYTES: usize = 36;
 const ABORTED_BYTES: usize = 24;
 pub(crate) const BLOCKS_MAX: usize = 4096;
+/// Their state fits into an index beside [`BLOCKS_MAX`] entries.
+pub(crate) const PRODUCERS_MAX: usize = 400;
 pub(crate) const INDEX_RANGE: Range<u64> = 0..256 << 10;
 pub(crate) const BACKUP_RANGE: Range<u64> = 0..1 << 30;
 
@@ -144,6 +146,8 @@ pub(crate) struct Index {
     pub(crate) log: RemoteLogV1,
     pub(crate) segment: RemoteSegmentV1,
     pub(crate) blocks: Vec<BlockEntry>,
+    /// A producer snapshot at the end of the segment, or nothing.
+    pub(crate) producers: Bytes,
 }
 
 impl Index {
@@ -184,18 +188,20 @@ impl Index {
                     .flat_map(u32::to_be_bytes),
             );
         }
-        encode_fields(&[
+        let fields = [
             Record::from(self.record())
                 .encode()
                 .expect("the record is small")
                 .into(),
             entries.into(),
-        ])
+            self.producers.clone(),
+        ];
+        encode_fields(&fields[..2 + usize::from(!self.producers.is_empty())])
     }
 
     /// Returns `None` if the object is corrupt, or was stored under another name.
     pub(crate) fn decode(object: &Bytes, name: ObjectName) -> Option<Self> {
-        let [record, entries] = &decode_fields(object)?[..] else {
+        let [record, entries, producers @ ..] = &decode_fields(object)?[..] else {
             return None;
         };
         let Ok(Record::RemoteLog(mut log)) = Record::decode(record) else {
@@ -215,6 +221,7 @@ impl Index {
             segment: log.segment.take()?,
             log,
             blocks: blocks.collect(),
+            producers: producers.first().cloned().unwrap_or_default(),
         };
         let is_valid = index.name() == name
             && name.base <= name.offset

@@ -84,6 +84,10 @@ impl Keys {
         format!("{BACKUPS}{}/", self.cluster)
     }
 
+    pub(crate) fn manifest_backups(&self, (topic_id, index): (Uuid, i32)) -> String {
+        format!("{}manifest-{topic_id}-{index}/", self.backups())
+    }
+
     pub(crate) fn segments(&self) -> String {
         format!("segments/{}/", self.cluster)
     }

@@ -38,6 +38,7 @@ pub(crate) fn index(offsets: Range<Offset>, upload_epoch: i32, attempt: u64) -> 
             len: 108,
             crc: 9,
         }],
+        producers: Default::default(),
     }
 }
 
@@ -60,6 +61,18 @@ fn version_1_keeps_its_keys_and_bytes() {
         Block::header([aborted].into_iter(), 100),
         words.as_flattened()
     );
+}
+
+#[test]
+fn producer_state_is_a_third_field_of_the_index() {
+    let index = Index {
+        producers: "state".into(),
+        ..index(10..20, 3, 7)
+    };
+    let content = [&FIXTURE[..FIXTURE.len() - 4], b"\0\0\0\x05state"].concat();
+    let object = [&content[..], &crc32c::crc32c(&content).to_be_bytes()].concat();
+    assert_eq!(index.encode(), object);
+    assert_eq!(Index::decode(&object.into(), index.name()), Some(index));
 }
 
 #[test]

@@ -5,6 +5,7 @@
 //! | fetching | Fetch, once the whole log is stored | lowering, on a diverging epoch; leader end, on OFFSET_OUT_OF_RANGE |
 //! | leader end | ListOffsets latest | lowering, if the leader's log is shorter; otherwise leader start |
 //! | leader start | ListOffsets earliest | lowering, if the leader starts past the local end; otherwise fetching |
+//! | loading producers | none, until a new leader has the producer state from the object store | saving producers |
 //! | saving producers | none, until the leader's producer state of the remote records is durable | fetching |
 //! | saving the tail | none, until possibly acknowledged records are backed up | lowering; fetching, if the backup fails |
 //! | lowering | none, until the checkpoints are at or below the truncation offset | truncating |
@@ -156,6 +157,7 @@ pub(super) enum Stage {
     Fetching,
     LeaderEnd,
     LeaderStart,
+    LoadingProducers,
     SavingProducers,
     SavingTail,
     Lowering(Truncation),
@@ -231,7 +233,9 @@ impl Following {
                     high_watermark,
                 })
             }
-            Stage::SavingProducers | Stage::SavingTail => Readiness::Later,
+            Stage::LoadingProducers | Stage::SavingProducers | Stage::SavingTail => {
+                Readiness::Later
+            }
             Stage::Fetching | Stage::Lowering(_) | Stage::Truncating => Readiness::Soon,
         }
     }
@@ -262,6 +266,7 @@ impl Following {
             Stage::Fetching
             | Stage::LeaderEnd
             | Stage::LeaderStart
+            | Stage::LoadingProducers
             | Stage::SavingProducers
             | Stage::SavingTail
             | Stage::Truncating => None,

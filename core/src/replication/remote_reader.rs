@@ -152,7 +152,7 @@ impl RemoteReader {
         Ok(None)
     }
 
-    fn index(
+    pub(super) fn index(
         &mut self,
         now: Instant,
         tiers: Tiers<'_>,

@@ -31,7 +31,10 @@ use crate::{
         test_requests::{creatable_topic, create_topics_request, fetch_topic},
         text,
     },
-    remote::{StoreError, StoreOp, StoreResult},
+    remote::{
+        StoreError, StoreOp, StoreResult,
+        keys::{Keys, ObjectName},
+    },
 };
 
 type Config = (&'static str, &'static str);
@@ -69,6 +72,8 @@ struct Cluster {
     is_store_down: bool,
     /// A node that cannot reach the store.
     cut_off: Option<usize>,
+    /// A part of the keys that cannot be written.
+    denied_puts: Option<&'static str>,
     store_requests: usize,
 }
 
@@ -88,6 +93,7 @@ impl Cluster {
             objects: BTreeMap::new(),
             is_store_down: false,
             cut_off: None,
+            denied_puts: None,
             store_requests: 0,
         }
     }
@@ -104,7 +110,8 @@ impl Cluster {
                 && let Some(request) = broker.poll_store_request()
             {
                 self.store_requests += 1;
-                let result = if self.is_store_down || self.cut_off == Some(at) {
+                let is_denied = matches!((&request.op, self.denied_puts), (StoreOp::Put { key, .. }, Some(part)) if key.contains(part));
+                let result = if is_denied || self.is_store_down || self.cut_off == Some(at) {
                     Err(StoreError::Failed("down".to_owned()))
                 } else {
                     perform(&mut self.objects, request.op)
@@ -212,6 +219,10 @@ impl Cluster {
         (self.image().topic(topic).unwrap().id(), 0)
     }
 
+    fn segment_keys(&self) -> Vec<&String> {
+        Vec::from_iter(self.objects.keys().filter(|it| it.starts_with("segments/")))
+    }
+
     fn manifest(&self) -> &Manifest {
         self.image().remote.get(self.key("orders")).unwrap()
     }
@@ -249,8 +260,8 @@ fn follower_that_fetched_only_the_tail_deduplicates_an_uploaded_batch_as_leader(
     assert_eq!(cluster.net.produce(1, "orders", "next"), 7);
 }
 
-#[test]
-fn unclean_leader_serves_uploaded_records_and_continues_after_them() {
+/// Node 1 has no record, and is the only replica left.
+fn before_an_unclean_election() -> Cluster {
     let mut cluster = Cluster::tiered();
     cluster.alter(&[("unclean.leader.election.enable", "true")]);
     cluster.net.kill(1);
@@ -259,9 +270,71 @@ fn unclean_leader_serves_uploaded_records_and_continues_after_them() {
     assert_eq!(cluster.manifest().end(), 7);
     cluster.net.kill(0);
     cluster.net.start(1);
+    cluster
+}
+
+#[test]
+fn unclean_leader_serves_and_deduplicates_uploaded_records_and_continues_after_them() {
+    for is_interrupted in [false, true] {
+        let mut cluster = before_an_unclean_election();
+        if is_interrupted {
+            cluster.is_store_down = true;
+            cluster.run(25);
+            assert_eq!(cluster.local_start(1), 7);
+            cluster.net.power_off(1);
+            cluster.net.start(1);
+            cluster.is_store_down = false;
+        }
+        cluster.run(60);
+        let retry = cluster.net.round_trip(1, 9, &request(0, 2, 2));
+        assert_eq!(outcome(retry), Ok(2));
+        assert_eq!(cluster.net.produce(1, "orders", "next"), 7);
+        cluster.assert_readable(1, 0, 8);
+    }
+}
+
+#[test]
+fn unclean_leader_takes_writes_while_the_store_stays_down() {
+    let mut cluster = before_an_unclean_election();
+    cluster.is_store_down = true;
     cluster.run(60);
     assert_eq!(cluster.net.produce(1, "orders", "next"), 7);
-    cluster.assert_readable(1, 0, 8);
+}
+
+/// Seed 0x8802c2.
+#[test]
+fn disabling_deletes_the_uncommitted_upload_of_an_empty_remote_log() {
+    let mut cluster = Cluster::tiered();
+    cluster.fill();
+    let mut segment = cluster.manifest().last().unwrap();
+    cluster.delete_before(7);
+    (segment.base, segment.end) = (7, 9);
+    let name = ObjectName::index(&cluster.manifest().header(cluster.key("orders")), &segment);
+    let key = Keys::new(cluster.image().cluster_id().unwrap()).object(name);
+    cluster.objects.insert(key.clone(), Bytes::new());
+    cluster.run(5);
+    assert_eq!(cluster.segment_keys(), [&key]);
+    cluster.alter(&[
+        ("remote.log.delete.on.disable", "true"),
+        ("remote.storage.enable", "false"),
+    ]);
+    assert!(cluster.segment_keys().is_empty());
+}
+
+/// Cluster seed 0x89017a.
+#[test]
+fn expired_objects_stay_until_a_backup_of_the_manifest_has_the_new_start() {
+    let mut cluster = Cluster::new(&[STORE, ("seedlog.remote.sweep.interval.ms", "500")]);
+    assert_eq!(cluster.create("orders", TIERED), 0);
+    cluster.fill();
+    let before = cluster.segment_keys().len();
+    cluster.denied_puts = Some("/manifest-");
+    cluster.delete_before(7);
+    cluster.run(10);
+    assert!(before > 0 && cluster.segment_keys().len() == before);
+    cluster.denied_puts = None;
+    cluster.run(5);
+    assert!(cluster.segment_keys().is_empty());
 }
 
 #[test]

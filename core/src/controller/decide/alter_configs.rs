@@ -131,10 +131,11 @@ fn alter_resource(
         ConfigTarget::Broker => check_broker(image, context, broker, &configs, &records)?,
         ConfigTarget::Group => check_group(image, context, name, &configs)?,
     }
-    Ok(records
-        .into_iter()
-        .map(|change| kind.record(change))
-        .collect())
+    let mut records = Vec::from_iter(records.into_iter().map(|change| kind.record(change)));
+    if kind == ConfigTarget::Topic {
+        records.extend(super::remote_logs::end_empty_logs(image, name, &configs));
+    }
+    Ok(records)
 }
 
 fn check_shape(resource: &AlterConfigsResource) -> Result<(), ApiError> {

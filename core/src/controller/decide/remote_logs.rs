@@ -113,6 +113,30 @@ fn is_valid(image: &MetadataImage, leader: (NodeId, Epoch), change: &RemoteLogV1
     }
 }
 
+/// Ends the remote logs without segments when new configs turn tiering off, so that their uncommitted uploads become garbage.
+/// The others are ended by their leaders, which know the new log start.
+pub(super) fn end_empty_logs(
+    image: &MetadataImage,
+    topic: &str,
+    configs: &OverrideMap,
+) -> Vec<Record> {
+    let is_turned_off = is_set(image.topic_configs(topic), ENABLE) && !is_set(configs, ENABLE);
+    let topic = image.topic(topic).filter(|_| is_turned_off);
+    let keys = topic
+        .iter()
+        .flat_map(|it| (0..it.partition_count()).map(|index| (it.id(), index)));
+    keys.filter_map(|key| {
+        let mut header = image
+            .remote
+            .get(key)
+            .filter(|it| it.len() == 0)?
+            .header(key);
+        header.generation += 1;
+        Some(header.into())
+    })
+    .collect()
+}
+
 /// Checks a topic's new configs against its current ones.
 pub(super) fn check_configs(
     image: &MetadataImage,

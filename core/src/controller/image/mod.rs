@@ -24,7 +24,7 @@ use std::{collections::BTreeMap, sync::Arc};
 pub(crate) use self::access::QuotaKey;
 pub(crate) use self::balancing::without;
 pub(crate) use self::offline::{LOST_DIRECTORY, io_error_marker, is_offline_in, offline_marker};
-pub(crate) use self::recovery::{FORCED_EPOCH_SKIP, PRODUCER_ID_SKIP};
+pub(crate) use self::recovery::{FORCED_EPOCH_SKIP, PRODUCER_ID_SKIP, forced_recoveries};
 pub use self::{
     cluster::BrokerImage,
     configs::{ConfigResource, ResourceKind},

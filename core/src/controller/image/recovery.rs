@@ -11,6 +11,11 @@ use crate::{
 /// A forced quorum adds this to leader and partition epochs: more changes than a replica of the metadata log can miss.
 pub(crate) const FORCED_EPOCH_SKIP: i32 = 1_000_000;
 
+/// Returns the number of forced quorums and restores that a partition had before this leader epoch.
+pub(crate) const fn forced_recoveries(epoch: Epoch) -> i32 {
+    epoch.0 / FORCED_EPOCH_SKIP
+}
+
 /// A forced quorum or a restore of the cluster adds at least this to the next producer id.
 pub(crate) const PRODUCER_ID_SKIP: i64 = 1 << 32;
 

@@ -1,8 +1,10 @@
-//! Gives a replica that starts at the leader's local start the producer state of the records below.
+//! Gives a replica that starts after remote records the producer state of the records below.
+
+use std::cmp::Reverse;
 
 use bytes::Bytes;
 
-use super::snapshot;
+use super::{ProducerEntry, ProducerTable, snapshot};
 use crate::{
     ids::Offset,
     log::{Log, LogContext},
@@ -10,6 +12,43 @@ use crate::{
 
 pub(crate) fn export(log: &Log) -> Bytes {
     snapshot::encode(log.producers(), &[])
+}
+
+/// Returns the state of the batches below `end`, for the `count` producers that wrote last; nothing if there are none.
+pub(crate) fn export_below(log: &Log, end: Offset, count: usize) -> Bytes {
+    let mut entries = Vec::from_iter(below(log.producers(), end));
+    if entries.is_empty() {
+        return Bytes::new();
+    }
+    if entries.len() > count {
+        entries.select_nth_unstable_by_key(count, |(id, it)| (Reverse(it.last_offset()), *id));
+    }
+    let mut table = ProducerTable::default();
+    for entry in entries.into_iter().take(count) {
+        copy(entry, end, &mut table);
+    }
+    snapshot::encode(&table, &[])
+}
+
+fn below(table: &ProducerTable, end: Offset) -> impl Iterator<Item = (i64, &ProducerEntry)> {
+    table.iter().filter(move |(_, it)| {
+        it.batches()
+            .last()
+            .is_none_or(|oldest| oldest.last_offset < end)
+    })
+}
+
+fn copy((id, entry): (i64, &ProducerEntry), end: Offset, to: &mut ProducerTable) {
+    to.touch(id, entry.epoch, entry.appended_ms)
+        .coordinator_epoch = entry.coordinator_epoch;
+    for batch in entry
+        .batches()
+        .iter()
+        .rev()
+        .filter(|it| it.last_offset < end)
+    {
+        to.push(id, entry.epoch, *batch, entry.appended_ms);
+    }
 }
 
 /// Returns whether a log has neither records nor producers, although records precede it.
@@ -29,25 +68,8 @@ pub(crate) fn import(log: &mut Log, cx: &mut LogContext<'_>, exported: &[u8]) {
         return;
     };
     let (start, producers) = (log.start(), log.side_files(cx).producers);
-    for (id, entry) in table.iter().filter(|(_, it)| {
-        it.batches()
-            .last()
-            .is_none_or(|oldest| oldest.last_offset < start)
-    }) {
-        producers
-            .table
-            .touch(id, entry.epoch, entry.appended_ms)
-            .coordinator_epoch = entry.coordinator_epoch;
-        for batch in entry
-            .batches()
-            .iter()
-            .rev()
-            .filter(|it| it.last_offset < start)
-        {
-            producers
-                .table
-                .push(id, entry.epoch, *batch, entry.appended_ms);
-        }
+    for entry in below(&table, start) {
+        copy(entry, start, &mut producers.table);
     }
     if producers.table.iter().len() > 0 {
         producers.store.note_batch(start);

@@ -170,6 +170,7 @@ impl<'a> Salvage<'a> {
             log,
             segment,
             blocks,
+            producers: Bytes::new(),
         })
     }
 

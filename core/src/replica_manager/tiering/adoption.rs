@@ -1,13 +1,13 @@
-//! Finds the uploads whose commits a forced quorum lost. Their records may have left every disk.
+//! Finds the uploads and the log start whose commits a forced quorum lost. The records may have left every disk.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use super::{backup::manifest_backups, leader::Leader};
+use super::leader::Leader;
 use crate::{
     controller::{
-        image::FORCED_EPOCH_SKIP,
+        image::{Manifest, forced_recoveries},
         records::{Record, RemoteLogV1},
     },
     ids::{Epoch, Offset},
@@ -17,7 +17,7 @@ use crate::{
         format::{BACKUP_RANGE, INDEX_RANGE, Index, decode_fields},
         keys::{Keys, ObjectName},
     },
-    replication::{SlotId, Tiers},
+    replication::{Partition, SlotId, Tiers},
 };
 
 const REQUESTS_MAX: usize = 4;
@@ -72,17 +72,22 @@ enum Step {
 #[derive(Debug)]
 pub(super) struct Adoption {
     header: RemoteLogV1,
-    from: Offset,
+    manifest: Manifest,
+    local_start: Offset,
+    has_gap: bool,
     epoch: Epoch,
     step: Step,
     request: Option<u64>,
 }
 
 impl Adoption {
-    pub(super) fn new(tiers: Tiers<'_>, epoch: Epoch) -> Self {
+    pub(super) fn new(partition: &Partition, epoch: Epoch) -> Self {
+        let tiers = Tiers::of(partition);
         Self {
             header: tiers.header(),
-            from: tiers.manifest().end(),
+            manifest: tiers.manifest().clone(),
+            local_start: partition.log().start(),
+            has_gap: tiers.has_unlisted_uploads(),
             epoch,
             step: Step::ListBackups,
             request: None,
@@ -103,7 +108,7 @@ impl Adoption {
         let partition = (self.header.topic_id, self.header.partition_id);
         let op = match &self.step {
             Step::ListBackups => StoreOp::List {
-                prefix: manifest_backups(keys, partition),
+                prefix: keys.manifest_backups(partition),
                 after: String::new(),
             },
             Step::ReadBackups(left) => StoreOp::Get {
@@ -139,10 +144,7 @@ impl Adoption {
             }
             (Step::ReadBackups(left), Ok(_) | Err(StoreError::Missing)) => {
                 left.pop();
-                let start = result
-                    .as_ref()
-                    .ok()
-                    .and_then(|it| start_in(it, &self.header));
+                let start = result.as_ref().ok().and_then(|it| self.start_in(it));
                 self.header.start = self.header.start.max(start.unwrap_or(0));
             }
             (Step::List(_, names), Ok(page)) if page.is_empty() => {
@@ -151,7 +153,7 @@ impl Adoption {
             (Step::List(after, names), Ok(page)) => {
                 for key in String::from_utf8_lossy(page).lines() {
                     names.extend(keys.parse(key).filter(|it| {
-                        it.upload_epoch.0 / FORCED_EPOCH_SKIP < self.epoch.0 / FORCED_EPOCH_SKIP
+                        forced_recoveries(it.upload_epoch) < forced_recoveries(self.epoch)
                     }));
                     key.clone_into(after);
                 }
@@ -164,22 +166,38 @@ impl Adoption {
         }
         match &mut self.step {
             Step::ReadBackups(left) if left.is_empty() => {
-                self.step = Step::List(String::new(), BTreeSet::new())
+                self.step = if self.has_gap {
+                    Step::List(String::new(), BTreeSet::new())
+                } else {
+                    Step::Read(Chain::new(self.header, BTreeSet::new()), None)
+                }
             }
-            Step::Read(chain, next) => *next = chain.next_index(self.from),
+            Step::Read(chain, next) => *next = chain.next_index(self.manifest.end()),
             _ => {}
         }
         true
     }
-}
 
-/// Returns the log start in an intact backup of the same remote log.
-fn start_in(backup: &Bytes, log: &RemoteLogV1) -> Option<Offset> {
-    let id = |it: &RemoteLogV1| (it.topic_id, it.partition_id, it.generation);
-    decode_fields(backup)?
-        .iter()
-        .find_map(|it| match Record::decode(it) {
-            Ok(Record::RemoteLog(it)) if id(&it) == id(log) => Some(it.start),
-            _ => None,
-        })
+    /// Returns the log start in an intact backup of the same remote log. It does not apply to the records that were written
+    /// after a later forced quorum, which may have reused those offsets.
+    fn start_in(&self, backup: &Bytes) -> Option<Offset> {
+        let id = |it: &RemoteLogV1| (it.topic_id, it.partition_id, it.generation);
+        let mut recoveries = 0;
+        for field in decode_fields(backup)? {
+            match Record::decode(&field).ok()? {
+                Record::Partition(it) => recoveries = forced_recoveries(it.leader_epoch),
+                Record::RemoteLog(it) if id(&it) == id(&self.header) => {
+                    let mut later = self
+                        .manifest
+                        .matching(0, |it| forced_recoveries(it.epoch) > recoveries);
+                    return Some(
+                        it.start
+                            .min(later.next().map_or(self.local_start, |it| it.base)),
+                    );
+                }
+                _ => {}
+            }
+        }
+        None
+    }
 }

@@ -68,32 +68,9 @@ pub(super) struct Backups {
     manifests: BTreeMap<PartitionId, (u32, Offset, Option<Offset>)>,
     /// Those that are uploaded now, and after the next tick.
     changed: [BTreeSet<PartitionId>; 2],
-    starts: BackupStarts,
-}
-
-/// Where the remote logs start in this broker's backups.
-#[derive(Debug, Default)]
-struct BackupStarts {
-    uploaded: BTreeMap<PartitionId, Offset>,
-    uploading: BTreeMap<PartitionId, Offset>,
-}
-
-impl BackupStarts {
-    fn begin<'a>(
-        &mut self,
-        image: &MetadataImage,
-        partitions: impl IntoIterator<Item = &'a PartitionId>,
-    ) {
-        let start = |it: &PartitionId| Some((*it, first_base(image.remote.get(*it)?)));
-        self.uploading = partitions.into_iter().filter_map(start).collect();
-    }
-
-    fn finish(&mut self, has_all: bool) {
-        if has_all {
-            self.uploaded.clear();
-        }
-        self.uploaded.extend(std::mem::take(&mut self.uploading));
-    }
+    /// Where the remote logs start in this broker's backups of their manifests, and in the one that it is uploading.
+    starts: BTreeMap<PartitionId, Offset>,
+    next_start: Option<(PartitionId, Offset)>,
 }
 
 fn first_base(manifest: &Manifest) -> Offset {
@@ -151,17 +128,16 @@ impl Backups {
         }
     }
 
-    /// Returns whether an object has expired since the last backup, so that a restore would miss it.
-    pub(super) fn may_name(&self, image: &MetadataImage, name: ObjectName) -> bool {
-        let from = self
-            .starts
-            .uploaded
-            .get(&name.partition)
-            .map_or(0, |it| *it);
-        image.supports(Capability::ManifestBackups)
+    /// Returns whether an object has expired since this broker's last backup of its manifest, and then plans the next one. A
+    /// restore or a forced quorum would take the object for lost.
+    pub(super) fn defers_deletion(&mut self, image: &MetadataImage, name: ObjectName) -> bool {
+        let from = self.starts.get(&name.partition).map_or(0, |it| *it);
+        let is_deferred = image.supports(Capability::ManifestBackups)
             && image.remote.get(name.partition).is_some_and(|it| {
                 it.generation() == name.generation && (from..first_base(it)).contains(&name.base)
-            })
+            });
+        self.changed[1].extend(is_deferred.then_some(name.partition));
+        is_deferred
     }
 
     pub(super) fn forget(&mut self, partition: PartitionId) {
@@ -211,11 +187,13 @@ impl Backups {
                 Series::Schemas => state.schemas.map(|(it, _)| it.export()),
             };
             let Some(mut fields) = fields else { continue };
-            let image = env.cluster().image();
-            match &series {
-                Series::Metadata => self.starts.begin(image, &self.covered[1]),
-                Series::Manifest(partition) => self.starts.begin(image, [partition]),
-                Series::Groups(_) | Series::Schemas => self.starts.begin(image, []),
+            let remote = &env.cluster().image().remote;
+            self.next_start = match series {
+                Series::Manifest(key) => remote.get(key).map(|it| (key, first_base(it))),
+                _ => None,
+            };
+            if series == Series::Metadata {
+                self.starts.retain(|key, _| remote.get(*key).is_some());
             }
             fields.push(Bytes::copy_from_slice(
                 &env.io.now.wall.as_millis().to_be_bytes(),
@@ -251,7 +229,7 @@ impl Backups {
             self.retry(series);
             return Vec::new();
         }
-        self.starts.finish(series == Series::Metadata);
+        self.starts.extend(self.next_start.take());
         let mut prefixes = Vec::from_iter(key.rfind('/').map(|at| key[..=at].to_owned()));
         match series {
             Series::Metadata => self.covered.swap(0, 1),
@@ -263,10 +241,6 @@ impl Backups {
         }
         prefixes
     }
-}
-
-pub(super) fn manifest_backups(keys: &Keys, (topic_id, index): PartitionId) -> String {
-    format!("{}manifest-{topic_id}-{index}/", keys.backups())
 }
 
 fn key(
@@ -283,7 +257,7 @@ fn key(
         ),
         Series::Manifest(partition) => format!(
             "{}{:020}.backup",
-            manifest_backups(partitions.store().keys()?, partition),
+            partitions.store().keys()?.manifest_backups(partition),
             remote_logs::committed_end(env.cluster())
         ),
         Series::Groups(index) => {

@@ -1,11 +1,15 @@
 //! Decides what the leader of a tiered partition uploads, and where its log starts.
 
+use bytes::Bytes;
 use rand::Rng;
 
 use super::{Settings, adoption::Adoption};
 use crate::{
     config::tiering::TierConfig,
-    controller::records::{RemoteLogV1, RemoteSegmentV1},
+    controller::{
+        image::forced_recoveries,
+        records::{RemoteLogV1, RemoteSegmentV1},
+    },
     deletion::expired_segments,
     ids::{Epoch, Offset, Uuid},
     log::tiering::{epoch_at, segments_from},
@@ -37,6 +41,8 @@ pub(super) struct Leader {
     /// The last upload, until the controller rejects it or the next one starts.
     uploaded: Option<Index>,
     pub(super) adoption: Option<Box<Adoption>>,
+    /// A forced quorum may have lost a log start offset, and the backups are still to be read.
+    doubts_start: bool,
     /// The last attempt. Counting keeps the manifest small.
     attempt: Option<u64>,
     is_queued: bool,
@@ -53,12 +59,16 @@ impl Leader {
         } else {
             0
         };
+        let first = Tiers::of(partition).manifest().segments().next();
         // The records of earlier leaders have waited for an unknown time.
         Self {
             partition: (partition.topic_id(), partition.name().partition),
             epoch: leadership.epoch(),
             due_end: leadership.epoch_start(),
             start,
+            doubts_start: first.is_some_and(|it| {
+                forced_recoveries(it.epoch) < forced_recoveries(leadership.epoch())
+            }),
             ..Self::default()
         }
     }
@@ -125,14 +135,15 @@ impl Leader {
         self.is_waiting = partition.high_watermark() < tiers.manifest().start();
         self.uploaded
             .take_if(|it| !tiers.uploads() || it.log.generation != tiers.manifest().generation());
-        if !tiers.has_unlisted_uploads() {
+        if !tiers.has_unlisted_uploads() && !self.doubts_start {
             self.adoption = None;
         } else if let Some(chain) = self
             .adoption
-            .get_or_insert_with(|| Box::new(Adoption::new(tiers, self.epoch)))
+            .get_or_insert_with(|| Box::new(Adoption::new(partition, self.epoch)))
             .chain()
         {
             self.start = self.start.max(chain.start().min(partition.log().start()));
+            self.doubts_start = false;
         }
         let Some(config) = tiers.config() else { return };
         self.delete_before(tiers.start());
@@ -301,6 +312,7 @@ impl Leader {
                 log: tiers.header(),
                 segment,
                 blocks,
+                producers: Bytes::new(),
             },
             end,
         ))

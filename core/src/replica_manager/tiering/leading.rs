@@ -51,7 +51,23 @@ impl Tiering {
             self.to_review.at_next_tick(slot);
             return;
         }
-        let Some(leadership) = partition.leadership() else {
+        if Tiers::of(partition).awaits_producers() {
+            self.producers.add(env.io.now.instant, slot);
+        }
+        self.review_leader(env, partitions, log_starts, slot);
+    }
+
+    fn review_leader(
+        &mut self,
+        env: &mut Env<'_>,
+        partitions: &mut Partitions,
+        log_starts: &mut LogStarts<SlotId>,
+        slot: SlotId,
+    ) {
+        let Some((partition, leadership)) = partitions
+            .get(slot)
+            .and_then(|it| Some((it, it.leadership()?)))
+        else {
             return;
         };
         let leader = self

@@ -10,6 +10,7 @@ mod backup;
 mod checks;
 mod leader;
 mod leading;
+mod producer_state;
 mod proposals;
 mod reviews;
 mod settings;
@@ -24,7 +25,8 @@ use std::{
 pub(crate) use self::backup::CoordinatorState;
 use self::{
     access::Access, adoption::Searches, backup::Backups, checks::Checks, leader::Leader,
-    proposals::Proposals, reviews::Reviews, settings::Settings, sweep::Sweeper, upload::Upload,
+    producer_state::ProducerDownloads, proposals::Proposals, reviews::Reviews, settings::Settings,
+    sweep::Sweeper, upload::Upload,
 };
 use super::Env;
 use crate::{
@@ -63,6 +65,7 @@ pub(crate) struct Tiering {
     access: Access,
     checks: Checks,
     searches: Searches,
+    producers: ProducerDownloads,
     /// A timeout or a result has arrived.
     is_woken: bool,
     is_stopped: bool,
@@ -84,6 +87,7 @@ impl Tiering {
             access: Access::default(),
             checks: Checks::default(),
             searches: Searches::default(),
+            producers: ProducerDownloads::default(),
             is_woken: false,
             is_stopped: false,
         }
@@ -233,7 +237,7 @@ impl Tiering {
             .values_mut()
             .for_each(|upload| upload.on_result(now, id, result));
         let (image, store) = (env.cluster().image(), partitions.store());
-        (self.sweeper).on_result(image, &self.backups, store, id, result);
+        (self.sweeper).on_result(image, &mut self.backups, store, id, result);
         if let Some(keys) = partitions.store().keys() {
             self.sweeper.add(self.backups.on_result(keys, id, result));
         }
@@ -259,6 +263,7 @@ impl Tiering {
             uploads
                 .chain(self.proposals.deadline())
                 .chain(self.checks.deadline())
+                .chain(self.producers.deadline())
                 .fold(tick, Instant::min),
         )
     }
@@ -297,6 +302,7 @@ impl Tiering {
             self.checks.start(env, partitions, leaders);
         }
         self.searches.run(partitions.store(), &mut self.leaders);
+        self.producers.run(env, partitions);
         self.advance_checks(env, partitions, log_starts);
         self.advance_uploads(env, partitions);
         while let Some(event) = partitions.store().poll_failure() {

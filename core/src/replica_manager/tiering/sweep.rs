@@ -107,7 +107,7 @@ impl Sweeper {
     pub(super) fn on_result(
         &mut self,
         image: &MetadataImage,
-        backups: &Backups,
+        backups: &mut Backups,
         store: &Store,
         id: u64,
         result: &StoreResult,
@@ -137,7 +137,7 @@ impl Sweeper {
 }
 
 impl Sweep {
-    fn on_page(&mut self, image: &MetadataImage, backups: &Backups, keys: &Keys, page: &str) {
+    fn on_page(&mut self, image: &MetadataImage, backups: &mut Backups, keys: &Keys, page: &str) {
         self.is_listed = true;
         for key in page.lines() {
             if key <= self.after.as_str() || !key.starts_with(&self.prefix) {
@@ -147,7 +147,7 @@ impl Sweep {
             self.keys += 1;
             self.is_listed = false;
             match keys.parse(key) {
-                Some(name) if is_garbage(image, name) && !backups.may_name(image, name) => {
+                Some(name) if is_garbage(image, name) && !backups.defers_deletion(image, name) => {
                     self.garbage.push(key.to_owned())
                 }
                 // Expired segments come first, so the sweep of one partition need not list the rest.

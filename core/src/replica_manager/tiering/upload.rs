@@ -6,13 +6,19 @@ use bytes::Bytes;
 use rand::Rng;
 
 use crate::{
-    controller::records::{RemoteLogV1, RemoteSegmentV1},
+    controller::{
+        Capability,
+        records::{RemoteLogV1, RemoteSegmentV1},
+    },
     ids::Offset,
-    log::{FetchSlice, Log, ReadError, ReadId, ReadOutcome, ReadRequest, tiering::max_timestamp},
+    log::{
+        FetchSlice, Log, ReadError, ReadId, ReadOutcome, ReadRequest, tiering::max_timestamp,
+        transfer,
+    },
     planted::Planted,
     remote::{
         Store, StoreError, StoreOp, StoreResult,
-        format::{BLOCKS_MAX, Block, BlockEntry, INDEX_RANGE, Index, length},
+        format::{BLOCKS_MAX, Block, BlockEntry, INDEX_RANGE, Index, PRODUCERS_MAX, length},
         keys::{Keys, ObjectName},
     },
     replica_manager::{Env, Origin},
@@ -125,6 +131,7 @@ impl Upload {
                 ..target
             },
             blocks: Vec::new(),
+            producers: index.map(|it| it.producers.clone()).unwrap_or_default(),
         };
         Self {
             original: Some(original),
@@ -165,7 +172,7 @@ impl Upload {
             self.step = match result {
                 // The store is real enough to fail, and the segment is read back before its records leave a disk.
                 Err(StoreError::Failed(_)) => Step::Stored(true),
-                _ => Step::Stored(result.as_ref() == Ok(&self.index.encode())),
+                _ => Step::Stored(result.as_ref().is_ok_and(|it| self.is_own_index(it))),
             };
         }
         self.puts.retain(|it| it.id != id || result.is_err());
@@ -174,6 +181,12 @@ impl Upload {
             put.failures += 1;
             self.failed_bytes += self.index.segment.bytes;
         }
+    }
+
+    /// Another replica's repair may have other producer state, which is as valid.
+    fn is_own_index(&self, object: &Bytes) -> bool {
+        Index::decode(object, self.index.name())
+            .is_some_and(|it| it.record() == self.index.record() && it.blocks == self.index.blocks)
     }
 
     pub(super) fn take_failed_bytes(&mut self) -> u64 {
@@ -225,12 +238,7 @@ impl Upload {
                         ..original.segment
                     };
                 }
-                self.put(
-                    partitions.store(),
-                    self.index.name(),
-                    vec![self.index.encode()],
-                );
-                self.step = Step::StoringIndex;
+                self.put_index(env, partitions);
             }
             Step::StoringIndex if self.puts.is_empty() => {
                 let key = self.keys.object(self.index.name());
@@ -247,6 +255,21 @@ impl Upload {
             step => self.step = step,
         }
         Progress::Running
+    }
+
+    fn put_index(&mut self, env: &Env<'_>, partitions: &mut Partitions) {
+        if self.index.producers.is_empty()
+            && env.cluster().image().supports(Capability::RemoteProducers)
+        {
+            let partition = partitions.get(self.slot).expect("the upload is wanted");
+            self.index.producers =
+                transfer::export_below(partition.log(), self.index.segment.end, PRODUCERS_MAX);
+        }
+        let object = self.index.encode();
+        // The leader keeps the index, to extend it.
+        self.index.producers = Bytes::new();
+        self.put(partitions.store(), self.index.name(), vec![object]);
+        self.step = Step::StoringIndex;
     }
 
     fn finish(&self, now: Instant, store: &mut Store, is_kept: bool) -> Progress {

@@ -9,7 +9,7 @@ use super::{Partition, Role};
 use crate::{
     config::tiering::TierConfig,
     controller::{
-        image::{FORCED_EPOCH_SKIP, Manifest},
+        image::{Manifest, forced_recoveries},
         records::{RemoteLogV1, RemoteSegmentV1},
     },
     deletion,
@@ -36,6 +36,8 @@ pub(super) struct TierState {
     planted_start: Option<Offset>,
     /// The store was searched in vain for the records below this offset.
     searched_end: Offset,
+    /// The last leader epoch in which the store was asked for the producer state.
+    producers_epoch: Option<Epoch>,
 }
 
 /// Queries that hold for any partition, tiered or not.
@@ -105,9 +107,35 @@ impl<'a> Tiers<'a> {
     /// Returns whether a forced quorum may have lost the commits of the records below the local start.
     pub(crate) fn has_unlisted_uploads(self) -> bool {
         let searched_end = self.0.tiers.as_ref().map_or(0, |it| it.searched_end);
-        self.0.assignment.epoch.0 >= FORCED_EPOCH_SKIP
+        forced_recoveries(self.0.assignment.epoch) > 0
             && self.uploads()
             && self.manifest().end().max(searched_end) < self.0.log.start()
+    }
+
+    /// Returns whether the only in-sync log was restarted after the remote records, and knows nothing of their producers. A
+    /// restored cluster does not wait for them.
+    fn lacks_producers(self) -> bool {
+        let Partition {
+            log,
+            assignment,
+            tiers,
+            ..
+        } = self.0;
+        tiers
+            .as_ref()
+            .is_some_and(|it| it.producers_epoch != Some(assignment.epoch))
+            && assignment.isr.len() == 1
+            && transfer::is_needed(log)
+            && log.epoch_entries().is_empty()
+            && self.manifest().last().is_some_and(|it| {
+                it.end == log.start()
+                    && forced_recoveries(it.upload_epoch) == forced_recoveries(assignment.epoch)
+            })
+    }
+
+    pub(crate) fn awaits_producers(self) -> bool {
+        matches!(&self.0.role, Role::Following(it) if it.stage == Stage::LoadingProducers)
+            && !self.0.is_sealed()
     }
 
     /// Returns the log start offset of both tiers.
@@ -244,6 +272,7 @@ pub(crate) fn update(
         .as_ref()
         .filter(|it| planted.has(Planted::B198) && it.end() > Tiers(partition).manifest().end());
     let searched_end = partition.tiers.as_ref().map_or(0, |it| it.searched_end);
+    let producers_epoch = partition.tiers.as_ref().and_then(|it| it.producers_epoch);
     let planted_start = regressed.and_then(|it| Some(it.segments().next()?.base));
     partition.tiers = (config.is_some() || manifest.is_some()).then(|| {
         Box::new(TierState {
@@ -252,22 +281,44 @@ pub(crate) fn update(
             skips,
             planted_start,
             searched_end,
+            producers_epoch,
         })
     });
 }
 
 /// Starts to lead. A replica that lacks uploaded records first restarts its log after them, so not even an unclean election
-/// loses one. For that truncation it takes the follower's role, without fetching.
+/// loses one. For that truncation, and until it has their producer state, it takes the follower's role without fetching.
 pub(super) fn lead(partition: &mut Partition, log: &mut LogContext<'_>, effects: &mut Effects) {
     let (tiers, assignment) = (Tiers(partition), &partition.assignment);
     let end = tiers.manifest().end();
-    if end <= partition.log.end() && tiers.divergence().is_none() || log.planted.has(Planted::B192)
-    {
+    let is_whole = end <= partition.log.end() && tiers.divergence().is_none();
+    if is_whole && !tiers.lacks_producers() || log.planted.has(Planted::B192) {
         partition.lead(log, effects);
     } else if !partition.is_sealed() {
         partition.role = Role::Following(Following::new(assignment.local, assignment.epoch));
-        partition.request_truncation(log, Truncation::restart_at(end), effects);
+        if is_whole {
+            partition.set_stage(Stage::LoadingProducers);
+            effects.changed = true;
+        } else {
+            partition.request_truncation(log, Truncation::restart_at(end), effects);
+        }
     }
+}
+
+/// Takes the producer state of the last upload, for which a new leader has waited.
+pub(crate) fn on_remote_producers(
+    partition: &mut Partition,
+    log: &mut LogContext<'_>,
+    producers: &[u8],
+    effects: &mut Effects,
+) {
+    assert!(Tiers(partition).awaits_producers());
+    if let Some(state) = &mut partition.tiers {
+        state.producers_epoch = Some(partition.assignment.epoch);
+    }
+    partition.set_stage(Stage::SavingProducers);
+    transfer::import(&mut partition.log, log, producers);
+    partition.settle(log, effects);
 }
 
 /// Continues a follower whose log was emptied.
@@ -276,6 +327,9 @@ pub(super) fn advance(partition: &mut Partition, log: &mut LogContext<'_>, effec
         return;
     };
     let (local, assignment) = (&partition.log, &partition.assignment);
+    if following.stage == Stage::SavingProducers && transfer::is_saved(local) {
+        following.stage = Stage::Fetching;
+    }
     match following.stage {
         Stage::Fetching if following.retry_at.is_some() => {}
         Stage::Fetching if following.leader == assignment.local => {
@@ -289,7 +343,6 @@ pub(super) fn advance(partition: &mut Partition, log: &mut LogContext<'_>, effec
         {
             following.stage = Stage::LeaderStart
         }
-        Stage::SavingProducers if transfer::is_saved(local) => following.stage = Stage::Fetching,
         _ => {}
     }
 }

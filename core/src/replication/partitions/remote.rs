@@ -2,6 +2,8 @@
 
 use std::{collections::BTreeMap, ops::Range};
 
+use bytes::Bytes;
+
 use super::{Context, Partitions};
 use crate::{
     ids::{Epoch, Offset},
@@ -133,6 +135,19 @@ impl Partitions {
 
     pub(crate) fn poll_remote_deletion(&mut self) -> Option<(SlotId, Epoch, Offset)> {
         self.remote.deletions.pop()
+    }
+
+    /// Returns the producer state that was uploaded with a partition's last segment.
+    pub(crate) fn remote_producers(&mut self, now: Instant, slot: SlotId) -> Result<Bytes, Miss> {
+        let partition = slot.index().and_then(|at| self.slots.get(at)?.as_deref());
+        let tiers = Tiers::of(partition.ok_or(Miss::Unreadable)?);
+        let last = tiers.manifest().last().ok_or(Miss::Unreadable)?;
+        Ok(self
+            .remote
+            .reader
+            .index(now, tiers, &last)?
+            .producers
+            .clone())
     }
 
     /// Wakes the requests that wait on a partition.
