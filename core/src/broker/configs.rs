@@ -1,5 +1,7 @@
 //! Applies dynamic config changes, and warns of configs that have no effect.
 
+use std::{net::IpAddr, time::Duration};
+
 use super::{Broker, Output, Stage};
 use crate::{
     config::{
@@ -11,6 +13,7 @@ use crate::{
         image::{ConfigResource, ResourceKind},
     },
     event::{Event, MetadataChange},
+    time::Instant,
 };
 
 impl Broker {
@@ -130,6 +133,15 @@ impl Broker {
         limits.map_or([usize::MAX; 2], |it| {
             it.of(listener.map(|it| it.name.as_str()))
         })
+    }
+
+    /// Counts a client's connection towards `connection_creation_rate`. One that exceeds it must be closed after the returned
+    /// time. No output depends on this call, so a recording omits it.
+    #[doc(hidden)]
+    pub fn throttle_connection(&mut self, now: Instant, address: IpAddr) -> Option<Duration> {
+        self.frontend
+            .quotas
+            .throttle_connection(self.cluster.as_ref()?.image(), address, now)
     }
 
     /// Resolves the broker's settings from the committed metadata.

@@ -166,6 +166,8 @@ pub(crate) enum Capability {
     RepairCopies,
     /// Producer state in the indexes of remote segments.
     RemoteProducers,
+    /// Quotas other than byte rates.
+    RateQuotas,
     /// Packed remote segments, backups of manifests, and links between a restored cluster and its source.
     ManifestBackups,
     /// `seedlog.remote.skip.offsets`.
@@ -193,6 +195,7 @@ impl Capability {
             Self::SchemaRegistry => ("schemas", METADATA_VERSION, 5),
             Self::BrokerDefaults => ("published defaults", METADATA_VERSION, 6),
             Self::RemoteProducers => ("uploaded producer state", METADATA_VERSION, 6),
+            Self::RateQuotas => ("quotas other than byte rates", METADATA_VERSION, 6),
             Self::RepairCopies => ("repair copies of remote segments", METADATA_VERSION, 6),
             Self::ManifestBackups => ("backups of manifests", METADATA_VERSION, 6),
             Self::SkippedOffsets => ("skipped remote offsets", METADATA_VERSION, 6),

@@ -50,7 +50,10 @@ pub(super) fn execute(
             .coordinators
             .create_topic(services, call, context, &name);
     }
-    if missing.is_empty() || !services.cluster.is_led() {
+    missing.retain(|name| {
+        services.cluster.is_led() && frontend.admits_auto_creation(services, context, name)
+    });
+    if missing.is_empty() {
         return respond(frontend, services, call, &request, &BTreeMap::new());
     }
     let now = services.now;

@@ -88,7 +88,7 @@ pub(crate) struct Frontend {
     anonymous: Arc<Principal>,
     opening: OpeningRequests,
     authorizer: Option<Authorizer>,
-    buckets: quotas::Buckets,
+    pub(crate) quotas: quotas::Quotas,
     produces: produce::PendingProduces,
     producer_ids: producer_ids::ProducerIds,
     fetches: fetch::ParkedFetches,
@@ -126,7 +126,7 @@ impl Frontend {
             runnable: Default::default(),
             opening: OpeningRequests::default(),
             authorizer: Authorizer::of(fixed),
-            buckets: quotas::Buckets::new(fixed),
+            quotas: quotas::Quotas::new(fixed),
             produces: produce::PendingProduces::new(fixed),
             producer_ids: producer_ids::ProducerIds::default(),
             shares: share::ShareRequests::new(fixed),
@@ -419,6 +419,7 @@ impl Frontend {
             Some(outer) => forwarding::answer(call.version, call.correlation_id, body)
                 .and_then(|inner| encode_response(ENVELOPE, outer, inner.into())),
         };
+        self.charge_response(services, call, written.as_ref().map_or(0, Bytes::len));
         match written {
             Ok(bytes) => self.send(services.outputs, call.token, Some(Frame::Whole(bytes))),
             Err(error) => self.close(services.outputs, call.token, error.to_string()),

@@ -7,6 +7,26 @@ use super::{
     sink::HotMessage, table::from_table,
 };
 
+/// Expands to the assignment, except for the responses without a throttle time.
+macro_rules! if_throttled {
+    (DeleteShareGroupState, $set:expr) => {};
+    (InitializeShareGroupState, $set:expr) => {};
+    (ReadShareGroupState, $set:expr) => {};
+    (ReadShareGroupStateSummary, $set:expr) => {};
+    (WriteShareGroupState, $set:expr) => {};
+    (BeginQuorumEpoch, $set:expr) => {};
+    (EndQuorumEpoch, $set:expr) => {};
+    (DescribeQuorum, $set:expr) => {};
+    (Envelope, $set:expr) => {};
+    (Vote, $set:expr) => {};
+    (SaslAuthenticate, $set:expr) => {};
+    (SaslHandshake, $set:expr) => {};
+    (WriteTxnMarkers, $set:expr) => {};
+    ($name:ident, $set:expr) => {
+        $set
+    };
+}
+
 macro_rules! bodies {
     ($($name:ident($data:ident $(, $gate:ident)?);)*) => {
         /// The body of any response but Fetch, which uses [`encode_fetch_response`](super::encode_fetch_response).
@@ -28,6 +48,13 @@ macro_rules! bodies {
                 match self {
                     Self::Produce(_) => ApiKey::Produce,
                     $(Self::$name(_) => ApiKey::$name,)*
+                }
+            }
+
+            pub(crate) const fn set_throttle_time(&mut self, millis: i32) {
+                match self {
+                    Self::Produce(body) => body.throttle_time_ms = millis,
+                    $(Self::$name(_body) => { if_throttled!($name, _body.throttle_time_ms = millis); })*
                 }
             }
         }

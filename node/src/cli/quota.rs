@@ -24,11 +24,12 @@ const DEFAULT: &str = "<default>";
 
 #[derive(Debug, Subcommand)]
 pub(super) enum QuotaCommand {
-    /// Limit a user, a client id or both, on each broker
+    /// Limit a user, a client id, both, or an IP address, on each broker
     #[command(after_help = "Example:
   seedlog quota set --user alice producer_byte_rate=1048576 consumer_byte_rate=4194304")]
     Set {
-        /// producer_byte_rate or consumer_byte_rate, in bytes per second
+        /// producer_byte_rate, consumer_byte_rate, request_percentage or controller_mutation_rate; for an address,
+        /// connection_creation_rate. Rates are per second
         #[arg(value_name = "NAME=VALUE", required = true, value_parser = quota)]
         quotas: Vec<(String, f64)>,
         #[command(flatten)]
@@ -38,7 +39,7 @@ pub(super) enum QuotaCommand {
     },
     /// Remove quotas
     Delete {
-        /// producer_byte_rate or consumer_byte_rate
+        /// A name that `quota list` shows
         #[arg(value_name = "NAME", required = true)]
         names: Vec<String>,
         #[command(flatten)]
@@ -46,7 +47,7 @@ pub(super) enum QuotaCommand {
         #[command(flatten)]
         bootstrap: Bootstrap,
     },
-    /// List all quotas, or those of a user or client id
+    /// List all quotas, or those of a user, client id or address
     #[command(mut_group("entity", |group| group.required(false)))]
     List {
         #[command(flatten)]
@@ -71,6 +72,12 @@ pub(super) struct Entity {
     /// Each client id without a quota of its own
     #[arg(long, group = "entity", conflicts_with = "client_id")]
     default_client_id: bool,
+    /// The client's IP address
+    #[arg(long, value_name = "ADDRESS", group = "entity")]
+    ip: Option<String>,
+    /// Each address without a quota of its own
+    #[arg(long, group = "entity", conflicts_with = "ip")]
+    default_ip: bool,
 }
 
 impl Entity {
@@ -79,6 +86,7 @@ impl Entity {
         let parts = [
             ("user", &self.user, self.default_user),
             ("client-id", &self.client_id, self.default_client_id),
+            ("ip", &self.ip, self.default_ip),
         ];
         let named = parts
             .into_iter()

@@ -1,6 +1,9 @@
 //! AlterClientQuotas and DescribeClientQuotas.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+};
 
 use super::Decision;
 use crate::{
@@ -26,6 +29,7 @@ use crate::{
 const USER: &str = "user";
 const CLIENT_ID: &str = "client-id";
 const IP: &str = "ip";
+const IP_ALONE: &str = "The entity type ip cannot be combined with another.";
 // The match types of a filter.
 const EXACT: i8 = 0;
 const DEFAULT: i8 = 1;
@@ -48,15 +52,18 @@ pub(crate) fn alter(
     }
     let mut decision = Decision::answer(reject_alter(request, ErrorCode::None, None));
     for (entry, result) in request.entries.iter().zip(&mut decision.reply.entries) {
-        let records = entity(entry).and_then(|entity| match counts[&entity] {
-            1 => changes(image, entity, &entry.ops),
-            _ => Err("The entity appears more than once."),
-        });
+        let records =
+            entity(entry)
+                .map_err(String::from)
+                .and_then(|entity| match counts[&entity] {
+                    1 => changes(image, entity, &entry.ops),
+                    _ => Err("The entity appears more than once.".into()),
+                });
         match records {
             Ok(records) => decision.records.extend(records),
             Err(message) => {
                 result.error_code = ErrorCode::InvalidRequest.code();
-                result.error_message = Some(KafkaString::from_static(message));
+                result.error_message = Some(wire_string(&message));
             }
         }
     }
@@ -71,27 +78,43 @@ fn entity(entry: &EntryData) -> Result<QuotaKey<'_>, &'static str> {
             _ if name == Some("") => return Err("An entity name is empty."),
             USER => &mut key.user,
             CLIENT_ID => &mut key.client_id,
-            _ => return Err("Only the entity types user and client-id are supported."),
+            IP => &mut key.ip,
+            _ => return Err("The entity types are user, client-id and ip."),
         };
         *field = Some(name.unwrap_or_default().into());
+    }
+    if key.ip.is_some() && (key.user.is_some() || key.client_id.is_some()) {
+        return Err(IP_ALONE);
+    }
+    if let Some(name) = key.ip.as_mut().filter(|it| !it.is_empty()) {
+        *name = address(name)
+            .ok_or("An ip entity is one IP address, not a host name or a network.")?
+            .into();
     }
     (!entry.entity.is_empty())
         .then_some(key)
         .ok_or("The entity is empty.")
 }
 
+/// Returns the one spelling of an address.
+fn address(name: &str) -> Option<String> {
+    Some(name.parse::<IpAddr>().ok()?.to_canonical().to_string())
+}
+
 fn changes<'a>(
     image: &'a MetadataImage,
     mut quota: QuotaKey<'a>,
     ops: &'a [OpData],
-) -> Result<Vec<Record>, &'static str> {
+) -> Result<Vec<Record>, String> {
     let (mut seen, mut records) = (BTreeSet::new(), Vec::new());
     for op in ops {
         if !seen.insert(op.key.as_str()) {
-            return Err("A quota key appears more than once.");
+            return Err("A quota key appears more than once.".into());
         }
         quota.key = op.key.as_str().into();
-        let value = (!op.remove).then(|| rate(op)).transpose()?;
+        let value = (!op.remove)
+            .then(|| rate(image, &quota, op.value))
+            .transpose()?;
         if image.quotas().get(&quota).copied() != value {
             records.push(quota.record(value));
         }
@@ -99,14 +122,36 @@ fn changes<'a>(
     Ok(records)
 }
 
-fn rate(op: &OpData) -> Result<u64, &'static str> {
-    if ![QuotaKey::PRODUCE, QuotaKey::FETCH].contains(&op.key.as_str()) {
-        return Err("Only producer_byte_rate and consumer_byte_rate are supported.");
+fn rate(image: &MetadataImage, quota: &QuotaKey<'_>, value: f64) -> Result<u64, String> {
+    let is_whole = |max: f64| (1.0..=max).contains(&value) && value.fract() <= 1e-6;
+    let (is_valid, rule) = match (&quota.ip, &*quota.key) {
+        (None, QuotaKey::PRODUCE | QuotaKey::FETCH) => (
+            is_whole(i64::MAX as f64),
+            "A byte rate must be a whole number from 1 to 2^63.",
+        ),
+        (None, QuotaKey::REQUESTS | QuotaKey::MUTATIONS) => {
+            (value > 0.0, "A quota must be greater than 0.")
+        }
+        (Some(_), QuotaKey::CONNECTIONS) => (
+            is_whole(i32::MAX.into()),
+            "A connection rate must be a whole number from 1 to 2147483647.",
+        ),
+        (Some(_), _) => (
+            false,
+            "The only quota of an ip is connection_creation_rate.",
+        ),
+        (None, _) => (
+            false,
+            "The quotas of users and client ids are producer_byte_rate, consumer_byte_rate, request_percentage and controller_mutation_rate.",
+        ),
+    };
+    if !is_valid {
+        return Err(rule.into());
     }
-    let is_valid = (1.0..=i64::MAX as f64).contains(&op.value) && op.value.fract() <= 1e-6;
-    is_valid
-        .then_some(op.value as u64)
-        .ok_or("A byte rate must be a whole number from 1 to 2^63.")
+    if !quota.is_byte_rate() {
+        image.require(Capability::RateQuotas)?;
+    }
+    Ok(quota.stored(value))
 }
 
 pub(crate) fn reject_alter(
@@ -152,7 +197,7 @@ pub(crate) fn describe(
             let values = quotas.iter().map(|(quota, rate)| {
                 described::ValueData::default()
                     .with_key(wire_string(&quota.key))
-                    .with_value(**rate as f64)
+                    .with_value(quota.rate(**rate))
             });
             described::EntryData::default()
                 .with_entity(entity.collect())
@@ -175,6 +220,7 @@ fn parts<'a>(quota: &'a QuotaKey<'a>) -> impl Iterator<Item = (&'static str, Opt
     let parts = [
         (CLIENT_ID, quota.client_id.as_deref()),
         (USER, quota.user.as_deref()),
+        (IP, quota.ip.as_deref()),
     ];
     parts
         .into_iter()
@@ -184,10 +230,12 @@ fn parts<'a>(quota: &'a QuotaKey<'a>) -> impl Iterator<Item = (&'static str, Opt
 
 fn matches(request: &DescribeClientQuotasRequestData, quota: &QuotaKey<'_>) -> bool {
     let has = |component: &ComponentData| {
+        let wanted = component.r#match.as_ref().map(KafkaString::as_str);
         parts(quota).any(|(kind, name)| {
             kind == component.entity_type.as_str()
                 && (component.match_type == ANY
-                    || name == component.r#match.as_ref().map(KafkaString::as_str))
+                    || name == wanted
+                    || kind == IP && wanted.and_then(address).is_some_and(|it| name == Some(&it)))
         })
     };
     request.components.iter().all(has)
@@ -213,7 +261,7 @@ fn validate_filter(components: &[ComponentData]) -> Result<(), (ErrorCode, &'sta
         }
     }
     if seen.contains(IP) && seen.len() > 1 {
-        return invalid("The entity type ip cannot be combined with another.");
+        return invalid(IP_ALONE);
     }
     Ok(())
 }

@@ -5,7 +5,7 @@ use std::{borrow::Cow, collections::BTreeMap};
 use super::{Change, MetadataImage};
 use crate::{
     acl::{Acl, Acls},
-    controller::records::{AclV1, ClientQuotaV1, Record},
+    controller::records::{AclV1, ClientQuotaV1, RateQuotaV1, Record},
 };
 
 /// Identifies a quota. `None` omits an entity type, and an empty name is its default entity.
@@ -13,20 +13,50 @@ use crate::{
 pub(crate) struct QuotaKey<'a> {
     pub(crate) user: Option<Cow<'a, str>>,
     pub(crate) client_id: Option<Cow<'a, str>>,
+    pub(crate) ip: Option<Cow<'a, str>>,
     pub(crate) key: Cow<'a, str>,
 }
 
 impl QuotaKey<'_> {
     pub(crate) const PRODUCE: &'static str = "producer_byte_rate";
     pub(crate) const FETCH: &'static str = "consumer_byte_rate";
+    pub(crate) const REQUESTS: &'static str = "request_percentage";
+    pub(crate) const MUTATIONS: &'static str = "controller_mutation_rate";
+    pub(crate) const CONNECTIONS: &'static str = "connection_creation_rate";
+
+    /// A byte rate is stored as an integer, and any other as the bits of a float.
+    pub(crate) fn is_byte_rate(&self) -> bool {
+        [Self::PRODUCE, Self::FETCH].contains(&&*self.key)
+    }
+
+    pub(crate) fn stored(&self, rate: f64) -> u64 {
+        if self.is_byte_rate() {
+            rate as u64
+        } else {
+            rate.to_bits()
+        }
+    }
+
+    pub(crate) fn rate(&self, stored: u64) -> f64 {
+        if self.is_byte_rate() {
+            stored as f64
+        } else {
+            f64::from_bits(stored)
+        }
+    }
 
     pub(crate) fn record(&self, value: Option<u64>) -> Record {
-        Record::ClientQuota(ClientQuotaV1 {
+        let quota = ClientQuotaV1 {
             user: self.user.as_deref().map(str::to_owned),
             client_id: self.client_id.as_deref().map(str::to_owned),
             key: self.key.to_string(),
             value,
-        })
+        };
+        if self.is_byte_rate() {
+            return quota.into();
+        }
+        let ip = self.ip.as_deref().map(str::to_owned);
+        RateQuotaV1 { ip, quota }.into()
     }
 }
 
@@ -66,10 +96,11 @@ impl Access {
         Change::None
     }
 
-    pub(super) fn replay_quota(&mut self, record: ClientQuotaV1) -> Change {
+    pub(super) fn replay_quota(&mut self, ip: Option<String>, record: ClientQuotaV1) -> Change {
         let key = QuotaKey {
             user: record.user.map(Cow::Owned),
             client_id: record.client_id.map(Cow::Owned),
+            ip: ip.map(Cow::Owned),
             key: record.key.into(),
         };
         match record.value {
@@ -94,7 +125,7 @@ impl MetadataImage {
         &self.access.acls
     }
 
-    /// Returns the client quotas, in bytes per second.
+    /// Returns the client quotas, as [`QuotaKey::rate`] takes them.
     pub(crate) const fn quotas(&self) -> &BTreeMap<QuotaKey<'_>, u64> {
         &self.access.quotas
     }

@@ -131,7 +131,8 @@ impl MetadataImage {
         match record {
             Record::NoOp(_) => Ok(Change::None),
             Record::Acl(record) => Ok(self.access.replay_acl(record.clone())),
-            Record::ClientQuota(record) => Ok(self.access.replay_quota(record.clone())),
+            Record::ClientQuota(record) => Ok(self.access.replay_quota(None, record.clone())),
+            Record::RateQuota(it) => Ok(self.access.replay_quota(it.ip.clone(), it.quota.clone())),
             Record::FeatureLevel(record) => self.replay_feature_level(&record.name, record.level),
             Record::ClusterId(record) => self.replay_cluster_id(&record.cluster_id),
             Record::Voters(record) => {

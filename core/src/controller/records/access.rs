@@ -23,3 +23,11 @@ pub struct ClientQuotaV1 {
     pub(crate) key: String,
     pub(crate) value: Option<u64>,
 }
+
+/// A quota on requests, partition changes or connections is set or removed. An empty name is the default entity.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RateQuotaV1 {
+    pub(crate) ip: Option<String>,
+    /// Its value has the bits of an `f64`.
+    pub(crate) quota: ClientQuotaV1,
+}

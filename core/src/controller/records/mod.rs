@@ -13,7 +13,7 @@ mod remote;
 mod topics;
 
 pub use self::{
-    access::{AclV1, ClientQuotaV1},
+    access::{AclV1, ClientQuotaV1, RateQuotaV1},
     balancing::{BalancingV1, ManualAssignmentV1},
     cluster::{
         BrokerDefaultsV1, BrokerRegistrationChangeV1, ClusterIdV1, ConfigV1, EndpointV1,
@@ -205,6 +205,8 @@ records! {
     StoreClaim(StoreClaimV1) = 35 v 1 level 6,
     /// Older remote segments of a partition.
     RemoteSegments(RemoteSegmentsV1) = 36 v 1 level 6,
+    /// A quota other than a byte rate is set or removed.
+    RateQuota(RateQuotaV1) = 37 v 1 level 6,
 }
 
 #[cfg(test)]

@@ -87,6 +87,16 @@ fn access_samples() -> Vec<Record> {
             packed: vec![2, 20].into(),
         }
         .into(),
+        RateQuotaV1 {
+            ip: Some("a".into()),
+            quota: ClientQuotaV1 {
+                user: None,
+                client_id: None,
+                key: "k".into(),
+                value: Some(0.5_f64.to_bits()),
+            },
+        }
+        .into(),
     ]
 }
 

@@ -16,8 +16,11 @@ mod responses;
 
 use std::sync::Arc;
 
-pub(super) use self::responses::ResponseFilter;
-use self::{check::Check, rejections::rejection};
+use self::check::Check;
+pub(super) use self::{
+    rejections::rejection,
+    responses::{ResponseFilter, merge},
+};
 use super::{Call, Frontend, RequestContext, Services, fetch, opening::is_acks_zero};
 use crate::{
     boundary::Output,
@@ -68,6 +71,7 @@ impl Frontend {
                 amendments.filter = Some(Box::new(filter));
             }
             if let Err(error) = outcome {
+                self.charge_request(services, call, &context, &body, true);
                 return match body {
                     RequestBody::Fetch(_) => fetch::reject(self, services, call, error),
                     _ if is_acks_zero(&body) => {
@@ -77,16 +81,18 @@ impl Frontend {
                 };
             }
         }
+        self.charge_request(services, call, &context, &body, false);
+        self.limit_mutations(services, call, &context, &mut body);
         match listener {
             Listener::Broker => self.open_then_execute(services, call, context, body),
             Listener::Controller => self.execute(services, call, &context, body),
         }
     }
 
-    /// Applies ACLs and the throttle time to a handler's response.
+    /// Applies ACLs and quotas to a handler's response.
     pub(super) fn amend(
         &mut self,
-        services: &Services<'_>,
+        services: &mut Services<'_>,
         call: Call,
         mut response: ResponseBody,
     ) -> ResponseBody {
@@ -94,9 +100,10 @@ impl Frontend {
             if let Some(filter) = amendments.filter.take() {
                 filter.apply(services.cluster.image(), &mut response);
             }
-            if let ResponseBody::Produce(response) = &mut response {
-                response.throttle_time_ms = amendments.throttle_ms;
+            if let Some(mutations) = amendments.mutations.take() {
+                self.settle_mutations(services, call, *mutations, &mut response);
             }
+            response.set_throttle_time(self.throttle_response(services, call));
         }
         response
     }

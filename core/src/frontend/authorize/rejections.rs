@@ -38,6 +38,7 @@ const fn message(error: ErrorCode) -> &'static str {
         ErrorCode::GroupAuthorizationFailed => "Group authorization failed.",
         ErrorCode::ClusterAuthorizationFailed => "Cluster authorization failed.",
         ErrorCode::TransactionalIdAuthorizationFailed => "Transactional id authorization failed.",
+        ErrorCode::ThrottlingQuotaExceeded => "The quota controller_mutation_rate is exceeded.",
         other => other.name(),
     }
 }
@@ -45,7 +46,7 @@ const fn message(error: ErrorCode) -> &'static str {
 /// Returns the response that fails every entry of a request.
 #[expect(clippy::too_many_lines, reason = "one arm per API")]
 #[deny(clippy::wildcard_enum_match_arm)]
-pub(super) fn rejection(body: Body, version: i16, error: ErrorCode) -> ResponseBody {
+pub(in crate::frontend) fn rejection(body: Body, version: i16, error: ErrorCode) -> ResponseBody {
     let error_code = error.code();
     let text = || Some(KafkaString::from_static(message(error)));
     macro_rules! top_level {

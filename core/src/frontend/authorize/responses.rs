@@ -189,7 +189,7 @@ fn is_group_denial(topic: &OffsetFetchResponseTopics) -> bool {
         .is_some_and(|it| it.error_code == ErrorCode::GroupAuthorizationFailed.code())
 }
 
-fn merge(whole: &mut Body, part: Body) {
+pub(in crate::frontend) fn merge(whole: &mut Body, part: Body) {
     macro_rules! lists {
         ($($api:ident.$list:ident),*) => {
             match (whole, part) {

@@ -4,8 +4,14 @@ use std::collections::VecDeque;
 
 use super::Connections;
 use crate::{
-    boundary::Output, frontend::authorize::ResponseFilter, ids::ConnectionId,
-    request::RequestToken, time::Instant,
+    boundary::Output,
+    frontend::{
+        authorize::ResponseFilter,
+        quotas::{Mutations, Quota},
+    },
+    ids::ConnectionId,
+    request::RequestToken,
+    time::Instant,
 };
 
 /// Changes to a response that were decided when its request started.
@@ -13,6 +19,8 @@ use crate::{
 pub(in crate::frontend) struct Amendments {
     pub(in crate::frontend) filter: Option<Box<ResponseFilter>>,
     pub(in crate::frontend) throttle_ms: i32,
+    pub(in crate::frontend) request_quota: Option<Quota>,
+    pub(in crate::frontend) mutations: Option<Box<Mutations>>,
 }
 
 /// A connection's standing with the quotas.
@@ -55,6 +63,12 @@ impl Connections {
         )
     }
 
+    pub(in crate::frontend) fn request_bytes(&self, token: RequestToken) -> usize {
+        let state = self.connections.get(&token.connection);
+        let request = state.and_then(|it| it.in_flight.iter().find(|it| it.seq == token.seq));
+        request.map_or(0, |it| it.bytes)
+    }
+
     /// Starts no further request of a connection before `until`. They wait in its socket, where they take none of the budget.
     pub(in crate::frontend) fn mute(
         &mut self,
@@ -62,9 +76,12 @@ impl Connections {
         until: Instant,
         outputs: &mut VecDeque<Output>,
     ) {
-        if let Some(state) = self.connections.get_mut(&connection) {
-            let earlier = state.throttle.until.replace(until);
-            assert!(earlier.is_none(), "a muted connection starts no request");
+        if let Some(state) = self.connections.get_mut(&connection)
+            && state.throttle.until < Some(until)
+        {
+            if let Some(earlier) = state.throttle.until.replace(until) {
+                self.muted.remove(&(earlier, connection));
+            }
             self.muted.insert((until, connection));
             self.pause(connection, outputs);
         }

@@ -79,7 +79,7 @@ pub(super) fn execute(
     if sender.follower().is_none()
         && let Some(quota) = Quota::of(services.cluster.image(), client, QuotaKey::FETCH)
     {
-        sender.limit(quota, frontend.buckets.fetch_allowance(quota, now));
+        sender.limit(quota, frontend.quotas.fetch_allowance(quota, now));
     }
     let mut fetching = Fetching::new(call, sender, context, deadline, wait == 0);
     let id = frontend.fetches.new_id();
@@ -153,6 +153,7 @@ pub(super) fn reject(
 ) {
     let response = FetchResponse {
         error_code: code,
+        throttle_time_ms: frontend.throttle_response(services, call),
         ..FetchResponse::default()
     };
     match encode_fetch_response(call.version, call.correlation_id, &response) {

@@ -56,10 +56,12 @@ pub(super) fn respond(frontend: &mut Frontend, services: &mut Services<'_>, fetc
         session_id: result.session_id,
         ..FetchResponse::default()
     };
+    let bytes = entries.iter().map(|entry| entry.bytes).sum();
     if let Some(quota) = sender.quota {
-        let bytes = entries.iter().map(|entry| entry.bytes).sum();
-        response.throttle_time_ms = frontend.throttle(services, call, quota, bytes);
+        frontend.throttle(services, call, quota, bytes);
     }
+    frontend.charge_response(services, call, bytes);
+    response.throttle_time_ms = frontend.throttle_response(services, call);
     if call.version >= LEADER_SINCE {
         let leaders = name_leaders(services, &mut entries);
         // A follower knows brokers from the metadata; endpoints are for clients.

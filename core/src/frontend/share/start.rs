@@ -126,7 +126,7 @@ fn start_fetch(
     request.quota = Quota::of(services.cluster.image(), context, QuotaKey::FETCH);
     let (now, epoch) = (services.now.instant, body.share_session_epoch);
     let allowance = request.quota.map_or(usize::MAX, |quota| {
-        frontend.buckets.fetch_allowance(quota, now)
+        frontend.quotas.fetch_allowance(quota, now)
     });
     let shares = &mut frontend.shares;
     if body.is_renew_ack

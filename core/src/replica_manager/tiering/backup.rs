@@ -328,7 +328,8 @@ fn metadata(cluster: &Cluster, tiered: &mut BTreeSet<PartitionId>) -> Vec<Bytes>
             | Record::ProducerIds(_)
             | Record::GroupConfig(_)
             | Record::Acl(_)
-            | Record::ClientQuota(_) => true,
+            | Record::ClientQuota(_)
+            | Record::RateQuota(_) => true,
             _ => false,
         };
         if is_included {

@@ -167,7 +167,7 @@ impl Tiering {
             leader.count_bytes(failed_bytes * u64::from(env.io.planted.has(Planted::B191)));
             match progress {
                 Progress::Running => return true,
-                Progress::Done(index) => leader.on_uploaded(index),
+                Progress::Done(index) => leader.on_uploaded(*index),
                 Progress::Failed => leader.back_off(),
             }
             self.to_review.insert(*slot);

@@ -37,7 +37,7 @@ const RETRIES_MAX: u32 = 4;
 
 pub(super) enum Progress {
     Running,
-    Done(Index),
+    Done(Box<Index>),
     Failed,
 }
 
@@ -275,7 +275,7 @@ impl Upload {
     fn finish(&self, now: Instant, store: &mut Store, is_kept: bool) -> Progress {
         if is_kept {
             store.clear_failure("read-back");
-            return Progress::Done(self.index.clone());
+            return Progress::Done(Box::new(self.index.clone()));
         }
         let key = self.keys.object(self.index.name());
         let message = format!("the store acknowledged {key} but does not return it");

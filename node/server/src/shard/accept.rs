@@ -22,6 +22,8 @@ use crate::{machine::Machine, tls::Tls};
 pub(super) struct Accepted {
     addresses: Addresses,
     listeners: ListenerLimits,
+    /// Counts the throttled connections that are still open.
+    throttled: Permit,
 }
 
 pub(super) async fn accept<M: Machine + 'static>(
@@ -59,14 +61,17 @@ pub(super) async fn accept<M: Machine + 'static>(
 
 fn admit<M: Machine + 'static>(
     shard: &Rc<RefCell<Shard<M>>>,
-    mut stream: TcpStream,
+    stream: TcpStream,
     peer: SocketAddr,
     listener: u16,
 ) {
     if !shard.borrow().has_slot_for(peer, listener) {
-        shard.borrow_mut().reject(peer);
+        shard.borrow_mut().reject(peer, "max.connections.per.ip");
         return;
     }
+    let Some(mut stream) = shard.borrow_mut().unless_throttled(stream, peer, listener) else {
+        return;
+    };
     // Responses are written whole, so Nagle's algorithm would only delay them.
     if let Err(error) = stream
         .set_nodelay(true)
@@ -214,10 +219,36 @@ impl<M: Machine> Shard<M> {
         self.accepted.addresses.remove(peer.ip());
     }
 
-    fn reject(&mut self, peer: SocketAddr) {
+    /// Closes a connection that exceeds `connection_creation_rate`, after a delay that slows its client's retries.
+    fn unless_throttled(
+        &mut self,
+        stream: TcpStream,
+        peer: SocketAddr,
+        listener: u16,
+    ) -> Option<TcpStream> {
+        let (now, is_of_nodes) = (
+            self.clock.instant(),
+            self.limits.listeners_of_nodes.contains(&listener),
+        );
+        let broker = self.machine.as_broker().filter(|_| !is_of_nodes);
+        let Some(delay) = broker.and_then(|it| it.throttle_connection(now, peer.ip())) else {
+            return Some(stream);
+        };
+        self.reject(peer, "connection_creation_rate");
+        if Rc::strong_count(&self.accepted.throttled) <= THROTTLED_MAX {
+            let held = (stream, Rc::clone(&self.accepted.throttled));
+            tokio::task::spawn_local(async move {
+                tokio::time::sleep(delay).await;
+                drop(held);
+            });
+        }
+        None
+    }
+
+    fn reject(&mut self, peer: SocketAddr, limit: &str) {
         let now = self.clock.instant();
         if let Some(more) = self.peer_logs.rejections.admit(now) {
-            tracing::warn!(%peer, more, "rejected connection: max.connections.per.ip reached");
+            tracing::warn!(%peer, more, "rejected connection: {limit} reached");
         }
     }
 
@@ -244,6 +275,9 @@ fn is_of_peer(error: &io::Error) -> bool {
 
 /// A few connections with each of a dozen nodes.
 const INTER_NODE_RESERVE: usize = 64;
+
+/// Further throttled connections are closed at once, because no limit counts their descriptors.
+const THROTTLED_MAX: usize = 16;
 
 /// The back-off while no connection can be accepted.
 const WAIT: Duration = Duration::from_millis(50);

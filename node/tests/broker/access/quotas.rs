@@ -1,4 +1,4 @@
-//! Produce and fetch quotas. Times are only bounded from below, so a slow machine cannot fail these tests.
+//! Client quotas. Times are only bounded from below, so a slow machine cannot fail these tests.
 
 use std::time::{Duration, Instant};
 
@@ -10,6 +10,9 @@ use seedlog_test_support::{paths::temp_dir, raw::Batch};
 use super::*;
 
 const PRODUCE: &str = "producer_byte_rate";
+const REQUESTS: &str = "request_percentage";
+const MUTATIONS: &str = "controller_mutation_rate";
+const CONNECTIONS: &str = "connection_creation_rate";
 const ALICE: (&str, Option<&str>) = ("user", Some("alice"));
 
 fn start(dir: &Path) -> Node {
@@ -20,17 +23,22 @@ fn start(dir: &Path) -> Node {
 }
 
 fn set(node: &Node, entity: &[(&str, Option<&str>)], key: &str, value: f64) -> i16 {
+    set_all(&mut node.client("admin"), entity, &[(key, value)])
+}
+
+fn set_all(admin: &mut Connection, entity: &[(&str, Option<&str>)], quotas: &[(&str, f64)]) -> i16 {
     let entity = entity.iter().map(|(kind, name)| {
         EntityData::default()
             .with_entity_type(text(kind))
             .with_entity_name(name.map(text))
     });
-    let entry = EntryData::default()
-        .with_entity(entity.collect())
-        .with_ops(vec![
-            OpData::default().with_key(text(key)).with_value(value),
-        ]);
-    let response = node.client("admin").call(
+    let entry = EntryData::default().with_entity(entity.collect()).with_ops(
+        quotas
+            .iter()
+            .map(|(key, value)| OpData::default().with_key(text(key)).with_value(*value))
+            .collect(),
+    );
+    let response = admin.call(
         1,
         &m::AlterClientQuotasRequestData::default().with_entries(vec![entry]),
     );
@@ -94,7 +102,6 @@ fn the_most_specific_quota_applies() {
     for value in [0.0, -1.0, 1.5, f64::NAN, f64::INFINITY] {
         assert_eq!(set(&node, &[ALICE], PRODUCE, value), 42);
     }
-    assert_eq!(set(&node, &[ALICE], "request_percentage", 50.0), 42);
 }
 
 #[test]
@@ -137,4 +144,169 @@ fn reconnecting_does_not_evade_a_fetch_quota() {
         );
         assert_eq!(response.throttle_time_ms > 100_000, user == "alice");
     }
+}
+
+#[test]
+fn one_change_sets_all_four_quotas_of_a_user_and_survives_a_kill() {
+    let dir = temp_dir();
+    let mut node = start(dir.path());
+    let quotas = [
+        ("consumer_byte_rate", 2e6),
+        (MUTATIONS, 0.1),
+        (PRODUCE, 1e6),
+        (REQUESTS, 55.5),
+    ];
+    assert_eq!(set_all(&mut node.client("admin"), &[ALICE], &quotas), 0);
+    let ip = |name| ("ip", Some(name));
+    for (entity, key, value) in [
+        (&[ALICE][..], REQUESTS, 0.0),
+        (&[ALICE], MUTATIONS, f64::NAN),
+        (&[ALICE], CONNECTIONS, 1.0),
+        (&[ALICE, ip("::1")], CONNECTIONS, 1.0),
+        (&[ip("::1")], PRODUCE, 1.0),
+        (&[ip("::1")], CONNECTIONS, 1.5),
+        (&[ip("127.0.0.0/8")], CONNECTIONS, 1.0),
+    ] {
+        assert_eq!(set(&node, entity, key, value), 42, "{entity:?} {key}");
+    }
+    node.process.kill();
+    node.process = node.site.start();
+    let described = node
+        .client("admin")
+        .call(1, &m::DescribeClientQuotasRequestData::default());
+    let entries = described.unwrap().entries.unwrap();
+    let values = entries.iter().flat_map(|it| &it.values);
+    assert_eq!(
+        Vec::from_iter(values.map(|it| (it.key.as_str(), it.value))),
+        quotas
+    );
+}
+
+#[test]
+fn quotas_other_than_byte_rates_need_feature_level_6() {
+    let dir = temp_dir();
+    let node = Node::start(dir.path(), "seedlog.initial.metadata.version=5");
+    assert_eq!(
+        [REQUESTS, PRODUCE].map(|key| set(&node, &[ALICE], key, 5.0)),
+        [42, 0]
+    );
+}
+
+#[test]
+fn request_percentage_delays_each_kind_of_request_by_at_most_a_window() {
+    let dir = temp_dir();
+    let node = start(dir.path());
+    set(&node, &[ALICE], REQUESTS, 1e-6);
+    // The longer of two throttle times applies.
+    set(&node, &[ALICE], "consumer_byte_rate", 1e9);
+    for (user, millis) in [("alice", 1000), ("admin", 0)] {
+        let produce = node.send::<m::ProduceRequestData>(user, 9, Style::Valid(0));
+        let metadata = node.send::<m::MetadataRequestData>(user, 12, Style::Valid(0));
+        let fetch = node.send::<m::FetchRequestData>(user, 12, Style::Valid(0));
+        assert_eq!(
+            [
+                produce.throttle_time_ms,
+                metadata.throttle_time_ms,
+                fetch.throttle_time_ms
+            ],
+            [millis; 3]
+        );
+    }
+    let (mut alice, began) = (node.client("alice"), Instant::now());
+    for _ in 0..2 {
+        alice.topics().unwrap();
+    }
+    assert!(began.elapsed() >= Duration::from_millis(990));
+}
+
+#[test]
+fn controller_mutation_rate_admits_topics_while_there_is_credit() {
+    let dir = temp_dir();
+    let node = Node::start(
+        dir.path(),
+        "allow.everyone.if.no.acl.found=true\ncontroller.quota.window.num=3000",
+    );
+    // A burst of three partitions.
+    set(&node, &[ALICE], MUTATIONS, 0.001);
+    let create = |user, version, topics: &[(&str, i32, i16)]| {
+        let topics = topics.iter().map(|&(name, partitions, replicas)| {
+            m::CreatableTopic::default()
+                .with_name(text(name))
+                .with_num_partitions(partitions)
+                .with_replication_factor(replicas)
+        });
+        let request = m::CreateTopicsRequestData::default()
+            .with_topics(topics.collect())
+            .with_timeout_ms(30_000);
+        let mut response = node.client(user).call(version, &request).unwrap();
+        response.topics.sort_by_key(|it| it.name.to_string());
+        (
+            Vec::from_iter(response.topics.iter().map(|it| it.error_code)),
+            response.throttle_time_ms,
+        )
+    };
+    assert_eq!(create("alice", 7, &[("invalid", 100, 9)]), (vec![38], 0));
+    assert_eq!(
+        create("alice", 7, &[("a", 2, 1), ("b", 2, 1), ("c", 1, 1)]),
+        (vec![0, 0, 89], 300_000)
+    );
+    assert_eq!(create("alice", 7, &[("a", 2, 1)]), (vec![36], 0));
+    assert_eq!(create("alice", 5, &[("old", 1, 1)]), (vec![0], 300_000));
+    assert_eq!(create("admin", 7, &[("c", 1, 1)]), (vec![0], 0));
+    for version in [5, 6] {
+        let response = node.send::<m::DeleteTopicsRequestData>("alice", version, Style::Valid(0));
+        assert_eq!(response.responses[0].error_code, 89);
+    }
+    let more = m::CreatePartitionsTopic::default()
+        .with_name(text("a"))
+        .with_count(3)
+        .with_assignments(None);
+    let request = m::CreatePartitionsRequestData::default()
+        .with_topics(vec![more])
+        .with_timeout_ms(30_000);
+    assert_eq!(
+        node.client("alice").call(3, &request).unwrap().results[0].error_code,
+        89
+    );
+    let auto = m::MetadataRequestTopic::default().with_name(Some(text("auto")));
+    let request = m::MetadataRequestData::default()
+        .with_topics(Some(vec![auto]))
+        .with_allow_auto_topic_creation(true);
+    for (user, code) in [("alice", 3), ("admin", 0)] {
+        assert_eq!(
+            node.client(user).call(12, &request).unwrap().topics[0].error_code,
+            code
+        );
+    }
+}
+
+#[test]
+fn connection_creation_rate_closes_the_excess_but_not_on_the_controller_listener() {
+    let dir = temp_dir();
+    let node = start(dir.path());
+    let mut admin = node.client("admin");
+    let served = |listener| {
+        let connections = [(); 30].map(|()| node.connect(listener));
+        connections
+            .into_iter()
+            .filter_map(|mut it| it.call(0, &m::ApiVersionsRequestData::default()).ok())
+            .count() as u64
+    };
+    assert_eq!(
+        set_all(&mut admin, &[("ip", None)], &[(CONNECTIONS, 1.0)]),
+        0
+    );
+    let began = Instant::now();
+    let count = served(Listener::Broker);
+    assert!(
+        (1..=began.elapsed().as_secs() + 2).contains(&count),
+        "{count}"
+    );
+    assert_eq!(served(Listener::Controller), 30);
+    set_all(
+        &mut admin,
+        &[("ip", Some("::ffff:127.0.0.1"))],
+        &[(CONNECTIONS, 100.0)],
+    );
+    assert_eq!(served(Listener::Broker), 30);
 }

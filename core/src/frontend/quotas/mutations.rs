@@ -1,0 +1,215 @@
+//! `controller_mutation_rate`: the partitions that a client may create and delete per second (KIP-599).
+//!
+//! The node that receives a request enforces it, because the controller does not learn the client id.
+
+use std::collections::BTreeMap;
+
+use super::{Buckets, Quota, THROTTLE_MAX};
+use crate::{
+    controller::image::{MetadataImage, QuotaKey, TopicImage},
+    frontend::{
+        Call, Frontend, RequestContext, Services, TopicRef,
+        authorize::{merge, rejection},
+    },
+    protocol::{ErrorCode, KafkaString, RequestBody, ResponseBody, messages as m},
+    time::Instant,
+};
+
+/// The controller creates no more at once, and a client that disconnects gets no refund.
+const CHARGE_MAX: i32 = 10_000;
+
+/// What the quota has decided about the topics of one request.
+#[derive(Debug)]
+pub(in crate::frontend) struct Mutations {
+    quota: Quota,
+    /// The request's version knows THROTTLING_QUOTA_EXCEEDED. An older one succeeds, and only its connection is muted.
+    is_strict: bool,
+    charged: BTreeMap<String, i32>,
+    has_rejected: bool,
+    rejected: Option<ResponseBody>,
+}
+
+impl Mutations {
+    const fn new(quota: Quota, is_strict: bool) -> Self {
+        Self {
+            quota,
+            is_strict,
+            charged: BTreeMap::new(),
+            has_rejected: false,
+            rejected: None,
+        }
+    }
+
+    /// Any credit admits a topic, however large. The controller must see a repeated or invalid one, to reject it.
+    fn admits(&mut self, buckets: &mut Buckets, now: Instant, name: &str, partitions: i32) -> bool {
+        if partitions <= 0 || self.charged.contains_key(name) {
+            return true;
+        }
+        if self.is_strict && buckets.overdraft(self.quota, now).as_millis() > 0 {
+            self.has_rejected = true;
+            return false;
+        }
+        let partitions = partitions.min(CHARGE_MAX);
+        buckets.charge(self.quota, partitions.into(), now);
+        self.charged.insert(name.to_owned(), partitions);
+        true
+    }
+}
+
+fn default_partitions(services: &Services<'_>) -> i32 {
+    let count = services.cluster.layers().broker_number("num.partitions");
+    count.and_then(|it| i32::try_from(it).ok()).unwrap_or(1)
+}
+
+/// Moves the topics that are not admitted, with their numbers of partitions, to a request of their own.
+fn split(
+    image: &MetadataImage,
+    default: i32,
+    body: &mut RequestBody,
+    mut admits: impl FnMut(&str, i32) -> bool,
+) -> RequestBody {
+    let existing = |name: &str| image.topic(name).map(|it| TopicImage::partition_count(it));
+    match body {
+        RequestBody::CreateTopics(request) => {
+            let topics = request.topics.extract_if(.., |it| {
+                let count = match (it.assignments.len(), it.num_partitions) {
+                    (0, -1) => default,
+                    (0, count) => count,
+                    (count, _) => i32::try_from(count).unwrap_or(i32::MAX),
+                };
+                existing(it.name.as_str()).is_none() && !admits(it.name.as_str(), count)
+            });
+            RequestBody::CreateTopics(
+                m::CreateTopicsRequestData::default().with_topics(topics.collect()),
+            )
+        }
+        RequestBody::CreatePartitions(request) => {
+            let topics = request.topics.extract_if(.., |it| {
+                existing(it.name.as_str())
+                    .is_some_and(|count| !admits(it.name.as_str(), it.count.saturating_sub(count)))
+            });
+            RequestBody::CreatePartitions(
+                m::CreatePartitionsRequestData::default().with_topics(topics.collect()),
+            )
+        }
+        RequestBody::DeleteTopics(request) => {
+            let mut rejects = |name: &str| !admits(name, existing(name).unwrap_or(0));
+            let names = request
+                .topic_names
+                .extract_if(.., |it| rejects(it.as_str()))
+                .collect();
+            let topics = request.topics.extract_if(.., |it| match &it.name {
+                Some(name) => rejects(name.as_str()),
+                None => TopicRef::Id(it.topic_id.into())
+                    .name(image)
+                    .is_ok_and(&mut rejects),
+            });
+            RequestBody::DeleteTopics(
+                m::DeleteTopicsRequestData::default()
+                    .with_topic_names(names)
+                    .with_topics(topics.collect()),
+            )
+        }
+        other => unreachable!("{} changes no partitions", other.api()),
+    }
+}
+
+/// Returns each topic of a response with its error code.
+fn results(response: &ResponseBody) -> Vec<(&KafkaString, i16)> {
+    match response {
+        ResponseBody::CreateTopics(it) => it
+            .topics
+            .iter()
+            .map(|it| (&it.name, it.error_code))
+            .collect(),
+        ResponseBody::CreatePartitions(it) => it
+            .results
+            .iter()
+            .map(|it| (&it.name, it.error_code))
+            .collect(),
+        ResponseBody::DeleteTopics(it) => it
+            .responses
+            .iter()
+            .filter_map(|it| Some((it.name.as_ref()?, it.error_code)))
+            .collect(),
+        other => unreachable!("{} changes no partitions", other.api()),
+    }
+}
+
+impl Frontend {
+    /// Charges the topics of an authorized request, and removes those that exceed the quota.
+    pub(in crate::frontend) fn limit_mutations(
+        &mut self,
+        services: &Services<'_>,
+        call: Call,
+        context: &RequestContext,
+        body: &mut RequestBody,
+    ) {
+        let strict_since = match body {
+            RequestBody::CreateTopics(it) if !it.validate_only => 6,
+            RequestBody::CreatePartitions(it) if !it.validate_only => 3,
+            RequestBody::DeleteTopics(_) => 5,
+            _ => return,
+        };
+        let (image, now) = (services.cluster.image(), services.now.instant);
+        let Some(quota) =
+            Quota::of(image, context, QuotaKey::MUTATIONS).filter(|_| call.envelope.is_none())
+        else {
+            return;
+        };
+        let mut mutations = Mutations::new(quota, call.version >= strict_since);
+        let rest = split(image, default_partitions(services), body, |name, count| {
+            mutations.admits(&mut self.quotas.mutations, now, name, count)
+        });
+        mutations.rejected = mutations
+            .has_rejected
+            .then(|| rejection(rest, call.version, ErrorCode::ThrottlingQuotaExceeded));
+        if let Some(amendments) = self.connections.amendments(call.token) {
+            amendments.mutations = Some(Box::new(mutations));
+        }
+    }
+
+    /// Refunds the topics that the controller has rejected, and adds those that it has not seen.
+    pub(in crate::frontend) fn settle_mutations(
+        &mut self,
+        services: &mut Services<'_>,
+        call: Call,
+        mut mutations: Mutations,
+        response: &mut ResponseBody,
+    ) {
+        let (buckets, now) = (&mut self.quotas.mutations, services.now.instant);
+        for (name, code) in results(response) {
+            // A change that has timed out may still be committed.
+            if code != 0
+                && code != ErrorCode::RequestTimedOut.code()
+                && let Some(count) = mutations.charged.remove(name.as_str())
+            {
+                buckets.refund(mutations.quota, count.into(), now);
+            }
+        }
+        if mutations.has_rejected || !mutations.is_strict && !mutations.charged.is_empty() {
+            let overdraft = buckets.overdraft(mutations.quota, now);
+            self.delay(services, call, overdraft.min(THROTTLE_MAX));
+        }
+        if let Some(rejected) = mutations.rejected {
+            merge(response, rejected);
+        }
+    }
+
+    /// Charges the creation of a topic by a Metadata request. Without credit the topic stays unknown, and the client asks again.
+    pub(in crate::frontend) fn admits_auto_creation(
+        &mut self,
+        services: &Services<'_>,
+        context: &RequestContext,
+        name: &str,
+    ) -> bool {
+        Quota::of(services.cluster.image(), context, QuotaKey::MUTATIONS).is_none_or(|quota| {
+            Mutations::new(quota, true).admits(
+                &mut self.quotas.mutations,
+                services.now.instant,
+                name,
+                default_partitions(services),
+            )
+        })
+    }
+}
