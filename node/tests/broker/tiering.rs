@@ -298,9 +298,12 @@ fn dev_has_a_store_that_topic_describe_shows() {
     );
 }
 
-#[test]
-fn forced_quorum_on_old_metadata_keeps_the_later_uploads() {
-    let fixture = Fixture::new();
+/// Returns a node whose quorum was forced on metadata from between the two steps.
+fn force_on_old_metadata(
+    fixture: &Fixture,
+    before: impl Fn(SocketAddr),
+    lost: impl Fn(SocketAddr),
+) -> Process {
     let run = |script: &str| {
         shell(
             &fixture.site,
@@ -310,16 +313,46 @@ fn forced_quorum_on_old_metadata_keeps_the_later_uploads() {
         .unwrap()
     };
     let process = fixture.site.start();
-    create(process.address(), "t");
+    before(process.address());
     assert!(process.stop().success());
     run("cp -r $DATA/__cluster_metadata-0 old");
     let process = fixture.site.start();
-    append(process.address(), "t", |_| now_ms());
+    lost(process.address());
     assert!(process.stop().success());
     run(
         "rm -r $DATA/__cluster_metadata-0; mv old $DATA/__cluster_metadata-0; seedlog recover --log-dir $DATA --force-quorum --accept-data-loss",
     );
-    let process = fixture.site.start();
+    fixture.site.start()
+}
+
+#[test]
+fn forced_quorum_on_old_metadata_keeps_the_later_log_start() {
+    let fixture = Fixture::new();
+    let trim = |address| {
+        let first = fixture.first_chunk();
+        shell(
+            &fixture.site,
+            address,
+            "seedlog topic trim t -p 0 --before-offset 20",
+        )
+        .unwrap();
+        wait_until("the sweep", || !first.exists());
+    };
+    let process = force_on_old_metadata(&fixture, |it| fill(it, "t", |_| now_ms()), trim);
+    wait_until("the log start", || {
+        offset(process.addresses(), "t", EARLIEST) == 20
+    });
+    assert_holds_from(&process, 20);
+}
+
+#[test]
+fn forced_quorum_on_old_metadata_keeps_the_later_uploads() {
+    let fixture = Fixture::new();
+    let process = force_on_old_metadata(
+        &fixture,
+        |it| create(it, "t"),
+        |it| append(it, "t", |_| now_ms()),
+    );
     let take_over =
         "eval \"$(seedlog cluster status | grep -o 'seedlog config set .*' || echo false)\"";
     wait_until("the takeover", || {
