@@ -63,7 +63,7 @@ impl Searches {
 #[derive(Debug)]
 enum Step {
     /// Only the manifest's backups know a log start that no upload followed. The objects below it may be gone.
-    ListBackups,
+    ListBackups(Vec<String>),
     ReadBackups(Vec<String>),
     List(String, BTreeSet<ObjectName>),
     Read(Chain, Option<ObjectName>),
@@ -89,7 +89,7 @@ impl Adoption {
             local_start: partition.log().start(),
             has_gap: tiers.has_unlisted_uploads(),
             epoch,
-            step: Step::ListBackups,
+            step: Step::ListBackups(Vec::new()),
             request: None,
         }
     }
@@ -107,9 +107,9 @@ impl Adoption {
         let keys = store.keys().filter(|_| self.request.is_none())?;
         let partition = (self.header.topic_id, self.header.partition_id);
         let op = match &self.step {
-            Step::ListBackups => StoreOp::List {
+            Step::ListBackups(found) => StoreOp::List {
                 prefix: keys.manifest_backups(partition),
-                after: String::new(),
+                after: found.last().cloned().unwrap_or_default(),
             },
             Step::ReadBackups(left) => StoreOp::Get {
                 key: left.last()?.clone(),
@@ -134,13 +134,21 @@ impl Adoption {
             return false;
         }
         match (&mut self.step, result) {
-            (Step::ListBackups, Ok(page)) => {
-                self.step = Step::ReadBackups(
-                    String::from_utf8_lossy(page)
-                        .lines()
-                        .map(str::to_owned)
-                        .collect(),
+            (Step::ListBackups(found), Ok(page)) => {
+                let (page, count, after) = (
+                    String::from_utf8_lossy(page),
+                    found.len(),
+                    found.last().cloned(),
                 );
+                found.extend(
+                    page.lines()
+                        .filter(|it| Some(*it) > after.as_deref())
+                        .map(str::to_owned),
+                );
+                // A store may return short pages.
+                if found.len() == count {
+                    self.step = Step::ReadBackups(std::mem::take(found));
+                }
             }
             (Step::ReadBackups(left), Ok(_) | Err(StoreError::Missing)) => {
                 left.pop();
