@@ -5,11 +5,15 @@
 mod avro;
 mod json;
 mod limits;
+mod numbers;
 mod protobuf;
+#[cfg(test)]
+mod tests;
 mod verdict;
 
 use serde_json::Value;
 
+use self::numbers::Rounded;
 pub use self::{
     limits::{DEPTH_MAX, SCHEMA_BYTES_MAX, STACK_BYTES},
     verdict::{Error, Incompatibility},
@@ -75,6 +79,25 @@ impl Schema {
         }
     }
 
+    /// Returns a text that two schemas share only if the id of either may label the records of both.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn identity(&self, normalize: bool) -> String {
+        // The order of JSON keys never distinguishes two schemas.
+        match &self.0 {
+            Parsed::Avro(schema) => schema.identity(),
+            Parsed::Json(schema) => schema.canonical(true),
+            Parsed::Protobuf(schema) => schema.identity(normalize),
+        }
+    }
+
+    /// Returns whether the sender's records count on message indexes that normalizing would move.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn needs_own_layout(&self) -> bool {
+        matches!(&self.0, Parsed::Protobuf(schema) if schema.needs_own_layout())
+    }
+
     /// Returns the form that the REST API's `format` names: `resolved` for Avro, `serialized` for Protobuf.
     #[must_use]
     pub fn formatted(&self, format: &str) -> Option<String> {
@@ -107,6 +130,32 @@ impl Schema {
             Parsed::Avro(schema) => schema.encode(value),
             Parsed::Json(schema) => schema.encode(value),
             Parsed::Protobuf(schema) => schema.encode(value, message),
+        }
+    }
+
+    /// Like [`Self::encode`], from text. Fails rather than change a number that a [`Value`] cannot hold.
+    #[doc(hidden)]
+    pub fn encode_text(&self, text: &str, message: Option<&str>) -> Result<Vec<u8>, Error> {
+        let value = serde_json::from_str(text).map_err(Error::new)?;
+        match &self.0 {
+            Parsed::Avro(schema) => schema.encode_parsed(&value, &Rounded::find(text)?),
+            Parsed::Json(schema) => {
+                schema.encode(&value)?;
+                json::minified(text).map(String::into_bytes)
+            }
+            Parsed::Protobuf(schema) => {
+                Rounded::find(text)?;
+                schema.encode(&value, message)
+            }
+        }
+    }
+
+    /// Like [`Self::decode`], to one line of JSON in which each number keeps its digits.
+    #[doc(hidden)]
+    pub fn decode_text(&self, payload: &[u8]) -> Result<String, Error> {
+        match &self.0 {
+            Parsed::Json(_) => json::minified(str::from_utf8(payload).map_err(Error::new)?),
+            _ => Ok(self.decode(payload)?.to_string()),
         }
     }
 

@@ -4,8 +4,9 @@ use apache_avro::types::Value as Datum;
 use serde_json::{Map, Number, Value};
 
 use super::{
-    encode::{takes, unwrapped},
+    encode::{takes, takes_as_logical, unwrapped},
     layout::check_record_depth,
+    logical::Logical,
     text::non_finite_name,
     types::{Id, Kind, Types, charge},
 };
@@ -72,7 +73,15 @@ impl Decoder<'_> {
                 charge(&mut self.budget, symbol)?;
                 symbol.as_str().into()
             }
-            (_, datum) => scalar(datum).ok_or_else(invalid)?,
+            (_, datum) => match Logical::of(node) {
+                Some(logical) => {
+                    let value = logical.decode(&datum).ok_or_else(invalid)?;
+                    // A large scale makes a long text of one byte.
+                    charge(&mut self.budget, value.as_str().unwrap_or_default())?;
+                    value
+                }
+                None => scalar(datum).ok_or_else(invalid)?,
+            },
         })
     }
 
@@ -82,12 +91,14 @@ impl Decoder<'_> {
         chosen: Id,
         value: Value,
     ) -> Result<Value, Error> {
+        // The encoder tries the logical forms last.
+        let is_logical = !takes(&self.types[chosen], &value);
         let mut is_ambiguous = false;
         for &id in branches {
             let branch = &self.types[id];
             charge(&mut self.budget, &branch.name)?;
-            is_ambiguous |=
-                id != chosen && takes(branch, &value) || unwrapped(branch, &value).is_some();
+            let competes = takes(branch, &value) || is_logical && takes_as_logical(branch, &value);
+            is_ambiguous |= id != chosen && competes || unwrapped(branch, &value).is_some();
         }
         Ok(if is_ambiguous {
             Value::from_iter([(&self.types[chosen].name, value)])

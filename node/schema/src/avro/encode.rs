@@ -1,21 +1,27 @@
 //! Converts JSON to a datum.
 //!
-//! As in Avro's JSON encoding, bytes are strings of U+0000 to U+00FF, and a logical type is its underlying type. The
-//! value of a union is bare, or wrapped in an object whose only key names the branch.
+//! As in Avro's JSON encoding, bytes are strings of U+0000 to U+00FF. The value of a union is bare, or wrapped in
+//! an object whose only key names the branch.
 
 use apache_avro::types::Value as Datum;
 use serde_json::{Map, Value};
 
 use super::{
     layout::{check_record_depth, tuple},
+    logical::Logical,
     text::non_finite,
     types::{Id, Kind, Type, Types, charge},
 };
-use crate::{Error, limits::Budget};
+use crate::{
+    Error,
+    limits::Budget,
+    numbers::{Rounded, keeps},
+};
 
-pub(super) fn to_datum(types: &Types, value: &Value) -> Result<Datum, Error> {
+pub(super) fn to_datum(types: &Types, value: &Value, rounded: &Rounded) -> Result<Datum, Error> {
     let mut encoder = Encoder {
         types,
+        rounded,
         in_default: false,
         budget: Budget::default(),
     };
@@ -39,6 +45,10 @@ pub(super) fn takes(node: &Type, value: &Value) -> bool {
         Kind::Map(_) | Kind::Record { .. } => value.is_object(),
         Kind::Union(_) => true,
     }
+}
+
+pub(super) fn takes_as_logical(node: &Type, value: &Value) -> bool {
+    Logical::of(node).is_some_and(|it| it.takes(value))
 }
 
 pub(super) fn unwrapped<'a>(branch: &Type, value: &'a Value) -> Option<&'a Value> {
@@ -78,6 +88,7 @@ impl Failure {
             Kind::Union(_) => "a branch of the union".to_owned(),
             _ => node.label(),
         };
+        let expected = Logical::of(node).map_or(expected, Logical::label);
         Self::new(format!("expected {expected}, found {found}"))
     }
 
@@ -97,7 +108,8 @@ impl From<Error> for Failure {
 
 struct Encoder<'a> {
     types: &'a Types,
-    /// A default has no wrapped unions, and may have unknown fields.
+    rounded: &'a Rounded,
+    /// A default has no wrapped unions or logical types, may have unknown fields, and may be rounded.
     in_default: bool,
     budget: Budget,
 }
@@ -128,14 +140,33 @@ impl Encoder<'_> {
                 }
                 Ok(tuple([Datum::Array(entries)]))
             }
-            _ => match scalar(node, value) {
-                Some(datum) => Ok(datum),
-                None => {
-                    charge(&mut self.budget, &node.name)?;
-                    Err(Failure::expected(node, value))
-                }
-            },
+            _ => self.scalar(node, value),
         }
+    }
+
+    fn scalar(&mut self, node: &Type, value: &Value) -> Result<Datum, Failure> {
+        let logical = Logical::of(node).filter(|it| !self.in_default && it.takes(value));
+        let datum = match logical {
+            Some(_) if self.rounded.contains(value) => {
+                return Err(Failure::new(
+                    "a decimal with so many digits must be a string".to_owned(),
+                ));
+            }
+            Some(logical) => logical.encode(&node.kind, value),
+            None => scalar(node, value),
+        };
+        let Some(datum) = datum else {
+            charge(&mut self.budget, &node.name)?;
+            return Err(Failure::expected(node, value));
+        };
+        let is_kept = match datum {
+            _ if self.in_default || !value.is_number() => true,
+            Datum::Float(float) => keeps(float, &value.to_string()),
+            Datum::Double(double) => value.is_f64() || keeps(double, &value.to_string()),
+            _ => true,
+        };
+        let rounds = || Failure::new(format!("a {} would round {value}", node.name));
+        is_kept.then_some(datum).ok_or_else(rounds)
     }
 
     fn record(
@@ -191,6 +222,8 @@ impl Encoder<'_> {
                     _ => 1,
                 };
                 candidates.push((rank, index, id, value));
+            } else if takes_as_logical(branch, value) {
+                candidates.push((4, index, id, value));
             }
         }
         candidates.sort_by_key(|candidate| candidate.0);

@@ -7,6 +7,7 @@ mod compatibility;
 mod decode;
 mod encode;
 mod layout;
+mod logical;
 mod print;
 mod resolve;
 #[cfg(test)]
@@ -20,7 +21,7 @@ use std::sync::OnceLock;
 use serde_json::Value;
 
 use self::{print::Form, types::Types};
-use crate::{Dependency, Error, Incompatibility, limits};
+use crate::{Dependency, Error, Incompatibility, limits, numbers::Rounded};
 
 #[derive(Debug)]
 pub(crate) struct Schema {
@@ -56,6 +57,10 @@ impl Schema {
         print::print(&self.types, form).to_string()
     }
 
+    pub(crate) fn identity(&self) -> String {
+        print::print(&self.types, Form::Identity).to_string()
+    }
+
     pub(crate) fn resolved(&self) -> String {
         print::print(&self.types, Form::Resolved).to_string()
     }
@@ -65,7 +70,14 @@ impl Schema {
     }
 
     pub(crate) fn encode(&self, value: &Value) -> Result<Vec<u8>, Error> {
-        layout::write(self.layout()?, encode::to_datum(&self.types, value)?)
+        self.encode_parsed(value, &Rounded::default())
+    }
+
+    pub(crate) fn encode_parsed(&self, value: &Value, rounded: &Rounded) -> Result<Vec<u8>, Error> {
+        layout::write(
+            self.layout()?,
+            encode::to_datum(&self.types, value, rounded)?,
+        )
     }
 
     pub(crate) fn decode(&self, payload: &[u8]) -> Result<Value, Error> {

@@ -14,10 +14,12 @@ pub(super) enum Form {
     Normalized,
     /// Defines the types of dependencies at their first use.
     Resolved,
+    /// Both normalized and resolved.
+    Identity,
 }
 
 pub(super) fn print(types: &Types, form: Form) -> Json {
-    let external = if form == Form::Resolved {
+    let external = if matches!(form, Form::Resolved | Form::Identity) {
         0
     } else {
         types.first_own
@@ -30,7 +32,7 @@ pub(super) fn print(types: &Types, form: Form) -> Json {
     Printer {
         types,
         known,
-        normalize: form == Form::Normalized,
+        normalize: matches!(form, Form::Normalized | Form::Identity),
     }
     .schema(types.root, "")
 }

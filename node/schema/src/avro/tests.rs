@@ -216,7 +216,11 @@ fn a_mismatch_inside_a_union_names_the_field() {
 fn records_round_trip() {
     let map = "['int',{'type':'map','values':'int'}]";
     let cases: [(&str, &str, &[u8]); _] = [
-        ("{'type':'int','logicalType':'date'}", "-65", &[129, 1]),
+        (
+            "{'type':'int','logicalType':'date'}",
+            "'1969-10-28'",
+            &[129, 1],
+        ),
         ("'float'", "0.1", &0.1_f32.to_le_bytes()),
         ("'double'", "'-Infinity'", &f64::NEG_INFINITY.to_le_bytes()),
         (FIXED, "'aÿ'", &[97, 255]),

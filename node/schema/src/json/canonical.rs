@@ -65,7 +65,7 @@ impl Syntax {
 }
 
 /// Takes the next bracket or scalar from valid JSON.
-fn token<'a>(rest: &mut &'a str) -> &'a str {
+pub(crate) fn token<'a>(rest: &mut &'a str) -> &'a str {
     let is_separator = |letter: char| letter.is_ascii_whitespace() || ",:".contains(letter);
     let text = rest.trim_start_matches(is_separator);
     let length = match text.bytes().next() {

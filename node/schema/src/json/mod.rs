@@ -15,6 +15,7 @@ mod values;
 
 use serde_json::Value;
 
+pub(crate) use self::canonical::token;
 use self::{canonical::Syntax, model::Model};
 use crate::{Dependency, Error, Incompatibility};
 
@@ -61,4 +62,9 @@ impl Schema {
     fn model(&self) -> Result<&Model, Error> {
         self.model.as_ref().map_err(Error::clone)
     }
+}
+
+/// Prints a record as a `Value` would, but with the digits of its numbers.
+pub(crate) fn minified(text: &str) -> Result<String, Error> {
+    Ok(Syntax::parse(text)?.text(true))
 }

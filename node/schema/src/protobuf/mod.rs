@@ -8,6 +8,7 @@ mod compatibility;
 mod descriptor;
 mod files;
 mod lexer;
+mod numbers;
 mod options;
 mod pool;
 mod print;
@@ -33,6 +34,7 @@ const ROOT_NAME: &str = "default";
 pub(crate) struct Schema {
     /// The schema before name resolution.
     written: FileDescriptorProto,
+    is_descriptor: bool,
     files: Files,
     pool: OnceLock<Result<DescriptorPool, Error>>,
 }
@@ -54,6 +56,7 @@ impl Schema {
         files.add(ROOT_NAME, written.clone())?;
         Ok(Self {
             written,
+            is_descriptor: STANDARD.decode(text.trim()).is_ok(),
             files,
             pool: OnceLock::new(),
         })
@@ -77,6 +80,17 @@ impl Schema {
         } else {
             print::file(&self.written, false)
         }
+    }
+
+    pub(crate) fn identity(&self, normalize: bool) -> String {
+        let moved = tree::after_map_entries(&self.files.root().proto.message_type, "");
+        format!("{moved:?}{}", self.canonical(normalize))
+    }
+
+    /// The clients that send a descriptor take their message indexes from it, whatever the registry stores.
+    pub(crate) fn needs_own_layout(&self) -> bool {
+        self.is_descriptor
+            && !tree::after_map_entries(&self.files.root().proto.message_type, "").is_empty()
     }
 
     pub(crate) fn serialized(&self) -> String {

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, ptr};
 
 use prost_reflect::{
-    Cardinality, DescriptorPool, DynamicMessage, MessageDescriptor, ReflectMessage,
+    Cardinality, DescriptorPool, DynamicMessage, Kind, MessageDescriptor, ReflectMessage,
     SerializeOptions, Value,
     prost::{
         Message,
@@ -13,7 +13,7 @@ use prost_reflect::{
 };
 use serde_json::Value as Json;
 
-use super::{files::Files, tree::qualified};
+use super::{files::Files, numbers, tree::qualified};
 use crate::{DEPTH_MAX, Error, limits::Budget};
 
 pub(super) fn encode(
@@ -42,6 +42,7 @@ pub(super) fn encode(
     let message =
         DynamicMessage::deserialize(message_at(file, pool, indexes)?, value).map_err(Error::new)?;
     check_message(&message, 0, &mut Budget::default())?;
+    numbers::check(&Kind::Message(message.descriptor()), value)?;
     // The count and the indexes are zigzag varints. An empty list stands for the first message.
     let indexes = if indexes == [0] { &[] } else { indexes };
     let mut payload = Vec::new();
@@ -71,8 +72,12 @@ pub(super) fn decode(
     let options = SerializeOptions::new()
         .use_proto_field_name(true)
         .skip_default_fields(false);
+    // Through text, because a `Value` widens the float 0.1 to 0.10000000149011612. The parser limits the depth, though.
+    let mut text = serde_json::Serializer::new(Vec::new());
     message
-        .serialize_with_options(serde_json::value::Serializer, &options)
+        .serialize_with_options(&mut text, &options)
+        .and_then(|()| serde_json::from_slice(&text.into_inner()))
+        .or_else(|_| message.serialize_with_options(serde_json::value::Serializer, &options))
         .map_err(Error::new)
 }
 

@@ -165,6 +165,18 @@ pub(super) fn is_implicit_entry(message: &DescriptorProto) -> bool {
         .is_some_and(|options| options.map_entry())
 }
 
+/// Returns the name and index of each message that follows a map entry. Normalizing removes the entry, and so moves them.
+pub(super) fn after_map_entries(messages: &[DescriptorProto], scope: &str) -> Vec<(String, usize)> {
+    let mut found = Vec::new();
+    let ordinary = (0..).zip(messages).filter(|it| map_entry(it.1).is_none());
+    for (rank, (index, message)) in ordinary.enumerate() {
+        let name = qualified(scope, message.name());
+        found.extend(after_map_entries(&message.nested_type, &name));
+        found.extend((index != rank).then_some((name, index)));
+    }
+    found
+}
+
 /// Returns the key and the value of a well-formed map entry, whether implicit or declared with `option map_entry`.
 pub(super) fn map_entry(message: &DescriptorProto) -> Option<[&FieldDescriptorProto; 2]> {
     let [key, value] = message.field.as_slice() else {
