@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 
 use super::Broker;
+pub use crate::registry::api::Permission;
 use crate::{
     acl::{Authorizer, CLUSTER, Operation, Resource},
     controller::image::MetadataImage,
@@ -12,17 +13,6 @@ use crate::{
     security::{PasswordCheck, TokenError},
     time::Now,
 };
-
-/// Kafka's operations, as far as they apply to a subject.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Permission {
-    Describe,
-    Read,
-    Write,
-    Delete,
-    DescribeConfigs,
-    AlterConfigs,
-}
 
 /// Starts a command, and queues the resulting outputs. [`poll_outcome`] returns its outcome under `id`.
 pub fn submit(broker: &mut Broker, now: Now, id: u64, command: Command) {
@@ -69,6 +59,10 @@ impl<'a> Access<'a> {
             broker,
             image: cluster.image(),
         })
+    }
+
+    pub fn cluster_id(&self) -> Option<&str> {
+        self.image.cluster_id()
     }
 
     pub fn password_check(&self, listener: usize, user: &str) -> PasswordCheck {

@@ -543,4 +543,6 @@ pub enum Event {
     ConditionBegan(Condition),
     /// No condition of this kind is left.
     ConditionEnded(ConditionKind),
+    /// `_schemas` has something of another registry that has no effect here.
+    SchemaStateIgnored(String),
 }

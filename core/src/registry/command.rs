@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::{Config, Content, Digest, Error, Mode, Subject, Version};
+use super::{Code, Config, Content, Digest, Error, Guid, Mode, Subject, Version};
 use crate::protocol::{
     RequestBody, ResponseBody,
     balancing::{tagged, untagged},
@@ -48,6 +48,20 @@ pub enum Command {
         mode: Option<Mode>,
         force: bool,
     },
+    /// Like [`Self::Schema`], but gets [`Reply::Found`]. The subject, which may be empty, is that of the record to decode.
+    Lookup { id: i32, subject: String },
+    /// Gets [`Reply::Numbers`]: the lowest ids with a GUID. A deposed leader may respond.
+    Ids(Guid),
+    /// Gets [`Reply::Version`]. A deposed leader may respond, and a soft delete may be uncommitted.
+    Version { subject: String, version: i32 },
+    /// Like [`Self::Subjects`], with at most `limit` of them.
+    Page {
+        prefix: String,
+        after: String,
+        limit: u32,
+    },
+    /// Like [`Self::Referrers`], with the soft-deleted schemas.
+    AllReferrers { subject: String, version: i32 },
 }
 
 /// A schema that the sender has found valid and compatible.
@@ -83,6 +97,13 @@ pub enum Reply {
     },
     /// The subject or a reference has changed since the sender's check.
     Stale,
+    Found {
+        content: Content,
+        /// Some of its versions, starting with that of the given subject.
+        uses: Vec<(String, Version)>,
+        max_id: i32,
+    },
+    Version(Version),
 }
 
 pub type Outcome = Result<Reply, Error>;
@@ -92,7 +113,7 @@ pub type Outcome = Result<Reply, Error>;
 pub(crate) enum Hop {
     Forward = 0,
     Execute = 1,
-    /// Responds at once: with a committed schema by its id, or else with [`Reply::Stale`].
+    /// Responds at once: with a committed schema or version, or else with [`Reply::Stale`].
     Peek = 2,
 }
 
@@ -115,6 +136,14 @@ impl Command {
         serde_json::from_slice(Some(bytes).filter(|it| it.len() <= COMMAND_BYTES_MAX)?).ok()
     }
 
+    /// Returns whether consumers need it to decode records, so that it starts as a [`Hop::Peek`].
+    pub(crate) const fn is_lookup(&self) -> bool {
+        matches!(
+            self,
+            Self::Schema(_) | Self::Lookup { .. } | Self::Ids(_) | Self::Version { .. }
+        )
+    }
+
     /// Returns whether a second execution is harmless. The others could undo a change that was acknowledged in between.
     pub(crate) const fn is_repeatable(&self) -> bool {
         !matches!(
@@ -122,6 +151,11 @@ impl Command {
             Self::Delete { .. } | Self::SetConfig { .. } | Self::SetMode { .. }
         )
     }
+}
+
+/// Later releases recognise this text, so it must not change.
+pub(crate) fn unknown_command() -> Error {
+    Code::Store.because("The leader of _schemas cannot decode the command.")
 }
 
 pub(crate) fn carry(hop: Hop, command: &Command) -> ReadShareGroupStateRequestData {

@@ -3,8 +3,8 @@
 use std::ops::Bound;
 
 use super::{
-    Code, Command, Config, Error, Mode, Record, Registration, Reply, Store, Subject, Version,
-    records::Stored,
+    Code, Command, Config, Content, Error, Mode, Record, Registration, Reply, Store, Subject,
+    Version, records::Stored,
 };
 use crate::planted::{Planted, PlantedSet};
 
@@ -13,20 +13,27 @@ const VERSIONS_MAX: usize = 10_000;
 const PAGE_VERSIONS: usize = 2_000;
 /// Mostly enough to authorize a lookup by id without a second command.
 const SAMPLED_SUBJECTS: usize = 16;
+const IDS_PER_GUID_MAX: usize = 8;
 
 type Decision = Result<(Vec<Record>, Reply), Error>;
 
 pub(crate) fn decide(store: &Store, command: Command, planted: PlantedSet) -> Decision {
-    let content = |id| {
-        store
-            .content(id)
-            .ok_or_else(|| Code::SchemaNotFound.because(format!("Schema {id} not found")))
-    };
     let reply = match command {
         Command::Subject(name) => Reply::Subject(store.subject(&name)),
-        Command::Subjects { prefix, after } => Reply::Subjects(page(store, &prefix, &after)),
+        Command::Subjects { prefix, after } => page(store, &prefix, &after, u32::MAX),
+        Command::Page {
+            prefix,
+            after,
+            limit,
+        } => page(store, &prefix, &after, limit),
+        Command::Lookup { id, subject } => look_up(store, id, &subject)?,
+        Command::Ids(guid) => Reply::Numbers(store.ids_of(guid).take(IDS_PER_GUID_MAX).collect()),
+        Command::Version { subject, version } => {
+            let missing = || Code::VersionNotFound.because(format!("Version {version} not found."));
+            Reply::Version(store.version(&subject, version).ok_or_else(missing)?)
+        }
         Command::Schema(id) => Reply::Schema {
-            content: content(id)?.clone(),
+            content: content(store, id)?.clone(),
             subjects: store
                 .uses(id)
                 .take(SAMPLED_SUBJECTS)
@@ -35,7 +42,7 @@ pub(crate) fn decide(store: &Store, command: Command, planted: PlantedSet) -> De
             max_id: store.max_id(),
         },
         Command::Uses(id) => {
-            content(id)?;
+            content(store, id)?;
             Reply::Uses(
                 store
                     .uses(id)
@@ -43,14 +50,8 @@ pub(crate) fn decide(store: &Store, command: Command, planted: PlantedSet) -> De
                     .collect(),
             )
         }
-        Command::Referrers { subject, version } => {
-            let live = store
-                .referrers(&subject, version)
-                .filter(|(_, it)| !it.is_deleted);
-            let mut ids: Vec<i32> = live.map(|(_, it)| it.id).collect();
-            ids.dedup();
-            Reply::Numbers(ids)
-        }
+        Command::Referrers { subject, version } => referrers(store, &subject, version, false),
+        Command::AllReferrers { subject, version } => referrers(store, &subject, version, true),
         Command::Register(registration) => return register(store, *registration, planted),
         Command::Delete {
             subject,
@@ -69,7 +70,35 @@ pub(crate) fn decide(store: &Store, command: Command, planted: PlantedSet) -> De
     Ok((Vec::new(), reply))
 }
 
-fn page(store: &Store, prefix: &str, after: &str) -> Vec<Subject> {
+fn content(store: &Store, id: i32) -> Result<&Content, Error> {
+    store
+        .content(id)
+        .ok_or_else(|| Code::SchemaNotFound.because(format!("Schema {id} not found")))
+}
+
+fn look_up(store: &Store, id: i32, subject: &str) -> Result<Reply, Error> {
+    let own = store.last_use(id, subject).map(|it| (subject, it));
+    // Confluent's registry would return the schema of that context.
+    if own.is_none() && store.contexts().has(id, subject) {
+        return Err(Code::SchemaNotFound.because(format!("Schema {id} of subject '{subject}' is in another context, and contexts are not supported.")));
+    }
+    let uses = own.into_iter().chain(store.uses(id)).take(SAMPLED_SUBJECTS);
+    Ok(Reply::Found {
+        content: content(store, id)?.clone(),
+        uses: uses.map(|(name, it)| (name.to_owned(), it)).collect(),
+        max_id: store.max_id(),
+    })
+}
+
+fn referrers(store: &Store, subject: &str, version: i32, with_deleted: bool) -> Reply {
+    let all = store.referrers(subject, version);
+    let visible = all.filter(|(_, it)| with_deleted || !it.is_deleted);
+    let mut ids: Vec<i32> = visible.map(|(_, it)| it.id).collect();
+    ids.dedup();
+    Reply::Numbers(ids)
+}
+
+fn page(store: &Store, prefix: &str, after: &str, limit: u32) -> Reply {
     let from = if after < prefix {
         Bound::Included(prefix)
     } else {
@@ -81,7 +110,8 @@ fn page(store: &Store, prefix: &str, after: &str) -> Vec<Subject> {
         versions += subject.versions.len();
         has_room && subject.name.starts_with(prefix)
     };
-    store.subjects(from).take_while(fits).collect()
+    let subjects = store.subjects(from).take(limit as usize);
+    Reply::Subjects(subjects.take_while(fits).collect())
 }
 
 fn register(store: &Store, new: Registration, planted: PlantedSet) -> Decision {

@@ -27,6 +27,7 @@ pub enum Code {
     Store = 50001,
     /// The command may yet take effect.
     Timeout = 50002,
+    Denied = 40301,
 }
 
 impl Code {

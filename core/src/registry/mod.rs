@@ -1,6 +1,6 @@
 //! The schema registry's state and rules: which id and version a schema gets, and what may be deleted.
 //!
-//! Schemas are opaque text here. A node's REST server reads a [`Subject`], checks a new schema against its versions, and sends a
+//! Schemas are opaque text to the leader. The [`api`] reads a [`Subject`], checks a new schema against its versions, and sends a
 //! [`Registration`] that applies only if the subject is unchanged. Parsing thus stays off the event loop.
 //!
 //! | module | job |
@@ -9,23 +9,32 @@
 //! | `records` | Confluent's record format |
 //! | `store` | the state that the records describe |
 //! | `decide` | turns a command into records and a reply |
+//! | `annotations`, `guid` | metadata and rule sets, and the hash that names a schema in a record header |
+//! | `contexts`, `unsupported` | what another registry has, and this one lacks |
+//! | `api` | turns a REST request into commands and a response |
 
+mod annotations;
+pub mod api;
 mod command;
+mod contexts;
 mod decide;
 mod error;
+mod guid;
 mod model;
 mod records;
 mod store;
 #[cfg(test)]
 mod tests;
+mod unsupported;
 
 pub use self::{
     command::{Command, Outcome, Registration, Reply},
     error::{Code, Error},
+    guid::Guid,
     model::{Compatibility, Config, Content, Digest, Mode, Reference, Settings, Subject, Version},
 };
 pub(crate) use self::{
-    command::{Hop, carried, carry, to_response},
+    command::{Hop, carried, carry, to_response, unknown_command},
     decide::decide,
     records::Record,
     store::Store,

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
-use super::{Code, Error};
+use super::{Code, Error, annotations, contexts};
 
 pub type Digest = [u8; 32];
 
@@ -14,7 +14,7 @@ pub struct Content {
     pub schema_type: String,
     pub text: String,
     pub references: Vec<Reference>,
-    /// `metadata` and `ruleSet`, each with its JSON text. Only clients interpret them.
+    /// `metadata` and `ruleSet`, each with its JSON text. Only clients run the rules.
     pub annotations: Vec<(String, String)>,
 }
 
@@ -54,7 +54,7 @@ impl Content {
                     .collect::<Option<_>>()?,
                 None => Vec::new(),
             },
-            annotations: ["metadata", "ruleSet"]
+            annotations: annotations::NAMES
                 .into_iter()
                 .filter_map(annotation)
                 .collect(),
@@ -136,8 +136,8 @@ impl Subject {
             format!("A subject has 1 to {} bytes.", Self::NAME_BYTES_MAX)
         } else if name.contains(char::is_control) || matches!(name, "__GLOBAL" | "__EMPTY") {
             format!("Subject {name:?} is reserved, or has a control character.")
-        } else if is_in_context(name) {
-            "Schema contexts are not supported.".to_owned()
+        } else if contexts::is_in_context(name) {
+            return Err(contexts::unsupported());
         } else {
             return Ok(());
         };
@@ -193,11 +193,6 @@ impl Subject {
     pub fn stamp(&self) -> Digest {
         Sha256::digest(super::command::encode(self)).into()
     }
-}
-
-/// Each of Confluent's contexts has its own ids.
-pub(super) fn is_in_context(subject: &str) -> bool {
-    subject.starts_with(":.")
 }
 
 /// The settings of a subject, or the global ones.

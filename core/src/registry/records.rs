@@ -7,7 +7,7 @@ use bytes::Bytes;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{Compatibility, Config, Content, Digest, Mode, model::is_in_context};
+use super::{Compatibility, Config, Content, Digest, Mode, contexts::is_in_context};
 
 const BARRIER: &str = "seedlog";
 const RECOVERY: &str = "seedlog.recovery";
@@ -48,7 +48,7 @@ impl Record {
             .ok()?;
         let value = value.filter(|it| !it.is_null());
         let subject = Some(key["subject"].as_str().unwrap_or_default().to_owned())
-            .filter(|it| !is_in_context(it))?;
+            .filter(|it| !is_in_context(it) || key["keytype"] == "SCHEMA")?;
         Some(match (key["keytype"].as_str()?, value) {
             ("SCHEMA", None) => Self::Version(subject, number(&key["version"])?, None),
             ("SCHEMA", Some(value)) => {

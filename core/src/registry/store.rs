@@ -8,7 +8,12 @@ use std::{
 use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
 
-use super::{Content, Digest, Record, Settings, Subject, Version, records::Stored};
+use super::{
+    Content, Digest, Guid, Record, Settings, Subject, Version,
+    contexts::{OtherContexts, is_in_context},
+    records::Stored,
+    unsupported::Skipped,
+};
 
 /// The estimated memory of an id, a version or a subject's settings, without text.
 const ENTRY_BYTES: usize = 512;
@@ -30,6 +35,7 @@ pub(crate) struct Store {
     /// Every id that was ever issued.
     schemas: BTreeMap<i32, Schema>,
     ids: BTreeMap<Digest, i32>,
+    guids: BTreeSet<(Guid, i32)>,
     /// Each version's id, and whether it is soft-deleted.
     subjects: BTreeMap<String, BTreeMap<i32, (i32, bool)>>,
     /// A subject, a version, and the id of a schema that refers to it.
@@ -39,13 +45,18 @@ pub(crate) struct Store {
     spellings: BTreeMap<Bytes, BTreeSet<Bytes>>,
     recovery: String,
     has_barrier: bool,
-
+    contexts: OtherContexts,
+    skipped: Skipped,
     bytes: usize,
 }
 
 impl Store {
-    pub(crate) fn replay(&mut self, key: &[u8], value: Option<&[u8]>) {
-        if let Some(record) = Record::decode(key, value) {
+    /// Returns whether the record is a barrier.
+    pub(crate) fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> bool {
+        let record = Record::decode(key, value);
+        self.skipped.replay(key, value, record.as_ref());
+        let is_barrier = record == Some(Record::Barrier);
+        if let Some(record) = record {
             let own = record.key();
             if own != key && !matches!(record, Record::Reservation(..)) {
                 self.spellings
@@ -55,10 +66,14 @@ impl Store {
             }
             self.apply(record);
         }
+        is_barrier
     }
 
     pub(crate) fn apply(&mut self, record: Record) {
         match record {
+            Record::Version(subject, version, stored) if is_in_context(&subject) => {
+                self.contexts.apply(subject, version, stored);
+            }
             Record::Version(subject, version, stored) => {
                 self.remove_version(&subject, version);
                 if let Some(stored) = stored {
@@ -114,6 +129,7 @@ impl Store {
                 .iter()
                 .map(|it| (it.subject.clone(), it.version, id)),
         );
+        self.guids.insert((Guid::of(&content), id));
         let schema = self.schemas.entry(id).or_default();
         schema.digest = content.digest();
         schema.content = Some(content);
@@ -147,6 +163,7 @@ impl Store {
     fn drop_content(&mut self, id: i32) {
         if let Some(content) = self.schemas.get_mut(&id).and_then(|it| it.content.take()) {
             self.bytes -= content.bytes();
+            self.guids.remove(&(Guid::of(&content), id));
             for reference in content.references {
                 self.referrers
                     .remove(&(reference.subject, reference.version, id));
@@ -209,7 +226,17 @@ impl Store {
             add(Record::Config(subject.clone(), settings.config));
             add(Record::Mode(subject.clone(), settings.mode));
         }
+        self.contexts.records().for_each(add);
         fields
+    }
+
+    /// Describes what the loaded records have that this registry does not support.
+    pub(crate) fn unsupported(&self) -> BTreeSet<String> {
+        let contexts = self.contexts.names().into_iter();
+        contexts
+            .map(|it| format!("the schemas of context {it:.256}"))
+            .chain(self.skipped.findings())
+            .collect()
     }
 
     /// Returns the records that skip the ids which these events may have lost, once for each event.
@@ -238,7 +265,25 @@ impl Store {
     }
 
     pub(super) fn max_id(&self) -> i32 {
-        self.schemas.last_key_value().map_or(0, |(id, _)| *id)
+        let own = self.schemas.last_key_value().map_or(0, |(id, _)| *id);
+        own.max(self.contexts.max_id())
+    }
+
+    pub(super) const fn contexts(&self) -> &OtherContexts {
+        &self.contexts
+    }
+
+    pub(super) fn ids_of(&self, guid: Guid) -> impl Iterator<Item = i32> {
+        self.guids
+            .range((guid, 0)..=(guid, i32::MAX))
+            .map(|(_, id)| *id)
+    }
+
+    /// Returns the newest version of a subject with an id.
+    pub(super) fn last_use(&self, id: i32, subject: &str) -> Option<Version> {
+        let key = |number| (subject.to_owned(), number);
+        let mut uses = self.schemas.get(&id)?.uses.range(key(0)..=key(i32::MAX));
+        self.version(subject, uses.next_back()?.1)
     }
 
     pub(crate) fn content(&self, id: i32) -> Option<&Content> {
@@ -257,7 +302,7 @@ impl Store {
             .filter(|id| self.digest(*id) == Some(digest))
     }
 
-    pub(super) fn version(&self, subject: &str, number: i32) -> Option<Version> {
+    pub(crate) fn version(&self, subject: &str, number: i32) -> Option<Version> {
         let (id, is_deleted) = *self.subjects.get(subject)?.get(&number)?;
         Some(Version {
             number,

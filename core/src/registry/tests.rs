@@ -64,9 +64,9 @@ impl Registry {
 
     fn load(&mut self) {
         self.store = Store::default();
-        self.log
-            .iter()
-            .for_each(|(key, value)| self.store.replay(key, value.as_deref()));
+        for (key, value) in &self.log {
+            self.store.replay(key, value.as_deref());
+        }
         self.write(self.store.missing_reservations());
     }
 

@@ -1,6 +1,6 @@
 //! The documents that `--json` prints. Fields are only ever added; an unknown value is null.
 
-use std::io;
+use std::{fmt::Display, io};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use seedlog_core::{
@@ -20,7 +20,7 @@ pub(super) fn print(document: impl Into<Value>) -> io::Result<()> {
 }
 
 /// Characters that JSON allows raw but terminals interpret are escaped too.
-pub(super) fn line(document: &Value) -> String {
+pub(super) fn line(document: &impl Display) -> String {
     let mut line = String::new();
     for character in document.to_string().chars() {
         if is_unprintable(character) {

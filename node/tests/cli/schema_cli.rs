@@ -308,3 +308,27 @@ fn a_run_with_unusable_input_has_no_verdict() {
         );
     }
 }
+
+#[test]
+fn numbers_keep_their_digits_or_are_rejected() {
+    let (shell, _dev) = Shell::with_dev(1);
+    let record = r#"{"n":123456789012345678901}"#;
+    shell.ok(&format!(
+        "echo '{record}' | seedlog produce a --schema order.json"
+    ));
+    for flags in ["", "--decode", "--decode --json"] {
+        let output = shell.ok(&format!("seedlog consume a --from-beginning -e {flags}"));
+        assert!(output.contains(record), "{output}");
+    }
+    shell.ok(
+        r#"echo '{"type":"bytes","logicalType":"decimal","precision":6,"scale":2}' > price.avsc
+        printf '"19.99"\n5\n' | seedlog produce b --schema price.avsc"#,
+    );
+    shell.exits(
+        "echo 19.999 | seedlog produce b --schema b-value",
+        1,
+        "scale 2",
+    );
+    let prices = shell.ok("seedlog consume b --from-beginning -e --decode");
+    assert_eq!(prices, "\"19.99\"\n\"5.00\"");
+}

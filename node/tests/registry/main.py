@@ -15,6 +15,7 @@ from pathlib import Path
 from urllib.request import urlopen
 
 import orders
+import serializers
 from confluent_kafka.admin import AdminClient
 
 SEEDLOG, TOOLS, WORK = (Path(it).absolute() for it in sys.argv[1:])
@@ -198,6 +199,11 @@ def clients_outlive_kills(cleanup):
     print(f"ok: {sum(it.rounds for it in clients)} records, and {sum(len(it.acknowledged) for it in clients)} ids on every node")
 
 
+def serializers_round_trip(cleanup):
+    [node] = start_cluster(cleanup, "serializers", 1)
+    serializers.Suite(SEEDLOG, node).run()
+
+
 def verdicts_agree_with_java_avro(cleanup):
     [node] = start_cluster(cleanup, "single", 1)
     subprocess.run([HERE / "avro/run", node.url], check=True)
@@ -206,7 +212,7 @@ def verdicts_agree_with_java_avro(cleanup):
 def main():
     os.environ["NODE_PATH"] = str(TOOLS / "js/node_modules")
     signal.signal(signal.SIGTERM, signal.default_int_handler)
-    for test in clients_outlive_kills, verdicts_agree_with_java_avro:
+    for test in serializers_round_trip, clients_outlive_kills, verdicts_agree_with_java_avro:
         with ExitStack() as cleanup:
             test(cleanup)
 

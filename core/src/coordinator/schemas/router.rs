@@ -54,7 +54,7 @@ impl Router {
         }
         self.insert(Pending {
             sender,
-            hop: if matches!(command, Command::Schema(_)) {
+            hop: if command.is_lookup() {
                 Hop::Peek
             } else {
                 Hop::Execute

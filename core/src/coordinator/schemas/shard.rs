@@ -1,7 +1,7 @@
 //! The schema registry as the shard of `_schemas`.
 //!
 //! A leader may have been replaced without knowing it. A reply that writes nothing therefore waits for a barrier record, which
-//! only the current leader can commit. A committed id never changes its meaning, so its lookup waits for nothing.
+//! only the current leader can commit. The lookups that consumers need wait for nothing if what they find is committed.
 
 use std::{collections::VecDeque, convert::Infallible};
 
@@ -13,13 +13,14 @@ use crate::{
         shard::{Caller, CorruptRecord, Effects, Shard, ShardContext, ShardRecord},
         state_limit,
     },
+    event::Event,
     ids::Offset,
     logdir::files::is_restored,
     planted::{Planted, PlantedSet},
     protocol::{ApiKey, ErrorCode, RequestBody, ResponseBody},
     registry::{
         Code, Command, Error, Hop, Outcome, Record, Reply, STATE_LIMIT, Store, TOPIC, carried,
-        decide, to_response,
+        decide, to_response, unknown_command,
     },
     time::Instant,
 };
@@ -34,6 +35,10 @@ pub(crate) struct RegistryShard {
     changed_end: Offset,
     /// The ids that may not be committed yet, each with the offset that commits it.
     new_ids: VecDeque<(i32, Offset)>,
+    /// The same for versions.
+    new_versions: VecDeque<(String, i32, Offset)>,
+    /// The barriers at the end of the loaded log. Reads leave them uncommitted when followers fail.
+    trailing_barriers: Offset,
     losses: Vec<String>,
 }
 
@@ -42,10 +47,33 @@ impl RegistryShard {
         (&self.store, self.changed_end)
     }
 
-    fn peek(&self, context: &ShardContext<'_>, command: Command) -> Reply {
-        let is_committed = matches!(command, Command::Schema(id) if self.loaded_end <= context.uncommitted.0 && self.new_ids.iter().all(|it| it.0 != id));
-        let found = is_committed.then(|| decide(&self.store, command, self.planted).ok());
-        found.flatten().map_or(Reply::Stale, |(_, reply)| reply)
+    /// Returns `None` unless the lookup finds something committed.
+    fn peek(&self, context: &ShardContext<'_>, command: Command) -> Option<Reply> {
+        if !command.is_lookup() || self.loaded_end - self.trailing_barriers > context.uncommitted.0
+        {
+            return None;
+        }
+        let has_id = |id: &i32| self.new_ids.iter().all(|it| it.0 != *id);
+        let has_version = |subject: &str, number| {
+            self.new_versions
+                .iter()
+                .all(|it| it.0 != subject || it.1 != number)
+        };
+        let (_, mut reply) = decide(&self.store, command.clone(), self.planted).ok()?;
+        let is_committed = match (command, &mut reply) {
+            (Command::Schema(id), _) => has_id(&id),
+            (Command::Version { subject, version }, _) => has_version(&subject, version),
+            (_, Reply::Found { uses, .. }) => {
+                uses.retain(|(subject, it)| has_version(subject, it.number));
+                !uses.is_empty()
+            }
+            (_, Reply::Numbers(ids)) => {
+                ids.retain(has_id);
+                !ids.is_empty()
+            }
+            _ => false,
+        };
+        is_committed.then_some(reply)
     }
 
     /// Returns `None` if the log cannot be written now.
@@ -113,10 +141,18 @@ impl RegistryShard {
         self.end += Offset::try_from(encoded.len()).expect("the records fit in memory");
         effects.records.extend(encoded);
         for record in records {
-            if let Record::Version(.., Some(stored)) = &record
-                && self.store.content(stored.id).is_none()
-            {
-                self.new_ids.push_back((stored.id, self.end));
+            if let Record::Version(subject, number, Some(stored)) = &record {
+                if self.store.content(stored.id).is_none() {
+                    self.new_ids.push_back((stored.id, self.end));
+                }
+                if self
+                    .store
+                    .version(subject, *number)
+                    .is_none_or(|it| it.is_deleted)
+                {
+                    self.new_versions
+                        .push_back((subject.clone(), *number, self.end));
+                }
             }
             if record != Record::Barrier {
                 self.changed_end = self.end;
@@ -157,6 +193,8 @@ impl Shard for RegistryShard {
             loaded_end: 0,
             changed_end: 0,
             new_ids: VecDeque::new(),
+            new_versions: VecDeque::new(),
+            trailing_barriers: 0,
             losses: Vec::new(),
             planted,
         }
@@ -167,7 +205,10 @@ impl Shard for RegistryShard {
     }
 
     fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), CorruptRecord> {
-        self.store.replay(key, value);
+        self.trailing_barriers = match self.store.replay(key, value) {
+            true => self.trailing_barriers + 1,
+            false => 0,
+        };
         Ok(())
     }
 
@@ -175,6 +216,10 @@ impl Shard for RegistryShard {
     fn on_loaded(&mut self, context: &ShardContext<'_>, effects: &mut Effects<Infallible>) {
         let (_, end) = context.uncommitted;
         (self.end, self.loaded_end, self.changed_end) = (end, end, end);
+        let unsupported = self.store.unsupported().into_iter();
+        effects
+            .events
+            .extend(unsupported.map(Event::SchemaStateIgnored));
         let is_new = !self.store.has_barrier();
         let mut records = Vec::new();
         if context
@@ -203,11 +248,12 @@ impl Shard for RegistryShard {
         effects: &mut Effects<Infallible>,
     ) {
         self.new_ids.retain(|(_, end)| *end > context.uncommitted.0);
+        self.new_versions.retain(|it| it.2 > context.uncommitted.0);
         let outcome =
             match carried(request).and_then(|(hop, bytes)| Some((hop, Command::decode(&bytes)?))) {
                 Some((Hop::Peek, command)) => {
                     effects.is_committed = true;
-                    Some(Ok(self.peek(context, command)))
+                    Some(Ok(self.peek(context, command).unwrap_or(Reply::Stale)))
                 }
                 Some((_, command)) if self.store.has_barrier() => {
                     self.execute(context, command, effects)
@@ -215,9 +261,7 @@ impl Shard for RegistryShard {
                 Some(_) => Some(Err(
                     Code::Store.because(format!("{TOPIC} must have one partition."))
                 )),
-                None => Some(Err(Code::Store.because(format!(
-                    "The leader of {TOPIC} cannot decode the command."
-                )))),
+                None => Some(Err(unknown_command())),
             };
         effects
             .responses

@@ -82,6 +82,9 @@ pub fn log(event: &Event) {
         Event::CoordinatorUnavailable { reason } => {
             tracing::warn!(reason, "a coordinator is unavailable");
         }
+        Event::SchemaStateIgnored(item) => {
+            tracing::warn!(item = escaped(item), "unsupported in _schemas, and ignored");
+        }
         Event::CoordinatorWanted { client } => {
             tracing::warn!(%client, "a client requested an unsupported kind of coordinator")
         }

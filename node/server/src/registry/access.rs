@@ -3,7 +3,7 @@
 use std::{cell::RefCell, collections::BTreeSet, net::IpAddr, sync::Arc, time::Duration};
 
 use base64::{Engine, prelude::BASE64_STANDARD};
-use seedlog_core::{broker::schemas::Permission, registry::Error, security::TokenError};
+use seedlog_core::{broker::schemas::Permission, security::TokenError};
 use tokio::time::sleep;
 
 use super::{
@@ -162,15 +162,6 @@ impl Guard {
             permitted.extend(query.await?);
         }
         Ok(permitted)
-    }
-
-    pub(super) fn deny(&self, caller: &Caller, permission: Permission, resource: &str) -> Error {
-        let reason = format!(
-            "User:{} lacks {permission:?} on {resource:.256}",
-            caller.user
-        );
-        self.warn(caller.host, &reason);
-        failure(40301, reason)
     }
 
     pub(super) fn warn(&self, peer: IpAddr, reason: &str) {

@@ -10,7 +10,11 @@ use hyper::{
     header::{self, HeaderName},
     http::request::Parts,
 };
-use seedlog_core::registry::Code;
+use percent_encoding::percent_decode_str;
+use seedlog_core::registry::{
+    Code,
+    api::{Api, HttpRequest},
+};
 use serde_json::{Value, json};
 use tokio::{sync::Semaphore, time::timeout};
 
@@ -18,8 +22,8 @@ use super::{
     Result, Security,
     access::{Caller, Guard},
     failure,
+    host::NodeHost,
     link::{Link, Workers},
-    routes::Request,
 };
 
 const MEDIA_TYPES: [&str; 3] = [
@@ -37,8 +41,9 @@ pub(super) struct Server {
     pub(super) link: Link,
     pub(super) guard: Guard,
     pub(super) parsers: Workers,
+    api: Api,
     body_bytes: Semaphore,
-    /// Requests in progress. Lookups by id count separately, since they wait for no commit and no parser.
+    /// Requests in progress. Lookups count separately, since they wait for no commit.
     lookups: Semaphore,
     reads: Semaphore,
     writes: Semaphore,
@@ -50,6 +55,7 @@ impl Server {
             link,
             guard: Guard::new(security),
             parsers: Workers::new(2),
+            api: Api::default(),
             body_bytes: Semaphore::new(ALL_BODIES_BYTES_MAX),
             lookups: Semaphore::new(24),
             reads: Semaphore::new(32),
@@ -100,17 +106,14 @@ impl Server {
 
     async fn execute(&self, caller: Caller, head: &Parts, body: Incoming) -> Result<Value> {
         if ![Method::POST, Method::PUT].contains(&head.method) {
-            let is_lookup = head.uri.path().starts_with("/schemas/ids/");
-            let _turn = if is_lookup {
+            let _turn = if is_lookup(head) {
                 &self.lookups
             } else {
                 &self.reads
             }
             .acquire()
             .await;
-            return Request::new(self, caller, &head.uri, Value::Null)
-                .route(head)
-                .await;
+            return self.handle(&caller, head, Value::Null).await;
         }
         let declared = body
             .size_hint()
@@ -135,9 +138,42 @@ impl Server {
                 parsed.map_err(|error| failure(400, format!("The body is not JSON: {error}")))?
             }
         };
-        Request::new(self, caller, &head.uri, body)
-            .route(head)
-            .await
+        self.handle(&caller, head, body).await
+    }
+
+    async fn handle(&self, caller: &Caller, head: &Parts, body: Value) -> Result<Value> {
+        let decoded = segments(head).map(|it| percent_decode_str(it).decode_utf8().ok());
+        let decoded: Option<Vec<_>> = decoded.collect();
+        let decoded = decoded.ok_or_else(|| failure(400, "The path is not UTF-8."))?;
+        let query = form_urlencoded::parse(head.uri.query().unwrap_or_default().as_bytes());
+        let request = HttpRequest {
+            method: head.method.as_str(),
+            path: &Vec::from_iter(decoded.iter().map(AsRef::as_ref)),
+            query: query.into_owned().collect(),
+            body,
+        };
+        let result = self.api.handle(&NodeHost::new(self, caller), request).await;
+        if let Err(error) = &result
+            && error.is(Code::Denied)
+        {
+            self.guard.warn(caller.host, &error.message);
+        }
+        result
+    }
+}
+
+/// Only the outer slashes are dropped: `/subjects//versions` must not name the subject `versions`.
+fn segments(head: &Parts) -> impl Iterator<Item = &str> {
+    head.uri.path().trim_matches('/').split_terminator('/')
+}
+
+fn is_lookup(head: &Parts) -> bool {
+    match Vec::from_iter(segments(head))[..] {
+        ["schemas", "ids" | "guids", _] | ["schemas", "ids", _, "schema"] => true,
+        ["subjects", _, "versions", number] | ["subjects", _, "versions", number, "schema"] => {
+            head.method == Method::GET && number.parse::<u32>().is_ok()
+        }
+        _ => false,
     }
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use seedlog_core::{
     broker::schemas::Access,
-    registry::{Code, Command, Content, Error, Outcome, Reply, Subject},
+    registry::{Command, Outcome},
     time::Now,
 };
 use tokio::{
@@ -51,27 +51,6 @@ impl Link {
         .await
     }
 
-    pub(super) async fn subject(&self, name: &str) -> Result<Subject> {
-        match self.run(Command::Subject(name.to_owned())).await? {
-            Reply::Subject(subject) => Ok(subject),
-            _ => Err(unexpected_reply()),
-        }
-    }
-
-    pub(super) async fn content(&self, id: i32) -> Result<Content> {
-        match self.run(Command::Schema(id)).await? {
-            Reply::Schema { content, .. } => Ok(content),
-            _ => Err(unexpected_reply()),
-        }
-    }
-
-    pub(super) async fn numbers(&self, command: Command) -> Result<Vec<i32>> {
-        match self.run(command).await? {
-            Reply::Numbers(numbers) => Ok(numbers),
-            _ => Err(unexpected_reply()),
-        }
-    }
-
     async fn call<T>(&self, message: impl FnOnce(oneshot::Sender<T>) -> Message) -> Result<T> {
         let (sender, receiver) = oneshot::channel();
         // A failed send drops `sender` too.
@@ -80,10 +59,6 @@ impl Link {
             .await
             .map_err(|_| failure(503, "The node is starting, stopping, or out of sync with the controller quorum (seedlog.access.max.staleness.ms)."))
     }
-}
-
-pub(super) fn unexpected_reply() -> Error {
-    Code::Store.because("The leader of _schemas sent an unexpected reply.")
 }
 
 /// A bounded number of threads. A job counts until it ends, even if its client has left.

@@ -112,8 +112,8 @@ impl Format {
         record: &ConsumedRecord,
     ) -> io::Result<()> {
         let printed_key = record.key.as_deref().filter(|_| self.key || self.is_json);
-        let key = self.decode(printed_key, batch, record)?;
-        let value = self.decode(record.value.as_deref(), batch, record)?;
+        let key = self.decode(printed_key, "__key_schema_id", batch, record)?;
+        let value = self.decode(record.value.as_deref(), "__value_schema_id", batch, record)?;
         let millis = record.timestamp.as_millis();
         let iso = self.is_iso.then(|| times::format(millis));
         if self.is_json {
@@ -121,15 +121,17 @@ impl Format {
                 .headers
                 .iter()
                 .map(|it| json::header(&it.key, it.value.as_deref()));
-            let document = serde_json::json!({
-                "topic": batch.partition.topic.as_str(),
-                "partition": batch.partition.partition,
-                "offset": record.offset,
-                "timestamp": iso.map_or_else(|| Value::from(millis), Value::from),
-                "key": key.unwrap_or_else(|| json::bytes(record.key.as_deref())),
-                "value": value.unwrap_or_else(|| json::bytes(record.value.as_deref())),
-                "headers": headers.collect::<Value>(),
-            });
+            // Assembled as text, because a `Value` would round the numbers of a decoded record.
+            let document = format!(
+                r#"{{"headers":{},"key":{},"offset":{},"partition":{},"timestamp":{},"topic":{},"value":{}}}"#,
+                headers.collect::<Value>(),
+                key.unwrap_or_else(|| json::bytes(record.key.as_deref()).to_string()),
+                record.offset,
+                batch.partition.partition,
+                iso.map_or_else(|| Value::from(millis), Value::from),
+                Value::from(batch.partition.topic.as_str()),
+                value.unwrap_or_else(|| json::bytes(record.value.as_deref()).to_string()),
+            );
             return writeln!(out, "{}", json::line(&document));
         }
         let [key, value] = [key, value].map(|it| it.map(|it| Bytes::from(json::line(&it))));
@@ -169,14 +171,17 @@ impl Format {
     fn decode(
         &self,
         field: Option<&[u8]>,
+        id_header: &str,
         batch: &ConsumedBatch,
         record: &ConsumedRecord,
-    ) -> io::Result<Option<Value>> {
+    ) -> io::Result<Option<String>> {
         let Some((decoder, field)) = self.decoder.as_ref().zip(field) else {
             return Ok(None);
         };
         let (partition, offset) = (&batch.partition, record.offset);
-        decoder.decode(field).map_err(|error| {
+        let header = record.headers.iter().rfind(|it| it.key == id_header);
+        let header = header.and_then(|it| it.value.as_deref());
+        decoder.decode(field, header).map_err(|error| {
             io::Error::other(format!(
                 "cannot decode {partition} at offset {offset}: {error}"
             ))

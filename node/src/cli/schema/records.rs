@@ -3,9 +3,11 @@
 use std::{
     cell::{Cell, RefCell},
     collections::{BTreeMap, btree_map::Entry},
+    fmt,
     path::Path,
 };
 
+use seedlog_core::registry::Guid;
 use seedlog_schema::Schema;
 use serde_json::Value;
 
@@ -16,6 +18,7 @@ use crate::{
 };
 
 const CACHED_SCHEMAS_MAX: usize = 1000;
+const GUID_MAGIC: u8 = 1;
 
 #[derive(Debug)]
 pub(in crate::cli) struct Encoder {
@@ -55,9 +58,9 @@ impl Encoder {
     }
 
     pub(in crate::cli) fn encode(&self, json: &[u8]) -> Result<Vec<u8>, String> {
-        let value: Value =
-            serde_json::from_slice(json).map_err(|error| format!("invalid JSON: {error}"))?;
-        match self.schema.encode(&value, self.message.as_deref()) {
+        serde_json::from_slice::<Value>(json).map_err(|error| format!("invalid JSON: {error}"))?;
+        let text = String::from_utf8_lossy(json);
+        match self.schema.encode_text(&text, self.message.as_deref()) {
             Ok(payload) => Ok(frame(self.id, &payload)),
             Err(error) => Err(format!("the value does not match the schema: {error}")),
         }
@@ -68,7 +71,7 @@ impl Encoder {
 pub(in crate::cli) struct Decoder {
     client: RegistryClient,
     /// `None` for an id that the registry does not know.
-    schemas: RefCell<BTreeMap<i32, Option<Schema>>>,
+    schemas: RefCell<BTreeMap<SchemaId, Option<Schema>>>,
     has_warned: Cell<bool>,
 }
 
@@ -82,8 +85,20 @@ impl Decoder {
     }
 
     /// Returns `None` for a key or value that is not framed. Some only look framed, such as a big-endian number.
-    pub(in crate::cli) fn decode(&self, field: &[u8]) -> Result<Option<Value>, RegistryError> {
-        let Some((id, payload)) = unframe(field) else {
+    pub(in crate::cli) fn decode(
+        &self,
+        field: &[u8],
+        header: Option<&[u8]>,
+    ) -> Result<Option<String>, RegistryError> {
+        // A header has what would otherwise precede the payload.
+        let framed = [header.unwrap_or_default(), field].concat();
+        let found = match &framed[..] {
+            [GUID_MAGIC, rest @ ..] if header.is_some() => rest
+                .split_first_chunk()
+                .map(|(guid, payload)| (SchemaId::Guid(Guid(*guid)), payload)),
+            other => unframe(other).map(|(id, payload)| (SchemaId::Number(id), payload)),
+        };
+        let Some((id, payload)) = found else {
             return Ok(None);
         };
         let mut schemas = self.schemas.borrow_mut();
@@ -93,11 +108,14 @@ impl Decoder {
         let schema = match schemas.entry(id) {
             Entry::Occupied(entry) => entry.into_mut(),
             Entry::Vacant(entry) => {
-                let definition = self.client.by_id(id)?;
+                let definition = match id {
+                    SchemaId::Number(id) => self.client.by_id(id)?,
+                    SchemaId::Guid(guid) => self.client.by_guid(guid)?,
+                };
                 entry.insert(definition.map(|it| self.client.parse(&it)).transpose()?)
             }
         };
-        let problem = match schema.as_ref().map(|it| it.decode(payload)) {
+        let problem = match schema.as_ref().map(|it| it.decode_text(payload)) {
             Some(Ok(value)) => return Ok(Some(value)),
             Some(Err(error)) => format!("does not match its schema {id} ({error})"),
             None => format!("has the unknown schema id {id}"),
@@ -108,5 +126,20 @@ impl Decoder {
             ));
         }
         Ok(None)
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum SchemaId {
+    Number(i32),
+    Guid(Guid),
+}
+
+impl fmt::Display for SchemaId {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Number(id) => id.fmt(out),
+            Self::Guid(guid) => guid.fmt(out),
+        }
     }
 }

@@ -315,7 +315,7 @@ fn lists_ids_and_references_reveal_only_permitted_subjects() {
     ));
     user.check(&format!(
         r#"GET /subjects => ["shop-keys"]
-        GET /schemas => [{{"subject":"shop-keys","version":1,"id":1,"schema":"\"int\""}}]
+        GET /schemas => [{{"subject":"shop-keys","deleted":false,"guid":"ef524ea1-b91e-7317-3d93-8ade36c1db32","schemaType":"AVRO","version":1,"id":1,"schema":"\"int\""}}]
         GET /schemas/ids/1/schema => "int"
         GET /schemas/ids/1/subjects => ["shop-keys"]
         GET /schemas/ids/1/versions => [{{"subject":"shop-keys","version":1}}]

@@ -4,6 +4,7 @@ mod access;
 mod client;
 mod compatibility;
 mod limits;
+mod serializers;
 mod storage;
 mod subjects;
 

@@ -17,7 +17,7 @@ use seedlog_test_support::{
 };
 use serde_json::{Map, Value};
 
-use super::{Client, ON};
+use super::{Client, ON, address_and_order};
 use crate::replay::{recordings, reproduced};
 
 const TOPIC: &str = "_schemas";
@@ -162,12 +162,48 @@ fn a_takeover_from_karapace_keeps_its_responses_and_its_deleted_ids() {
     let expected: Map<String, Value> = serde_json::from_str(&read("expected.json")).unwrap();
     assert!(expected.len() > 20);
     for (path, response) in expected {
-        assert_eq!(client.call(&format!("GET {path}")), response, "{path}");
+        let mut found = client.call(&format!("GET {path}"));
+        if let Some(fields) = found.as_object_mut() {
+            // Confluent's responses have these, and Karapace's may not.
+            let added = ["guid", "deleted", "subject", "version", "id"];
+            fields.retain(|name, value| {
+                !response[name].is_null() || !(added.contains(&name.as_str()) || value == "AVRO")
+            });
+        }
+        assert_eq!(found, response, "{path}");
     }
     client.check(&format!(
         "POST /subjects/new/versions boolean => id {}",
         last_id + 1
     ));
+}
+
+#[test]
+fn a_takeover_logs_what_it_does_not_support() {
+    let dir = temp_dir();
+    let site = Site::standalone(dir.path(), "");
+    let broker = site.start();
+    let mut connection = create_topic(&broker, 1);
+    for (key, value) in [
+        (r#"{"keytype":"CONFIG","subject":"a"}"#, r#"{"alias":"b"}"#),
+        (
+            r#"{"keytype":"SCHEMA","subject":":.eu:a","version":1}"#,
+            r#"{"id":1,"schema":"\"long\""}"#,
+        ),
+    ] {
+        assert_eq!(produce(&mut connection, key, Some(value)), 0);
+    }
+    assert!(broker.stop().success());
+
+    site.configure(ON);
+    let _broker = site.start();
+    Client::of(&site).check(
+        "POST /subjects/b/versions int => id 2
+        GET /schemas/ids/1?subject=a => error 40403 another context",
+    );
+    for item in ["alias in /config/a", "the schemas of context .eu"] {
+        wait_until(item, || site.read_log().contains(item));
+    }
 }
 
 #[test]
@@ -400,5 +436,37 @@ fn lookup_by_id_does_not_wait_for_a_read_that_cannot_commit() {
         read.write_all(b"GET /subjects HTTP/1.1\r\nHost: localhost\r\n\r\n")
             .unwrap();
         (0..5).for_each(|_| client.check("GET /schemas/ids/1 => ok"));
+    }
+}
+
+#[test]
+fn references_are_served_below_min_isr_and_append_nothing() {
+    let (dir, (address, order)) = (temp_dir(), address_and_order());
+    let settings = format!("{ON}offsets.topic.replication.factor=2\nmin.insync.replicas=2\n");
+    let mut trio = Trio::with(dir.path(), 9_000, None, &settings);
+    trio.begin();
+    let client = Client::of(trio.site(1));
+    client.check(&format!("POST /subjects/address/versions {address} => ok"));
+    let guid = &client.call(&format!("POST /subjects/orders/versions {order}"))["guid"];
+    let reads = format!(
+        "GET /schemas/ids/2?subject=orders&format=resolved => ok
+        GET /schemas/guids/{} => ok
+        GET /subjects/address/versions/1?deleted=true => id 1
+        GET /subjects/address/versions/1 => id 1",
+        guid.as_str().unwrap()
+    );
+    let leader = metadata_of(TOPIC, trio.addresses()[0]).unwrap().partitions[&0].leader;
+    let leader = usize::try_from(leader.unwrap()).unwrap();
+    let mut connection = Connection::to(trio.addresses()[leader - 1]);
+    let mut batches = || connection.read_all(TOPIC, 0, 0).unwrap().len();
+    // The follower learns that the schemas are committed at the latest with these barriers.
+    (0..2).for_each(|_| client.check("GET /subjects => ok"));
+    let before = batches();
+    client.check(&reads);
+    assert_eq!(batches(), before);
+
+    assert!(trio.stop(leader).success());
+    for site in trio.running() {
+        Client::of(site).check(&reads);
     }
 }

@@ -2,30 +2,35 @@
 
 use super::{address_and_order, start};
 
+const INT: &str = r#""subject":"a","version":1,"id":1,"schema":"\"int\"","schemaType":"AVRO","deleted":false,"guid":"ef524ea1-b91e-7317-3d93-8ade36c1db32""#;
+const LONG: &str = r#""subject":"a","version":2,"id":2,"schema":"\"long\"","schemaType":"AVRO","deleted":false,"guid":"e1dd9a1e-f98b-451b-5369-0370b393966b""#;
+
 #[test]
 fn a_schema_has_one_id_in_every_subject_and_spelling() {
     let (_node, client) = start();
     client.check(
-        r#"GET /subjects => []
-        POST /subjects/a/versions int => {"id":1}
+        &r#"GET /subjects => []
+        POST /subjects/a/versions int => {INT}
         POST /subjects/a/versions long => id 2
         POST /subjects/a/versions {"schema":"{ \"type\": \"int\" }"} => id 1
         POST /subjects/b%2Fc/versions long => id 2
         GET /subjects => ["a","b/c"]
         GET /subjects?subjectPrefix=b => ["b/c"]
         GET /subjects/a/versions => [1,2]
-        GET /subjects/a/versions/latest => {"subject":"a","version":2,"id":2,"schema":"\"long\""}
+        GET /subjects/a/versions/latest => {LONG}
         GET /subjects/a/versions/1/schema => "int"
-        POST /subjects/a int => {"subject":"a","version":1,"id":1,"schema":"\"int\""}
-        GET /schemas/ids/1?fetchMaxId=true => {"schema":"\"int\"","maxId":2}
+        POST /subjects/a int => {INT}
+        GET /schemas/ids/1?fetchMaxId=true => {INT,"maxId":2}
         GET /schemas/ids/2/subjects => ["a","b/c"]
         GET /schemas/ids/2/versions => [{"subject":"a","version":2},{"subject":"b/c","version":1}]
-        GET /schemas?offset=1&limit=1 => [{"subject":"a","version":2,"id":2,"schema":"\"long\""}]
+        GET /schemas?offset=1&limit=1 => [{LONG}]
         GET /subjects/unknown/versions => error 40401
         POST /subjects/unknown int => error 40401
         GET /subjects/a/versions/3 => error 40402
         POST /subjects/a string => error 40403
-        GET /schemas/ids/3 => error 40403"#,
+        GET /schemas/ids/3 => error 40403"#
+            .replace("INT", INT)
+            .replace("LONG", LONG),
     );
 }
 

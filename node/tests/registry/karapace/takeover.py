@@ -148,11 +148,21 @@ def meaning(body: Any) -> Any:
     return body
 
 
+def without_additions(body: Any, karapace: Any) -> Any:
+    """Drops the fields that Confluent's responses have, where Karapace's lacks them."""
+    if not isinstance(body, dict) or "guid" not in body:
+        return body
+    if "schema" not in karapace:
+        return {"id": body["id"]}
+    added = ("guid", "deleted", "subject", "version", "id")
+    return {key: it for key, it in body.items() if key in karapace or not (key in added or it == "AVRO")}
+
+
 def compare(title: str, karapace: Responses, seedlog: Responses, exceptions: dict[str, int]) -> bool:
     differences = {}
     for name in karapace | seedlog:
         (expected_status, expected), (status, body) = (it.get(name, (0, {})) for it in (karapace, seedlog))
-        if (expected_status, meaning(expected)) != (status, meaning(body)):
+        if (expected_status, meaning(expected)) != (status, meaning(without_additions(body, expected))):
             differences[name] = body["error_code"] if status >= 400 else status
     for name, _ in sorted(differences.items() ^ exceptions.items()):
         print(f"unexpected: {name}\n    Karapace: {karapace.get(name)}\n    Seedlog: {seedlog.get(name)}")
@@ -176,7 +186,7 @@ def save(topic: str, karapace: Responses, seedlog: Responses) -> None:
     lines = [
         f"  {json.dumps(path)}: {json.dumps(body)}"
         for path, (status, body) in karapace.items()
-        if path.startswith("/") and status == 200 and seedlog[path] == (status, body)
+        if path.startswith("/") and status == 200 and without_additions(seedlog[path][1], body) == body
     ]
     Path(__file__).with_name("schemas.jsonl").write_text(topic)
     Path(__file__).with_name("expected.json").write_text("{\n" + ",\n".join(lines) + "\n}\n")

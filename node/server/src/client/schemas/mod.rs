@@ -6,6 +6,7 @@ mod settings;
 
 use std::{collections::BTreeSet, time::Duration};
 
+use seedlog_core::registry::Guid;
 use seedlog_schema::{Dependency, Schema};
 use serde_json::{Value, json};
 
@@ -105,8 +106,18 @@ impl RegistryClient {
 
     /// Returns `None` if the registry does not know the id.
     pub fn by_id(&self, id: i32) -> Result<Option<Definition>> {
+        self.find(&format!("/schemas/ids/{id}"))
+    }
+
+    /// Returns `None` if the registry does not know the GUID.
+    #[doc(hidden)]
+    pub fn by_guid(&self, guid: Guid) -> Result<Option<Definition>> {
+        self.find(&format!("/schemas/guids/{guid}"))
+    }
+
+    fn find(&self, path: &str) -> Result<Option<Definition>> {
         const SCHEMA_NOT_FOUND: i64 = 40403;
-        match self.0.call(&format!("/schemas/ids/{id}"), None) {
+        match self.0.call(path, None) {
             Err(error) if error.code == Some(SCHEMA_NOT_FOUND) => Ok(None),
             document => Definition::read(&document?).map(Some),
         }

@@ -2,26 +2,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use seedlog_core::{
-    broker::schemas::Permission,
-    registry::{Code, Content, Error, Reference, Version},
-};
-use seedlog_schema::{Dependency, Schema};
-
-use super::{Result, routes::Request};
+use super::{Host, Permission, Result, Schema, request::Request};
+use crate::registry::{Code, Content, Error, Reference, Version, contexts::unqualified};
 
 /// Both include indirect references.
 const REFERENCES_MAX: usize = 500;
 const REFERENCED_BYTES_MAX: usize = 4 << 20;
 
 /// Remembers each reference's version for one check, so that the registration can name what was checked.
-pub(super) struct Resolver<'a> {
-    request: &'a Request<'a>,
+pub(super) struct Resolver<'a, H> {
+    request: &'a Request<'a, H>,
     versions: BTreeMap<(String, i32), Version>,
 }
 
-impl<'a> Resolver<'a> {
-    pub(super) const fn new(request: &'a Request<'a>) -> Self {
+impl<'a, H: Host> Resolver<'a, H> {
+    pub(super) const fn new(request: &'a Request<'a, H>) -> Self {
         Self {
             request,
             versions: BTreeMap::new(),
@@ -30,46 +25,39 @@ impl<'a> Resolver<'a> {
 
     /// Version -1 is the latest live one. Any other may be soft-deleted.
     pub(super) async fn resolve(&mut self, reference: &Reference) -> Result<Version> {
-        if let Some(version) = self
-            .versions
-            .get(&(reference.subject.clone(), reference.version))
-        {
+        let subject = unqualified(&reference.subject)?;
+        if let Some(version) = self.versions.get(&(subject.to_owned(), reference.version)) {
             return Ok(*version);
         }
         // A resolved text or a compatibility error reveals the referenced types.
-        self.request
-            .require(Permission::Read, &reference.subject)
-            .await?;
-        let subject = self.request.link().subject(&reference.subject).await?;
-        let number = Some(reference.version).filter(|it| *it != -1);
-        let version = subject
-            .version(number, number.is_some())
-            .map_err(|_| missing(reference))?;
-        Ok(*self
-            .versions
-            .entry((subject.name, version.number))
-            .or_insert(version))
+        self.request.require(Permission::Read, subject).await?;
+        let (link, number) = (
+            self.request.link(),
+            Some(reference.version).filter(|it| *it != -1),
+        );
+        let version = match link.version(subject, number, number.is_some()).await {
+            Err(error) if error.is(Code::SubjectNotFound) || error.is(Code::VersionNotFound) => {
+                return Err(missing(reference));
+            }
+            version => version?,
+        };
+        let key = (subject.to_owned(), version.number);
+        Ok(*self.versions.entry(key).or_insert(version))
     }
 
     /// Parses a schema and passes it to `job`, both on a worker.
     pub(super) async fn parse<T: Send + 'static>(
         &mut self,
         content: Content,
-        job: impl FnOnce(Schema) -> std::result::Result<T, seedlog_schema::Error> + Send + 'static,
+        job: impl FnOnce(H::Schema) -> Result<T, String> + Send + 'static,
     ) -> Result<T> {
         let dependencies = self.dependencies(&content.references).await?;
-        let parse =
-            move || Schema::parse(&content.schema_type, &content.text, &dependencies).and_then(job);
-        self.request
-            .server
-            .parsers
-            .run(parse)
-            .await?
-            .map_err(invalid)
+        let parse = move || H::Schema::parse(&content, dependencies).and_then(job);
+        self.request.host.compute(parse).await?.map_err(invalid)
     }
 
     /// Returns each dependency before those that refer to it. Of several with one name, the first counts.
-    async fn dependencies(&mut self, references: &[Reference]) -> Result<Vec<Dependency>> {
+    async fn dependencies(&mut self, references: &[Reference]) -> Result<Vec<(String, String)>> {
         let mut stack: Vec<(Reference, Option<String>)> = references
             .iter()
             .rev()
@@ -78,10 +66,7 @@ impl<'a> Resolver<'a> {
         let (mut dependencies, mut names, mut bytes) = (Vec::new(), BTreeSet::new(), 0);
         while let Some((reference, text)) = stack.pop() {
             if let Some(text) = text {
-                dependencies.push(Dependency {
-                    name: reference.name,
-                    text,
-                });
+                dependencies.push((reference.name, text));
             } else if names.insert(reference.name.clone()) {
                 let content = self
                     .request

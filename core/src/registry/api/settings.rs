@@ -1,21 +1,14 @@
 //! The endpoints `/config` and `/mode`. The subject with the empty name has the global settings.
 
-use seedlog_core::registry::{Code, Command, Config, Subject};
 use serde_json::{Value, from_value, json};
 
-use super::{Result, failure, routes::Request};
+use super::{
+    Host, Result, failure,
+    request::{Request, unsupported},
+};
+use crate::registry::{Code, Command, Config, Subject, unsupported::unsupported_settings};
 
-/// Confluent's further settings. To ignore one would break a rule that its sender relies on.
-const UNSUPPORTED: [&str; 6] = [
-    "alias",
-    "compatibilityGroup",
-    "defaultMetadata",
-    "defaultRuleSet",
-    "overrideMetadata",
-    "overrideRuleSet",
-];
-
-pub(super) fn config(request: &Request<'_>, subject: &Subject) -> Result<Value> {
+pub(super) fn config(request: &Request<'_, impl Host>, subject: &Subject) -> Result<Value> {
     check_set(
         request,
         subject,
@@ -25,7 +18,7 @@ pub(super) fn config(request: &Request<'_>, subject: &Subject) -> Result<Value> 
     Ok(effective(subject))
 }
 
-pub(super) fn mode(request: &Request<'_>, subject: &Subject) -> Result<Value> {
+pub(super) fn mode(request: &Request<'_, impl Host>, subject: &Subject) -> Result<Value> {
     check_set(
         request,
         subject,
@@ -35,16 +28,31 @@ pub(super) fn mode(request: &Request<'_>, subject: &Subject) -> Result<Value> {
     Ok(json!({ "mode": subject.mode() }))
 }
 
-pub(super) async fn set_config(request: &Request<'_>, subject: Subject) -> Result<Value> {
+pub(super) async fn set_config(
+    request: &Request<'_, impl Host>,
+    subject: Subject,
+) -> Result<Value> {
     let body = &request.body;
-    if let Some(name) = UNSUPPORTED.into_iter().find(|name| !body[name].is_null()) {
-        return Err(Code::NotPermitted.because(format!("The setting {name} is not supported.")));
+    check_known(body, &["compatibility", "compatibilityLevel", "normalize"])?;
+    let own = subject.own.config.unwrap_or_default();
+    let current = own.to_json("compatibility");
+    // In Confluent's registry, null removes one setting.
+    let is_removed = |name: &&str| body.get(name) == Some(&Value::Null) && !current[name].is_null();
+    if let Some(name) = ["compatibility", "normalize"].into_iter().find(is_removed) {
+        return Err(Code::NotPermitted.because(format!(
+            "Null does not remove {name}; use DELETE, and set the rest again."
+        )));
     }
+    // A client may send back the response to a GET.
+    let level = match &body["compatibility"] {
+        Value::Null => &body["compatibilityLevel"],
+        level => level,
+    };
     let invalid = || {
         Code::InvalidCompatibility.because("compatibility must be NONE, BACKWARD, FORWARD or FULL; the last three may end in _TRANSITIVE.")
     };
     let config = Config {
-        compatibility: from_value(upper_case(&body["compatibility"])).map_err(|_| invalid())?,
+        compatibility: from_value(upper_case(level)).map_err(|_| invalid())?,
         normalize: from_value(body["normalize"].clone())
             .map_err(|_| failure(422, "normalize must be true or false."))?,
     };
@@ -58,14 +66,15 @@ pub(super) async fn set_config(request: &Request<'_>, subject: Subject) -> Resul
             config: Some(config),
         })
         .await?;
-    Ok(config.to_json("compatibility"))
+    Ok(config.or(own).to_json("compatibility"))
 }
 
-pub(super) async fn set_mode(request: &Request<'_>, subject: Subject) -> Result<Value> {
+pub(super) async fn set_mode(request: &Request<'_, impl Host>, subject: Subject) -> Result<Value> {
     let invalid = |_| {
         Code::InvalidMode.because("mode must be READWRITE, READONLY, READONLY_OVERRIDE or IMPORT.")
     };
     let mode = Some(from_value(upper_case(&request.body["mode"])).map_err(invalid)?);
+    check_known(&request.body, &["mode"])?;
     request
         .link()
         .run(Command::SetMode {
@@ -77,7 +86,10 @@ pub(super) async fn set_mode(request: &Request<'_>, subject: Subject) -> Result<
     Ok(json!({ "mode": mode }))
 }
 
-pub(super) async fn delete_config(request: &Request<'_>, subject: Subject) -> Result<Value> {
+pub(super) async fn delete_config(
+    request: &Request<'_, impl Host>,
+    subject: Subject,
+) -> Result<Value> {
     let previous = effective(&subject);
     request
         .link()
@@ -89,7 +101,13 @@ pub(super) async fn delete_config(request: &Request<'_>, subject: Subject) -> Re
     Ok(previous)
 }
 
-pub(super) async fn delete_mode(request: &Request<'_>, subject: Subject) -> Result<Value> {
+pub(super) async fn delete_mode(
+    request: &Request<'_, impl Host>,
+    subject: Subject,
+) -> Result<Value> {
+    if subject.name.is_empty() {
+        request.reject(&["recursive"])?;
+    }
     let previous = json!({ "mode": subject.mode() });
     request
         .link()
@@ -102,7 +120,18 @@ pub(super) async fn delete_mode(request: &Request<'_>, subject: Subject) -> Resu
     Ok(previous)
 }
 
-fn check_set(request: &Request<'_>, subject: &Subject, is_set: bool, code: Code) -> Result<()> {
+/// To ignore a setting would break a rule that its sender relies on.
+fn check_known(body: &Value, known: &[&str]) -> Result<()> {
+    let first = unsupported_settings(body, known).next();
+    first.map_or(Ok(()), |name| Err(unsupported(name)))
+}
+
+fn check_set(
+    request: &Request<'_, impl Host>,
+    subject: &Subject,
+    is_set: bool,
+    code: Code,
+) -> Result<()> {
     if is_set || subject.name.is_empty() || request.flag("defaultToGlobal") {
         return Ok(());
     }

@@ -2,29 +2,36 @@
 
 use std::sync::Arc;
 
-use seedlog_core::{
-    broker::schemas::Permission,
-    registry::{
-        Code, Command, Compatibility, Content, Mode, Reference, Registration, Reply, Subject,
-        Version,
-    },
-};
-use seedlog_schema::{SCHEMA_BYTES_MAX, Schema};
 use serde_json::{Value, json};
 
 use super::{
-    Result, failure,
+    Host, Permission, Result, Schema, failure,
+    fingerprints::{Fingerprint, hash_identity, hash_references},
     link::unexpected_reply,
     reads,
+    request::{Request, unsupported},
     resolver::{Resolver, check_references, invalid, missing},
-    routes::{Request, VersionNumber},
+    routes::VersionNumber,
 };
+use crate::registry::{
+    Code, Command, Compatibility, Content, Digest, Mode, Registration, Reply, Subject, Version,
+    annotations, contexts::unqualified, unsupported::unsupported_settings,
+};
+
+/// The fields of a request that edit the schema in Confluent's registry.
+const TAG_FIELDS: [&str; 3] = [
+    "schemaTagsToAdd",
+    "schemaTagsToRemove",
+    "propagateSchemaTags",
+];
 
 /// Confluent sends 40901 from 8.2 on, but clients such as franz-go know only this code.
 const INCOMPATIBLE: u32 = 409;
 
 /// Repeats its check until no other change gets in between. The request's time limit bounds that.
-pub(super) async fn register(request: &Request<'_>, name: &str) -> Result<Value> {
+///
+/// The response has the stored text, from which a Protobuf serialiser takes its message indexes.
+pub(super) async fn register(request: &Request<'_, impl Host>, name: &str) -> Result<Value> {
     Subject::check_name(name)?;
     let (id, version) = (number(request, "id", 0)?, number(request, "version", 1)?);
     if id.is_some() {
@@ -40,7 +47,7 @@ pub(super) async fn register(request: &Request<'_>, name: &str) -> Result<Value>
         };
         let candidates: Vec<Version> = live.iter().copied().filter(is_wanted).collect();
         if let Some(same) = proposal.find(&candidates).await? {
-            return Ok(json!({ "id": same.id }));
+            return existing(request, name, same).await;
         }
         // The leader rejects a registration that the mode does not permit.
         if subject.mode() == Mode::Readwrite {
@@ -49,8 +56,7 @@ pub(super) async fn register(request: &Request<'_>, name: &str) -> Result<Value>
                 .await?;
             if !reasons.is_empty() {
                 // The reasons name the fields and types of stored versions.
-                let readable = request.permitted(Permission::Read, vec![name.to_owned()]);
-                let reasons = match readable.await?.contains(name) {
+                let reasons = match request.may(Permission::Read, name).await? {
                     true => reasons.join("; "),
                     false => "the reasons need Read on the subject".to_owned(),
                 };
@@ -63,6 +69,9 @@ pub(super) async fn register(request: &Request<'_>, name: &str) -> Result<Value>
                 ));
             }
         }
+        // Nothing may fail after the write.
+        let response = reads::formatted(request, proposal.content.clone()).await?;
+        let digest = proposal.content.digest();
         let registration = Registration {
             stamp: subject.stamp(),
             subject: subject.name,
@@ -76,36 +85,55 @@ pub(super) async fn register(request: &Request<'_>, name: &str) -> Result<Value>
             .run(Command::Register(Box::new(registration)))
             .await?
         {
-            Reply::Registered { id, .. } => return Ok(json!({ "id": id })),
+            Reply::Registered { id, version } => {
+                let version = Version {
+                    number: version,
+                    id,
+                    is_deleted: false,
+                    digest,
+                };
+                return Ok(reads::with_version(response, name, version));
+            }
             Reply::Stale => {}
             _ => return Err(unexpected_reply()),
         }
     }
 }
 
-pub(super) async fn look_up(request: &Request<'_>, name: &str) -> Result<Value> {
+/// Without Read, the caller gets only the annotations that it sent.
+async fn existing(request: &Request<'_, impl Host>, name: &str, version: Version) -> Result<Value> {
+    let mut response = reads::describe(request, name, version).await?;
+    if !request.may(Permission::Read, name).await?
+        && let Some(fields) = response.as_object_mut()
+    {
+        fields.retain(|it, _| {
+            !annotations::NAMES.contains(&it.as_str()) || !request.body[it].is_null()
+        });
+    }
+    Ok(response)
+}
+
+pub(super) async fn look_up(request: &Request<'_, impl Host>, name: &str) -> Result<Value> {
     let subject = request.link().subject(name).await?;
     let versions = subject.visible(request.flag("deleted"))?;
-    let found = match has_schema(&request.body)? {
-        true => {
-            Proposal::read(request, &subject)
-                .await?
-                .find(&versions)
-                .await?
-        }
-        false => None,
-    };
-    reads::describe(
-        request,
-        name,
-        found.ok_or_else(|| Code::SchemaNotFound.because("Schema not found"))?,
-    )
-    .await
+    if !has_schema(&request.body)? {
+        return Err(reads::schema_not_found());
+    }
+    let mut proposal = Proposal::read(request, &subject).await?;
+    let mut found = proposal.find(&versions).await?;
+    if found.is_none() && !proposal.normalize && subject.config().normalize == Some(true) {
+        // The proposal kept its layout, but this client cannot register that, and top-level messages do not need it.
+        let schema = Arc::clone(&proposal.schema);
+        proposal.content.text = request.host.compute(move || schema.canonical(true)).await?;
+        proposal.normalize = true;
+        found = proposal.find(&versions).await?;
+    }
+    reads::describe(request, name, found.ok_or_else(reads::schema_not_found)?).await
 }
 
 /// Checks against one version, or as a registration would.
 pub(super) async fn check(
-    request: &Request<'_>,
+    request: &Request<'_, impl Host>,
     name: &str,
     version: Option<VersionNumber>,
 ) -> Result<Value> {
@@ -152,37 +180,37 @@ fn has_schema(body: &Value) -> Result<bool> {
 }
 
 /// Clients send a value below `min` to mean none.
-fn number(request: &Request<'_>, name: &str, min: i32) -> Result<Option<i32>> {
+fn number(request: &Request<'_, impl Host>, name: &str, min: i32) -> Result<Option<i32>> {
     let number: Option<i32> = serde_json::from_value(request.body[name].clone())
         .map_err(|_| failure(400, format!("{name} must be a 32-bit integer.")))?;
     Ok(number.filter(|it| *it >= min))
 }
 
 /// The schema of a request, in its canonical form.
-struct Proposal<'a> {
-    request: &'a Request<'a>,
-    resolver: Resolver<'a>,
+struct Proposal<'a, H: Host> {
+    request: &'a Request<'a, H>,
+    resolver: Resolver<'a, H>,
     content: Content,
     references: Vec<Version>,
-    schema: Arc<Schema>,
+    schema: Arc<H::Schema>,
     normalize: bool,
 }
 
-impl<'a> Proposal<'a> {
-    async fn read(request: &'a Request<'a>, subject: &Subject) -> Result<Self> {
+impl<'a, H: Host> Proposal<'a, H> {
+    async fn read(request: &'a Request<'a, H>, subject: &Subject) -> Result<Self> {
         let has_schema = has_schema(&request.body)?;
         let content = Content::from_json(&request.body).filter(|_| has_schema);
         let mut content = content.ok_or_else(|| invalid("the body needs the string `schema`, and each reference a name, a subject and a version"))?;
-        check_size(&content)?;
+        check_size(&content, H::Schema::BYTES_MAX)?;
         check_references(content.references.len(), 0)?;
-        if let Some((name, _)) = content
-            .annotations
-            .iter()
-            .find(|(_, text)| !text.starts_with('{'))
+        annotations::check(&request.body).map_err(invalid)?;
+        if let Some(name) =
+            unsupported_settings(&request.body, &[]).find(|it| TAG_FIELDS.contains(it))
         {
-            return Err(invalid(format!("{name} must be an object")));
+            return Err(unsupported(name));
         }
-        let normalize = request.flag("normalize") || subject.config().normalize == Some(true);
+        let is_requested = request.flag("normalize");
+        let mut normalize = is_requested || subject.config().normalize == Some(true);
         if normalize {
             content
                 .references
@@ -191,16 +219,19 @@ impl<'a> Proposal<'a> {
         let (mut resolver, mut references) = (Resolver::new(request), Vec::new());
         for reference in &mut content.references {
             let version = resolver.resolve(reference).await?;
+            reference.subject = unqualified(&reference.subject)?.to_owned();
             reference.version = version.number;
             references.push(version);
         }
         let schema;
-        (content.text, schema) = resolver
+        (content.text, schema, normalize) = resolver
             .parse(content.clone(), move |it| {
-                Ok((it.canonical(normalize), Arc::new(it)))
+                // A client that does not know of the subject's setting cannot allow for it.
+                let normalize = is_requested || normalize && !it.needs_own_layout();
+                Ok((it.canonical(normalize), Arc::new(it), normalize))
             })
             .await?;
-        check_size(&content)?;
+        check_size(&content, H::Schema::BYTES_MAX)?;
         Ok(Self {
             request,
             resolver,
@@ -217,45 +248,63 @@ impl<'a> Proposal<'a> {
         if let Some(same) = versions.iter().rfind(|it| it.digest == digest) {
             return Ok(Some(*same));
         }
-        // The order of JSON keys never distinguishes two schemas.
-        let normalize = self.normalize || self.content.schema_type != "PROTOBUF";
-        let schema = Arc::clone(&self.schema);
-        let wanted = self
-            .request
-            .server
-            .parsers
-            .run(move || schema.canonical(normalize))
-            .await?;
-        for version in versions.iter().rev() {
-            let stored = self.request.link().content(version.id).await?;
-            if self.differs_beyond_text(&stored) {
+        if versions.is_empty() {
+            return Ok(None);
+        }
+        // Normalizing can move Protobuf's message indexes, so this is of the text that would be stored.
+        let Some(wanted) = self.identity(self.content.clone()).await? else {
+            return Ok(None);
+        };
+        let (known, own_references) = (self.request.fingerprints, hash_references(&self.content));
+        // A generated Avro class has the referenced types inline.
+        let is_inlined = self.content.schema_type == "AVRO" && self.content.references.is_empty();
+        let may_match = |it: Fingerprint| {
+            (is_inlined || it.references == own_references)
+                && it.identity.is_none_or(|it| it == wanted)
+        };
+        for &version in versions.iter().rev() {
+            // The cache only rules versions out: a match needs this caller's permissions on the references.
+            let cached = known.get(version, self.normalize);
+            if !cached.is_none_or(may_match) {
                 continue;
             }
-            match self
-                .resolver
-                .parse(stored, move |it| Ok(it.canonical(normalize)))
-                .await
-            {
-                Ok(text) if text == wanted => return Ok(Some(*version)),
-                Err(error) if !error.is(Code::InvalidSchema) => return Err(error),
-                _ => {}
+            let stored = match self.request.link().content(version.id).await {
+                Err(error) if error.is(Code::SchemaNotFound) => continue,
+                stored => stored?,
+            };
+            let is_candidate = !self.differs_beyond_text(&stored);
+            let mut found = cached.unwrap_or_else(|| Fingerprint {
+                references: hash_references(&stored),
+                identity: None,
+            });
+            if may_match(found) && (is_candidate || found.identity.is_none()) {
+                found.identity = self.identity(stored).await?;
+            }
+            known.insert(version, self.normalize, found);
+            if is_candidate && found.identity == Some(wanted) {
+                return Ok(Some(version));
             }
         }
         Ok(None)
     }
 
+    /// Returns `None` if the schema is invalid, or has a reference that the caller cannot read.
+    async fn identity(&mut self, content: Content) -> Result<Option<Digest>> {
+        let normalize = self.normalize;
+        let job = move |it| Ok(hash_identity(&it, normalize));
+        let unusable = [Code::InvalidSchema, Code::InvalidSubject, Code::Denied];
+        match self.resolver.parse(content, job).await {
+            Err(error) if unusable.into_iter().any(|it| error.is(it)) => Ok(None),
+            found => found.map(Some),
+        }
+    }
+
     /// A serialiser sends no annotations, and must still find the version that has them.
     fn differs_beyond_text(&self, stored: &Content) -> bool {
         let own = &self.content;
-        let covers =
-            |left: &[Reference], right: &[Reference]| left.iter().all(|it| right.contains(it));
+        let differs = |name: &str| annotations::read(own, name) != annotations::read(stored, name);
         own.schema_type != stored.schema_type
-            || !(covers(&own.references, &stored.references)
-                && covers(&stored.references, &own.references))
-            || own
-                .annotations
-                .iter()
-                .any(|it| !stored.annotations.contains(it))
+            || own.annotations.iter().any(|(name, _)| differs(name))
     }
 
     /// Returns the conflicts with the newest incompatible version. Fails if the schema is not valid as a new one.
@@ -269,14 +318,13 @@ impl<'a> Proposal<'a> {
         }
         let (new, normalize) = (Arc::clone(&self.schema), self.normalize);
         self.request
-            .server
-            .parsers
-            .run(move || new.validate(normalize))
+            .host
+            .compute(move || new.validate(normalize))
             .await?
             .map_err(invalid)?;
         for &Version { number, id, .. } in level.compared(versions).iter().rev() {
             let new = Arc::clone(&self.schema);
-            let compare = move |old: Schema| {
+            let compare = move |old: H::Schema| {
                 let mut reasons = Vec::new();
                 for (applies, reader, writer, role) in [
                     (level.is_backward(), &*new, &old, "writer"),
@@ -309,11 +357,11 @@ impl<'a> Proposal<'a> {
     }
 }
 
-fn check_size(content: &Content) -> Result<()> {
-    if content.text.len() > SCHEMA_BYTES_MAX {
-        return Err(Code::SchemaTooLarge.because(format!(
-            "The schema exceeds the limit of {SCHEMA_BYTES_MAX} bytes."
-        )));
+fn check_size(content: &Content, limit: usize) -> Result<()> {
+    if content.text.len() > limit {
+        return Err(
+            Code::SchemaTooLarge.because(format!("The schema exceeds the limit of {limit} bytes."))
+        );
     }
     Ok(())
 }
