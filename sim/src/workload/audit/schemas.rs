@@ -1,13 +1,15 @@
-//! Clients of the schema registry. They send the commands that a node's REST server would.
+//! Clients of the schema registry. Registrations and lookups run the REST API's own code; the other commands are sent directly.
 
-use std::collections::BTreeSet;
+use std::{cell::Cell, collections::BTreeSet};
 
 use seedlog_core::{
     protocol::messages::ReadShareGroupStateRequestData,
     registry::{
-        Code, Command, Compatibility, Config, Content, Outcome, Registration, Reply, Subject,
+        Code, Command, Compatibility, Config, Content, Error, Outcome, Reply, Subject,
+        api::{Api, Host, HttpRequest, Permission, Schema},
     },
 };
+use serde_json::{Value, json};
 
 use super::script::{Connection, Io, Script, Step, Stop};
 use crate::{
@@ -66,6 +68,7 @@ struct RegistryClient {
     stream: Stream,
     connection: Option<Connection>,
     max_id: i32,
+    api: Api,
 }
 
 impl RegistryClient {
@@ -76,6 +79,7 @@ impl RegistryClient {
             stream,
             connection: None,
             max_id: 0,
+            api: Api::default(),
         }
     }
 
@@ -83,55 +87,63 @@ impl RegistryClient {
         2 + (self.io.now() - SimTime::START).as_secs() / SUBJECT_LIFETIME_SECS
     }
 
-    /// Reads a subject and follows up on it. Returns `None` if it stops early.
+    /// Registers a schema, or reads a subject and follows up on it. Returns `None` if it stops early.
     async fn act(&mut self) -> Option<()> {
         let last = self.last_subject();
         let index = *self.stream.pick(&[0, 1, last, last]);
+        let (action, name) = (self.stream.below(11), format!("s{index}"));
+        if action <= 3 {
+            return self.register(&name).await;
+        }
         let Reply::Subject(subject) = self.call(read(index)).await?.ok()? else {
             return None;
         };
-        match self.stream.below(10) {
-            0..=3 => self.register(subject).await,
+        match action {
             4..=6 if index > 0 => self.delete(subject, index > 1).await,
             7 => self.configure(subject.name).await,
+            8 => {
+                // The next version may be uncommitted by then.
+                self.io.sleep(self.stream.magnitude(1..=2_000)).await;
+                let number = subject.versions.last()?.number + i32::from(self.stream.one_in(2));
+                self.look_up(&["subjects", &name, "versions", &number.to_string()])
+                    .await
+            }
             _ => {
                 // Mostly a recent id, or one that this client has not seen yet.
-                let age = i32::try_from(self.stream.magnitude(1..=50)).ok()?;
-                self.call(Command::Schema(self.max_id + 3 - age))
-                    .await?
-                    .ok()?;
-                self.count("schema-lookup");
-                Some(())
+                let id = self.max_id + 3 - i32::try_from(self.stream.magnitude(1..=50)).ok()?;
+                self.look_up(&["schemas", "ids", &id.to_string()]).await
             }
         }
     }
 
-    async fn register(&mut self, subject: Subject) -> Option<()> {
-        // The time of a compatibility check, in which another client may change the subject.
-        self.io.sleep(self.stream.magnitude(1..=400)).await;
+    async fn look_up(&mut self, path: &[&str]) -> Option<()> {
+        self.request("GET", path, Value::Null).await?;
+        self.count("schema-lookup");
+        Some(())
+    }
+
+    async fn register(&mut self, subject: &str) -> Option<()> {
         // A few texts recur, under any subject.
         let texts = *self.stream.pick(&[4, 1 << 32, 1 << 32]);
-        let registration = Registration {
-            stamp: subject.stamp(),
-            subject: subject.name,
-            content: Content {
-                schema_type: "AVRO".to_owned(),
-                text: format!("schema-{}", self.stream.below(texts)),
-                ..Content::default()
-            },
-            ..Registration::default()
-        };
-        if let Reply::Registered { id, .. } = self
-            .call(Command::Register(registration.into()))
-            .await?
-            .ok()?
-        {
-            self.max_id = self.max_id.max(id);
-            self.count("schema-registration");
-        } else {
-            self.count("schema-conflict");
-        }
+        let body = json!({ "schema": format!("schema-{}", self.stream.below(texts)) });
+        let path = ["subjects", subject, "versions"];
+        let id = self.request("POST", &path, body).await?["id"].as_i64()?;
+        self.max_id = self.max_id.max(id.try_into().ok()?);
+        self.count("schema-registration");
         Some(())
+    }
+
+    async fn request(&mut self, method: &str, path: &[&str], body: Value) -> Option<Value> {
+        let request = HttpRequest {
+            method,
+            path,
+            query: Vec::new(),
+            body,
+        };
+        let api = std::mem::take(&mut self.api);
+        let response = api.handle(&ApiHost(Cell::new(Some(self))), request).await;
+        self.api = api;
+        response.ok()
     }
 
     async fn delete(&mut self, subject: Subject, may_delete_all: bool) -> Option<()> {
@@ -239,5 +251,62 @@ impl RegistryClient {
 
     fn count(&self, activity: &'static str) {
         self.io.observe(Observation::Activity(activity));
+    }
+}
+
+/// Sends a request's commands through a client, so that the checkers see them.
+struct ApiHost<'a>(Cell<Option<&'a mut RegistryClient>>);
+
+impl Host for ApiHost<'_> {
+    type Schema = Text;
+
+    async fn run(&self, command: Command) -> Outcome {
+        let client = self.0.take().expect("a request has one command in flight");
+        if matches!(command, Command::Register(_)) {
+            // The time of a compatibility check, in which another client may change the subject.
+            client.io.sleep(client.stream.magnitude(1..=400)).await;
+        }
+        let outcome = client.call(command).await;
+        if outcome == Some(Ok(Reply::Stale)) {
+            client.count("schema-conflict");
+        }
+        self.0.set(Some(client));
+        outcome.unwrap_or_else(|| Err(Code::Timeout.because("no outcome")))
+    }
+
+    async fn compute<T>(&self, job: impl FnOnce() -> T) -> Result<T, Error> {
+        Ok(job())
+    }
+
+    async fn permitted(&self, _: Permission, all: Vec<String>) -> Result<BTreeSet<String>, Error> {
+        Ok(all.into_iter().collect())
+    }
+
+    fn user(&self) -> &str {
+        "ANONYMOUS"
+    }
+
+    async fn cluster_id(&self) -> Result<Option<String>, Error> {
+        Ok(None)
+    }
+}
+
+/// A format in which every text is valid, and compatible with any other.
+struct Text(String);
+
+impl Schema for Text {
+    const TYPES: &[&str] = &["AVRO"];
+    const BYTES_MAX: usize = 100;
+
+    fn parse(content: &Content, _: Vec<(String, String)>) -> Result<Self, String> {
+        Ok(Self(content.text.clone()))
+    }
+
+    fn canonical(&self, _: bool) -> String {
+        self.0.clone()
+    }
+
+    fn incompatibilities(&self, _: &Self) -> Result<Vec<String>, String> {
+        Ok(Vec::new())
     }
 }

@@ -60,7 +60,19 @@ impl History {
             (Command::Schema(id), Ok(Reply::Schema { content, .. })) => {
                 self.see_id(*id, content.digest(), &mut found);
             }
-            (Command::Schema(id), Err(error)) if error.is(Code::SchemaNotFound) => {
+            (Command::Lookup { id, .. }, Ok(Reply::Found { content, uses, .. })) => {
+                self.see_id(*id, content.digest(), &mut found);
+                for (subject, version) in uses {
+                    self.subject(subject).see_lookup(now, *version, &mut found);
+                }
+            }
+            (Command::Version { subject, .. }, Ok(Reply::Version(version))) => {
+                self.see_id(version.id, version.digest, &mut found);
+                self.subject(subject).see_lookup(now, *version, &mut found);
+            }
+            (Command::Schema(id) | Command::Lookup { id, .. }, Err(error))
+                if error.is(Code::SchemaNotFound) =>
+            {
                 for subject in self.subjects.values() {
                     subject.check_missing(sent, |it| it.id == *id, &mut found);
                 }

@@ -171,6 +171,14 @@ impl SubjectHistory {
         self.sightings.entry((number, id)).or_default().push(new);
     }
 
+    /// A lookup may be out of date, so it proves only that the version was committed at some time.
+    pub(super) fn see_lookup(&mut self, done: SimTime, version: Version, found: &mut Violations) {
+        if !self.sightings.contains_key(&(version.number, version.id)) {
+            let sent = SimTime::START;
+            self.see_version(Span { sent, done }, version, found);
+        }
+    }
+
     /// Only a permanent deletion frees a version number.
     fn check_unique(&self, new: &Sighting, found: &mut Violations) {
         let Version { number, id, .. } = new.version;
