@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use super::{Call, Frontend, RequestContext, Services};
+use super::{Call, Frontend, RequestContext, Services, quotas};
 pub(super) use crate::protocol::text;
 use crate::{
     cluster::{Cluster, ReplyTo},
@@ -51,7 +51,8 @@ pub(super) fn execute(
             .create_topic(services, call, context, &name);
     }
     missing.retain(|name| {
-        services.cluster.is_led() && frontend.admits_auto_creation(services, context, name)
+        services.cluster.is_led()
+            && quotas::mutations::admits_auto_creation(frontend, services, context, name)
     });
     if missing.is_empty() {
         return respond(frontend, services, call, &request, &BTreeMap::new());

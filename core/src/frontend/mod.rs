@@ -17,12 +17,12 @@ use crate::{
     ids::ConnectionId,
     planted::PlantedSet,
     protocol::{
-        DecodeLimits, ErrorCode, FaultAction, Listener, Request, RequestBody, ResponseBody,
-        decode_request, encode_response,
+        DecodeLimits, FaultAction, Listener, Request, RequestBody, ResponseBody, decode_request,
+        encode_response,
     },
     raft::{Endpoint, PeerReply, PeerTicket},
     replica_manager::{Completed, PartitionChange},
-    replication::{Partition, PartitionState, SlotId},
+    replication::SlotId,
     storage::Frame,
     time::Instant,
 };
@@ -65,6 +65,7 @@ mod verification;
 use self::{
     fetch::PartitionUpdate,
     opening::{OpeningRequests, is_acks_zero},
+    services::unavailable,
 };
 pub use crate::request::RequestToken;
 use crate::request::{Call, RequestContext};
@@ -247,7 +248,7 @@ impl Frontend {
             listener: self.connections.listener(token.connection).unwrap_or(0),
         };
         if let RequestBody::Produce(request) = &body
-            && !self.throttle_produce(services, call, &context, (frame.len(), request.acks))
+            && !quotas::throttle_produce(self, services, call, &context, frame.len(), request.acks)
         {
             return;
         }
@@ -419,7 +420,12 @@ impl Frontend {
             Some(outer) => forwarding::answer(call.version, call.correlation_id, body)
                 .and_then(|inner| encode_response(ENVELOPE, outer, inner.into())),
         };
-        self.charge_response(services, call, written.as_ref().map_or(0, Bytes::len));
+        quotas::requests::charge_response(
+            self,
+            services,
+            call,
+            written.as_ref().map_or(0, Bytes::len),
+        );
         match written {
             Ok(bytes) => self.send(services.outputs, call.token, Some(Frame::Whole(bytes))),
             Err(error) => self.close(services.outputs, call.token, error.to_string()),
@@ -486,13 +492,5 @@ impl Frontend {
         self.coordinators.on_closed(connection);
         self.verifications.on_closed(connection);
         self.authenticator.stored.on_closed(connection);
-    }
-}
-
-/// Returns the error for a partition that this broker does not lead.
-fn unavailable(partition: &Partition) -> ErrorCode {
-    match partition.state() {
-        PartitionState::Offline(_) => ErrorCode::KafkaStorageError,
-        _ => ErrorCode::NotLeaderOrFollower,
     }
 }

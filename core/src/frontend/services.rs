@@ -10,7 +10,7 @@ use crate::{
     logdir::LogStarts,
     planted::PlantedSet,
     protocol::{ErrorCode, KafkaString, KafkaUuid, NodeEndpoint},
-    replication::{Context, Partitions, SlotId},
+    replication::{Context, Partition, PartitionState, Partitions, SlotId},
     storage::StorageQueue,
     time::Now,
 };
@@ -113,5 +113,13 @@ impl<'a> TopicRef<'a> {
         } else {
             Self::Name(name.as_str())
         }
+    }
+}
+
+/// Returns the error for a partition that this broker does not lead.
+pub(super) fn unavailable(partition: &Partition) -> ErrorCode {
+    match partition.state() {
+        PartitionState::Offline(_) => ErrorCode::KafkaStorageError,
+        _ => ErrorCode::NotLeaderOrFollower,
     }
 }

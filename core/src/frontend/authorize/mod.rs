@@ -21,7 +21,7 @@ pub(super) use self::{
     rejections::rejection,
     responses::{ResponseFilter, merge},
 };
-use super::{Call, Frontend, RequestContext, Services, fetch, opening::is_acks_zero};
+use super::{Call, Frontend, RequestContext, Services, fetch, opening::is_acks_zero, quotas};
 use crate::{
     boundary::Output,
     protocol::{ApiKey, Listener, RequestBody, ResponseBody},
@@ -71,7 +71,7 @@ impl Frontend {
                 amendments.filter = Some(Box::new(filter));
             }
             if let Err(error) = outcome {
-                self.charge_request(services, call, &context, &body, true);
+                quotas::requests::charge(self, services, call, &context, &body, true);
                 return match body {
                     RequestBody::Fetch(_) => fetch::reject(self, services, call, error),
                     _ if is_acks_zero(&body) => {
@@ -81,8 +81,8 @@ impl Frontend {
                 };
             }
         }
-        self.charge_request(services, call, &context, &body, false);
-        self.limit_mutations(services, call, &context, &mut body);
+        quotas::requests::charge(self, services, call, &context, &body, false);
+        quotas::mutations::limit(self, services, call, &context, &mut body);
         match listener {
             Listener::Broker => self.open_then_execute(services, call, context, body),
             Listener::Controller => self.execute(services, call, &context, body),
@@ -101,9 +101,9 @@ impl Frontend {
                 filter.apply(services.cluster.image(), &mut response);
             }
             if let Some(mutations) = amendments.mutations.take() {
-                self.settle_mutations(services, call, *mutations, &mut response);
+                quotas::mutations::settle(self, services, call, *mutations, &mut response);
             }
-            response.set_throttle_time(self.throttle_response(services, call));
+            response.set_throttle_time(quotas::requests::throttle_time(self, services, call));
         }
         response
     }

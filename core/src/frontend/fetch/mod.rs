@@ -21,7 +21,10 @@ use self::{
     partition_fetch::PartitionFetch,
 };
 pub(super) use self::{key::is_by_id, parked::ParkedFetches};
-use super::{Call, Frontend, RequestContext, Services, delete_records, quotas::Quota};
+use super::{
+    Call, Frontend, RequestContext, Services, delete_records,
+    quotas::{self, Quota},
+};
 use crate::{
     acl::{CLUSTER, Operation, Resource},
     controller::image::QuotaKey,
@@ -153,7 +156,7 @@ pub(super) fn reject(
 ) {
     let response = FetchResponse {
         error_code: code,
-        throttle_time_ms: frontend.throttle_response(services, call),
+        throttle_time_ms: quotas::requests::throttle_time(frontend, services, call),
         ..FetchResponse::default()
     };
     match encode_fetch_response(call.version, call.correlation_id, &response) {

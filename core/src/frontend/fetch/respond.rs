@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::{Fetching, PartitionFetch, end};
 use crate::{
-    frontend::{Call, Frontend, Services},
+    frontend::{Call, Frontend, Services, quotas},
     ids::NodeId,
     protocol::{
         ErrorCode, FetchFrame, FetchPartitionResponse, FetchRecords, FetchResponse,
@@ -60,8 +60,8 @@ pub(super) fn respond(frontend: &mut Frontend, services: &mut Services<'_>, fetc
     if let Some(quota) = sender.quota {
         frontend.throttle(services, call, quota, bytes);
     }
-    frontend.charge_response(services, call, bytes);
-    response.throttle_time_ms = frontend.throttle_response(services, call);
+    quotas::requests::charge_response(frontend, services, call, bytes);
+    response.throttle_time_ms = quotas::requests::throttle_time(frontend, services, call);
     if call.version >= LEADER_SINCE {
         let leaders = name_leaders(services, &mut entries);
         // A follower knows brokers from the metadata; endpoints are for clients.

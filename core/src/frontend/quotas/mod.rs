@@ -4,8 +4,8 @@
 //! (KIP-219). A new connection would evade that, so while a quota is deeply overdrawn, new producers share half of it.
 
 mod buckets;
-mod mutations;
-mod requests;
+pub(super) mod mutations;
+pub(super) mod requests;
 
 use std::{net::IpAddr, time::Duration};
 
@@ -133,30 +133,31 @@ impl Frontend {
                 it.throttle_ms
             })
     }
+}
 
-    /// Returns false if the request is dropped. One with acks=0 never is: its client would not retry.
-    pub(super) fn throttle_produce(
-        &mut self,
-        services: &mut Services<'_>,
-        call: Call,
-        context: &RequestContext,
-        (bytes, acks): (usize, i16),
-    ) -> bool {
-        let Some(quota) = Quota::of(services.cluster.image(), context, QuotaKey::PRODUCE) else {
-            return true;
-        };
-        let now = services.now.instant;
-        if self.connections.is_first_produce(call.token.connection)
-            && acks != 0
-            && !self.quotas.admits_new_producer(quota, bytes, now)
-        {
-            let until = now.plus_millis(RETRY_AFTER_MS);
-            (self.connections).drop_produce(call.token, until, services.outputs);
-            return false;
-        }
-        self.throttle(services, call, quota, bytes);
-        true
+/// Returns false if the request is dropped. One with acks=0 never is: its client would not retry.
+pub(super) fn throttle_produce(
+    frontend: &mut Frontend,
+    services: &mut Services<'_>,
+    call: Call,
+    context: &RequestContext,
+    bytes: usize,
+    acks: i16,
+) -> bool {
+    let Some(quota) = Quota::of(services.cluster.image(), context, QuotaKey::PRODUCE) else {
+        return true;
+    };
+    let now = services.now.instant;
+    if frontend.connections.is_first_produce(call.token.connection)
+        && acks != 0
+        && !frontend.quotas.admits_new_producer(quota, bytes, now)
+    {
+        let until = now.plus_millis(RETRY_AFTER_MS);
+        (frontend.connections).drop_produce(call.token, until, services.outputs);
+        return false;
     }
+    frontend.throttle(services, call, quota, bytes);
+    true
 }
 
 pub(super) fn end_throttles(frontend: &mut Frontend, services: &mut Services<'_>) {

@@ -136,80 +136,78 @@ fn results(response: &ResponseBody) -> Vec<(&KafkaString, i16)> {
     }
 }
 
-impl Frontend {
-    /// Charges the topics of an authorized request, and removes those that exceed the quota.
-    pub(in crate::frontend) fn limit_mutations(
-        &mut self,
-        services: &Services<'_>,
-        call: Call,
-        context: &RequestContext,
-        body: &mut RequestBody,
-    ) {
-        let strict_since = match body {
-            RequestBody::CreateTopics(it) if !it.validate_only => 6,
-            RequestBody::CreatePartitions(it) if !it.validate_only => 3,
-            RequestBody::DeleteTopics(_) => 5,
-            _ => return,
-        };
-        let (image, now) = (services.cluster.image(), services.now.instant);
-        let Some(quota) =
-            Quota::of(image, context, QuotaKey::MUTATIONS).filter(|_| call.envelope.is_none())
-        else {
-            return;
-        };
-        let mut mutations = Mutations::new(quota, call.version >= strict_since);
-        let rest = split(image, default_partitions(services), body, |name, count| {
-            mutations.admits(&mut self.quotas.mutations, now, name, count)
-        });
-        mutations.rejected = mutations
-            .has_rejected
-            .then(|| rejection(rest, call.version, ErrorCode::ThrottlingQuotaExceeded));
-        if let Some(amendments) = self.connections.amendments(call.token) {
-            amendments.mutations = Some(Box::new(mutations));
-        }
+/// Charges the topics of an authorized request, and removes those that exceed the quota.
+pub(in crate::frontend) fn limit(
+    frontend: &mut Frontend,
+    services: &Services<'_>,
+    call: Call,
+    context: &RequestContext,
+    body: &mut RequestBody,
+) {
+    let strict_since = match body {
+        RequestBody::CreateTopics(it) if !it.validate_only => 6,
+        RequestBody::CreatePartitions(it) if !it.validate_only => 3,
+        RequestBody::DeleteTopics(_) => 5,
+        _ => return,
+    };
+    let (image, now) = (services.cluster.image(), services.now.instant);
+    let Some(quota) =
+        Quota::of(image, context, QuotaKey::MUTATIONS).filter(|_| call.envelope.is_none())
+    else {
+        return;
+    };
+    let mut mutations = Mutations::new(quota, call.version >= strict_since);
+    let rest = split(image, default_partitions(services), body, |name, count| {
+        mutations.admits(&mut frontend.quotas.mutations, now, name, count)
+    });
+    mutations.rejected = mutations
+        .has_rejected
+        .then(|| rejection(rest, call.version, ErrorCode::ThrottlingQuotaExceeded));
+    if let Some(amendments) = frontend.connections.amendments(call.token) {
+        amendments.mutations = Some(Box::new(mutations));
     }
+}
 
-    /// Refunds the topics that the controller has rejected, and adds those that it has not seen.
-    pub(in crate::frontend) fn settle_mutations(
-        &mut self,
-        services: &mut Services<'_>,
-        call: Call,
-        mut mutations: Mutations,
-        response: &mut ResponseBody,
-    ) {
-        let (buckets, now) = (&mut self.quotas.mutations, services.now.instant);
-        for (name, code) in results(response) {
-            // A change that has timed out may still be committed.
-            if code != 0
-                && code != ErrorCode::RequestTimedOut.code()
-                && let Some(count) = mutations.charged.remove(name.as_str())
-            {
-                buckets.refund(mutations.quota, count.into(), now);
-            }
-        }
-        if mutations.has_rejected || !mutations.is_strict && !mutations.charged.is_empty() {
-            let overdraft = buckets.overdraft(mutations.quota, now);
-            self.delay(services, call, overdraft.min(THROTTLE_MAX));
-        }
-        if let Some(rejected) = mutations.rejected {
-            merge(response, rejected);
+/// Refunds the topics that the controller has rejected, and adds those that it has not seen.
+pub(in crate::frontend) fn settle(
+    frontend: &mut Frontend,
+    services: &mut Services<'_>,
+    call: Call,
+    mut mutations: Mutations,
+    response: &mut ResponseBody,
+) {
+    let (buckets, now) = (&mut frontend.quotas.mutations, services.now.instant);
+    for (name, code) in results(response) {
+        // A change that has timed out may still be committed.
+        if code != 0
+            && code != ErrorCode::RequestTimedOut.code()
+            && let Some(count) = mutations.charged.remove(name.as_str())
+        {
+            buckets.refund(mutations.quota, count.into(), now);
         }
     }
+    if mutations.has_rejected || !mutations.is_strict && !mutations.charged.is_empty() {
+        let overdraft = buckets.overdraft(mutations.quota, now);
+        frontend.delay(services, call, overdraft.min(THROTTLE_MAX));
+    }
+    if let Some(rejected) = mutations.rejected {
+        merge(response, rejected);
+    }
+}
 
-    /// Charges the creation of a topic by a Metadata request. Without credit the topic stays unknown, and the client asks again.
-    pub(in crate::frontend) fn admits_auto_creation(
-        &mut self,
-        services: &Services<'_>,
-        context: &RequestContext,
-        name: &str,
-    ) -> bool {
-        Quota::of(services.cluster.image(), context, QuotaKey::MUTATIONS).is_none_or(|quota| {
-            Mutations::new(quota, true).admits(
-                &mut self.quotas.mutations,
-                services.now.instant,
-                name,
-                default_partitions(services),
-            )
-        })
-    }
+/// Charges the creation of a topic by a Metadata request. Without credit the topic stays unknown, and the client asks again.
+pub(in crate::frontend) fn admits_auto_creation(
+    frontend: &mut Frontend,
+    services: &Services<'_>,
+    context: &RequestContext,
+    name: &str,
+) -> bool {
+    Quota::of(services.cluster.image(), context, QuotaKey::MUTATIONS).is_none_or(|quota| {
+        Mutations::new(quota, true).admits(
+            &mut frontend.quotas.mutations,
+            services.now.instant,
+            name,
+            default_partitions(services),
+        )
+    })
 }

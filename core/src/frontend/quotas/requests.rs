@@ -35,64 +35,66 @@ fn is_exempt(call: Call, body: &RequestBody) -> bool {
     }
 }
 
-impl Frontend {
-    /// Charges a request once it is authorized or denied.
-    pub(in crate::frontend) fn charge_request(
-        &mut self,
-        services: &mut Services<'_>,
-        call: Call,
-        context: &RequestContext,
-        body: &RequestBody,
-        is_denied: bool,
-    ) {
-        let (connection, now) = (call.token.connection, services.now.instant);
-        let Some(quota) = Quota::of(services.cluster.image(), context, QuotaKey::REQUESTS) else {
-            return;
-        };
-        if self.kind(connection) == Listener::Controller || !is_denied && is_exempt(call, body) {
-            return;
-        }
-        let bytes = self.connections.request_bytes(call.token);
-        let overdraft = self.quotas.requests.charge(quota, cost(1, bytes), now);
-        if matches!(body, RequestBody::Produce(_)) {
-            // The next one would start before the response.
-            self.delay(services, call, overdraft.min(self.quotas.window));
-        } else if let Some(amendments) = self.connections.amendments(call.token) {
-            amendments.request_quota = Some(quota);
-        }
+/// Charges a request once it is authorized or denied.
+pub(in crate::frontend) fn charge(
+    frontend: &mut Frontend,
+    services: &mut Services<'_>,
+    call: Call,
+    context: &RequestContext,
+    body: &RequestBody,
+    is_denied: bool,
+) {
+    let (connection, now) = (call.token.connection, services.now.instant);
+    let Some(quota) = Quota::of(services.cluster.image(), context, QuotaKey::REQUESTS) else {
+        return;
+    };
+    if frontend.kind(connection) == Listener::Controller || !is_denied && is_exempt(call, body) {
+        return;
     }
-
-    /// Returns the throttle time of a response in milliseconds, under all quotas. Muting any earlier would end a long poll.
-    pub(in crate::frontend) fn throttle_response(
-        &mut self,
-        services: &mut Services<'_>,
-        call: Call,
-    ) -> i32 {
-        let Some(amendments) = self.connections.amendments(call.token) else {
-            return 0;
-        };
-        let Some(quota) = amendments.request_quota else {
-            return amendments.throttle_ms;
-        };
-        let overdraft = self.quotas.requests.overdraft(quota, services.now.instant);
-        self.delay(services, call, overdraft.min(self.quotas.window))
+    let bytes = frontend.connections.request_bytes(call.token);
+    let overdraft = frontend.quotas.requests.charge(quota, cost(1, bytes), now);
+    if matches!(body, RequestBody::Produce(_)) {
+        // The next one would start before the response.
+        frontend.delay(services, call, overdraft.min(frontend.quotas.window));
+    } else if let Some(amendments) = frontend.connections.amendments(call.token) {
+        amendments.request_quota = Some(quota);
     }
+}
 
-    /// Charges a response's bytes to the client's next requests.
-    pub(in crate::frontend) fn charge_response(
-        &mut self,
-        services: &Services<'_>,
-        call: Call,
-        bytes: usize,
-    ) {
-        if let Some(quota) = self
-            .connections
-            .amendments(call.token)
-            .and_then(|it| it.request_quota)
-        {
-            self.quotas
-                .requests
-                .charge(quota, cost(0, bytes), services.now.instant);
-        }
+/// Returns the throttle time of a response in milliseconds, under all quotas. Muting any earlier would end a long poll.
+pub(in crate::frontend) fn throttle_time(
+    frontend: &mut Frontend,
+    services: &mut Services<'_>,
+    call: Call,
+) -> i32 {
+    let Some(amendments) = frontend.connections.amendments(call.token) else {
+        return 0;
+    };
+    let Some(quota) = amendments.request_quota else {
+        return amendments.throttle_ms;
+    };
+    let overdraft = frontend
+        .quotas
+        .requests
+        .overdraft(quota, services.now.instant);
+    frontend.delay(services, call, overdraft.min(frontend.quotas.window))
+}
+
+/// Charges a response's bytes to the client's next requests.
+pub(in crate::frontend) fn charge_response(
+    frontend: &mut Frontend,
+    services: &Services<'_>,
+    call: Call,
+    bytes: usize,
+) {
+    if let Some(quota) = frontend
+        .connections
+        .amendments(call.token)
+        .and_then(|it| it.request_quota)
+    {
+        frontend
+            .quotas
+            .requests
+            .charge(quota, cost(0, bytes), services.now.instant);
     }
 }

@@ -93,7 +93,7 @@ impl Host for Node {
     }
 
     async fn permitted(&self, wanted: Permission, all: Vec<String>) -> Result<BTreeSet<String>> {
-        let denies = |name: &str| self.denied.iter().any(|it| *it == (wanted, name));
+        let denies = |name: &str| self.denied.contains(&(wanted, name));
         Ok(all.into_iter().filter(|it| !denies(it)).collect())
     }
 

@@ -1,5 +1,7 @@
 //! Reviews the partitions that this broker leads, and runs their uploads.
 
+use std::collections::{BTreeMap, VecDeque};
+
 use super::{
     Env, Leader, Reviews, Tiering, leader,
     upload::{Progress, Upload},
@@ -10,16 +12,32 @@ use crate::{
     logdir::LogStarts,
     planted::Planted,
     remote::StoreOp,
-    replication::{Partition, PartitionState, Partitions, SlotId, Tiers, tiers},
+    replication::{Partition, PartitionState, Partitions, SlotId, Throttle, Tiers, tiers},
 };
 
 const UPLOADS_MAX: usize = 4;
+
+#[derive(Debug)]
+pub(super) struct Uploads {
+    /// Partitions that wait to upload, in turn.
+    queue: VecDeque<SlotId>,
+    pub(super) running: BTreeMap<SlotId, Upload>,
+    throttle: Throttle,
+}
+
+impl Uploads {
+    pub(super) const NEW: Self = Self {
+        queue: VecDeque::new(),
+        running: BTreeMap::new(),
+        throttle: Throttle::NEW,
+    };
+}
 
 impl Tiering {
     pub(super) fn end_leadership(&mut self, slot: SlotId) {
         if let Some(leader) = self.leaders.remove(&slot) {
             self.backups.forget(leader.partition);
-            self.uploads.remove(&slot);
+            self.uploads.running.remove(&slot);
             self.to_review.at_expiry(slot, None);
         }
     }
@@ -92,8 +110,8 @@ impl Tiering {
         if start > partition.log().start() {
             log_starts.want(slot, start);
         }
-        if !self.uploads.contains_key(&slot) && leader.enqueue(partition) {
-            self.queue.push_back(slot);
+        if !self.uploads.running.contains_key(&slot) && leader.enqueue(partition) {
+            self.uploads.queue.push_back(slot);
         }
         let proposal = leader.proposal(partition);
         let doomed = proposal.map(|it| leader::planted_deletions(partition, &it, env.io.planted));
@@ -129,8 +147,8 @@ impl Tiering {
                 .store()
                 .fail(env.io.now.instant, "limit", message);
         }
-        while self.uploads.len() < env.io.planted.limit(UPLOADS_MAX)
-            && let Some(at) = self.queue.iter().position(|slot| {
+        while self.uploads.running.len() < env.io.planted.limit(UPLOADS_MAX)
+            && let Some(at) = self.uploads.queue.iter().position(|slot| {
                 let leader = self.leaders.get(slot).filter(|_| {
                     partitions
                         .get(*slot)
@@ -138,22 +156,23 @@ impl Tiering {
                 });
                 leader.is_none_or(|it| self.backups.covers(it.partition))
             })
-            && let Some(slot) = self.queue.remove(at)
+            && let Some(slot) = self.uploads.queue.remove(at)
         {
             if let Some(keys) = partitions.store().keys().cloned()
                 && let Some((leader, partition)) =
                     self.leaders.get_mut(&slot).zip(partitions.get(slot))
-                && !self.uploads.contains_key(&slot)
+                && !self.uploads.running.contains_key(&slot)
                 && let Some((index, end)) = leader.begin_upload(env, partition)
             {
                 self.uploads
+                    .running
                     .insert(slot, Upload::new(slot, keys, index, end));
             }
         }
     }
 
     pub(super) fn advance_uploads(&mut self, env: &mut Env<'_>, partitions: &mut Partitions) {
-        self.uploads.retain(|slot, upload| {
+        self.uploads.running.retain(|slot, upload| {
             let leader = self
                 .leaders
                 .get_mut(slot)
@@ -161,7 +180,7 @@ impl Tiering {
             let throttle = self
                 .settings
                 .copy_rate
-                .map(|rate| (&mut self.throttle, rate));
+                .map(|rate| (&mut self.uploads.throttle, rate));
             let progress = upload.advance(env, partitions, throttle);
             let failed_bytes = upload.take_failed_bytes();
             leader.count_bytes(failed_bytes * u64::from(env.io.planted.has(Planted::B191)));

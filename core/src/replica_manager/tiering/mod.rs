@@ -17,16 +17,13 @@ mod settings;
 mod sweep;
 mod upload;
 
-use std::{
-    collections::{BTreeMap, VecDeque},
-    ops::Bound,
-};
+use std::{collections::BTreeMap, ops::Bound};
 
 pub(crate) use self::backup::CoordinatorState;
 use self::{
     access::Access, adoption::Searches, backup::Backups, checks::Checks, leader::Leader,
-    producer_state::ProducerDownloads, proposals::Proposals, reviews::Reviews, settings::Settings,
-    sweep::Sweeper, upload::Upload,
+    leading::Uploads, producer_state::ProducerDownloads, proposals::Proposals, reviews::Reviews,
+    settings::Settings, sweep::Sweeper, upload::Upload,
 };
 use super::Env;
 use crate::{
@@ -40,7 +37,7 @@ use crate::{
     logdir::LogStarts,
     protocol::health::Condition,
     remote::{StoreResult, keys::Keys},
-    replication::{Partitions, SlotId, Throttle, Tiers, tiers},
+    replication::{Partitions, SlotId, Tiers, tiers},
     time::Instant,
     work,
 };
@@ -55,10 +52,7 @@ pub(crate) struct Tiering {
     next_tick: Option<Instant>,
     leaders: BTreeMap<SlotId, Leader>,
     to_review: Reviews,
-    /// Partitions that wait to upload, in turn.
-    queue: VecDeque<SlotId>,
-    uploads: BTreeMap<SlotId, Upload>,
-    throttle: Throttle,
+    uploads: Uploads,
     proposals: Proposals,
     sweeper: Sweeper,
     backups: Backups,
@@ -78,9 +72,7 @@ impl Tiering {
             next_tick: None,
             leaders: BTreeMap::new(),
             to_review: Reviews::default(),
-            queue: VecDeque::new(),
-            uploads: BTreeMap::new(),
-            throttle: Throttle::NEW,
+            uploads: Uploads::NEW,
             proposals: Proposals::default(),
             sweeper: Sweeper::default(),
             backups: Backups::default(),
@@ -210,6 +202,7 @@ impl Tiering {
 
     pub(crate) fn on_read(&mut self, id: ReadId, result: &Result<FetchSlice, ReadError>) {
         self.uploads
+            .running
             .values_mut()
             .for_each(|upload| upload.on_read(id, result));
         self.checks.on_read(id, result);
@@ -234,6 +227,7 @@ impl Tiering {
         let found = (self.searches).on_result(partitions.store(), &mut self.leaders, id, result);
         self.to_review.extend(found);
         self.uploads
+            .running
             .values_mut()
             .for_each(|upload| upload.on_result(now, id, result));
         let (image, store) = (env.cluster().image(), partitions.store());
@@ -251,6 +245,7 @@ impl Tiering {
         }
         self.is_woken |= self.deadline().is_some_and(|at| at <= now);
         self.uploads
+            .running
             .values_mut()
             .for_each(|upload| upload.on_timeout(now));
         self.checks.on_timeout(now);
@@ -258,7 +253,7 @@ impl Tiering {
 
     pub(super) fn deadline(&self) -> Option<Instant> {
         let tick = self.next_tick.filter(|_| !self.is_stopped)?;
-        let uploads = self.uploads.values().filter_map(Upload::deadline);
+        let uploads = self.uploads.running.values().filter_map(Upload::deadline);
         Some(
             uploads
                 .chain(self.proposals.deadline())
@@ -325,10 +320,11 @@ impl Tiering {
         while let Some((slot, segment)) = self.checks.poll_rewritten() {
             if self
                 .uploads
+                .running
                 .get(&slot)
                 .is_some_and(|it| it.extends(&segment))
             {
-                self.uploads.remove(&slot);
+                self.uploads.running.remove(&slot);
             }
             if let Some(leader) = self.leaders.get_mut(&slot) {
                 leader.stop_extending(&segment);

@@ -69,7 +69,7 @@ fn admit<M: Machine + 'static>(
         shard.borrow_mut().reject(peer, "max.connections.per.ip");
         return;
     }
-    let Some(mut stream) = shard.borrow_mut().unless_throttled(stream, peer, listener) else {
+    let Some(mut stream) = unless_throttled(&mut shard.borrow_mut(), stream, peer, listener) else {
         return;
     };
     // Responses are written whole, so Nagle's algorithm would only delay them.
@@ -95,6 +95,32 @@ fn admit<M: Machine + 'static>(
             None => shard.borrow_mut().release_address(peer),
         }
     });
+}
+
+/// Closes a connection that exceeds `connection_creation_rate`, after a delay that slows its client's retries.
+fn unless_throttled<M: Machine>(
+    shard: &mut Shard<M>,
+    stream: TcpStream,
+    peer: SocketAddr,
+    listener: u16,
+) -> Option<TcpStream> {
+    let (now, is_of_nodes) = (
+        shard.clock.instant(),
+        shard.limits.listeners_of_nodes.contains(&listener),
+    );
+    let broker = shard.machine.as_broker().filter(|_| !is_of_nodes);
+    let Some(delay) = broker.and_then(|it| it.throttle_connection(now, peer.ip())) else {
+        return Some(stream);
+    };
+    shard.reject(peer, "connection_creation_rate");
+    if Rc::strong_count(&shard.accepted.throttled) <= THROTTLED_MAX {
+        let held = (stream, Rc::clone(&shard.accepted.throttled));
+        tokio::task::spawn_local(async move {
+            tokio::time::sleep(delay).await;
+            drop(held);
+        });
+    }
+    None
 }
 
 fn serve<M: Machine + 'static>(
@@ -217,32 +243,6 @@ impl<M: Machine> Shard<M> {
 
     pub(super) fn release_address(&mut self, peer: SocketAddr) {
         self.accepted.addresses.remove(peer.ip());
-    }
-
-    /// Closes a connection that exceeds `connection_creation_rate`, after a delay that slows its client's retries.
-    fn unless_throttled(
-        &mut self,
-        stream: TcpStream,
-        peer: SocketAddr,
-        listener: u16,
-    ) -> Option<TcpStream> {
-        let (now, is_of_nodes) = (
-            self.clock.instant(),
-            self.limits.listeners_of_nodes.contains(&listener),
-        );
-        let broker = self.machine.as_broker().filter(|_| !is_of_nodes);
-        let Some(delay) = broker.and_then(|it| it.throttle_connection(now, peer.ip())) else {
-            return Some(stream);
-        };
-        self.reject(peer, "connection_creation_rate");
-        if Rc::strong_count(&self.accepted.throttled) <= THROTTLED_MAX {
-            let held = (stream, Rc::clone(&self.accepted.throttled));
-            tokio::task::spawn_local(async move {
-                tokio::time::sleep(delay).await;
-                drop(held);
-            });
-        }
-        None
     }
 
     fn reject(&mut self, peer: SocketAddr, limit: &str) {
