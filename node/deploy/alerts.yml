@@ -90,3 +90,8 @@ groups:
         for: 1h
         annotations:
           description: A restored cluster still needs the old cluster's objects. Copy them with seedlog recover --from-remote. Run seedlog cluster status for details.
+      - alert: SeedlogTooFewVoters
+        expr: max(seedlog_condition{kind="too_few_voters"}) == 1
+        for: 5m
+        annotations:
+          description: Listed controllers do not vote, so one failure stops the quorum. Add them to the voter set. Run seedlog cluster status for details.

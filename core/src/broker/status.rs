@@ -115,7 +115,7 @@ impl Broker {
     /// Returns the conditions that this node knows of.
     #[must_use]
     pub fn conditions(&self) -> Vec<Condition> {
-        (self.cluster.as_ref()).map_or_else(Vec::new, |it| it.agreement.conditions())
+        (self.cluster.as_deref()).map_or_else(Vec::new, crate::cluster::own_conditions)
     }
 
     /// Returns the followers that this broker leaves out of ISRs because they are much slower than the others.

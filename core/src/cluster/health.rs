@@ -56,8 +56,14 @@ impl Cluster {
     }
 }
 
-fn health_report(cluster: &Cluster) -> HealthReport {
+pub(crate) fn own_conditions(cluster: &Cluster) -> Vec<Condition> {
     let mut conditions = cluster.agreement.conditions();
+    conditions.extend(cluster.joining.condition());
+    conditions
+}
+
+fn health_report(cluster: &Cluster) -> HealthReport {
+    let mut conditions = own_conditions(cluster);
     for condition in cluster.controller.reported_conditions() {
         // Every broker reports that one, each with the claim that it saw last.
         let is_known = |it: &Condition| {

@@ -41,6 +41,7 @@ use rand_chacha::{
 pub(crate) use self::{
     boundary::{ClusterConfig, ClusterEvent},
     controller_requests::ControllerRequestId,
+    health::own_conditions,
     quorum::RaftApi,
     request::ReplyTo,
     tracked::Tracked,

@@ -41,6 +41,8 @@ pub enum ConditionKind {
     SlowFollower,
     /// A restored cluster still reads the objects of the old one.
     RestoreUnfinished,
+    /// The quorum tolerates no failure, although the configuration lists more controllers.
+    TooFewVoters,
 }
 
 impl ConditionKind {
@@ -54,6 +56,7 @@ impl ConditionKind {
         Self::ObjectsMissing,
         Self::SlowFollower,
         Self::RestoreUnfinished,
+        Self::TooFewVoters,
     ];
 
     /// Returns the name in metrics and log lines.
@@ -68,6 +71,7 @@ impl ConditionKind {
             Self::ObjectsMissing => "objects_missing",
             Self::SlowFollower => "slow_follower",
             Self::RestoreUnfinished => "restore_unfinished",
+            Self::TooFewVoters => "too_few_voters",
             Self::Unknown => "unknown",
         }
     }

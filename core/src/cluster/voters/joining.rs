@@ -6,7 +6,10 @@ use crate::{
     cluster::{Cluster, ClusterEvent, Purpose},
     controller::{AnyRequest, Capability, VoterRequest},
     event::Event,
-    protocol::messages::{add_raft_voter_request as add, update_raft_voter_request as update},
+    protocol::{
+        health::{Condition, ConditionKind},
+        messages::{add_raft_voter_request as add, update_raft_voter_request as update},
+    },
     raft::{ReplicaKey, VoterSet},
     time::Instant,
 };
@@ -15,6 +18,7 @@ use crate::{
 const BACKOFF_MS: u64 = 250;
 /// How long a controller may be an observer, or its configuration out of date, before a warning.
 const WARN_AFTER_MS: u64 = 10_000;
+const FAULT_TOLERANT_VOTERS: usize = 3;
 
 #[derive(Debug)]
 pub(in crate::cluster) struct Joining {
@@ -22,6 +26,8 @@ pub(in crate::cluster) struct Joining {
     /// With an empty disk this node would bootstrap a cluster without contacting any peer.
     pub(super) is_standalone: bool,
     auto_join: bool,
+    /// The number of bootstrap servers.
+    listed: usize,
     next_request: Instant,
     reported: VoterSet,
     /// When to look for reasons to warn; set by each change of the voter set.
@@ -38,10 +44,25 @@ impl Joining {
                 .any(|listener| listener.is_controller()),
             is_standalone: config.is_alone(),
             auto_join: auto_join.is_some_and(|text| text.trim().eq_ignore_ascii_case("true")),
+            listed: config.bootstrap_servers().count(),
             next_request: Instant::ORIGIN,
             reported: VoterSet::default(),
             review_at: None,
         }
+    }
+
+    /// Reports listed controllers that only observe, while losing one voter would stop the quorum.
+    pub(in crate::cluster) fn condition(&self) -> Option<Condition> {
+        let (voters, listed) = (self.reported.len(), self.listed);
+        let is_short =
+            listed >= FAULT_TOLERANT_VOTERS && (1..FAULT_TOLERANT_VOTERS).contains(&voters);
+        (self.is_controller && is_short).then(|| {
+            let message = format!(
+                "the voter set has {voters} of the {listed} controllers in controller.quorum.bootstrap.servers, so losing one \
+                 voter stops the quorum; set controller.quorum.auto.join.enable=true on each, or run `seedlog voter add`"
+            );
+            Condition::new(ConditionKind::TooFewVoters, message)
+        })
     }
 }
 
@@ -152,7 +173,7 @@ impl Cluster {
                     "the leader has not accepted it; check that node.id is unique, that the leader can reach this node's controller \
                      listener, and that the leader's configuration names more controllers than itself".to_owned()
                 }
-                Ok(()) => "add it with `kafka-metadata-quorum add-controller`, or set controller.quorum.auto.join.enable=true".to_owned(),
+                Ok(()) => "add it with `seedlog voter add`, or set controller.quorum.auto.join.enable=true".to_owned(),
             };
             self.warn(format!(
                 "this controller is an observer, not a voter: {remedy}"
@@ -169,7 +190,7 @@ impl Cluster {
         for id in absent {
             self.warn(format!(
                 "controller {id} is out of the voter set until it returns; if it is gone for good, remove it with \
-                 `kafka-metadata-quorum remove-controller` and any directory id"
+                 `seedlog voter remove` and any directory id"
             ));
         }
         for voter in voters.iter() {
