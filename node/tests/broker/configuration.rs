@@ -11,7 +11,8 @@ use rustix::process::{Pid, Signal, kill_process};
 use seedlog::config::NodeConfig;
 use seedlog_core::protocol::messages::MetadataRequestData;
 use seedlog_test_support::{
-    broker::Process,
+    application::wait_until,
+    broker::{Process, Site, free_ports},
     paths::{binary, temp_dir},
     raw::Connection,
 };
@@ -376,4 +377,58 @@ fn socket_buffer_sizes_apply_unless_they_are_kafkas_default() {
     };
     assert_eq!(size("102400"), size("-1"));
     assert!(size("8192") < size("-1"));
+}
+
+#[test]
+fn harmless_slips_of_compose_files_do_not_stop_the_start() {
+    let dir = Dir::new("");
+    let variables = [
+        ("KAFKA_LISTENERS", "PLAINTEXT://127.0.0.1:0,"),
+        ("KAFKA_LOG_DIRS", "data,"),
+        ("KAFKA_SECURITY_PROTOCOL", "SSL"),
+        ("KAFKA_CFG_SECURITY_PROTOCOL", "SSL"),
+        ("KAFKA_SSL_CLIENT_AUTH", "NONE"),
+    ];
+    let _node = dir.start("start", &variables).unwrap();
+    assert!(dir.read("data/meta.properties").contains("node.id=1"));
+    let log = dir.read("log");
+    assert!(
+        log.contains("is a client setting") && log.contains("neither TLS nor SASL: PLAINTEXT"),
+        "{log}"
+    );
+}
+
+#[test]
+fn the_check_fails_until_the_listed_controllers_vote() {
+    let (dir, clients, controllers) = (temp_dir(), free_ports::<3>(), free_ports::<3>());
+    let servers = controllers.map(|it| it.to_string()).join(",");
+    let sites = [0, 1, 2].map(|id| {
+        let settings = format!(
+            "node.id={id}\ncontroller.listener.names=CONTROLLER\nlisteners=PLAINTEXT://{},CONTROLLER://{}\n\
+             controller.quorum.bootstrap.servers={servers}",
+            clients[id], controllers[id]
+        );
+        Site::with(&dir.path().join(id.to_string()), clients[id], &settings)
+    });
+    let check = || {
+        let arguments = [
+            "cluster",
+            "status",
+            "--check",
+            "-b",
+            &clients[0].to_string(),
+        ];
+        Command::new(binary()).args(arguments).output().unwrap()
+    };
+    let remedy = "controller.quorum.auto.join.enable=true";
+    let nodes = sites.each_ref().map(Site::launch);
+    wait_until("the remedy", || {
+        let output = check();
+        assert!(!output.status.success(), "{output:?}");
+        String::from_utf8_lossy(&output.stderr).contains(remedy)
+    });
+    drop(nodes);
+    sites.iter().for_each(|site| site.configure(remedy));
+    let _nodes = sites.each_ref().map(Site::launch);
+    wait_until("a healthy cluster", || check().status.success());
 }

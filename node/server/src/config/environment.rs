@@ -126,7 +126,8 @@ pub(super) fn read(
         }
     }
     settings.append(&mut secrets);
-    rename_bitnami_settings(&mut settings, problems);
+    let is_bitnami = settings.contains_key("cfg.process.roles");
+    rename_bitnami_settings(&mut settings, problems, notes);
     settings.retain(|name, value| {
         !(value.is_empty() && matches!(name.as_str(), "listeners" | "advertised.listeners"))
     });
@@ -140,13 +141,41 @@ pub(super) fn read(
     if let Some(listeners) = listeners {
         settings.entry("listeners".to_owned()).or_insert(listeners);
     }
+    if is_bitnami {
+        add_bitnami_defaults(&mut settings, notes);
+    }
     if env::var_os("CLUSTER_ID").is_some() {
         notes.push(format!("CLUSTER_ID {NO_CLUSTER_ID}"));
     }
     settings
 }
 
-fn rename_bitnami_settings(settings: &mut OverrideMap, problems: &mut Problems) {
+/// Bitnami's image gives internal topics one replica. That is kept for a broker that is the only voter, and probably the only node.
+fn add_bitnami_defaults(settings: &mut OverrideMap, notes: &mut Vec<String>) {
+    let count = |name: &str| settings.get(name).map_or(0, |list| items(list).count());
+    let controllers =
+        count("controller.quorum.voters").max(count("controller.quorum.bootstrap.servers"));
+    if count("process.roles") < 2 || controllers > 1 {
+        return;
+    }
+    for name in super::INTERNAL_TOPIC_REPLICAS {
+        if name.ends_with(".factor") && !settings.contains_key(name) {
+            settings.insert(name.to_owned(), "1".to_owned());
+            notes.push(format!(
+                "{name} is 1, as in Bitnami's image; set it if the cluster has more brokers"
+            ));
+        }
+    }
+}
+
+fn rename_bitnami_settings(
+    settings: &mut OverrideMap,
+    problems: &mut Problems,
+    notes: &mut Vec<String>,
+) {
+    // Such a service was written for Apache's or Confluent's image, which ignore the prefixed variables.
+    let prefers_plain =
+        settings.contains_key("process.roles") && !settings.contains_key("cfg.process.roles");
     // Bitnami's script completes these with users, key stores and client authentication.
     if misspelt::find(settings).any(|name| name.starts_with("cfg.")) {
         problems.add(
@@ -167,9 +196,14 @@ fn rename_bitnami_settings(settings: &mut OverrideMap, problems: &mut Problems) 
             .trim()
             != value.trim()
         {
-            problems.add(format!(
-                "{name} has one value in a KAFKA_CFG_* variable and another in a KAFKA_* variable; unset one of them"
-            ));
+            let conflict = format!(
+                "{name} has one value in a KAFKA_CFG_* variable and another in a KAFKA_* variable"
+            );
+            if prefers_plain {
+                notes.push(format!("{conflict}; the second applies"));
+            } else {
+                problems.add(format!("{conflict}; unset one of them"));
+            }
         }
     }
     for (alias, name) in ALIASES {

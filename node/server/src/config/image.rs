@@ -245,9 +245,15 @@ fn bitnami_dirs() -> [PathBuf; 2] {
 }
 
 fn config_files() -> Vec<PathBuf> {
-    let apache = [SHARED_FILE, "/etc/kafka/docker/server.properties"].map(PathBuf::from);
+    // Start scripts for Confluent's image append settings to the last one.
+    let fixed = [
+        SHARED_FILE,
+        "/etc/kafka/docker/server.properties",
+        "/etc/kafka/kafka.properties",
+    ]
+    .map(PathBuf::from);
     let bitnami = bitnami_dirs().map(|dir| dir.join("server.properties"));
-    let mut files = distinct(apache.into_iter().chain(bitnami).filter(|it| may_exist(it)));
+    let mut files = distinct(fixed.into_iter().chain(bitnami).filter(|it| may_exist(it)));
     // Every path below a directory that this user cannot enter may exist; one is enough to report that.
     if let Some(hidden) = files.iter().find(|it| it.symlink_metadata().is_err()) {
         files = vec![hidden.clone()];

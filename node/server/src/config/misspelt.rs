@@ -49,6 +49,9 @@ pub(super) fn find(settings: &OverrideMap) -> impl Iterator<Item = &str> {
 
 /// Returns whether `name` is some spelling of a setting that keeps clients out with this value.
 pub(super) fn wants_security(name: &str, value: &str, settings: &OverrideMap) -> bool {
+    if name.trim_start_matches("cfg.") == super::lenient::CLIENT_PROTOCOL {
+        return false;
+    }
     let name = letters(name);
     let mut bare = name.as_str();
     while let Some(rest) = PREFIXES.iter().find_map(|it| bare.strip_prefix(it)) {
@@ -116,7 +119,7 @@ mod tests {
             "cfg.listeners=SASL_PLAINTEXT://:9092",
             "Listeners=CLIENT://:9092",
             "listener=SSL://:9092",
-            "security.protocol=SASL_SSL",
+            "broker.security.protocol=SASL_SSL",
             "KAFKA_CFG_AUTHORIZER_CLASS_NAME=x",
             "export KAFKA_AUTHORIZER_CLASS_NAME=x",
             "- authorizer.class.name: x",

@@ -28,6 +28,7 @@ mod environment;
 mod file;
 mod http;
 mod image;
+mod lenient;
 mod listeners;
 mod misspelt;
 mod providers;
@@ -143,19 +144,13 @@ impl NodeConfig {
     ) -> Result<Self, SettingsError> {
         let mut problems = Problems::default();
         let mut settings: OverrideMap = settings.into_iter().collect();
+        lenient::normalise(&mut settings);
+        let client_protocol = settings.remove(lenient::CLIENT_PROTOCOL);
         for name in misspelt::find(&settings) {
             problems.add(format!("{name}: unknown security setting; correct or remove it. Names are in lower case, with dots and no prefix"));
         }
         unsupported::take_classes(&mut settings, &mut problems);
-        let settings = match StaticConfig::new(settings) {
-            Ok(settings) => settings,
-            Err(errors) => {
-                errors
-                    .iter()
-                    .for_each(|error| problems.add(error.message()));
-                return Err(SettingsError::Refused(problems));
-            }
-        };
+        let settings = validated(settings, &mut problems)?;
         unsupported::check(&settings, &mut problems);
         http::check(&settings, &mut problems);
         let roles = Roles::read(&settings);
@@ -179,6 +174,9 @@ impl NodeConfig {
             return Err(SettingsError::Refused(problems));
         }
         let mut properties = properties(&settings);
+        notes.extend(
+            client_protocol.map(|_| lenient::client_protocol_note(&properties, &listeners)),
+        );
         if !has_peers
             && voters.iter().all(|voter| voter.node_id == node_id)
             && !listeners.iter().any(ListenerConfig::is_controller)
@@ -285,6 +283,16 @@ impl NodeConfig {
         self.properties.insert(name, list.join(","));
         self.voters = voters.to_vec();
     }
+}
+
+fn validated(
+    settings: OverrideMap,
+    problems: &mut Problems,
+) -> Result<StaticConfig, SettingsError> {
+    StaticConfig::new(settings).map_err(|errors| {
+        errors.iter().for_each(|it| problems.add(it.message()));
+        SettingsError::Refused(problems.clone())
+    })
 }
 
 /// Adds a note if this voter's listed port differs from its listener's, which works only with port forwarding.
