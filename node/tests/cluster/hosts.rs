@@ -201,7 +201,7 @@ fn shell(files: &Certificates, script: &str) {
     assert!(output.status.success(), "{script}: {output:?}");
 }
 
-/// Java reads both from Kafka too. The command line cannot verify X.509 v1, and says how to reissue it.
+/// Java reads both from Kafka too. The command line finds no host name in X.509 v1, and says how to reissue it.
 pub(crate) fn old_key_formats(setting: &Setting) -> String {
     let files = Certificates::generate();
     shell(
@@ -268,7 +268,7 @@ pub(crate) fn old_key_formats(setting: &Setting) -> String {
 fn reissue_as_advised(files: &Certificates, address: SocketAddr, client: &str) {
     let error = files
         .run(address, client, "topic list", "")
-        .expect_err("rustls rejects X.509 v1");
+        .expect_err("X.509 v1 has no subjectAltName");
     let (_, command) = error.split_once("with: ").expect("a command");
     let (command, _) = command.split_once(')').expect("a command");
     let names = [

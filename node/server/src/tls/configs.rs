@@ -28,7 +28,10 @@ pub(super) fn server(sources: &Sources) -> Result<ServerConfig, String> {
             let trust = sources.trust()?.ok_or(
                 "ssl.client.auth needs ssl.truststore.location or ssl.truststore.certificates",
             )?;
-            Arc::new(ClientVerifier::new(trust, &provider, mode != "requested")?)
+            Arc::new(ClientVerifier {
+                trust,
+                is_required: mode != "requested",
+            })
         }
     };
     let identity = sources.identity()?.ok_or(
@@ -72,7 +75,6 @@ fn client_with(
     };
     let verifier = BrokerVerifier {
         trust: sources.trust()?.map_or_else(default_trust, Ok)?,
-        algorithms: provider.signature_verification_algorithms,
         checks_host,
     };
     let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
@@ -119,11 +121,7 @@ fn lists(list: &str, name: &str) -> bool {
 
 /// Listed suites that rustls lacks are left out, which only narrows the choice.
 fn provider(sources: &Sources) -> Result<Arc<CryptoProvider>, String> {
-    #[expect(
-        deprecated,
-        reason = "ring lacks post-quantum key exchange, but is the lighter provider to build"
-    )]
-    let mut provider = ring::default_provider();
+    let mut provider = ring_provider();
     if let Some(list) = sources.get("ssl.cipher.suites") {
         let name =
             |suite: &SupportedCipherSuite| format!("{:?}", suite.suite()).replace("TLS13_", "TLS_");
@@ -139,6 +137,14 @@ fn provider(sources: &Sources) -> Result<Arc<CryptoProvider>, String> {
         }
     }
     Ok(Arc::new(provider))
+}
+
+#[expect(
+    deprecated,
+    reason = "ring lacks post-quantum key exchange, but is the lighter provider to build"
+)]
+pub(super) fn ring_provider() -> CryptoProvider {
+    ring::default_provider()
 }
 
 fn versions(sources: &Sources) -> Result<Vec<&'static SupportedProtocolVersion>, &'static str> {

@@ -1,5 +1,7 @@
 //! TLS with rustls, configured by Kafka's `ssl.*` properties.
 
+mod algorithms;
+mod chain;
 mod configs;
 mod contexts;
 mod handshakes;

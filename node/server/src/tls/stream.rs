@@ -270,8 +270,8 @@ pub(super) fn explain(error: &Error) -> String {
     }
     let hints = [
         (
-            "UnsupportedCertVersion",
-            "reissue it as X.509 v3 with: openssl x509 -x509toreq -in OLD -key OWN_KEY | openssl req -x509 -in /dev/stdin \
+            "not valid for any names",
+            "it has no subjectAltName; reissue it with: openssl x509 -x509toreq -in OLD -key OWN_KEY | openssl req -x509 -in /dev/stdin \
              -CA CA_CERTIFICATE -CAkey CA_KEY -days 365 -addext basicConstraints=CA:FALSE -addext subjectAltName=DNS:HOST -out NEW",
         ),
         (
@@ -285,6 +285,30 @@ pub(super) fn explain(error: &Error) -> String {
         (
             "UnknownIssuer",
             "the trust store lacks the certificate's CA",
+        ),
+        (
+            "UnsupportedCriticalExtension",
+            "a critical extension is unknown, or a critical policy has qualifiers",
+        ),
+        (
+            "UnsupportedSignatureAlgorithm",
+            "the CA must sign with Ed25519, or with RSA or ECDSA and SHA-256, SHA-384 or SHA-512",
+        ),
+        (
+            "BadSignature",
+            "another key made the signature, or an RSA key has fewer than 2048 bits",
+        ),
+        (
+            "InvalidPurpose",
+            "extendedKeyUsage lacks clientAuth or, for a broker, serverAuth",
+        ),
+        (
+            "sent no certificates",
+            "a client withholds a certificate whose CA is not trusted, or whose key is not RSA, P-256, P-384, P-521 or Ed25519",
+        ),
+        (
+            "failed to parse private key",
+            "the key must be P-256, P-384, Ed25519, or RSA of 2048 to 4096 bits",
         ),
     ];
     let text = error.to_string();

@@ -89,17 +89,26 @@ impl Trust {
         }
     }
 
-    pub(super) const fn authorities(&self) -> &RootCertStore {
-        &self.authorities
-    }
-
     /// Clients choose their certificate by these names.
     pub(super) fn subjects(&self) -> &[DistinguishedName] {
         &self.subjects
     }
 
+    pub(super) fn verify(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        side: Side,
+        now: UnixTime,
+    ) -> Result<(), Error> {
+        self.verify_listed(end_entity, side, now)
+            .unwrap_or_else(|| {
+                super::chain::verify((end_entity, intermediates), &self.authorities, side, now)
+            })
+    }
+
     /// Verifies a certificate that is itself in the trust store; returns `None` for any other.
-    pub(super) fn verify_listed(
+    fn verify_listed(
         &self,
         der: &CertificateDer<'_>,
         side: Side,

@@ -1,25 +1,25 @@
 //! Verifies peer certificates. The verifiers of rustls can neither skip the host name check, as Kafka allows, nor distinguish a
 //! trusted peer from a CA.
 
-use std::sync::Arc;
-
 use rustls::{
-    CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme,
+    DigitallySignedStruct, DistinguishedName, Error, SignatureScheme,
     client::{
         danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
-        verify_server_cert_signed_by_trust_anchor, verify_server_name,
+        verify_server_name,
     },
-    crypto::{
-        CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
-    },
+    crypto::{verify_tls12_signature, verify_tls13_signature},
     pki_types::{CertificateDer, ServerName, UnixTime},
     server::{
-        ParsedCertificate, WebPkiClientVerifier,
+        ParsedCertificate,
         danger::{ClientCertVerified, ClientCertVerifier},
     },
 };
 
-use super::trust::{Side, Trust};
+use super::{
+    algorithms::ALGORITHMS,
+    chain::equivalent,
+    trust::{Side, Trust},
+};
 
 /// The handshake signature methods, which both verifier traits declare.
 macro_rules! signature_methods {
@@ -30,7 +30,7 @@ macro_rules! signature_methods {
             certificate: &CertificateDer<'_>,
             signed: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, Error> {
-            verify_tls12_signature(message, certificate, signed, &self.algorithms)
+            verify_tls12_signature(message, &equivalent(certificate), signed, &ALGORITHMS)
         }
 
         fn verify_tls13_signature(
@@ -39,11 +39,11 @@ macro_rules! signature_methods {
             certificate: &CertificateDer<'_>,
             signed: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, Error> {
-            verify_tls13_signature(message, certificate, signed, &self.algorithms)
+            verify_tls13_signature(message, &equivalent(certificate), signed, &ALGORITHMS)
         }
 
         fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-            self.algorithms.supported_schemes()
+            ALGORITHMS.supported_schemes()
         }
     };
 }
@@ -51,7 +51,6 @@ macro_rules! signature_methods {
 #[derive(Debug)]
 pub(super) struct BrokerVerifier {
     pub(super) trust: Trust,
-    pub(super) algorithms: WebPkiSupportedAlgorithms,
     pub(super) checks_host: bool,
 }
 
@@ -64,20 +63,13 @@ impl ServerCertVerifier for BrokerVerifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let certificate = ParsedCertificate::try_from(end_entity)?;
         self.trust
-            .verify_listed(end_entity, Side::Server, now)
-            .unwrap_or_else(|| {
-                verify_server_cert_signed_by_trust_anchor(
-                    &certificate,
-                    self.trust.authorities(),
-                    intermediates,
-                    now,
-                    self.algorithms.all,
-                )
-            })?;
+            .verify(end_entity, intermediates, Side::Server, now)?;
         if self.checks_host {
-            verify_server_name(&certificate, server_name)?;
+            verify_server_name(
+                &ParsedCertificate::try_from(&equivalent(end_entity))?,
+                server_name,
+            )?;
         }
         Ok(ServerCertVerified::assertion())
     }
@@ -87,31 +79,8 @@ impl ServerCertVerifier for BrokerVerifier {
 
 #[derive(Debug)]
 pub(super) struct ClientVerifier {
-    trust: Trust,
-    /// `None` if the trust store has no CA.
-    chains: Option<Arc<dyn ClientCertVerifier>>,
-    algorithms: WebPkiSupportedAlgorithms,
-    is_required: bool,
-}
-
-impl ClientVerifier {
-    pub(super) fn new(
-        trust: Trust,
-        provider: &Arc<CryptoProvider>,
-        is_required: bool,
-    ) -> Result<Self, String> {
-        let roots = Some(trust.authorities().clone()).filter(|roots| !roots.is_empty());
-        let chains = roots.map(|roots| {
-            WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(provider))
-                .build()
-        });
-        Ok(Self {
-            trust,
-            chains: chains.transpose().map_err(|error| error.to_string())?,
-            algorithms: provider.signature_verification_algorithms,
-            is_required,
-        })
-    }
+    pub(super) trust: Trust,
+    pub(super) is_required: bool,
 }
 
 impl ClientCertVerifier for ClientVerifier {
@@ -129,14 +98,9 @@ impl ClientCertVerifier for ClientVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        match (
-            self.trust.verify_listed(end_entity, Side::Client, now),
-            &self.chains,
-        ) {
-            (Some(listed), _) => listed.map(|()| ClientCertVerified::assertion()),
-            (None, Some(chains)) => chains.verify_client_cert(end_entity, intermediates, now),
-            (None, None) => Err(CertificateError::UnknownIssuer.into()),
-        }
+        self.trust
+            .verify(end_entity, intermediates, Side::Client, now)?;
+        Ok(ClientCertVerified::assertion())
     }
 
     signature_methods!();
