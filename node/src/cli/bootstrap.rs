@@ -65,7 +65,10 @@ fn command_config(path: &str) -> Result<CommandConfig, String> {
     let text =
         read_text(Path::new(path)).map_err(|error| format!("cannot read {path}: {error}"))?;
     let properties = parse_properties(&text).into_iter();
-    let properties: OverrideMap = properties.map(|it| (it.name, it.value)).collect();
+    client_settings(properties.map(|it| (it.name, it.value)).collect())
+}
+
+fn client_settings(properties: OverrideMap) -> Result<CommandConfig, String> {
     let security =
         ClientSecurity::from_properties(&properties).map_err(|error| error.to_string())?;
     let mut ignored = security.ignored().to_vec();
@@ -199,6 +202,12 @@ impl Bootstrap {
             timeout_ms: Some(timeout_ms),
             command_config: None,
         }
+    }
+
+    /// Takes the properties in place of those of `--command-config`.
+    pub(super) fn configure(&mut self, properties: OverrideMap) -> Result<(), String> {
+        self.command_config = Some(client_settings(properties)?);
+        Ok(())
     }
 
     pub(super) fn client(&self, purpose: &str) -> Result<ClientConfig, CommandError> {

@@ -82,7 +82,7 @@ impl<'a> ExtendedSession<'a> {
         error: impl Fn(&R::Response) -> Result<(), ApiError>,
     ) -> Result<R::Response, CommandError> {
         let name = R::API.spec().name;
-        let is_write = !["Describe", "List", "Find", "Share"]
+        let is_write = !["Describe", "List", "Find", "Share", "Metadata"]
             .iter()
             .any(|prefix| name.starts_with(prefix));
         let (request, start) = (RawRequest::new(broker, request), Instant::now());

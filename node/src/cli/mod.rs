@@ -30,6 +30,7 @@ mod group;
 mod group_config;
 mod inputs;
 mod json;
+mod kafka;
 mod listing;
 mod output;
 mod produce;
@@ -269,7 +270,11 @@ fn parse() -> Cli {
 /// Runs the command that the process was started with.
 #[must_use]
 pub fn main() -> ExitCode {
-    match parse().command {
+    kafka::run().unwrap_or_else(|| execute(parse().command))
+}
+
+fn execute(command: Command) -> ExitCode {
+    match command {
         Command::Dev(args) => dev::run(&args),
         Command::Start(args) => start::run(&args),
         Command::Test(args) => test::run(&args),

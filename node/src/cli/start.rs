@@ -130,7 +130,7 @@ pub(super) fn exit_code(ended: Result<Exit, StartError>) -> ExitCode {
 }
 
 /// The same status as for invalid arguments.
-const USAGE: u8 = 2;
+pub(super) const USAGE: u8 = 2;
 
 /// The status that a shell reports after SIGINT.
 const FORCED: u8 = 130;

@@ -201,7 +201,7 @@ async fn alter(
 }
 
 /// Returns the user, the mechanism and the iterations of every credential.
-async fn credentials(
+pub(super) async fn credentials(
     session: &mut ExtendedSession<'_>,
 ) -> Result<Vec<(String, i8, i32)>, CommandError> {
     let request = DescribeUserScramCredentialsRequestData::default().with_users(None);

@@ -13,6 +13,7 @@ mod faults;
 mod groups;
 mod healing;
 mod inspection;
+mod kafka_tools;
 mod running;
 mod schema_cli;
 mod scripting;

@@ -106,7 +106,7 @@ pub(super) struct ConsumeArgs {
     #[command(flatten)]
     format: format::FormatArgs,
     #[command(flatten)]
-    bootstrap: Bootstrap,
+    pub(super) bootstrap: Bootstrap,
 }
 
 /// The value of `--offset`.

@@ -79,7 +79,7 @@ pub(super) struct ProduceArgs {
     #[arg(short, long)]
     quiet: bool,
     #[command(flatten)]
-    bootstrap: Bootstrap,
+    pub(super) bootstrap: Bootstrap,
 }
 
 #[derive(Debug, clap::Args)]

@@ -1,0 +1,132 @@
+//! Parses flags as Kafka's tools do: with one or two dashes, and under any unique prefix.
+
+use std::{collections::VecDeque, str::FromStr};
+
+use super::{ToolError, usage};
+use crate::cli::output::print_error;
+
+/// The arguments that a tool has yet to take. [`Flags::finish`] rejects the flags that remain, so none is ignored.
+pub(super) struct Flags {
+    given: Vec<(&'static str, Option<String>)>,
+    operands: VecDeque<String>,
+}
+
+impl Flags {
+    pub(super) fn parse(known: &'static str, words: Vec<String>) -> Result<Self, ToolError> {
+        let (mut given, mut operands) = (Vec::new(), VecDeque::new());
+        let mut words = words.into_iter();
+        while let Some(word) = words.next() {
+            if !word.starts_with('-') {
+                operands.extend((!word.trim().is_empty()).then_some(word));
+                continue;
+            }
+            let (written, inline) = match word.split_once('=') {
+                Some((written, value)) => (written, Some(value.to_owned())),
+                None => (word.as_str(), None),
+            };
+            let flag = find(known, written.trim_start_matches('-'))
+                .ok_or_else(|| usage(format!("{written} is not supported; {}", remedy(written))))?;
+            let value = match (flag.ends_with('='), inline) {
+                (true, None) => Some(
+                    words
+                        .next()
+                        .ok_or_else(|| usage(format!("{written} needs a value")))?,
+                ),
+                (false, Some(_)) => return Err(usage(format!("{written} takes no value"))),
+                (_, inline) => inline,
+            };
+            given.push((names(flag).next().unwrap_or(flag), value));
+        }
+        Ok(Self { given, operands })
+    }
+
+    /// Takes the flags with these names, in the order in which they were given.
+    pub(super) fn take(&mut self, names: &[&str]) -> Vec<(&'static str, Option<String>)> {
+        self.given
+            .extract_if(.., |it| names.contains(&it.0))
+            .collect()
+    }
+
+    pub(super) fn has(&mut self, name: &str) -> bool {
+        !self.take(&[name]).is_empty()
+    }
+
+    pub(super) fn values(&mut self, name: &str) -> Vec<String> {
+        self.take(&[name])
+            .into_iter()
+            .filter_map(|it| it.1)
+            .collect()
+    }
+
+    pub(super) fn value<T: FromStr>(&mut self, name: &str) -> Result<Option<T>, ToolError> {
+        match &self.values(name)[..] {
+            [] => Ok(None),
+            [text] => (text.parse().map(Some))
+                .map_err(|_| usage(format!("invalid value '{text}' for --{name}"))),
+            _ => Err(usage(format!("--{name} may be given only once"))),
+        }
+    }
+
+    pub(super) fn required(&mut self, name: &str) -> Result<String, ToolError> {
+        self.value(name)?
+            .ok_or_else(|| usage(format!("--{name} is required")))
+    }
+
+    pub(super) fn action(&mut self, names: &[&str]) -> Result<&'static str, ToolError> {
+        match self.take(names)[..] {
+            [(name, _)] => Ok(name),
+            _ => Err(usage(format!(
+                "give exactly one of --{}",
+                names.join(", --")
+            ))),
+        }
+    }
+
+    pub(super) fn operand(&mut self) -> Option<String> {
+        self.operands.pop_front()
+    }
+
+    /// Takes flags that a `seedlog` command has under the same name, and returns its arguments.
+    pub(super) fn forward(&mut self, names: &[&str]) -> Vec<String> {
+        let word = |(name, value)| match value {
+            Some(value) => format!("--{name}={value}"),
+            None => format!("--{name}"),
+        };
+        self.take(names).into_iter().map(word).collect()
+    }
+
+    pub(super) fn finish(self) -> Result<(), ToolError> {
+        if let Some((name, _)) = self.given.first() {
+            return Err(usage(format!(
+                "--{name} is not supported together with the other arguments"
+            )));
+        }
+        // Kafka ignores them too. They are not shown, since one may be part of a password.
+        if !self.operands.is_empty() {
+            print_error("warning: ignoring the arguments that belong to no flag");
+        }
+        Ok(())
+    }
+}
+
+fn names(flag: &str) -> impl Iterator<Item = &str> {
+    flag.trim_end_matches('=').split('|')
+}
+
+fn find(known: &'static str, written: &str) -> Option<&'static str> {
+    let all = || known.split(' ').chain(["help|h", "version"]);
+    let exact = all().find(|flag| names(flag).any(|name| name == written));
+    let mut longer = all().filter(|flag| names(flag).any(|name| name.starts_with(written)));
+    exact.or_else(|| longer.next().filter(|_| longer.next().is_none()))
+}
+
+fn remedy(flag: &str) -> &'static str {
+    match flag {
+        "--add-scram" | "-S" => {
+            "give its value to seedlog.scram.initial.users (KAFKA_SEEDLOG_SCRAM_INITIAL_USERS)"
+        }
+        "--initial-controllers" | "-I" => "list the voters in controller.quorum.voters",
+        "--zookeeper" | "--bootstrap-controller" => "name a broker with --bootstrap-server",
+        _ => "--help lists the flags that are",
+    }
+}

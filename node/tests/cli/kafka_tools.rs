@@ -1,0 +1,300 @@
+//! The binary under the names of Kafka's tools.
+
+use std::{os::unix::process::CommandExt as _, process::Command};
+
+use seedlog_test_support::{
+    broker::{Site, free_ports},
+    security::{Certificates, PASSWORD, login},
+};
+
+use super::*;
+
+/// `@` stands for the bootstrap flag.
+fn tool(address: &str, line: &str, input: &str) -> Output {
+    let line = line.replace('@', &format!("--bootstrap-server PLAINTEXT://{address}"));
+    let mut words = line.split(' ');
+    let (reader, mut writer) = io::pipe().unwrap();
+    writer.write_all(input.as_bytes()).unwrap();
+    drop(writer);
+    let mut command = Command::new(env!("CARGO_BIN_EXE_seedlog"));
+    command
+        .arg0(words.next().unwrap())
+        .args(words)
+        .stdin(reader)
+        .output()
+        .unwrap()
+}
+
+#[track_caller]
+fn ok(broker: &Broker, line: &str) -> String {
+    let output = tool(&broker.address, line, "a:1\nb:NULL\n");
+    assert!(output.status.success(), "{line}: {output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
+#[track_caller]
+fn prints(broker: &Broker, line: &str, text: &str) {
+    let printed = ok(broker, line);
+    assert!(printed.contains(text), "{line}: {printed}");
+}
+
+#[test]
+fn health_checks_describe_the_cluster() {
+    let broker = Broker::start();
+    prints(&broker, "kafka-broker-api-versions @", "(id: 1 rack: null");
+    prints(
+        &broker,
+        "/opt/kafka-broker-api-versions.sh @",
+        "ApiVersions(18): 0 to",
+    );
+    prints(
+        &broker,
+        "kafka-metadata-quorum @ describe --status",
+        "LeaderId:               1\n",
+    );
+    let id = ok(&broker, "kafka-cluster cluster-id @").replace(" ID:", "");
+    assert!(broker.ok("cluster status", b"").starts_with(&id));
+    ok(&broker, "cub kafka-ready @ 1 60");
+    assert_eq!(
+        tool(&broker.address, "cub kafka-ready @ 2 1", "")
+            .status
+            .code(),
+        Some(1)
+    );
+    let [one, other] = ["kafka-storage random-uuid"; 2].map(|line| ok(&broker, line));
+    assert!(one.trim().len() == 22 && one != other);
+}
+
+#[test]
+fn health_checks_pass_although_the_advertised_port_is_closed() {
+    let [closed] = free_ports();
+    let dir = temp_dir();
+    let site = Site::new(dir.path(), Some(closed), "");
+    let _node = site.start();
+    let output = tool(
+        &site.address().to_string(),
+        "kafka-broker-api-versions @",
+        "",
+    );
+    assert!(
+        output.status.success() && String::from_utf8_lossy(&output.stdout).contains("(id: "),
+        "{output:?}"
+    );
+}
+
+#[test]
+fn health_checks_pass_on_each_controller_without_a_broker() {
+    let (dir, ports) = (temp_dir(), free_ports::<2>());
+    let sites = [0, 1].map(|id| {
+        let settings = format!(
+            "node.id={id}\nprocess.roles=controller\ncontroller.listener.names=CONTROLLER\nlisteners=CONTROLLER://{}\n\
+             controller.quorum.voters=0@{},1@{}",
+            ports[id], ports[0], ports[1]
+        );
+        Site::with(&dir.path().join(id.to_string()), ports[id], &settings)
+    });
+    let _nodes = sites.each_ref().map(Site::launch);
+    for (line, text) in [
+        ("kafka-cluster list-endpoints", " controller\n"),
+        ("kafka-metadata-quorum describe --status", r#"{"id": 1, "#),
+    ] {
+        for port in ports {
+            let output = tool("", &format!("{line} --bootstrap-controller {port}"), "");
+            assert!(
+                output.status.success() && String::from_utf8_lossy(&output.stdout).contains(text),
+                "{output:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_topic_argument_is_a_pattern_for_whole_names() {
+    let broker = Broker::start();
+    for name in ["a", "ab", "b", "b"] {
+        ok(
+            &broker,
+            &format!(
+                "kafka-topics @ -create --if-not-exists --topic={name} --partition 2 --replication-factor 1"
+            ),
+        );
+    }
+    assert_eq!(ok(&broker, "kafka-topics @ --list --topic a.*"), "a\nab\n");
+    ok(&broker, "kafka-topics @ --alter --topic ab --partitions 3");
+    prints(
+        &broker,
+        "kafka-topics @ --describe --topic ab",
+        "PartitionCount: 3",
+    );
+    ok(&broker, "kafka-topics @ --delete --topic a,b");
+    ok(&broker, "kafka-topics @ --delete --topic a --if-exists");
+    assert_eq!(ok(&broker, "kafka-topics @ --list || exit 1"), "ab\n");
+    for line in [
+        "kafka-topics @ --describe --topic a",
+        "kafka-topics @ --create --topic ab",
+    ] {
+        assert_eq!(tool(&broker.address, line, "").status.code(), Some(1));
+    }
+}
+
+#[test]
+fn configs_of_each_entity_are_set_and_deleted() {
+    let broker = Broker::start();
+    broker.ok("topic create t", b"");
+    for (entity, name, value, shown) in [
+        ("--ip 127.0.0.9", "connection_creation_rate", "77", "77"),
+        (
+            "--entity-type topics --entity-name t",
+            "cleanup.policy",
+            "[compact,delete],retention.ms=5",
+            "=compact,delete ",
+        ),
+        ("--broker 1", "log.retention.ms", "12345", "=12345 "),
+        (
+            "--entity-type brokers --entity-default",
+            "log.retention.ms",
+            "54321",
+            "=54321 ",
+        ),
+        (
+            "--group g",
+            "share.auto.offset.reset",
+            "earliest",
+            "=earliest ",
+        ),
+        (
+            "--user alice --client-defaults",
+            "producer_byte_rate",
+            "1024",
+            "1024",
+        ),
+    ] {
+        let tool = format!("kafka-configs @ {entity}");
+        ok(
+            &broker,
+            &format!("{tool} --alter --add-config {name}={value}"),
+        );
+        prints(&broker, &format!("{tool} --describe"), shown);
+        ok(&broker, &format!("{tool} --alter --delete-config {name}"));
+        assert!(!ok(&broker, &format!("{tool} --describe")).contains(shown));
+    }
+}
+
+#[test]
+fn console_tools_pass_records_and_commit_offsets() {
+    let broker = Broker::start();
+    assert_eq!(
+        ok(
+            &broker,
+            "kafka-console-consumer @ --topic t --timeout-ms 2000"
+        ),
+        ""
+    );
+    ok(
+        &broker,
+        "kafka-console-producer @ --topic t --property parse.key=true --property key.separator=: --property null.marker=NULL",
+    );
+    let consume = "kafka-console-consumer @ --topic t --from-beginning --max-messages 1 --consumer-property group.id=g --property print.key=true";
+    assert_eq!(ok(&broker, consume), "a\t1\n");
+    assert_eq!(ok(&broker, consume), "b\tnull\n");
+    ok(
+        &broker,
+        "kafka-consumer-groups @ --group g --reset-offsets --shift-by -2 --topic t --execute",
+    );
+    assert_eq!(ok(&broker, consume), "a\t1\n");
+}
+
+#[test]
+fn a_created_user_gets_only_the_granted_access() {
+    let (files, [plain, secure]) = (Certificates::generate(), free_ports());
+    let settings = format!(
+        "listeners=PLAINTEXT://{plain},SASL_PLAINTEXT://{secure}\nsasl.enabled.mechanisms=SCRAM-SHA-512\nsuper.users=User:ANONYMOUS\n\
+         authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"
+    );
+    let site = Site::with(&files.directory().join("node"), plain, &settings);
+    let _node = site.start();
+    for line in [
+        &format!(
+            "kafka-configs @ --alter --user alice --add-config SCRAM-SHA-512=[iterations=4097,password={PASSWORD}]"
+        ),
+        "kafka-acls @ --add --allow-principal User:alice --producer --topic shop --resource-pattern-type PREFIXED",
+        "kafka-acls @ --add --deny-principal User:alice --operation Write --operation DescribeConfigs --topic shop2",
+    ] {
+        let output = tool(&plain.to_string(), line, "");
+        assert!(output.status.success(), "{output:?}");
+    }
+    for (password, status) in [(PASSWORD, 0), ("wrong", 1)] {
+        let file = files.file(
+            &(login("SCRAM-SHA-512", "alice", password) + "security.protocol=SASL_PLAINTEXT"),
+        );
+        let line = format!("kafka-cluster cluster-id @ --config {}", file.display());
+        let output = tool(&secure.to_string(), &line, "");
+        assert_eq!(output.status.code(), Some(status), "{output:?}");
+        assert_eq!(errors(&output).contains("invalid credentials"), status == 1);
+    }
+    let client = files.file(&login("SCRAM-SHA-512", "alice", PASSWORD));
+    for (topic, status) in [("shop1", 0), ("shop2", 1), ("other", 1)] {
+        let line = format!(
+            "kafka-console-producer @ --topic {topic} --producer.config {} --producer-property security.protocol=SASL_PLAINTEXT",
+            client.display()
+        );
+        let output = tool(&secure.to_string(), &line, "x\n");
+        assert_eq!(output.status.code(), Some(status), "{output:?}");
+    }
+}
+
+#[test]
+fn an_unsupported_argument_is_named_and_changes_nothing() {
+    let broker = Broker::start();
+    broker.ok("topic create kept", b"");
+    for (line, cause) in [
+        (
+            "kafka-topics @ --create --topic t --replica-assignment 1",
+            "--replica-assignment is not supported",
+        ),
+        (
+            "kafka-topics @ --delete --topic kept --partitions 1",
+            "--partitions is not supported",
+        ),
+        ("kafka-topics @ --delete --topic k)|(x", "invalid regex"),
+        ("kafka-topics @ --delete", "--topic is required"),
+        ("kafka-topics @ --de --topic kept", "--de is not supported"),
+        (
+            "kafka-topics @ --create --topic t --partitions x",
+            "invalid value 'x'",
+        ),
+        (
+            "kafka-configs @ --alter --user a --add-config SCRAM-SHA-512=[hunter2]",
+            "password=PASSWORD",
+        ),
+        (
+            "kafka-configs @ --alter --topic kept --add-config a=b,hunter2",
+            "NAME=VALUE",
+        ),
+        (
+            "kafka-console-producer @ --topic t --property parse.headers=true",
+            "parse.headers",
+        ),
+        (
+            "kafka-console-consumer @ --topic t --group g --consumer-property enable.auto.commit=false",
+            "with a group",
+        ),
+        (
+            "kafka-acls @ --add --allow-principal User:a --topic * --resource-pattern-type prefixed",
+            "wildcard",
+        ),
+        (
+            "kafka-storage format --add-scram=hunter2",
+            "seedlog.scram.initial.users",
+        ),
+        ("kafka-server-start missing.properties", "does not exist"),
+    ] {
+        let output = tool(&broker.address, line, "x\n");
+        let text = errors(&output);
+        assert!(
+            output.status.code() == Some(2) && text.contains(cause) && !text.contains("hunter2"),
+            "{line}: {text}"
+        );
+    }
+    assert_eq!(broker.ok("topic list", b""), "kept\n");
+}
