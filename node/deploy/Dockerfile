@@ -5,18 +5,28 @@ COPY . .
 RUN cargo build --locked --profile dist -p seedlog
 
 FROM debian:bookworm-slim
-RUN apt-get update && apt-get install --yes --no-install-recommends ca-certificates && rm -rf /var/lib/apt/lists/*
+# Health checks call nc and netstat.
+RUN apt-get update && apt-get install --yes --no-install-recommends ca-certificates net-tools netcat-openbsd && rm -rf /var/lib/apt/lists/*
 RUN useradd --uid 10001 --no-create-home seedlog && install -d -o seedlog -g seedlog /var/lib/seedlog
 # The log directories of Kafka's images. A new volume takes their mode, and must suit `--user 1000` and `--user 1001` too.
 RUN install -d -o seedlog -g seedlog -m 1777 /var/lib/kafka /var/lib/kafka/data /bitnami/kafka /bitnami/kafka/data /tmp/kraft-combined-logs /tmp/kafka-logs
 COPY --from=build /source/target/dist/seedlog /usr/local/bin/seedlog
 COPY node/deploy/image/entrypoint /usr/local/bin/entrypoint
-# The scripts of Apache's and Confluent's images that Testcontainers runs.
+# Start scripts write into these.
+RUN install -d -o seedlog -g seedlog /opt/kafka /opt/bitnami/kafka/config /etc/confluent/docker /etc/kafka /etc/kafka/secrets
+COPY node/deploy/image/link-tools /usr/local/sbin/link-tools
+RUN /usr/local/sbin/link-tools
+# The scripts of Kafka's images that Testcontainers and compose files run.
 COPY node/deploy/image/run /etc/kafka/docker/run
 COPY node/deploy/image/run /etc/confluent/docker/run
 COPY node/deploy/image/run /etc/confluent/docker/launch
-COPY node/deploy/image/configure /etc/confluent/docker/configure
-COPY node/deploy/image/configure /etc/confluent/docker/bash-config
+COPY node/deploy/image/run /opt/bitnami/scripts/kafka/run.sh
+COPY --chown=seedlog node/deploy/image/configure /etc/confluent/docker/configure
+COPY --chown=seedlog node/deploy/image/configure /etc/confluent/docker/ensure
+COPY --chown=seedlog node/deploy/image/configure /etc/confluent/docker/bash-config
+COPY node/deploy/image/configure /opt/bitnami/scripts/kafka/setup.sh
+COPY node/deploy/image/entrypoint /opt/bitnami/scripts/kafka/entrypoint.sh
+COPY node/deploy/image/entrypoint /__cacert_entrypoint.sh
 USER 10001
 WORKDIR /var/lib/seedlog
 # Makes the node look for the mounts of Kafka's images.

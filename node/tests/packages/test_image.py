@@ -13,6 +13,7 @@ import subprocess
 import tempfile
 import time
 from contextlib import contextmanager
+from functools import cache
 from pathlib import Path
 from unittest.mock import patch
 
@@ -56,8 +57,17 @@ def python_launch(kraft):
 LAUNCHES = json.loads(Path(os.environ["JAVA_LAUNCHES"]).read_text()) | {"python": python_launch(False), "python-kraft": python_launch(True)}
 
 
+@cache
+def programs(*packages):
+    """Returns the paths below /usr of the programs in Debian's base image and in these packages."""
+    installed = subprocess.check_output(["dpkg-query", "-Wf", "${Priority} ${Package}\n"], text=True)
+    files = subprocess.check_output(["dpkg", "-L", *re.findall(r"^required (.*)", installed, re.M), *packages], text=True)
+    found = {name: f"{directory}/{name}" for directory, name in re.findall(r"^(?:/usr)?/(s?bin)/(.+)", files, re.M)}
+    return found | {name: found[target] for name, target in (("awk", "mawk"), ("nc", "nc.openbsd")) if target in found}
+
+
 class Image:
-    """A new container: the last stage of the Dockerfile over this machine's /usr.
+    """A new container: the last stage of the Dockerfile with this machine's copies of its Debian packages.
 
     The sandbox has one user, so a directory of root's is one without write permission.
     """
@@ -78,7 +88,14 @@ class Image:
                     self.add(target, b"")
                     self.mounts += ["--ro-bind", seedlog.binary(), target]
                 else:
-                    self.add(target, (CHECKOUT / source).read_bytes(), (CHECKOUT / source).stat().st_mode)
+                    mask = 0o777 if "--chown=seedlog" in options else 0o555
+                    self.add(target, (CHECKOUT / source).read_bytes(), (CHECKOUT / source).stat().st_mode & mask)
+            elif name == "RUN" and "apt-get" in value:
+                (self.root / "usr/bin").mkdir(parents=True)
+                for program, path in programs(*re.search(r"recommends (.*?) &&", value)[1].split()).items():
+                    (self.root / "usr/bin" / program).symlink_to(Path("/host", path))
+            elif name == "RUN" and value.startswith("/"):
+                subprocess.run([self.root / value[1:], self.root], check=True)
             elif name == "RUN":
                 writable += [word for word in value.partition("install -d -o seedlog")[2].split() if word.startswith("/")]
         self.add("/etc/hosts", b"127.0.0.1 localhost\n127.0.0.2 container\n")
@@ -86,7 +103,8 @@ class Image:
             (self.root / path[1:]).mkdir(parents=True, exist_ok=True)
         for path, _, _ in os.walk(self.root):
             os.chmod(path, 0o755 if path.removeprefix(str(self.root)) in writable else 0o555)
-        for name in ("bin", "lib", "lib64", "usr/bin", "usr/lib", "usr/lib64"):
+        (self.root / "bin").symlink_to("usr/bin")
+        for name in ("lib", "lib64", "usr/lib", "usr/lib64"):
             (self.root / name).symlink_to(Path("/host", Path(name).name))
         self.mount(self.instructions["VOLUME"], f"anonymous-{self.root.name}")
 
@@ -107,7 +125,7 @@ class Image:
         staged.rename(self.root / path[1:])
 
     @contextmanager
-    def run(self, command=None, environment=None, entrypoint=None):
+    def run(self, command=None, environment=None, entrypoint=None, log=None):
         image = self.instructions
         sandbox = [shutil.which("bwrap"), "--die-with-parent", "--unshare-pid", "--as-pid-1", "--unshare-uts", "--hostname", "container"]
         sandbox += ["--unshare-user", "--uid", image["USER"], "--cap-drop", "ALL", "--bind", self.root, "/", "--ro-bind", "/usr", "/host"]
@@ -115,10 +133,17 @@ class Image:
         variables = dict([image["ENV"].split("=")], PATH="/usr/local/bin:/usr/bin") | (environment or {})
         arguments = [*sandbox, *(entrypoint or json.loads(image["ENTRYPOINT"])), *(command or json.loads(image["CMD"]))]
         with (
-            self.log.open("w") as log,
-            running(arguments, env={k: str(v) for k, v in variables.items()}, stdout=log, stderr=log) as process,
+            (log or self.log).open("w") as output,
+            running(arguments, env={k: str(v) for k, v in variables.items()}, stdout=output, stderr=output) as process,
         ):
             yield process
+
+    def shell(self, script, status=0):
+        """Runs a script beside the container's process, as a health check is run."""
+        log = self.log.with_name("shell")
+        with self.run(["-c", script], entrypoint=["/bin/sh"], log=log) as process:
+            assert process.wait(120) == status, log.read_text()
+        return log.read_text()
 
     def wait_for(self, process, pattern):
         deadline = time.monotonic() + 60
@@ -205,6 +230,82 @@ def test_testcontainers_starts_a_broker(name, tmp_path):
         address = "127.0.0.2:29092" if name == "java-listener" else f"localhost:{MAPPED_PORT}"
         # The Python module leaves the transaction log at three replicas, which one Kafka broker cannot create either.
         assert_round_trip(address, transactional=name.startswith("java"))
+
+
+@pytest.mark.parametrize(("directory", "vendor"), [("/opt/kafka", "kafka"), ("/tmp", "confluent")], ids=["rust", "node"])
+def test_a_start_script_that_is_written_in_the_container_starts_a_broker(directory, vendor, tmp_path):
+    image, script = Image(tmp_path), f"{directory}/start.sh"
+    environment = {
+        "KAFKA_BROKER_ID": 1,
+        "KAFKA_LISTENERS": "PLAINTEXT://0.0.0.0:9092,BROKER://0.0.0.0:9093,CONTROLLER://0.0.0.0:9094",
+        "KAFKA_LISTENER_SECURITY_PROTOCOL_MAP": "BROKER:PLAINTEXT,PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT",
+        "KAFKA_INTER_BROKER_LISTENER_NAME": "BROKER",
+        "KAFKA_CONTROLLER_LISTENER_NAMES": "CONTROLLER",
+        "KAFKA_CONTROLLER_QUORUM_VOTERS": "1@localhost:9094",
+        "KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR": 1,
+    }
+    text = f"KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://localhost:9092,BROKER://localhost:9093 /etc/{vendor}/docker/run"
+    with image.run(["-c", f"until [ -s {script} ]; do sleep 0.1; done; chmod +x {script}; {script}"], environment, ["bash"]) as container:
+        image.shell(f"echo '{text}' >{script}")
+        image.wait_for(container, ".*Kafka Server started.*")
+        assert_round_trip("localhost:9092", transactional=False)
+
+
+def test_health_checks_pass_only_while_the_broker_runs(tmp_path):
+    image = Image(tmp_path)
+    probes = ["nc -z localhost 9092", "echo >/dev/tcp/localhost/9092", "netstat -ltn | grep 9092", "cub kafka-ready -b localhost:9092 1 3"]
+    with image.broker():
+        for probe in probes:
+            image.shell(probe)
+        for directory in ("", "/bin/", "/opt/kafka/bin/", "/opt/bitnami/kafka/bin/"):
+            assert "(id: 1 " in image.shell(f"{directory}kafka-broker-api-versions.sh --bootstrap-server :9092")
+    for probe in probes:
+        image.shell(probe, status=1)
+    for link in (image.root / "opt/kafka/bin").iterdir():
+        assert f"Usage: {link.stem} " in image.shell(f"{link.name} --help")
+
+
+def test_an_init_container_waits_for_the_broker(tmp_path):
+    command = ["kafka-topics", "--bootstrap-server", "localhost:9092", "--create", "--topic", "orders"]
+    with Image(tmp_path).run(command, log=tmp_path / "init") as init, Image(tmp_path).broker():
+        assert init.wait(60) == 0
+        assert cli("topic", "list") == "orders\n"
+
+
+def test_custom_start_commands_start_a_broker_or_name_the_change(tmp_path):
+    storage = "kafka-storage format --ignore-formatted -t $(kafka-storage random-uuid) -c /etc/kafka/kafka.properties"
+    patch = 'cd /etc/confluent/docker && sed -i /ZOOKEEPER/d configure && echo "{}" >>ensure && /etc/confluent/docker/run'
+    for script in (
+        patch.format(storage),
+        "echo node.id=1 >/tmp/node && kafka-server-start /tmp/node --override listeners=PLAINTEXT://localhost:9092",
+        "/opt/bitnami/scripts/kafka/entrypoint.sh /opt/bitnami/scripts/kafka/run.sh",
+    ):
+        store_records(Image(tmp_path), command=["bash", "-c", script])
+    assert "seedlog.scram.initial.users" in Image(tmp_path).rejection(command=["bash", "-c", patch.format(f"{storage} --add-scram x")])
+
+
+@pytest.mark.parametrize(
+    "script",
+    [
+        "echo export KAFKA_NUM_PARTITIONS=5 >>/etc/confluent/docker/bash-config; /etc/confluent/docker/run",
+        "echo num.partitions=5 >>/etc/kafka/kafka.properties; /etc/confluent/docker/launch",
+        "echo num.partitions=5 >>/opt/bitnami/kafka/config/server.properties; /opt/bitnami/scripts/kafka/run.sh",
+    ],
+)
+def test_settings_that_a_start_script_appends_apply(script, tmp_path):
+    with Image(tmp_path).broker(command=["bash", "-c", script]):
+        assert broker_settings()["num.partitions"] == "5"
+
+
+def test_the_variable_of_the_roles_tells_which_image_a_service_was_written_for(tmp_path):
+    node = {"KAFKA_LISTENERS": "PLAINTEXT://:9092,CONTROLLER://:9093", "KAFKA_CONTROLLER_LISTENER_NAMES": "CONTROLLER"}
+    bitnami, conflict = node | {"KAFKA_CFG_PROCESS_ROLES": "broker,controller"}, {"KAFKA_NUM_PARTITIONS": 2, "KAFKA_CFG_NUM_PARTITIONS": 3}
+    with Image(tmp_path).broker(bitnami):
+        assert_round_trip("localhost:9092", transactional=True)
+    assert "unset one of them" in Image(tmp_path).rejection(bitnami | conflict)
+    with Image(tmp_path).broker(node | conflict | {"KAFKA_PROCESS_ROLES": "broker,controller"}):
+        settings = broker_settings()
+    assert (settings["num.partitions"], settings["offsets.topic.replication.factor"]) == ("2", "3")
 
 
 def test_arguments_are_those_of_seedlog(tmp_path):
