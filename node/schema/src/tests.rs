@@ -143,6 +143,8 @@ fn protobuf_numbers_are_exact_or_rejected() {
     for (kind, value, expected) in [
         ("float", "0.1", "{'a':0.1}"),
         ("float", "'NaN'", "{'a':'NaN'}"),
+        ("float", "'1e-9999'", "!would round"),
+        ("double", "'1e9999'", "!would round"),
         ("int64", "9007199254740993", "{'a':'9007199254740993'}"),
         ("int64", "1.234567890123456e18", "!would round"),
         ("uint64", "18446744073709551616", "!would round"),

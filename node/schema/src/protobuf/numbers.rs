@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use crate::{
     Error,
-    numbers::{decimal, keeps, written},
+    numbers::{keeps, written},
 };
 
 /// A double holds every integer below this.
@@ -24,7 +24,7 @@ pub(super) fn check(kind: &Kind, value: &Value) -> Result<(), Error> {
 
 fn is_kept(kind: &Kind, value: &Value) -> bool {
     // NaN and the infinities have no digits.
-    let text = || written(value).filter(|it| decimal(it).is_some());
+    let text = || written(value).filter(|it| it.bytes().any(|it| it.is_ascii_digit()));
     match kind {
         Kind::Float => text().is_none_or(|text| text.parse().is_ok_and(|it: f32| keeps(it, &text))),
         Kind::Double => {
