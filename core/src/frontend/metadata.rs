@@ -50,10 +50,10 @@ pub(super) fn execute(
             .coordinators
             .create_topic(services, call, context, &name);
     }
-    missing.retain(|name| {
-        services.cluster.is_led()
-            && quotas::mutations::admits_auto_creation(frontend, services, context, name)
-    });
+    if !services.cluster.is_led() {
+        missing.clear();
+    }
+    quotas::mutations::limit_auto_creation(frontend, services, call, context, &mut missing);
     if missing.is_empty() {
         return respond(frontend, services, call, &request, &BTreeMap::new());
     }

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, convert::identity};
 
-use super::{Frontend, Services, alter_configs, find_coordinator, metadata};
+use super::{Frontend, Services, alter_configs, find_coordinator, metadata, quotas::mutations};
 use crate::{
     cluster::ReplyTo,
     controller::{AnyReply, ControllerReply, decide::legacy_result},
@@ -33,7 +33,15 @@ impl Frontend {
             ReplyTo::Metadata(waiting) => {
                 let (call, request) = *waiting;
                 let rejected = match reply {
-                    AnyReply::Public(ControllerReply::CreateTopics(response)) => denied(&response),
+                    AnyReply::Public(ControllerReply::CreateTopics(response)) => {
+                        mutations::settle_auto_creation(
+                            self,
+                            services.now.instant,
+                            call,
+                            &response,
+                        );
+                        denied(&response)
+                    }
                     _ => BTreeMap::new(),
                 };
                 return metadata::respond(self, services, call, &request, &rejected);

@@ -81,6 +81,23 @@ fn denials_name_the_principal_and_the_operation() {
 }
 
 #[test]
+fn a_mutation_quota_that_outlasts_the_timeout_is_named() {
+    let broker = broker();
+    broker.ok(
+        "quota set --default-user controller_mutation_rate=0.0001",
+        b"",
+    );
+    broker.ok("topic create first", b"");
+    for line in [
+        "topic create second",
+        "topic alter first --partitions 9",
+        "topic delete first",
+    ] {
+        broker.reports(line, 1, "THROTTLING_QUOTA_EXCEEDED");
+    }
+}
+
+#[test]
 fn quotas_are_filtered_and_a_missing_one_is_not_altered() {
     let broker = broker();
     broker.ok(

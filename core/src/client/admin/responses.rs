@@ -48,10 +48,19 @@ impl Admin {
                     .map($read)
             };
         }
+        let mut throttle_ms = 0;
+        macro_rules! decode_throttled {
+            ($request:ty, $read:expr) => {
+                decode!($request, |response| {
+                    throttle_ms = u64::try_from(response.throttle_time_ms).unwrap_or(0);
+                    $read(response)
+                })
+            };
+        }
         let unit_results: Option<UnitResults> = match requested.api {
-            ApiKey::CreateTopics => decode!(CreateTopicsRequestData, created),
-            ApiKey::DeleteTopics => decode!(DeleteTopicsRequestData, deleted),
-            ApiKey::CreatePartitions => decode!(CreatePartitionsRequestData, grown),
+            ApiKey::CreateTopics => decode_throttled!(CreateTopicsRequestData, created),
+            ApiKey::DeleteTopics => decode_throttled!(DeleteTopicsRequestData, deleted),
+            ApiKey::CreatePartitions => decode_throttled!(CreatePartitionsRequestData, grown),
             ApiKey::DescribeConfigs => decode!(DescribeConfigsRequestData, configs),
             ApiKey::IncrementalAlterConfigs => {
                 decode!(IncrementalAlterConfigsRequestData, altered)
@@ -72,12 +81,12 @@ impl Admin {
             _ => None,
         };
         match unit_results {
-            Some(unit_results) => self.take(requested, unit_results),
+            Some(unit_results) => self.take(requested, unit_results, throttle_ms),
             None => self.on_lost(requested),
         }
     }
 
-    fn take(&mut self, request: InFlightRequest, unit_results: UnitResults) {
+    fn take(&mut self, request: InFlightRequest, unit_results: UnitResults, throttle_ms: u64) {
         let Some(open) = self.calls.get_mut(&request.call) else {
             return;
         };
@@ -85,11 +94,15 @@ impl Admin {
         // A hedged request to another broker may have completed first.
         retry.retain(|unit| open.in_flight.contains(unit) || open.left.contains(unit));
         let mut error = None;
+        // The broker would read a retry only after the call has timed out, and might still apply it.
+        let is_too_late = self.now.plus_millis(throttle_ms) >= open.deadline;
         for (unit, code, write) in unit_results {
             if !retry.contains(&unit) {
                 continue;
             }
-            if should_retry(request.api, code) {
+            if should_retry(request.api, code)
+                && !(is_too_late && code == ErrorCode::ThrottlingQuotaExceeded)
+            {
                 error = Some(code);
                 continue;
             }

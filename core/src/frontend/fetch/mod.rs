@@ -90,7 +90,7 @@ pub(super) fn execute(
     advance(frontend, services, id, fetching);
 }
 
-fn may_replicate(services: &Services<'_>, client: &RequestContext) -> bool {
+pub(super) fn may_replicate(services: &Services<'_>, client: &RequestContext) -> bool {
     let acls = services.cluster.image().acls();
     (client.subject.as_ref())
         .is_none_or(|it| it.may(acls, Operation::ClusterAction, Resource::Cluster, CLUSTER))

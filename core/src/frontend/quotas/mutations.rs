@@ -54,6 +54,22 @@ impl Mutations {
         self.charged.insert(name.to_owned(), partitions);
         true
     }
+
+    fn refund_if_failed(
+        &mut self,
+        buckets: &mut Buckets,
+        now: Instant,
+        name: &KafkaString,
+        code: i16,
+    ) {
+        // A change that has timed out may still be committed.
+        if code != 0
+            && code != ErrorCode::RequestTimedOut.code()
+            && let Some(count) = self.charged.remove(name.as_str())
+        {
+            buckets.refund(self.quota, count.into(), now);
+        }
+    }
 }
 
 fn default_partitions(services: &Services<'_>) -> i32 {
@@ -132,7 +148,7 @@ fn results(response: &ResponseBody) -> Vec<(&KafkaString, i16)> {
             .iter()
             .filter_map(|it| Some((it.name.as_ref()?, it.error_code)))
             .collect(),
-        other => unreachable!("{} changes no partitions", other.api()),
+        _ => Vec::new(),
     }
 }
 
@@ -178,15 +194,9 @@ pub(in crate::frontend) fn settle(
 ) {
     let (buckets, now) = (&mut frontend.quotas.mutations, services.now.instant);
     for (name, code) in results(response) {
-        // A change that has timed out may still be committed.
-        if code != 0
-            && code != ErrorCode::RequestTimedOut.code()
-            && let Some(count) = mutations.charged.remove(name.as_str())
-        {
-            buckets.refund(mutations.quota, count.into(), now);
-        }
+        mutations.refund_if_failed(buckets, now, name, code);
     }
-    if mutations.has_rejected || !mutations.is_strict && !mutations.charged.is_empty() {
+    if mutations.rejected.is_some() || !mutations.is_strict && !mutations.charged.is_empty() {
         let overdraft = buckets.overdraft(mutations.quota, now);
         frontend.delay(services, call, overdraft.min(THROTTLE_MAX));
     }
@@ -195,19 +205,42 @@ pub(in crate::frontend) fn settle(
     }
 }
 
-/// Charges the creation of a topic by a Metadata request. Without credit the topic stays unknown, and the client asks again.
-pub(in crate::frontend) fn admits_auto_creation(
+/// Charges the topics that a Metadata request creates. One without credit stays unknown, and the client asks again.
+pub(in crate::frontend) fn limit_auto_creation(
     frontend: &mut Frontend,
     services: &Services<'_>,
+    call: Call,
     context: &RequestContext,
-    name: &str,
-) -> bool {
-    Quota::of(services.cluster.image(), context, QuotaKey::MUTATIONS).is_none_or(|quota| {
-        Mutations::new(quota, true).admits(
-            &mut frontend.quotas.mutations,
-            services.now.instant,
-            name,
-            default_partitions(services),
-        )
-    })
+    names: &mut Vec<String>,
+) {
+    if !names.is_empty()
+        && let Some(quota) = Quota::of(services.cluster.image(), context, QuotaKey::MUTATIONS)
+    {
+        let (buckets, now) = (&mut frontend.quotas.mutations, services.now.instant);
+        let (mut mutations, count) = (Mutations::new(quota, true), default_partitions(services));
+        names.retain(|name| mutations.admits(buckets, now, name, count));
+        if let Some(amendments) = frontend.connections.amendments(call.token) {
+            amendments.mutations = Some(Box::new(mutations));
+        }
+    }
+}
+
+/// Refunds failed automatic creations. Clients repeat them, which would leave no credit for other topics.
+pub(in crate::frontend) fn settle_auto_creation(
+    frontend: &mut Frontend,
+    now: Instant,
+    call: Call,
+    response: &m::CreateTopicsResponseData,
+) {
+    let amendments = frontend.connections.amendments(call.token);
+    if let Some(mutations) = amendments.and_then(|it| it.mutations.as_mut()) {
+        for topic in &response.topics {
+            mutations.refund_if_failed(
+                &mut frontend.quotas.mutations,
+                now,
+                &topic.name,
+                topic.error_code,
+            );
+        }
+    }
 }

@@ -3,9 +3,8 @@
 use super::Quota;
 use crate::{
     controller::image::QuotaKey,
-    frontend::{Call, Frontend, RequestContext, Services},
+    frontend::{Call, Frontend, RequestContext, Services, fetch::may_replicate},
     protocol::{Listener, RequestBody},
-    registry,
 };
 
 const REQUEST_NANOS: usize = 20_000;
@@ -16,18 +15,29 @@ fn cost(requests: usize, bytes: usize) -> f64 {
     (requests * REQUEST_NANOS + bytes * BYTE_NANOS) as f64 / NANOS_PER_PERCENT
 }
 
-/// Returns whether a request is part of a login, or needs the permissions of a broker.
-fn is_exempt(call: Call, body: &RequestBody) -> bool {
+/// Returns whether a request is part of a login, or comes from a broker, whose connections serve all clients.
+fn is_exempt(
+    services: &Services<'_>,
+    call: Call,
+    context: &RequestContext,
+    body: &RequestBody,
+) -> bool {
     match body {
         // A client repeats it once if its version was too high.
         RequestBody::ApiVersions(_) => call.token.seq <= 2,
         RequestBody::Fetch(request) => request.replica_id >= 0,
         RequestBody::AddPartitionsToTxn(_) => call.version >= 4,
-        RequestBody::ReadShareGroupState(_) => registry::carried(body).is_none(),
+        RequestBody::ListOffsets(request) => {
+            // A coordinator asks as a consumer does, for the offsets of a share group.
+            let id = context.client_id.as_bytes();
+            let is_coordinator = id.starts_with(b"broker-") && id.ends_with(b"-txn");
+            (request.replica_id >= 0 || is_coordinator) && may_replicate(services, context)
+        }
         RequestBody::SaslHandshake(_)
         | RequestBody::SaslAuthenticate(_)
         | RequestBody::WriteTxnMarkers(_)
         | RequestBody::InitializeShareGroupState(_)
+        | RequestBody::ReadShareGroupState(_)
         | RequestBody::WriteShareGroupState(_)
         | RequestBody::DeleteShareGroupState(_)
         | RequestBody::ReadShareGroupStateSummary(_) => true,
@@ -48,7 +58,9 @@ pub(in crate::frontend) fn charge(
     let Some(quota) = Quota::of(services.cluster.image(), context, QuotaKey::REQUESTS) else {
         return;
     };
-    if frontend.kind(connection) == Listener::Controller || !is_denied && is_exempt(call, body) {
+    if frontend.kind(connection) == Listener::Controller
+        || !is_denied && is_exempt(services, call, context, body)
+    {
         return;
     }
     let bytes = frontend.connections.request_bytes(call.token);

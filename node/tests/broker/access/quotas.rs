@@ -220,6 +220,52 @@ fn request_percentage_delays_each_kind_of_request_by_at_most_a_window() {
 }
 
 #[test]
+fn request_percentage_spares_the_requests_of_brokers() {
+    let dir = temp_dir();
+    let node = Node::start(dir.path(), "");
+    set(&node, &[("user", None)], REQUESTS, 1e-6);
+    for (user, id, replica, millis) in [
+        ("admin", "broker-2", 2, 0),
+        ("admin", "broker-2-txn", -1, 0),
+        ("admin", "app", -1, 1000),
+        ("alice", "broker-2-txn", 2, 1000),
+    ] {
+        let request = m::ListOffsetsRequestData::default().with_replica_id(replica);
+        let frame = seedlog_core::protocol::encode_request(7, 1, id, &request).unwrap();
+        let mut client = node.client(user);
+        client.send_bytes(&frame).unwrap();
+        let frame = client.read_frame().unwrap().into();
+        let (_, response) = decode_response::<m::ListOffsetsRequestData>(7, &frame).unwrap();
+        assert_eq!(response.throttle_time_ms, millis, "{user} {id}");
+    }
+    // The burst covers one small request, but not the registry's command.
+    set(&node, &[("user", None)], REQUESTS, 3e-4);
+    let command = seedlog_core::registry::Command::Subject("s".repeat(50_000));
+    node.client("admin").call(0, &command.to_request()).unwrap();
+    let next = node.send::<m::ListGroupsRequestData>("admin", 1, Style::Valid(0));
+    assert_eq!(next.throttle_time_ms, 0);
+}
+
+#[test]
+fn a_failed_automatic_creation_uses_no_mutation_quota() {
+    let dir = temp_dir();
+    let node = start(dir.path());
+    set(&node, &[ALICE], MUTATIONS, 1e-4);
+    for (name, code) in [("not a name", 17), ("first", 0), ("second", 3)] {
+        let topic = m::MetadataRequestTopic::default().with_name(Some(text(name)));
+        let request = m::MetadataRequestData::default()
+            .with_topics(Some(vec![topic]))
+            .with_allow_auto_topic_creation(true);
+        let response = node.client("alice").call(12, &request).unwrap();
+        assert_eq!(
+            (response.topics[0].error_code, response.throttle_time_ms),
+            (code, 0),
+            "{name}"
+        );
+    }
+}
+
+#[test]
 fn controller_mutation_rate_admits_topics_while_there_is_credit() {
     let dir = temp_dir();
     let node = Node::start(
