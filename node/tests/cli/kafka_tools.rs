@@ -115,7 +115,7 @@ fn a_topic_argument_is_a_pattern_for_whole_names() {
         ok(
             &broker,
             &format!(
-                "kafka-topics @ -create --if-not-exists --topic={name} --partition 2 --replication-factor 1"
+                "kafka-topics @ -create --if-not-exists --topic={name} --partitions 2 --replication-factor 1"
             ),
         );
     }
@@ -258,7 +258,10 @@ fn an_unsupported_argument_is_named_and_changes_nothing() {
         ),
         ("kafka-topics @ --delete --topic k)|(x", "invalid regex"),
         ("kafka-topics @ --delete", "--topic is required"),
-        ("kafka-topics @ --de --topic kept", "--de is not supported"),
+        (
+            "kafka-topics @ --del --topic kept",
+            "--del is not supported",
+        ),
         (
             "kafka-topics @ --create --topic t --partitions x",
             "invalid value 'x'",
@@ -297,4 +300,57 @@ fn an_unsupported_argument_is_named_and_changes_nothing() {
         );
     }
     assert_eq!(broker.ok("topic list", b""), "kept\n");
+}
+
+#[track_caller]
+fn assert_usage_error(address: &str, line: &str, cause: &str) {
+    let output = tool(address, line, "");
+    assert!(
+        output.status.code() == Some(2) && errors(&output).contains(cause),
+        "{line}: {output:?}"
+    );
+}
+
+#[test]
+fn no_acl_is_added_that_kafkas_tool_would_not_add() {
+    let dir = temp_dir();
+    let settings = "super.users=User:ANONYMOUS\nauthorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    let site = Site::new(dir.path(), None, settings);
+    let (_node, address) = (site.start(), site.address().to_string());
+    for (flags, cause) in [
+        ("--cluster --resource-pattern-type prefixed", "literal"),
+        ("--allow-principal alice", "User:NAME"),
+        ("--allow-principal service:alice", "User:NAME"),
+        ("--operation Read,Delete", "--topic has no operation"),
+        ("--group g --operation Write", "--group has no operation"),
+        ("--cluster --operation Delete", "--cluster has no operation"),
+        ("--consumer", "needs --group"),
+        ("--producer --deny-principal User:b", "takes --operation"),
+    ] {
+        let line = format!("kafka-acls @ --add --allow-principal User:a --topic t {flags}");
+        assert_usage_error(&address, &line, cause);
+    }
+    let run = |line: &str| String::from_utf8(tool(&address, line, "").stdout).unwrap();
+    assert!(!run("kafka-acls @ --list").contains("User:"));
+    run("kafka-acls @ --add --deny-principal User:a --group g\r");
+    assert!(run("kafka-acls @ --list --group g").contains("deny"));
+}
+
+#[test]
+fn a_contradictory_config_change_is_rejected_whole() {
+    let broker = Broker::start();
+    let tool = "kafka-configs @ --broker-defaults";
+    ok(
+        &broker,
+        &format!("{tool} --alter --add-config log.retention.ms=-1"),
+    );
+    for (flags, cause) in [
+        ("--delete-config log.retention.ms", "both added and deleted"),
+        ("--add-config log.retention.ms=2", "only once"),
+        ("--add-config-file /dev/null", "--add-config-file"),
+    ] {
+        let line = format!("{tool} --alter --add-config log.retention.ms=1 {flags}");
+        assert_usage_error(&broker.address, &line, cause);
+    }
+    prints(&broker, &format!("{tool} --describe"), "retention.ms=-1 ");
 }

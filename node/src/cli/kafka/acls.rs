@@ -1,4 +1,4 @@
-//! `kafka-acls`.
+//! `kafka-acls`. `seedlog acl` is more lenient, so what Kafka would not grant is rejected here.
 
 use super::{Flags, Tool, ToolError, target::Target, usage};
 
@@ -10,8 +10,27 @@ pub(super) const TOOL: Tool = Tool {
     run,
 };
 
+/// The flag of each resource type, and its operations besides `all` and `describe`.
+const OPERATIONS: [(&str, &str); 4] = [
+    (
+        "--topic",
+        "read write create delete alter describe-configs alter-configs",
+    ),
+    ("--group", "read delete describe-configs alter-configs"),
+    ("--transactional-id", "write two-phase-commit"),
+    (
+        "--cluster",
+        "create alter cluster-action idempotent-write describe-configs alter-configs",
+    ),
+];
+
 fn run(mut flags: Flags) -> Result<(), ToolError> {
-    let mut shared = flags.forward(&["topic", "group", "transactional-id", "cluster"]);
+    let mut shared = flags.forward(&["transactional-id", "cluster"]);
+    // Kafka trims only these.
+    for kind in ["topic", "group"] {
+        let names = flags.values(kind);
+        shared.extend(names.iter().map(|it| format!("--{kind}={}", it.trim())));
+    }
     if flags.action(&["add", "list"])? == "list" {
         return Target::new(flags)?.run("acl list", &shared);
     }
@@ -24,17 +43,14 @@ fn run(mut flags: Flags) -> Result<(), ToolError> {
                 "* is a wildcard only with --resource-pattern-type literal",
             ));
         }
+        // Kafka skips the cluster.
+        Some("prefixed") if has(&shared, "--cluster") => {
+            return Err(usage("--cluster needs --resource-pattern-type literal"));
+        }
         Some("prefixed") => shared.push("--prefixed".to_owned()),
         Some(_) => return Err(usage("--resource-pattern-type must be literal or prefixed")),
     }
-    let mut rights = flags.forward(&["producer", "consumer"]);
-    if rights.is_empty() {
-        rights.extend(
-            or(flags.values("operation"), "all")
-                .iter()
-                .map(|it| operation(it)),
-        );
-    }
+    let rights = rights(&mut flags, &shared)?;
     shared.extend(rights.into_iter().chain(flags.forward(&["force"])));
     let mut commands = Vec::new();
     // Denials go first, in case a later command fails.
@@ -48,7 +64,7 @@ fn run(mut flags: Flags) -> Result<(), ToolError> {
                 let own = [
                     format!("--host={}", host.trim()),
                     "--".to_owned(),
-                    principal.trim().to_owned(),
+                    typed(principal.trim())?.to_owned(),
                 ];
                 commands.push((command, [&shared[..], &own].concat()));
             }
@@ -71,10 +87,50 @@ fn or(values: Vec<String>, default: &str) -> Vec<String> {
     }
 }
 
-/// Kafka writes `DescribeConfigs` for `describe-configs`.
-fn operation(name: &str) -> String {
-    let name = name.trim().to_ascii_lowercase().replace(['_', '-'], "");
-    let parts = ["configs", "action", "write", "tokens"].into_iter();
-    let name = parts.fold(name, |name, part| name.replace(part, &format!("-{part}")));
-    format!("--operation={}", name.trim_start_matches('-'))
+fn has(words: &[String], flag: &str) -> bool {
+    words.iter().any(|it| it.starts_with(flag))
+}
+
+/// `seedlog acl` would read any other principal as a user's name.
+fn typed(principal: &str) -> Result<&str, ToolError> {
+    match principal.split_once(':') {
+        Some(("User" | "Group", _)) => Ok(principal),
+        _ => Err(usage(format!(
+            "the principal '{principal}' must have the form User:NAME"
+        ))),
+    }
+}
+
+fn rights(flags: &mut Flags, resources: &[String]) -> Result<Vec<String>, ToolError> {
+    let roles = flags.forward(&["producer", "consumer"]);
+    if roles.is_empty() {
+        let names = or(flags.values("operation"), "all");
+        return names
+            .iter()
+            .map(|it| operation(it.trim(), resources))
+            .collect();
+    }
+    if flags.has("deny-principal") {
+        return Err(usage(
+            "--deny-principal takes --operation, not --producer or --consumer",
+        ));
+    }
+    if has(&roles, "--consumer") && !has(resources, "--group") {
+        return Err(usage("--consumer needs --group"));
+    }
+    Ok(roles)
+}
+
+/// Kafka writes `DescribeConfigs` for `describe-configs`. The operation must apply to every resource.
+fn operation(name: &str, resources: &[String]) -> Result<String, ToolError> {
+    let mut word = Err(usage(
+        "--add needs --topic, --group, --transactional-id or --cluster",
+    ));
+    for (flag, own) in OPERATIONS.iter().filter(|it| has(resources, it.0)) {
+        let mut known = own.split(' ').chain(["all", "describe"]);
+        let found = known.find(|it| it.replace('-', "").eq_ignore_ascii_case(name));
+        let found = found.ok_or_else(|| usage(format!("{flag} has no operation '{name}'")))?;
+        word = Ok(format!("--operation={found}"));
+    }
+    word
 }

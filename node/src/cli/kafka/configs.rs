@@ -42,10 +42,10 @@ fn run(mut flags: Flags) -> Result<(), ToolError> {
         let all = flags.has("all");
         return describe(&Target::new(flags)?, &entities, all);
     }
-    let mut added = read_file(&mut flags, "add-config-file")?;
-    for text in flags.values("add-config") {
-        added.extend(pairs(&text)?);
-    }
+    let added = match flags.value::<String>("add-config")? {
+        Some(text) => pairs(&text)?,
+        None => read_file(&mut flags, "add-config-file")?,
+    };
     let deleted = flags.values("delete-config").join(",");
     let deleted = Vec::from_iter(
         deleted
@@ -55,6 +55,9 @@ fn run(mut flags: Flags) -> Result<(), ToolError> {
     );
     if added.is_empty() && deleted.is_empty() {
         return Err(usage("--alter needs --add-config or --delete-config"));
+    }
+    if let Some(name) = deleted.iter().find(|it| added.contains_key(**it)) {
+        return Err(usage(format!("{name} is both added and deleted")));
     }
     if entities.iter().any(|it| matches!(it.1, Name::Every)) {
         return Err(usage("--alter needs --entity-name or --entity-default"));

@@ -1,8 +1,8 @@
-//! Parses flags as Kafka's tools do: with one or two dashes, and under any unique prefix.
+//! Parses flags as Kafka's tools do: with one or two dashes.
 
 use std::{collections::VecDeque, str::FromStr};
 
-use super::{ToolError, usage};
+use super::{Tool, ToolError, usage};
 use crate::cli::output::print_error;
 
 /// The arguments that a tool has yet to take. [`Flags::finish`] rejects the flags that remain, so none is ignored.
@@ -12,7 +12,7 @@ pub(super) struct Flags {
 }
 
 impl Flags {
-    pub(super) fn parse(known: &'static str, words: Vec<String>) -> Result<Self, ToolError> {
+    pub(super) fn parse(tool: &Tool, words: Vec<String>) -> Result<Self, ToolError> {
         let (mut given, mut operands) = (Vec::new(), VecDeque::new());
         let mut words = words.into_iter();
         while let Some(word) = words.next() {
@@ -24,7 +24,7 @@ impl Flags {
                 Some((written, value)) => (written, Some(value.to_owned())),
                 None => (word.as_str(), None),
             };
-            let flag = find(known, written.trim_start_matches('-'))
+            let flag = find(tool, written.trim_start_matches('-'))
                 .ok_or_else(|| usage(format!("{written} is not supported; {}", remedy(written))))?;
             let value = match (flag.ends_with('='), inline) {
                 (true, None) => Some(
@@ -113,9 +113,13 @@ fn names(flag: &str) -> impl Iterator<Item = &str> {
     flag.trim_end_matches('=').split('|')
 }
 
-fn find(known: &'static str, written: &str) -> Option<&'static str> {
-    let all = || known.split(' ').chain(["help|h", "version"]);
+fn find(tool: &Tool, written: &str) -> Option<&'static str> {
+    let all = || tool.flags.split(' ').chain(["help|h", "version"]);
     let exact = all().find(|flag| names(flag).any(|name| name == written));
+    // Only the tools with subcommands accept a unique prefix.
+    if tool.operands.is_empty() {
+        return exact;
+    }
     let mut longer = all().filter(|flag| names(flag).any(|name| name.starts_with(written)));
     exact.or_else(|| longer.next().filter(|_| longer.next().is_none()))
 }

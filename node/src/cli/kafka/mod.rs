@@ -86,7 +86,7 @@ pub(super) fn run() -> Option<ExitCode> {
 fn run_tool(tool: &Tool) -> Result<(), ToolError> {
     let words: Result<_, _> = env::args_os().skip(1).map(|it| it.into_string()).collect();
     let words = words.map_err(|_| usage("an argument is not UTF-8"))?;
-    let mut flags = Flags::parse(tool.flags, words)?;
+    let mut flags = Flags::parse(tool, words)?;
     if flags.has("version") {
         return Ok(print(concat!("seedlog ", env!("CARGO_PKG_VERSION")))?);
     }
