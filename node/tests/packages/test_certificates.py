@@ -101,6 +101,21 @@ def test_a_shape_that_java_accepts_is_admitted_only_from_a_trusted_issuer(name, 
         assert not is_admitted(foreign, version)
 
 
+@pytest.mark.parametrize("name", ADMITTED)
+def test_an_admitted_shape_gets_every_other_check(name, authorities, image):
+    shape, trusted = ADMITTED[name], authorities[0]
+    extensions = shape.get("extensions", LEAF)
+    issue(trusted, "same-shape", **shape)
+    flaws = [{"days": 0}, {"issuer": "same-shape"}, {"issuer": "old-client"}, {"issuer": None}]
+    if extensions not in ("", ANY):
+        flaws.append({"extensions": f"{extensions}\nextendedKeyUsage=serverAuth"})
+    certificates = [issue(trusted, f"flawed-{at}", **shape | flaw) for at, flaw in enumerate(flaws)]
+    # The first is valid for the second in which it was issued.
+    time.sleep(1)
+    for certificate, flaw in zip(certificates, flaws):
+        assert not any(is_admitted(certificate, version) for version in VERSIONS), flaw
+
+
 @pytest.mark.parametrize("name", REJECTED)
 def test_the_log_names_the_cause_of_a_rejection(name, authorities, image):
     shape, cause = REJECTED[name]
