@@ -308,6 +308,36 @@ def test_the_variable_of_the_roles_tells_which_image_a_service_was_written_for(t
     assert (settings["num.partitions"], settings["offsets.topic.replication.factor"]) == ("2", "3")
 
 
+@pytest.mark.parametrize(
+    ("variables", "arguments"),
+    [
+        ({"KAFKA_PROCESS_ROLES": "broker,controller"}, []),
+        ({"KAFKA_CFG_DEFAULT_REPLICATION_FACTOR": 3}, []),
+        ({"KAFKA_CFG_CONTROLLER_QUORUM_AUTO_JOIN_ENABLE": "true"}, []),
+        ({"KAFKA_CFG_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS": "localhost:9193"}, []),
+        ({}, ["--override", "controller.quorum.voters=1@localhost:9093,2@localhost:9193,3@localhost:9293"]),
+    ],
+)
+def test_a_member_of_a_cluster_does_not_get_bitnamis_single_replica(variables, arguments, tmp_path):
+    image = Image(tmp_path)
+    node = {"KAFKA_LISTENERS": "PLAINTEXT://:9092,CONTROLLER://:9093", "KAFKA_CONTROLLER_LISTENER_NAMES": "CONTROLLER"}
+    node |= {"KAFKA_NODE_ID": 1, "KAFKA_CFG_PROCESS_ROLES": "broker,controller"}
+    with image.run(["start", *arguments], LOCAL | node | variables) as container:
+        # Without its quorum the node is never ready. Warnings about settings precede this line.
+        image.wait_for(container, ".* INFO .*")
+    assert "as in Bitnami's image" not in image.log.read_text()
+
+
+def test_a_generated_file_on_a_volume_does_not_apply(tmp_path):
+    image, stale = Image(tmp_path).mount("/etc/kafka"), tmp_path / "volume/kafka.properties"
+    stale.write_text("log.retention.hours=1")
+    with image.broker():
+        assert broker_settings()["log.retention.hours"] == "168"
+    assert "kafka.properties is mounted" in image.log.read_text()
+    stale.write_text("ssl.client.auth=required")
+    assert "It asks for security" in image.rejection()
+
+
 def test_arguments_are_those_of_seedlog(tmp_path):
     image = Image(tmp_path)
     with image.run(environment={"KAFKA_ADVERTISED_LISTENERS": "PLAINTEXT://localhost:9092"}) as container:

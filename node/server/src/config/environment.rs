@@ -126,7 +126,6 @@ pub(super) fn read(
         }
     }
     settings.append(&mut secrets);
-    let is_bitnami = settings.contains_key("cfg.process.roles");
     rename_bitnami_settings(&mut settings, problems, notes);
     settings.retain(|name, value| {
         !(value.is_empty() && matches!(name.as_str(), "listeners" | "advertised.listeners"))
@@ -141,21 +140,27 @@ pub(super) fn read(
     if let Some(listeners) = listeners {
         settings.entry("listeners".to_owned()).or_insert(listeners);
     }
-    if is_bitnami {
-        add_bitnami_defaults(&mut settings, notes);
-    }
     if env::var_os("CLUSTER_ID").is_some() {
         notes.push(format!("CLUSTER_ID {NO_CLUSTER_ID}"));
     }
     settings
 }
 
-/// Bitnami's image gives internal topics one replica. That is kept for a broker that is the only voter, and probably the only node.
-fn add_bitnami_defaults(settings: &mut OverrideMap, notes: &mut Vec<String>) {
-    let count = |name: &str| settings.get(name).map_or(0, |list| items(list).count());
-    let controllers =
-        count("controller.quorum.voters").max(count("controller.quorum.bootstrap.servers"));
-    if count("process.roles") < 2 || controllers > 1 {
+/// Bitnami's image gives internal topics one replica. That is kept for a broker whose settings show no sign of other nodes.
+pub(super) fn add_bitnami_defaults(config: &mut NodeConfig) {
+    let is_set = |variable: &str| env::var_os(variable).is_some();
+    let (settings, notes) = (&mut config.properties, &mut config.notes);
+    let text = |name: &str| settings.get(name).map_or("", |it| it.trim());
+    let mut replicas = super::INTERNAL_TOPIC_REPLICAS
+        .into_iter()
+        .chain(["default.replication.factor", "min.insync.replicas"]);
+    let is_alone = matches!(&config.voters[..], [only] if only.node_id == config.node_id)
+        && items(text("process.roles")).count() == 2
+        && items(text("controller.quorum.bootstrap.servers")).count() <= 1
+        && !text("controller.quorum.auto.join.enable").eq_ignore_ascii_case("true")
+        && replicas.all(|name| matches!(text(name), "" | "1"));
+    // With the plain variable, the service may come from an image that has Kafka's defaults, such as an earlier one of Seedlog.
+    if !is_alone || !is_set("KAFKA_CFG_PROCESS_ROLES") || is_set("KAFKA_PROCESS_ROLES") {
         return;
     }
     for name in super::INTERNAL_TOPIC_REPLICAS {

@@ -10,7 +10,7 @@ use std::{
 
 use seedlog_core::config::OverrideMap;
 
-use super::{Problems, file::read_properties};
+use super::{Problems, file::read_properties, misspelt};
 use crate::files::access_remedy;
 
 const OWN_DIR: &str = "/var/lib/seedlog/data";
@@ -26,6 +26,9 @@ const LOG_DIRS: [(&str, &str); 4] = [
 
 /// The only file that variables override. The images read the others instead of variables.
 const SHARED_FILE: &str = "/mnt/shared/config/server.properties";
+
+/// Confluent's image writes this file anew at each start. Start scripts then append settings to it.
+const GENERATED_FILE: &str = "/etc/kafka/kafka.properties";
 
 /// Parts of the images' start scripts that deployments replace in order to change settings.
 const SCRIPTS: [&str; 7] = [
@@ -76,7 +79,13 @@ impl Image {
         notes: &mut Vec<String>,
     ) {
         settings.remove("mounted.conf.dir");
-        let path = match &config_files()[..] {
+        let mut files = config_files();
+        let is_stale =
+            |it: &mut PathBuf| it == Path::new(GENERATED_FILE) && self.has_volume(it, "/");
+        for stale in files.extract_if(.., is_stale) {
+            skip_stale_file(&stale, settings, problems, notes);
+        }
+        let path = match &files[..] {
             [] if self.has_bitnami_entry("kraft/server.properties") => {
                 return problems.add("kraft/server.properties in Bitnami's configuration directory is not read; move it up by one directory");
             }
@@ -236,6 +245,30 @@ impl Image {
     }
 }
 
+/// A generated file on a volume may be another container's, with any retention. Neither Confluent's image nor our earlier ones apply it.
+fn skip_stale_file(
+    path: &Path,
+    settings: &OverrideMap,
+    problems: &mut Problems,
+    notes: &mut Vec<String>,
+) {
+    let note = format!(
+        "{} is mounted, and therefore not read; remove it, or name it with --config",
+        path.display()
+    );
+    let is_harmless = read_properties(path, &mut Vec::new()).is_ok_and(|file| {
+        let mut lost = file
+            .iter()
+            .filter(|(name, _)| !settings.contains_key(*name));
+        !lost.any(|(name, value)| misspelt::wants_security(name, value, &file))
+    });
+    if is_harmless {
+        notes.push(note);
+    } else {
+        problems.add(format!("{note}. It asks for security, or is unreadable"));
+    }
+}
+
 fn bitnami_dirs() -> [PathBuf; 2] {
     let mounted = env::var_os("KAFKA_MOUNTED_CONF_DIR").filter(|dir| !dir.is_empty());
     [
@@ -245,11 +278,10 @@ fn bitnami_dirs() -> [PathBuf; 2] {
 }
 
 fn config_files() -> Vec<PathBuf> {
-    // Start scripts for Confluent's image append settings to the last one.
     let fixed = [
         SHARED_FILE,
         "/etc/kafka/docker/server.properties",
-        "/etc/kafka/kafka.properties",
+        GENERATED_FILE,
     ]
     .map(PathBuf::from);
     let bitnami = bitnami_dirs().map(|dir| dir.join("server.properties"));

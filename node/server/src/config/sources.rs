@@ -72,7 +72,8 @@ impl NodeConfig {
                 && !overrides.iter().any(|it| it.trim().starts_with("log.dirs"));
             image.choose_log_dir(&mut settings, was_ignored, &mut problems, &mut notes);
         }
-        let config = Self::complete(settings, problems, notes)?;
+        let mut config = Self::complete(settings, problems, notes)?;
+        environment::add_bitnami_defaults(&mut config);
         let mut problems = Problems::default();
         scripted::check(&config, image, &mut problems);
         if !problems.lines().is_empty() {
