@@ -40,14 +40,16 @@ const CLUSTER_JOBS: &[&str] = &[
     "metadata-snapshot",
 ];
 
-/// These read and change no state, so no fault can affect them.
-const ALWAYS_REJECTED: [ApiKey; 6] = [
+/// These always fail and change no state, so no fault can affect them.
+const ALWAYS_REJECTED: [ApiKey; 8] = [
     ApiKey::CreateDelegationToken,
     ApiKey::RenewDelegationToken,
     ApiKey::ExpireDelegationToken,
     ApiKey::DescribeDelegationToken,
     ApiKey::StreamsGroupHeartbeat,
     ApiKey::StreamsGroupDescribe,
+    ApiKey::StreamsGroupTopologyDescriptionUpdate,
+    ApiKey::UnregisterController,
 ];
 
 /// Returns the names that must appear in `Tally::events`. A new API is required as soon as the broker serves it.

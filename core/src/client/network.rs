@@ -138,7 +138,8 @@ impl<T> Network<T> {
                     && link.is_connecting()
                 {
                     link.connected(connection);
-                    self.negotiate(now, peer, ApiKey::ApiVersions.spec().served.max);
+                    // Version 5 adds only fields that this client does not set, and costs a round trip with an older broker.
+                    self.negotiate(now, peer, 4);
                 }
             }
             ClientInput::ConnectFailed { connection }

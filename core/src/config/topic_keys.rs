@@ -2,7 +2,7 @@
 
 use crate::config::{
     check::Check::{Any, AtLeast, Between, GzipLevel, ListOf, OneOf, Ratio, ThrottledReplicas},
-    key::{ConfigKey, UpdateMode::ClusterWide, key},
+    key::{ConfigKey, UpdateMode::ClusterWide, key, known},
     kind::ConfigType::{Boolean, Double, Int, List, Long, String},
 };
 
@@ -34,6 +34,7 @@ pub(super) const TOPIC_KEYS: &[ConfigKey] = &[
     key("local.retention.bytes", Long, Some("-2"), AtLeast(-2), ClusterWide, "Bytes kept on local disk under tiered storage; -2 follows retention.bytes."),
     key("local.retention.ms", Long, Some("-2"), AtLeast(-2), ClusterWide, "Age kept on local disk under tiered storage; -2 follows retention.ms."),
     key("max.compaction.lag.ms", Long, Some("9223372036854775807"), AtLeast(1), ClusterWide, "The longest time a record may stay uncompacted."),
+    known("max.decompressed.message.bytes", Int, Some("2147483639"), Between(1, 2_147_483_639), ClusterWide),
     key("max.message.bytes", Int, Some("1048588"), AtLeast(0), ClusterWide, "The largest record batch accepted, after compression."),
     key("message.timestamp.after.max.ms", Long, Some("3600000"), AtLeast(0), ClusterWide, "How far in the future a record's CreateTime may be before it is rejected."),
     key("message.timestamp.before.max.ms", Long, Some("9223372036854775807"), AtLeast(0), ClusterWide, "How far in the past a record's CreateTime may be before it is rejected."),
@@ -42,6 +43,8 @@ pub(super) const TOPIC_KEYS: &[ConfigKey] = &[
     key("min.compaction.lag.ms", Long, Some("0"), AtLeast(0), ClusterWide, "The shortest time a record stays uncompacted."),
     key("min.insync.replicas", Int, Some("1"), AtLeast(1), ClusterWide, "How many in-sync replicas must hold a record for acks=all."),
     key("preallocate", Boolean, Some("false"), Any, ClusterWide, "Whether a new segment file is allocated at full size.").without_effect(),
+    known("remote.copy.lag.bytes", Long, Some("-1"), AtLeast(-1), ClusterWide),
+    known("remote.copy.lag.ms", Long, Some("0"), AtLeast(-1), ClusterWide),
     key("remote.log.copy.disable", Boolean, Some("false"), Any, ClusterWide, "Whether copying to tiered storage is off, so that remote data is read-only."),
     key("remote.log.delete.on.disable", Boolean, Some("false"), Any, ClusterWide, "Whether remote data is deleted when tiered storage is turned off for the topic."),
     key("remote.storage.enable", Boolean, Some("false"), Any, ClusterWide, "Whether the topic uses tiered storage."),

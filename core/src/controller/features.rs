@@ -20,8 +20,10 @@ pub(crate) const TRANSACTION_VERSION: &str = "transaction.version";
 /// Kafka's feature whose level 1 enables share groups (KIP-932).
 pub(crate) const SHARE_VERSION: &str = "share.version";
 
-/// The feature from which tools read the Kafka release, at the level of 4.3. It is only reported, and enables nothing.
-pub(crate) const KAFKA_METADATA_VERSION: (&str, u16) = ("metadata.version", 30);
+/// The feature from which tools read the Kafka release, at the level of 4.4. It is only reported, and enables nothing.
+pub(crate) const KAFKA_METADATA_VERSION: (&str, u16) = ("metadata.version", 33);
+/// The level that earlier releases report. A request to finalize it still succeeds.
+pub(crate) const KAFKA_METADATA_VERSION_MIN: u16 = 30;
 
 /// A feature that this release supports.
 #[derive(Clone, Copy, Debug)]
@@ -172,6 +174,8 @@ pub(crate) enum Capability {
     ManifestBackups,
     /// `seedlog.remote.skip.offsets`.
     SkippedOffsets,
+    /// The topic configs of Kafka 4.4, which earlier releases reject.
+    NewTopicConfigs,
 }
 
 impl Capability {
@@ -199,6 +203,7 @@ impl Capability {
             Self::RepairCopies => ("repair copies of remote segments", METADATA_VERSION, 6),
             Self::ManifestBackups => ("backups of manifests", METADATA_VERSION, 6),
             Self::SkippedOffsets => ("skipped remote offsets", METADATA_VERSION, 6),
+            Self::NewTopicConfigs => ("the topic configs of Kafka 4.4", METADATA_VERSION, 6),
             Self::StoreClaims => ("claims to the object store", METADATA_VERSION, 6),
             Self::ShareGroups => ("share groups", SHARE_VERSION, 1),
             Self::Groups => ("consumer groups", METADATA_VERSION, 2),

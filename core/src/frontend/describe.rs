@@ -33,11 +33,22 @@ pub(super) fn api_versions(
         finalized_features_epoch: -1,
         ..ApiVersionsResponseData::default()
     };
-    if !names_client_software(call.version, request) {
+    let (cluster_id, node_id) = protocol::extended::intended_node(call.version, request);
+    if !names_client_software(call.version, request) || cluster_id.is_some() != node_id.is_some() {
         response.error_code = ErrorCode::InvalidRequest.code();
         return frontend.respond(services, call, response);
     }
-    response.api_keys = protocol::api_versions(frontend.kind(call.token.connection));
+    let listener = frontend.kind(call.token.connection);
+    // As in Kafka, controllers do not check.
+    if listener == protocol::Listener::Broker
+        && let Some((cluster_id, node_id)) = cluster_id.zip(node_id)
+        && (Some(cluster_id.as_str()) != services.cluster.image().cluster_id()
+            || node_id != services.cluster.node_id().0)
+    {
+        response.error_code = ErrorCode::RebootstrapRequired.code();
+        return frontend.respond(services, call, response);
+    }
+    response.api_keys = protocol::api_versions(listener);
     services.cluster.advertise_features(&mut response);
     frontend.respond(services, call, response);
 }

@@ -10,6 +10,7 @@ use crate::{
             CreateDelegationTokenResponseData, DescribeDelegationTokenResponseData,
             ExpireDelegationTokenResponseData, RenewDelegationTokenResponseData,
             StreamsGroupDescribeResponseData, StreamsGroupHeartbeatResponseData,
+            StreamsGroupTopologyDescriptionUpdateResponseData,
             streams_group_describe_response::DescribedGroup,
         },
     },
@@ -59,6 +60,14 @@ pub(super) fn respond(requester: &Principal, version: i16, body: RequestBody) ->
             .with_error_code(ErrorCode::UnsupportedVersion.code())
             .with_error_message(Some(NO_STREAMS_GROUPS))
             .into(),
+        RequestBody::StreamsGroupTopologyDescriptionUpdate(_) => {
+            StreamsGroupTopologyDescriptionUpdateResponseData {
+                error_code: ErrorCode::UnsupportedVersion.code(),
+                error_message: Some(NO_STREAMS_GROUPS),
+                ..Default::default()
+            }
+            .into()
+        }
         RequestBody::StreamsGroupDescribe(request) => {
             let group =
                 DescribedGroup::default().with_error_code(ErrorCode::UnsupportedVersion.code());

@@ -80,6 +80,7 @@ impl Frontend {
             | RequestBody::ExpireDelegationToken(_)
             | RequestBody::DescribeDelegationToken(_)
             | RequestBody::StreamsGroupHeartbeat(_)
+            | RequestBody::StreamsGroupTopologyDescriptionUpdate(_)
             | RequestBody::StreamsGroupDescribe(_) => {
                 let response = disabled::respond(&context.principal, call.version, body);
                 self.respond(services, call, response);
@@ -210,6 +211,10 @@ impl Frontend {
             }
             RequestBody::UnregisterBroker(request) => {
                 to_controller!(AnyRequest::Placement(PlacementRequest::Unregister(request)))
+            }
+            RequestBody::UnregisterController(request) => {
+                let response = quorum::unregister_controller(services, &request);
+                self.respond(services, call, response);
             }
             RequestBody::ElectLeaders(request) => {
                 to_controller!(ControllerRequest::ElectLeaders(request))

@@ -9,9 +9,11 @@ use crate::{
     forwarding,
     ids::ConnectionId,
     protocol::{
-        EncodeError, Request, RequestBody,
+        EncodeError, ErrorCode, Request, RequestBody,
         clock::{ClockReading, MajorityTime},
-        messages::EnvelopeRequestData,
+        messages::{
+            EnvelopeRequestData, UnregisterControllerRequestData, UnregisterControllerResponseData,
+        },
     },
     raft::{Endpoint, PeerReply, PeerRequest, PeerTicket, wire::PeerCall},
     storage::Frame,
@@ -124,5 +126,36 @@ fn send(
     match frame {
         Ok(frame) => frontend.send(outputs, token, Some(frame)),
         Err(error) => frontend.close(outputs, token, error.to_string()),
+    }
+}
+
+/// A controller has no registration apart from the voter set, so there is never one to remove.
+pub(super) fn unregister_controller(
+    services: &Services<'_>,
+    request: &UnregisterControllerRequestData,
+) -> UnregisterControllerResponseData {
+    let (raft, id) = (services.cluster.raft(), request.controller_id);
+    let (error, message) = if raft.leader_id().is_some_and(|leader| leader.0 == id) {
+        (
+            ErrorCode::InvalidRequest,
+            "Controller cannot unregister itself while it is active.".to_owned(),
+        )
+    } else if raft.voters().iter().any(|voter| voter.id.0 == id) {
+        (
+            ErrorCode::InvalidRequest,
+            format!(
+                "Controller ID {id} is a voter. Remove it from the quorum, which also unregisters it."
+            ),
+        )
+    } else {
+        (
+            ErrorCode::ControllerIdNotRegistered,
+            format!("Controller ID {id} is not currently registered."),
+        )
+    };
+    UnregisterControllerResponseData {
+        error_code: error.code(),
+        error_message: Some(message.into()),
+        ..Default::default()
     }
 }

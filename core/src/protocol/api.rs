@@ -191,23 +191,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn version_table_is_that_of_the_wire_crate_but_for_produce() {
-        for api in ApiKey::ALL {
+    fn version_table_is_that_of_the_wire_crate_but_for_produce_and_kafka_4_4() {
+        for api in ApiKey::ALL.iter().filter(|api| api.key() < 93) {
             let wire = kacrab_protocol::version::ApiKey::from_i16(api.key()).unwrap();
             assert_eq!(format!("{wire:?}"), api.to_string());
             let info = kacrab_protocol::version::client_api_info(wire);
             let spec = api.spec();
             // Kafka does not serve the newest version of InitProducerId, which is unstable.
             let unstable = i16::from(*api == ApiKey::InitProducerId);
+            let added = i16::from([18, 28, 42, 88, 89].contains(&api.key()));
             assert_eq!(
-                (info.min_version, info.max_version - unstable),
+                (info.min_version, info.max_version - unstable + added),
                 (spec.served.min, spec.served.max)
             );
             assert_eq!(info.flexible_versions_start, spec.flexible_from);
             let lie = spec.advertised != spec.served;
             assert_eq!(lie, *api == ApiKey::Produce);
             assert_eq!(ApiKey::from_i16(api.key()), Some(*api));
-            for version in spec.served.min..=spec.served.max {
+            for version in spec.served.min..=spec.served.max - added {
                 let key = api.key();
                 let request = kacrab_protocol::version::request_header_version(key, version);
                 assert_eq!(api.request_header_version(version), request);
@@ -222,7 +223,7 @@ mod tests {
     fn produce_is_advertised_from_zero_and_hidden_from_the_quorum() {
         let broker: Vec<Advertised> = advertised(Listener::Broker).collect();
         assert_eq!(broker[0].versions, VersionRange { min: 0, max: 13 });
-        assert_eq!(api_versions(Listener::Broker).len(), 75);
+        assert_eq!(api_versions(Listener::Broker).len(), 77);
         let controller: Vec<i16> = advertised(Listener::Controller)
             .map(|line| line.api.key())
             .collect();
@@ -230,7 +231,7 @@ mod tests {
             controller,
             [
                 1, 17, 18, 19, 20, 29, 30, 31, 32, 33, 36, 37, 38, 39, 40, 41, 43, 44, 45, 46, 49,
-                50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 60, 62, 63, 64, 67, 73, 80, 81, 82
+                50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 60, 62, 63, 64, 67, 73, 80, 81, 82, 94
             ]
         );
     }

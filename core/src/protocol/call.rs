@@ -4,7 +4,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use kacrab_protocol::version::{request_header_version, response_header_version};
 
 use super::{
-    DecodeLimits, EncodeError, FRAME_PREFIX_BYTES, Listener, ResponseError, reader::Reader,
+    ApiKey, DecodeLimits, EncodeError, FRAME_PREFIX_BYTES, Listener, ResponseError, reader::Reader,
 };
 
 /// Writes the frame of a request whose body is written already, length prefix and header included.
@@ -21,7 +21,7 @@ pub fn encode_call(
     let too_long = EncodeError::TooLong { field: "frame" };
     let client_id_len =
         i16::try_from(client_id.len()).map_err(|_| EncodeError::TooLong { field: "ClientId" })?;
-    let tagged = request_header_version(api_key, version) == 2;
+    let tagged = header_versions(api_key, version).0 == 2;
     let header_len = 10 + client_id.len() + usize::from(tagged);
     let Some(len) = body.len().checked_add(header_len) else {
         return Err(too_long);
@@ -52,7 +52,7 @@ pub fn split_answer(
     (api_key, version): (i16, i16),
     frame: &Bytes,
 ) -> Result<(i32, Bytes), ResponseError> {
-    let tagged = response_header_version(api_key, version) == 1;
+    let tagged = header_versions(api_key, version).1 == 1;
     let limits = DecodeLimits::new(Listener::Broker);
     let mut reader = Reader::new(frame, 0, tagged, &limits);
     let header = reader.i32("CorrelationId").and_then(|id| {
@@ -61,6 +61,20 @@ pub fn split_answer(
     });
     let correlation_id = header.map_err(|fault| ResponseError::Header { fault: fault.fault })?;
     Ok((correlation_id, frame.slice(reader.position()..)))
+}
+
+/// Returns the versions of the request's and the response's header.
+fn header_versions(key: i16, version: i16) -> (i16, i16) {
+    match ApiKey::from_i16(key).filter(|api| api.serves(version)) {
+        Some(api) => (
+            api.request_header_version(version),
+            api.response_header_version(version),
+        ),
+        None => (
+            request_header_version(key, version),
+            response_header_version(key, version),
+        ),
+    }
 }
 
 #[cfg(test)]

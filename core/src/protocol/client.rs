@@ -4,7 +4,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 use super::{
     ApiKey, CodecFault, DecodeLimits, EncodeError, ErrorCode, FRAME_PREFIX_BYTES, Listener,
-    ResponseError, messages, reader::Reader, table::from_table,
+    ResponseError, extended::Codec, messages, reader::Reader, table::from_table,
 };
 
 mod sealed {
@@ -43,15 +43,15 @@ macro_rules! client_requests {
             type Decoded = messages::$response;
 
             fn len(&self, version: i16) -> kacrab_protocol::Result<usize> {
-                self.encoded_len(version)
+                self.size(version)
             }
 
             fn put(&self, buffer: &mut BytesMut, version: i16) -> kacrab_protocol::Result<()> {
-                self.write(buffer, version)
+                self.encode(buffer, version)
             }
 
             fn decode_response_body(buffer: &mut Bytes, version: i16) -> kacrab_protocol::Result<messages::$response> {
-                messages::$response::read(buffer, version)
+                messages::$response::decode(buffer, version)
             }
         }
     )*};

@@ -5,9 +5,15 @@
 
 use super::table::from_table;
 
+mod all {
+    pub use kacrab_protocol::generated::*;
+
+    pub use crate::protocol::extended::new_apis::*;
+}
+
 macro_rules! reexport {
     ($($module:ident::$data:ident;)*) => {
-        pub use kacrab_protocol::generated::{$($module::{self, $data},)*};
+        pub use self::all::{$($module::{self, $data},)*};
     };
 }
 

@@ -29,6 +29,7 @@ pub(crate) mod clock;
 pub mod consumer;
 mod endpoint;
 mod error_code;
+pub(crate) mod extended;
 mod fault;
 mod fetch_request;
 pub(crate) mod fetch_response;
@@ -86,6 +87,9 @@ pub use self::{
     response::{ResponseBody, encode_response, unsupported_api_versions_response},
     small_array::SmallArray,
 };
+
+#[doc(hidden)]
+pub use self::extended::HasTopicId;
 
 // Released names.
 #[doc(hidden)]

@@ -3,7 +3,9 @@
 use bytes::Bytes;
 
 use super::{
-    ApiKey, DecodeError, FetchRequest, Listener, ProduceRequest, RequestHeader, messages,
+    ApiKey, DecodeError, FetchRequest, Listener, ProduceRequest, RequestHeader,
+    extended::Codec,
+    messages,
     reader::{FieldFault, Read, Reader},
     schemas,
     table::from_table,
@@ -78,7 +80,7 @@ macro_rules! bodies {
                 ApiKey::Produce => ProduceRequest::read(reader, version).map(RequestBody::Produce),
                 ApiKey::Fetch => FetchRequest::read(reader, version).map(RequestBody::Fetch),
                 $(ApiKey::$name => {
-                    let body = schemas::$module::$schema.decode(reader, version, messages::$data::read)?;
+                    let body = schemas::$module::$schema.decode(reader, version, messages::$data::decode)?;
                     Ok(RequestBody::$name(body))
                 })*
             }

@@ -3,8 +3,8 @@
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::{
-    ApiKey, EncodeError, ErrorCode, FRAME_PREFIX_BYTES, ProduceResponse, gate, messages,
-    sink::HotMessage, table::from_table,
+    ApiKey, EncodeError, ErrorCode, FRAME_PREFIX_BYTES, ProduceResponse, extended::Codec, gate,
+    messages, sink::HotMessage, table::from_table,
 };
 
 /// Expands to the assignment, except for the responses without a throttle time.
@@ -94,8 +94,8 @@ macro_rules! bodies {
                     )?
                     let around = ResponseFraming { api: ApiKey::$name, version, correlation_id };
                     around.frame(
-                        || body.encoded_len(version),
-                        |buffer| body.write(buffer, version),
+                        || body.size(version),
+                        |buffer| body.encode(buffer, version),
                     )
                 })*
             }

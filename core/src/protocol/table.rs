@@ -104,7 +104,7 @@ table! {
         sasl_handshake_response::SaslHandshakeResponseData,
         schema security::SASL_HANDSHAKE;
     /// Lists the APIs and features.
-    ApiVersions = 18 [0..=4, flexible from 3, Both]
+    ApiVersions = 18 [0..=5, flexible from 3, Both]
         api_versions_request::ApiVersionsRequestData => api_versions_response::ApiVersionsResponseData,
         schema cluster::API_VERSIONS, gate api_versions;
     /// Creates topics.
@@ -149,7 +149,7 @@ table! {
         write_txn_markers_response::WriteTxnMarkersResponseData,
         schema transactions::WRITE_TXN_MARKERS;
     /// Commits a group's offsets within a transaction.
-    TxnOffsetCommit = 28 [0..=5, flexible from 3, Broker]
+    TxnOffsetCommit = 28 [0..=6, flexible from 3, Broker]
         txn_offset_commit_request::TxnOffsetCommitRequestData =>
         txn_offset_commit_response::TxnOffsetCommitResponseData,
         schema transactions::TXN_OFFSET_COMMIT;
@@ -217,7 +217,7 @@ table! {
         describe_delegation_token_response::DescribeDelegationTokenResponseData,
         schema security::DESCRIBE_DELEGATION_TOKEN;
     /// Deletes empty groups and their offsets.
-    DeleteGroups = 42 [0..=2, flexible from 2, Broker]
+    DeleteGroups = 42 [0..=3, flexible from 2, Broker]
         delete_groups_request::DeleteGroupsRequestData => delete_groups_response::DeleteGroupsResponseData,
         schema groups::DELETE_GROUPS;
     /// Triggers preferred or unclean leader elections.
@@ -420,15 +420,15 @@ table! {
         read_share_group_state_summary_response::ReadShareGroupStateSummaryResponseData,
         schema share::READ_STATE_SUMMARY, gate share_state_summary;
     /// Always fails: streams groups are disabled.
-    StreamsGroupHeartbeat = 88 [0..=0, flexible from 0, Broker]
+    StreamsGroupHeartbeat = 88 [0..=1, flexible from 0, Broker]
         streams_group_heartbeat_request::StreamsGroupHeartbeatRequestData =>
         streams_group_heartbeat_response::StreamsGroupHeartbeatResponseData,
         schema streams::HEARTBEAT;
     /// Always fails: streams groups are disabled.
-    StreamsGroupDescribe = 89 [0..=0, flexible from 0, Broker]
+    StreamsGroupDescribe = 89 [0..=1, flexible from 0, Broker]
         streams_group_describe_request::StreamsGroupDescribeRequestData =>
         streams_group_describe_response::StreamsGroupDescribeResponseData,
-        schema share::DESCRIBE;
+        schema streams::DESCRIBE;
     /// Reads the start offsets and lag of share groups.
     DescribeShareGroupOffsets = 90 [0..=1, flexible from 0, Broker]
         describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestData =>
@@ -444,4 +444,14 @@ table! {
         delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestData =>
         delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseData,
         schema share::DELETE_OFFSETS;
+    /// Always fails: streams groups are disabled.
+    StreamsGroupTopologyDescriptionUpdate = 93 [0..=0, flexible from 0, Broker]
+        topology_update_request::StreamsGroupTopologyDescriptionUpdateRequestData =>
+        topology_update_response::StreamsGroupTopologyDescriptionUpdateResponseData,
+        schema streams::UPDATE_DESCRIPTION;
+    /// Always fails: a controller is registered exactly while it is a voter.
+    UnregisterController = 94 [0..=0, flexible from 0, Both]
+        unregister_controller_request::UnregisterControllerRequestData =>
+        unregister_controller_response::UnregisterControllerResponseData,
+        schema membership::UNREGISTER_CONTROLLER;
 }

@@ -84,7 +84,7 @@ impl Cluster {
                     site.install(binary);
                     site.launch()
                 }
-                Product::Kafka => site.launch_kafka_with(&tools::install("kafka-jars", "kafka-4.3.1"), &JVM),
+                Product::Kafka => site.launch_kafka_with(&tools::install("kafka-jars", "kafka-4.4.0"), &JVM),
             }
         });
         let processes: Vec<Process> = processes.collect();

@@ -18,7 +18,7 @@ fn main() -> ExitCode {
     let (kafka, filters): (Vec<String>, Vec<String>) = env::args()
         .skip(1)
         .partition(|argument| argument == "--against-kafka");
-    let kafka = (!kafka.is_empty()).then(|| tools::install("kafka-jars", "kafka-4.3.1"));
+    let kafka = (!kafka.is_empty()).then(|| tools::install("kafka-jars", "kafka-4.4.0"));
     let installed = tools::install("client-suites", "client-suites");
     let cases = select(suites::cases(&installed), &filters);
     assert!(!cases.is_empty(), "no test matches {filters:?}");

@@ -44,7 +44,7 @@ fn kcat_as_alice(applications: &Applications, arguments: &str) -> String {
 }
 
 pub(crate) fn tools_manage_acls_and_quotas(setting: &Setting) -> String {
-    let kafka = tools::install("kafka-jars", "kafka-4.3.1");
+    let kafka = tools::install("kafka-jars", "kafka-4.4.0");
     let mut trio = Trio::with(&setting.dir, setting.session_timeout_ms, None, WITH_ACLS);
     trio.start(&[1, 2, 3]);
     let applications = Applications::new(

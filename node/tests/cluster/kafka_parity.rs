@@ -52,7 +52,7 @@ pub(crate) struct Subject {
 }
 
 fn both(setting: &Setting, scenario: fn(&Subject) -> String) -> String {
-    let kafka = tools::install("kafka-jars", "kafka-4.3.1");
+    let kafka = tools::install("kafka-jars", "kafka-4.4.0");
     let results = [("Kafka", Some(kafka)), ("Seedlog", None)].map(|(name, kafka)| {
         println!("  on {name}");
         let directory = setting.directory(0).with_file_name(name);

@@ -343,7 +343,7 @@ fn admin_tools(setting: &Setting) -> String {
     );
     let applications = cluster.applications("java", ALICE);
     let jars = [
-        tools::install("kafka-jars", "kafka-4.3.1"),
+        tools::install("kafka-jars", "kafka-4.4.0"),
         tools::install("client-tools", "clients"),
     ];
     let tool = |class: &str, arguments: &str| {

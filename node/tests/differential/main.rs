@@ -195,7 +195,7 @@ fn transcript(
 /// Where Kafka's jars and schemas are, fetched by Maven on first use.
 fn kafka_distribution(root: &Path) -> Result<PathBuf, String> {
     let script = root.join("../.ci/kafka-jars");
-    let dir = target_dir().join("../kafka-4.3.1");
+    let dir = target_dir().join("../kafka-4.4.0");
     let output = Command::new(&script)
         .arg(&dir)
         .stderr(Stdio::inherit())

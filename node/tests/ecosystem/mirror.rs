@@ -27,7 +27,7 @@ fn group_resumes_on_the_target_after_the_source_is_killed() {
 fn group_migrates_from_kafka() {
     let dir = scratch("migration");
     let site = Site::new(&dir.join("source"), None, "");
-    let kafka = site.start_kafka(&tools::install("kafka-jars", "kafka-4.3.1"));
+    let kafka = site.start_kafka(&tools::install("kafka-jars", "kafka-4.4.0"));
     fail_over(&dir, &[site.address()], || kafka.kill());
 }
 

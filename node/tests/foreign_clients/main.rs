@@ -33,7 +33,7 @@ fn main() -> ExitCode {
         }
     };
     let tools = tools::install("client-tools", "clients");
-    let kafka = against_kafka.then(|| tools::install("kafka-jars", "kafka-4.3.1"));
+    let kafka = against_kafka.then(|| tools::install("kafka-jars", "kafka-4.4.0"));
     let work = Path::new(env!("CARGO_TARGET_TMPDIR")).join("foreign-clients");
     fs::create_dir_all(&work).expect("a directory below target/ can be created");
     let mut suite = Suite::start(&work, &tools, kafka.clone());

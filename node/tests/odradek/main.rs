@@ -62,7 +62,7 @@ fn main() -> ExitCode {
             run.report("one broker")
         }
         Some(_) => {
-            let kafka = tools::install("kafka-jars", "kafka-4.3.1");
+            let kafka = tools::install("kafka-jars", "kafka-4.4.0");
             let site = Site::new(&work.join("kafka"), None, "");
             let _process = site.start_kafka(&kafka);
             Run::of(&tool, site.address(), &[]).report("Apache Kafka")

@@ -64,6 +64,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
     key("log.roll.ms", Long, None, Any, ClusterWide, "The default of the topic config segment.ms."),
     key("log.segment.bytes", Int, Some("1073741824"), AtLeast(1_048_576), ClusterWide, "The default of the topic config segment.bytes."),
     key("log.segment.delete.delay.ms", Long, Some("60000"), AtLeast(0), ClusterWide, "The default of the topic config file.delete.delay.ms."),
+    known("max.decompressed.message.bytes", Int, Some("2147483639"), Between(1, 2_147_483_639), ClusterWide),
     key("message.max.bytes", Int, Some("1048588"), AtLeast(0), ClusterWide, "The default of the topic config max.message.bytes."),
     key("min.insync.replicas", Int, Some("1"), AtLeast(1), ClusterWide, "The default of the topic config of the same name."),
     key("num.partitions", Int, Some("1"), AtLeast(1), ReadOnly, "Default partition count of new topics."),

@@ -111,13 +111,13 @@ mod tests {
         let all = names.len();
         names.dedup();
         assert_eq!(names.len(), all);
-        // 360 definitions, the authorizer's two, and the three that exist only as dynamic configs.
+        // 379 definitions, the authorizer's two, and the three that exist only as dynamic configs.
         assert_eq!(
             names
                 .iter()
                 .filter(|name| !name.starts_with("seedlog."))
                 .count(),
-            365
+            384
         );
     }
 

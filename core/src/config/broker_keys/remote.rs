@@ -13,6 +13,8 @@ use crate::config::{
 /// Sorted by name.
 #[rustfmt::skip] // one row a line: a table is read by column
 pub(super) const KEYS: &[ConfigKey] = &[
+    known("log.remote.copy.lag.bytes", Long, Some("-1"), AtLeast(-1), ClusterWide),
+    known("log.remote.copy.lag.ms", Long, Some("0"), AtLeast(-1), ClusterWide),
     key("remote.fetch.max.wait.ms", Int, Some("500"), AtLeast(1), ClusterWide, "How long a fetch without records waits for the object store, if its own wait is shorter."),
     key("remote.list.offsets.request.timeout.ms", Long, Some("30000"), AtLeast(1), ClusterWide, "How long a lookup by time waits for the object store."),
     known("remote.log.index.file.cache.total.size.bytes", Long, Some("1073741824"), AtLeast(1), ClusterWide),

@@ -39,6 +39,8 @@ pub(super) const KEYS: &[ConfigKey] = &[
     known("sasl.login.retry.backoff.ms", Long, Some("100"), Any, ReadOnly),
     key("sasl.mechanism.controller.protocol", String, Some("GSSAPI"), Any, ReadOnly, "The SASL mechanism for connections to controllers."),
     key("sasl.mechanism.inter.broker.protocol", String, Some("GSSAPI"), Any, PerBroker, "The SASL mechanism for connections to other brokers."),
+    known("sasl.oauthbearer.allow.unverified.audience", Boolean, Some("false"), Any, ReadOnly),
+    known("sasl.oauthbearer.allow.unverified.issuer", Boolean, Some("false"), Any, ReadOnly),
     known("sasl.oauthbearer.assertion.algorithm", String, Some("RS256"), OneOfNoCase(&["ES256", "RS256"]), ReadOnly),
     known("sasl.oauthbearer.assertion.claim.aud", String, None, Any, ReadOnly),
     known("sasl.oauthbearer.assertion.claim.exp.seconds", Int, Some("300"), Between(0, 86_400), ReadOnly),

@@ -282,6 +282,26 @@ fn check_topic(
         let message = format!("The topic '{name}' does not exist.");
         return Err(ApiError::new(ErrorCode::UnknownTopicOrPartition, message));
     }
+    check_topic_features(image, name, configs)
+}
+
+/// Checks that the cluster has the features that a topic's configs need.
+pub(super) fn check_topic_features(
+    image: &MetadataImage,
+    name: &str,
+    configs: &OverrideMap,
+) -> Result<(), ApiError> {
+    const NEW: [&str; 4] = [
+        "errors.deadletterqueue.group.enable",
+        "max.decompressed.message.bytes",
+        "remote.copy.lag.bytes",
+        "remote.copy.lag.ms",
+    ];
+    if NEW.iter().any(|key| configs.contains_key(*key)) {
+        image
+            .require(Capability::NewTopicConfigs)
+            .map_err(|message| ApiError::new(ErrorCode::InvalidConfig, message))?;
+    }
     super::remote_logs::check_configs(image, name, configs)
 }
 

@@ -248,10 +248,12 @@ impl Creation<'_> {
             return reject(super::alter_configs::VALUE_TOO_LONG);
         }
         match validate_topic_overrides(&self.context.layers(self.image), &overrides) {
-            Ok(()) => {
-                super::remote_logs::check_configs(self.image, topic.name.as_str(), &overrides)
-                    .map(|()| overrides)
-            }
+            Ok(()) => super::alter_configs::check_topic_features(
+                self.image,
+                topic.name.as_str(),
+                &overrides,
+            )
+            .map(|()| overrides),
             Err(error) => reject(error.message()),
         }
     }

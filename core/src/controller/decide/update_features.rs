@@ -5,7 +5,10 @@ use std::{collections::BTreeMap, ops::RangeInclusive};
 use super::Decision;
 use crate::{
     controller::{
-        features::{FEATURES, KAFKA_METADATA_VERSION, VoterFeatures, supported_levels},
+        features::{
+            FEATURES, KAFKA_METADATA_VERSION, KAFKA_METADATA_VERSION_MIN, VoterFeatures,
+            supported_levels,
+        },
         image::MetadataImage,
         messages::wire_string,
         records::{FeatureLevelV1, METADATA_VERSION},
@@ -97,7 +100,8 @@ impl Proposal<'_> {
         };
         let level = u16::try_from(update.max_version_level)
             .map_err(|_| "A feature version cannot be less than 0.")?;
-        if (name, level) == KAFKA_METADATA_VERSION {
+        let (kafka, release) = KAFKA_METADATA_VERSION;
+        if name == kafka && (KAFKA_METADATA_VERSION_MIN..=release).contains(&level) {
             return Ok(());
         }
         let feature = FEATURES.iter().find(|feature| feature.name == name);

@@ -19,6 +19,7 @@ use crate::{
     protocol::{
         ErrorCode, FetchRequest, KafkaString, KafkaUuid, Listener, ProduceRequest, ProduceTopic,
         RequestBody as Body,
+        extended::{HasTopicId, TXN_OFFSETS_BY_ID},
         messages::{self as m, offset_fetch_request::OffsetFetchRequestTopics},
     },
 };
@@ -53,6 +54,7 @@ impl Check<'_> {
             | Body::ExpireDelegationToken(_)
             | Body::DescribeDelegationToken(_)
             | Body::StreamsGroupHeartbeat(_)
+            | Body::StreamsGroupTopologyDescriptionUpdate(_)
             | Body::StreamsGroupDescribe(_) => Ok(()),
             Body::DescribeCluster(_) if is_controller => self.cluster(Alter),
             // Their responses are filtered.
@@ -252,8 +254,9 @@ impl Check<'_> {
             Body::TxnOffsetCommit(request) => {
                 self.transaction(Write, &request.transactional_id)?;
                 self.group(Read, &request.group_id)?;
+                let by_id = self.version >= TXN_OFFSETS_BY_ID;
                 each!(self, TxnOffsetCommit, request.topics, |check, it| {
-                    check.topic(Read, &it.name)
+                    check.topic_ref(Read, TopicRef::new(&it.name, &it.topic_id(), by_id))
                 })
             }
             Body::EndTxn(request) => self.transaction(Write, &request.transactional_id),
@@ -289,6 +292,7 @@ impl Check<'_> {
             | Body::AlterPartitionReassignments(_)
             | Body::AlterReplicaLogDirs(_)
             | Body::UnregisterBroker(_)
+            | Body::UnregisterController(_)
             | Body::AddRaftVoter(_)
             | Body::RemoveRaftVoter(_)
             | Body::AlterUserScramCredentials(_) => self.cluster(Alter),

@@ -276,6 +276,9 @@ pub(in crate::frontend) fn rejection(body: Body, version: i16, error: ErrorCode)
         Body::DescribeQuorum(_) => top_level!(DescribeQuorumResponseData, error_message),
         Body::UpdateFeatures(_) => top_level!(UpdateFeaturesResponseData, error_message),
         Body::UnregisterBroker(_) => top_level!(UnregisterBrokerResponseData, error_message),
+        Body::UnregisterController(_) => {
+            top_level!(UnregisterControllerResponseData, error_message)
+        }
         Body::AddRaftVoter(_) => top_level!(AddRaftVoterResponseData, error_message),
         Body::RemoveRaftVoter(_) => top_level!(RemoveRaftVoterResponseData, error_message),
         Body::ListPartitionReassignments(_) => {
@@ -293,6 +296,7 @@ pub(in crate::frontend) fn rejection(body: Body, version: i16, error: ErrorCode)
         | Body::ExpireDelegationToken(_)
         | Body::DescribeDelegationToken(_)
         | Body::StreamsGroupHeartbeat(_)
+        | Body::StreamsGroupTopologyDescriptionUpdate(_)
         | Body::StreamsGroupDescribe(_)
         | Body::Metadata(_)
         | Body::Fetch(_)

@@ -84,6 +84,8 @@ pub(crate) const API_VERSIONS: Schema = Schema {
     fields: &[
         field("ClientSoftwareName", Kind::String).from(3),
         field("ClientSoftwareVersion", Kind::String).from(3),
+        field("ClusterId", Kind::String).from(5).nullable_from(5),
+        field("NodeId", Kind::Int32).from(5),
     ],
 };
 

@@ -119,3 +119,7 @@ pub(crate) const ASSIGN_REPLICAS_TO_DIRS: Schema = Schema {
         ),
     ],
 };
+
+pub(crate) const UNREGISTER_CONTROLLER: Schema = Schema {
+    fields: &[field("ControllerId", Kind::Int32)],
+};

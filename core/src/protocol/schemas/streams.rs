@@ -1,9 +1,10 @@
-//! The request schema of StreamsGroupHeartbeat.
+//! The request schemas of streams groups.
 
 use crate::protocol::{
     messages::streams_group_heartbeat_request::{
         CopartitionGroup, KeyValue, Subtopology, TaskIds, TaskOffset, TopicInfo,
     },
+    messages::topology_update_request as update,
     schema::{Field, Kind, Schema, field, structs},
 };
 
@@ -60,5 +61,44 @@ pub(crate) const HEARTBEAT: Schema = Schema {
         structs::<TaskOffset>("TaskOffsets", TASK_OFFSET).nullable_from(0),
         structs::<TaskOffset>("TaskEndOffsets", TASK_OFFSET).nullable_from(0),
         field("ShutdownApplication", Kind::Int8),
+    ],
+};
+
+pub(crate) const DESCRIBE: Schema = Schema {
+    fields: &[
+        field("GroupIds", Kind::Strings),
+        field("IncludeAuthorizedOperations", Kind::Int8),
+        field("IncludeTopologyDescription", Kind::Int8).from(1),
+    ],
+};
+
+const NODE: &[Field] = &[
+    field("Name", Kind::String),
+    field("NodeType", Kind::Int8),
+    field("SourceTopics", Kind::Strings),
+    field("SinkTopic", Kind::String).nullable_from(0),
+    field("Stores", Kind::Strings),
+    field("Successors", Kind::Strings),
+];
+const DESCRIPTION: &[Field] = &[
+    structs::<update::Subtopology>(
+        "Subtopologies",
+        &[SUBTOPOLOGY_ID, structs::<update::Node>("Nodes", NODE)],
+    ),
+    structs::<update::GlobalStore>(
+        "GlobalStores",
+        &[
+            field("Source", Kind::Struct(NODE)),
+            field("Processor", Kind::Struct(NODE)),
+        ],
+    ),
+];
+
+pub(crate) const UPDATE_DESCRIPTION: Schema = Schema {
+    fields: &[
+        field("GroupId", Kind::String),
+        field("MemberId", Kind::String),
+        field("TopologyEpoch", Kind::Int32),
+        field("TopologyDescription", Kind::Struct(DESCRIPTION)),
     ],
 };

@@ -86,10 +86,16 @@ pub(crate) const TXN_OFFSET_COMMIT: Schema = Schema {
         field("GroupInstanceId", Kind::String)
             .from(3)
             .nullable_from(3),
-        structs::<TxnOffsetCommitRequestTopic>(
+        // The id takes a tagged field in memory.
+        structs::<(
+            TxnOffsetCommitRequestTopic,
+            kacrab_protocol::RawTaggedField,
+            [u8; 16],
+        )>(
             "Topics",
             &[
-                field("Name", Kind::String),
+                field("Name", Kind::String).until(5),
+                field("TopicId", Kind::Uuid).from(6),
                 structs::<TxnOffsetCommitRequestPartition>(
                     "Partitions",
                     &[

@@ -203,7 +203,7 @@ fn requests_by_the_schemas_are_what_the_wire_crate_reads_and_writes() {
             }
         }
     }
-    assert_eq!(messages, 200 * 272, "versions of the APIs with schemas");
+    assert_eq!(messages, 200 * 279, "versions of the APIs with schemas");
 }
 
 #[test]

@@ -4,7 +4,8 @@ use bytes::Bytes;
 use seedlog_core::{
     broker::Broker,
     protocol::{
-        ApiKey, DecodeLimits, KafkaString, KafkaUuid, Listener, RequestBody, decode_request,
+        ApiKey, DecodeLimits, HasTopicId, KafkaString, KafkaUuid, Listener, RequestBody,
+        decode_request,
     },
 };
 
@@ -35,9 +36,11 @@ pub(super) fn of_request(broker: &Broker, frame: &Bytes) -> Vec<String> {
             .iter()
             .filter_map(|it| name(broker, &it.name, it.topic_id))
             .collect(),
-        Ok(RequestBody::TxnOffsetCommit(it)) => {
-            it.topics.iter().map(|it| it.name.to_string()).collect()
-        }
+        Ok(RequestBody::TxnOffsetCommit(it)) => it
+            .topics
+            .iter()
+            .filter_map(|it| name(broker, &it.name, it.topic_id()))
+            .collect(),
         _ => Vec::new(),
     }
 }

@@ -11,7 +11,7 @@ use seedlog_core::{
     broker::{Broker, PartitionProbe},
     ids::{ConnectionId, Offset, TopicPartition, Uuid},
     protocol::{
-        FetchRequest, KafkaString, KafkaUuid, ProduceRequest, Request, RequestBody,
+        FetchRequest, HasTopicId, KafkaString, KafkaUuid, ProduceRequest, Request, RequestBody,
         decode_response,
         messages::{
             FetchRequestData, OffsetCommitRequestData, ProduceRequestData,
@@ -350,7 +350,7 @@ impl Follower {
                 let topic = commit
                     .topics
                     .iter()
-                    .find(|it| it.name.as_str() == self.partition.topic.as_str())?;
+                    .find(|it| self.is_topic(&it.name, it.topic_id(), broker))?;
                 let offset = topic
                     .partitions
                     .iter()
@@ -358,7 +358,10 @@ impl Follower {
                     .committed_offset;
                 let (_, response) =
                     decode_response::<TxnOffsetCommitRequestData>(version, frame).ok()?;
-                let topic = response.topics.iter().find(|it| it.name == topic.name)?;
+                let topic = response
+                    .topics
+                    .iter()
+                    .find(|it| (&it.name, it.topic_id()) == (&topic.name, topic.topic_id()))?;
                 (
                     &commit.group_id,
                     offset,

@@ -5,6 +5,7 @@ use serde_json::json;
 use super::Cases;
 
 pub(crate) fn add(cases: &mut Cases<'_>) {
+    add_intended_node(cases);
     cases.every_version("ApiVersions", "lists_what_is_supported", |run, version| {
         run.send(
             "ApiVersions",
@@ -12,7 +13,7 @@ pub(crate) fn add(cases: &mut Cases<'_>) {
             json!({ "clientSoftwareName": "differential", "clientSoftwareVersion": "1.0" }),
         );
     });
-    cases.versions("ApiVersions", 3..=4, "client_software_name_must_be_plain", |run, version| {
+    cases.versions("ApiVersions", 3..=5, "client_software_name_must_be_plain", |run, version| {
         for (name, software_version) in
             [("", "1"), ("a", ""), ("a b", "1"), ("a/b", "1"), (".a", "1"), ("a-", "1"), ("a.b-c", "1.2-rc"), ("ä", "1")]
         {
@@ -22,7 +23,7 @@ pub(crate) fn add(cases: &mut Cases<'_>) {
             run.note("number of APIs known", (response["apiKeys"].as_array().map_or(0, Vec::len) > 0).into());
         }
     });
-    cases.versions("ApiVersions", 3..=4, "unknown_tagged_field_is_ignored", |run, version| {
+    cases.versions("ApiVersions", 3..=5, "unknown_tagged_field_is_ignored", |run, version| {
         let response = run.quietly(
             "ApiVersions",
             version,
@@ -30,7 +31,7 @@ pub(crate) fn add(cases: &mut Cases<'_>) {
         );
         run.note("error", response["errorCode"].clone());
     });
-    for version in [5_i16, 6, 99, i16::MAX, -1] {
+    for version in [6_i16, 7, 99, i16::MAX, -1] {
         cases.one(
             "ApiVersions",
             version,
@@ -79,4 +80,18 @@ pub(crate) fn add(cases: &mut Cases<'_>) {
             );
         },
     );
+}
+
+fn add_intended_node(cases: &mut Cases<'_>) {
+    cases.one("ApiVersions", 5, "cluster_and_node_must_match", |run| {
+        let own = run.quietly("DescribeCluster", 0, json!({}))["clusterId"].clone();
+        for cluster in [own, json!("other"), json!(""), json!(null)] {
+            for node in [1, 7, -1, -2] {
+                let body = json!({
+                    "clientSoftwareName": "d", "clientSoftwareVersion": "1", "clusterId": cluster, "nodeId": node,
+                });
+                run.send("ApiVersions", 5, body);
+            }
+        }
+    });
 }

@@ -1,4 +1,4 @@
-//! AlterPartitionReassignments, ListPartitionReassignments and UnregisterBroker.
+//! AlterPartitionReassignments, ListPartitionReassignments, UnregisterBroker and UnregisterController.
 
 use serde_json::json;
 
@@ -33,6 +33,11 @@ pub(crate) fn add(cases: &mut Cases<'_>) {
         let missing = json!([{ "name": run.topic("missing"), "partitionIndexes": [0] }]);
         for topics in [json!(null), missing] {
             run.send(LIST, 0, json!({ "timeoutMs": 10_000, "topics": topics }));
+        }
+    });
+    cases.one("UnregisterController", 0, "active_and_unknown", |run| {
+        for id in [1, 99, -1] {
+            run.send("UnregisterController", 0, json!({ "controllerId": id }));
         }
     });
     cases.one(UNREGISTER, 0, "unknown_broker", |run| {

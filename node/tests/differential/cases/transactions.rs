@@ -219,7 +219,9 @@ impl Producer {
     }
 
     fn commit_offset(&self, run: &mut Run<'_>, version: i16, group: &Group, offset: i64) {
-        let topic = json!({ "name": self.topic, "partitions": [{ "partitionIndex": 0, "committedOffset": offset }] });
+        let topic = json!({
+            "name": self.topic, "topicId": run.topic_id(&self.topic), "partitions": [{ "partitionIndex": 0, "committedOffset": offset }],
+        });
         let body = with(
             self.identity(),
             json!({ "groupId": group.id, "topics": [topic] }),
@@ -271,6 +273,7 @@ impl Producer {
 }
 
 pub(super) fn add(cases: &mut Cases<'_>) {
+    add_offset_errors(cases);
     cases.versions(
         "FindCoordinator",
         1..=6,
@@ -381,7 +384,7 @@ pub(super) fn add(cases: &mut Cases<'_>) {
                 }
                 producer.commit_offset(run, version, &group, offset);
                 producer.fetch_offset(run, &group);
-                producer.end(run, version, commit);
+                producer.end(run, version.min(5), commit);
                 producer.fetch_offset(run, &group);
             }
         },
@@ -438,4 +441,27 @@ pub(super) fn add(cases: &mut Cases<'_>) {
             }
         },
     );
+}
+
+fn add_offset_errors(cases: &mut Cases<'_>) {
+    const API: &str = "TxnOffsetCommit";
+    cases.versions(API, 5..=6, "txn_unknown_topic_and_stale_member", |run, version| {
+        let mut producer = Producer::new(run);
+        let group = Group::new(run);
+        producer.init(run, 5, json!({}));
+        let partitions = json!([{ "partitionIndex": 0 }, { "partitionIndex": 9 }]);
+        let topics = json!([
+            { "name": producer.topic, "topicId": run.topic_id(&producer.topic), "partitions": partitions },
+            { "name": run.topic("missing"), "topicId": "00000000-0000-4000-8000-000000000007", "partitions": partitions },
+        ]);
+        let fields = json!({ "groupId": group.id, "memberId": "a", "generationIdOrMemberEpoch": 99, "topics": topics });
+        let body = with(producer.identity(), fields);
+        producer.send(run, API, version, body.clone());
+        let join = json!({
+            "groupId": group.id, "memberId": "a", "rebalanceTimeoutMs": 9_000, "subscribedTopicNames": [producer.topic], "topicPartitions": [],
+        });
+        run.quietly("ConsumerGroupHeartbeat", 1, join);
+        producer.send(run, API, version, body);
+        producer.end(run, 5, false);
+    });
 }

@@ -4,7 +4,8 @@ use crate::{
     batch::{NO_SEQUENCE, ProducerState},
     coordinator::group::{Group, step::Step},
     protocol::{
-        ErrorCode,
+        ErrorCode, KafkaUuid,
+        extended::{HasTopicId, TXN_OFFSETS_BY_ID},
         messages::{
             OffsetCommitRequestData, TxnOffsetCommitRequestData, TxnOffsetCommitResponseData,
             offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic},
@@ -15,8 +16,9 @@ use crate::{
     },
 };
 
-/// The OffsetCommit version that names topics and accepts members of both protocols.
-const EQUIVALENT_VERSION: i16 = 9;
+/// The OffsetCommit versions that accept members of both protocols.
+const COMMIT_BY_NAME: i16 = 9;
+const COMMIT_BY_ID: i16 = 10;
 
 pub(in crate::coordinator::group) fn txn_commit(
     group: &mut Group,
@@ -36,6 +38,7 @@ pub(in crate::coordinator::group) fn txn_commit(
                 ..Default::default()
             });
         OffsetCommitRequestTopic::default()
+            .with_topic_id(topic.topic_id())
             .with_name(topic.name.clone())
             .with_partitions(partitions.collect())
     });
@@ -52,7 +55,9 @@ pub(in crate::coordinator::group) fn txn_commit(
         producer_epoch: request.producer_epoch,
         base_sequence: NO_SEQUENCE,
     });
-    let results = super::commit(group, step, EQUIVALENT_VERSION, &plain).topics;
+    let by_id = version >= TXN_OFFSETS_BY_ID;
+    let equivalent = if by_id { COMMIT_BY_ID } else { COMMIT_BY_NAME };
+    let results = super::commit(group, step, equivalent, &plain).topics;
     let mut response = txn_commit_error(request, version, ErrorCode::None);
     let partitions = response
         .topics
@@ -60,7 +65,7 @@ pub(in crate::coordinator::group) fn txn_commit(
         .flat_map(|topic| &mut topic.partitions);
     for (partition, result) in partitions.zip(results.iter().flat_map(|topic| &topic.partitions)) {
         partition.error_code = match ErrorCode::from_code(result.error_code) {
-            Some(ErrorCode::GroupIdNotFound | ErrorCode::StaleMemberEpoch) => {
+            Some(ErrorCode::GroupIdNotFound | ErrorCode::StaleMemberEpoch) if !by_id => {
                 ErrorCode::IllegalGeneration.code()
             }
             _ => result.error_code,
@@ -85,7 +90,13 @@ pub(crate) fn txn_commit_error(
                 .with_partition_index(partition.partition_index)
                 .with_error_code(error.code())
         });
+        let id = if version >= TXN_OFFSETS_BY_ID {
+            topic.topic_id()
+        } else {
+            KafkaUuid::default()
+        };
         TxnOffsetCommitResponseTopic::default()
+            .with_topic_id(id)
             .with_name(topic.name.clone())
             .with_partitions(partitions.collect())
     });

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use seedlog_core::protocol::{ClientRequest, KafkaString, KafkaUuid, messages};
+use seedlog_core::protocol::{ClientRequest, HasTopicId, KafkaString, KafkaUuid, messages};
 
 use super::{
     super::{
@@ -163,10 +163,9 @@ impl Recorder {
                     .or_default()
                     .push(at);
                 for topic in &request.topics {
-                    let results = response
-                        .topics
-                        .iter()
-                        .filter(|result| result.name == topic.name);
+                    let results = response.topics.iter().filter(|result| {
+                        (&result.name, result.topic_id()) == (&topic.name, topic.topic_id())
+                    });
                     let accepted: Vec<i32> = results
                         .flat_map(|topic| &topic.partitions)
                         .filter(|it| it.error_code == 0)
@@ -177,11 +176,8 @@ impl Recorder {
                         .iter()
                         .filter(|commit| accepted.contains(&commit.partition_index))
                     {
-                        let partition = state.partition(
-                            &topic.name,
-                            KafkaUuid::default(),
-                            commit.partition_index,
-                        );
+                        let partition =
+                            state.partition(&topic.name, topic.topic_id(), commit.partition_index);
                         let (instance, offset) = (origin.instance, commit.committed_offset);
                         state.on_commit(
                             partition,
