@@ -285,6 +285,7 @@ pub const DRILLS: &[Drill] = &[
     single(Planted::B205, &["LogStart", "RemoteLog"]),
     cluster(Planted::B206, &["audit-bystander"]),
     cluster(Planted::B207, &["audit-bystander"]),
+    cluster(Planted::B220, &["ShareDeadLetter"]),
 ];
 
 const fn single(bug: Planted, checkers: &'static [&'static str]) -> Drill {

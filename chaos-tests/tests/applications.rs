@@ -323,6 +323,23 @@ fn share_group_survives_failovers_of_its_leaders_and_coordinators() {
 }
 
 #[test]
+fn dead_letters_survive_failovers_and_power_loss() {
+    let mut scenario = scenario("dead_letters_survive_failovers_and_power_loss")
+        .share_group(3, 2)
+        .dead_letters();
+    let faults = [
+        aimed(scenario.dead_letter_leader(), CRASH),
+        aimed(Aim::Leader { place: 0 }, CRASH),
+        BLACKOUT,
+    ];
+    for (at, fault) in (2_000..).step_by(8_000).zip(faults) {
+        scenario = scenario.fault_at(at, Fault::AtAcknowledgement(1_500, Box::new(fault)));
+    }
+    let reports = run(&scenario, &["share-dead-letter", "share-no-lag"]);
+    assert_eq!(effective(&reports, "crash"), 2 * reports.len() as u64);
+}
+
+#[test]
 fn schemas_survive_compaction_a_failover_and_power_loss_of_all() {
     let scenario = scenario("schemas_survive_compaction_a_failover_and_power_loss_of_all")
         .schema_registry(4, SchemasTopic::Compacted)

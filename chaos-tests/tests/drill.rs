@@ -139,12 +139,24 @@ drills! {
 
 #[test]
 fn b199_read_from_a_deposed_schema_leader_is_found() {
-    let profile = PROFILES.iter().find(|it| it.name == "schemas").unwrap();
-    let expected = known(Family::Cluster, Planted::B199).checkers;
+    look_in_profile("schemas", Planted::B199);
+}
+
+#[test]
+fn b220_archiving_before_the_dead_letter_commits_is_found() {
+    look_in_profile("dead-letter-handovers", Planted::B220);
+}
+
+fn look_in_profile(name: &str, bug: Planted) {
+    let profile = PROFILES
+        .iter()
+        .find(|it| it.name == name)
+        .expect("a profile");
+    let expected = known(Family::Cluster, bug).checkers;
     let finds = |run| {
         let seed = profile.seed(run);
         drill::run(Family::Cluster, seed, None).assert_ok();
-        let report = drill::run(Family::Cluster, seed, Some(Planted::B199));
+        let report = drill::run(Family::Cluster, seed, Some(bug));
         report
             .failed_checker()
             .is_some_and(|it| expected.contains(&it))

@@ -163,6 +163,7 @@ planted! {
     B205 "index-is-proof" "Records are deleted locally because their index is in the store, although their chunks are not.",
     B206 "all-producers-pause" "When pending Produce requests fill their budget, every producer is paused.",
     B207 "followers-share-memory" "Responses to followers shrink when clients hold the memory for responses.",
+    B220 "archived-before-dead-letter" "A record is archived when its dead letter is sent, not when that is committed.",
 }
 
 /// The bugs switched on in one broker, and the cap on its internal limits.

@@ -2,10 +2,11 @@
 
 use std::ops::Range;
 
-use crate::{history::Place, time::SimTime, workload::Target};
+use crate::{batch::ValueId, history::Place, time::SimTime, workload::Target};
 
 pub(crate) const GROUP: &str = "queue";
 pub(crate) const STATE_TOPIC: &str = "__share_group_state";
+pub(crate) const DEAD_LETTER_TOPIC: &str = "dlq.queue";
 pub(crate) const LOCK_MS: u32 = 2_000;
 
 /// What the members know of the scenario.
@@ -20,6 +21,7 @@ pub(crate) struct SharePlan {
     pub(crate) data: Vec<Target>,
     /// The transaction coordinator's partition.
     pub(crate) transactions: Option<Place>,
+    pub(crate) dead_letters: Option<Target>,
 }
 
 /// The values are those of the protocol.
@@ -33,6 +35,16 @@ pub(crate) enum AcknowledgeType {
 
 /// A range of offsets in one partition, with its acknowledge type.
 pub(crate) type Acknowledgement = (Place, Range<i64>, AcknowledgeType);
+
+/// A record of the dead-letter topic.
+#[derive(Clone, Debug)]
+pub(crate) struct DeadLetter {
+    /// Its own offset.
+    pub(crate) position: i64,
+    pub(crate) source: (Place, i64),
+    pub(crate) value: Option<ValueId>,
+    pub(crate) deliveries: i16,
+}
 
 /// What a member did or saw. It has one request in flight at a time; `sent` is when that left.
 #[derive(Clone, Debug)]
@@ -62,6 +74,10 @@ pub(crate) enum ShareObservation {
     },
     /// The last member cannot finish yet.
     Waiting(String),
+    /// The start offset that the group has stored for a partition.
+    StartOffset(Place, i64),
+    /// The whole dead-letter topic, once the group has no lag.
+    DeadLetters(Vec<DeadLetter>),
     /// The group has no lag.
     Final,
 }

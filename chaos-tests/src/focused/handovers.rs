@@ -158,6 +158,15 @@ pub(super) fn share_groups(scenario: Scenario, stream: &mut Stream) -> Scenario 
     with_handovers(scenario, &roles, stream)
 }
 
+pub(super) fn dead_letters(scenario: Scenario, stream: &mut Stream) -> Scenario {
+    let scenario = cluster(scenario, 2, stream)
+        .share_group(3, *stream.pick(&[2, 3, 25]))
+        .dead_letters();
+    let letters = scenario.dead_letter_leader();
+    let roles = [letters, letters, scenario.share_coordinator(), LEADER];
+    with_handovers(scenario, &roles, stream)
+}
+
 pub(super) fn tiering(scenario: Scenario, stream: &mut Stream) -> Scenario {
     let scenario = cluster(scenario.tiered(), 2, stream)
         .config("retention.bytes", stream.pick::<&str>(&["-1", "16384"]))

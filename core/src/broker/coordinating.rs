@@ -1,6 +1,6 @@
 //! Routes between the frontend, the coordinators and the replica manager.
 
-use super::Broker;
+use super::{Broker, coordinator_links::CoordinatorLinks};
 use crate::{
     config::Layers,
     controller::image::Change,
@@ -217,7 +217,9 @@ impl Broker {
             coordinators.transactions.verify(&env, verification);
         }
         while let (coordinators, _, env) = self.coordinator()
-            && let Some(call) = coordinators.poll_call(&env)
+            && let Some(call) = coordinators
+                .poll_call(&env)
+                .or_else(|| self.frontend.shares.dead_letters.poll_call())
         {
             busy = true;
             if call.node == self.config.node_id {
@@ -229,7 +231,9 @@ impl Broker {
                     .call(self.now.instant, address, &call);
             }
         }
-        while let Some((call, response)) = self.poll_broker_response() {
+        while let Some((call, response)) =
+            poll_broker_response(&mut self.frontend, &mut self.links.coordinators)
+        {
             busy = true;
             let (coordinators, replicas, env) = self.coordinator();
             coordinators.on_response(replicas, &env, call, response);
@@ -243,18 +247,28 @@ impl Broker {
         busy
     }
 
-    fn poll_broker_response(&mut self) -> Option<(CallId, Option<ResponseBody>)> {
-        let local = self
-            .frontend
-            .poll_local_response()
-            .map(|(call, response)| (call, Some(response)));
-        local.or_else(|| self.links.coordinators.poll_response())
-    }
-
     /// Passes on a change that the replica manager has applied; `None` if the image was replaced.
     pub(super) fn notify_metadata(&mut self, change: Option<&Change>) {
         let (coordinators, replicas, env) = self.coordinator();
         coordinators.on_metadata(replicas, &env, change);
         self.with_frontend(|frontend, services| frontend.on_metadata(services));
+    }
+}
+
+/// Returns the next response for a coordinator. Those for dead letters go to the frontend.
+fn poll_broker_response(
+    frontend: &mut Frontend,
+    links: &mut CoordinatorLinks,
+) -> Option<(CallId, Option<ResponseBody>)> {
+    loop {
+        let local = frontend
+            .poll_local_response()
+            .map(|(call, response)| (call, Some(response)));
+        let (call, response) = local.or_else(|| links.poll_response())?;
+        let letters = &mut frontend.shares.dead_letters;
+        if !letters.awaits(call) {
+            return Some((call, response));
+        }
+        letters.on_response(call, response.as_ref());
     }
 }

@@ -9,7 +9,11 @@ use crate::{
     coordinator::{self, BrokerCall},
     ids::NodeId,
     peer::{Call, CallId, Lane, PeerConfig, Peers},
-    protocol::{ClientRequest, RequestBody, ResponseBody, decode_body, encode_body},
+    protocol::{
+        ClientRequest, ErrorCode, ProducePartitionResponse, ProduceRequest, ProduceResponse,
+        ProduceTopicResponse, RequestBody, ResponseBody, decode_body, encode_body,
+        messages::produce_request::{PartitionProduceData, ProduceRequestData, TopicProduceData},
+    },
     registry::{Hop, carried},
     time::Instant,
 };
@@ -19,6 +23,8 @@ const VERIFICATIONS: Lane = Lane::Clients;
 const MARKERS: Lane = Lane::Controller;
 const SHARE_STATE: Lane = Lane::Replication;
 const SCHEMAS: Lane = Lane::Quorum;
+/// A slow dead-letter topic must not hold up share state or transactions.
+const DEAD_LETTERS: Lane = SCHEMAS;
 /// Keeps the connection ids apart from those of the broker's other links.
 const FIRST_CONNECTION: u64 = 1 << 40;
 /// Longer than the other broker waits for replication.
@@ -71,6 +77,7 @@ impl CoordinatorLinks {
             RequestBody::ReadShareGroupStateSummary(request) => {
                 (SHARE_STATE, encode(version, request))
             }
+            RequestBody::Produce(request) => (DEAD_LETTERS, encode_produce(version, request)),
             other => unreachable!("{:?} is only called locally", other.api()),
         };
         // Without an address the call fails at once.
@@ -108,4 +115,51 @@ fn encode<R: ClientRequest<Response: Into<ResponseBody>>>(
 ) -> (Option<Bytes>, Decoder) {
     let decode: Decoder = |version, body| decode_body::<R>(version, body).ok().map(Into::into);
     (encode_body(version, request).ok(), decode)
+}
+
+/// The broker's own Produce types have no client-side codec.
+fn encode_produce(version: i16, request: &ProduceRequest) -> (Option<Bytes>, Decoder) {
+    let topics = request.topics.iter().map(|topic| {
+        let partitions = topic.partitions.iter().map(|it| {
+            PartitionProduceData::default()
+                .with_index(it.index)
+                .with_records(it.records.clone())
+        });
+        TopicProduceData::default()
+            .with_topic_id(topic.topic_id)
+            .with_partition_data(partitions.collect())
+    });
+    let request = ProduceRequestData {
+        acks: request.acks,
+        timeout_ms: request.timeout_ms,
+        topic_data: topics.collect(),
+        ..Default::default()
+    };
+    (encode_body(version, &request).ok(), decode_produce)
+}
+
+/// Keeps only the errors.
+fn decode_produce(version: i16, body: Bytes) -> Option<ResponseBody> {
+    let response = decode_body::<ProduceRequestData>(version, body).ok()?;
+    let topics = response.responses.into_iter().map(|topic| {
+        let partitions = topic
+            .partition_responses
+            .into_iter()
+            .map(|it| ProducePartitionResponse {
+                index: it.index,
+                error_code: ErrorCode::from_code(it.error_code)
+                    .unwrap_or(ErrorCode::UnknownServerError),
+                error_message: it.error_message,
+                ..Default::default()
+            });
+        ProduceTopicResponse {
+            name: topic.name,
+            topic_id: topic.topic_id,
+            partitions: partitions.collect::<Vec<_>>().into(),
+        }
+    });
+    Some(ResponseBody::Produce(ProduceResponse {
+        topics: topics.collect::<Vec<_>>().into(),
+        ..Default::default()
+    }))
 }

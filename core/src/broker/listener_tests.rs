@@ -293,7 +293,7 @@ fn register(host: &mut Host, listener: &str) -> i64 {
     let features = [
         (METADATA_VERSION, 1, METADATA_VERSION_MAX.cast_signed()),
         ("group.version", 0, 1),
-        ("share.version", 0, 1),
+        ("share.version", 0, 2),
         ("transaction.version", 0, 2),
         (ELIGIBLE_LEADER_REPLICAS_VERSION, 0, 1),
     ];

@@ -139,7 +139,7 @@ fn register(host: &mut Host) -> i64 {
     let features = [
         (METADATA_VERSION, 1, newest),
         ("group.version", 0, 1),
-        ("share.version", 0, 1),
+        ("share.version", 0, 2),
         ("transaction.version", 0, 2),
         (ELIGIBLE_LEADER_REPLICAS_VERSION, 0, 1),
     ];

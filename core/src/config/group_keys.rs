@@ -9,6 +9,8 @@ use super::{
     key::{find, key},
 };
 
+pub(crate) const DEAD_LETTER_COPY: &str = "errors.deadletterqueue.copy.record.enable";
+pub(crate) const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 pub(crate) const OFFSET_RESET: &str = "share.auto.offset.reset";
 pub(crate) const ISOLATION_LEVEL: &str = "share.isolation.level";
 pub(crate) const RENEW_ENABLE: &str = "share.renew.acknowledge.enable";
@@ -19,6 +21,8 @@ pub(crate) const GROUP_KEYS: &[ConfigKey] = &[
     key("consumer.assignment.interval.ms", Int, None, AtLeast(0), ClusterWide, "The minimum time between two computations of the group's assignment."),
     key("consumer.heartbeat.interval.ms", Int, None, AtLeast(1), ClusterWide, "The interval at which members send heartbeats."),
     key("consumer.session.timeout.ms", Int, None, AtLeast(1), ClusterWide, "The time without a heartbeat after which a member is removed."),
+    key(DEAD_LETTER_COPY, Boolean, Some("false"), Any, ClusterWide, "Whether a dead letter has the key and value of its record."),
+    key(DEAD_LETTER_TOPIC, Text, Some(""), Any, ClusterWide, "The topic for the records that the share group rejects or fails to process; empty for none."),
     key("share.assignment.interval.ms", Int, None, AtLeast(0), ClusterWide, "The minimum time between two computations of the share group's assignment."),
     key(OFFSET_RESET, Text, Some("latest"), Any, ClusterWide, "Where the share group starts on a new partition: latest, earliest or by_duration:PnDTnHnMn.nS."),
     key("share.delivery.count.limit", Int, None, AtLeast(2), ClusterWide, "How often a record is delivered before it is archived."),
@@ -76,6 +80,9 @@ pub(crate) fn validate_group_overrides(
         if name == OFFSET_RESET && OffsetReset::parse(text.trim()).is_none() {
             let why = "Value must be earliest, latest or by_duration:PnDTnHnMn.nS";
             return Err(ConfigError::value(name, text, why));
+        }
+        if name == DEAD_LETTER_TOPIC && text.trim().starts_with("__") {
+            return reject(format!("{name}: DLQ topic name must not start with '__'"));
         }
         let Some(value) = key.parse(text)?.as_long() else {
             continue;

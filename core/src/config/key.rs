@@ -194,7 +194,7 @@ pub(super) fn find<'table>(table: &'table [ConfigKey], name: &str) -> Option<&'t
     table.get(at)
 }
 
-/// Returns the topic config `name`, if Kafka 4.3 has it.
+/// Returns the topic config `name`, if Kafka 4.4 has it.
 #[must_use]
 pub fn topic_key(name: &str) -> Option<&'static ConfigKey> {
     find(TOPIC_KEYS, name)

@@ -1,10 +1,10 @@
-//! Configuration: Kafka 4.3's names, types, defaults, validation and precedence.
+//! Configuration: Kafka 4.4's names, types, defaults, validation and precedence.
 //!
 //! The module has the config definitions ([`topic_key`], [`broker_key`]), the validated `server.properties` with its warnings
 //! ([`StaticConfig`]), the config layers ([`Layers`]) and typed results for the hot path ([`LogConfig`], [`BrokerSettings`]).
 //!
 //! A topic's value is the first one found in: topic override, dynamic broker config, dynamic cluster-wide default,
-//! `server.properties`, built-in default. Names, types, bounds and messages are those of Kafka 4.3.1's own definition tables. One
+//! `server.properties`, built-in default. Names, types, bounds and messages are those of Kafka 4.4.0's own definition tables. One
 //! default differs on purpose: [`DURABLE_FLUSH_MESSAGES`].
 
 mod broker_keys;

@@ -1,4 +1,4 @@
-//! Every topic config of Kafka 4.3, with its type, default and check.
+//! Every topic config of Kafka 4.4, with its type, default and check.
 
 use crate::config::{
     check::Check::{Any, AtLeast, Between, GzipLevel, ListOf, OneOf, Ratio, ThrottledReplicas},
@@ -24,6 +24,7 @@ pub(super) const TOPIC_KEYS: &[ConfigKey] = &[
     key("compression.type", String, Some("producer"), OneOf(&["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"]), ClusterWide, "The codec batches are stored with; producer keeps each batch as it was sent."),
     key("compression.zstd.level", Int, Some("3"), Between(-131_072, 22), ClusterWide, "The zstd level used when the broker itself compresses with zstd."),
     key("delete.retention.ms", Long, Some("86400000"), AtLeast(0), ClusterWide, "How long tombstones of a compacted topic stay readable."),
+    key("errors.deadletterqueue.group.enable", Boolean, Some("false"), Any, ClusterWide, "Whether share groups may use the topic for their dead letters."),
     key("file.delete.delay.ms", Long, Some("60000"), AtLeast(0), ClusterWide, "How long a removed segment waits before its files are unlinked."),
     key("flush.messages", Long, Some(DURABLE_FLUSH_MESSAGES), AtLeast(1), ClusterWide, "Flush policy: 1 fsyncs records before acknowledging them; a larger value fsyncs whenever that many are unflushed."),
     key("flush.ms", Long, Some("9223372036854775807"), AtLeast(0), ClusterWide, "The longest time a message may stay unflushed."),

@@ -17,7 +17,7 @@ pub(crate) const GROUP_VERSION: &str = "group.version";
 /// Kafka's feature whose level 2 makes clients use transactions v2 (KIP-890).
 pub(crate) const TRANSACTION_VERSION: &str = "transaction.version";
 
-/// Kafka's feature whose level 1 enables share groups (KIP-932).
+/// Kafka's feature whose level 1 enables share groups (KIP-932), and level 2 their dead-letter topics (KIP-1191).
 pub(crate) const SHARE_VERSION: &str = "share.version";
 
 /// The feature from which tools read the Kafka release, at the level of 4.4. It is only reported, and enables nothing.
@@ -31,9 +31,16 @@ pub(crate) struct Feature {
     pub(crate) name: &'static str,
     pub(crate) min: u16,
     pub(crate) max: u16,
-    /// The level of [`METADATA_VERSION`] that any level above 0 depends on.
-    pub(super) needs_metadata_version: u16,
+    /// The level of [`METADATA_VERSION`] that each level from 1 on depends on. The last also holds for higher levels.
+    needs_metadata_version: &'static [u16],
     pub(super) can_downgrade: bool,
+}
+
+impl Feature {
+    pub(super) fn metadata_version_for(&self, level: u16) -> u16 {
+        let needs = self.needs_metadata_version.iter().take(level.into());
+        needs.copied().max().unwrap_or(0)
+    }
 }
 
 /// All supported features. The metadata version is first, since its record must precede those that depend on it.
@@ -42,35 +49,35 @@ pub(crate) const FEATURES: [Feature; 5] = [
         name: METADATA_VERSION,
         min: 1,
         max: METADATA_VERSION_MAX,
-        needs_metadata_version: 1,
+        needs_metadata_version: &[1],
         can_downgrade: false,
     },
     Feature {
         name: ELIGIBLE_LEADER_REPLICAS_VERSION,
         min: 0,
         max: 1,
-        needs_metadata_version: 1,
+        needs_metadata_version: &[1],
         can_downgrade: false,
     },
     Feature {
         name: GROUP_VERSION,
         min: 0,
         max: 1,
-        needs_metadata_version: 2,
+        needs_metadata_version: &[2],
         can_downgrade: true,
     },
     Feature {
         name: SHARE_VERSION,
         min: 0,
-        max: 1,
-        needs_metadata_version: 4,
+        max: 2,
+        needs_metadata_version: &[4, 6],
         can_downgrade: true,
     },
     Feature {
         name: TRANSACTION_VERSION,
         min: 0,
         max: 2,
-        needs_metadata_version: 2,
+        needs_metadata_version: &[2],
         can_downgrade: true,
     },
 ];
@@ -118,6 +125,16 @@ pub(crate) fn initial_levels(voters: &VoterFeatures, level_max: u16) -> Vec<Reco
     if let Some(Record::FeatureLevel(first)) = records.first_mut() {
         first.level = first.level.min(level_max);
     }
+    // The releases that such a cluster must admit lack the higher levels.
+    for record in &mut records {
+        if let Record::FeatureLevel(it) = record
+            && let Some(feature) = FEATURES.iter().find(|feature| feature.name == it.name)
+            && feature.metadata_version_for(it.level)
+                > level_max.max(feature.metadata_version_for(1))
+        {
+            it.level = 1;
+        }
+    }
     records
 }
 
@@ -154,6 +171,8 @@ pub(crate) enum Capability {
     Journal,
     /// Share groups, their configs and `__share_group_state`.
     ShareGroups,
+    /// Dead-letter topics, their group configs, and the delivery state "archiving".
+    DeadLetters,
     /// Checksums in checkpoints, offsets in snapshots, filler batches and the backup of `meta.properties`.
     Checksums,
     /// Remote segments, and local logs that start above the log start offset.
@@ -206,6 +225,7 @@ impl Capability {
             Self::NewTopicConfigs => ("the topic configs of Kafka 4.4", METADATA_VERSION, 6),
             Self::StoreClaims => ("claims to the object store", METADATA_VERSION, 6),
             Self::ShareGroups => ("share groups", SHARE_VERSION, 1),
+            Self::DeadLetters => ("dead-letter topics", SHARE_VERSION, 2),
             Self::Groups => ("consumer groups", METADATA_VERSION, 2),
             Self::ConsumerProtocol => ("groups with group.protocol=consumer", GROUP_VERSION, 1),
         }

@@ -545,4 +545,6 @@ pub enum Event {
     ConditionEnded(ConditionKind),
     /// `_schemas` has something of another registry that has no effect here.
     SchemaStateIgnored(String),
+    /// A share group, a partition whose dead letters it cannot write, and the cause. The broker retries.
+    DeadLettersBlocked(String, TopicPartition, String),
 }

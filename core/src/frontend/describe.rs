@@ -40,7 +40,7 @@ pub(super) fn api_versions(
     }
     let listener = frontend.kind(call.token.connection);
     // As in Kafka, controllers do not check.
-    if listener == protocol::Listener::Broker
+    if listener == Listener::Broker
         && let Some((cluster_id, node_id)) = cluster_id.zip(node_id)
         && (Some(cluster_id.as_str()) != services.cluster.image().cluster_id()
             || node_id != services.cluster.node_id().0)

@@ -22,7 +22,7 @@ use crate::{
     protocol::{
         ErrorCode, KafkaString,
         messages::{
-            Coordinator, CreateTopicsRequestData, FindCoordinatorRequestData,
+            Coordinator, CreatableTopic, CreateTopicsRequestData, FindCoordinatorRequestData,
             FindCoordinatorResponseData,
         },
     },
@@ -76,13 +76,28 @@ impl CoordinatorLookups {
         context: &RequestContext,
         name: &str,
     ) {
-        if self.creating.insert(name.to_owned()) {
+        if !self.creating.contains(name) {
+            let topic = creatable(&services.cluster.layers(), name);
+            self.submit(services, call, context, topic);
+        }
+    }
+
+    /// Creates a topic under the broker's principal. The call gets no response.
+    pub(super) fn submit(
+        &mut self,
+        services: &mut Services<'_>,
+        call: Call,
+        context: &RequestContext,
+        topic: CreatableTopic,
+    ) {
+        let name = topic.name.to_string();
+        if self.creating.insert(name.clone()) {
             let request = CreateTopicsRequestData {
-                topics: vec![creatable(&services.cluster.layers(), name)],
+                topics: vec![topic],
                 timeout_ms: 30_000,
                 ..CreateTopicsRequestData::default()
             };
-            let to = ReplyTo::InternalTopic(call, name.to_owned());
+            let to = ReplyTo::InternalTopic(call, name);
             services.cluster.submit(
                 services.now,
                 context,

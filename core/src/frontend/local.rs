@@ -12,7 +12,7 @@ use super::{Call, Frontend, RequestContext, RequestToken, Services, markers};
 use crate::{
     coordinator::{BrokerCall, CallId},
     ids::ConnectionId,
-    protocol::{ClientId, ResponseBody},
+    protocol::{ClientId, ResponseBody, messages::CreatableTopic},
     replication::AckToken,
 };
 
@@ -33,9 +33,14 @@ pub(super) struct LocalCalls {
 
 impl LocalCalls {
     pub(super) fn start(&mut self, caller: LocalCaller, version: i16) -> Call {
+        let call = self.next_call(version);
+        self.callers.insert(call.token.connection, caller);
+        call
+    }
+
+    fn next_call(&mut self, version: i16) -> Call {
         self.last += 1;
         let connection = ConnectionId::dialled(self.last);
-        self.callers.insert(connection, caller);
         Call {
             token: RequestToken { connection, seq: 0 },
             version,
@@ -51,13 +56,21 @@ impl Frontend {
         let call = self
             .local
             .start(LocalCaller::Broker(request.id), request.version);
-        let context = RequestContext {
+        self.open_then_execute(services, call, self.own_context(), request.request);
+    }
+
+    pub(super) fn create_own_topic(&mut self, services: &mut Services<'_>, topic: CreatableTopic) {
+        let (call, context) = (self.local.next_call(0), self.own_context());
+        self.coordinators.submit(services, call, &context, topic);
+    }
+
+    fn own_context(&self) -> RequestContext {
+        RequestContext {
             subject: None,
             principal: Arc::clone(&self.anonymous),
             client_id: ClientId::default(),
             listener: 0,
-        };
-        self.open_then_execute(services, call, context, request.request);
+        }
     }
 
     pub(crate) fn poll_local_response(&mut self) -> Option<(CallId, ResponseBody)> {

@@ -17,7 +17,7 @@
 //!
 //! Message structs are in [`messages`], errors as values in [`ErrorCode`].
 //!
-//! A request is accepted wherever Kafka 4.3 accepts it, within [`DecodeLimits`]. That includes bytes after the last field, text that
+//! A request is accepted wherever Kafka 4.4 accepts it, within [`DecodeLimits`]. That includes bytes after the last field, text that
 //! is not UTF-8, tags in any order, and a known tag whose size is not that of its content.
 
 mod api;

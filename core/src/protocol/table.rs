@@ -1,6 +1,6 @@
 //! The API table. Every per-API list of this module is generated from it.
 //!
-//! A row gives the key, the versions (those of Kafka 4.3.1), the listeners, the wire crate's request and response, the request's
+//! A row gives the key, the versions (those of Kafka 4.4.0), the listeners, the wire crate's request and response, the request's
 //! entry in `schemas` and, if older versions lack a response field, a function of `gate`.
 
 /// Defines `from_table!(columns => callback)`, which passes some columns of each row to another macro.

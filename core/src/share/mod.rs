@@ -2,7 +2,7 @@
 //!
 //! | module | job |
 //! | --- | --- |
-//! | `window` | the records in flight on the partition's leader, with their locks |
+//! | `window`, `span` | the records in flight on the partition's leader, with their locks |
 //! | `acknowledgement` | a member's verdicts on its records |
 //! | `claim` | the records that one fetch may take from the window |
 //! | `progress` | the part of the window which the share coordinator stores |
@@ -14,6 +14,7 @@ mod claim;
 mod position;
 mod progress;
 mod settings;
+mod span;
 #[cfg(test)]
 mod tests;
 mod totals;
@@ -28,7 +29,7 @@ pub(crate) use self::{
     position::JobPosition,
     progress::{DeliveryState, Progress, StateBatch, UNSET},
     settings::{ShareDefaults, ShareSettings},
-    window::Window,
+    window::{Undeliverable, Window},
 };
 use crate::ids::{Epoch, Offset, Uuid};
 

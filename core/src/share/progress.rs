@@ -14,7 +14,15 @@ pub(crate) const UNSET: Offset = -1;
 pub(crate) enum DeliveryState {
     Available = 0,
     Acknowledged = 2,
+    /// Will not be delivered again, and waits for its dead letter.
+    Archiving = 3,
     Archived = 4,
+}
+
+impl DeliveryState {
+    const fn is_complete(self) -> bool {
+        matches!(self, Self::Acknowledged | Self::Archived)
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,6 +38,7 @@ impl StateBatch {
         let states = [
             DeliveryState::Available,
             DeliveryState::Acknowledged,
+            DeliveryState::Archiving,
             DeliveryState::Archived,
         ];
         let batch = Self {
@@ -41,8 +50,9 @@ impl StateBatch {
     }
 
     /// A record only moves up in this order.
-    fn rank(&self) -> (bool, i16, DeliveryState) {
+    fn rank(&self) -> (bool, bool, i16, DeliveryState) {
         (
+            self.state.is_complete(),
             self.state != DeliveryState::Available,
             self.deliveries,
             self.state,
@@ -144,12 +154,12 @@ impl Progress {
         });
     }
 
-    /// Counts the records from the start offset on that need no further delivery; -1 without a start offset.
+    /// Counts the complete records from the start offset on; -1 without a start offset.
     pub(crate) fn complete_count(&self) -> i32 {
         let complete = self
             .batches
             .iter()
-            .filter(|batch| batch.state != DeliveryState::Available);
+            .filter(|batch| batch.state.is_complete());
         let count: i64 = complete
             .map(|batch| batch.offsets.end - batch.offsets.start)
             .sum();

@@ -2,7 +2,9 @@
 
 use crate::config::{
     Layers, OverrideMap,
-    group_keys::{GroupSetting, ISOLATION_LEVEL, OFFSET_RESET, OffsetReset, RENEW_ENABLE},
+    group_keys::{
+        DEAD_LETTER_TOPIC, GroupSetting, ISOLATION_LEVEL, OFFSET_RESET, OffsetReset, RENEW_ENABLE,
+    },
 };
 use crate::time::Instant;
 
@@ -23,6 +25,7 @@ pub(crate) struct ShareSettings {
     pub(crate) offset_reset: OffsetReset,
     pub(crate) is_read_committed: bool,
     pub(crate) may_renew: bool,
+    pub(crate) has_dead_letters: bool,
 }
 
 impl ShareDefaults {
@@ -34,7 +37,11 @@ impl ShareDefaults {
         }
     }
 
-    pub(crate) fn resolve(&self, overrides: &OverrideMap) -> ShareSettings {
+    pub(crate) fn resolve(
+        &self,
+        overrides: &OverrideMap,
+        supports_dead_letters: bool,
+    ) -> ShareSettings {
         let text = |name: &str| overrides.get(name).map_or("", |text| text.trim());
         ShareSettings {
             lock_ms: self.lock_duration.resolve(overrides),
@@ -44,6 +51,7 @@ impl ShareDefaults {
             offset_reset: OffsetReset::parse(text(OFFSET_RESET)).unwrap_or(OffsetReset::Latest),
             is_read_committed: text(ISOLATION_LEVEL) == "read_committed",
             may_renew: !text(RENEW_ENABLE).eq_ignore_ascii_case("false"),
+            has_dead_letters: supports_dead_letters && !text(DEAD_LETTER_TOPIC).is_empty(),
         }
     }
 }

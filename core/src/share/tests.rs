@@ -20,6 +20,7 @@ const SETTINGS: ShareSettings = ShareSettings {
     offset_reset: OffsetReset::Latest,
     is_read_committed: false,
     may_renew: true,
+    has_dead_letters: false,
 };
 
 fn at(millis: u64) -> Instant {
@@ -174,4 +175,32 @@ fn states_of_a_window_merge_to_the_last_in_any_order() {
         assert_eq!(stored, window.progress(), "seed {seed}");
         assert_eq!(Window::new(&stored).progress(), stored, "seed {seed}");
     }
+}
+
+#[test]
+fn dead_letter_is_due_only_after_a_write_that_has_the_reject() {
+    let settings = ShareSettings {
+        has_dead_letters: true,
+        ..SETTINGS
+    };
+    let mut window = Window::new(&Progress::at(0));
+    fetch(&mut window, "a", 0..2, 2, true);
+    window.on_write_sent();
+    let reject = Acknowledgement {
+        first: 1,
+        last: 1,
+        types: &[3],
+    };
+    window
+        .acknowledge(&"a".into(), &[reject], at(0), &settings)
+        .unwrap();
+    window.on_write_committed();
+    assert!(!window.has_due_letters());
+    window.on_write_sent();
+    window.on_write_committed();
+    assert!(window.has_due_letters());
+
+    let archiving = window.progress();
+    window.archive(&[1]);
+    assert_eq!(window.progress().merged(&archiving).complete_count(), 1);
 }

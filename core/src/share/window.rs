@@ -2,18 +2,20 @@
 //!
 //! ```text
 //! available -> reserved -> acquired -> acknowledged | archived
-//!     ^-----------'-----------'
+//!     ^-----------'-----------'-> archiving -> archived
 //! ```
 //!
 //! A fetch reserves records while it waits for the share coordinator. Their locks start when its response is queued, and again
 //! when that has reached the socket. Only then can the delivery count against them.
+//!
+//! With a dead-letter topic, a record that is rejected or at its delivery limit is archiving until its dead letter is committed.
 
 use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use super::{
     Claim, DeliveryState, Isolation, Progress, ShareSettings, StateBatch,
     acknowledgement::{ACCEPT, Acknowledgement, GAP, REJECT, RELEASE, RENEW},
-    claim::suspect_threshold,
+    span::{Span, State, Write},
 };
 use crate::{
     ids::{ConnectionId, Offset},
@@ -25,80 +27,13 @@ use crate::{
 /// state to about 400 kB.
 const RECORDS_MAX: i64 = 20_000;
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-enum State {
-    Available,
-    /// By the fetch with this id.
-    Reserved(u64),
-    Acquired {
-        member: Arc<str>,
-        until: Instant,
-        /// Set while the response is queued on this connection.
-        unsent: Option<ConnectionId>,
-    },
-    Acknowledged,
-    Archived,
-}
-
-#[derive(Clone, Debug)]
-struct Span {
-    end: Offset,
-    state: State,
-    /// Excludes a delivery that is only reserved.
-    deliveries: i16,
-    /// The last failed delivery ended without an acknowledgement.
-    was_abandoned: bool,
-}
-
-impl Span {
-    fn release(&mut self, settings: &ShareSettings) {
-        self.was_abandoned = false;
-        self.state = if self.deliveries >= settings.delivery_limit {
-            State::Archived
-        } else {
-            State::Available
-        };
-    }
-
-    /// Ends a lock without an acknowledgement.
-    fn abandon(&mut self, settings: &ShareSettings) {
-        if matches!(
-            self.state,
-            State::Acquired {
-                unsent: Some(_),
-                ..
-            }
-        ) {
-            return self.revoke();
-        }
-        self.release(settings);
-        self.was_abandoned = true;
-    }
-
-    /// Ends a lock without counting its delivery.
-    fn revoke(&mut self) {
-        self.state = State::Available;
-        self.deliveries -= 1;
-    }
-
-    fn isolation(&self, settings: &ShareSettings) -> Isolation {
-        let failures = match self.state {
-            State::Available | State::Reserved(_) => self.deliveries,
-            State::Acquired { .. } => self.deliveries - 1,
-            State::Acknowledged | State::Archived => return Isolation::None,
-        };
-        if self.was_abandoned && failures >= settings.delivery_limit - 1 {
-            Isolation::Quarantined
-        } else if failures >= suspect_threshold(settings.delivery_limit) {
-            Isolation::Suspect
-        } else {
-            Isolation::None
-        }
-    }
-
-    fn is_held_by(&self, holder: &str) -> bool {
-        matches!(&self.state, State::Acquired { member, .. } if **member == *holder)
-    }
+/// A record whose dead letter is due.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Undeliverable {
+    pub(crate) offset: Offset,
+    pub(crate) deliveries: i16,
+    /// Otherwise it has reached the delivery limit.
+    pub(crate) is_rejected: bool,
 }
 
 #[derive(Debug)]
@@ -119,6 +54,10 @@ impl Window {
             let state = match batch.state {
                 DeliveryState::Available => State::Available,
                 DeliveryState::Acknowledged => State::Acknowledged,
+                DeliveryState::Archiving => State::Archiving {
+                    is_rejected: None,
+                    write: Write::Committed,
+                },
                 DeliveryState::Archived => State::Archived,
             };
             let span = Span {
@@ -145,6 +84,7 @@ impl Window {
                 }
                 State::Acquired { .. } => (DeliveryState::Available, span.deliveries - 1),
                 State::Acknowledged => (DeliveryState::Acknowledged, span.deliveries),
+                State::Archiving { .. } => (DeliveryState::Archiving, span.deliveries),
                 State::Archived => (DeliveryState::Archived, span.deliveries),
             };
             if state != DeliveryState::Available || deliveries > 0 {
@@ -369,7 +309,8 @@ impl Window {
                         unsent: None,
                     }
                 }
-                GAP | REJECT => span.state = State::Archived,
+                REJECT => span.state = State::undeliverable(true, settings),
+                GAP => span.state = State::Archived,
                 other => unreachable!("type {other} was validated"),
             });
         }
@@ -377,15 +318,75 @@ impl Window {
         Ok(())
     }
 
-    /// Forgets the records below the log start offset; returns whether there were any.
+    /// A write of [`Self::progress`] begins.
+    pub(crate) fn on_write_sent(&mut self) {
+        self.advance_write(Write::Unsent, Write::Sent);
+    }
+
+    pub(crate) fn on_write_committed(&mut self) {
+        self.advance_write(Write::Sent, Write::Committed);
+    }
+
+    fn advance_write(&mut self, from: Write, to: Write) {
+        for span in self.spans.values_mut() {
+            if let State::Archiving { write, .. } = &mut span.state
+                && *write == from
+            {
+                *write = to;
+            }
+        }
+    }
+
+    pub(crate) fn has_due_letters(&self) -> bool {
+        self.due_letters(i16::MAX).next().is_some()
+    }
+
+    /// Returns the records whose dead letters may be written, in ascending order.
+    pub(crate) fn due_letters(&self, delivery_limit: i16) -> impl Iterator<Item = Undeliverable> {
+        let due = self.spans.iter().filter_map(move |(first, span)| {
+            let State::Archiving {
+                is_rejected,
+                write: Write::Committed,
+            } = span.state
+            else {
+                return None;
+            };
+            let deliveries = span.deliveries;
+            let is_rejected = is_rejected.unwrap_or(deliveries < delivery_limit);
+            Some((*first..span.end).map(move |offset| Undeliverable {
+                offset,
+                deliveries,
+                is_rejected,
+            }))
+        });
+        due.flatten()
+    }
+
+    /// Completes archiving records.
+    pub(crate) fn archive(&mut self, offsets: &[Offset]) {
+        for offset in offsets {
+            self.update(*offset..offset + 1, |span| span.state = State::Archived);
+        }
+        self.normalize();
+    }
+
+    /// Forgets the records below the log start offset, except those that await a dead letter. Returns whether there were any.
     pub(crate) fn advance_start(&mut self, start: Offset) -> bool {
         if start <= self.start {
             return false;
         }
+        self.extend_to(start);
         self.split(start);
-        (self.spans, self.start) = (self.spans.split_off(&start), start);
+        let mut has_changed = false;
+        for (_, span) in self.spans.range_mut(..start) {
+            if !span.state.is_archiving()
+                && !matches!(span.state, State::Acknowledged | State::Archived)
+            {
+                (span.state, has_changed) = (State::Archived, true);
+            }
+        }
         self.normalize();
-        true
+        has_changed
     }
 
     /// Joins equal neighbours, and moves the start offset past the complete records. Must follow `reserve` and `skip`.

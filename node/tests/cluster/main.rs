@@ -26,6 +26,7 @@ mod recovery;
 mod scenarios;
 mod seaweedfs;
 mod security;
+mod share_dead_letters;
 mod share_delivery;
 mod share_groups;
 mod share_tools;

@@ -31,7 +31,7 @@ impl Setting {
 /// Panics on failure; otherwise returns a summary.
 pub(crate) type Scenario = fn(&Setting) -> String;
 
-pub(crate) const ALL: [(&str, Scenario); 46] = [
+pub(crate) const ALL: [(&str, Scenario); 47] = [
     ("host with slow lookups", crate::hosts::slow_lookups),
     ("host with late names", crate::hosts::late_names),
     (
@@ -122,6 +122,10 @@ pub(crate) const ALL: [(&str, Scenario); 46] = [
     (
         "share consumers lose members and brokers",
         crate::share_groups::consumers_leaders_and_coordinators_killed,
+    ),
+    (
+        "dead letters arrive through kills",
+        crate::share_dead_letters::rejected_records_arrive,
     ),
     (
         "brokers added and removed and disks replaced",

@@ -12,6 +12,7 @@ use crate::{
     history::{Acks, Place, Places},
     plan::Aim,
     random::Streams,
+    share::DEAD_LETTER_TOPIC,
     transaction::Processor,
     workload::TopicPlan,
 };
@@ -25,6 +26,7 @@ pub(crate) struct Applications {
     pub(crate) loops: Vec<(usize, Processor)>,
     /// The members of the share group, and its delivery limit.
     pub(super) share_group: Option<(usize, i16)>,
+    pub(super) has_dead_letters: bool,
     /// The number of schema registry clients, and the kind of its topic.
     pub(super) registry: Option<(usize, SchemasTopic)>,
     /// The topics of applications under test. Their replicas are checked; their values mean nothing to the simulator.
@@ -51,6 +53,7 @@ impl Applications {
             .iter()
             .map(|(topic, _)| topic.name.clone())
             .chain(self.registry.map(|_| registry::TOPIC.to_owned()))
+            .chain(self.has_dead_letters.then(|| DEAD_LETTER_TOPIC.to_owned()))
             .collect();
         places
     }

@@ -6,7 +6,7 @@ use crate::{
     group::{OFFSETS_TOPIC, offsets_partition},
     plan::Aim,
     random::Streams,
-    share::{GROUP, LOCK_MS, STATE_TOPIC, SharePlan},
+    share::{DEAD_LETTER_TOPIC, GROUP, LOCK_MS, STATE_TOPIC, SharePlan},
     transaction::{self, OUTPUT_TOPIC},
     workload::{Target, share},
 };
@@ -42,6 +42,26 @@ impl Scenario {
         self
     }
 
+    /// Gives the [share group](Self::share_group) a dead-letter topic with copies of the records.
+    #[must_use]
+    pub const fn dead_letters(mut self) -> Self {
+        self.applications.has_dead_letters = true;
+        self
+    }
+
+    /// Aims a fault at the leader of the dead-letter topic. Call it after the last topic is added.
+    ///
+    /// # Panics
+    ///
+    /// Panics unless the scenario has [dead letters](Self::dead_letters).
+    #[must_use]
+    pub fn dead_letter_leader(&self) -> Aim {
+        let target = self.share_plan().and_then(|plan| plan.dead_letters);
+        Aim::Leader {
+            place: target.expect("the scenario has dead letters").place.0,
+        }
+    }
+
     /// Aims a fault at the share coordinator. Call it after the last topic is added.
     ///
     /// # Panics
@@ -55,9 +75,16 @@ impl Scenario {
         }
     }
 
-    pub(super) fn with_share_topic(self, factor: u8) -> Self {
+    pub(super) fn with_share_topic(mut self, factor: u8) -> Self {
         if self.applications.share_group.is_none() {
             return self;
+        }
+        if self.applications.has_dead_letters {
+            self = self
+                .topic(DEAD_LETTER_TOPIC, 1, FlushPolicy::Durable)
+                .replication(factor, factor.min(2))
+                .config("retention.ms", "-1")
+                .config("errors.deadletterqueue.group.enable", "true");
         }
         self.topic(STATE_TOPIC, 1, FlushPolicy::Durable)
             .replication(factor, factor.min(2))
@@ -85,6 +112,7 @@ impl Scenario {
             transactions: targets(transaction::STATE_TOPIC)
                 .next()
                 .map(|target| target.place),
+            dead_letters: targets(DEAD_LETTER_TOPIC).next(),
         })
     }
 
@@ -105,6 +133,12 @@ impl Scenario {
                 plan.clone(),
                 number,
                 streams.numbered("share-member", number),
+            ));
+        }
+        if plan.dead_letters.is_some() {
+            cluster.add_application(share::watcher(
+                plan.clone(),
+                streams.stream("share-watcher"),
             ));
         }
         cluster.add_application(share::administrator(

@@ -1,5 +1,6 @@
 //! Share groups against a whole broker.
 
+mod dead_letters;
 mod delivery;
 
 use super::tests::{Disk, Host};

@@ -15,6 +15,8 @@ use crate::config::{
 pub(super) const KEYS: &[ConfigKey] = &[
     known("add.partitions.to.txn.retry.backoff.max.ms", Int, Some("100"), AtLeast(0), ReadOnly),
     known("add.partitions.to.txn.retry.backoff.ms", Int, Some("20"), AtLeast(1), ReadOnly),
+    key("errors.deadletterqueue.auto.create.topics.enable", Boolean, Some("false"), Any, ClusterWide, "Whether a share group's missing dead-letter topic is created."),
+    key("errors.deadletterqueue.topic.name.prefix", String, Some("dlq."), Any, ClusterWide, "The prefix that the name of a dead-letter topic must have; empty allows any name."),
     key("group.consumer.assignment.interval.ms", Int, Some("1000"), AtLeast(0), ClusterWide, "The minimum time between two computations of a consumer group's assignment."),
     known("group.consumer.assignor.offload.enable", Boolean, Some("true"), Any, ClusterWide).internal(),
     key("group.consumer.assignors", List, Some("uniform,range"), AnyList { empty: false }, ReadOnly, "The server-side assignors, out of uniform and range; the first is the default. Custom classes are ignored."),

@@ -1,4 +1,4 @@
-//! Every broker config of Kafka 4.3.1, by area, generated once from its definition table and kept by hand since.
+//! Every broker config of Kafka 4.4.0, by area, generated once from its definition table and kept by hand since.
 //!
 //! Settings without effect here are kept too: a `server.properties` written for Kafka is then understood, checked by
 //! type and explained, and `DescribeConfigs` shows what Kafka's tools expect to find.
@@ -74,7 +74,7 @@ const fn is_less(one: &str, other: &str) -> bool {
     one.len() < other.len()
 }
 
-/// Returns the broker config `name`, if Kafka 4.3 has it.
+/// Returns the broker config `name`, if Kafka 4.4 has it.
 #[must_use]
 pub fn broker_key(name: &str) -> Option<&'static ConfigKey> {
     let keys: &'static [&ConfigKey] = &BY_NAME;

@@ -312,9 +312,11 @@ fn check_group(
     configs: &OverrideMap,
 ) -> Result<(), ApiError> {
     // Not UNSUPPORTED_VERSION, whose message kafka-configs replaces with its own.
-    let is_share = configs.keys().any(|key| key.starts_with("share."));
+    let has = |prefix: &str| configs.keys().any(|key| key.starts_with(prefix));
     image
-        .require(if is_share {
+        .require(if has("errors.deadletterqueue.") {
+            Capability::DeadLetters
+        } else if has("share.") {
             Capability::ShareGroups
         } else {
             Capability::Groups

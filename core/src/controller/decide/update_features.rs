@@ -121,8 +121,8 @@ impl Proposal<'_> {
             }
             self.check_other_nodes(name, level)?;
         }
-        let needed = feature.needs_metadata_version;
-        if level > 0 && self.level(METADATA_VERSION) < needed {
+        let needed = feature.metadata_version_for(level);
+        if self.level(METADATA_VERSION) < needed {
             return Err(format!(
                 "{name} could not be set to {level} because it depends on {METADATA_VERSION} level {needed}"
             ));

@@ -104,3 +104,19 @@ fn state_ends_where_the_logs_of_two_leaders_diverge() {
     assert_eq!(divergence(&[(4, 100)], &[(6, 300), (7, 400)]), Some(300));
     assert_eq!(divergence(&[], &[(6, 300)]), None);
 }
+
+/// The fixture of `share.version` 2.
+#[test]
+fn archiving_is_stored_as_state_3() {
+    let mut value = VALUE.to_vec();
+    // The last offset of the second batch precedes its state.
+    let state = 1 + value.windows(2).position(|it| it == [109, 2]).unwrap();
+    value[state] = 3;
+    let snapshot = Snapshot::decode(&value).unwrap();
+    assert_eq!(
+        snapshot.progress.batches()[1].state,
+        crate::share::DeliveryState::Archiving
+    );
+    assert_eq!(snapshot.progress.complete_count(), 0);
+    assert_eq!(snapshot.encode(1_000)[state], 3);
+}

@@ -6,11 +6,13 @@
 //! | `search` | reads and reserves records |
 //! | `memory`, `quarantine` | hold a search back: for lack of memory, and around the last delivery of a record |
 //! | `request` | collects the results, and builds the response |
+//! | `dead_letters` | writes the records that a group gives up on to its dead-letter topic |
 //! | `sessions` | the partitions of each member |
 //! | `table`, `partition` | the loaded share partitions, and their writes to the share coordinators |
 //!
 //! Inputs only queue work. [`Frontend::settle_shares`] does it, so one write carries all changes of a turn.
 
+mod dead_letters;
 mod memory;
 mod partition;
 mod quarantine;
@@ -23,6 +25,7 @@ mod table;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use self::{
+    dead_letters::DeadLetters,
     memory::Memory,
     request::Request,
     search::{Context, Search},
@@ -63,6 +66,7 @@ pub(crate) struct ShareRequests {
     sessions: Sessions,
     table: Table,
     memory: Memory,
+    pub(crate) dead_letters: DeadLetters,
     requests: BTreeMap<u64, Request>,
     /// A connection executes one such request at a time.
     by_connection: BTreeMap<ConnectionId, u64>,
@@ -90,6 +94,7 @@ impl ShareRequests {
             sessions: Sessions::new(size("group.share.max.share.sessions")),
             table: Table::new(ShareDefaults::new(layers)),
             memory: Memory::default(),
+            dead_letters: DeadLetters::default(),
             requests: BTreeMap::new(),
             by_connection: BTreeMap::new(),
             deadlines: BTreeSet::new(),
@@ -112,6 +117,7 @@ impl ShareRequests {
 
     pub(crate) fn has_work(&self) -> bool {
         self.table.has_work()
+            || self.dead_letters.has_work()
             || !self.runnable.is_empty()
             || self.memory.next_admitted().is_some()
             || !self.closed.is_empty()
@@ -150,6 +156,9 @@ impl ShareRequests {
         read: ReadId,
         result: Result<FetchSlice, ReadError>,
     ) {
+        if DeadLetters::owns_read(read) {
+            return self.dead_letters.on_read(read, result);
+        }
         let id = read.0 - FIRST_READ;
         self.memory.end_read(id);
         if let Some(fetch) = self
@@ -178,11 +187,13 @@ impl ShareRequests {
             .map(|(at, _)| *at)
             .into_iter()
             .chain(self.table.deadline())
+            .chain(self.dead_letters.deadline())
             .min()
     }
 
     pub(super) fn on_timeout(&mut self, now: Instant) {
         self.table.on_timeout(now);
+        self.dead_letters.on_timeout(now);
         while let Some(&(at, id)) = self.deadlines.first().filter(|(at, _)| *at <= now) {
             self.deadlines.remove(&(at, id));
             let search = self
@@ -251,6 +262,7 @@ impl ShareRequests {
         } else if let Some(notice) = self.table.poll_notice() {
             self.on_notice(services, notice);
         } else if let Some(id) = self.table.refresh(services) {
+            self.dead_letters.on_change(&self.table, id);
             self.wake(services, id);
         } else if let Some(id) = self.memory.next_admitted() {
             self.memory.stop_waiting(id);
@@ -258,7 +270,7 @@ impl ShareRequests {
         } else if let Some(id) = self.runnable.pop_front() {
             self.step(services, id, Search::run);
         } else {
-            return false;
+            return self.dead_letters.work(services, &mut self.table);
         }
         true
     }
@@ -436,6 +448,9 @@ impl Frontend {
         }
         while let Some(connection) = self.shares.memory.stalled(services.now.instant) {
             self.evict(connection, services.outputs);
+        }
+        while let Some(topic) = self.shares.dead_letters.poll_missing_topic() {
+            self.create_own_topic(services, topic);
         }
         self.shares.table.take_ops(services)
     }

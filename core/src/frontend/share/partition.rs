@@ -113,7 +113,9 @@ impl SharePartition {
         self.fetches.is_empty()
             && !self.is_dirty
             && self.writing.is_none()
-            && self.window().is_none_or(|window| window.locked() == 0)
+            && self
+                .window()
+                .is_none_or(|window| window.locked() == 0 && !window.has_due_letters())
     }
 
     /// Schedules a write, and makes a request wait for it.
@@ -125,7 +127,7 @@ impl SharePartition {
     /// Returns the next operation for the share coordinator. At most one is in flight.
     pub(super) fn poll_op(&mut self, partition: &Partition) -> Option<StateOp> {
         let leader_epoch = self.leader_epoch;
-        match &self.phase {
+        match &mut self.phase {
             Phase::New => {
                 self.phase = Phase::Reading;
                 let epochs = partition.log().epoch_entries();
@@ -136,6 +138,7 @@ impl SharePartition {
             }
             Phase::Active(window) if self.is_dirty && self.writing.is_none() => {
                 (self.is_dirty, self.writing) = (false, Some(std::mem::take(&mut self.waiting)));
+                window.on_write_sent();
                 Some(StateOp::Write {
                     state_epoch: self.state_epoch,
                     leader_epoch,
@@ -154,6 +157,8 @@ impl SharePartition {
                 UNSET => Phase::Resetting,
                 _ => Phase::Active(Window::new(&result.progress)),
             };
+        } else if let Some(window) = self.window_mut() {
+            window.on_write_committed();
         }
         self.writing.take().unwrap_or_default()
     }

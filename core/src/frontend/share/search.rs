@@ -439,7 +439,7 @@ fn reserve<'a>(
 }
 
 /// The tail cache may return a batch's header and records as separate parts.
-fn contiguous(slice: &FetchSlice) -> Cow<'_, [u8]> {
+pub(super) fn contiguous(slice: &FetchSlice) -> Cow<'_, [u8]> {
     let parts = slice.parts.iter().map(|part| match part {
         Part::Bytes(bytes) => &bytes[..],
         Part::File(_) => unreachable!("unsettled records are returned as bytes"),

@@ -76,8 +76,7 @@ impl Table {
     }
 
     pub(super) fn settings(&self, services: &Services<'_>, group: &str) -> ShareSettings {
-        self.defaults
-            .resolve(services.cluster.image().group_configs(group))
+        resolve(&self.defaults, services, group)
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &SharePartition> {
@@ -318,9 +317,7 @@ impl Table {
             );
             return Some(id);
         };
-        let mut settings = self
-            .defaults
-            .resolve(services.cluster.image().group_configs(&partition.key.group));
+        let mut settings = resolve(&self.defaults, services, &partition.key.group);
         let lookup = partition.reset(replica, &settings, now.wall.as_millis(), planted);
         if planted.has(Planted::B180) {
             settings.delivery_limit = 1;
@@ -378,7 +375,15 @@ impl Table {
     }
 }
 
-fn led_replica<'a>(
+fn resolve(defaults: &ShareDefaults, services: &Services<'_>, group: &str) -> ShareSettings {
+    let image = services.cluster.image();
+    defaults.resolve(
+        image.group_configs(group),
+        image.supports(Capability::DeadLetters),
+    )
+}
+
+pub(super) fn led_replica<'a>(
     services: &'a Services<'_>,
     (topic, index): PartitionId,
 ) -> Result<(SlotId, &'a Partition), ErrorCode> {

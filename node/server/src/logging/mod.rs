@@ -85,6 +85,10 @@ pub fn log(event: &Event) {
         Event::SchemaStateIgnored(item) => {
             tracing::warn!(item = escaped(item), "unsupported in _schemas, and ignored");
         }
+        Event::DeadLettersBlocked(group, partition, reason) => {
+            let (group, reason) = (escaped(group), escaped(reason));
+            tracing::warn!(group, %partition, reason, "cannot write dead letters; retrying");
+        }
         Event::CoordinatorWanted { client } => {
             tracing::warn!(%client, "a client requested an unsupported kind of coordinator")
         }

@@ -158,6 +158,7 @@ impl Applications {
         let (program, argument) = match name {
             "java" => return self.java(&["Application"]),
             "java-share" => return self.java(&["ShareWorker"]),
+            "java-rejects" => return self.java(&["ShareRejects"]),
             "java-jobs" => return self.java(&["ShareJobs"]),
             "streams" => return self.java(&["WordCount"]),
             "java-848" => return self.java(&["-Dgroup.protocol=consumer", "Application"]),

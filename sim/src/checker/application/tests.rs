@@ -176,6 +176,7 @@ impl History {
         let plan = SharePlan {
             nodes: 1,
             delivery_limit: 3,
+            dead_letters: None,
             state: Target::new(&places, Place(1)),
             offsets: Target::new(&places, Place(1)),
             data: vec![Target::new(&places, P)],

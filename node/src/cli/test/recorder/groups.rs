@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use seedlog_core::protocol::{ClientRequest, HasTopicId, KafkaString, KafkaUuid, messages};
+use seedlog_core::protocol::{ClientRequest, HasTopicId, KafkaString, messages};
 
 use super::{
     super::{

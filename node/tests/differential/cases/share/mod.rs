@@ -1,5 +1,6 @@
 //! Share groups (KIP-932).
 
+mod dead_letters;
 mod delivery;
 mod membership;
 mod offsets;
@@ -30,6 +31,7 @@ pub(super) fn add(cases: &mut Cases<'_>) {
     membership::add(cases);
     sessions::add(cases);
     delivery::add(cases);
+    dead_letters::add(cases);
     offsets::add(cases);
 }
 

@@ -32,6 +32,8 @@ struct Record {
     fetched: Option<SimTime>,
     /// The accepts and rejects that were sent, and not declined.
     completions: u32,
+    /// The accepts among them.
+    accepts: u32,
     /// When the first confirmed one was sent, and when it was confirmed.
     completed: Option<(SimTime, SimTime)>,
     locks: Vec<Lock>,
@@ -119,6 +121,7 @@ impl History {
     pub(super) fn send(&mut self, offsets: Range<i64>, kind: AcknowledgeType) {
         for (_, record) in self.records.range_mut(offsets) {
             record.completions += u32::from(completes(kind));
+            record.accepts += u32::from(kind == AcknowledgeType::Accept);
         }
     }
 
@@ -136,6 +139,7 @@ impl History {
                 record.completed.get_or_insert((request.start, request.end));
             } else if completes(kind) && code == ErrorCode::InvalidRecordState.code() {
                 record.completions -= 1;
+                record.accepts -= u32::from(kind == AcknowledgeType::Accept);
             }
             let mut locks = record.locks.iter_mut();
             let lock = locks
@@ -149,6 +153,16 @@ impl History {
             result = result.and_then(|()| record.check_locks(*offset));
         }
         result
+    }
+
+    pub(super) fn may_be_accepted(&self, offset: i64) -> bool {
+        self.records.get(&offset).is_some_and(|it| it.accepts > 0)
+    }
+
+    pub(super) fn may_be_rejected(&self, offset: i64) -> bool {
+        self.records
+            .get(&offset)
+            .is_some_and(|it| it.completions > it.accepts)
     }
 
     /// Checks the end of a run, for all offsets that have a record.

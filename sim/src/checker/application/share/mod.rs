@@ -1,12 +1,16 @@
 //! The checkers of a share group, and their exemptions.
 
+mod dead_letters;
 mod history;
 #[cfg(test)]
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use self::history::{Delivery, History};
+use self::{
+    dead_letters::DeadLetters,
+    history::{Delivery, History},
+};
 use super::{Context, StateCheck, Violation, is_available, may_have_lost_data};
 use crate::{
     checker::Cause,
@@ -24,6 +28,7 @@ pub(super) struct ShareGroup {
     histories: BTreeMap<Place, History>,
     /// The offsets of committed records in the partitions that transactions write, once they are known.
     committed: BTreeMap<Place, BTreeSet<i64>>,
+    dead_letters: DeadLetters,
     waiting: String,
     is_final: bool,
 }
@@ -34,6 +39,7 @@ impl ShareGroup {
             plan,
             histories: BTreeMap::new(),
             committed: BTreeMap::new(),
+            dead_letters: DeadLetters::default(),
             waiting: String::new(),
             is_final: false,
         }
@@ -102,6 +108,14 @@ impl ShareGroup {
             ShareObservation::Wrong { guarantee, seen } => {
                 context.verdict("ShareDelivery").fail(guarantee, seen)
             }
+            ShareObservation::StartOffset(place, start) => {
+                let topic = self
+                    .dead_letter_place()
+                    .expect("only such a group is watched");
+                self.dead_letters
+                    .see_start(place, start, context.model.committed_end(topic));
+            }
+            ShareObservation::DeadLetters(letters) => self.dead_letters.see_topic(letters),
             ShareObservation::Waiting(why) => self.waiting = why,
             ShareObservation::Final => self.is_final = true,
         }
@@ -116,7 +130,10 @@ impl ShareGroup {
         let coordinators = [self.plan.state.place, self.plan.offsets.place];
         let data = self.plan.data.iter().map(|target| target.place);
         // An open transaction holds the group back too.
-        let mut needed = data.chain(coordinators).chain(self.plan.transactions);
+        let mut needed = data
+            .chain(coordinators)
+            .chain(self.plan.transactions)
+            .chain(self.dead_letter_place());
         needed.any(|place| !is_available(model, place) || model.is_corrupt_everywhere(place))
             || coordinators
                 .iter()
@@ -139,6 +156,7 @@ impl ShareGroup {
         let empty = History::default();
         for place in self.plan.data.iter().map(|target| target.place) {
             let history = self.histories.get(&place).unwrap_or(&empty);
+            self.judge_dead_letters(context, place, history);
             let result = match (self.committed.get(&place), model.drained_bounds(place)) {
                 (Some(committed), _) => history
                     .check_complete(committed.iter().copied(), limit)
@@ -159,6 +177,32 @@ impl ShareGroup {
                 }
                 (None, None) => Ok(()),
             };
+            self.report(
+                context,
+                place,
+                result.map_err(|violation| (violation, SimTime::START)),
+            );
+        }
+    }
+
+    fn dead_letter_place(&self) -> Option<Place> {
+        self.plan.dead_letters.as_ref().map(|target| target.place)
+    }
+
+    fn judge_dead_letters(&self, context: &mut Context<'_>, place: Place, history: &History) {
+        if self.plan.dead_letters.is_some() {
+            let mut records = context
+                .model
+                .drained(place)
+                .range(context.model.start(place)..);
+            let result = records.try_for_each(|(offset, record)| {
+                self.dead_letters.check(
+                    (place, *offset),
+                    record.value,
+                    history,
+                    self.plan.delivery_limit,
+                )
+            });
             self.report(
                 context,
                 place,

@@ -145,3 +145,25 @@ fn aborted_record_is_never_delivered() {
     assert!(history.check_committed(|offset| offset < 2).is_ok());
     assert!(history.check_committed(|offset| offset < 1).is_err());
 }
+
+#[test]
+fn dead_letter_must_be_committed_before_the_start_offset_passes_its_record() {
+    let source = (crate::history::Place(0), 7);
+    let passes = |committed_end, deliveries: Option<i16>| {
+        let mut checker = super::DeadLetters::default();
+        checker.see_start(source.0, 7, 0);
+        checker.see_start(source.0, 8, committed_end);
+        let letter = |deliveries| crate::share::DeadLetter {
+            position: 4,
+            source,
+            value: None,
+            deliveries,
+        };
+        checker.see_topic(deliveries.map(letter).into_iter().collect());
+        checker.check(source, None, &History::default(), 3).is_ok()
+    };
+    assert!(passes(5, Some(3)));
+    assert!(!passes(4, Some(3)), "committed too late");
+    assert!(!passes(5, None), "missing");
+    assert!(!passes(5, Some(2)), "neither rejected nor at the limit");
+}

@@ -28,7 +28,7 @@ const NO_OFFSET: i64 = -1;
 /// The error code, the start offset and the lag of a partition.
 type Position = (i16, i64, i64);
 
-async fn positions(
+pub(super) async fn positions(
     brokers: &mut Brokers,
     plan: &SharePlan,
     group: &str,

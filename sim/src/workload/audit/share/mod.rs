@@ -1,9 +1,11 @@
 //! Independent members of a share group.
 
 mod admin;
+mod dead_letters;
 mod member;
 mod session;
 
+pub(crate) use self::dead_letters::watcher;
 use self::member::Member;
 use super::{
     brokers::Brokers,
@@ -34,11 +36,18 @@ pub(crate) fn configure(plan: SharePlan) -> Box<dyn Application> {
 
 async fn set_configs(io: &Io, plan: &SharePlan) -> Step {
     let (group, limit) = ((defaults::GROUP, GROUP), plan.delivery_limit.to_string());
-    for (key, value) in [
+    let dead_letters = plan.dead_letters.iter().flat_map(|target| {
+        [
+            ("errors.deadletterqueue.copy.record.enable", "true"),
+            ("errors.deadletterqueue.topic.name", target.topic.as_str()),
+        ]
+    });
+    let configs = [
         ("share.auto.offset.reset", "earliest"),
         ("share.isolation.level", "read_committed"),
         ("share.delivery.count.limit", &limit),
-    ] {
+    ];
+    for (key, value) in configs.into_iter().chain(dead_letters) {
         succeeded(defaults::set(&io.connect(0).await?, group, key, value).await?)?;
         for node in 0..plan.nodes {
             let broker = io.connect(node).await?;
@@ -91,6 +100,7 @@ pub(crate) fn last_member(plan: SharePlan, stream: Stream) -> Box<dyn Applicatio
             let mut finish = async || {
                 while member.poll().await? {}
                 admin::require_no_lag(&mut member.brokers, &plan).await?;
+                dead_letters::read(&mut member.brokers, &plan).await?;
                 admin::create_and_delete_group(&mut member.brokers, &plan).await
             };
             let Err(stop) = finish().await else {

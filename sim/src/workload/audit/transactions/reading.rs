@@ -33,7 +33,7 @@ pub(super) struct Batch {
 }
 
 impl Brokers {
-    async fn request_records(
+    pub(in crate::workload::audit) async fn request_records(
         &mut self,
         target: &Target,
         from: i64,

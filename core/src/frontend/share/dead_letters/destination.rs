@@ -1,0 +1,130 @@
+//! Finds the partition for a share partition's dead letters, and checks that the group may use it.
+
+use bytes::Bytes;
+
+use crate::{
+    cluster::Cluster,
+    config::{
+        group_keys::{DEAD_LETTER_COPY, DEAD_LETTER_TOPIC},
+        tiering::is_set,
+    },
+    controller::{decide::invalid_topic_name, image::NO_LEADER},
+    coordinator::{BrokerCall, CallId},
+    ids::NodeId,
+    protocol::{
+        ProducePartition, ProduceRequest, ProduceTopic, RequestBody,
+        messages::{CreatableTopic, CreatableTopicConfig},
+        text,
+    },
+    share::{PartitionId, ShareKey},
+};
+
+const ENABLE: &str = "errors.deadletterqueue.group.enable";
+const PREFIX: &str = "errors.deadletterqueue.topic.name.prefix";
+const AUTO_CREATE: &str = "errors.deadletterqueue.auto.create.topics.enable";
+/// Has topic ids, so a letter cannot reach a later topic of the same name.
+const PRODUCE_VERSION: i16 = 13;
+/// Below the timeout of a call between brokers.
+const TIMEOUT_MS: i32 = 5_000;
+/// A larger record is not copied, whatever the topic allows.
+const LETTER_BYTES_MAX: usize = 16 << 20;
+
+#[derive(Debug)]
+pub(super) struct Destination {
+    partition: PartitionId,
+    leader: NodeId,
+    pub(super) bytes_max: usize,
+    pub(super) copies_records: bool,
+}
+
+impl Destination {
+    /// The error is for the operator. A topic that should be created is added to `missing`.
+    pub(super) fn of(
+        cluster: &Cluster,
+        key: &ShareKey,
+        missing: &mut Vec<CreatableTopic>,
+    ) -> Result<Self, String> {
+        let (image, layers) = (cluster.image(), cluster.layers());
+        let group = image.group_configs(&key.group);
+        let name = group.get(DEAD_LETTER_TOPIC).map_or("", |name| name.trim());
+        let setting = |name: &str| layers.broker_value(name).text.unwrap_or_default();
+        if let Some(reason) = invalid_topic_name(name) {
+            return Err(format!("{DEAD_LETTER_TOPIC}: {reason}"));
+        }
+        let prefix = setting(PREFIX);
+        if !name.starts_with(prefix.trim()) {
+            return Err(format!(
+                "the name of topic {name} must start with {prefix:?} ({PREFIX})"
+            ));
+        }
+        let Some(topic) = image.topic(name) else {
+            if setting(AUTO_CREATE).trim().eq_ignore_ascii_case("true") {
+                missing.push(creatable(name));
+            }
+            return Err(format!(
+                "topic {name} does not exist; create it with {ENABLE}=true"
+            ));
+        };
+        let configs = image.topic_configs(name);
+        if !is_set(configs, ENABLE) {
+            return Err(format!("topic {name} needs {ENABLE}=true"));
+        }
+        let index = key.partition.1 % topic.partition_count().max(1);
+        let leader = topic
+            .partition(index)
+            .map(|it| it.leader)
+            .filter(|it| *it != NO_LEADER);
+        let own_limit = configs
+            .get("max.message.bytes")
+            .and_then(|it| it.trim().parse().ok());
+        let limit =
+            own_limit.or_else(|| layers.broker_number("message.max.bytes")?.try_into().ok());
+        Ok(Self {
+            partition: (topic.id(), index),
+            leader: leader.ok_or_else(|| format!("{name}-{index} has no leader"))?,
+            bytes_max: limit.unwrap_or(usize::MAX).min(LETTER_BYTES_MAX),
+            copies_records: is_set(group, DEAD_LETTER_COPY),
+        })
+    }
+
+    pub(super) fn produce(&self, id: CallId, batch: Bytes) -> BrokerCall {
+        let (topic, index) = self.partition;
+        let topic = ProduceTopic {
+            topic_id: topic.into(),
+            partitions: vec![ProducePartition {
+                index,
+                records: Some(batch),
+            }]
+            .into(),
+            ..Default::default()
+        };
+        let request = ProduceRequest {
+            transactional_id: None,
+            acks: -1,
+            timeout_ms: TIMEOUT_MS,
+            topics: vec![topic].into(),
+        };
+        BrokerCall {
+            id,
+            node: self.leader,
+            version: PRODUCE_VERSION,
+            request: RequestBody::Produce(request),
+        }
+    }
+}
+
+fn creatable(name: &str) -> CreatableTopic {
+    let configs =
+        [(ENABLE, "true"), ("message.timestamp.type", "CreateTime")].map(|(name, value)| {
+            CreatableTopicConfig::default()
+                .with_name(text(name))
+                .with_value(Some(text(value)))
+        });
+    CreatableTopic {
+        name: text(name),
+        num_partitions: -1,
+        replication_factor: -1,
+        configs: configs.into(),
+        ..Default::default()
+    }
+}

@@ -1,0 +1,323 @@
+//! Writes the dead letters of share partitions (KIP-1191), and archives their records once the letters are committed.
+//!
+//! A share partition with due letters has one job, which handles one batch at a time:
+//!
+//! ```text
+//! queued -> reading (only to copy records) -> producing -> done
+//!    ^--------------- backing off <---------------'
+//! ```
+//!
+//! No failure archives a record, so a lost response or a failover may write a letter twice.
+
+mod destination;
+mod letters;
+
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    ops::Range,
+};
+
+use self::{
+    destination::Destination,
+    letters::{BATCH_BYTES, Content, Letters},
+};
+use super::{
+    search::contiguous,
+    table::{self, Table, led_replica},
+};
+use crate::{
+    boundary::Output,
+    coordinator::{BrokerCall, CallId, CoordinatorKind},
+    event::Event,
+    frontend::Services,
+    ids::Offset,
+    log::{FetchSlice, ReadError, ReadId, ReadOutcome, ReadRequest},
+    planted::Planted,
+    protocol::{ErrorCode, ResponseBody, messages::CreatableTopic},
+    replication::{SlotId, Tiers},
+    time::Instant,
+};
+
+/// Added to a share partition's id, to keep these reads apart from those of fetches, and these calls from those for its state.
+const FIRST_ID: u64 = table::FIRST_READ + table::FIRST_READ / 2;
+/// The most jobs that read or produce at once.
+const ACTIVE_MAX: usize = 8;
+const BACKOFF_MS: u64 = 25;
+const BACKOFF_MS_MAX: u64 = 1_000;
+/// A job is reported at this failure in a row, after about 3 s, and then about once a minute.
+const FIRST_WARNING: u32 = 8;
+const WARNING_INTERVAL: u32 = 60;
+
+type ReadResult = Result<FetchSlice, ReadError>;
+
+#[derive(Debug, Default)]
+struct Job {
+    failures: u32,
+    content: Content,
+    /// Where the read in flight starts. Records below it may become due meanwhile.
+    from: Offset,
+    /// The records whose letters are in flight.
+    offsets: Vec<Offset>,
+}
+
+#[derive(Debug)]
+enum Completion {
+    Read(ReadResult),
+    Produce(ErrorCode, String),
+}
+
+/// All collections hold the ids of share partitions.
+#[derive(Debug, Default)]
+pub(crate) struct DeadLetters {
+    jobs: BTreeMap<u64, Job>,
+    queued: VecDeque<u64>,
+    /// An entry outlives its share partition, as the buffer does.
+    active: BTreeSet<u64>,
+    backing_off: BTreeSet<(Instant, u64)>,
+    completions: VecDeque<(u64, Completion)>,
+    calls: VecDeque<BrokerCall>,
+    missing_topics: Vec<CreatableTopic>,
+}
+
+impl DeadLetters {
+    pub(super) const fn owns_read(read: ReadId) -> bool {
+        read.0 >= FIRST_ID
+    }
+
+    pub(crate) fn awaits(&self, (kind, number): CallId) -> bool {
+        kind == CoordinatorKind::Share
+            && number
+                .checked_sub(FIRST_ID)
+                .is_some_and(|id| self.active.contains(&id))
+    }
+
+    pub(super) fn on_change(&mut self, table: &Table, id: u64) {
+        let window = table.get(id).and_then(|it| it.window());
+        if !self.jobs.contains_key(&id) && window.is_some_and(|it| it.has_due_letters()) {
+            self.jobs.insert(id, Job::default());
+            self.queued.push_back(id);
+        }
+    }
+
+    pub(super) fn on_read(&mut self, read: ReadId, result: ReadResult) {
+        self.completions
+            .push_back((read.0 - FIRST_ID, Completion::Read(result)));
+    }
+
+    pub(crate) fn on_response(&mut self, (_, number): CallId, response: Option<&ResponseBody>) {
+        let result = match response {
+            Some(ResponseBody::Produce(it)) => {
+                it.topics.iter().flat_map(|it| &it.partitions).next()
+            }
+            _ => None,
+        };
+        let error = result.map_or(ErrorCode::NetworkException, |it| it.error_code);
+        let message = result
+            .and_then(|it| it.error_message.as_ref())
+            .map(|it| format!(": {it}"));
+        self.completions.push_back((
+            number - FIRST_ID,
+            Completion::Produce(error, message.unwrap_or_default()),
+        ));
+    }
+
+    pub(super) fn on_timeout(&mut self, now: Instant) {
+        while self.deadline().is_some_and(|at| at <= now) {
+            self.queued
+                .extend(self.backing_off.pop_first().map(|(_, id)| id));
+        }
+    }
+
+    pub(crate) fn poll_call(&mut self) -> Option<BrokerCall> {
+        self.calls.pop_front()
+    }
+
+    pub(super) fn poll_missing_topic(&mut self) -> Option<CreatableTopic> {
+        self.missing_topics.pop()
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.backing_off.first().map(|(at, _)| *at)
+    }
+
+    pub(super) fn has_work(&self) -> bool {
+        !self.completions.is_empty() || (!self.queued.is_empty() && self.active.len() < ACTIVE_MAX)
+    }
+
+    /// Advances one job; returns whether there was any to advance.
+    pub(super) fn work(&mut self, services: &mut Services<'_>, table: &mut Table) -> bool {
+        let (id, completion) = if let Some((id, completion)) = self.completions.pop_front() {
+            (id, Some(completion))
+        } else if self.active.len() < ACTIVE_MAX
+            && let Some(id) = self.queued.pop_front()
+        {
+            (id, None)
+        } else {
+            return false;
+        };
+        self.active.remove(&id);
+        let mut job = self
+            .jobs
+            .remove(&id)
+            .expect("a job outlives its operations");
+        let result = match completion {
+            None => self.advance(services, table, (id, &mut job), None),
+            Some(Completion::Read(read)) => {
+                self.advance(services, table, (id, &mut job), Some(read))
+            }
+            Some(Completion::Produce(ErrorCode::None, _)) => {
+                archive(table, id, &job.offsets);
+                Ok(())
+            }
+            Some(Completion::Produce(error, message)) => {
+                job.content = match (error, job.offsets.len()) {
+                    (ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge, 1)
+                        if job.content != Content::OneWithoutCopy =>
+                    {
+                        Content::OneWithoutCopy
+                    }
+                    (ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge, _) => Content::One,
+                    _ => Content::Many,
+                };
+                Err(format!(
+                    "Produce to the dead-letter topic failed with {error}{message}"
+                ))
+            }
+        };
+        if let Err(reason) = result {
+            let backoff_ms = (BACKOFF_MS << job.failures.min(16)).min(BACKOFF_MS_MAX);
+            self.backing_off
+                .insert((services.now.instant.plus_millis(backoff_ms), id));
+            job.failures += 1;
+            if job.failures % WARNING_INTERVAL == FIRST_WARNING {
+                warn(services, table, id, reason);
+            }
+        } else if !self.active.contains(&id) {
+            return true;
+        }
+        self.jobs.insert(id, job);
+        true
+    }
+
+    /// Starts a job's read or its Produce, and makes it active. Otherwise it has nothing left to do.
+    fn advance(
+        &mut self,
+        services: &mut Services<'_>,
+        table: &mut Table,
+        (id, job): (u64, &mut Job),
+        read: Option<ReadResult>,
+    ) -> Result<(), String> {
+        let Some((partition, window)) = table.get(id).and_then(|it| Some((it, it.window()?)))
+        else {
+            return Ok(());
+        };
+        let (key, settings) = (
+            &partition.key,
+            table.settings(services, &partition.key.group),
+        );
+        let due = || window.due_letters(settings.delivery_limit);
+        let led = led_replica(services, key.partition)
+            .ok()
+            .filter(|(_, it)| it.leader_epoch() == Some(partition.leader_epoch));
+        let Some(((slot, replica), first)) = led.zip(due().next()) else {
+            return Ok(());
+        };
+        if !settings.has_dead_letters {
+            let offsets: Vec<Offset> = due().map(|it| it.offset).collect();
+            archive(table, id, &offsets);
+            return Ok(());
+        }
+        let destination = Destination::of(services.cluster, key, &mut self.missing_topics)?;
+        // Only the record that was too large may lose its copy.
+        if job.offsets.first() != Some(&first.offset) {
+            job.content = Content::Many;
+        }
+        let log_start = Tiers::of(replica).start();
+        let (offsets, slice) = match read {
+            _ if !destination.copies_records || job.content == Content::OneWithoutCopy => {
+                (0..Offset::MAX, None)
+            }
+            _ if first.offset < log_start => (0..log_start, None),
+            Some(Ok(slice)) if slice.next_offset > job.from => {
+                (job.from..slice.next_offset, Some(slice))
+            }
+            Some(Ok(_)) => return Err(format!("offset {} cannot be read yet", job.from)),
+            Some(Err(error)) => return Err(format!("cannot read offset {}: {error:?}", job.from)),
+            None => {
+                job.from = first.offset;
+                let limit = replica.high_watermark();
+                self.read(services, id, slot, job.from..limit);
+                return Ok(());
+            }
+        };
+        let now_ms = services.now.wall.as_millis();
+        let mut letters = Letters::new(
+            &key.group,
+            replica.name(),
+            now_ms,
+            destination.bytes_max,
+            job.content,
+        );
+        let log = slice.as_ref().map(contiguous).unwrap_or_default();
+        letters.fill(due().filter(|it| offsets.contains(&it.offset)), &log);
+        let batch;
+        (batch, job.offsets) = letters.build().map_err(|error| error.to_string())?;
+        self.calls
+            .push_back(destination.produce((CoordinatorKind::Share, FIRST_ID + id), batch));
+        self.active.insert(id);
+        if services.planted.has(Planted::B220) {
+            archive(table, id, &job.offsets);
+        }
+        Ok(())
+    }
+
+    fn read(&mut self, services: &mut Services<'_>, id: u64, slot: SlotId, offsets: Range<Offset>) {
+        self.active.insert(id);
+        let id = ReadId(FIRST_ID + id);
+        // A new leader's high watermark may still be below a delivered record.
+        if offsets.is_empty() {
+            return self.on_read(id, Ok(FetchSlice::empty(offsets.start)));
+        }
+        let request = ReadRequest {
+            offset: offsets.start,
+            max_bytes: u32::try_from(BATCH_BYTES).expect("a small constant"),
+            min_one_batch: true,
+            limit: offsets.end,
+            // With nothing settled, the log returns bytes and never a file range.
+            settled: 0,
+            id,
+        };
+        let (partitions, mut context) = services.partitions();
+        match partitions.read(&mut context, slot, request) {
+            Some(ReadOutcome::Pending) => {}
+            Some(ReadOutcome::Ready(slice)) => self.on_read(id, Ok(slice)),
+            Some(ReadOutcome::Failed(error)) => self.on_read(id, Err(error)),
+            None => self.on_read(id, Err(ReadError::NotOpen)),
+        }
+    }
+}
+
+fn archive(table: &mut Table, id: u64, offsets: &[Offset]) {
+    if let Some(partition) = table.change(id)
+        && let Some(window) = partition.window_mut()
+    {
+        window.archive(offsets);
+        partition.write(None);
+    }
+}
+
+fn warn(services: &mut Services<'_>, table: &mut Table, id: u64, reason: String) {
+    if let Some(partition) = table.change(id)
+        && let Some(replica) = services.partitions.get(partition.slot)
+    {
+        // If the group was deleted or reset, this write fails and ends the job.
+        partition.write(None);
+        services
+            .outputs
+            .push_back(Output::Event(Event::DeadLettersBlocked(
+                partition.key.group.to_string(),
+                replica.name().clone(),
+                reason,
+            )));
+    }
+}
