@@ -87,12 +87,11 @@ pub(crate) fn validate_group_overrides(
         let Some(value) = key.parse(text)?.as_long() else {
             continue;
         };
-        let (min, max) = (bound_name(name, "min"), bound_name(name, "max"));
-        if Some(value) < layers.broker_number(&min) {
-            return reject(format!("{name} must be greater than or equal to {min}"));
-        }
-        if Some(value) > layers.broker_number(&max) {
-            return reject(format!("{name} must be less than or equal to {max}"));
+        let GroupSetting { min, max, .. } = GroupSetting::new(layers, name);
+        if !(i64::from(min)..=i64::from(max)).contains(&value) {
+            return reject(format!(
+                "{name} must be in the range {min} to {max} inclusive."
+            ));
         }
     }
     for kind in ["consumer", "share"] {

@@ -207,7 +207,12 @@ impl Description<'_> {
     ) -> DescribeConfigsResourceResult {
         let name = key.name();
         let value = group_value(&self.layers, overrides, key);
-        let synonyms = self.layers.broker_synonyms(&group_synonym(name), false);
+        let mut synonyms = self.layers.broker_synonyms(&group_synonym(name), false);
+        synonyms.extend(key.default_text().map(|text| SynonymValue {
+            name: name.to_owned(),
+            value: Some(text.to_owned()),
+            source: ConfigSource::Default,
+        }));
         let mut entry = self.entry(name, value, Some(key), &synonyms, false);
         if overrides.contains_key(name) {
             entry.config_source = SOURCE_GROUP;

@@ -111,6 +111,13 @@ impl ConsumerGroup {
         id: &Id,
         change: MemberChange,
     ) -> Option<&'static str> {
+        let seat = self
+            .roster
+            .members
+            .get(change.replaces.as_ref().unwrap_or(id));
+        let changes_vote =
+            seat.and_then(|it| it.metadata.assignor.as_ref()) != change.metadata.assignor.as_ref();
+        let assignor = changes_vote.then(|| self.assignor(step.settings).name());
         let (old, displaced) = match &change.replaces {
             Some(old_id) => (self.evict(step, old_id), self.evict(step, id)),
             None => (self.roster.remove(id), None),
@@ -137,6 +144,8 @@ impl ConsumerGroup {
         if let Some(displaced) = displaced {
             self.release_regex(step, &displaced.metadata.regex);
         }
-        changed.then_some(reason)
+        changed.then_some(reason).or_else(|| {
+            (assignor? != self.assignor(step.settings).name()).then_some("assignor changed")
+        })
     }
 }

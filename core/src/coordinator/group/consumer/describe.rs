@@ -47,7 +47,12 @@ impl ConsumerGroup {
         DescribedGroup {
             group_state: text(self.state_name()),
             group_epoch: self.group.epoch,
-            assignment_epoch: self.target.epoch,
+            // An empty group has nothing to assign.
+            assignment_epoch: if self.roster.members.is_empty() {
+                self.group.epoch
+            } else {
+                self.target.epoch
+            },
             assignor_name: text(self.assignor(settings).name()),
             members: members.collect(),
             ..Default::default()

@@ -454,7 +454,11 @@ impl ShareGroup {
         described::DescribedGroup {
             group_state: text(self.state_name()),
             group_epoch: self.epoch,
-            assignment_epoch: self.assignment_epoch,
+            assignment_epoch: if self.members.is_empty() {
+                self.epoch
+            } else {
+                self.assignment_epoch
+            },
             assignor_name: text(ASSIGNOR),
             members: members.collect(),
             ..Default::default()

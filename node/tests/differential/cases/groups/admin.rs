@@ -35,6 +35,7 @@ fn every_kind(run: &mut Run<'_>) -> [Group; 6] {
 }
 
 pub(super) fn add(cases: &mut Cases<'_>) {
+    add_streams(cases);
     cases.every_version("ListGroups", "every_kind", |run, version| {
         every_kind(run);
         run.send("ListGroups", version, json!({}));
@@ -86,4 +87,22 @@ pub(super) fn add(cases: &mut Cases<'_>) {
         );
         run.send("DeleteGroups", 2, json!({ "groupsNames": [] }));
     });
+}
+
+/// Kafka rejects these requests too, so the responses have the same shape.
+fn add_streams(cases: &mut Cases<'_>) {
+    let node = json!({ "name": "n", "nodeType": 1, "sourceTopics": ["t"], "sinkTopic": "s", "successors": ["m"] });
+    let topology = json!({ "subtopologies": [{ "nodes": [node] }], "globalStores": [{ "source": node, "processor": node }] });
+    for (api, body) in [
+        ("StreamsGroupHeartbeat", json!({})),
+        ("StreamsGroupDescribe", json!({ "groupIds": ["unknown"] })),
+        (
+            "StreamsGroupTopologyDescriptionUpdate",
+            json!({ "topologyDescription": topology }),
+        ),
+    ] {
+        cases.every_version(api, "is_rejected", move |run, version| {
+            run.send(api, version, body.clone());
+        });
+    }
 }
