@@ -225,7 +225,7 @@ mod tests {
                 .windows(2)
                 .all(|pair| pair[0].name < pair[1].name)
         );
-        assert_eq!(TOPIC_KEYS.len(), 35);
+        assert_eq!(TOPIC_KEYS.len(), 39);
         for key in TOPIC_KEYS {
             if let Some(default) = key.default {
                 assert!(key.parse(default).is_ok(), "{}", key.name);

@@ -310,10 +310,14 @@ mod tests {
             _ => "1234567",
         };
         let without_field = [
+            "errors.deadletterqueue.group.enable",
             "follower.replication.throttled.replicas",
             "leader.replication.throttled.replicas",
             "local.retention.bytes",
             "local.retention.ms",
+            "max.decompressed.message.bytes",
+            "remote.copy.lag.bytes",
+            "remote.copy.lag.ms",
             "remote.log.copy.disable",
             "remote.log.delete.on.disable",
             "seedlog.remote.skip.offsets",

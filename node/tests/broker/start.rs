@@ -187,7 +187,7 @@ fn directory_locked_by_kafka_is_in_use() {
 fn tools_see_kafka_4_3() {
     let dir = temp_dir();
     let broker = Site::standalone(dir.path(), "").start();
-    assert_eq!(levels_of(broker.address(), ["metadata.version"]), [30]);
+    assert_eq!(levels_of(broker.address(), ["metadata.version"]), [33]);
     let mut client = Connection::to(broker.address());
     let apis = client
         .call(0, &ApiVersionsRequestData::default())

@@ -311,8 +311,8 @@ fn new_cluster_has_every_feature_at_its_highest_level() {
     assert!(table.lines().any(|it| it.split_whitespace().eq([
         "1",
         "metadata.version",
-        "30-30",
-        "30"
+        "33-33",
+        "33"
     ])));
     for (supported, finalized) in groups::column(&table, "SUPPORTED")
         .iter()

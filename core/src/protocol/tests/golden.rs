@@ -70,7 +70,7 @@ fn too_new_api_versions_get_kafkas_response() {
         0000002a        # correlation id
         0023            # UNSUPPORTED_VERSION
         00000001
-        0012 0000 0004");
+        0012 0000 0005");
     assert_eq!(
         decode(&frame).unwrap_err().action(),
         FaultAction::Answer(expected)

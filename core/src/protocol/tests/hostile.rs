@@ -287,7 +287,7 @@ fn client_id_need_not_be_utf_8_and_null_counts_as_empty() {
 
 #[test]
 fn only_a_wrong_version_of_api_versions_gets_a_response() {
-    for version in [-1, 5, 127, i16::MAX, i16::MIN] {
+    for version in [-1, 6, 127, i16::MAX, i16::MIN] {
         let mut frame = BytesMut::new();
         frame.put_i16(18);
         frame.put_i16(version);

@@ -189,7 +189,7 @@ fn a_feature_that_starts_at_zero_is_left_out_before_version_4() {
         ApiVersionsResponseData::default().with_supported_features(vec![feature(0), feature(1)]);
     let read = every_version::<ApiVersionsRequestData>(body);
     let counts = read.iter().map(|read| read.supported_features.len());
-    assert_eq!(counts.collect::<Vec<_>>(), [0, 0, 0, 1, 2]);
+    assert_eq!(counts.collect::<Vec<_>>(), [0, 0, 0, 1, 2, 2]);
 }
 
 #[test]

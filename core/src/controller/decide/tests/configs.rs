@@ -489,7 +489,7 @@ fn broker_configs_change_as_kafka_changes_them() {
 fn unset_configs_are_described_as_kafka_describes_them() {
     let fixture = fixture();
     let topic = describe(&fixture, TOPIC, "t", None);
-    assert_eq!((topic.error_code, topic.configs.len()), (0, 33));
+    assert_eq!((topic.error_code, topic.configs.len()), (0, 37));
     assert_eq!(topic.error_message.unwrap().as_str(), "");
     let seen = |kind, name: &str, config: &str| entry(&fixture, kind, name, config);
     for (config, expected) in [
@@ -549,12 +549,12 @@ fn unset_configs_are_described_as_kafka_describes_them() {
     ] {
         assert_eq!(seen(BROKER, "1", config), expected, "{config}");
     }
-    // 360 definitions less 20 internal ones: what a Kafka 4.3.1 broker shows.
-    assert_eq!(describe(&fixture, BROKER, "1", None).configs.len(), 340);
+    // 379 definitions less 29 internal ones: what a Kafka 4.4.0 broker shows.
+    assert_eq!(describe(&fixture, BROKER, "1", None).configs.len(), 350);
     assert_eq!(describe(&fixture, BROKER, "", Some(&[])).configs.len(), 0);
     let unknown = describe(&fixture, TOPIC, "t", Some(&["nope"]));
     assert_eq!(unknown.configs.len(), 0);
-    assert_eq!(describe(&fixture, TOPIC, "t", Some(&[])).configs.len(), 33);
+    assert_eq!(describe(&fixture, TOPIC, "t", Some(&[])).configs.len(), 37);
 }
 
 #[test]

@@ -100,7 +100,7 @@ fn created_topic_is_described_in_full() {
     assert_eq!(result.topic_id, wire_uuid(image.id()));
     assert_eq!((result.num_partitions, result.replication_factor), (1, 1));
     let configs = result.configs.as_ref().unwrap();
-    assert_eq!(configs.len(), 33, "all but the internal one");
+    assert_eq!(configs.len(), 37, "all but the internal one");
     let entry = |name: &str| {
         let found = configs
             .iter()

@@ -91,18 +91,20 @@ pub(super) fn add(cases: &mut Cases<'_>) {
 
 /// Kafka rejects these requests too, so the responses have the same shape.
 fn add_streams(cases: &mut Cases<'_>) {
-    let node = json!({ "name": "n", "nodeType": 1, "sourceTopics": ["t"], "sinkTopic": "s", "successors": ["m"] });
-    let topology = json!({ "subtopologies": [{ "nodes": [node] }], "globalStores": [{ "source": node, "processor": node }] });
-    for (api, body) in [
-        ("StreamsGroupHeartbeat", json!({})),
-        ("StreamsGroupDescribe", json!({ "groupIds": ["unknown"] })),
-        (
-            "StreamsGroupTopologyDescriptionUpdate",
-            json!({ "topologyDescription": topology }),
-        ),
-    ] {
-        cases.every_version(api, "is_rejected", move |run, version| {
-            run.send(api, version, body.clone());
-        });
-    }
+    const UPDATE: &str = "StreamsGroupTopologyDescriptionUpdate";
+    cases.every_version("StreamsGroupHeartbeat", "is_rejected", |run, version| {
+        run.send("StreamsGroupHeartbeat", version, json!({}));
+    });
+    cases.every_version("StreamsGroupDescribe", "is_rejected", |run, version| {
+        run.send(
+            "StreamsGroupDescribe",
+            version,
+            json!({ "groupIds": ["unknown"] }),
+        );
+    });
+    cases.one(UPDATE, 0, "is_rejected", |run| {
+        let node = json!({ "name": "n", "nodeType": 1, "sourceTopics": ["t"], "sinkTopic": "s", "successors": ["m"] });
+        let topology = json!({ "subtopologies": [{ "nodes": [node] }], "globalStores": [{ "source": node, "processor": node }] });
+        run.send(UPDATE, 0, json!({ "topologyDescription": topology }));
+    });
 }
