@@ -57,6 +57,7 @@ pub(super) fn respond(requester: &Principal, version: i16, body: RequestBody) ->
             .with_error_code(error.code())
             .into(),
         RequestBody::StreamsGroupHeartbeat(_) => StreamsGroupHeartbeatResponseData::default()
+            .with_status(Some(Vec::new()))
             .with_error_code(ErrorCode::UnsupportedVersion.code())
             .with_error_message(Some(NO_STREAMS_GROUPS))
             .into(),
