@@ -129,32 +129,35 @@ fn send(
     }
 }
 
+/// [`ErrorCode`] is released and exhaustive, so it cannot gain this code.
+const CONTROLLER_ID_NOT_REGISTERED: i16 = 136;
+
 /// A controller has no registration apart from the voter set, so there is never one to remove.
 pub(super) fn unregister_controller(
     services: &Services<'_>,
     request: &UnregisterControllerRequestData,
 ) -> UnregisterControllerResponseData {
     let (raft, id) = (services.cluster.raft(), request.controller_id);
-    let (error, message) = if raft.leader_id().is_some_and(|leader| leader.0 == id) {
+    let (error_code, message) = if raft.leader_id().is_some_and(|leader| leader.0 == id) {
         (
-            ErrorCode::InvalidRequest,
+            ErrorCode::InvalidRequest.code(),
             "Controller cannot unregister itself while it is active.".to_owned(),
         )
     } else if raft.voters().iter().any(|voter| voter.id.0 == id) {
         (
-            ErrorCode::InvalidRequest,
+            ErrorCode::InvalidRequest.code(),
             format!(
                 "Controller ID {id} is a voter. Remove it from the quorum, which also unregisters it."
             ),
         )
     } else {
         (
-            ErrorCode::ControllerIdNotRegistered,
+            CONTROLLER_ID_NOT_REGISTERED,
             format!("Controller ID {id} is not currently registered."),
         )
     };
     UnregisterControllerResponseData {
-        error_code: error.code(),
+        error_code,
         error_message: Some(message.into()),
         ..Default::default()
     }
