@@ -69,36 +69,7 @@ pub struct RemoteSegmentsV1 {
     /// The partition index.
     pub partition_id: i32,
     /// Each segment as its differences from the one before it.
-    #[serde(with = "whole")]
     pub packed: Bytes,
-}
-
-/// Copies bytes at once, where a `Vec<u8>` would take them one by one.
-mod whole {
-    use bytes::Bytes;
-    use serde::{Deserializer, Serializer, de};
-
-    pub(super) fn serialize<S: Serializer>(bytes: &Bytes, to: S) -> Result<S::Ok, S::Error> {
-        to.serialize_bytes(bytes)
-    }
-
-    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Bytes, D::Error> {
-        from.deserialize_byte_buf(Visitor)
-    }
-
-    struct Visitor;
-
-    impl de::Visitor<'_> for Visitor {
-        type Value = Bytes;
-
-        fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-            f.write_str("bytes")
-        }
-
-        fn visit_byte_buf<E>(self, bytes: Vec<u8>) -> Result<Bytes, E> {
-            Ok(bytes.into())
-        }
-    }
 }
 
 /// A deleted topic whose objects may be deleted. Only snapshots have this record.
