@@ -44,7 +44,7 @@ impl CoordinatorLinks {
     pub(super) fn new(node: NodeId, seed: u64) -> Self {
         Self {
             peers: Peers::new(
-                // The request quota recognises this client id.
+                // The quotas recognise this client id.
                 PeerConfig::new(&format!("broker-{node}-txn")),
                 seed,
                 FIRST_CONNECTION,

@@ -7,11 +7,11 @@ mod buckets;
 pub(super) mod mutations;
 pub(super) mod requests;
 
-use std::{net::IpAddr, time::Duration};
+use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use self::buckets::Buckets;
 pub(super) use self::{buckets::Quota, mutations::Mutations};
-use super::{Call, Frontend, RequestContext, Services, connection::Unmuted};
+use super::{Call, Frontend, RequestContext, Services, connection::Unmuted, fetch::may_replicate};
 use crate::{
     boundary::Output,
     config::StaticConfig,
@@ -135,6 +135,13 @@ impl Frontend {
     }
 }
 
+/// Returns whether a client id is that of a broker that looks up offsets or writes dead letters. With ClusterAction it is exempt,
+/// because its connection serves all clients.
+fn has_broker_id(context: &RequestContext) -> bool {
+    let id = context.client_id.as_bytes();
+    id.starts_with(b"broker-") && id.ends_with(b"-txn")
+}
+
 /// Returns false if the request is dropped. One with acks=0 never is: its client would not retry.
 pub(super) fn throttle_produce(
     frontend: &mut Frontend,
@@ -147,6 +154,19 @@ pub(super) fn throttle_produce(
     let Some(quota) = Quota::of(services.cluster.image(), context, QuotaKey::PRODUCE) else {
         return true;
     };
+    let authorizer = frontend.authorizer.as_ref();
+    let subject = || authorizer.and_then(|it| it.subject(&context.principal, call.client, true));
+    if has_broker_id(context)
+        && may_replicate(
+            services,
+            &RequestContext {
+                subject: subject().map(Arc::new),
+                ..context.clone()
+            },
+        )
+    {
+        return true;
+    }
     let now = services.now.instant;
     if frontend.connections.is_first_produce(call.token.connection)
         && acks != 0

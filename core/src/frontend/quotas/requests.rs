@@ -1,6 +1,6 @@
 //! `request_percentage`: a client's share of the event loop's time. The core cannot measure time, so it estimates it from sizes.
 
-use super::Quota;
+use super::{Quota, has_broker_id};
 use crate::{
     controller::image::QuotaKey,
     frontend::{Call, Frontend, RequestContext, Services, fetch::may_replicate},
@@ -27,11 +27,11 @@ fn is_exempt(
         RequestBody::ApiVersions(_) => call.token.seq <= 2,
         RequestBody::Fetch(request) => request.replica_id >= 0,
         RequestBody::AddPartitionsToTxn(_) => call.version >= 4,
-        RequestBody::ListOffsets(request) => {
-            // A coordinator asks as a consumer does, for the offsets of a share group.
-            let id = context.client_id.as_bytes();
-            let is_coordinator = id.starts_with(b"broker-") && id.ends_with(b"-txn");
-            (request.replica_id >= 0 || is_coordinator) && may_replicate(services, context)
+        RequestBody::ListOffsets(request) if request.replica_id >= 0 => {
+            may_replicate(services, context)
+        }
+        RequestBody::ListOffsets(_) | RequestBody::Produce(_) => {
+            has_broker_id(context) && may_replicate(services, context)
         }
         RequestBody::SaslHandshake(_)
         | RequestBody::SaslAuthenticate(_)

@@ -356,3 +356,24 @@ fn connection_creation_rate_closes_the_excess_but_not_on_the_controller_listener
     );
     assert_eq!(served(Listener::Broker), 30);
 }
+
+#[test]
+fn default_quotas_spare_the_dead_letters_of_brokers() {
+    let dir = temp_dir();
+    let node = Node::start(dir.path(), "");
+    set_all(
+        &mut node.client("admin"),
+        &[("user", None)],
+        &[(PRODUCE, 1.0), (REQUESTS, 1e-6)],
+    );
+    for user in ["admin", "alice"] {
+        let request = m::ProduceRequestData::default().with_acks(-1);
+        let frame = seedlog_core::protocol::encode_request(9, 1, "broker-2-txn", &request).unwrap();
+        let mut client = node.client(user);
+        client.send_bytes(&frame).unwrap();
+        let frame = client.read_frame().unwrap().into();
+        let (_, response) = decode_response::<m::ProduceRequestData>(9, &frame).unwrap();
+        assert_eq!(response.throttle_time_ms > 1000, user == "alice");
+        assert_eq!(response.throttle_time_ms == 0, user == "admin");
+    }
+}
