@@ -143,6 +143,7 @@ fn b199_read_from_a_deposed_schema_leader_is_found() {
 }
 
 #[test]
+#[ignore = "slow: .ci/long slow-tests"]
 fn b220_archiving_before_the_dead_letter_commits_is_found() {
     look_in_profile("dead-letter-handovers", Planted::B220);
 }

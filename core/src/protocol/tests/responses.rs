@@ -224,7 +224,7 @@ fn a_client_reads_that_its_api_versions_request_was_too_new() {
                 response.api_keys[0].min_version,
                 response.api_keys[0].max_version
             ),
-            (0, 4)
+            (0, 5)
         );
     }
 }
