@@ -113,26 +113,27 @@ impl Frontend {
             .quotas
             .bytes
             .charge(quota, bytes as f64, services.now.instant);
-        self.delay(services, call, overdraft)
+        delay(self, services, call, overdraft)
     }
+}
 
-    /// Mutes a request's connection, and returns the longest throttle time of that request so far.
-    fn delay(&mut self, services: &mut Services<'_>, call: Call, time: Duration) -> i32 {
-        let millis = i32::try_from(time.as_millis()).expect("at most THROTTLE_MAX");
-        if millis > 0 {
-            (self.connections).mute(
-                call.token.connection,
-                services.now.instant + time,
-                services.outputs,
-            );
-        }
-        self.connections
-            .amendments(call.token)
-            .map_or(millis, |it| {
-                it.throttle_ms = it.throttle_ms.max(millis);
-                it.throttle_ms
-            })
+/// Mutes a request's connection, and returns the longest throttle time of that request so far.
+fn delay(frontend: &mut Frontend, services: &mut Services<'_>, call: Call, time: Duration) -> i32 {
+    let millis = i32::try_from(time.as_millis()).expect("at most THROTTLE_MAX");
+    if millis > 0 {
+        (frontend.connections).mute(
+            call.token.connection,
+            services.now.instant + time,
+            services.outputs,
+        );
     }
+    frontend
+        .connections
+        .amendments(call.token)
+        .map_or(millis, |it| {
+            it.throttle_ms = it.throttle_ms.max(millis);
+            it.throttle_ms
+        })
 }
 
 /// Returns whether a client id is that of a broker that looks up offsets or writes dead letters. With ClusterAction it is exempt,

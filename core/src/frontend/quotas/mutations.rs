@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Buckets, Quota, THROTTLE_MAX};
+use super::{Buckets, Quota, THROTTLE_MAX, delay};
 use crate::{
     controller::image::{MetadataImage, QuotaKey, TopicImage},
     frontend::{
@@ -198,7 +198,7 @@ pub(in crate::frontend) fn settle(
     }
     if mutations.rejected.is_some() || !mutations.is_strict && !mutations.charged.is_empty() {
         let overdraft = buckets.overdraft(mutations.quota, now);
-        frontend.delay(services, call, overdraft.min(THROTTLE_MAX));
+        delay(frontend, services, call, overdraft.min(THROTTLE_MAX));
     }
     if let Some(rejected) = mutations.rejected {
         merge(response, rejected);

@@ -1,6 +1,6 @@
 //! `request_percentage`: a client's share of the event loop's time. The core cannot measure time, so it estimates it from sizes.
 
-use super::{Quota, has_broker_id};
+use super::{Quota, delay, has_broker_id};
 use crate::{
     controller::image::QuotaKey,
     frontend::{Call, Frontend, RequestContext, Services, fetch::may_replicate},
@@ -67,7 +67,12 @@ pub(in crate::frontend) fn charge(
     let overdraft = frontend.quotas.requests.charge(quota, cost(1, bytes), now);
     if matches!(body, RequestBody::Produce(_)) {
         // The next one would start before the response.
-        frontend.delay(services, call, overdraft.min(frontend.quotas.window));
+        delay(
+            frontend,
+            services,
+            call,
+            overdraft.min(frontend.quotas.window),
+        );
     } else if let Some(amendments) = frontend.connections.amendments(call.token) {
         amendments.request_quota = Some(quota);
     }
@@ -89,7 +94,12 @@ pub(in crate::frontend) fn throttle_time(
         .quotas
         .requests
         .overdraft(quota, services.now.instant);
-    frontend.delay(services, call, overdraft.min(frontend.quotas.window))
+    delay(
+        frontend,
+        services,
+        call,
+        overdraft.min(frontend.quotas.window),
+    )
 }
 
 /// Charges a response's bytes to the client's next requests.

@@ -104,7 +104,8 @@ macro_rules! primitives {
     ($($name:ty: $read:ident, |$buffer:ident, $value:ident| $write:expr;)*) => {$(
         impl Layout for $name {
             fn get(buffer: &mut Bytes) -> Result<Self> {
-                Ok(wire::$read(buffer)?)
+                let value = wire::$read(buffer)?;
+                Ok(value)
             }
 
             fn put(&self, $buffer: &mut BytesMut) -> Result<()> {
