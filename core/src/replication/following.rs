@@ -233,10 +233,10 @@ impl Following {
                     high_watermark,
                 })
             }
-            Stage::LoadingProducers | Stage::SavingProducers | Stage::SavingTail => {
-                Readiness::Later
+            Stage::LoadingProducers | Stage::SavingTail => Readiness::Later,
+            Stage::Fetching | Stage::SavingProducers | Stage::Lowering(_) | Stage::Truncating => {
+                Readiness::Soon
             }
-            Stage::Fetching | Stage::Lowering(_) | Stage::Truncating => Readiness::Soon,
         }
     }
 
