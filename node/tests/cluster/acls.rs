@@ -44,7 +44,6 @@ fn kcat_as_alice(applications: &Applications, arguments: &str) -> String {
 }
 
 pub(crate) fn tools_manage_acls_and_quotas(setting: &Setting) -> String {
-    let kafka = tools::install("kafka-jars", "kafka-4.4.0");
     let mut trio = Trio::with(&setting.dir, setting.session_timeout_ms, None, WITH_ACLS);
     trio.start(&[1, 2, 3]);
     let applications = Applications::new(
@@ -59,22 +58,14 @@ pub(crate) fn tools_manage_acls_and_quotas(setting: &Setting) -> String {
             .finish()
     };
     let configs = |arguments: &str| {
-        let mut java = Command::new("java");
-        java.args(["-XX:TieredStopAtLevel=1", "-cp"])
-            .arg(kafka.join("jars/*"));
-        java.args([
-            "kafka.admin.ConfigCommand",
-            "--bootstrap-server",
-            applications.bootstrap(),
-        ])
-        .args(admin.split(' '))
-        .args(arguments.split(' '));
-        applications.spawn("ConfigCommand", java).finish()
+        applications
+            .tool("ConfigCommand", &format!("{admin} {arguments}"))
+            .finish()
     };
     let rule = "--allow-principal User:alice --producer --consumer --topic shop. --group shop. --resource-pattern-type prefixed";
     acls(&format!("--add {rule}"));
     configs(
-        "--alter --entity-type users --entity-name alice --add-config producer_byte_rate=20000",
+        "--alter --entity-type users --entity-name alice --add-config producer_byte_rate=20000,request_percentage=55,controller_mutation_rate=0.5",
     );
     configs("--alter --entity-type clients --entity-default --add-config consumer_byte_rate=25000");
     trio.kill(&[1, 2, 3]);
@@ -85,7 +76,12 @@ pub(crate) fn tools_manage_acls_and_quotas(setting: &Setting) -> String {
     );
     assert_mentions(
         &configs("--describe --entity-type users"),
-        &["alice", "producer_byte_rate=20000"],
+        &[
+            "alice",
+            "producer_byte_rate=20000",
+            "request_percentage=55",
+            "controller_mutation_rate=0.5",
+        ],
     );
     assert_mentions(
         &configs("--describe --entity-type clients"),

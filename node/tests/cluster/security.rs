@@ -342,16 +342,13 @@ fn admin_tools(setting: &Setting) -> String {
         [""; 3],
     );
     let applications = cluster.applications("java", ALICE);
-    let jars = [
-        tools::install("kafka-jars", "kafka-4.4.0"),
-        tools::install("client-tools", "clients"),
-    ];
+    let clients = tools::install("client-tools", "clients");
     let tool = |class: &str, arguments: &str| {
         let mut command = Command::new("java");
         command.args([
             "-XX:TieredStopAtLevel=1",
             "-cp",
-            &format!("{}/jars/*:{}/jars/*", jars[0].display(), jars[1].display()),
+            &format!("{}/jars/*", clients.display()),
             class,
         ]);
         command.args([
@@ -366,7 +363,7 @@ fn admin_tools(setting: &Setting) -> String {
     };
     let configs = |arguments: &str| {
         tool(
-            "kafka.admin.ConfigCommand",
+            "org.apache.kafka.tools.ConfigCommand",
             &format!("--entity-type users {arguments}"),
         )
     };

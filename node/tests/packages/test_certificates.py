@@ -112,7 +112,7 @@ def test_an_admitted_shape_gets_every_other_check(name, authorities, image):
     certificates = [issue(trusted, f"flawed-{at}", **shape | flaw) for at, flaw in enumerate(flaws)]
     # The first is valid for the second in which it was issued.
     time.sleep(1)
-    for certificate, flaw in zip(certificates, flaws):
+    for certificate, flaw in zip(certificates, flaws, strict=True):
         assert not any(is_admitted(certificate, version) for version in VERSIONS), flaw
 
 
