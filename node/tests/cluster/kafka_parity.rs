@@ -154,9 +154,13 @@ fn separate_controller(subject: &Subject) -> String {
         broker(3, third, ""),
     ];
     let _nodes = sites.each_ref().map(|site| subject.launch(site, &[]));
-    for (topic, address, partitions, replicas) in
-        [("a", first, 4, 2), ("b", second, 1, 1), ("c", third, 2, 1)]
-    {
+    // Of default replication factors that differ, Seedlog takes the largest.
+    let default = if subject.is_kafka() { 1 } else { 2 };
+    for (topic, address, partitions, replicas) in [
+        ("a", first, 4, 2),
+        ("b", second, 1, default),
+        ("c", third, 2, default),
+    ] {
         await_brokers(address, 3);
         Connection::to(address).await_topic(topic);
         let described =
