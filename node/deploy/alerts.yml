@@ -90,6 +90,11 @@ groups:
         for: 1h
         annotations:
           description: A restored cluster still needs the old cluster's objects. Copy them with seedlog recover --from-remote. Run seedlog cluster status for details.
+      - alert: SeedlogDeadLettersBlocked
+        expr: max(seedlog_condition{kind="dead_letters_blocked"}) == 1
+        for: 5m
+        annotations:
+          description: A share group cannot write its dead letters, so its deliveries stop. Fix or unset its dead-letter topic. Run seedlog cluster status for details.
       - alert: SeedlogTooFewVoters
         expr: max(seedlog_condition{kind="too_few_voters"}) == 1
         for: 5m

@@ -43,6 +43,8 @@ pub enum ConditionKind {
     RestoreUnfinished,
     /// The quorum tolerates no failure, although the configuration lists more controllers.
     TooFewVoters,
+    /// A share group's dead letters cannot be written, so its deliveries stop.
+    DeadLettersBlocked,
 }
 
 impl ConditionKind {
@@ -57,6 +59,7 @@ impl ConditionKind {
         Self::SlowFollower,
         Self::RestoreUnfinished,
         Self::TooFewVoters,
+        Self::DeadLettersBlocked,
     ];
 
     /// Returns the name in metrics and log lines.
@@ -72,12 +75,13 @@ impl ConditionKind {
             Self::SlowFollower => "slow_follower",
             Self::RestoreUnfinished => "restore_unfinished",
             Self::TooFewVoters => "too_few_voters",
+            Self::DeadLettersBlocked => "dead_letters_blocked",
             Self::Unknown => "unknown",
         }
     }
 }
 
-/// A mistake or a failure that endangers records, or holds their deletion back.
+/// A mistake or a failure that endangers records, or holds their delivery or deletion back.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Condition {

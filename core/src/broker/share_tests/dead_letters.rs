@@ -87,6 +87,11 @@ fn records_wait_until_the_topic_is_usable() {
     assert!(letters(host).is_empty());
     let names_remedy = |event: &Event| matches!(event, Event::DeadLettersBlocked(.., reason) if reason.contains(ENABLE.0));
     assert!(host.events.iter().any(names_remedy));
+    let [condition] = &host.broker.conditions()[..] else {
+        panic!("one condition was expected");
+    };
+    assert_eq!(condition.kind.name(), "dead_letters_blocked");
+    assert!(condition.message.contains(ENABLE.0), "{condition:?}");
     set(host, BROKERS, "topic.name.prefix", "other.");
     set(host, (2, TOPIC), "group.enable", "true");
     assert!(letters(host).is_empty());
@@ -94,6 +99,7 @@ fn records_wait_until_the_topic_is_usable() {
     set(host, BROKERS, "topic.name.prefix", "");
     assert_eq!(letters(host), ["1=1", "2=2"]);
     assert_eq!(start_and_lag(host), (3, 4));
+    assert_eq!(host.broker.conditions(), []);
 }
 
 #[test]

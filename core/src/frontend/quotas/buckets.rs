@@ -61,6 +61,9 @@ impl Quota {
     }
 
     pub(super) fn of_address(image: &MetadataImage, address: IpAddr) -> Option<Self> {
+        if image.quotas().is_empty() {
+            return None;
+        }
         let name = address.to_canonical().to_string();
         [&name, ""].into_iter().find_map(|ip| {
             let rule = QuotaKey {

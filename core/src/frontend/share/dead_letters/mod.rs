@@ -9,6 +9,7 @@
 //!
 //! No failure archives a record, so a lost response or a failover may write a letter twice.
 
+mod blocked;
 mod destination;
 mod letters;
 
@@ -18,6 +19,7 @@ use std::{
 };
 
 use self::{
+    blocked::Blocked,
     destination::Destination,
     letters::{BATCH_BYTES, Content, Letters},
 };
@@ -26,9 +28,7 @@ use super::{
     table::{self, Table, led_replica},
 };
 use crate::{
-    boundary::Output,
     coordinator::{BrokerCall, CallId, CoordinatorKind},
-    event::Event,
     frontend::Services,
     ids::Offset,
     log::{FetchSlice, ReadError, ReadId, ReadOutcome, ReadRequest},
@@ -77,6 +77,7 @@ pub(crate) struct DeadLetters {
     completions: VecDeque<(u64, Completion)>,
     calls: VecDeque<BrokerCall>,
     missing_topics: Vec<CreatableTopic>,
+    blocked: Blocked,
 }
 
 impl DeadLetters {
@@ -190,9 +191,10 @@ impl DeadLetters {
                 .insert((services.now.instant.plus_millis(backoff_ms), id));
             job.failures += 1;
             if job.failures % WARNING_INTERVAL == FIRST_WARNING {
-                warn(services, table, id, reason);
+                self.blocked.insert(services, table, id, reason);
             }
         } else if !self.active.contains(&id) {
+            self.blocked.remove(services, id);
             return true;
         }
         self.jobs.insert(id, job);
@@ -303,21 +305,5 @@ fn archive(table: &mut Table, id: u64, offsets: &[Offset]) {
     {
         window.archive(offsets);
         partition.write(None);
-    }
-}
-
-fn warn(services: &mut Services<'_>, table: &mut Table, id: u64, reason: String) {
-    if let Some(partition) = table.change(id)
-        && let Some(replica) = services.partitions.get(partition.slot)
-    {
-        // If the group was deleted or reset, this write fails and ends the job.
-        partition.write(None);
-        services
-            .outputs
-            .push_back(Output::Event(Event::DeadLettersBlocked(
-                partition.key.group.to_string(),
-                replica.name().clone(),
-                reason,
-            )));
     }
 }
