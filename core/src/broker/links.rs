@@ -73,6 +73,10 @@ impl Links {
         self.peers.set_address(now, node, lane, address);
     }
 
+    pub(super) fn is_replication(&self, connection: ConnectionId) -> bool {
+        matches!(self.peers.key(connection), Some((_, Lane::Replication)))
+    }
+
     #[cfg(test)]
     pub(super) fn is_up(&self, node: NodeId, lane: Lane) -> bool {
         self.peers.is_up(node, lane)

@@ -184,7 +184,7 @@ impl Broker {
         if matches!(self.stage, Stage::Failed) {
             return;
         }
-        let is_data_plane = polling::is_data_plane(&input);
+        let is_data_plane = polling::is_data_plane(&input, &self.links);
         self.route(input);
         self.settle(is_data_plane);
         self.hand_out_storage();

@@ -3,14 +3,16 @@
 //! Most inputs concern only the data plane: the frontend and the partitions. Polling the idle control plane (the cluster, the
 //! failure detector and the coordinators) would add its cache misses to every Produce, so it is skipped until it gets work.
 
-use super::{Broker, Input, RAFT, Stage};
+use super::{Broker, Input, RAFT, Stage, links::Links};
 use crate::{cluster::Tracked, storage::Completion};
 
 /// Returns whether an input reaches the control plane only in the ways that [`Broker::has_control_work`] detects.
-pub(super) fn is_data_plane(input: &Input) -> bool {
+pub(super) fn is_data_plane(input: &Input, links: &Links) -> bool {
     let is_data = |completion: &Completion| completion.id.owner != RAFT;
     match input {
-        Input::Frame { connection, .. } => !connection.is_dialled(),
+        Input::Frame { connection, .. } => {
+            !connection.is_dialled() || links.is_replication(*connection)
+        }
         Input::Sent { .. } => true,
         Input::Storage(completion) => is_data(completion),
         Input::StorageMany(completions) => completions.iter().all(is_data),

@@ -240,3 +240,17 @@ fn leader_with_a_full_disk_hands_over_with_all_its_records_and_the_last_replica_
     leaders.dedup();
     assert!(leaders.len() <= 3, "{leaders:?}");
 }
+
+#[test]
+fn frozen_follower_keeps_no_completed_request_in_memory() {
+    let mut cluster = Cluster::new(&[]);
+    cluster.freeze(cluster.followers[0], 1_000);
+    let request = produce_request("orders", 1, &[&"x".repeat(16_000)]);
+    let frame = encode_request(9, 0, "test", &request).unwrap();
+    cluster
+        .net
+        .feed(cluster.leader, Input::request(CLIENT, &frame));
+    cluster.net.run(100, |_| false);
+    assert_eq!(cluster.net.nodes[cluster.leader].responses.len(), 1);
+    assert!(frame.is_unique());
+}

@@ -87,7 +87,7 @@ pub use probe::{LogProbe, LogState};
 #[cfg(test)]
 pub(crate) use producers::tests::sequenced_batch;
 pub(crate) use producers::{AbortedTxn, SequenceError, Sequenced, transfer};
-pub(crate) use read::{RECORDS_BYTES_MAX, ScrubStep};
+pub(crate) use read::{RECORDS_BYTES_MAX, ScrubStep, unpin_request};
 pub use scan::HEADER_BYTES;
 pub(crate) use segment::{is_log_file, segment_base, segment_name};
 pub use segments::set_aside_name;

@@ -16,7 +16,12 @@ use crate::{
 const CACHE_BYTES_MAX: usize = 4 << 20;
 
 /// Smaller batches are copied, so that they do not pin their request's buffer, and are sent as one part.
-const COPIED_BELOW: usize = 16 << 10;
+const COPIED_BELOW: usize = 4 << 10;
+
+/// Only this many of the newest batches pin their requests, which may be far larger. A producer has five in flight.
+const SHARED_BATCHES_MAX: usize = 8;
+/// Larger batches are never copied.
+const LARGE_BYTES: usize = 64 << 10;
 
 #[derive(Clone, Debug)]
 struct CachedBatch {
@@ -67,6 +72,9 @@ impl TailCache {
         };
         self.size += batch.size();
         self.batches.push_back(batch);
+        if let Some(older) = self.batches.iter_mut().nth_back(SHARED_BATCHES_MAX) {
+            unpin_request(&mut older.body);
+        }
         while self.size > CACHE_BYTES_MAX {
             self.drop_first();
         }
@@ -139,6 +147,13 @@ impl TailCache {
     }
 }
 
+/// Copies a batch that the cache would keep as a slice of its request, unless it is large.
+pub(crate) fn unpin_request(body: &mut Bytes) {
+    if (COPIED_BELOW..LARGE_BYTES).contains(&body.len()) {
+        *body = Bytes::copy_from_slice(body);
+    }
+}
+
 /// Gathers batches: small ones are copied together, since each part costs more to send than a few bytes to copy.
 fn parts<'a>(batches: impl ExactSizeIterator<Item = &'a CachedBatch>, size: usize) -> Vec<Part> {
     let count = batches.len();
@@ -205,6 +220,19 @@ mod tests {
         cache.truncate(17);
         assert_eq!(read(&cache, 12, 99, 999), Some((200, 16)));
         assert_eq!(cache.size, 200);
+    }
+
+    #[test]
+    fn default_batches_are_copied_only_when_a_follower_lags() {
+        let mut cache = cache(0);
+        let requests = [(); 10].map(|()| Bytes::from(vec![7; 100_000]));
+        for (at, request) in (0..).zip(&requests) {
+            cache.push(at..at + 1, &[0; 61], &request.slice(..16_000));
+        }
+        let released: Vec<bool> = requests.iter().map(Bytes::is_unique).collect();
+        assert_eq!(released, [&[true; 2][..], &[false; 8]].concat());
+        let sent = parts(cache.batches.range(9..), 16_061);
+        assert!(matches!(&sent[1], Part::Bytes(it) if it.as_ptr() == requests[9].as_ptr()));
     }
 
     #[test]

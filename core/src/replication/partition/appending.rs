@@ -4,7 +4,7 @@ use super::{Partition, PartitionState, Role};
 use crate::{
     batch::{Batch, TimestampType},
     ids::Offset,
-    log::{AppendBatch, AppendError, LogContext, Sequenced},
+    log::{AppendBatch, AppendError, LogContext, Sequenced, unpin_request},
     replication::{Accepted, AckToken, Acks, Effects},
 };
 
@@ -117,7 +117,11 @@ impl Partition {
             TimestampType::LogAppendTime => header.max_timestamp(),
             TimestampType::CreateTime => -1,
         };
-        let (head, body) = (*batch.head(), batch.body().clone());
+        let (head, mut body) = (*batch.head(), batch.body().clone());
+        // The request leaves the memory budget with its response, while the tail cache waits for the followers.
+        if acks != Acks::All && leadership.followers().next().is_some() {
+            unpin_request(&mut body);
+        }
         let batch = AppendBatch { head, body };
         let appended = self
             .log

@@ -103,12 +103,8 @@ impl Files {
             let mut bytes = vec![0; len];
             return Ok(fill_cached(file, at, &mut bytes)?.then(|| Bytes::from(bytes)));
         }
-        let mut buffer = self.buffers.take(len);
-        buffer.resize(len, 0);
-        let result = fill_cached(file, at, &mut buffer);
-        let bytes = buffer.split().freeze();
-        self.buffers.give(buffer, len);
-        Ok(result?.then_some(bytes))
+        self.buffers
+            .filled(len, |bytes| fill_cached(file, at, bytes))
     }
 }
 

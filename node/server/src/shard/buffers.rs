@@ -3,7 +3,9 @@
 //! One 64 KiB buffer serves all connections with small frames. It stays in the CPU cache, which measured better than fewer, larger
 //! reads. A larger frame gets a buffer of its own size.
 
-use bytes::BytesMut;
+use std::io;
+
+use bytes::{Bytes, BytesMut};
 
 use super::mapped::{MappedFrame, Mappings};
 
@@ -38,6 +40,23 @@ impl Buffers {
     /// See [`Mappings::start`].
     pub(super) fn map(&self, total: usize, head: &[u8]) -> Option<MappedFrame> {
         self.mappings.start(total, head)
+    }
+
+    /// Returns `len` bytes if `fill` has overwritten them all. A reused mapping needs no zeroing first.
+    pub(crate) fn filled(
+        &mut self,
+        len: usize,
+        fill: impl FnOnce(&mut [u8]) -> io::Result<bool>,
+    ) -> io::Result<Option<Bytes>> {
+        if let Some(mut mapped) = self.map(len, &[]) {
+            return Ok(fill(mapped.extend(len))?.then(|| Bytes::from_owner(mapped)));
+        }
+        let mut buffer = self.take(len);
+        buffer.resize(len, 0);
+        let result = fill(&mut buffer);
+        let bytes = buffer.split().freeze();
+        self.give(buffer, len);
+        Ok(result?.then_some(bytes))
     }
 
     /// Returns a buffer to the pool, discarding its content.

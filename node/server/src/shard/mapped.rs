@@ -12,7 +12,8 @@ use std::{
 use bytes::BufMut;
 use memmap2::MmapMut;
 
-const FRAME_BYTES: RangeInclusive<usize> = 256 << 10..=2 << 20;
+/// Includes the Fetch responses of a follower.
+const FRAME_BYTES: RangeInclusive<usize> = 256 << 10..=16 << 20;
 const FREE_BYTES_MAX: usize = 32 << 20;
 
 /// Unused mappings, oldest first. Reuse avoids page faults, which cost more than the read.
@@ -58,6 +59,13 @@ impl Mappings {
 }
 
 impl MappedFrame {
+    /// Appends `len` bytes of old content, which the caller must overwrite.
+    pub(super) fn extend(&mut self, len: usize) -> &mut [u8] {
+        let mapping = self.mapping.as_mut().expect("the frame is alive");
+        self.len += len;
+        &mut mapping[self.len - len..self.len]
+    }
+
     /// Lets `read` append at most `room` bytes.
     pub(super) fn fill<T>(&mut self, room: usize, read: impl FnOnce(&mut dyn BufMut) -> T) -> T {
         let mapping = self.mapping.as_mut().expect("the frame is alive");
