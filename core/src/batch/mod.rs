@@ -44,7 +44,7 @@
 mod builder;
 mod codec;
 pub mod control;
-mod crc;
+pub(crate) mod crc;
 mod error;
 mod header;
 mod large;

@@ -78,7 +78,12 @@ impl Agreement {
 
     /// Returns the conditions that only this broker knows, for its heartbeats.
     pub(crate) fn own_conditions(&self) -> Vec<Condition> {
-        [&self.store[..], &self.followers, self.dead_letters.as_slice()].concat()
+        [
+            &self.store[..],
+            &self.followers,
+            self.dead_letters.as_slice(),
+        ]
+        .concat()
     }
 
     pub(crate) fn conditions(&self) -> Vec<Condition> {

@@ -155,13 +155,15 @@ impl JournalEntry<'_> {
         self.tail.batches[0].offsets.start..self.tail.batches[self.count - 1].offsets.end
     }
 
-    pub(crate) fn parts(&self) -> impl Iterator<Item = &[u8]> {
-        let batches = self.tail.batches.range(..self.count);
-        batches.flat_map(|batch| [batch.data.head.as_slice(), &batch.data.body])
+    pub(crate) fn batches(&self) -> impl Iterator<Item = &WriteData> {
+        self.tail
+            .batches
+            .range(..self.count)
+            .map(|batch| &batch.data)
     }
 
     pub(crate) fn size(&self) -> usize {
-        self.parts().map(<[u8]>::len).sum()
+        self.batches().map(WriteData::len).sum()
     }
 
     pub(crate) fn pending(&self) -> PendingCommit {

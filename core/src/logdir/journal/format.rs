@@ -14,6 +14,7 @@
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use crate::{
+    batch::crc::{append_batch, shift},
     ids::{Offset, Uuid},
     log::JournalEntry,
     logdir::names,
@@ -68,25 +69,37 @@ pub(super) fn entry_bytes(directory: &str, batch_bytes: usize) -> usize {
     ENTRY_HEADER_BYTES + directory.len() + batch_bytes
 }
 
-/// Appends an entry to a record, which begins with [`RECORD_HEADER_BYTES`] of room.
-pub(super) fn put_entry(record: &mut BytesMut, entry: &JournalEntry<'_>) {
+/// Appends an entry to a record, which begins with [`RECORD_HEADER_BYTES`] of room. Continues the checksum of its entries.
+pub(super) fn put_entry(record: &mut BytesMut, entry: &JournalEntry<'_>, crc: &mut u32) {
+    let start = record.len();
     record.put_slice(&entry.topic_id.0);
     record.put_u16(u16::try_from(entry.directory.len()).expect("a file name is short"));
     record.put_slice(entry.directory.as_bytes());
     record.put_i64(entry.segment);
     record.put_u32(entry.position);
     record.put_u32(u32::try_from(entry.size()).expect("an entry fits into a record"));
-    entry.parts().for_each(|part| record.put_slice(part));
+    *crc = crc32c::crc32c_append(*crc, &record[start..]);
+    for batch in entry.batches() {
+        record.put_slice(batch.head.as_slice());
+        record.put_slice(&batch.body);
+        *crc = append_batch(*crc, batch.head.as_slice(), &batch.body);
+    }
 }
 
-pub(super) fn seal(record: &mut [u8], salt: u64, sequence: u64) {
+pub(super) fn seal(record: &mut [u8], salt: u64, sequence: u64, entries_crc: u32) {
     let size = u32::try_from(record.len()).expect("a record is bounded");
-    let (mut crc, rest) = record.split_at_mut(4);
+    let (header, entries) = record.split_at_mut(RECORD_HEADER_BYTES);
+    debug_assert_eq!(
+        entries_crc,
+        crc32c::crc32c(entries),
+        "a batch was appended unverified"
+    );
+    let (mut crc, rest) = header.split_at_mut(4);
     let mut fields = &mut *rest;
     fields.put_u32(size);
     fields.put_u64(salt);
     fields.put_u64(sequence);
-    crc.put_u32(crc32c::crc32c(rest));
+    crc.put_u32(shift(crc32c::crc32c(rest), entries.len()) ^ entries_crc);
 }
 
 /// Consecutive batches of one segment.

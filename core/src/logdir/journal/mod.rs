@@ -7,6 +7,7 @@
 //! those records in the header. Until then the journal *holds* their logs, and a held segment must not be truncated, replaced or
 //! created again: a replay would undo that.
 
+mod buffer;
 mod format;
 mod replay;
 mod ring;
@@ -19,10 +20,11 @@ use std::{
     ops::Range,
 };
 
-use bytes::{Bytes, BytesMut};
+use bytes::BufMut;
 
 pub use self::replay::{JournalReplay, Replayed};
 use self::{
+    buffer::RecordBuffer,
     format::{Header, RECORD_HEADER_BYTES},
     ring::Ring,
 };
@@ -44,8 +46,6 @@ const RECORD_BYTES_MAX: usize = 4 << 20;
 const STEP_BYTES: usize = 1 << 20;
 /// It takes this many steps at once if the ring is about to fill up: few large fsyncs move more data than many small ones.
 const STEPS_UNDER_PRESSURE: usize = 16;
-/// A checkpoint begins when the held logs have this much on average, since no step is smaller than one log.
-const LOG_BYTES_MAX: usize = 512 << 10;
 
 #[derive(Clone, Debug)]
 pub(crate) struct JournalConfig {
@@ -116,9 +116,9 @@ pub(crate) struct Journal<K> {
     has_gap: bool,
     /// Set during the backoff after a full disk.
     retry_at: Option<Instant>,
-    record: BytesMut,
-    /// The last record. Its memory is reused, since fresh pages cost more than the copy.
-    spare: Bytes,
+    buffer: RecordBuffer,
+    /// The checksum of the entries in the buffer.
+    entries_crc: u32,
 }
 
 impl<K: Ord + Copy> Journal<K> {
@@ -135,8 +135,8 @@ impl<K: Ord + Copy> Journal<K> {
             is_checkpoint_wanted: false,
             has_gap: false,
             retry_at: None,
-            record: BytesMut::new(),
-            spare: Bytes::new(),
+            buffer: RecordBuffer::default(),
+            entries_crc: 0,
             config,
         }
     }
@@ -166,7 +166,7 @@ impl<K: Ord + Copy> Journal<K> {
 
     /// Returns whether the next record has room for an entry.
     pub(crate) fn fits(&self, directory: &str, batch_bytes: usize) -> bool {
-        let size = self.record.len().max(RECORD_HEADER_BYTES)
+        let size = self.buffer.len().max(RECORD_HEADER_BYTES)
             + format::entry_bytes(directory, batch_bytes);
         self.state == State::Idle
             && !self.has_gap
@@ -176,12 +176,11 @@ impl<K: Ord + Copy> Journal<K> {
 
     /// Adds an entry that [fits](Self::fits) to the next record. [`Self::commit`] must follow.
     pub(crate) fn add(&mut self, log: K, entry: &JournalEntry<'_>) {
-        if self.record.is_empty() {
-            self.record = take(&mut self.spare).try_into_mut().unwrap_or_default();
-            self.record.clear();
-            self.record.resize(RECORD_HEADER_BYTES, 0);
+        if self.buffer.len() == 0 {
+            (self.buffer.reserve(RECORD_HEADER_BYTES)).put_bytes(0, RECORD_HEADER_BYTES);
         }
-        format::put_entry(&mut self.record, entry);
+        let bytes = format::entry_bytes(entry.directory, entry.size());
+        format::put_entry(self.buffer.reserve(bytes), entry, &mut self.entries_crc);
         let offsets = entry.offsets();
         self.logs
             .entry(log)
@@ -191,18 +190,20 @@ impl<K: Ord + Copy> Journal<K> {
 
     /// Writes the record, if it has entries.
     pub(crate) fn commit(&mut self, storage: &mut StorageQueue) {
-        if self.record.is_empty() {
+        if self.buffer.len() == 0 {
             return;
         }
-        let mut record = take(&mut self.record);
-        format::seal(&mut record, self.config.salt, self.next_sequence);
+        format::seal(
+            self.buffer.record(),
+            self.config.salt,
+            self.next_sequence,
+            take(&mut self.entries_crc),
+        );
         self.next_sequence += 1;
-        let extent = self.ring.push(record.len());
-        record.resize(extent.len, 0);
-        self.spare = record.freeze();
+        let extent = self.ring.push(self.buffer.len());
         let data = WriteData {
             leaves_reserve: extent.grows_file,
-            ..WriteData::from_body(self.spare.clone())
+            ..WriteData::from_body(self.buffer.finish(extent.len))
         };
         self.write(storage, Round::Commit, extent.at, data);
     }
@@ -224,15 +225,7 @@ impl<K: Ord + Copy> Journal<K> {
 
     pub(crate) fn release_all(&mut self) {
         self.is_checkpoint_wanted |= !self.logs.is_empty();
-        self.free_spare();
-    }
-
-    /// Shrinks the buffer first: once glibc has freed a large block, it takes such blocks from the heap, where they stay resident.
-    fn free_spare(&mut self) {
-        let mut spare = Vec::from(take(&mut self.spare).try_into_mut().unwrap_or_default());
-        spare.clear();
-        spare.shrink_to(1);
-        std::hint::black_box(spare);
+        self.buffer.free_spare();
     }
 
     /// Returns the next logs whose segments a checkpoint needs fsynced. Begins a checkpoint if one is due.
@@ -240,7 +233,8 @@ impl<K: Ord + Copy> Journal<K> {
         let is_due = self.is_checkpoint_wanted
             || self.has_gap
             || self.logs.len() >= self.config.logs_max
-            || self.ring.used() >= STEP_BYTES.max(self.logs.len() * LOG_BYTES_MAX)
+            // No step is smaller than one log.
+            || self.ring.used() >= self.logs.len() * STEP_BYTES
             || self.ring.used() >= self.ring.capacity() / 2;
         if is_due && self.checkpoint.is_none() && !self.logs.is_empty() {
             self.begin_checkpoint();
@@ -361,7 +355,7 @@ impl<K: Ord + Copy> Journal<K> {
         self.ring.retire(checkpoint.next.1);
         if self.logs.is_empty() {
             self.has_gap = false;
-            self.free_spare();
+            self.buffer.free_spare();
         }
         JournalEvent::Retired(checkpoint.logs.into_keys().collect())
     }

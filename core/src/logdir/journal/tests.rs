@@ -1,5 +1,3 @@
-use bytes::BufMut;
-
 use super::{
     format::{BLOCK, RING_START, parse, seal},
     *,
@@ -18,7 +16,8 @@ fn record(salt: u64, sequence: u64, directory: &str, batches: &[u8]) -> Vec<u8> 
     record.put_u32(sequence as u32);
     record.put_u32(batches.len() as u32);
     record.put_slice(batches);
-    seal(&mut record, salt, sequence);
+    let crc = crc32c::crc32c(&record[RECORD_HEADER_BYTES..]);
+    seal(&mut record, salt, sequence, crc);
     record.resize(record.len().next_multiple_of(BLOCK), 0);
     record
 }

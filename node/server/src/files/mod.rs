@@ -1,8 +1,9 @@
 //! Performs the core's file operations on a real file system.
 //!
 //! Non-blocking operations complete in the same event loop turn: open, buffered write, cached read, truncate, rename and list.
-//! Workers run fsyncs, uncached reads and directory removals. Operations on a file keep their order: a change waits for a worker's
-//! read of the same bytes. An fsync is unordered: it covers the writes completed before its submission, and delays no later write.
+//! Workers run fsyncs, journal commits, uncached reads and directory removals. Operations on a file keep their order: a change waits
+//! for a worker's read of the same bytes. An fsync is unordered: it covers the writes completed before its submission, and delays
+//! no later write.
 //!
 //! The event loop itself blocks on fsyncs, saving two wake-ups each, when that delays no other client: during startup, and while a
 //! single active connection fsyncs one file repeatedly. All fsyncs due at the end of a turn run in parallel.
@@ -24,6 +25,7 @@ mod creator;
 mod descriptors;
 mod directories;
 mod fault;
+mod journal;
 mod lock;
 mod order;
 mod pending;
@@ -220,9 +222,14 @@ impl Files {
                 let result = Err(fault(&Errno::NOSPC.into()));
                 completed.push(Completion { id, result });
             }
-            FileOp::Write { file, at, data } if self.is_direct(file, &data) => {
+            FileOp::Write { file, at, data } if self.is_journal_record(file, at, &data) => {
                 self.write_pending(completed);
-                self.waiting.push_write(id, file, at, data);
+                if self.hot.commits_inline(file, data.len()) {
+                    self.waiting.push_write(id, file, at, data);
+                } else if let Err(error) = self.commit(id, file, at, data.body) {
+                    let result = Err(fault(&error));
+                    completed.push(Completion { id, result });
+                }
             }
             FileOp::Write { file, at, data }
                 if data.len() <= WAITING_BYTES_MAX || self.writer.is_wanted() =>
@@ -286,10 +293,15 @@ impl Files {
         completed: &mut Vec<Completion>,
     ) {
         self.above.on_done(&completion);
+        let is_ok = completion.result.is_ok();
         completed.push(completion);
         let Some(file) = file else { return };
         if let Some(entry) = self.table.entry(file) {
-            entry.order.end_read();
+            if entry.order.end_commit() {
+                entry.is_committed = is_ok;
+            } else {
+                entry.order.end_read();
+            }
         }
         while let Some(entry) = self.table.entry(file)
             && let Some(op) = entry.order.take_free()
@@ -347,7 +359,9 @@ impl Files {
         if let Some(entry) = self.table.entry(file) {
             entry.written();
         }
-        if self.is_direct(file, data) && self.workers.write_direct(&handle, at, &data.body)? {
+        if self.is_journal_record(file, at, data)
+            && self.workers.write_direct(&handle, at, &data.body)?
+        {
             return Ok(());
         }
         let slices = &mut [IoSlice::new(data.head.as_slice()), IoSlice::new(&data.body)];
@@ -360,8 +374,7 @@ impl Files {
             if entry.is_new && len == 0 {
                 return Ok(());
             }
-            entry.is_new = false;
-            entry.dirty = true;
+            entry.written();
             entry.truncations.truncate(len);
         }
         handle.set_len(len)

@@ -1,7 +1,7 @@
-//! Orders the operations on one file while workers read it.
+//! Orders the operations on one file while workers use it.
 //!
 //! Reads run concurrently with each other and with writes past their end, so an append never waits for a cold read. An operation
-//! that could change the bytes being read waits, and so do all later ones.
+//! that could change the bytes being read waits, and so do all later ones. Everything waits for a [commit](super::journal).
 
 use std::collections::VecDeque;
 
@@ -13,6 +13,7 @@ pub(super) struct Order {
     reads: usize,
     /// The highest end position of the reads in flight.
     reads_end: u64,
+    is_committing: bool,
     waiting: VecDeque<StorageOp>,
 }
 
@@ -28,6 +29,23 @@ impl Order {
     pub(super) fn begin_read(&mut self, end: u64) {
         self.reads += 1;
         self.reads_end = self.reads_end.max(end);
+    }
+
+    pub(super) const fn has_reads(&self) -> bool {
+        self.reads > 0
+    }
+
+    pub(super) const fn begin_commit(&mut self) {
+        assert!(
+            self.reads == 0 && !self.is_committing,
+            "a commit runs alone"
+        );
+        self.is_committing = true;
+    }
+
+    /// Returns whether one was in flight.
+    pub(super) const fn end_commit(&mut self) -> bool {
+        std::mem::replace(&mut self.is_committing, false)
     }
 
     pub(super) const fn end_read(&mut self) {
@@ -48,6 +66,7 @@ impl Order {
 
     const fn conflicts(&self, op: &FileOp) -> bool {
         match op {
+            _ if self.is_committing => true,
             FileOp::Read { .. } => false,
             FileOp::Write { at, .. } => *at < self.reads_end,
             _ => self.reads > 0,

@@ -2,10 +2,7 @@
 
 use std::{collections::HashSet, fs::File, io, sync::Arc};
 
-use seedlog_core::{
-    logdir::files::JOURNAL,
-    storage::{Completion, FileId, FilePath, OpId, OpResult, SyncTarget, WriteData},
-};
+use seedlog_core::storage::{Completion, FileId, FilePath, OpId, OpResult, SyncTarget, WriteData};
 
 use super::{
     Files, descriptors::OpenFile, fault::fault, sync_set::SyncSet, table::Access,
@@ -39,7 +36,7 @@ impl Targets {
 #[derive(Debug, Default)]
 pub(super) struct Waiting {
     syncs: Vec<(OpId, Targets)>,
-    /// A [direct](Files::is_direct) write.
+    /// The direct write of a journal record.
     write: Option<(OpId, FileId, u64, WriteData)>,
 }
 
@@ -63,17 +60,6 @@ impl Files {
             && file.is_some()
             && (file == self.hot.file || self.hot.may_be_next())
             && self.pending.has_room(READ_BYTES)
-    }
-
-    /// Returns whether a write should bypass the page cache. That blocks, so it suits only a journal record whose fsync this
-    /// thread is about to wait for anyway.
-    pub(super) fn is_direct(&self, file: FileId, data: &WriteData) -> bool {
-        self.hot.is_single_client
-            && self.hot.file == Some(file)
-            && self.hot.may_be_next()
-            && data.len() <= ELSEWHERE_BYTES_MAX
-            && data.head.as_slice().is_empty()
-            && self.table.path(file).map(FilePath::relative) == Some(JOURNAL)
     }
 
     /// No request waits for the cleaner's output, so the event loop must not either.
@@ -167,6 +153,12 @@ impl Files {
             _ => None,
         };
         let is_hot = !only.is_some_and(|file| self.is_background(file)) && self.hot.note(only);
+        if only
+            .and_then(|file| self.table.entry(file))
+            .is_some_and(|it| it.is_committed)
+        {
+            return Some(Ok(OpResult::Done));
+        }
         if !self.is_serving || (self.hot.is_single_client && is_hot) {
             self.waiting.syncs.push((id, targets));
             return None;
@@ -221,6 +213,14 @@ impl HotFile {
     /// Returns whether the writes to other files so far can still end in an inline fsync of this one, as with the journal.
     const fn may_be_next(&self) -> bool {
         self.in_a_row > 0 && self.elsewhere <= ELSEWHERE_BYTES_MAX
+    }
+
+    /// Returns whether the event loop will wait for the fsync of a journal record, and may as well wait for its write.
+    pub(super) fn commits_inline(&self, file: FileId, bytes: usize) -> bool {
+        self.is_single_client
+            && self.file == Some(file)
+            && self.may_be_next()
+            && bytes <= ELSEWHERE_BYTES_MAX
     }
 
     /// Records an fsync; `only` is its target if it has just one. Returns whether it may run inline.

@@ -65,6 +65,8 @@ pub(crate) struct Entry {
     pub(super) dirty: bool,
     /// Empty when opened, and unchanged since.
     pub(super) is_new: bool,
+    /// Unchanged since a successful [commit](super::journal).
+    pub(super) is_committed: bool,
     pub(super) order: Order,
     /// Shared with unsent ranges.
     pub(super) truncations: Arc<Truncations>,
@@ -74,6 +76,7 @@ impl Entry {
     pub(crate) const fn written(&mut self) {
         self.dirty = true;
         self.is_new = false;
+        self.is_committed = false;
     }
 
     /// Returns whether the file was used since the last call.
@@ -152,6 +155,7 @@ impl Table {
                 unused_since: self.seconds,
                 dirty: false,
                 is_new,
+                is_committed: false,
                 order: Order::default(),
                 truncations: Arc::default(),
             },

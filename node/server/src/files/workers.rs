@@ -24,6 +24,7 @@ use tokio::sync::mpsc::UnboundedSender;
 use super::{
     descriptors::OpenFile,
     fault::fault,
+    journal::Commit,
     queue::{Kind, Queue},
     reclaimer::{Directory, Reclaimer},
     sync_set::SyncSet,
@@ -36,6 +37,7 @@ pub(crate) enum Job {
     SyncFile(Arc<SyncSet>, Arc<OpenFile>),
     /// Fsync a directory or a closed file.
     SyncPath(Arc<SyncSet>, Arc<TrackedPath>),
+    Commit(Commit),
     /// Write the dirty pages of the log directories in one pass, ahead of this many queued fsyncs.
     WriteBack(usize),
     Read {
@@ -63,11 +65,12 @@ pub(crate) enum Job {
 impl Job {
     pub(super) fn is_lone_sync(&self) -> bool {
         matches!(self, Self::SyncFile(set, _) | Self::SyncPath(set, _) if set.has_one_part())
+            || matches!(self, Self::Commit(_))
     }
 
     pub(super) const fn kind(&self) -> Kind {
         match self {
-            Self::SyncFile(..) | Self::SyncPath(..) => Kind::Sync,
+            Self::SyncFile(..) | Self::SyncPath(..) | Self::Commit(_) => Kind::Sync,
             Self::WriteBack(_) => Kind::WriteBack,
             Self::Read { .. } | Self::Warm { .. } => Kind::Read,
             Self::RemoveDir { .. } | Self::CloseUnlinked(_) => Kind::Removal,
@@ -270,7 +273,7 @@ impl Shared {
         }
     }
 
-    fn time_fsync(&self, fsync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+    fn time_fsync<T>(&self, fsync: impl FnOnce() -> T) -> T {
         self.reclaimer.on_commit();
         let Some(histogram) = self.fsyncs.get() else {
             return fsync();
@@ -293,6 +296,7 @@ impl Shared {
         let done = match job {
             Job::SyncFile(set, file) => self.end_fsync(&set, self.time_fsync(|| file.sync_data())),
             Job::SyncPath(set, tracked) => self.end_fsync(&set, self.time_fsync(|| tracked.sync())),
+            Job::Commit(commit) => Some(self.time_fsync(|| commit.perform())),
             Job::WriteBack(fsyncs) => {
                 for dir in &self.log_dirs {
                     sys::write_back(

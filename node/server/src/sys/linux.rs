@@ -1,7 +1,6 @@
 //! The Linux implementation.
 
 use std::{
-    cell::RefCell,
     env,
     fs::{self, File},
     io::{self, IoSlice, IoSliceMut},
@@ -33,18 +32,10 @@ pub(super) fn fill_cached(file: &File, at: u64, bytes: &mut [u8]) -> io::Result<
 }
 
 pub(super) fn write_direct(file: &File, at: u64, bytes: &[u8]) -> io::Result<bool> {
-    const ALIGNMENT: usize = 4096;
-    thread_local!(static BUFFER: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) });
     if fcntl_setfl(file, OFlags::DIRECT).is_err() {
         return Ok(false);
     }
-    let written = BUFFER.with_borrow_mut(|buffer| {
-        buffer.resize(buffer.len().max(ALIGNMENT + bytes.len()), 0);
-        let start = buffer.as_ptr().align_offset(ALIGNMENT);
-        let aligned = &mut buffer[start..][..bytes.len()];
-        aligned.copy_from_slice(bytes);
-        retry_on_intr(|| pwrite(file, aligned, at))
-    });
+    let written = retry_on_intr(|| pwrite(file, bytes, at));
     fcntl_setfl(file, OFlags::empty())?;
     match written {
         Ok(count) => Ok(count == bytes.len()),

@@ -32,8 +32,8 @@ pub(crate) fn fill_cached(file: &File, at: u64, bytes: &mut [u8]) -> io::Result<
     dispatch!(fill_cached(file, at, bytes))
 }
 
-/// Writes whole blocks to the device, past the page cache. They still need an fsync. Returns `false` if the caller must write
-/// them as usual. No other operation on the file may be in flight.
+/// Writes whole, aligned blocks to the device, past the page cache. They still need an fsync. Returns `false` if the caller must
+/// write them as usual. No other operation on the file may be in flight.
 pub(crate) fn write_direct(file: &File, at: u64, bytes: &[u8]) -> io::Result<bool> {
     dispatch!(write_direct(file, at, bytes))
 }

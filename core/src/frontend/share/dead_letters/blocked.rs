@@ -15,7 +15,13 @@ use crate::{
 pub(super) struct Blocked(BTreeMap<u64, String>);
 
 impl Blocked {
-    pub(super) fn insert(&mut self, services: &mut Services<'_>, table: &mut Table, id: u64, reason: String) {
+    pub(super) fn insert(
+        &mut self,
+        services: &mut Services<'_>,
+        table: &mut Table,
+        id: u64,
+        reason: String,
+    ) {
         let Some(partition) = table.change(id) else {
             return;
         };
@@ -45,6 +51,9 @@ impl Blocked {
     fn publish(&self, services: &mut Services<'_>) {
         let first = self.0.values().next().cloned();
         let condition = first.map(|it| Condition::new(ConditionKind::DeadLettersBlocked, it));
-        services.cluster.agreement.set_dead_letter_condition(condition);
+        services
+            .cluster
+            .agreement
+            .set_dead_letter_condition(condition);
     }
 }

@@ -13,6 +13,8 @@ use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 use super::{reserve::Space, *};
 
+mod journal;
+
 /// Real files, driven as the shard drives them.
 struct RealFiles {
     files: Files,
@@ -139,38 +141,6 @@ fn sync_of(file: FileId) -> FileOp {
     FileOp::Sync {
         files: vec![SyncTarget { file, generation }],
         dirs: Vec::new(),
-    }
-}
-
-#[test]
-fn direct_and_buffered_journal_writes_overwrite_each_other_in_order() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut host = RealFiles::new(dir.path(), 10);
-    host.files.begin_service();
-    host.files.set_single_client(true);
-    let mut queue = StorageQueue::default();
-    let (file, create) = (queue.new_file(), true);
-    let path = FilePath::root(LogDirId(0)).join("journal");
-    run(&mut host, &mut queue, FileOp::Open { file, path, create }).unwrap();
-    for _ in 0..2 {
-        run(&mut host, &mut queue, sync_of(file)).unwrap();
-    }
-    // 64 KiB are too many for a direct write, and the kernel rejects one of 100 bytes.
-    let sizes = [65_536, 4096, 100, 8192];
-    let pairs = sizes.map(|first| sizes.map(|second| [first, second]));
-    let (mut expected, mut byte) = (vec![0; 65_536], 0);
-    for pair in pairs.into_iter().flatten() {
-        for size in pair {
-            byte += 1;
-            expected[..size].fill(byte);
-            let data = WriteData::from_body(vec![byte; size].into());
-            assert_eq!(host.files.is_direct(file, &data), size < 65_536);
-            queue.submit(Owner(1), FileOp::Write { file, at: 0, data });
-        }
-        let completed = host.run(std::iter::from_fn(|| queue.pop()).collect());
-        assert!(completed.iter().all(|it| it.result.is_ok()));
-        let found = fs::read(dir.path().join("journal")).unwrap();
-        assert!(found == expected, "after writes of {pair:?} bytes");
     }
 }
 
