@@ -18,15 +18,18 @@ use seedlog_test_support::{
 
 use crate::workloads::Flush;
 
-/// The options of Kafka's own start script.
-const JVM: [&str; 6] = [
+/// The options of Kafka's own start script, and one that keeps the compilers' CPU time visible.
+const JVM: [&str; 7] = [
     "-Xms1G",
     "-Xmx1G",
     "-XX:+UseG1GC",
     "-XX:MaxGCPauseMillis=20",
     "-XX:InitiatingHeapOccupancyPercent=35",
     "-XX:MaxInlineLevel=15",
+    "-XX:-UseDynamicNumberOfCompilerThreads",
 ];
+
+const TICKS_PER_SECOND: f64 = 100.0;
 
 pub(crate) enum Product {
     Seedlog,
@@ -58,6 +61,16 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     pub(crate) fn start(product: &Product, brokers: i16, root: &Path, more: &str) -> Self {
+        Self::start_with(product, brokers, root, more, &[])
+    }
+
+    pub(crate) fn start_with(
+        product: &Product,
+        brokers: i16,
+        root: &Path,
+        more: &str,
+        environment: &[(&'static str, PathBuf)],
+    ) -> Self {
         let dir = root.join(product.name().to_lowercase());
         let pem = self_signed(&dir);
         let ports: [SocketAddr; 9] = free_ports();
@@ -78,6 +91,7 @@ impl Cluster {
                 pem.display()
             );
             let mut site = Site::with(&dir.join(id.to_string()), *plain, &settings);
+            site.set_environment(environment);
             match product {
                 Product::Seedlog => site.launch(),
                 Product::Baseline(binary) => {
@@ -160,14 +174,50 @@ impl Cluster {
 
     /// User and system time of all brokers.
     pub(crate) fn cpu_seconds(&self) -> f64 {
-        const TICKS_PER_SECOND: f64 = 100.0;
         (self.stat(14) + self.stat(15)) / TICKS_PER_SECOND
     }
 
+    /// The part of that time that the JVM's compilers took.
+    pub(crate) fn compiler_seconds(&self) -> f64 {
+        let ticks = self.sum_threads("stat", |text| {
+            let times = text
+                .split_once(" CompilerThre) ")?
+                .1
+                .split(' ')
+                .skip(11)
+                .take(2);
+            times.map(|it| it.parse::<f64>().ok()).sum()
+        });
+        ticks / TICKS_PER_SECOND
+    }
+
+    /// How often a thread has slept, for the disk too.
+    pub(crate) fn wake_ups(&self) -> f64 {
+        self.sum_threads("status", |text| {
+            value_of(text, "\nvoluntary_ctxt_switches:")?.parse().ok()
+        })
+    }
+
+    pub(crate) fn write_bytes(&self) -> f64 {
+        self.sum("io", |text| value_of(text, "\nwrite_bytes:"))
+    }
+
+    pub(crate) fn pids(&self) -> Vec<u32> {
+        self.processes.iter().map(Process::pid).collect()
+    }
+
+    fn sum_threads(&self, file: &str, find: impl Fn(&str) -> Option<f64>) -> f64 {
+        let threads = self
+            .pids()
+            .into_iter()
+            .flat_map(|pid| fs::read_dir(format!("/proc/{pid}/task")).unwrap());
+        threads
+            .filter_map(|it| find(&fs::read_to_string(it.ok()?.path().join(file)).ok()?))
+            .sum()
+    }
+
     pub(crate) fn rss_mib(&self) -> f64 {
-        self.sum("status", |text| {
-            text.split_once("VmRSS:")?.1.split_whitespace().next()
-        }) / 1024.0
+        self.sum("status", |text| value_of(text, "VmRSS:")) / 1024.0
     }
 
     /// Sums a field of `/proc/PID/stat`, numbered as in proc(5).
@@ -184,6 +234,10 @@ impl Cluster {
             .map(|text| find(&text).unwrap().parse::<f64>().unwrap())
             .sum()
     }
+}
+
+fn value_of<'a>(text: &'a str, name: &str) -> Option<&'a str> {
+    text.split_once(name)?.1.split_whitespace().next()
 }
 
 /// Seedlog keeps a large file open after unlinking it, and shrinks it in steps.

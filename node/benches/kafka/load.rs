@@ -23,6 +23,9 @@ pub(crate) struct Sample {
     pub(crate) bytes: f64,
     pub(crate) seconds: f64,
     pub(crate) rss_mib: f64,
+    pub(crate) requests: f64,
+    /// The share of the CPU time that the JVM spent compiling.
+    pub(crate) compiler_share: f64,
     cpu_seconds: f64,
     /// Latencies in ascending order.
     millis: Vec<f64>,
@@ -82,9 +85,11 @@ pub(crate) fn run(
         .map(Result::unwrap);
     assert_eq!(lines.next().as_deref(), Some("ready"));
     let cpu_before = cluster.cpu_seconds();
+    let compiler_before = cluster.compiler_seconds();
     meanwhile();
     let line = lines.next();
     let (cpu_seconds, rss_mib) = (cluster.cpu_seconds() - cpu_before, cluster.rss_mib());
+    let compiler_share = (cluster.compiler_seconds() - compiler_before) / cpu_seconds;
     assert!(child.wait().unwrap().success());
     let result: Value = serde_json::from_str(&line.unwrap()).unwrap();
     Sample {
@@ -96,6 +101,8 @@ pub(crate) fn run(
             .flatten()
             .filter_map(Value::as_f64)
             .collect(),
+        requests: result["requests"].as_f64().unwrap(),
+        compiler_share,
         rss_mib,
         cpu_seconds,
     }

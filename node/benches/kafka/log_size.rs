@@ -1,4 +1,4 @@
-//! Fetch latency at scattered offsets of one partition, from the page cache, as its log grows from 1 GB to 20 GB.
+//! Latency of appends, and of fetches at scattered offsets from the page cache, as one log grows from 1 GB to 20 GB.
 
 use std::time::Instant;
 
@@ -14,9 +14,12 @@ const IN_FLIGHT: i64 = 25;
 /// Few enough that their 32 MiB each stay in the page cache.
 const OFFSETS: i64 = 50;
 const PASSES: i64 = 10;
+const APPENDS: i64 = 1_000;
 
 pub(crate) fn run(cluster: &Cluster) {
-    println!("\n| Log | Fetch p50 ms | Fetch p99 ms |\n| --- | ---: | ---: |");
+    println!(
+        "\n| Log | Fetch p50 ms | Fetch p99 ms | Append p50 ms | Append p99 ms |\n| --- | ---: | ---: | ---: | ---: |"
+    );
     cluster.with_topic(1, Flush::Always, |topic| {
         let mut connection = Connection::to(cluster.address);
         connection.await_topic(topic);
@@ -33,6 +36,14 @@ pub(crate) fn run(cluster: &Cluster) {
                 }
                 end += IN_FLIGHT;
             }
+            let append = |_| {
+                let started = Instant::now();
+                connection.send_produce(topic, -1, &batch).unwrap();
+                assert_eq!(raw::produced(&connection.receive().unwrap().1)[0].error, 0);
+                started.elapsed().as_secs_f64() * 1e3
+            };
+            let appends = sorted((0..APPENDS).map(append));
+            end += APPENDS;
             let mut fetch = |number: i64| {
                 let offset = number % OFFSETS * 2_654_435_761 % end;
                 let started = Instant::now();
@@ -46,8 +57,9 @@ pub(crate) fn run(cluster: &Cluster) {
                     .map(&mut fetch)
                     .skip(OFFSETS as usize),
             );
-            let [p50, p99] = [50, 99].map(|percent| millis[millis.len() * percent / 100]);
-            println!("| {gigabytes} GB | {p50:.2} | {p99:.2} |");
+            let cells = [millis, appends]
+                .map(|it| [50, 99].map(|percent| format!("{:.2}", it[it.len() * percent / 100])));
+            println!("| {gigabytes} GB | {} |", cells.concat().join(" | "));
         }
     });
 }

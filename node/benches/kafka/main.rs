@@ -8,11 +8,13 @@
 //! set the effort. `SEEDLOG_BENCH_BASELINE` names an earlier `seedlog` binary to measure as well. It prints a Markdown table and writes `target/kafka-bench/chart.svg`.
 //!
 //! `deletion`, `compaction`, `cleaner lag`, `scale` and `log size` have their own tables. `restart` is the `kill -9` part of `scale`.
+//! `counts` needs root, and runs only if it is named.
 
 #![expect(clippy::unwrap_used, reason = "a benchmark stops at the first error")]
 
 mod background;
 mod cluster;
+mod counts;
 mod disk;
 mod load;
 mod log_size;
@@ -33,8 +35,10 @@ use crate::{
     workloads::{Flush, Policy, WORKLOADS, Workload},
 };
 
-const WARM_UP_ROUNDS_MAX: usize = 10;
-const WARM_UP_SECONDS: usize = 2;
+const WARM_UP_ROUNDS_MAX: usize = 8;
+/// For each broker.
+const WARM_UP_SECONDS: usize = 6;
+const COMPILER_SHARE_MAX: f64 = 0.05;
 /// The position of Kafka among the products; the others are Seedlog.
 const KAFKA: usize = 1;
 
@@ -67,15 +71,6 @@ fn main() {
         measure_disk();
         let start = |product| Cluster::start(product, workloads[0].brokers, &dir, "");
         let clusters: Vec<Cluster> = products.iter().map(start).collect();
-        // A new JVM compiles for so long that two rounds can agree before it is warm.
-        for _ in 0..WARM_UP_ROUNDS_MAX {
-            load::measure(
-                &clusters[KAFKA],
-                workloads[0],
-                Flush::Never,
-                5 * workloads[0].brokers as usize,
-            );
-        }
         for workload in workloads {
             compare(&clusters, workload, &mut report);
         }
@@ -86,6 +81,13 @@ fn main() {
         fs::write(dir.join("chart.svg"), report.chart()).unwrap();
     }
     run_scenarios(&products, &dir, is_selected);
+    if words.iter().any(|word| word == "counts") {
+        let seedlogs: Vec<&Product> = products
+            .iter()
+            .filter(|it| !matches!(it, Product::Kafka))
+            .collect();
+        counts::run(&seedlogs, &dir);
+    }
 }
 
 fn run_scenarios(products: &[Product], dir: &Path, is_selected: impl Fn(&str) -> bool) {
@@ -123,22 +125,40 @@ fn seconds() -> usize {
     setting("SEEDLOG_BENCH_SECONDS", 10)
 }
 
+/// Loads Kafka until its JVM has nearly stopped compiling. CPU time alone is too noisy to show that.
+fn warm_up(kafka: &Cluster, workload: &Workload, flush: Flush) {
+    let workload = &Workload {
+        flags: workload.warm_up_flags.unwrap_or(workload.flags),
+        ..*workload
+    };
+    for round in 1..=WARM_UP_ROUNDS_MAX {
+        let sample = load::measure(
+            kafka,
+            workload,
+            flush,
+            WARM_UP_SECONDS * workload.brokers as usize,
+        );
+        let (cost, share) = (sample.cpu_per_unit() * 1e9, sample.compiler_share);
+        eprintln!(
+            "{}, warm-up {round}: {cost:.2} CPU ns per unit, {share:.2} of it compiling",
+            workload.name
+        );
+        if share < COMPILER_SHARE_MAX {
+            return;
+        }
+    }
+    eprintln!(
+        "{}: Kafka is still compiling; see the JIT column",
+        workload.name
+    );
+}
+
 fn compare(clusters: &[Cluster], workload: &Workload, report: &mut Report) {
     let clusters = if workload.has_baseline {
         clusters
     } else {
         &clusters[..=KAFKA]
     };
-    // The JVM is warm when a round no longer saves a tenth of the CPU time.
-    let mut previous = f64::INFINITY;
-    for _ in 0..WARM_UP_ROUNDS_MAX {
-        let cost =
-            load::measure(&clusters[KAFKA], workload, Flush::Never, WARM_UP_SECONDS).cpu_per_unit();
-        if cost > previous * 0.9 {
-            break;
-        }
-        previous = cost;
-    }
     let subjects_of = |policy: &Policy| -> Vec<(usize, Flush)> {
         let flush = |side| policy.flush[usize::from(side == KAFKA)];
         (0..clusters.len())
@@ -149,6 +169,9 @@ fn compare(clusters: &[Cluster], workload: &Workload, report: &mut Report) {
         workload.policies.iter().flat_map(subjects_of).collect();
     subjects.sort_unstable();
     subjects.dedup();
+    for (_, flush) in subjects.iter().filter(|(side, _)| *side == KAFKA) {
+        warm_up(&clusters[KAFKA], workload, *flush);
+    }
     let measure =
         |(side, flush): (usize, Flush)| load::measure(&clusters[side], workload, flush, seconds());
     let mut samples = Vec::new();

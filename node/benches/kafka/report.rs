@@ -1,6 +1,7 @@
 //! The table of results, and a chart of its throughput rows.
 
 use crate::{
+    KAFKA,
     load::Sample,
     workloads::{Metric, THROUGHPUT},
 };
@@ -17,12 +18,13 @@ impl Report {
         } else {
             ("", "")
         };
-        println!("| Workload | Flush | Unit | Seedlog | Kafka | Ratio (range) |{names}");
-        println!("| --- | --- | --- | ---: | ---: | ---: |{rules}");
+        println!("| Workload | Flush | Unit | Seedlog | Kafka | Ratio (range) |{names} JIT |");
+        println!("| --- | --- | --- | ---: | ---: | ---: |{rules} ---: |");
         Self { bars: Vec::new() }
     }
 
     /// Prints Seedlog's median and, for each other side, its median, their ratio and the range of the ratios of single rounds.
+    /// The last column shows how warm Kafka was.
     pub(crate) fn add(
         &mut self,
         workload: &str,
@@ -59,7 +61,8 @@ impl Report {
                 ours / theirs
             );
         }
-        println!();
+        let shares = sorted(sides[KAFKA].iter().map(|it| it.compiler_share));
+        println!(" {:.0} % |", 100.0 * shares[shares.len() / 2]);
         if metric.unit == THROUGHPUT.unit {
             self.bars
                 .push((format!("{workload}, {policy}"), [ours, medians[1]]));

@@ -72,6 +72,8 @@ pub(crate) struct Workload {
     pub(crate) has_baseline: bool,
     /// Flags of the load generator.
     pub(crate) flags: &'static [&'static str],
+    /// Flags that send more requests of the same kind, if the workload has too few to warm a JVM.
+    pub(crate) warm_up_flags: Option<&'static [&'static str]>,
     pub(crate) policies: &'static [Policy],
     pub(crate) metrics: &'static [Metric],
 }
@@ -83,8 +85,29 @@ pub(crate) const BASE: Workload = Workload {
     uses_tls: false,
     has_baseline: true,
     flags: &[],
+    warm_up_flags: None,
     policies: &[NO_FSYNC],
     metrics: &[THROUGHPUT, CPU],
+};
+
+/// Seedlog does not verify what it wrote in the last two seconds.
+pub(crate) const ONE_CONSUMER: Workload = Workload {
+    name: "Consume",
+    flags: &["-mode=consume", "-age=2s"],
+    warm_up_flags: Some(&["-mode=consume", "-consumers=3", "-fetch=20000"]),
+    ..BASE
+};
+pub(crate) const THREE_CONSUMERS: Workload = Workload {
+    name: "Consume, three consumers",
+    flags: &["-mode=consume", "-age=2s", "-consumers=3"],
+    ..ONE_CONSUMER
+};
+const FIXED_RATE: Workload = Workload {
+    name: "Latency at 2,000 records/s",
+    flags: &["-mode=latency"],
+    policies: &[NO_FSYNC, DEFAULTS],
+    metrics: &[P50, P99, P999, CPU],
+    ..BASE
 };
 
 pub(crate) const WORKLOADS: &[Workload] = &[
@@ -120,11 +143,8 @@ pub(crate) const WORKLOADS: &[Workload] = &[
         uses_tls: true,
         ..BASE
     },
-    Workload {
-        name: "Consume",
-        flags: &["-mode=consume"],
-        ..BASE
-    },
+    ONE_CONSUMER,
+    THREE_CONSUMERS,
     Workload {
         name: "Accept in a share group",
         has_baseline: false,
@@ -133,13 +153,7 @@ pub(crate) const WORKLOADS: &[Workload] = &[
         metrics: &[THROUGHPUT, CPU_PER_RECORD],
         ..BASE
     },
-    Workload {
-        name: "Latency at 2,000 records/s",
-        flags: &["-mode=latency"],
-        policies: &[NO_FSYNC, DEFAULTS],
-        metrics: &[P50, P99, P999],
-        ..BASE
-    },
+    FIXED_RATE,
     Workload {
         name: "End to end at 20 MB/s",
         flags: &["-mode=mixed"],
@@ -166,5 +180,10 @@ pub(crate) const WORKLOADS: &[Workload] = &[
         brokers: 3,
         policies: &[NO_FSYNC, DEFAULTS],
         ..BASE
+    },
+    Workload {
+        name: "Latency at 2,000 records/s, three brokers",
+        brokers: 3,
+        ..FIXED_RATE
     },
 ];

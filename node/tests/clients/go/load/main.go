@@ -16,12 +16,17 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-const batchBytes = 16 * 1024
+const (
+	batchBytes   = 16 * 1024
+	backlogBytes = 1_000_000_000
+)
 
 var (
 	brokers    = flag.String("brokers", "", "bootstrap servers")
@@ -32,14 +37,27 @@ var (
 	codec      = flag.String("codec", "none", "none, lz4 or zstd")
 	ca         = flag.String("ca", "", "a PEM file of trusted certificates; enables TLS")
 	duration   = flag.Duration("duration", time.Second, "length of the measurement")
+	consumers  = flag.Int("consumers", 1, "how many read the backlog")
+	fetch      = flag.Int("fetch", 1<<20, "bytes per partition in a fetch of the backlog")
+	age        = flag.Duration("age", 0, "the pause between writing and reading the backlog")
 	ctx        = context.Background()
 	text       = words(4 << 20)
+	requests   counter
 )
 
 type result struct {
 	Bytes   int       `json:"bytes"`
 	Seconds float64   `json:"seconds"`
 	Millis  []float64 `json:"millis"`
+	// Of the measurement, from all clients.
+	Requests int64 `json:"requests"`
+}
+
+// counter is a client hook that counts requests.
+type counter struct{ atomic.Int64 }
+
+func (c *counter) OnBrokerWrite(kgo.BrokerMetadata, int16, int, time.Duration, time.Duration, error) {
+	c.Add(1)
 }
 
 func check(err error) {
@@ -73,6 +91,7 @@ func connect(more ...kgo.Opt) *kgo.Client {
 		kgo.MaxBufferedRecords(16 << 20 / *size),
 		kgo.MetadataMinAge(100 * time.Millisecond),
 		kgo.ProducerLinger(0),
+		kgo.WithHooks(&requests),
 	}
 	if *ca != "" {
 		pem, err := os.ReadFile(*ca)
@@ -96,6 +115,7 @@ func touch(client *kgo.Client) {
 }
 
 func ready() time.Time {
+	requests.Store(0)
 	fmt.Println("ready")
 	return time.Now()
 }
@@ -114,21 +134,30 @@ func produce(client *kgo.Client, start time.Time, length time.Duration) result {
 	return result{Bytes: count * *size, Seconds: time.Since(start).Seconds()}
 }
 
-// consume reads the topic's first bytes, again and again until length has passed.
-func consume(bytes int, length time.Duration) (read result) {
-	start := ready()
-	for pass := 1; pass == 1 || time.Since(start) < length; pass++ {
-		client := connect(kgo.ConsumeTopics(*topic))
-		for left := bytes; left > 0; {
-			fetches := client.PollFetches(ctx)
-			check(fetches.Err())
-			left -= fetches.NumRecords() * *size
-			read.Bytes += fetches.NumRecords() * *size
-		}
-		read.Seconds = time.Since(start).Seconds()
-		client.Close()
+// read has one consumer read the topic's first bytes, and returns how many it received.
+func read(bytes int) (received int) {
+	client := connect(kgo.ConsumeTopics(*topic), kgo.FetchMaxPartitionBytes(int32(*fetch)))
+	for received < bytes {
+		fetches := client.PollFetches(ctx)
+		check(fetches.Err())
+		received += fetches.NumRecords() * *size
 	}
-	return read
+	return received
+}
+
+// consume has all consumers read the topic's first bytes at the same time. They do so once, because a broker may serve a
+// second pass from what it has cached in the first.
+func consume(bytes int) (total result) {
+	start := ready()
+	counts := make(chan int)
+	for range *consumers {
+		go func() { counts <- read(bytes) }()
+	}
+	for range *consumers {
+		total.Bytes += <-counts
+	}
+	total.Seconds = time.Since(start).Seconds()
+	return total
 }
 
 // mixed sends 20,000 records a second while a consumer reads the tail, and times each record from its send to its delivery.
@@ -174,7 +203,7 @@ func latency(client *kgo.Client, start time.Time) result {
 		})
 	}
 	check(client.Flush(ctx))
-	return result{Millis: millis}
+	return result{Bytes: len(millis) * *size, Seconds: time.Since(start).Seconds(), Millis: millis}
 }
 
 // commit times whole transactions, because a broker may finish one only during the first write of the next.
@@ -205,11 +234,16 @@ func main() {
 	switch *mode {
 	case "write":
 	case "read":
-		measured = consume(*partitions**size, 0)
+		measured = consume(*partitions * *size)
 	case "produce":
 		measured = produce(client, ready(), *duration)
 	case "consume":
-		measured = consume(produce(client, time.Now(), 2*time.Second).Bytes, *duration)
+		for written := 0; written < backlogBytes; {
+			written += produce(client, time.Now(), 100*time.Millisecond).Bytes
+		}
+		syscall.Sync()
+		time.Sleep(*age)
+		measured = consume(backlogBytes)
 	case "share":
 		measured = share(client)
 	case "latency":
@@ -221,6 +255,7 @@ func main() {
 	default:
 		log.Fatalf("unknown mode %q", *mode)
 	}
+	measured.Requests = requests.Load()
 	slices.Sort(measured.Millis)
 	check(json.NewEncoder(os.Stdout).Encode(measured))
 }
