@@ -56,6 +56,7 @@ pub mod ids;
 pub mod log;
 #[doc(hidden)]
 pub mod logdir;
+mod mirror;
 #[doc(hidden)]
 pub mod peer;
 #[doc(hidden)]

@@ -164,13 +164,22 @@ planted! {
     B206 "all-producers-pause" "When pending Produce requests fill their budget, every producer is paused.",
     B207 "followers-share-memory" "Responses to followers shrink when clients hold the memory for responses.",
     B220 "archived-before-dead-letter" "A record is archived when its dead letter is sent, not when that is committed.",
+    B221 "mirrored-producers-stay" "The source's producers outlive the cutover, so a new producer with the same id has its writes dropped.",
+    B222 "mirror-trims-to-resume-offset" "A mirror's new leader takes the offset at which it resumes for the source's log start.",
+    B223 "idle-mirror-never-trims" "A mirror follows its source's log start only when it appends.",
+    B224 "one-filler-per-gap" "A mirror fills any gap with one batch, which cannot span more than 2^31 offsets.",
+    B225 "source-epochs-forgotten" "A mirror serves OffsetForLeaderEpoch from its own epochs, so a consumer from the source rewinds.",
+    B226 "link-rewinds-moved-group" "A link overwrites the offsets that a group has committed in this cluster.",
+    B227 "offsets-ahead-of-records" "A link stores group offsets before their records are mirrored.",
+    B228 "recreated-source-continued" "A mirror continues a recreated source topic at the old offset.",
+    B229 "failover-leaves-transactions" "A failover leaves the source's open transactions open.",
 }
 
 /// The bugs switched on in one broker, and the cap on its internal limits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PlantedSet {
     #[cfg(feature = "planted-bugs")]
-    bits: u128,
+    bug: Option<Planted>,
     #[cfg(feature = "planted-bugs")]
     limit: Option<std::num::NonZeroU8>,
     #[cfg(feature = "planted-bugs")]
@@ -181,7 +190,7 @@ impl PlantedSet {
     /// No bug: the only set of a release.
     pub const NONE: Self = Self {
         #[cfg(feature = "planted-bugs")]
-        bits: 0,
+        bug: None,
         #[cfg(feature = "planted-bugs")]
         limit: None,
         #[cfg(feature = "planted-bugs")]
@@ -193,7 +202,7 @@ impl PlantedSet {
     #[must_use]
     pub const fn only(bug: Planted) -> Self {
         Self {
-            bits: 1 << bug as u8,
+            bug: Some(bug),
             ..Self::NONE
         }
     }
@@ -247,7 +256,7 @@ impl PlantedSet {
     #[cfg(feature = "planted-bugs")]
     #[must_use]
     pub const fn has(self, bug: Planted) -> bool {
-        self.bits & (1 << bug as u8) != 0
+        matches!(self.bug, Some(planted) if planted as u8 == bug as u8)
     }
 
     /// Returns whether a bug is switched on: never, without the feature.

@@ -96,7 +96,9 @@ impl Coordinators {
             Origin::TransactionCoordinator => self.transactions.shards.on_completed(completed),
             Origin::ShareCoordinator => self.shares.shards.on_completed(completed),
             Origin::SchemaRegistry => self.schemas.shards.on_completed(completed),
-            Origin::Client | Origin::Upload => unreachable!("these take their own results"),
+            Origin::Client | Origin::Upload | Origin::Mirror => {
+                unreachable!("these take their own results")
+            }
         }
     }
 
@@ -220,6 +222,7 @@ impl Broker {
             && let Some(call) = coordinators
                 .poll_call(&env)
                 .or_else(|| self.frontend.shares.dead_letters.poll_call())
+                .or_else(|| self.links.mirrors.poll_call())
         {
             busy = true;
             if call.node == self.config.node_id {
@@ -235,6 +238,10 @@ impl Broker {
             poll_broker_response(&mut self.frontend, &mut self.links.coordinators)
         {
             busy = true;
+            if let (crate::mirror::CALLER, number) = call {
+                self.links.mirrors.on_response(number, response.as_ref());
+                continue;
+            }
             let (coordinators, replicas, env) = self.coordinator();
             coordinators.on_response(replicas, &env, call, response);
         }
@@ -251,7 +258,10 @@ impl Broker {
     pub(super) fn notify_metadata(&mut self, change: Option<&Change>) {
         let (coordinators, replicas, env) = self.coordinator();
         coordinators.on_metadata(replicas, &env, change);
-        self.with_frontend(|frontend, services| frontend.on_metadata(services));
+        self.with_frontend(|frontend, services| {
+            services.mirrors.on_metadata(services.cluster.image());
+            frontend.on_metadata(services);
+        });
     }
 }
 

@@ -25,6 +25,7 @@ const SHARE_STATE: Lane = Lane::Replication;
 const SCHEMAS: Lane = Lane::Quorum;
 /// A slow dead-letter topic must not hold up share state or transactions.
 const DEAD_LETTERS: Lane = SCHEMAS;
+const CLUSTER_LINKS: Lane = SCHEMAS;
 /// Keeps the connection ids apart from those of the broker's other links.
 const FIRST_CONNECTION: u64 = 1 << 40;
 /// Longer than the other broker waits for replication.
@@ -78,6 +79,10 @@ impl CoordinatorLinks {
                 (SHARE_STATE, encode(version, request))
             }
             RequestBody::Produce(request) => (DEAD_LETTERS, encode_produce(version, request)),
+            RequestBody::OffsetCommit(request) => (CLUSTER_LINKS, encode(version, request)),
+            RequestBody::ListPartitionReassignments(request) => {
+                (CLUSTER_LINKS, encode(version, request))
+            }
             other => unreachable!("{:?} is only called locally", other.api()),
         };
         // Without an address the call fails at once.

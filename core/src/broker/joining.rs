@@ -74,6 +74,7 @@ impl Broker {
                 ClusterEvent::Reloaded if self.serves_partitions() => self.reload(),
                 ClusterEvent::Reloaded => {}
                 ClusterEvent::RemoteLog(id, index) => super::tiering::on_committed(self, id, index),
+                ClusterEvent::Mirror(id, index) => super::mirroring::on_committed(self, id, index),
                 ClusterEvent::Bootstrapped(cluster_id) => {
                     self.replicas
                         .logs()

@@ -10,6 +10,7 @@ use crate::{
     cluster::{ControllerRequestId, RaftApi},
     event::Event,
     ids::{ConnectionId, NodeId},
+    mirror::Mirrors,
     peer::{Answer, Call, CallError, CallId, Lane, PeerConfig, PeerOutput, Peers},
     protocol::Listener,
     raft,
@@ -35,6 +36,8 @@ pub(super) struct Links {
     peers: Peers,
     pub(super) coordinators: CoordinatorLinks,
     pub(super) logins: LinkLogins,
+    /// The cluster links, which have their own connections.
+    pub(super) mirrors: Mirrors,
     callers: BTreeMap<CallId, Caller>,
     next: u64,
 }
@@ -45,6 +48,7 @@ impl Links {
             peers: Peers::new(PeerConfig::new(&format!("broker-{node}")), seed, 0),
             coordinators: CoordinatorLinks::new(node, !seed),
             logins,
+            mirrors: Mirrors::new(),
             callers: BTreeMap::new(),
             next: 0,
         }
@@ -160,6 +164,7 @@ impl Links {
     pub(super) fn on_timeout(&mut self, now: Instant) {
         self.peers.on_timeout(now);
         self.coordinators.peers.on_timeout(now);
+        self.mirrors.on_timeout(now);
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
@@ -167,6 +172,7 @@ impl Links {
             .deadline()
             .into_iter()
             .chain(self.coordinators.peers.deadline())
+            .chain(self.mirrors.deadline())
             .min()
     }
 }

@@ -28,6 +28,8 @@ mod joining;
 mod link_logins;
 mod links;
 mod liveness;
+#[doc(hidden)]
+pub mod mirroring;
 mod polling;
 mod probe;
 mod repairing;
@@ -286,6 +288,7 @@ impl Broker {
             log_starts,
             cluster,
             reads_near: self.reads_near,
+            mirrors: &mut self.links.mirrors,
         };
         Some(step(&mut self.frontend, &mut services))
     }

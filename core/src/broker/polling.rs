@@ -59,6 +59,7 @@ impl Broker {
         busy |= self.settle_replication();
         busy |= self.run_requests();
         busy |= super::tiering::settle(self);
+        busy |= super::mirroring::settle(self);
         if polls_control || (busy && self.has_control_work()) {
             busy |= self.settle_coordinator();
         }
@@ -71,6 +72,7 @@ impl Broker {
             || self.cluster.as_ref().is_none_or(Tracked::is_dirty)
             || self.frontend.has_control_work()
             || self.coordinators.has_dirty_shards()
+            || self.links.mirrors.has_calls()
     }
 }
 

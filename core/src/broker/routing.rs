@@ -1,6 +1,6 @@
 //! Routes inputs to the broker's components, and messages between them.
 
-use super::{Broker, Input, LOG_DIR, RAFT, Stage};
+use super::{Broker, Input, LOG_DIR, RAFT, Stage, mirroring};
 use crate::{
     cluster::agreement,
     event::Event,
@@ -18,6 +18,13 @@ impl Broker {
                 peer,
             } => {
                 self.frontend.on_connected(connection, listener, peer.ip());
+            }
+            Input::Frame { connection, .. }
+            | Input::Dialled { connection }
+            | Input::Closed { connection }
+                if mirroring::is_source(connection) =>
+            {
+                mirroring::route(self, connection, input)
             }
             Input::Frame { connection, bytes } if connection.is_dialled() => {
                 self.links.on_frame(self.now.instant, connection, &bytes);
@@ -154,10 +161,14 @@ impl Broker {
             ReplicaEvent::Completed(Origin::Client, completed) => {
                 self.with_frontend(|frontend, services| frontend.on_completed(services, completed));
             }
+            ReplicaEvent::Completed(Origin::Mirror, it) => {
+                self.links.mirrors.on_completed(self.now.instant, &it)
+            }
             ReplicaEvent::Completed(origin, completed) => {
                 self.coordinators.on_completed(origin, completed)
             }
             ReplicaEvent::Partition(slot, change) => {
+                self.links.mirrors.on_partition_change(slot);
                 self.coordinators.on_partition_change(&self.replicas, slot);
                 self.with_frontend(|frontend, services| {
                     frontend.on_partition_change(services, slot, change);

@@ -82,7 +82,7 @@ pub(super) fn find_coordinator_of<T>(
     })
 }
 
-pub(super) fn coordinator(
+pub(crate) fn coordinator(
     response: &FindCoordinatorResponseData,
 ) -> Result<(NodeId, Address), ApiError> {
     check(response.error_code, response.error_message.as_ref())?;
@@ -154,7 +154,7 @@ pub(super) fn commit_results(
 }
 
 /// Builds a member's request for the stable offsets of its `partitions`, or with `None` a request for all offsets.
-pub(super) fn fetch_offsets(
+pub(crate) fn fetch_offsets(
     version: i16,
     group: &str,
     partitions: Option<&BTreeSet<TopicPartition>>,

@@ -24,6 +24,7 @@ mod offsets;
 mod producer;
 mod refresh;
 mod request;
+pub(crate) mod source;
 mod transactional;
 
 #[cfg(test)]

@@ -48,6 +48,8 @@ pub(crate) enum ClusterEvent {
     Reloaded,
     /// The committed remote log of a partition changed.
     RemoteLog(Uuid, i32),
+    /// The committed state of a mirror topic, or of one of its partitions, changed.
+    Mirror(Uuid, Option<i32>),
     /// The cluster id is now known. The broker must persist it, and then call [`Cluster::join`](super::Cluster::join).
     Bootstrapped(String),
     /// This broker has replayed its own registration.

@@ -33,6 +33,10 @@ impl Cluster {
         config.cleanup_policy.delete &= !registry::owns(&layers, topic);
         // The default policy may change after the topic was validated.
         config.cleanup_policy.compact &= !config.remote_storage_enable;
+        // A mirror deletes only what its source has deleted.
+        if image.mirror_phase(topic).is_some() {
+            (config.retention_ms, config.retention_bytes) = (None, None);
+        }
         config
     }
 }

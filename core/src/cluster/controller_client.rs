@@ -252,7 +252,8 @@ impl Cluster {
                 Purpose::Registration
                 | Purpose::Heartbeat
                 | Purpose::OwnVoter
-                | Purpose::RemoteLogs,
+                | Purpose::RemoteLogs
+                | Purpose::Mirrors,
                 _,
             ) => {}
         }
@@ -266,7 +267,7 @@ impl Cluster {
                 self.events.push_back(ClusterEvent::Reply(to, reply));
             }
             Purpose::Registration => self.register_again(now, true),
-            Purpose::OwnVoter | Purpose::Heartbeat | Purpose::RemoteLogs => {}
+            Purpose::OwnVoter | Purpose::Heartbeat | Purpose::RemoteLogs | Purpose::Mirrors => {}
             Purpose::ReplicaReport => self.events.push_back(ClusterEvent::ReplicasReported(false)),
             Purpose::ProducerIds => self
                 .events

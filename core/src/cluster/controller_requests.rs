@@ -38,6 +38,7 @@ pub(super) enum Purpose {
     /// Reports offline or recovered replicas.
     ReplicaReport,
     RemoteLogs,
+    Mirrors,
     ProducerIds,
 }
 
@@ -129,6 +130,7 @@ impl PendingRequests {
             | Purpose::Heartbeat
             | Purpose::ReplicaReport
             | Purpose::RemoteLogs
+            | Purpose::Mirrors
             | Purpose::IsrChange(_)
             | Purpose::ProducerIds => None,
         }

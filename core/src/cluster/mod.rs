@@ -16,6 +16,7 @@ mod envelopes;
 mod failures;
 mod features;
 mod health;
+pub(crate) mod mirrors;
 mod quorum;
 mod quorum_monitor;
 mod quorum_wire;

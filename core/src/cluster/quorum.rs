@@ -196,6 +196,7 @@ impl Cluster {
         self.events
             .extend(changes.into_iter().map(ClusterEvent::Changed));
         super::remote_logs::report(self, &records);
+        super::mirrors::report(self, &records);
         self.on_image_changed()
     }
 

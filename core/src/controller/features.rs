@@ -195,6 +195,8 @@ pub(crate) enum Capability {
     SkippedOffsets,
     /// The topic configs of Kafka 4.4, which earlier releases reject.
     NewTopicConfigs,
+    /// Links, mirror topics, and their marks in producer snapshots and committed offsets.
+    ClusterLinks,
 }
 
 impl Capability {
@@ -223,6 +225,7 @@ impl Capability {
             Self::ManifestBackups => ("backups of manifests", METADATA_VERSION, 6),
             Self::SkippedOffsets => ("skipped remote offsets", METADATA_VERSION, 6),
             Self::NewTopicConfigs => ("the topic configs of Kafka 4.4", METADATA_VERSION, 6),
+            Self::ClusterLinks => ("cluster links", METADATA_VERSION, 6),
             Self::StoreClaims => ("claims to the object store", METADATA_VERSION, 6),
             Self::ShareGroups => ("share groups", SHARE_VERSION, 1),
             Self::DeadLetters => ("dead-letter topics", SHARE_VERSION, 2),

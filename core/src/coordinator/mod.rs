@@ -20,7 +20,7 @@ pub use self::{
     share::SharePartitionSummary,
 };
 pub(crate) use self::{
-    group::{group_error, offsets::backup::RestoredOffset, txn_commit_error},
+    group::{Matcher, group_error, offsets::backup::RestoredOffset, txn_commit_error},
     guard::VerificationGuard,
     markers::markers_response,
     partitioning::partition_for,

@@ -42,6 +42,7 @@ pub(crate) struct Agreement {
     pub(crate) defaults: Defaults,
     store: Vec<Condition>,
     followers: Vec<Condition>,
+    links: Vec<Condition>,
     logged: Vec<Condition>,
 }
 
@@ -53,6 +54,7 @@ impl Agreement {
             defaults: Defaults::new(node_id, fixed),
             store: Vec::new(),
             followers: Vec::new(),
+            links: Vec::new(),
             logged: Vec::new(),
         }
     }
@@ -70,9 +72,13 @@ impl Agreement {
         self.followers = conditions;
     }
 
+    pub(crate) fn set_link_conditions(&mut self, conditions: Vec<Condition>) {
+        self.links = conditions;
+    }
+
     /// Returns the conditions that only this broker knows, for its heartbeats.
     pub(crate) fn own_conditions(&self) -> Vec<Condition> {
-        [&self.store[..], &self.followers].concat()
+        [&self.store[..], &self.followers, &self.links].concat()
     }
 
     pub(crate) fn conditions(&self) -> Vec<Condition> {

@@ -3,8 +3,8 @@
 use super::{
     Call, Frontend, RequestContext, Services, acls, admin, alter_configs, alter_log_dirs,
     authentication, config_resources, delete_records, describe, describe_producers, disabled,
-    fetch, find_coordinator, leader_epoch, list_offsets, log_dirs, markers, metadata, produce,
-    producer_ids, quorum, share, topic_partitions, verification,
+    fetch, find_coordinator, leader_epoch, links, list_offsets, log_dirs, markers, metadata,
+    produce, producer_ids, quorum, share, topic_partitions, verification,
 };
 use crate::{
     controller::{
@@ -13,6 +13,7 @@ use crate::{
     },
     coordinator::CoordinatorKind,
     protocol::RequestBody,
+    protocol::linking::is_attached,
     registry,
 };
 
@@ -202,6 +203,16 @@ impl Frontend {
             }
             RequestBody::IncrementalAlterConfigs(request) => {
                 to_controller!(ControllerRequest::AlterConfigs(request))
+            }
+            RequestBody::AlterPartitionReassignments(request)
+                if is_broker && is_attached(&request._unknown_tagged_fields) =>
+            {
+                links::command(self, services, call, context, request)
+            }
+            RequestBody::ListPartitionReassignments(request)
+                if is_attached(&request._unknown_tagged_fields) =>
+            {
+                links::query(self, services, call, &request)
             }
             RequestBody::AlterPartitionReassignments(request) => {
                 to_controller!(AnyRequest::Placement(PlacementRequest::Alter(request)))

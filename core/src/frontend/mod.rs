@@ -43,6 +43,7 @@ mod dispatch;
 mod fetch;
 mod find_coordinator;
 mod leader_epoch;
+mod links;
 mod list_offsets;
 mod local;
 mod log_dirs;

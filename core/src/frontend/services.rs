@@ -8,6 +8,7 @@ use crate::{
     controller::image::{MetadataImage, TopicImage},
     ids::{Epoch, NodeId, TopicName, Uuid},
     logdir::LogStarts,
+    mirror::Mirrors,
     planted::PlantedSet,
     protocol::{ErrorCode, KafkaString, KafkaUuid, NodeEndpoint},
     replication::{Context, Partition, PartitionState, Partitions, SlotId},
@@ -27,6 +28,7 @@ pub(crate) struct Services<'a> {
     pub(crate) cluster: &'a mut Tracked<Cluster>,
     /// Whether consumers are redirected to a replica in their rack: `replica.selector.class`.
     pub(crate) reads_near: bool,
+    pub(crate) mirrors: &'a mut Mirrors,
 }
 
 impl Services<'_> {

@@ -52,6 +52,7 @@ mod integrity;
 pub(crate) mod journaling;
 mod machine;
 mod memory_index;
+pub(crate) mod mirroring;
 mod offset_index;
 pub mod partition_metadata;
 mod probe;

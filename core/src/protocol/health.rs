@@ -43,6 +43,12 @@ pub enum ConditionKind {
     RestoreUnfinished,
     /// The quorum tolerates no failure, although the configuration lists more controllers.
     TooFewVoters,
+    /// A mirror partition no longer follows its source.
+    MirrorFailed,
+    /// A link cannot use its source.
+    SourceUnreachable,
+    /// A link's source has records above a cutover offset.
+    SourceWritten,
 }
 
 impl ConditionKind {
@@ -57,6 +63,9 @@ impl ConditionKind {
         Self::SlowFollower,
         Self::RestoreUnfinished,
         Self::TooFewVoters,
+        Self::MirrorFailed,
+        Self::SourceUnreachable,
+        Self::SourceWritten,
     ];
 
     /// Returns the name in metrics and log lines.
@@ -72,6 +81,9 @@ impl ConditionKind {
             Self::SlowFollower => "slow_follower",
             Self::RestoreUnfinished => "restore_unfinished",
             Self::TooFewVoters => "too_few_voters",
+            Self::MirrorFailed => "mirror_failed",
+            Self::SourceUnreachable => "source_unreachable",
+            Self::SourceWritten => "source_written",
             Self::Unknown => "unknown",
         }
     }

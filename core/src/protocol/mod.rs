@@ -38,6 +38,8 @@ mod gate;
 mod header;
 pub mod health;
 pub(crate) mod leader_epochs;
+#[doc(hidden)]
+pub mod linking;
 pub mod messages;
 mod predicates;
 mod produce_request;
@@ -52,6 +54,7 @@ mod small_array;
 pub mod schema;
 mod schemas;
 mod sink;
+pub(crate) mod source_fetch;
 mod table;
 #[cfg(test)]
 pub(crate) mod test_requests;

@@ -158,6 +158,7 @@ impl<'a> Encoder<'a> {
                 .now(*now)
                 .numbers(&[*id])
                 .bytes(command.encode()),
+            Call::DialFailed(connection, reason) => self.numbers(&[12, connection.0]).bytes(reason),
             Call::FsyncProgress(seq) => self.numbers(&[8, *seq]),
             Call::TokenKeys(now, listener, keys) => self
                 .numbers(&[9, now.as_nanos(), *listener as u64])
@@ -328,6 +329,7 @@ impl Decoder {
                 self.number()?,
                 Command::decode(&self.bytes()?)?,
             ),
+            12 => Call::DialFailed(self.connection()?, self.text()?),
             _ => return None,
         })
     }

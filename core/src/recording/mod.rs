@@ -61,6 +61,8 @@ pub enum Call {
     Store(Now, u64, crate::remote::StoreResult),
     /// A call of `schemas::submit`.
     Schemas(Now, u64, crate::registry::Command),
+    /// A call of `mirroring::on_dial_failed`.
+    DialFailed(ConnectionId, String),
 }
 
 /// Why a recording cannot be read.

@@ -165,6 +165,8 @@ impl StoppedNode {
                     (broker.fenced, broker.in_controlled_shutdown) = (true, false);
                 }
                 Record::Partition(partition) => self.reset_partition(partition, disks, losses)?,
+                // The lost metadata may have had a cutover.
+                Record::Link(link) => link.is_paused = true,
                 _ => {}
             }
             replay(&mut image, &record)?;

@@ -61,6 +61,7 @@ pub(crate) enum Origin {
     ShareCoordinator = 3,
     Upload = 4,
     SchemaRegistry = 5,
+    Mirror = 6,
 }
 
 impl Origin {
@@ -84,6 +85,7 @@ impl Origin {
             3 => Self::ShareCoordinator,
             4 => Self::Upload,
             5 => Self::SchemaRegistry,
+            6 => Self::Mirror,
             tag => unreachable!("no caller has tag {tag}"),
         };
         (origin, id & !Self::MASK)

@@ -7,6 +7,7 @@ mod event;
 mod fetchers;
 mod journaling;
 mod log_manager;
+mod mirroring;
 mod reconcile;
 mod repair;
 mod stale;

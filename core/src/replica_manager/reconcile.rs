@@ -140,7 +140,7 @@ impl ReplicaManager {
         }
     }
 
-    fn slot_of(&self, topic_id: Uuid, partition_id: i32) -> Option<SlotId> {
+    pub(super) fn slot_of(&self, topic_id: Uuid, partition_id: i32) -> Option<SlotId> {
         let name = self.partitions.topic_name(topic_id)?;
         self.partitions.slot(name.as_str(), partition_id)
     }
@@ -184,6 +184,7 @@ impl ReplicaManager {
             return;
         };
         self.tiering.update(env, &mut self.partitions, slot, tiers);
+        self.update_mirror(env, log);
         let elections = elections(cluster.image(), log, partition);
         self.partitions.with(&mut env.io, slot, |partition, _, _| {
             partition.seed_high_watermark(high_watermark);
@@ -272,6 +273,7 @@ impl ReplicaManager {
         }
         // A new leader must know every upload of its predecessors.
         self.on_remote_log(env, topic_id, partition_id);
+        self.update_mirror(env, log);
         let assignment = assignment(partition, self.node_id);
 
         let writes_checksums = env.cluster().image().supports(Capability::Checksums);
@@ -304,7 +306,7 @@ impl ReplicaManager {
     }
 
     /// A broker config affects every topic that does not override it.
-    fn apply_config(&mut self, env: &mut Env<'_>, resource: &ConfigResource) {
+    pub(super) fn apply_config(&mut self, env: &mut Env<'_>, resource: &ConfigResource) {
         let named =
             |(slot, partition): (SlotId, &Partition)| (slot, partition.name().topic.clone());
         let affected: Vec<(SlotId, TopicName)> = if resource.kind == ResourceKind::Topic {

@@ -67,7 +67,7 @@ pub use partition::{
     Acknowledged, AppendFailure, AppendRejection, FlushPolicy, Partition, PartitionAction,
     PartitionState,
 };
-pub(crate) use partition::{Elections, Freshness, Tiers, tiers};
+pub(crate) use partition::{Elections, Freshness, Tiers, mirroring, tiers};
 pub use partitions::{Context, Partitions};
 pub use progress::{FollowerFetch, FollowerProgress};
 pub use read_replica::{ReadableReplica, preferred_read_replica};

@@ -6,6 +6,7 @@
 mod access;
 mod cluster;
 mod coordinators;
+mod links;
 mod log;
 mod network;
 mod remote;
@@ -13,10 +14,11 @@ mod security;
 
 use super::key::ConfigKey;
 
-const AREAS: [&[ConfigKey]; 7] = [
+const AREAS: [&[ConfigKey]; 8] = [
     access::KEYS,
     cluster::KEYS,
     coordinators::KEYS,
+    links::KEYS,
     log::KEYS,
     network::KEYS,
     remote::KEYS,

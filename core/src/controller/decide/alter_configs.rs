@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{
     ApiError, ConfigTarget, Decision, DecisionContext, EXCESSIVELY_LARGE, RECORDS_PER_REQUEST_MAX,
     min_isr::{MIN_INSYNC_REPLICAS, clear_outdated_elr},
+    mirrors,
     security_configs::SecuredListeners,
     topic_name::invalid_topic_name,
 };
@@ -248,7 +249,7 @@ fn split_as_java(text: &str) -> Vec<&str> {
     items
 }
 
-fn check_sizes(records: &[ConfigV1]) -> Result<(), ApiError> {
+pub(super) fn check_sizes(records: &[ConfigV1]) -> Result<(), ApiError> {
     let long = |record: &ConfigV1| {
         record
             .value
@@ -281,6 +282,12 @@ fn check_topic(
     if image.topic(name).is_none() {
         let message = format!("The topic '{name}' does not exist.");
         return Err(ApiError::new(ErrorCode::UnknownTopicOrPartition, message));
+    }
+    if records
+        .iter()
+        .any(|it| mirrors::MIRRORED_CONFIGS.contains(&it.name.as_str()))
+    {
+        mirrors::require_writable(image, name)?;
     }
     check_topic_features(image, name, configs)
 }

@@ -57,7 +57,9 @@ pub fn create_partitions(
         .filter(|topic| !duplicated.contains(topic.name.as_str()))
     {
         let room = RECORDS_PER_REQUEST_MAX.saturating_sub(records.len());
-        let added = add_partitions(image, rng, topic, room).map(|added| records.extend(added));
+        let added = super::mirrors::require_writable(image, topic.name.as_str())
+            .and_then(|()| add_partitions(image, rng, topic, room))
+            .map(|added| records.extend(added));
         results.push(result(topic.name.as_str(), added));
     }
     let reply = CreatePartitionsResponseData {
@@ -77,7 +79,7 @@ fn result(name: &str, outcome: Result<(), ApiError>) -> CreatePartitionsTopicRes
     }
 }
 
-fn add_partitions(
+pub(super) fn add_partitions(
     image: &MetadataImage,
     rng: &mut dyn Rng,
     request: &CreatePartitionsTopic,

@@ -11,6 +11,7 @@ mod configs;
 mod credentials;
 mod error;
 mod index;
+mod links;
 mod manifest;
 mod offline;
 mod partition;
@@ -101,6 +102,7 @@ pub struct MetadataImage {
     balancing: balancing::Balancing,
     recoveries: recovery::Recoveries,
     pub(crate) remote: remote::RemoteLogs,
+    pub(crate) links: links::ClusterLinks,
     configs: Configs,
     pub(crate) credentials: credentials::Credentials,
     access: access::Access,
@@ -158,6 +160,10 @@ impl MetadataImage {
                 Ok(Change::Broker(record.broker_id))
             }
             Record::StoreClaim(record) => Ok(self.remote.replay_claim(*record)),
+            Record::Link(_)
+            | Record::RemoveLink(_)
+            | Record::MirrorTopic(_)
+            | Record::MirrorPartition(_) => Ok(self.links.replay(record)),
             Record::Topic(record) => self.replay_topic(record),
             Record::Partition(record) => self.replay_partition(record),
             Record::PartitionChange(record) => self.replay_partition_change(record),
@@ -303,6 +309,7 @@ impl MetadataImage {
         self.balancing.forget(topic_id);
         self.recoveries.forget(topic_id);
         self.remote.forget(topic_id);
+        self.links.forget(topic_id);
         Ok(Change::TopicRemoved(topic))
     }
 

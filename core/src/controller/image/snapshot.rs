@@ -119,6 +119,7 @@ impl MetadataImage {
         }
         self.recoveries.records().for_each(&mut *emit);
         self.remote.headers().for_each(&mut *emit);
+        self.links.records().for_each(&mut *emit);
         self.balancing.for_each_record(emit);
         self.credentials.for_each_record(emit);
         self.for_each_config(emit);

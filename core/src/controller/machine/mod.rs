@@ -19,6 +19,7 @@
 
 mod brokers;
 mod leading;
+mod links;
 mod placement;
 mod reports;
 mod stalled_disks;
@@ -224,6 +225,9 @@ impl Controller {
         request: AnyRequest,
         voters: &VoterFeatures,
     ) {
+        if let AnyRequest::AssignReplicasToDirs(data) = &request {
+            self.commit_mirrors(data);
+        }
         let Some(image) = self.speculative() else {
             let reply = ControllerOutput::Reply(ticket, ControllerReply::NotController);
             return self.outputs.push_back(reply);

@@ -11,7 +11,10 @@ use crate::{
         },
     },
     ids::NodeId,
-    protocol::{ErrorCode, balancing::BalanceCommand, messages::UnregisterBrokerResponseData},
+    protocol::{
+        ErrorCode, balancing::BalanceCommand, linking::is_attached,
+        messages::UnregisterBrokerResponseData,
+    },
     time::Instant,
 };
 
@@ -51,6 +54,9 @@ impl Controller {
                     records,
                     reply: AnyReply::response(UnregisterBrokerResponseData::default()),
                 })
+            }
+            PlacementRequest::Alter(data) if is_attached(&data._unknown_tagged_fields) => {
+                self.command_link(data)
             }
             PlacementRequest::Alter(data) => {
                 image

@@ -9,9 +9,11 @@ mod balancing;
 mod cluster;
 mod codec;
 mod credentials;
+mod links;
 mod remote;
 mod topics;
 
+pub(crate) use self::links::SourceEpochV1;
 pub use self::{
     access::{AclV1, ClientQuotaV1, RateQuotaV1},
     balancing::{BalancingV1, ManualAssignmentV1},
@@ -21,6 +23,7 @@ pub use self::{
         UnregisterBrokerV1, VoterV1, VotersV1,
     },
     credentials::{RemoveScramCredentialV1, ScramCredentialV1},
+    links::{LinkV1, MirrorPartitionV1, MirrorTopicV1, RemoveLinkV1},
     remote::{RemoteLogV1, RemoteSegmentV1, RemoteSegmentsV1, RemoteTombstoneV1, StoreClaimV1},
     topics::{
         ClearElrV1, LeaderRecoveryV1, PartitionChangeV1, PartitionV1, RemoveTopicV1, TopicV1,
@@ -207,6 +210,14 @@ records! {
     RemoteSegments(RemoteSegmentsV1) = 36 v 1 level 6,
     /// A quota other than a byte rate is set or removed.
     RateQuota(RateQuotaV1) = 37 v 1 level 6,
+    /// A cluster link is created or changed.
+    Link(LinkV1) = 38 v 1 level 6,
+    /// A cluster link is deleted.
+    RemoveLink(RemoveLinkV1) = 39 v 1 level 6,
+    /// A topic becomes a mirror, grows, or changes its phase.
+    MirrorTopic(MirrorTopicV1) = 40 v 1 level 6,
+    /// A mirror partition's leader records its progress.
+    MirrorPartition(MirrorPartitionV1) = 41 v 1 level 6,
 }
 
 #[cfg(test)]

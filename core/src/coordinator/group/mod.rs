@@ -33,8 +33,8 @@ use std::sync::Arc;
 
 use rand_chacha::{ChaCha12Rng, rand_core::SeedableRng};
 
+pub(crate) use self::consumer::Matcher;
 pub use self::summary::GroupSummary;
-pub(super) use self::{consumer::Matcher, settings::compression, share::StateJob};
 use self::{
     loader::Loader,
     membership::Membership,
@@ -45,6 +45,7 @@ use self::{
     timers::Timers,
 };
 pub(crate) use self::{offsets::txn_commit_error, responses::error_response as group_error};
+pub(super) use self::{settings::compression, share::StateJob};
 use super::{
     VerificationGuard,
     fan_out::{self, Route},

@@ -217,7 +217,10 @@ impl<S: Shard> Runtime<S> {
         is_requested: bool,
     ) {
         let config = &self.resources.config;
-        let is_enabled = !self.is_stopped && env.cluster().image().supports(config.capability);
+        let image = env.cluster().image();
+        let is_enabled = !self.is_stopped
+            && image.supports(config.capability)
+            && image.mirror_phase(config.topic).is_none();
         let partitions = replicas.partitions();
         let led = partitions
             .slot(config.topic, index)

@@ -17,7 +17,7 @@ use crate::{
     ids::Offset,
     logdir::files::is_restored,
     planted::{Planted, PlantedSet},
-    protocol::{ApiKey, ErrorCode, RequestBody, ResponseBody},
+    protocol::{ApiKey, ErrorCode, RequestBody, ResponseBody, linking::Phase},
     registry::{
         Code, Command, Error, Hop, Outcome, Record, Reply, STATE_LIMIT, Store, TOPIC, carried,
         decide, to_response, unknown_command,
@@ -164,10 +164,21 @@ impl RegistryShard {
 }
 
 /// Names the events after which the log may lack ids that clients and records still use: its last unclean election, which a
-/// forced quorum counts as, and the restore of its only replica.
+/// forced quorum or a link's failover counts as, and the restore of its only replica.
 fn last_recovery(image: &MetadataImage) -> Option<String> {
     let topic = image.topic(TOPIC)?;
-    let epoch = image.leader_recovery((topic.id(), 0)).unclean_epoch.0;
+    let failover = image
+        .links
+        .topic(topic.id())
+        .filter(|it| it.phase == Phase::FailedOver);
+    let failover = failover
+        .and_then(|it| it.cutover_epochs.first())
+        .map_or(-1, |it| it.0);
+    let epoch = image
+        .leader_recovery((topic.id(), 0))
+        .unclean_epoch
+        .0
+        .max(failover);
     match topic.partition(0)?.directories[..] {
         [only] if is_restored(only) => Some(format!("{epoch}/{only}")),
         _ => (epoch >= 0).then(|| epoch.to_string()),

@@ -12,6 +12,7 @@ use crate::{
     planted::{Planted, PlantedSet},
     protocol::{
         ErrorCode, KafkaString, RequestBody, ResponseBody,
+        linking::Phase,
         messages::{
             AddOffsetsToTxnResponseData, AddPartitionsToTxnRequestData,
             AddPartitionsToTxnResponseData, EndTxnResponseData, InitProducerIdResponseData,
@@ -166,6 +167,22 @@ fn add_partitions(
         ));
     };
     txn.check(producer)?;
+    // No transaction includes a mirror. Its leader could not acknowledge the marker, since it may have missed the cutover.
+    let phase = |name: &str| context.image.mirror_phase(name);
+    if partitions
+        .iter()
+        .any(|it| phase(it.topic.as_str()).is_some())
+    {
+        let is_promoting = partitions
+            .iter()
+            .filter_map(|it| phase(it.topic.as_str()))
+            .all(|it| it == Phase::Promoting);
+        return Err(if is_promoting {
+            ErrorCode::CoordinatorLoadInProgress
+        } else {
+            ErrorCode::PolicyViolation
+        });
+    }
     if !batched.is_some_and(|batched| batched.verify_only) {
         txn.add(partitions, batched.is_some(), context.now.wall.as_millis());
     }

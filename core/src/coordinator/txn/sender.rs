@@ -92,6 +92,8 @@ impl MarkerSender {
             delivery.remaining.retain(|name| {
                 let partition = image
                     .topic(name.topic.as_str())
+                    // A mirror cannot join a transaction, so it has replaced a deleted topic.
+                    .filter(|_| image.mirror_phase(name.topic.as_str()).is_none())
                     .and_then(|topic| topic.partition(name.partition));
                 partition.is_some_and(|partition| {
                     by_leader

@@ -20,6 +20,7 @@ use crate::{
         ErrorCode, FetchRequest, KafkaString, KafkaUuid, Listener, ProduceRequest, ProduceTopic,
         RequestBody as Body,
         extended::{HasTopicId, TXN_OFFSETS_BY_ID},
+        linking::is_attached,
         messages::{self as m, offset_fetch_request::OffsetFetchRequestTopics},
     },
 };
@@ -139,6 +140,15 @@ impl Check<'_> {
                     .iter()
                     .flatten()
                     .try_for_each(|name| self.topic(Describe, name))
+            }
+            // The broker that syncs a cluster link sends these two.
+            Body::OffsetCommit(it) if is_attached(&it._unknown_tagged_fields) => {
+                self.cluster(ClusterAction)
+            }
+            Body::ListPartitionReassignments(it)
+                if is_attached(&it._unknown_tagged_fields) && self.has_cluster(ClusterAction) =>
+            {
+                Ok(())
             }
             Body::OffsetCommit(request) => {
                 self.group(Read, &request.group_id)?;

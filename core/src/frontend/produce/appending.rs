@@ -20,9 +20,9 @@ use crate::{
     planted::Planted,
     protocol::{
         ErrorCode, ProducePartition, ProducePartitionResponse, ProduceRequest, ProduceTopic,
-        ProduceTopicResponse, SmallArray,
+        ProduceTopicResponse, SmallArray, linking::Phase,
     },
-    replication::{AckToken, Acks, SlotId, Tiers},
+    replication::{AckToken, Acks, SlotId, Tiers, mirroring},
     time::Now,
 };
 
@@ -258,13 +258,7 @@ fn append(
     let verified = target
         .verified
         .filter(|_| services.cluster.image().supports(Capability::Transactions));
-    if services
-        .partitions
-        .get(slot)
-        .is_some_and(|it| services.cluster.is_coordinated(it.name().topic.as_str()))
-    {
-        return Poll::Ready(Err(ProduceError::code(ErrorCode::InvalidTopicException)));
-    }
+    check_topic(services, slot)?;
     let (partitions, mut context) = services.partitions();
     let Some(partition) = partitions.get(slot) else {
         return Poll::Ready(Err(ProduceError::code(ErrorCode::UnknownTopicOrPartition)));
@@ -312,4 +306,29 @@ fn append(
         .map_err(|rejection| ProduceError::of_append(rejection, log_start))?;
     let appended = partitions.get(slot).filter(|_| acks != Acks::None);
     Poll::Ready(Ok(appended.map(|it| (slot, it.log().end()))))
+}
+
+/// Rejects a write to a topic that belongs to a coordinator or to a cluster link.
+fn check_topic(services: &mut Services<'_>, slot: SlotId) -> Result<(), ProduceError> {
+    let Some(partition) = services.partitions.get(slot) else {
+        return Ok(());
+    };
+    let topic = partition.name().topic.as_str();
+    if services.cluster.is_coordinated(topic) {
+        return Err(ProduceError::code(ErrorCode::InvalidTopicException));
+    }
+    if mirroring::is_read_only(partition) && partition.leadership().is_some() {
+        // During a promotion the partition returns NOT_ENOUGH_REPLICAS, which producers retry.
+        if services
+            .cluster
+            .image()
+            .mirror_phase(topic)
+            .is_some_and(|it| it != Phase::Promoting)
+        {
+            return Err(ProduceError::of_mirror());
+        }
+        let (partitions, mut context) = services.partitions();
+        partitions.with(&mut context, slot, mirroring::finish_cutover);
+    }
+    Ok(())
 }

@@ -61,6 +61,13 @@ impl ProduceError {
         }
     }
 
+    pub(super) fn of_mirror() -> Self {
+        Self {
+            message: Some("The topic is a read-only mirror until it is promoted.".to_owned()),
+            ..Self::code(ErrorCode::PolicyViolation)
+        }
+    }
+
     pub(super) fn of_sequence(error: SequenceError, log_start: i64) -> Self {
         let code = match error {
             SequenceError::StaleEpoch { .. } => ErrorCode::InvalidProducerEpoch,

@@ -17,6 +17,7 @@ mod unstable;
 use std::collections::VecDeque;
 
 use super::{
+    mirroring::MirrorHistory,
     segment::Segment,
     side_files::{Failure, Io},
 };
@@ -46,6 +47,7 @@ struct Rollback {
     offset: Offset,
     producer_id: i64,
     previous: Option<ProducerEntry>,
+    was_mirrored: bool,
 }
 
 /// The steps of a reload, in order.
@@ -69,6 +71,7 @@ pub(super) struct Producers {
     bytes_since_snapshot: usize,
     /// The reload in progress, and the log end.
     loading: Option<Box<(Loading, Offset)>>,
+    pub(super) mirror: Option<Box<MirrorHistory>>,
 }
 
 impl Producers {
@@ -127,6 +130,11 @@ impl Producers {
         }
         if is_tracked(header) {
             self.store.note_batch(offset);
+            let was_mirrored = self.table.is_mirrored;
+            if let Some(mirror) = &self.mirror {
+                self.table
+                    .set_mirrored(mirror.is_mirrored(header, marker), io.planted);
+            }
             let previous = self.table.get(header.producer_id()).copied();
             if let Some(aborted) = self.table.apply(header, marker, io.now_ms) {
                 self.aborted.push(segment_of(io.segments, offset), aborted);
@@ -139,6 +147,7 @@ impl Producers {
                 offset,
                 producer_id: header.producer_id(),
                 previous,
+                was_mirrored,
             });
             let evicted = self.table.evict();
             if evicted > 0 {
@@ -163,6 +172,7 @@ impl Producers {
             if !planted.has(Planted::B111) {
                 self.table.restore(rollback.producer_id, rollback.previous);
             }
+            self.table.is_mirrored = rollback.was_mirrored;
         }
         self.table.unstable.roll_back(end);
         self.aborted.retain(0, end);
@@ -209,6 +219,10 @@ impl Producers {
         if self.is_used() && self.store.latest().max(self.store.pending()) < first {
             self.queue_snapshot(end);
         }
+    }
+
+    pub(super) fn forget_mirrored(&mut self, planted: PlantedSet) {
+        self.table.set_mirrored(false, planted);
     }
 
     pub(super) fn shrink(&mut self) {
@@ -388,13 +402,17 @@ impl Producers {
                 }
             }
             Some((Loading::Replay(replay), _)) => {
-                let (now_ms, segments) = (io.now_ms, io.segments);
+                let (now_ms, segments, planted) = (io.now_ms, io.segments, io.planted);
                 let step = replay.on_completion(io, completion, |header, body| {
                     self.bytes_since_snapshot = self
                         .bytes_since_snapshot
                         .saturating_add(header.total_size());
                     if is_tracked(header) {
                         let marker = Marker::read(header, body);
+                        if let Some(mirror) = &self.mirror {
+                            self.table
+                                .set_mirrored(mirror.is_mirrored(header, marker), planted);
+                        }
                         if let Some(txn) = self.table.apply(header, marker, now_ms) {
                             self.aborted
                                 .push(segment_of(segments, txn.last_offset), txn);

@@ -27,6 +27,8 @@ const NO_OFFSET: Offset = -1;
 const INDEX_FILE: i64 = -1;
 const UNREPLICATED: i64 = -2;
 const OWN_OFFSET: i64 = -3;
+/// The producers are those of a cluster link's source.
+const MIRRORED: i64 = -4;
 
 pub(super) fn encode(table: &ProducerTable, index: &[Digest]) -> Bytes {
     let mut out: Vec<u8> = Vec::new();
@@ -59,7 +61,8 @@ pub(super) fn encode(table: &ProducerTable, index: &[Digest]) -> Bytes {
         .unreplicated
         .iter()
         .map(|entry| (UNREPLICATED, 0, 0, entry.first_open, entry.marker));
-    for entry in files.chain(markers) {
+    let mirrored = table.is_mirrored.then_some((MIRRORED, 0, 0, 0, 0));
+    for entry in files.chain(markers).chain(mirrored) {
         put_extension(&mut out, entry);
     }
     checksummed::encode(&out, ENTRY_BYTES)
@@ -105,6 +108,7 @@ pub(super) fn decode(file: &[u8], offset: Offset) -> Option<(ProducerTable, Vec<
                     marker: last,
                     first_open: first,
                 }),
+                MIRRORED => table.is_mirrored = true,
                 OWN_OFFSET if first == offset => {}
                 _ => return None,
             }

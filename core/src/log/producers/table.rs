@@ -6,6 +6,7 @@ use super::{aborted::AbortedTxn, unstable::Unstable};
 use crate::{
     batch::{BatchHeader, Marker, NO_PRODUCER_EPOCH, NO_SEQUENCE, increment_sequence},
     ids::Offset,
+    log::mirroring::CUTOVER_MARKER,
     planted::{Planted, PlantedSet},
     protocol::{ErrorCode, messages::write_txn_markers_request::WritableTxnMarker},
 };
@@ -119,6 +120,8 @@ pub(crate) struct ProducerTable {
     pub(super) unstable: Unstable,
     /// The highest [`ProducerEntry::marker_offset`] of the producers that were expired or evicted.
     forgotten_marker: Option<Offset>,
+    /// The producers are those of a cluster link's source.
+    pub(crate) is_mirrored: bool,
 }
 
 impl ProducerTable {
@@ -186,7 +189,10 @@ impl ProducerTable {
         marker: &WritableTxnMarker,
         planted: PlantedSet,
     ) -> Result<(), ErrorCode> {
-        if marker.producer_id < 0 || marker.producer_epoch < 0 {
+        if marker.producer_id < 0
+            || marker.producer_epoch < 0
+            || marker.coordinator_epoch == CUTOVER_MARKER
+        {
             return Err(ErrorCode::InvalidRequest);
         }
         let Some(entry) = self.get(marker.producer_id) else {
@@ -303,6 +309,16 @@ impl ProducerTable {
     /// Removes producers whose last append was at or before `cutoff_ms`.
     pub(super) fn expire(&mut self, cutoff_ms: i64) {
         self.retain(|entry| entry.appended_ms > cutoff_ms);
+    }
+
+    /// Notes whose batch comes next. A local one ends the source's producers, whose ids it may have.
+    pub(super) fn set_mirrored(&mut self, is_mirrored: bool, planted: PlantedSet) {
+        if std::mem::replace(&mut self.is_mirrored, is_mirrored)
+            && !is_mirrored
+            && !planted.has(Planted::B221)
+        {
+            self.retain(|_| false);
+        }
     }
 
     /// Never removes a producer with an open transaction.

@@ -24,6 +24,7 @@ pub(crate) fn export_below(log: &Log, end: Offset, count: usize) -> Bytes {
         entries.select_nth_unstable_by_key(count, |(id, it)| (Reverse(it.last_offset()), *id));
     }
     let mut table = ProducerTable::default();
+    table.is_mirrored = log.producers().is_mirrored;
     for entry in entries.into_iter().take(count) {
         copy(entry, end, &mut table);
     }
@@ -72,6 +73,7 @@ pub(crate) fn import(log: &mut Log, cx: &mut LogContext<'_>, exported: &[u8]) {
         copy(entry, start, &mut producers.table);
     }
     if producers.table.iter().len() > 0 {
+        producers.table.is_mirrored = table.is_mirrored;
         producers.store.note_batch(start);
         producers.queue_snapshot(start);
         log.poll_producers(cx);

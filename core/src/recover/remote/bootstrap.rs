@@ -224,6 +224,8 @@ impl RemoteBackup {
                     reassign(partition, image.partition_count(), meta, peers)?
                 }
                 Record::BrokerDefaults(_) => continue,
+                // The lost metadata may have had a cutover.
+                Record::Link(link) => link.is_paused = true,
                 _ => {}
             }
             replay(&mut image, &record)?;

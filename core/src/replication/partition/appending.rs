@@ -59,7 +59,9 @@ impl Partition {
         // A clean shutdown guarantees that the log ends where it did when closing began.
         let leadership = self.leadership().filter(|_| !self.is_sealed());
         let leadership = leadership.ok_or(AppendRejection::NotLeader)?;
-        if acks == Acks::All && !leadership.has_min_isr(self.settings.min_insync_replicas) {
+        if acks == Acks::All && !leadership.has_min_isr(self.settings.min_insync_replicas)
+            || super::mirroring::is_read_only(self)
+        {
             return Err(AppendRejection::NotEnoughReplicas);
         }
         Ok(())

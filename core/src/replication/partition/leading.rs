@@ -4,7 +4,7 @@ use super::{Acknowledged, Partition, PartitionAction, Role, handover};
 use crate::{
     event::Event,
     ids::NodeId,
-    log::{LogContext, start_leader_epoch},
+    log::{LogContext, mirroring::end_source_producers, start_leader_epoch},
     planted::{Planted, PlantedSet},
     protocol::ErrorCode,
     replication::{
@@ -38,6 +38,9 @@ impl Partition {
         self.log
             .keep_unsettled(leadership.followers().next().is_some());
         self.role = Role::Leading(Box::new(leadership), ParkedAcks::default());
+        if !self.is_sealed() {
+            end_source_producers(&mut self.log, log, self.assignment.epoch);
+        }
     }
 
     fn view(&self, now: Instant, planted: PlantedSet) -> LeaderView {

@@ -10,6 +10,7 @@ pub(super) mod group_commit;
 mod handover;
 mod invariants;
 mod leading;
+pub(crate) mod mirroring;
 mod opening;
 mod removal;
 mod scrubbing;

@@ -15,7 +15,7 @@ use crate::{
     deletion,
     ids::{Epoch, Offset},
     log::{
-        LogContext,
+        LogContext, mirroring,
         tiering::{epoch_at, segments_from},
         transfer,
     },
@@ -218,6 +218,9 @@ impl<'a> Tiers<'a> {
     /// As [`Log::epoch_end`](crate::log::Log::epoch_end), with the epochs of remote records.
     pub(crate) fn epoch_end(self, epoch: Epoch) -> Option<(Epoch, Offset)> {
         let (log, manifest) = (&self.0.log, self.manifest());
+        if let Some(end) = mirroring::source_epoch_end(log, epoch) {
+            return Some(end);
+        }
         let local = log.epoch_end(epoch)?;
         if log
             .epoch_entries()
@@ -288,9 +291,11 @@ pub(crate) fn update(
 
 /// Starts to lead. A replica that lacks uploaded records first restarts its log after them, so not even an unclean election
 /// loses one. For that truncation, and until it has their producer state, it takes the follower's role without fetching.
+/// A mirror whose source has deleted the next records restarts in the same way.
 pub(super) fn lead(partition: &mut Partition, log: &mut LogContext<'_>, effects: &mut Effects) {
     let (tiers, assignment) = (Tiers(partition), &partition.assignment);
-    let end = tiers.manifest().end();
+    let mirror_start = mirroring::history(&partition.log).map_or(0, |it| it.start);
+    let end = tiers.manifest().end().max(mirror_start);
     let is_whole = end <= partition.log.end() && tiers.divergence().is_none();
     if is_whole && !tiers.lacks_producers() || log.planted.has(Planted::B192) {
         partition.lead(log, effects);
@@ -323,9 +328,12 @@ pub(crate) fn on_remote_producers(
 
 /// Continues a follower whose log was emptied.
 pub(super) fn advance(partition: &mut Partition, log: &mut LogContext<'_>, effects: &mut Effects) {
-    let (Some(_), Role::Following(following)) = (&partition.tiers, &mut partition.role) else {
+    let Role::Following(following) = &mut partition.role else {
         return;
     };
+    if partition.tiers.is_none() && following.leader != partition.assignment.local {
+        return;
+    }
     let (local, assignment) = (&partition.log, &partition.assignment);
     if following.stage == Stage::SavingProducers && transfer::is_saved(local) {
         following.stage = Stage::Fetching;

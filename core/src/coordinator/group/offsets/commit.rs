@@ -13,6 +13,7 @@ use crate::{
     planted::Planted,
     protocol::{
         ErrorCode, KafkaString,
+        linking::{SyncStamp, attached, is_attached},
         messages::{
             OffsetCommitRequestData, OffsetCommitResponseData,
             offset_commit_request::OffsetCommitRequestPartition,
@@ -22,7 +23,7 @@ use crate::{
 };
 
 /// A partition that exists and whose metadata is within the limit.
-type Entry<'request> = (&'request TopicImage, &'request OffsetCommitRequestPartition);
+pub(super) type Entry<'request> = (&'request TopicImage, &'request OffsetCommitRequestPartition);
 
 pub(in crate::coordinator::group) fn commit(
     group: &mut Group,
@@ -30,6 +31,12 @@ pub(in crate::coordinator::group) fn commit(
     version: i16,
     request: &OffsetCommitRequestData,
 ) -> OffsetCommitResponseData {
+    if is_attached(&request._unknown_tagged_fields) {
+        return match attached(&request._unknown_tagged_fields) {
+            Some(stamp) => super::mirrored::commit(group, step, stamp, request),
+            None => commit_error(request, ErrorCode::InvalidRequest),
+        };
+    }
     let mut response = commit_error(request, ErrorCode::UnknownTopicOrPartition);
     let mut entries: Vec<Entry<'_>> = Vec::new();
     // The error codes of existing partitions, which an error of the whole commit overrides.
@@ -61,14 +68,14 @@ pub(in crate::coordinator::group) fn commit(
     }
     if !codes.is_empty()
         && let Err(error) = fence(&group.membership, step, version, request, &entries)
-            .and_then(|()| store(group, step, request.retention_time_ms, &entries))
+            .and_then(|()| store(group, step, (request.retention_time_ms, None), &entries))
     {
         codes.into_iter().for_each(|code| *code = error.code());
     }
     response
 }
 
-fn metadata(partition: &OffsetCommitRequestPartition) -> &str {
+pub(super) fn metadata(partition: &OffsetCommitRequestPartition) -> &str {
     partition
         .committed_metadata
         .as_ref()
@@ -106,10 +113,10 @@ fn fence(
 }
 
 /// Stores all of `entries` or none.
-fn store(
+pub(super) fn store(
     group: &mut Group,
     step: &mut Step<'_>,
-    retention_ms: i64,
+    (retention_ms, stamp): (i64, Option<SyncStamp>),
     entries: &[Entry<'_>],
 ) -> Result<(), ErrorCode> {
     /// The most that a batch adds to a record's key and value.
@@ -131,6 +138,7 @@ fn store(
             commit_timestamp: now,
             expire_timestamp,
             topic_id,
+            mirrored: stamp.map(Box::new),
         };
         let record = step
             .record(Key::Offset(name, index), &offset)

@@ -4,6 +4,7 @@ pub(in crate::coordinator) mod backup;
 mod commit;
 mod fetch;
 mod index;
+mod mirrored;
 mod pending;
 mod removal;
 mod txn_commit;

@@ -111,8 +111,7 @@ fn expire(group: &mut Group, step: &mut Step<'_>, now: Timestamp, retention_ms: 
     let before = group.offsets.len();
     group.offsets.remove_if(step, |topic, offset| {
         let expiry = match offset.expire_timestamp {
-            -1 => offset
-                .commit_timestamp
+            -1 => super::mirrored::retained_since(image, offset)
                 .max(empty_since)
                 .saturating_add(retention_ms),
             explicit => explicit,

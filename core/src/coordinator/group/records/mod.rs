@@ -21,6 +21,7 @@ use crate::coordinator::{
     inspect::Fields,
 };
 use crate::ids::Uuid;
+use crate::protocol::linking::SyncStamp;
 
 /// A record key without its first field, the group id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -103,7 +104,12 @@ pub(super) struct CommittedOffset {
     pub(super) expire_timestamp: i64,
     /// Zero if there is an expire timestamp: no record version has both.
     pub(super) topic_id: Uuid,
+    /// Set if a cluster link copied the offset. Such an offset has a topic id.
+    pub(super) mirrored: Option<Box<SyncStamp>>,
 }
+
+/// Far above Kafka's own tags.
+const MIRRORED_TAG: usize = 21_325;
 
 impl Value for CommittedOffset {
     fn encode(&self) -> Bytes {
@@ -118,20 +124,39 @@ impl Value for CommittedOffset {
         if version == 1 {
             writer.i64(self.expire_timestamp);
         }
-        writer.end_with_tag(self.topic_id != Uuid::ZERO, |tag| tag.raw(&self.topic_id.0));
+        if let Some(stamp) = &self.mirrored {
+            let stamp = [stamp.metadata_offset, stamp.round].map(i64::to_be_bytes);
+            writer.end_with_tags(&[(0, &self.topic_id.0), (MIRRORED_TAG, stamp.as_flattened())]);
+        } else {
+            writer.end_with_tag(self.topic_id != Uuid::ZERO, |tag| tag.raw(&self.topic_id.0));
+        }
         writer.finish()
     }
 
     fn decode(bytes: &[u8]) -> Decoded<Self> {
         let (mut reader, version) = Reader::value(bytes, 4)?;
-        Ok(Self {
+        let mut value = Self {
             offset: reader.i64()?,
             leader_epoch: if version >= 3 { reader.i32()? } else { -1 },
             metadata: reader.str()?.into(),
             commit_timestamp: reader.i64()?,
             expire_timestamp: if version == 1 { reader.i64()? } else { -1 },
-            topic_id: Uuid(reader.end_with_tag(Reader::fixed)?),
-        })
+            topic_id: Uuid::ZERO,
+            mirrored: None,
+        };
+        reader.end_with_tags(|tag, field| {
+            if tag == 0 {
+                value.topic_id = Uuid(field.fixed()?);
+            } else if tag == MIRRORED_TAG {
+                let (metadata_offset, round) = (field.i64()?, field.i64()?);
+                value.mirrored = Some(Box::new(SyncStamp {
+                    metadata_offset,
+                    round,
+                }));
+            }
+            Ok(())
+        })?;
+        Ok(value)
     }
 }
 

@@ -42,6 +42,7 @@ fn protocols() -> Protocols {
 #[test]
 fn offset_records_are_kafkas() {
     let mut offset = CommittedOffset {
+        mirrored: None,
         offset: 42,
         leader_epoch: 5,
         metadata: "meta".into(),

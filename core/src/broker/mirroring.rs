@@ -1,0 +1,106 @@
+//! Connects cluster links to the driver and the controller.
+
+use super::{Broker, Input};
+pub use crate::client::source::is_source;
+use crate::{
+    client::ClientInput,
+    cluster::mirrors,
+    ids::{ConnectionId, Uuid},
+    protocol::linking::{LinkQuery, LinkStatus},
+    replica_manager::Env,
+    replication::Context,
+    time::Now,
+};
+
+/// The link of a connection for which [`is_source`] holds. Such a connection must never present this node's own identity.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DialledLink {
+    /// The link's name, which is safe as part of a file name.
+    pub name: String,
+    /// Whether the link's file applies: the driver completes TLS and SASL before it reports [`Input::Dialled`], and replaces an
+    /// empty host with one of the file's servers. Otherwise a request has chosen the address, which must get no credentials.
+    pub has_file: bool,
+}
+
+/// Returns `None` for other connections, and once the link has dropped this one.
+#[must_use]
+pub fn dialled_link(broker: &Broker, connection: ConnectionId) -> Option<DialledLink> {
+    let link = broker.links.mirrors.link_of(connection)?;
+    Some(DialledLink {
+        name: link.name.clone(),
+        has_file: link.source.is_empty(),
+    })
+}
+
+/// Takes the reason for a failed connection to a source, before its [`Input::Closed`]. It must hold no secret.
+pub fn on_dial_failed(broker: &mut Broker, connection: ConnectionId, reason: &str) {
+    if let Some(client) = broker.links.mirrors.client_of(connection) {
+        client.set_error(reason);
+    }
+}
+
+/// Describes the links, with the partitions that this broker leads.
+#[must_use]
+pub fn status(broker: &Broker, now: Now) -> Vec<LinkStatus> {
+    let query = LinkQuery {
+        name: None,
+        only_led: true,
+    };
+    let cluster = broker.cluster.as_deref();
+    cluster.map_or_else(Vec::new, |it| {
+        broker
+            .links
+            .mirrors
+            .report(now, it, broker.replicas.partitions(), &query)
+            .links
+    })
+}
+
+pub(super) fn route(broker: &mut Broker, connection: ConnectionId, input: Input) {
+    if let Some(client) = broker.links.mirrors.client_of(connection) {
+        let input = match input {
+            Input::Dialled { .. } => ClientInput::Connected { connection },
+            Input::Frame { bytes, .. } => ClientInput::Frame { connection, bytes },
+            _ => ClientInput::Disconnected { connection },
+        };
+        client.handle(broker.now.instant, input);
+    }
+}
+
+pub(super) fn on_committed(broker: &mut Broker, topic_id: Uuid, index: Option<i32>) {
+    if broker.serves_partitions() {
+        let (replicas, mut env) = broker.replicas();
+        replicas.on_mirror(&mut env, topic_id, index);
+    }
+}
+
+pub(super) fn settle(broker: &mut Broker) -> bool {
+    if !broker.links.mirrors.is_active() {
+        return false;
+    }
+    let (is_serving, now) = (broker.is_serving() && broker.config.is_broker(), broker.now);
+    let (Some(cluster), links) = (&mut broker.cluster, &mut broker.links.mirrors) else {
+        return false;
+    };
+    let mut env = Env {
+        io: Context {
+            now,
+            storage: &mut broker.storage,
+            planted: broker.config.planted,
+        },
+        outputs: &mut broker.outputs,
+        rng: &mut broker.rng,
+        cluster: Some(cluster),
+    };
+    let mut busy = links.run(&mut broker.replicas, &mut env, is_serving);
+    if !mirrors::is_proposing(cluster)
+        && let Some(proposals) = links.take_proposals(now.instant)
+    {
+        mirrors::propose(cluster, now.instant, &proposals);
+        busy = true;
+    }
+    if let Some(conditions) = links.take_conditions(now.instant, cluster) {
+        cluster.agreement.set_link_conditions(conditions);
+    }
+    busy
+}

@@ -1,0 +1,19 @@
+//! Cluster linking configs.
+
+use crate::config::{
+    check::Check::{AtLeast, NonEmpty},
+    key::{
+        ConfigKey,
+        UpdateMode::{ClusterWide, ReadOnly},
+        key,
+    },
+    kind::ConfigType::{Long, String},
+};
+
+/// Sorted by name.
+#[rustfmt::skip] // one row a line: a table is read by column
+pub(super) const KEYS: &[ConfigKey] = &[
+    key("seedlog.link.config.dir", String, None, NonEmpty, ReadOnly, "The directory with a file NAME.properties for each link: the source's bootstrap.servers and client security settings.").internal(),
+    key("seedlog.link.fetch.max.bytes.per.second", Long, Some("9223372036854775807"), AtLeast(1), ClusterWide, "How fast a broker fetches from the sources of all links.").internal(),
+    key("seedlog.link.sync.interval.ms", Long, Some("5000"), AtLeast(100), ClusterWide, "How often a link reads its source's topics, configs and group offsets.").internal(),
+];

@@ -1,0 +1,383 @@
+//! Commits the changes of mirror topics that brokers propose.
+//!
+//! They travel like those of [remote logs](super::remote_logs), and the proposer learns the result from the metadata log.
+
+use std::borrow::Cow;
+
+use rand::Rng;
+use serde::{Deserialize, Serialize};
+
+use super::{
+    ApiError, DecisionContext, creatable, create_partitions::add_partitions, create_topics,
+    is_internal_topic, links::invalid,
+};
+use crate::{
+    config::{OverrideMap, validate_topic_overrides},
+    controller::{
+        image::{MetadataImage, NO_LEADER, ResourceKind},
+        records::{
+            ConfigV1, LinkV1, MirrorPartitionV1, MirrorTopicV1, PartitionChangeV1, Record,
+            RemoveTopicV1,
+        },
+    },
+    ids::{Epoch, NodeId, Uuid},
+    protocol::{
+        ErrorCode,
+        linking::Phase,
+        messages::{CreatableTopicConfig, CreatePartitionsTopic, CreateTopicsRequestData},
+        text,
+    },
+};
+
+/// The topic configs that follow the source. Each is validated together with those before it.
+pub(crate) const MIRRORED_CONFIGS: [&str; 17] = [
+    "cleanup.policy",
+    "compression.gzip.level",
+    "compression.type",
+    "compression.zstd.level",
+    "delete.retention.ms",
+    "max.compaction.lag.ms",
+    "max.message.bytes",
+    "message.timestamp.after.max.ms",
+    "message.timestamp.before.max.ms",
+    "message.timestamp.type",
+    "min.cleanable.dirty.ratio",
+    "min.compaction.lag.ms",
+    "retention.bytes",
+    "retention.ms",
+    "segment.bytes",
+    "segment.jitter.ms",
+    "segment.ms",
+];
+
+/// A mirror's leader epochs start this far above the source's, so that no client brings a higher one.
+const EPOCH_GAP: i32 = 1 << 22;
+const SOURCE_EPOCH_MAX: i32 = 1 << 30;
+/// A topic's creation and its cutover must each fit one metadata batch.
+const TOPIC_PARTITIONS_MAX: usize = 9_000;
+/// A link's status must fit one response.
+const LINK_PARTITIONS_MAX: usize = 20_000;
+const CLUSTER_ID_BYTES_MAX: usize = 1_024;
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum Proposal {
+    /// From the syncing broker, for a link by its id and version.
+    Link(Uuid, u32, LinkChange),
+    /// From the leader of this epoch.
+    Partition(Epoch, MirrorPartitionV1),
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum LinkChange {
+    Pin(String),
+    Topic(SourceTopic),
+    /// A topic with this many partitions is drained.
+    Promote(Uuid, usize),
+    /// All topics are promoted.
+    Finish,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct SourceTopic {
+    pub(crate) name: String,
+    pub(crate) id: Uuid,
+    /// The leader epoch of each partition.
+    pub(crate) epochs: Vec<Epoch>,
+    pub(crate) configs: OverrideMap,
+}
+
+/// Returns `None` for a stale or invalid proposal. The caller has checked the broker epoch.
+pub(crate) fn commit(
+    image: &MetadataImage,
+    context: &DecisionContext<'_>,
+    rng: &mut dyn Rng,
+    broker: NodeId,
+    proposal: Proposal,
+) -> Option<Vec<Record>> {
+    let (link, change) = match proposal {
+        Proposal::Partition(epoch, record) => {
+            return commit_partition(image, (broker, epoch), record);
+        }
+        Proposal::Link(id, version, change) => {
+            let is_current = |it: &&LinkV1| {
+                it.version == version && !it.is_paused && image.link_syncer() == Some(broker)
+            };
+            (image.links.get(id).filter(is_current)?, change)
+        }
+    };
+    match change {
+        LinkChange::Pin(id) => (link.cluster_id.is_none() && id.len() <= CLUSTER_ID_BYTES_MAX)
+            .then(|| {
+                vec![
+                    LinkV1 {
+                        cluster_id: Some(id),
+                        ..link.clone()
+                    }
+                    .into(),
+                ]
+            }),
+        LinkChange::Topic(topic) => sync_topic(image, context, rng, link, &topic).ok(),
+        LinkChange::Promote(id, count) => {
+            let topic = image
+                .links
+                .topic(id)
+                .filter(|it| !image.links.has_failed(it))?;
+            ((topic.link_id, topic.phase, topic.first_epochs.len())
+                == (link.id, Phase::Promoting, count))
+                .then(|| cut_over(image, topic, Phase::Promoted))
+        }
+        LinkChange::Finish => {
+            let is_done = image
+                .links
+                .topics_of(link.id)
+                .all(|it| it.phase.is_stopped());
+            (is_done && link.phase == Phase::Promoting).then(|| {
+                vec![
+                    LinkV1 {
+                        phase: Phase::Promoted,
+                        ..link.clone()
+                    }
+                    .into(),
+                ]
+            })
+        }
+    }
+}
+
+fn commit_partition(
+    image: &MetadataImage,
+    leader: (NodeId, Epoch),
+    record: MirrorPartitionV1,
+) -> Option<Vec<Record>> {
+    let key @ (topic_id, index) = (record.topic_id, record.partition_id);
+    let (topic, old) = (image.links.topic(topic_id)?, image.links.partition(key));
+    let partition = image.topic_by_id(topic_id)?.partition(index)?;
+    let restarts = record.start != old.start;
+    if (partition.leader, partition.leader_epoch) != leader
+        || record.version != old.version.wrapping_add(1)
+        || record.epochs.len() > MirrorPartitionV1::EPOCHS_MAX
+        || restarts && topic.phase.is_stopped()
+    {
+        return None;
+    }
+    let start = record.start;
+    let mut records = vec![record.into()];
+    if restarts {
+        if let Some(manifest) = image.remote.get(key) {
+            let mut header = manifest.header(key);
+            header.start = header.start.max(start);
+            records.push(header.into());
+        }
+        // A log restarts only as a leadership begins.
+        records.push(next_epoch(key, partition.leader));
+    }
+    Some(records)
+}
+
+fn next_epoch((topic_id, index): (Uuid, i32), leader: NodeId) -> Record {
+    PartitionChangeV1 {
+        leader: Some(leader),
+        ..PartitionChangeV1::none(topic_id, index)
+    }
+    .into()
+}
+
+/// Makes a topic writable from each partition's next leader epoch on.
+pub(super) fn cut_over(image: &MetadataImage, mirror: &MirrorTopicV1, phase: Phase) -> Vec<Record> {
+    let partitions = || {
+        image
+            .topic_by_id(mirror.topic_id)
+            .into_iter()
+            .flat_map(|it| it.partitions())
+    };
+    let cutover_epochs = partitions()
+        .map(|it| Epoch(it.leader_epoch.0.saturating_add(1)))
+        .collect();
+    let mut records = vec![
+        MirrorTopicV1 {
+            phase,
+            cutover_epochs,
+            ..mirror.clone()
+        }
+        .into(),
+    ];
+    let led = mirror
+        .partitions()
+        .zip(partitions())
+        .filter(|(_, it)| it.leader != NO_LEADER);
+    records.extend(led.map(|(key, it)| next_epoch(key, it.leader)));
+    records
+}
+
+/// Returns the records that create, replace or update the mirror of a topic; none if it is up to date.
+pub(crate) fn sync_topic(
+    image: &MetadataImage,
+    context: &DecisionContext<'_>,
+    rng: &mut dyn Rng,
+    link: &LinkV1,
+    source: &SourceTopic,
+) -> Result<Vec<Record>, ApiError> {
+    let is_foreign = |name: &String| !MIRRORED_CONFIGS.contains(&name.as_str());
+    if is_internal_topic(&source.name)
+        || source.configs.keys().any(is_foreign)
+        || source.epochs.iter().any(|it| it.0 > SOURCE_EPOCH_MAX)
+    {
+        return Err(invalid("Its name, configs or leader epochs are invalid."));
+    }
+    let Some(local) = image.topic(&source.name) else {
+        return create(image, context, rng, link, source);
+    };
+    let mirror = image
+        .links
+        .topic(local.id())
+        .filter(|it| it.link_id == link.id);
+    let mirror = mirror.ok_or_else(|| invalid("A topic of that name exists here."))?;
+    if mirror.phase == Phase::Resyncing {
+        return create(image, context, rng, link, source);
+    }
+    // The configs of another topic must not compact these records.
+    if mirror.phase.is_stopped()
+        || mirror.source_id != source.id
+        || source.id == Uuid::ZERO && image.links.has_failed(mirror)
+    {
+        return Ok(Vec::new());
+    }
+    let mut records = update_configs(image, context, source)?;
+    if source.epochs.len() > mirror.first_epochs.len() {
+        let request = CreatePartitionsTopic {
+            name: text(&source.name),
+            count: check_count(image, link, source, mirror.first_epochs.len())?,
+            assignments: None,
+            ..Default::default()
+        };
+        records.extend(add_partitions(image, rng, &request, TOPIC_PARTITIONS_MAX)?);
+        mark_partitions(&mut records, mirror.clone(), source);
+    }
+    Ok(records)
+}
+
+fn check_count(
+    image: &MetadataImage,
+    link: &LinkV1,
+    source: &SourceTopic,
+    existing: usize,
+) -> Result<i32, ApiError> {
+    let total: usize = image
+        .links
+        .topics_of(link.id)
+        .map(|it| it.first_epochs.len())
+        .sum();
+    let count = source.epochs.len();
+    let fits = count <= TOPIC_PARTITIONS_MAX && total - existing + count <= LINK_PARTITIONS_MAX;
+    i32::try_from(count).ok().filter(|_| fits).ok_or_else(|| {
+        invalid(format!("A mirror has at most {TOPIC_PARTITIONS_MAX} partitions, and a link {LINK_PARTITIONS_MAX}."))
+    })
+}
+
+/// Replaces a topic of the same name in one batch, so that no client can create it in between.
+fn create(
+    image: &MetadataImage,
+    context: &DecisionContext<'_>,
+    rng: &mut dyn Rng,
+    link: &LinkV1,
+    source: &SourceTopic,
+) -> Result<Vec<Record>, ApiError> {
+    if link.phase.is_stopped() {
+        return Err(invalid("The link has stopped."));
+    }
+    let mut topic = creatable(&context.layers(image), &source.name);
+    let configs = image
+        .topic_configs(&source.name)
+        .iter()
+        .chain(&source.configs);
+    topic.configs.extend(configs.map(|(name, value)| {
+        CreatableTopicConfig::default()
+            .with_name(text(name))
+            .with_value(Some(text(value)))
+    }));
+    let (mut records, mut rest) = (Vec::<Record>::new(), Cow::Borrowed(image));
+    if let Some(old) = image.topic(&source.name) {
+        let factor = old
+            .partitions()
+            .first()
+            .and_then(|it| it.target_replicas().len().try_into().ok());
+        topic.replication_factor = factor.unwrap_or(-1);
+        records.push(RemoveTopicV1 { topic_id: old.id() }.into());
+        let _ = rest.to_mut().replay(&records[0]).expect("the topic exists");
+    }
+    topic.num_partitions = check_count(&rest, link, source, 0)?;
+    let created = create_topics(
+        &rest,
+        context,
+        rng,
+        &CreateTopicsRequestData::default().with_topics(vec![topic]),
+    );
+    let result = &created.reply.topics[0];
+    if let Some(code) = ErrorCode::from_code(result.error_code).filter(|it| it.is_error()) {
+        return Err(ApiError {
+            code,
+            message: result.error_message.as_ref().map(ToString::to_string),
+        });
+    }
+    let mirror = MirrorTopicV1 {
+        topic_id: result.topic_id.into(),
+        link_id: link.id,
+        source_id: source.id,
+        phase: link.phase,
+        first_epochs: Vec::new(),
+        cutover_epochs: Vec::new(),
+    };
+    records.extend(created.records);
+    mark_partitions(&mut records, mirror, source);
+    Ok(records)
+}
+
+/// Raises the leader epochs of new partitions, and puts the record that makes them read-only before them.
+fn mark_partitions(records: &mut Vec<Record>, mut mirror: MirrorTopicV1, source: &SourceTopic) {
+    for record in records.iter_mut() {
+        if let Record::Partition(partition) = record {
+            partition.leader_epoch =
+                Epoch(source.epochs[mirror.first_epochs.len()].0.max(0) + EPOCH_GAP);
+            mirror.first_epochs.push(partition.leader_epoch);
+        }
+    }
+    let first = records
+        .iter()
+        .position(|it| matches!(it, Record::Partition(_)));
+    records.insert(first.unwrap_or(records.len()), mirror.into());
+}
+
+fn update_configs(
+    image: &MetadataImage,
+    context: &DecisionContext<'_>,
+    source: &SourceTopic,
+) -> Result<Vec<Record>, ApiError> {
+    let old = image.topic_configs(&source.name);
+    let changed = source
+        .configs
+        .iter()
+        .filter(|(name, value)| old.get(*name) != Some(value));
+    let records = Vec::from_iter(changed.map(|(name, value)| ConfigV1 {
+        resource_type: ResourceKind::Topic.code(),
+        resource_name: source.name.clone(),
+        name: name.clone(),
+        value: Some(value.clone()),
+    }));
+    if !records.is_empty() {
+        super::alter_configs::check_sizes(&records)?;
+        let mut new = old.clone();
+        new.extend(source.configs.clone());
+        validate_topic_overrides(&context.layers(image), &new)
+            .map_err(|error| invalid(error.message()))?;
+    }
+    Ok(records.into_iter().map(Record::from).collect())
+}
+
+/// Rejects a client's change of something that follows the source.
+pub(super) fn require_writable(image: &MetadataImage, topic: &str) -> Result<(), ApiError> {
+    image.mirror_phase(topic).map_or(Ok(()), |_| {
+        let message =
+            format!("Topic '{topic}' is a mirror. Change it at the source, or promote it first.");
+        Err(ApiError::new(ErrorCode::PolicyViolation, message))
+    })
+}

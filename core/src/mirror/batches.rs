@@ -1,0 +1,246 @@
+//! Checks the batches of a source, and fills the gaps between them.
+
+use bytes::Bytes;
+
+use crate::{
+    batch::{Batch, BatchHeader, BatchIter, ScanFaultKind},
+    controller::records::{MirrorPartitionV1, SourceEpochV1},
+    ids::Offset,
+    planted::{Planted, PlantedSet},
+    protocol::linking::FailureKind,
+};
+
+/// Leaves room for the records after a cutover.
+pub(super) const OFFSET_MAX: Offset = 1 << 62;
+/// The most offsets of one batch, and so of one segment.
+const SPAN_MAX: Offset = i32::MAX as Offset;
+/// A gap takes one segment per filler.
+const GAP_MAX: Offset = 1 << 40;
+
+/// Returns the complete batches below the high watermark.
+///
+/// No checksum covers a base offset, and a wrong one may only show in a later batch, so disorder rejects them all.
+pub(super) fn parse(records: &Bytes, high_watermark: Offset) -> Result<Vec<Batch>, FailureKind> {
+    let (mut batches, mut next, mut follows_gap) = (Vec::new(), 0, false);
+    for view in BatchIter::new(records, 0).with_crc() {
+        let view = match view {
+            Ok(view) => view,
+            // The next response starts with that batch.
+            Err(fault) if fault.kind.is_incomplete() || !batches.is_empty() => break,
+            Err(fault) => {
+                // An old message can be shorter than a header, but has its magic byte in the same place.
+                let is_old = matches!(fault.kind, ScanFaultKind::Magic { magic: 0 | 1 })
+                    || matches!(fault.kind, ScanFaultKind::TooSmall { length: 14.. })
+                        && matches!(records.get(16), Some(0 | 1));
+                return Err(if is_old {
+                    FailureKind::OldFormat
+                } else {
+                    FailureKind::Corrupt
+                });
+            }
+        };
+        let (header, base) = (view.header(), view.header().base_offset());
+        let after = header.next_offset().filter(|it| {
+            next <= base && base < *it && (0..=it - base).contains(&header.count().into())
+        });
+        let after = after.ok_or(FailureKind::Corrupt)?;
+        if after > high_watermark {
+            break;
+        }
+        follows_gap = base > next && !batches.is_empty();
+        batches.push(Batch::split(&records.slice_ref(view.bytes())).ok_or(FailureKind::Corrupt)?);
+        next = after;
+    }
+    // Only its successor or the high watermark confirms a batch after a gap. The next response starts with it.
+    batches.pop_if(|_| follows_gap && next < high_watermark);
+    Ok(batches)
+}
+
+pub(super) fn end_of(batch: &Batch) -> Offset {
+    batch.header().next_offset().expect("the batch was parsed")
+}
+
+/// Returns whether compaction has removed records from a batch.
+pub(super) fn is_compacted(header: BatchHeader<'_>) -> bool {
+    header.count() <= header.last_offset_delta()
+}
+
+/// Returns whether two batches with a common offset can be the same one, compacted or not.
+pub(super) fn agree(ours: BatchHeader<'_>, theirs: BatchHeader<'_>) -> bool {
+    let identity = |it: BatchHeader<'_>| {
+        (
+            it.base_offset(),
+            it.last_offset(),
+            it.producer_id(),
+            it.base_sequence(),
+        )
+    };
+    let is_rewritten = |it: BatchHeader<'_>| is_compacted(it) || it.delete_horizon().is_some();
+    ours.count() == 0
+        || theirs.count() == 0
+        || identity(ours) == identity(theirs)
+            && (is_rewritten(ours) || is_rewritten(theirs) || ours.crc() == theirs.crc())
+}
+
+/// Returns the batches that continue a log from `end`, with fillers in their gaps.
+pub(super) fn continue_at(
+    end: Offset,
+    batches: Vec<Batch>,
+    planted: PlantedSet,
+) -> Result<Vec<Batch>, FailureKind> {
+    let (mut touching, mut next) = (Vec::with_capacity(batches.len()), end);
+    for mut batch in batches.into_iter().filter(|it| end_of(it) > end) {
+        let (base, after) = (batch.header().base_offset(), end_of(&batch));
+        if base < next {
+            // The source may have replaced our last records with one filler.
+            let rest =
+                Batch::filler(batch.header(), next..after).filter(|_| batch.header().count() == 0);
+            batch = rest.ok_or(FailureKind::Diverged)?;
+        } else if base - next > GAP_MAX {
+            return Err(FailureKind::Corrupt);
+        }
+        while next < base {
+            let to = if planted.has(Planted::B224) {
+                base
+            } else {
+                base.min(next + SPAN_MAX)
+            };
+            touching.push(Batch::filler(batch.header(), next..to).ok_or(FailureKind::Corrupt)?);
+            next = to;
+        }
+        touching.push(batch);
+        next = after;
+        if next - end > SPAN_MAX {
+            break;
+        }
+    }
+    Ok(touching)
+}
+
+/// Returns how many batches are in the epochs that the committed table gives them.
+pub(super) fn count_listed(record: &MirrorPartitionV1, batches: &[Batch]) -> usize {
+    let is_listed = |batch: &&Batch| {
+        let entry = record.epochs.iter().rfind(|it| it.from < end_of(batch));
+        entry.is_some_and(|it| {
+            it.from <= batch.header().base_offset()
+                && it.epoch == batch.header().partition_leader_epoch()
+        })
+    };
+    batches.iter().take_while(is_listed).count()
+}
+
+/// Replaces the table's entries from `end` on with the first epochs of the batches that start there.
+pub(super) fn list_epochs(epochs: &mut Vec<SourceEpochV1>, end: Offset, batches: &[Batch]) {
+    const NEW_MAX: usize = MirrorPartitionV1::EPOCHS_MAX / 4;
+    epochs.retain(|it| it.from < end);
+    let epoch_of = |it: &Batch| it.header().partition_leader_epoch();
+    for run in batches
+        .chunk_by(|a, b| epoch_of(a) == epoch_of(b))
+        .take(NEW_MAX)
+    {
+        let (epoch, from) = (epoch_of(&run[0]), run[0].header().base_offset());
+        let first = run.iter().find(|it| it.header().count() > 0);
+        let base = first.map_or_else(
+            || end_of(&run[run.len() - 1]),
+            |it| it.header().base_offset(),
+        );
+        if epochs.last().is_none_or(|it| it.epoch != epoch) {
+            epochs.push(SourceEpochV1 { epoch, from, base });
+        }
+    }
+    epochs.drain(..epochs.len().saturating_sub(MirrorPartitionV1::EPOCHS_MAX));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        batch::{BatchBuilder, Compression, NewRecord},
+        ids::Epoch,
+    };
+
+    fn batch(base: Offset, epoch: i32, value: &str) -> Batch {
+        let mut builder = BatchBuilder::new(Compression::None);
+        for _ in 0..2 {
+            builder
+                .append(&NewRecord::new(1, None, Some(value.as_bytes())))
+                .unwrap();
+        }
+        let mut batch = builder.build_batch().unwrap();
+        assert!(batch.assign(base, Epoch(epoch)));
+        batch
+    }
+
+    fn bytes(bases: &[Offset]) -> Vec<u8> {
+        bases
+            .iter()
+            .flat_map(|base| batch(*base, 0, "a").to_bytes())
+            .collect()
+    }
+
+    #[test]
+    fn wide_gap_gets_several_fillers_in_the_next_epoch() {
+        let fetched = vec![batch(0, 1, "a"), batch(1 << 32, 3, "b")];
+        let filled = continue_at(0, fetched, PlantedSet::NONE).unwrap();
+        assert_eq!(filled.len(), 5);
+        assert!(
+            filled
+                .windows(2)
+                .all(|it| end_of(&it[0]) == it[1].header().base_offset())
+        );
+        let mut record = MirrorPartitionV1::default();
+        assert_eq!(count_listed(&record, &filled), 0);
+        list_epochs(&mut record.epochs, 0, &filled);
+        assert_eq!(count_listed(&record, &filled), 5);
+        assert_eq!(
+            record.epochs[1],
+            SourceEpochV1 {
+                epoch: Epoch(3),
+                from: 2,
+                base: 1 << 32
+            }
+        );
+    }
+
+    #[test]
+    fn other_records_at_the_log_end_are_a_divergence() {
+        assert_eq!(
+            continue_at(1, vec![batch(0, 0, "a")], PlantedSet::NONE),
+            Err(FailureKind::Diverged)
+        );
+        assert!(agree(batch(0, 9, "a").header(), batch(0, 0, "a").header()));
+        assert!(!agree(batch(0, 0, "a").header(), batch(0, 0, "b").header()));
+    }
+
+    #[test]
+    fn only_ordered_and_confirmed_batches_are_taken() {
+        let count = |bytes: Vec<u8>, end| parse(&bytes.into(), end).map(|it| it.len());
+        assert_eq!(count(bytes(&[0, 2, 4]), 5), Ok(2));
+        assert_eq!(count(bytes(&[0, 8]), 20), Ok(1));
+        assert_eq!(count(bytes(&[0, 8]), 10), Ok(2));
+        assert_eq!(count(bytes(&[0, 8, 4]), 20), Err(FailureKind::Corrupt));
+        for (at, expected) in [(16, FailureKind::OldFormat), (30, FailureKind::Corrupt)] {
+            let mut changed = bytes(&[0]);
+            changed[at] = 1;
+            assert_eq!(count(changed, 2), Err(expected));
+        }
+    }
+
+    #[test]
+    fn no_changed_byte_causes_a_panic() {
+        let valid = bytes(&[0, 2, 9]);
+        for (at, value) in (0..valid.len()).flat_map(|at| [0, 0x7f, 0x80, 0xff].map(|it| (at, it)))
+        {
+            let mut changed = valid.clone();
+            changed[at] = value;
+            let filled = parse(&changed.into(), OFFSET_MAX)
+                .and_then(|it| continue_at(0, it, PlantedSet::NONE));
+            assert!(
+                filled
+                    .unwrap_or_default()
+                    .windows(2)
+                    .all(|it| end_of(&it[0]) == it[1].header().base_offset())
+            );
+        }
+    }
+}

@@ -1,0 +1,53 @@
+//! Gives the local replicas of mirror topics their committed metadata.
+
+use super::{Env, ReplicaManager};
+use crate::{
+    controller::image::{ConfigResource, MetadataImage},
+    ids::{Epoch, Uuid},
+    log::mirroring::MirrorHistory,
+    replication::mirroring,
+};
+
+impl ReplicaManager {
+    /// Applies a record about a mirror topic, or about one of its partitions.
+    pub(crate) fn on_mirror(&mut self, env: &mut Env<'_>, topic_id: Uuid, index: Option<i32>) {
+        if let Some(index) = index {
+            self.update_mirror(env, (topic_id, index));
+        } else if let Some(topic) = env.cluster().image().topic_by_id(topic_id) {
+            // Retention starts at the cutover.
+            self.apply_config(env, &ConfigResource::topic(topic.name().as_str()));
+        }
+    }
+
+    /// Call this before a replica opens its log or takes a new leader epoch.
+    pub(super) fn update_mirror(&mut self, env: &mut Env<'_>, key: (Uuid, i32)) {
+        if let Some(history) = history(env.cluster().image(), key)
+            && let Some(slot) = self.slot_of(key.0, key.1)
+        {
+            self.partitions
+                .with(&mut env.io, slot, |partition, log, _| {
+                    mirroring::set_history(partition, log, history)
+                });
+        }
+    }
+}
+
+fn history(image: &MetadataImage, key: (Uuid, i32)) -> Option<MirrorHistory> {
+    let (topic, at) = (image.links.topic(key.0)?, usize::try_from(key.1).ok()?);
+    let partition = image.links.partition(key);
+    Some(MirrorHistory {
+        first_epoch: *topic.first_epochs.get(at)?,
+        cutover_epoch: topic
+            .cutover_epochs
+            .get(at)
+            .copied()
+            .unwrap_or(Epoch(i32::MAX)),
+        cutover_offset: partition.cutover.map(|it| it.offset),
+        start: partition.start,
+        source_epochs: partition
+            .epochs
+            .iter()
+            .map(|it| (it.epoch, it.base))
+            .collect(),
+    })
+}
