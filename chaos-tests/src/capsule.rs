@@ -92,6 +92,9 @@ impl Capsule {
         if faults.any(|fault| matches!(fault.what, Fault::Corrupt { .. })) {
             scenario = seedlog_sim::nemesis::with_bad_segments(scenario, self.seed);
         }
+        if seedlog_sim::nemesis::has_source_faults(&self.plan) {
+            scenario = seedlog_sim::nemesis::with_link(scenario, self.seed);
+        }
         if seedlog_sim::nemesis::has_operator_faults(&self.plan) {
             scenario = seedlog_sim::nemesis::with_operator_faults(scenario, self.seed);
         }

@@ -286,6 +286,15 @@ pub const DRILLS: &[Drill] = &[
     cluster(Planted::B206, &["audit-bystander"]),
     cluster(Planted::B207, &["audit-bystander"]),
     cluster(Planted::B220, &["ShareDeadLetter"]),
+    single(Planted::B221, &["ProducerState", "lost-write", "TxnAtomic"]),
+    single(Planted::B222, &["MirrorStart"]),
+    single(Planted::B223, &["MirrorProgress"]),
+    single(Planted::B224, &["MirrorFailure"]),
+    single(Planted::B225, &["MirrorEpoch"]),
+    single(Planted::B226, &["MovedGroup"]),
+    single(Planted::B227, &["MirroredOffset"]),
+    single(Planted::B228, &["MirrorRead", "MirrorFailure"]),
+    single(Planted::B229, &["CutoverCompletes", "MirrorRead"]),
 ];
 
 const fn single(bug: Planted, checkers: &'static [&'static str]) -> Drill {

@@ -60,10 +60,11 @@ impl Family {
             return scenario.planted(planted);
         }
         let scenario = nemesis::with_schemas(self.without_schemas(seed, planted), seed);
+        let scenario = nemesis::with_link(scenario, seed);
         nemesis::with_second_faults(nemesis::with_operator_faults(scenario, seed), seed)
     }
 
-    /// Draws the scenario of a swarm seed without the schema registry and the operator's mistakes.
+    /// Draws the scenario of a swarm seed without the schema registry, the cluster link and the operator's mistakes.
     pub(crate) fn without_schemas(self, seed: u64, planted: PlantedSet) -> Scenario {
         let scenario = nemesis::with_growth(self.plain_scenario(seed, planted), seed);
         let scenario = nemesis::with_applications(scenario, seed);

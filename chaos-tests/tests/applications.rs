@@ -1,11 +1,12 @@
-//! Idempotent producers, consumer groups, transactions, share groups and schemas on three brokers, while leaders, coordinators and members fail.
+//! Idempotent producers, consumer groups, transactions, share groups, schemas and cluster links on three brokers, while leaders,
+//! coordinators and members fail.
 
 use seedlog_chaos_tests::seeds::{activity, check, effective};
 use seedlog_sim::{
     disk::{Damage, Survival},
     group::{Group, MemberFault, Protocol},
     history::Acks,
-    plan::{Aim, ClockFault, Fault, Glob},
+    plan::{Aim, ClockFault, Cutover, Fault, Glob, SourceFault},
     report::Report,
     scenario::{FlushPolicy, Producers, Scenario, SchemasTopic},
     transaction::{Processor, TransactionStep},
@@ -359,4 +360,61 @@ fn schemas_survive_compaction_a_failover_and_power_loss_of_all() {
             .iter()
             .all(|it| it.tally.events.contains_key("log-compacted"))
     );
+}
+
+/// Without other clients, and with a source whose faults stop no mirror.
+fn link(name: &str, cutover: Cutover) -> Scenario {
+    use SourceFault::{AddPartition, Compact, Elect, Gap, Trim};
+    let scenario = Scenario::new("applications", name)
+        .brokers(3)
+        .topic("orders", 1, FlushPolicy::Durable)
+        .replication(3, 2)
+        .cluster_link(cutover, 12_000)
+        .lasting_ms(28_000)
+        .fault_at(5_000, aimed(Aim::MIRROR, CRASH));
+    let faults = (0..)
+        .step_by(1_500)
+        .zip([Compact, Gap(5 << 30), AddPartition, Elect(1), Trim(0)]);
+    faults.fold(scenario, |it, (at, fault)| {
+        it.fault_at(at, Fault::Source(fault))
+    })
+}
+
+#[test]
+fn promotion_keeps_every_record_and_offset() {
+    let scenario = link("promotion_keeps_every_record_and_offset", Cutover::Promote)
+        .fault_at(14_000, BLACKOUT);
+    run(
+        &scenario,
+        &[
+            "link-promoted",
+            "mirrored-offset",
+            "mirror-write-rejected",
+            "write-after-cutover",
+        ],
+    );
+}
+
+#[test]
+fn failover_needs_no_source_and_aborts_its_transactions() {
+    let scenario = link(
+        "failover_needs_no_source_and_aborts_its_transactions",
+        Cutover::Failover,
+    )
+    .fault_at(11_000, Fault::Source(SourceFault::Unreachable(20_000)))
+    .fault_at(18_000, BLACKOUT);
+    run(
+        &scenario,
+        &["link-failed-over", "failover-abort", "late-write-reported"],
+    );
+}
+
+#[test]
+fn mirror_stops_when_its_source_loses_a_tail() {
+    let scenario = link(
+        "mirror_stops_when_its_source_loses_a_tail",
+        Cutover::Promote,
+    )
+    .fault_at(3_500, Fault::Source(SourceFault::LoseTail(0)));
+    run(&scenario, &["mirror-failed"]);
 }

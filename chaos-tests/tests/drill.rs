@@ -12,7 +12,7 @@ use seedlog_core::planted::{Planted, PlantedSet};
 use seedlog_sim::{
     broker::today,
     history::Acks,
-    nemesis::{with_applications, with_schemas, with_share_group},
+    nemesis::{with_applications, with_link, with_schemas, with_share_group},
     plan::{Fault, LostObjects, OperatorFault},
     report::Report,
     scenario::{FlushPolicy, Producers, Scenario},
@@ -35,6 +35,7 @@ enum Clients {
     Applications,
     ShareGroup,
     Schemas,
+    Link,
 }
 
 fn run(family: Family, clients: Clients, seed: u64, planted: PlantedSet) -> Report {
@@ -44,6 +45,7 @@ fn run(family: Family, clients: Clients, seed: u64, planted: PlantedSet) -> Repo
         Clients::Applications => with_applications(plain, seed),
         Clients::ShareGroup => with_share_group(plain, seed),
         Clients::Schemas => with_schemas(plain, seed),
+        Clients::Link => with_link(plain, seed),
     };
     scenario.run(seed, &today())
 }
@@ -135,6 +137,8 @@ drills! {
     fn b181_release_of_another_members_records_is_found: Single, ShareGroup, B181, 18;
     fn b182_snapshot_without_batches_is_found: Single, ShareGroup, B182, 14;
     fn b200_reused_schema_id_is_found: Single, Schemas, B200, 8;
+    fn b221_producer_that_collides_with_a_mirrored_one_is_found: Single, Link, B221, 3;
+    fn b226_link_that_rewinds_a_moved_group_is_found: Single, Link, B226, 3;
 }
 
 #[test]

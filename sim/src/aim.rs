@@ -28,6 +28,10 @@ impl Aim {
     pub const SCHEMA_REGISTRY: Self = Self::Leader {
         place: u32::MAX as usize,
     };
+    /// The leader of one of a cluster link's mirrors.
+    pub const MIRROR: Self = Self::Leader {
+        place: u32::MAX as usize - 1,
+    };
 }
 
 impl Fault {

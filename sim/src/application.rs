@@ -52,6 +52,7 @@ pub(crate) enum Observation {
     Transaction(crate::transaction::TransactionObservation),
     Share(crate::share::ShareObservation),
     Schema(crate::schemas::SchemaObservation),
+    Link(crate::linking::LinkObservation),
 }
 
 /// What a group member did or saw.

@@ -95,6 +95,7 @@ impl Budget {
             | Fault::NeverReturn { .. }
             | Fault::LoseMajority { .. }
             | Fault::Store(..)
+            | Fault::Source(_)
             | Fault::Operator(_)
             | Fault::Lull { .. } => true,
         }

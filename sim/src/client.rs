@@ -8,7 +8,10 @@ use seedlog_core::{
     time::{Instant, Now},
 };
 
-use crate::history::Note;
+use crate::{
+    history::Note,
+    network::{LinkId, Side},
+};
 
 /// A connection id, unique within one client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -19,6 +22,25 @@ impl ClientLink {
     pub(crate) const SASL: u32 = 1 << 31;
     /// The socket of a link with this bit takes no response.
     pub(crate) const UNREAD: u32 = 1 << 30;
+    /// A node has dialled a link with this bit. Its lowest bits are the listener.
+    const ACCEPTED: u32 = 1 << 29;
+    const LISTENERS: u32 = 4;
+
+    pub(crate) const fn accepted(link: LinkId, listener: u16) -> Self {
+        Self(Self::ACCEPTED | (link.0 as u32 * Self::LISTENERS + listener as u32))
+    }
+
+    pub(crate) const fn listener(self) -> u16 {
+        (self.0 % Self::LISTENERS) as u16
+    }
+
+    pub(crate) const fn side(self) -> Side {
+        if self.0 & Self::ACCEPTED == 0 {
+            Side::Dialer
+        } else {
+            Side::Acceptor
+        }
+    }
 }
 
 /// An input to a client.

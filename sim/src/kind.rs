@@ -105,6 +105,7 @@ pub const KINDS: &[&str] = &[
     "cluster-copy",
     "late-request",
     "no-inodes",
+    "link-source",
 ];
 
 /// The kinds that a multi-broker cluster has in addition to [`KINDS`].

@@ -31,6 +31,13 @@
     allow(dead_code, reason = "the hooks of the kit")
 )]
 
+/// Builds a message whose other fields have their defaults.
+macro_rules! message {
+    ($($name:ident)::+ { $($field:ident $(: $value:expr)?),* $(,)? }) => {
+        $($name)::+ { $($field $(: $value)?,)* ..Default::default() }
+    };
+}
+
 mod admin_operation;
 mod aim;
 mod application;
@@ -64,6 +71,7 @@ pub mod history;
 mod kind;
 #[cfg(all(feature = "madsim", madsim))]
 pub mod kit;
+mod linking;
 #[doc(hidden)]
 pub mod model;
 #[doc(hidden)]
@@ -84,6 +92,7 @@ pub mod run;
 pub mod scenario;
 mod schemas;
 mod share;
+mod source;
 #[cfg(test)]
 mod tests;
 pub mod time;

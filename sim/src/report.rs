@@ -52,6 +52,16 @@ pub const ACTIVITIES: &[&str] = &[
     "schema-permanent-delete",
     "schema-config",
     "schema-final-read",
+    "mirror-read",
+    "mirror-write-rejected",
+    "mirror-failed",
+    "mirror-skipped",
+    "mirrored-offset",
+    "link-promoted",
+    "link-failed-over",
+    "failover-abort",
+    "write-after-cutover",
+    "late-write-reported",
 ];
 
 /// One event can fail many checkers; the one-screen report shows this many.

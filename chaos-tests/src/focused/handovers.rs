@@ -3,7 +3,7 @@
 use seedlog_sim::{
     group::{Group, MemberFault, Protocol},
     history::Acks,
-    nemesis::{with_handovers, with_unclean_elections},
+    nemesis::{add_link, with_handovers, with_unclean_elections},
     plan::{Aim, Audit, Fault, StoreFault, Trigger},
     random::Stream,
     scenario::{FlushPolicy, Producers, Scenario, SchemasTopic},
@@ -193,6 +193,20 @@ pub(super) fn schemas(scenario: Scenario, stream: &mut Stream) -> Scenario {
     with_handovers(
         cluster(scenario, 1, stream).schema_registry(5, topic),
         &[Aim::SCHEMA_REGISTRY],
+        stream,
+    )
+}
+
+pub(super) fn link(mut scenario: Scenario, stream: &mut Stream) -> Scenario {
+    if stream.one_in(3) {
+        scenario = scenario
+            .tiered()
+            .property("seedlog.remote.upload.max.wait.ms", "1000");
+    }
+    let scenario = add_link(without_clients(scenario, 1, stream), stream);
+    with_handovers(
+        scenario,
+        &[Aim::MIRROR, Aim::MIRROR, Aim::Controller],
         stream,
     )
 }

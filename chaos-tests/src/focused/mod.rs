@@ -94,6 +94,7 @@ pub const PROFILES: &[Profile] = &[
     cluster(0x77, "unclean-records", handovers::unclean_records),
     cluster(0x78, "unclean-schemas", handovers::unclean_schemas),
     cluster(0x79, "dead-letter-handovers", handovers::dead_letters),
+    cluster(0x7a, "link-handovers", handovers::link),
     single(0x60, "dense", |_, stream| dense(Family::Single, stream)),
     cluster(0x61, "dense-cluster", |_, stream| {
         dense(Family::Cluster, stream)

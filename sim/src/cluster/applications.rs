@@ -10,6 +10,7 @@ use crate::{
     group::MemberFault,
     plan::Fault,
     share::ShareObservation,
+    source::SharedSource,
     transaction::{TransactionObservation, TransactionStep},
 };
 
@@ -20,6 +21,8 @@ pub(super) struct Applications {
     /// Faults that wait for a step, each with its delay in microseconds and its index in the plan.
     at_steps: Vec<(Awaited, u64, usize)>,
     activity: BTreeMap<&'static str, u64>,
+    /// The source of a cluster link, and the client that serves it.
+    pub(super) source: Option<(usize, SharedSource)>,
 }
 
 /// A step of a client for which a fault can wait.

@@ -12,7 +12,7 @@ use crate::{
     client::{Client, ClientInput, ClientLink, ClientOutput},
     clock::Clock,
     history::{Note, Outcome},
-    network::{End, LinkId, Packet, Side, Stamp},
+    network::{End, LinkId, Packet, Stamp},
     plan::RECREATION,
     time::SimTime,
     trace::What,
@@ -52,7 +52,7 @@ impl DerefMut for Machine {
 pub(super) struct HostedClient {
     pub(super) machine: Machine,
     pub(super) clock: Clock,
-    links: BTreeMap<ClientLink, LinkId>,
+    pub(super) links: BTreeMap<ClientLink, LinkId>,
     armed: Option<SimTime>,
     /// The node whose frame is being handled, and when the frame left.
     pub(super) cause: Option<(usize, Stamp)>,
@@ -127,6 +127,9 @@ impl Cluster {
     }
 
     pub(super) fn visit(&mut self, client: usize, link: LinkId, packet: Packet) {
+        if let Packet::Knock(listener) = packet {
+            return super::source_side::accept(self, client, link, listener);
+        }
         let Some((_, own)) = self.links_of_clients.get(&link).copied() else {
             return;
         };
@@ -191,7 +194,7 @@ impl Cluster {
                 self.engine.fold_bytes(&frame);
                 let packet = Packet::Frame(frame.slice(4.min(frame.len())..), Stamp::default());
                 if let Some((_, Some((at, arrival)))) =
-                    self.network.send(now, link, Side::Acceptor, packet)
+                    self.network.send(now, link, own.side().other(), packet)
                 {
                     self.schedule_arrival(at, arrival);
                 }
@@ -201,7 +204,7 @@ impl Cluster {
                     return;
                 };
                 self.links_of_clients.remove(&link);
-                if let Some((at, arrival)) = self.network.close(now, link, Side::Dialer) {
+                if let Some((at, arrival)) = self.network.close(now, link, own.side()) {
                     self.schedule_arrival(at, arrival);
                 }
             }

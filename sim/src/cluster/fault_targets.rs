@@ -1,9 +1,15 @@
 //! Resolves a fault's target role to a node.
 
-use seedlog_core::ids::{Epoch, TopicPartition};
+use seedlog_core::ids::{Epoch, TopicName, TopicPartition};
 
 use super::Cluster;
-use crate::{aim::Aim, history::Place, node::Probe, partition_table, schemas};
+use crate::{
+    aim::Aim,
+    history::Place,
+    linking::{OUTPUT, PARTITIONS},
+    node::Probe,
+    partition_table, schemas,
+};
 
 impl Cluster {
     /// Returns the node that has a role now. A stale leader counts until a probe shows a newer one.
@@ -17,6 +23,10 @@ impl Cluster {
                 })
             }
             Aim::SCHEMA_REGISTRY => self.leader(&schemas::partition()),
+            Aim::MIRROR => self.leader(&TopicPartition {
+                topic: TopicName::new(PARTITIONS[OUTPUT].0),
+                partition: 0,
+            }),
             Aim::Leader { place } => self.leader(&self.place(place)?),
 
             Aim::Follower { place, nth } => {

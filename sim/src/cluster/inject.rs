@@ -215,6 +215,7 @@ impl Cluster {
                 self.audit(*audit, *place, false);
                 Effect::Later
             }
+            Fault::Source(fault) => super::source_side::inject(self, *fault),
             Fault::Store(fault, for_ms) => super::store_side::inject(self, *fault, *for_ms),
             Fault::Operator(fault) => operator_faults::inject(self, fault),
             Fault::Lull { for_ms } => self.rest(*for_ms),

@@ -48,6 +48,7 @@ mod permanent_faults;
 mod plan_runner;
 mod rare;
 mod requests;
+pub(crate) mod source_side;
 pub(crate) mod store_side;
 mod tally;
 mod taps;

@@ -6,7 +6,7 @@ use super::{Cluster, ClusterEvent};
 use crate::network::{End, LinkId, Packet, Side};
 
 impl Cluster {
-    /// Connects to the node that listens on this address.
+    /// Connects to the node or the link source that listens on this address.
     pub(super) fn dial(
         &mut self,
         node: usize,
@@ -26,8 +26,7 @@ impl Cluster {
             self.engine.schedule_in(delay, unreachable);
             return;
         };
-        let (from, to) = (End::Node(node), End::Node(to));
-        let (link, knock) = self.network.dial(now, from, to, listener);
+        let (link, knock) = self.network.dial(now, End::Node(node), to, listener);
         self.links_of_nodes.insert(link, connection);
         let dialled = &mut self.hosts[node].dialled;
         dialled.insert(connection, (link, frame_bytes_max));
@@ -36,14 +35,15 @@ impl Cluster {
         }
     }
 
-    fn who_listens(&self, host: &str, port: u16) -> Option<(usize, u16)> {
-        self.hosts.iter().enumerate().find_map(|(node, seated)| {
+    fn who_listens(&self, host: &str, port: u16) -> Option<(End, u16)> {
+        let node = self.hosts.iter().enumerate().find_map(|(node, seated)| {
             let mut listeners = seated.seat.config.listeners.iter();
             let number = listeners.position(|listener| {
                 listener.advertised_host == host && listener.advertised_port == port
             })?;
-            Some((node, u16::try_from(number).ok()?))
-        })
+            Some((End::Node(node), u16::try_from(number).ok()?))
+        });
+        node.or_else(|| super::source_side::listener(self, host, port))
     }
 
     pub(super) fn unreachable(&mut self, node: usize, incarnation: u64, connection: ConnectionId) {

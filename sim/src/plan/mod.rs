@@ -18,6 +18,7 @@ pub use crate::{
     aim::Aim,
     audit::Audit,
     glob::Glob,
+    linking::{Cutover, SourceFault},
     trigger::{Decisive, Moment, OpKind, Trigger},
 };
 use crate::{
@@ -292,6 +293,8 @@ pub enum Fault {
     },
     /// The operator recovers or reconfigures a copy of a tiered cluster.
     Tiered(TieredRecovery),
+    /// The source of a cluster link changes or misbehaves.
+    Source(SourceFault),
 }
 
 /// The kind of [`Fault::LateRequests`].
@@ -376,6 +379,7 @@ impl Fault {
             Self::Recreate { .. } => RECREATION,
             Self::Lull { .. } => "lull",
             Self::Store(..) => "object-store",
+            Self::Source(_) => "link-source",
             Self::Operator(fault) => fault.kind(),
             Self::AtStep(..) => "transaction-step",
             Self::AtAcknowledgement(..) => "share-acknowledgement",
@@ -417,6 +421,7 @@ impl Fault {
             | Self::LoseMajority { .. }
             | Self::Tiered(_)
             | Self::Store(..)
+            | Self::Source(_)
             | Self::Lull { .. } => None,
             Self::Operator(fault) => fault.node(),
             Self::Crash { node, .. }

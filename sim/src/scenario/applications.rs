@@ -4,13 +4,15 @@ use std::collections::BTreeMap;
 
 use seedlog_core::{client::Address, registry};
 
-use super::{CLIENT_PORT, FlushPolicy, Producers, Scenario, SchemasTopic, host_name, schemas};
+use super::{
+    CLIENT_PORT, FlushPolicy, Producers, Scenario, SchemasTopic, host_name, linking, schemas,
+};
 use crate::{
     checker::ApplicationCheckers,
     cluster::Cluster,
     group::{self, Group, OFFSETS_PARTITIONS, OFFSETS_TOPIC},
     history::{Acks, Place, Places},
-    plan::Aim,
+    plan::{Aim, Cutover},
     random::Streams,
     share::DEAD_LETTER_TOPIC,
     transaction::Processor,
@@ -29,6 +31,8 @@ pub(crate) struct Applications {
     pub(super) has_dead_letters: bool,
     /// The number of schema registry clients, and the kind of its topic.
     pub(super) registry: Option<(usize, SchemasTopic)>,
+    /// How the cluster link ends, and when.
+    pub(super) link: Option<(Cutover, u64)>,
     /// The topics of applications under test. Their replicas are checked; their values mean nothing to the simulator.
     pub(crate) foreign_topics: Vec<(TopicPlan, FlushPolicy)>,
     offsets_rule: Option<FlushPolicy>,
@@ -189,6 +193,7 @@ impl Scenario {
             .with_loops(self.loops())
             .with_share_group(self.share_plan())
             .with_registry(self.applications.registry.is_some())
+            .with_link(self.applications.link.is_some())
     }
 
     /// Starts the clients that are scripts.
@@ -196,6 +201,7 @@ impl Scenario {
         self.start_loops(cluster, streams);
         self.start_share_members(cluster, streams);
         schemas::start_clients(self, cluster, streams);
+        linking::start_clients(self, cluster, streams);
     }
 
     /// Starts the scripts that follow the faults.
@@ -203,6 +209,7 @@ impl Scenario {
         self.start_final_read(cluster, streams);
         self.start_last_share_member(cluster, streams);
         schemas::start_final_read(self, cluster, streams);
+        linking::start_last_client(self, cluster, streams);
     }
 
     pub(crate) fn addresses(&self) -> Vec<Address> {

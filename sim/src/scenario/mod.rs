@@ -2,6 +2,7 @@
 
 mod applications;
 mod limits;
+mod linking;
 mod quorum;
 pub(crate) mod schemas;
 mod share;
@@ -241,13 +242,11 @@ impl Scenario {
 
     /// Derives the fault budget from the topic with the weakest guarantee.
     fn update_budget(&mut self) {
-        let topics = self.topics.iter();
-        self.budget.durable = topics.clone().all(|topic| topic.1 == FlushPolicy::Durable);
-        let factors = topics
-            .clone()
-            .map(|(topic, _)| usize::try_from(topic.replication_factor).unwrap_or(1));
+        let topics = || self.topics.iter();
+        self.budget.durable = topics().all(|topic| topic.1 == FlushPolicy::Durable);
+        let factors = topics().map(|(it, _)| usize::try_from(it.replication_factor).unwrap_or(1));
         self.budget.replication_factor = factors.min().unwrap_or(1);
-        self.budget.min_isr = topics.map(|(topic, _)| topic.min_isr).min().unwrap_or(1);
+        self.budget.min_isr = topics().map(|(topic, _)| topic.min_isr).min().unwrap_or(1);
     }
 
     /// Configures the topic added last, by Kafka's name.

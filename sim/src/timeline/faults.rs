@@ -68,6 +68,7 @@ pub(super) fn entry(injected: &Injected, at: SimTime, names: &Names) -> Entry {
             "operator"
         }
         Fault::Recreate { .. } | Fault::Operator(_) => "operator",
+        Fault::Source(_) => "source",
         _ => "clients",
     };
     Entry {
@@ -132,6 +133,7 @@ fn wording(fault: &Fault, names: &Names) -> Wording {
         Fault::LateRequests { for_ms } => lasting("requests arrive late", for_ms),
         Fault::Tiered(step) => (format!("tiered storage: {}", step.kind()), None),
         Fault::ForceQuorum { .. } => ("forced to be the only voter".to_owned(), None),
+        Fault::Source(fault) => (format!("{fault:?}"), None),
         Fault::Store(fault, for_ms) => lasting(format!("object store: {fault:?}"), for_ms),
         Fault::Operator(fault) => operator(fault),
         Fault::Lull { for_ms } => lasting("producers idle", for_ms),

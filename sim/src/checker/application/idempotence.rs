@@ -55,6 +55,7 @@ impl Idempotence {
             | Observation::Activity(_)
             | Observation::Group(..)
             | Observation::Schema(_)
+            | Observation::Link(_)
             | Observation::Share(_)
             | Observation::Transaction(_) => {}
         }

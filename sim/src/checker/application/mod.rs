@@ -1,9 +1,10 @@
-//! Checkers of idempotent producers, consumer groups, transactions, share groups and the schema registry.
+//! Checkers of idempotent producers, consumer groups, transactions, share groups, the schema registry and cluster links.
 //!
 //! They judge what applications sent and received, and never look at producer or coordinator state. The reference model only
 //! supplies exemptions: data that the configuration allowed to be lost, and responses from a deposed leader.
 
 mod idempotence;
+mod linking;
 mod offsets;
 mod ownership;
 mod progress;
@@ -16,8 +17,9 @@ mod transactions;
 use seedlog_core::time::Instant;
 
 use self::{
-    idempotence::Idempotence, offsets::CommittedOffsets, ownership::Ownership, progress::Progress,
-    schemas::Registry, share::ShareGroup, transactions::Transactions,
+    idempotence::Idempotence, linking::ClusterLink, offsets::CommittedOffsets,
+    ownership::Ownership, progress::Progress, schemas::Registry, share::ShareGroup,
+    transactions::Transactions,
 };
 use super::{Cause, Findings, Moment, Verdict, Violation, log_bounds::is_deposed};
 use crate::{
@@ -36,6 +38,7 @@ pub(crate) struct ApplicationCheckers {
     transactions: Transactions,
     share_group: Option<ShareGroup>,
     registry: Option<Registry>,
+    link: Option<ClusterLink>,
 }
 
 #[derive(Debug)]
@@ -79,6 +82,7 @@ impl ApplicationCheckers {
             transactions: Transactions::default(),
             share_group: None,
             registry: None,
+            link: None,
             groups: groups.into_iter().map(group).collect(),
         }
     }
@@ -95,6 +99,11 @@ impl ApplicationCheckers {
 
     pub(crate) fn with_registry(mut self, is_on: bool) -> Self {
         self.registry = is_on.then(Registry::default);
+        self
+    }
+
+    pub(crate) fn with_link(mut self, is_on: bool) -> Self {
+        self.link = is_on.then(ClusterLink::new);
         self
     }
 
@@ -125,17 +134,22 @@ impl ApplicationCheckers {
                 let registry = self.registry.as_mut().expect("a client has a registry");
                 registry.observe(context, client, observation)
             }
+            Observation::Link(observation) => {
+                let link = self.link.as_mut().expect("a client has a link");
+                link.observe(context, observation)
+            }
             _ => self.idempotence.observe(context, observation, cause),
         }
     }
 
     /// Whether every group is stable and has consumed what the final read read, no transaction is open, the share group has no lag,
-    /// and all schemas were read.
+    /// all schemas were read, and the link has cut over.
     pub(super) fn have_settled(&self, model: &ReferenceModel, now: SimTime) -> bool {
         self.groups
             .iter()
             .all(|group| group.is_exempt(model) || group.check_settled(model, now).is_ok())
             && self.transactions.have_settled(model)
+            && self.link.as_ref().is_none_or(|it| it.has_settled(model))
             && self
                 .share_group
                 .as_ref()
@@ -154,6 +168,9 @@ impl ApplicationCheckers {
         }
         if let Some(registry) = &self.registry {
             registry.judge(context);
+        }
+        if let Some(link) = &self.link {
+            link.judge(context);
         }
         for group in &self.groups {
             if group.is_exempt(context.model) {

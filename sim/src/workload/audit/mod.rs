@@ -1,12 +1,5 @@
 //! The scripts of [`Audit`].
 
-/// Builds a message whose other fields have their defaults.
-macro_rules! message {
-    ($($name:ident)::+ { $($field:ident $(: $value:expr)?),* $(,)? }) => {
-        $($name)::+ { $($field $(: $value)?,)* ..Default::default() }
-    };
-}
-
 mod access;
 mod brokers;
 mod bystander;
@@ -15,6 +8,7 @@ mod compaction;
 mod credentials;
 mod defaults;
 mod groups;
+pub(crate) mod linking;
 mod moves;
 mod partition;
 mod reads;

@@ -1,0 +1,89 @@
+//! The guarantees of a cluster link. Mirrors have no reference model, so their fault budget is that of the audits' topics.
+
+mod history;
+mod lineage;
+mod mirror;
+#[cfg(test)]
+mod tests;
+
+use self::history::History;
+use super::{Context, may_have_lost_data};
+use crate::{
+    checker::Violation, group::OFFSETS_TOPIC, linking::LinkObservation, model::ReferenceModel,
+    time::SimTime, transaction::STATE_TOPIC,
+};
+
+#[derive(Debug)]
+pub(super) struct ClusterLink {
+    history: History,
+    /// What the last client has yet to see.
+    awaited: Option<Violation>,
+}
+
+impl ClusterLink {
+    pub(super) fn new() -> Self {
+        let awaited = Violation {
+            checker: "CutoverCompletes",
+            guarantee: "a healed cluster completes the move",
+            seen: "it is unfinished".to_owned(),
+        };
+        Self {
+            history: History::new(),
+            awaited: Some(awaited),
+        }
+    }
+
+    pub(super) fn observe(&mut self, context: &mut Context<'_>, observation: &LinkObservation) {
+        match observation {
+            LinkObservation::Waiting(checker, guarantee, seen) => {
+                self.awaited = Some(Violation {
+                    checker,
+                    guarantee,
+                    seen: seen.clone(),
+                })
+            }
+            LinkObservation::Final => self.awaited = None,
+            _ => {}
+        }
+        if let Err(violation) = self.history.see(observation) {
+            report(context, violation);
+        }
+    }
+
+    pub(super) fn has_settled(&self, model: &ReferenceModel) -> bool {
+        self.awaited.is_none() || !model.is_whole() || model.has_exceeded_one_disk()
+    }
+
+    pub(super) fn judge(&self, context: &mut Context<'_>) {
+        match self.awaited.clone() {
+            Some(violation) if context.model.is_whole() => report(context, violation),
+            Some(violation) => context
+                .verdict(violation.checker)
+                .allow("link not required to complete: a fault outlasts the run"),
+            None => {}
+        }
+    }
+}
+
+fn report(context: &mut Context<'_>, violation: Violation) {
+    let model = context.model;
+    let is_lossy = |topic: &str| {
+        let mut places = model.places().all();
+        places.any(|it| {
+            model.places().partition(it).topic.as_str() == topic
+                && may_have_lost_data(model, it, SimTime::START)
+        })
+    };
+    let is_allowed = match violation.checker {
+        _ if model.has_exceeded_one_disk() || model.has_lost_majority() => true,
+        "MovedGroup" => is_lossy(OFFSETS_TOPIC),
+        "G1a" | "TxnAtomic" | "TxnCompletes" => is_lossy(STATE_TOPIC),
+        _ => false,
+    };
+    let mut verdict = context.verdict(violation.checker);
+    if is_allowed {
+        verdict.allow("mirrors or their coordinators rolled back by an allowed loss");
+    } else {
+        verdict.fail(violation.guarantee, violation.seen);
+    }
+}

@@ -1,0 +1,177 @@
+//! The topics and faults of a cluster link's workload, and the history of the clients on both sides.
+
+use std::{collections::BTreeMap, ops::Range};
+
+use seedlog_core::protocol::linking::{FailureKind, MirrorStatus};
+use serde::{Deserialize, Serialize};
+
+/// The source's partitions. Everything else names one by its index here. The last exists only after [`SourceFault::AddPartition`].
+pub(crate) const PARTITIONS: [(&str, i32); 4] = [
+    ("mirror-input", 0),
+    ("mirror-output", 0),
+    ("mirror-table", 0),
+    ("mirror-input", 1),
+];
+/// The partition that the groups consume.
+pub(crate) const INPUT: usize = 0;
+pub(crate) const OUTPUT: usize = 1;
+/// The compacted partition.
+pub(crate) const TABLE: usize = 2;
+/// This group moves with the cutover.
+pub(crate) const PIPELINE: &str = "mirror-pipeline";
+/// This one moves before it, and leaves a member behind that still commits at the source.
+pub(crate) const EARLY_GROUP: &str = "mirror-early";
+
+/// How the mirrors of a scenario become writable.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Cutover {
+    /// The source's clients stop, and the operator promotes. A mirror that has failed for good forces a failover.
+    Promote,
+    /// The operator fails over while the source's clients run.
+    Failover,
+}
+
+/// An event at the source of a cluster link. A partition is an index, modulo their number.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum SourceFault {
+    /// All brokers are down for so many milliseconds, as far as the link can tell.
+    Unreachable(u64),
+    /// Fetches get only a throttle time for so many milliseconds.
+    Throttle(u64),
+    /// Fetched batches have a wrong CRC for so many milliseconds.
+    Garble(u64),
+    /// Another cluster with the same topics has the address for so many milliseconds.
+    Impostor(u64),
+    /// This partition gets a new leader, whose high watermark is stale at first. The groups get a new coordinator.
+    Elect(usize),
+    /// The same, and the new leader lacks the last batches.
+    LoseTail(usize),
+    /// The log start of this partition advances, possibly into a batch or to the end.
+    Trim(usize),
+    /// The cleaner thins the compacted partition's batches, and leaves bare gaps.
+    Compact,
+    /// The compacted partition skips so many offsets.
+    Gap(u64),
+    /// A topic gains a partition.
+    AddPartition,
+    /// A topic is deleted, and created again after so many milliseconds.
+    Recreate(u64),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Record {
+    pub(crate) key: u64,
+    /// Unique in the run; `None` is a tombstone.
+    pub(crate) value: Option<u64>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum BatchKind {
+    Plain,
+    Transactional,
+    Commit,
+    Abort,
+}
+
+/// A batch that the source has acknowledged.
+#[derive(Clone, Debug)]
+pub(crate) struct SourceBatch {
+    pub(crate) offsets: Range<i64>,
+    pub(crate) epoch: i32,
+    pub(crate) producer: i64,
+    pub(crate) kind: BatchKind,
+    pub(crate) records: BTreeMap<i64, Record>,
+}
+
+impl SourceBatch {
+    pub(crate) const fn is_marker(&self) -> bool {
+        matches!(self.kind, BatchKind::Commit | BatchKind::Abort)
+    }
+
+    /// Returns whether the batch is committed, given those that follow it; `None` while its transaction is open.
+    pub(crate) fn is_committed<'a>(
+        &self,
+        mut later: impl Iterator<Item = &'a Self>,
+    ) -> Option<bool> {
+        if self.kind != BatchKind::Transactional {
+            return Some(true);
+        }
+        let marker = later.find(|it| it.is_marker() && it.producer == self.producer)?;
+        Some(marker.kind == BatchKind::Commit)
+    }
+}
+
+/// The records that a consumer got for a range of offsets, from one state of the log.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Read {
+    pub(crate) is_committed: bool,
+    pub(crate) log_start: i64,
+    pub(crate) offsets: Range<i64>,
+    pub(crate) records: BTreeMap<i64, Record>,
+    /// An epoch of the source, and its end by a later OffsetForLeaderEpoch.
+    pub(crate) epoch_end: Option<(i32, i64)>,
+}
+
+/// What happened to one partition at the source.
+#[derive(Clone, Debug)]
+pub(crate) enum SourceEvent {
+    Appended(SourceBatch),
+    /// `is_unfetched` if a deleted batch was never fetched.
+    Trimmed {
+        to: i64,
+        is_unfetched: bool,
+    },
+    Truncated {
+        to: i64,
+    },
+    Recreated,
+    /// A fault was injected for which the mirror may stop with this cause.
+    Injected(FailureKind),
+}
+
+/// What a client of this cluster did or saw in one partition.
+#[derive(Clone, Debug)]
+pub(crate) enum MirrorEvent {
+    Status(Box<MirrorStatus>),
+    Read(Read),
+    /// The status shows no lag and no failure, long after the source's last change.
+    CaughtUp,
+    /// A record with this key and value is about to be sent.
+    Sending(u64),
+    /// It may become visible to `read_committed`.
+    Committing(u64),
+    /// It is acknowledged, and so is the commit of its transaction.
+    Written {
+        value: u64,
+        offset: i64,
+    },
+    /// An idempotent producer got this fatal error.
+    Rejected(i16),
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum LinkObservation {
+    Source(usize, SourceEvent),
+    /// Both groups commit this offset at the source. The metadata is the number of earlier commits.
+    SourceCommit(i64),
+    Mirror(usize, MirrorEvent),
+    Requesting(Cutover),
+    /// The pipeline's offset in this cluster, with the number of its commit.
+    PipelineOffset(Option<(i64, usize)>),
+    /// The early group read its offset, and the same coordinator then acknowledged a commit.
+    EarlyCommit {
+        found_own: bool,
+    },
+    /// A response broke this rule of the protocol.
+    Malformed(&'static str, String),
+    /// The last client waits for a checker's guarantee, for this reason.
+    Waiting(&'static str, &'static str, String),
+    /// The last client has read everything.
+    Final,
+}
+
+pub(crate) fn index_of(topic: &str, partition: i32) -> Option<usize> {
+    PARTITIONS.iter().position(|it| *it == (topic, partition))
+}

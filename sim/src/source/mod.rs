@@ -1,0 +1,206 @@
+//! A model of the Kafka cluster that a link mirrors, with its producers and groups.
+//!
+//! It does what Seedlog's brokers never do: it leaves bare gaps, shows stale high watermarks, speaks old versions, loses
+//! acknowledged tails, and uses the producer ids of this cluster's clients. It reports each change as its own clients would see it.
+
+mod faults;
+mod log;
+mod responses;
+mod server;
+
+use std::{cell::RefCell, ops::Range, rc::Rc};
+
+use seedlog_core::{ids::Uuid, protocol::linking::FailureKind};
+
+pub(crate) use self::server::{Server, bootstrap_servers, broker_at};
+use self::{faults::Outages, log::SourceLog};
+use crate::{
+    linking::{BatchKind, INPUT, LinkObservation, OUTPUT, Record, SourceEvent, TABLE},
+    random::Stream,
+    time::SimTime,
+};
+
+const BROKERS: i32 = 3;
+/// Longer than any wrong clock is off.
+const LONG_RETENTION_MS: u64 = 4_000 * 86_400_000;
+
+pub(crate) type SharedSource = Rc<RefCell<Source>>;
+
+/// How old the source's protocol is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Era {
+    WithoutEpochs,
+    WithoutTopicIds,
+    Current,
+}
+
+#[derive(Debug)]
+pub(crate) struct Source {
+    era: Era,
+    stream: Stream,
+    logs: Vec<SourceLog>,
+    recreations: u8,
+    delete_retention_ms: u64,
+    producers: Vec<(i64, BatchKind)>,
+    last_value: u64,
+    /// The groups' offset, and the number of that commit.
+    committed: Option<(i64, usize)>,
+    coordinator: i32,
+    /// When its clients act next; `None` once they have stopped.
+    next_step: Option<SimTime>,
+    outages: Outages,
+    observations: Vec<LinkObservation>,
+}
+
+impl Source {
+    /// Makes a source that already has records.
+    pub(crate) fn new(now: SimTime, mut stream: Stream) -> Self {
+        let mut source = Self {
+            era: *stream.pick(&[
+                Era::WithoutEpochs,
+                Era::WithoutTopicIds,
+                Era::Current,
+                Era::Current,
+            ]),
+            delete_retention_ms: if stream.one_in(4) {
+                stream.within(3_000..=15_000)
+            } else {
+                LONG_RETENTION_MS
+            },
+            stream,
+            logs: Vec::new(),
+            recreations: 0,
+            producers: vec![
+                (-1, BatchKind::Plain),
+                (900, BatchKind::Transactional),
+                (901, BatchKind::Transactional),
+            ],
+            last_value: 0,
+            committed: None,
+            coordinator: 1,
+            next_step: None,
+            outages: Outages::default(),
+            observations: Vec::new(),
+        };
+        for index in [INPUT, OUTPUT, TABLE] {
+            let to = if index == TABLE {
+                0
+            } else {
+                *source.stream.pick(&[0, 0, 7, (1 << 31) - 40, 5 << 32])
+            };
+            let epoch = *source.stream.pick(&[0, 3, 70_000]);
+            let log = source.new_log(to, epoch);
+            source.logs.push(log);
+            source.report(
+                index,
+                SourceEvent::Trimmed {
+                    to,
+                    is_unfetched: false,
+                },
+            );
+        }
+        if source.delete_retention_ms < LONG_RETENTION_MS {
+            source.report(TABLE, SourceEvent::Injected(FailureKind::Compacted));
+        }
+        for _ in 0..source.stream.magnitude(1..=150) {
+            source.step(now);
+        }
+        source
+    }
+
+    /// Gives a producer of the source the id that this cluster has issued.
+    pub(crate) fn collide(&mut self, id: i64, kind: BatchKind) {
+        if self.producers.iter().all(|(known, _)| *known != id) {
+            self.producers.push((id, kind));
+        }
+    }
+
+    /// Stops the clients, and ends their transactions.
+    pub(crate) fn drain(&mut self, now: SimTime) {
+        self.next_step = None;
+        for index in 0..self.logs.len() {
+            for producer in self.logs[index].open() {
+                self.end_transaction(now, index, producer);
+            }
+        }
+    }
+
+    /// Appends a batch outside any transaction, even if the clients have stopped.
+    pub(crate) fn write(&mut self, now: SimTime, index: usize) {
+        self.produce(now, index, (-1, BatchKind::Plain));
+    }
+
+    /// Returns the offsets of each partition.
+    pub(crate) fn ranges(&self) -> Vec<Range<i64>> {
+        self.logs.iter().map(|it| it.start..it.end).collect()
+    }
+
+    pub(crate) fn epoch(&self, index: usize) -> i32 {
+        self.logs[index].epoch()
+    }
+
+    fn step(&mut self, now: SimTime) {
+        self.next_step = Some(now.plus_millis(self.stream.magnitude(10..=500)));
+        let index = self.stream.index(self.logs.len());
+        let open = self.logs[index].open();
+        if self.stream.one_in(6) {
+            let offset = self.logs[INPUT].end;
+            self.committed = Some((offset, self.committed.map_or(0, |(_, number)| number + 1)));
+            self.observations
+                .push(LinkObservation::SourceCommit(offset));
+        } else if !open.is_empty() && self.stream.one_in(2) {
+            let producer = *self.stream.pick(&open);
+            self.end_transaction(now, index, producer);
+        } else if index <= TABLE || self.logs[index].end > 0 || self.stream.one_in(8) {
+            // An added partition stays empty for a while.
+            let producer = *self.stream.pick(&self.producers);
+            self.produce(now, index, producer);
+        }
+    }
+
+    fn produce(&mut self, now: SimTime, index: usize, (producer, kind): (i64, BatchKind)) {
+        let records = Vec::from_iter((0..self.stream.magnitude(1..=5)).map(|_| {
+            self.last_value += 1;
+            let is_tombstone = index == TABLE && self.stream.one_in(4);
+            Record {
+                key: self.stream.magnitude(1..=40),
+                value: (!is_tombstone).then_some(self.last_value),
+            }
+        }));
+        let batch = self.logs[index].append(now, producer, kind, &records);
+        self.report(index, SourceEvent::Appended(batch));
+    }
+
+    fn end_transaction(&mut self, now: SimTime, index: usize, producer: i64) {
+        let kind = *self
+            .stream
+            .pick(&[BatchKind::Commit, BatchKind::Commit, BatchKind::Abort]);
+        let batch = self.logs[index].append(now, producer, kind, &[]);
+        self.report(index, SourceEvent::Appended(batch));
+    }
+
+    fn new_log(&mut self, start: i64, epoch: i32) -> SourceLog {
+        SourceLog::new(
+            start,
+            self.any_broker(),
+            (self.era != Era::WithoutEpochs).then_some(epoch),
+        )
+    }
+
+    fn any_broker(&mut self) -> i32 {
+        1 + self.stream.index(BROKERS as usize) as i32
+    }
+
+    fn report(&mut self, index: usize, event: SourceEvent) {
+        self.observations
+            .push(LinkObservation::Source(index, event));
+    }
+
+    const fn topic_id(&self, index: usize) -> Uuid {
+        Uuid::from_random(match index {
+            OUTPUT => [self.recreations.wrapping_add(3); 16],
+            TABLE => [2; 16],
+            _ => [1; 16],
+        })
+    }
+}
