@@ -95,3 +95,23 @@ groups:
         for: 5m
         annotations:
           description: Listed controllers do not vote, so one failure stops the quorum. Add them to the voter set. Run seedlog cluster status for details.
+      - alert: SeedlogMirrorFailed
+        expr: max(seedlog_condition{kind="mirror_failed"}) == 1
+        for: 1m
+        annotations:
+          description: A mirror partition no longer follows its source, and keeps its records. Run seedlog link status for details.
+      - alert: SeedlogLinkSourceUnreachable
+        expr: max(seedlog_condition{kind="source_unreachable"}) == 1
+        for: 5m
+        annotations:
+          description: A link cannot use its source. Check the source, and the link's file. Run seedlog link status for details.
+      - alert: SeedlogLinkSourceWritten
+        expr: max(seedlog_condition{kind="source_written"}) == 1
+        for: 1m
+        annotations:
+          description: A link's source has records above a cutover offset, which are not copied. Move its remaining producers. Run seedlog link status for details.
+      - alert: SeedlogMirrorBehind
+        expr: max by (link) (seedlog_mirror_behind_seconds or seedlog_link_group_offsets_age_seconds) > 300 or count by (link) (seedlog_mirror_state{state="mirroring"} unless ignoring (state, cause) seedlog_mirror_lag)
+        for: 5m
+        annotations:
+          description: A link's records or group offsets are minutes old, or its lag is unknown, so a failover would lose or repeat more. Run seedlog link status for details.

@@ -262,7 +262,12 @@ impl Fetcher {
                 response.and_then(|it| SourceFetch::decode(it.version, &it.frame)),
             ),
         };
-        let partitions = || fetch.iter().flat_map(|it| &it.partitions);
+        let partitions = || {
+            fetch
+                .iter()
+                .flat_map(|it| &it.partitions)
+                .filter(|it| it.topic.0.len() <= requests::NAME_BYTES_MAX)
+        };
         let bytes: usize = partitions().map(|it| it.records.len()).sum();
         host.shared.charge(host.env.io.now.instant, bytes);
         let throttle_ms = fetch

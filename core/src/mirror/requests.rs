@@ -19,6 +19,8 @@ use crate::{
 
 pub(super) const EARLIEST: i64 = -2;
 pub(super) const LATEST: i64 = -1;
+/// A longer name is that of no topic, and would be slow to compare for each of its partitions.
+pub(super) const NAME_BYTES_MAX: usize = 249;
 const CONSUMER: i32 = -1;
 const PARTITION_BYTES_MAX: i32 = 4 << 20;
 
@@ -118,6 +120,9 @@ pub(super) fn fetch(
 }
 
 fn results(topic: &KafkaString, rows: impl Iterator<Item = (i32, i16, Offset)>) -> Offsets {
+    if topic.len() > NAME_BYTES_MAX {
+        return Offsets::new();
+    }
     let topic = TopicName::new(topic.as_str());
     Offsets::from_iter(rows.map(|(partition, code, offset)| {
         (

@@ -206,6 +206,7 @@ impl View<'_> {
             topic_id: topic.topic_id,
             source_id: topic.source_id,
             partition: index,
+            phase: topic.phase,
             state,
             failure: record.failure,
             skipped: record.skipped,

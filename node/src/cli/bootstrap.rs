@@ -204,6 +204,19 @@ impl Bootstrap {
         }
     }
 
+    /// For another cluster, which gets none of this one's credentials.
+    pub(super) fn for_other(
+        &self,
+        addresses: &str,
+        properties: OverrideMap,
+    ) -> Result<Self, String> {
+        Ok(Self {
+            bootstrap_server: servers(addresses)?,
+            timeout_ms: self.timeout_ms,
+            command_config: Some(client_settings(properties)?),
+        })
+    }
+
     /// Takes the properties in place of those of `--command-config`.
     pub(super) fn configure(&mut self, properties: OverrideMap) -> Result<(), String> {
         self.command_config = Some(client_settings(properties)?);

@@ -31,6 +31,7 @@ mod group_config;
 mod inputs;
 mod json;
 mod kafka;
+mod link;
 mod listing;
 mod output;
 mod produce;
@@ -92,6 +93,9 @@ enum Command {
     /// List, show, register and check schemas in a schema registry
     #[command(subcommand)]
     Schema(schema::SchemaCommand),
+    /// Mirror topics from Kafka or another cluster with the same offsets, cut over, and go back
+    #[command(subcommand)]
+    Link(link::LinkCommand),
     /// Add, remove and list ACLs
     #[command(subcommand)]
     Acl(acl::AclCommand),
@@ -286,6 +290,7 @@ fn execute(command: Command) -> ExitCode {
         Command::Recover(args) => recover::run(&args),
         Command::Replay(args) => replay::run(&args),
         Command::Schema(command) => exit_status(schema::run(&command)),
+        Command::Link(command) => exit_status(block_on(link::run(&command))),
         Command::Acl(command) => exit_status(block_on(acl::run(&command))),
         Command::User(command) => exit_status(block_on(user::run(&command))),
         Command::Quota(command) => exit_status(block_on(quota::run(&command))),

@@ -14,6 +14,7 @@ mod groups;
 mod healing;
 mod inspection;
 mod kafka_tools;
+mod linking;
 mod running;
 mod schema_cli;
 mod scripting;

@@ -6,7 +6,7 @@
 //! `broker.session.timeout.ms`, `--seed=N`. `SEEDLOG_BIN` overrides the binary under test. Each scenario prints the longest time
 //! for which a partition acknowledged nothing. `--upgrade` runs the upgrade scenarios instead, from the release that
 //! `SEEDLOG_OLD_BIN` names. `--security` runs those of TLS and SASL, `--corruption` those of corrupt files, and `--beside-kafka`
-//! those that run on Apache Kafka too. `--tiered` runs those of tiered storage, which need SeaweedFS.
+//! those that run on Apache Kafka too. `--tiered` runs those of tiered storage, which need SeaweedFS, and `--linking` those of links from Kafka.
 
 mod acls;
 mod compacted;
@@ -16,6 +16,7 @@ mod growth;
 mod hosts;
 mod java;
 mod kafka_parity;
+mod linking;
 mod load;
 mod log_shapes;
 mod lone_survivor;
@@ -56,7 +57,7 @@ struct Arguments {
 fn main() -> ExitCode {
     let Some(arguments) = arguments() else {
         eprintln!(
-            "expected words, --session-timeout=MS, --seed=N, --upgrade, --security, --corruption, --beside-kafka, --tiered"
+            "expected words, --session-timeout=MS, --seed=N, --upgrade, --security, --corruption, --beside-kafka, --tiered, --linking"
         );
         return ExitCode::from(2);
     };
@@ -110,6 +111,7 @@ fn arguments() -> Option<Arguments> {
             Some(("--seed", value)) => found.seed = value.parse().ok()?,
             None if word == "--upgrade" => found.scenarios = upgrade::scenarios(),
             None if word == "--corruption" => found.scenarios = &corruption::ALL,
+            None if word == "--linking" => found.scenarios = &linking::ALL,
             None if word == "--tiered" => found.scenarios = &tiering::ALL,
             None if word == "--security" => found.scenarios = &security::ALL,
             None if word == "--beside-kafka" => found.scenarios = &kafka_parity::ALL,

@@ -16,7 +16,7 @@ use crate::{
     ids::Uuid,
     protocol::{
         ErrorCode,
-        linking::{FailureKind, LinkAction, LinkCommand, LinkSpec, Phase},
+        linking::{Failure, FailureKind, LinkAction, LinkCommand, LinkSpec, Phase},
     },
 };
 
@@ -220,12 +220,8 @@ fn resume(image: &MetadataImage, link: &mut LinkV1) -> Vec<Vec<Record>> {
         .filter(|it| !it.phase.is_stopped())
     {
         let has_id = topic.source_id != Uuid::ZERO;
-        // The resync may have unpinned the cluster id, and nothing else identifies such a topic.
-        if topic.phase == Phase::Resyncing && !has_id {
-            continue;
-        }
-        groups
-            .extend((topic.phase != Phase::Mirroring).then(|| with_phase(topic, Phase::Mirroring)));
+        // A resync may have unpinned the cluster id, and nothing else identifies such a topic.
+        let is_unidentified = topic.phase == Phase::Resyncing && !has_id;
         for key in topic.partitions() {
             let mut partition = image.links.partition(key).into_owned();
             // Only failures that the leader is sure to find again.
@@ -235,8 +231,16 @@ fn resume(image: &MetadataImage, link: &mut LinkV1) -> Vec<Vec<Record>> {
                 FailureKind::ClusterChanged | FailureKind::OldFormat | FailureKind::Corrupt => true,
             });
             partition.version = partition.version.wrapping_add(1);
-            groups.extend(retried.map(|_| vec![partition.into()]));
+            if is_unidentified {
+                partition.failure.get_or_insert(Failure {
+                    kind: FailureKind::TopicRecreated,
+                    offset: partition.complete.0,
+                });
+            }
+            groups.extend((retried.is_some() || is_unidentified).then(|| vec![partition.into()]));
         }
+        groups
+            .extend((topic.phase != Phase::Mirroring).then(|| with_phase(topic, Phase::Mirroring)));
     }
     groups
 }

@@ -20,8 +20,66 @@ fn samples() -> Vec<Record> {
         credential_samples(),
         balancing_samples(),
         access_samples(),
+        link_samples(),
     ]
     .concat()
+}
+
+fn link_samples() -> Vec<Record> {
+    use crate::protocol::linking::{Cutover, Failure, FailureKind, LinkSpec, Phase, Skipped};
+    let (id, topic_id) = (Uuid([0xbb; 16]), Uuid([0xaa; 16]));
+    let spec = LinkSpec {
+        source: "s".into(),
+        topics: "t".into(),
+        groups: "g".into(),
+    };
+    let link = LinkV1 {
+        version: 1,
+        cluster_id: Some("c".into()),
+        is_paused: true,
+        ..LinkV1::new(id, "n", spec)
+    };
+    let topic = MirrorTopicV1 {
+        topic_id,
+        link_id: id,
+        source_id: Uuid([0xcc; 16]),
+        phase: Phase::FailedOver,
+        first_epochs: vec![Epoch(1)],
+        cutover_epochs: vec![Epoch(2)],
+    };
+    let partition = MirrorPartitionV1 {
+        topic_id,
+        partition_id: 1,
+        version: 2,
+        epochs: vec![SourceEpochV1 {
+            epoch: Epoch(3),
+            from: 4,
+            base: 5,
+        }],
+        start: 6,
+        skipped: Some(Skipped {
+            from: 7,
+            to: 8,
+            total: 9,
+        }),
+        complete: (10, 11),
+        failure: Some(Failure {
+            kind: FailureKind::Compacted,
+            offset: 12,
+        }),
+        cutover: Some(Cutover {
+            offset: 13,
+            aborted: 14,
+            source_end: Some(15),
+            time_ms: 16,
+        }),
+    };
+    vec![
+        link.into(),
+        RemoveLinkV1 { id }.into(),
+        topic.into(),
+        partition.into(),
+    ]
 }
 
 fn balancing_samples() -> Vec<Record> {

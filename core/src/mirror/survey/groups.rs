@@ -7,7 +7,7 @@ use crate::{
     client::source::{SourceResponse, coordinator},
     controller::{image::MetadataImage, records::LinkV1},
     ids::{NodeId, Offset, TopicName, TopicPartition},
-    mirror::retain_matches,
+    mirror::{requests::NAME_BYTES_MAX, retain_matches},
     protocol::{
         ErrorCode,
         linking::{NoteKind, Phase},
@@ -81,7 +81,7 @@ impl Groups {
             self.listed.entry(group.clone()).or_default();
         }
         let mut groups = Vec::from_iter(std::mem::take(&mut self.listed));
-        groups.retain(|(name, _)| !name.is_empty() && !link.phase.is_stopped());
+        groups.retain(|(name, _)| (1..=0x7fff).contains(&name.len()) && !link.phase.is_stopped());
         if let Err(error) = retain_matches(&link.groups, &mut groups, |it| &it.0) {
             reading.lacks_groups = true;
             reading.notes.add(NoteKind::Waiting, error);
@@ -134,7 +134,11 @@ impl Groups {
             return Some(());
         }
         let mut offsets = GroupOffsets::new();
-        for topic in response.topics {
+        for topic in response
+            .topics
+            .into_iter()
+            .filter(|it| it.name.len() <= NAME_BYTES_MAX)
+        {
             let name = TopicName::new(topic.name.as_str());
             for row in topic.partitions {
                 let metadata = row.metadata.unwrap_or_default().to_string();
@@ -142,7 +146,7 @@ impl Groups {
                 if row.error_code != 0
                     && image.mirror_phase(name.as_str()) == Some(Phase::Promoting)
                 {
-                    on_error(&format!("group {group}"), row.error_code, reading);
+                    on_error(&format!("group {group:.300}"), row.error_code, reading);
                 } else if row.error_code == 0
                     && row.committed_offset >= 0
                     && self.has_room(name.as_str().len() + metadata.len(), reading)

@@ -90,7 +90,9 @@ impl Survey {
     ) -> Self {
         client.refresh();
         let stamp = SyncStamp {
-            metadata_offset: committed_end(host.env.cluster()),
+            // A forced quorum or a restore may lower the offset, but skips far more producer ids.
+            generation: committed_end(host.env.cluster())
+                .saturating_add(host.image().next_producer_id()),
             round: host.shared.next_id().cast_signed(),
         };
         Self {

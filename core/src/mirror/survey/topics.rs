@@ -8,7 +8,7 @@ use crate::{
     config::{ConfigSource, OverrideMap, validate_topic_overrides},
     controller::{
         decide::{
-            DecisionContext, invalid_topic_name, is_internal_topic,
+            DecisionContext, OFFSETS_TOPIC, invalid_topic_name, is_internal_topic,
             mirrors::{LinkChange, MIRRORED_CONFIGS, SourceTopic, sync_topic},
         },
         image::{MetadataImage, ResourceKind},
@@ -68,6 +68,15 @@ impl Topics {
             .decode::<MetadataRequestData>()
             .filter(|it| it.error_code == 0)?
             .topics;
+        if topics.iter().any(|it| {
+            name_of(it) == OFFSETS_TOPIC && it.partitions.iter().any(|it| it.leader_id < 0)
+        }) {
+            reading.lacks_groups = true;
+            reading.notes.add(
+                NoteKind::Waiting,
+                "some groups have no coordinator at the source".to_owned(),
+            );
+        }
         topics.retain(|it| {
             let name = name_of(it);
             let is_internal = it.is_internal && name != registry::TOPIC

@@ -15,7 +15,7 @@ use super::{
     balancing::{self, RawTaggedField},
     messages::{AlterPartitionReassignmentsRequestData, ListPartitionReassignmentsRequestData},
 };
-use crate::ids::{Offset, Uuid};
+use crate::ids::Uuid;
 
 const TAG: u32 = balancing::TAG + 1;
 const FIELD_BYTES_MAX: usize = 16 << 20;
@@ -99,7 +99,7 @@ impl LinkQuery {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct SyncStamp {
     /// It rises whenever another broker, or another incarnation, takes the link over.
-    pub(crate) metadata_offset: Offset,
+    pub(crate) generation: i64,
     pub(crate) round: i64,
 }
 

@@ -200,6 +200,8 @@ pub struct MirrorStatus {
     pub partition: i32,
     /// The state.
     pub state: MirrorState,
+    /// Its topic's phase.
+    pub phase: Phase,
     /// Why it failed. A failover keeps this.
     pub failure: Option<Failure>,
     /// The offsets that it never got.

@@ -136,7 +136,7 @@ async fn read(
     }
 }
 
-async fn read_frame(transport: &Transport, frame_bytes_max: usize) -> io::Result<Bytes> {
+pub(super) async fn read_frame(transport: &Transport, frame_bytes_max: usize) -> io::Result<Bytes> {
     let mut prefix = [0; FRAME_PREFIX_BYTES];
     let mut missing = &mut prefix[..];
     while !missing.is_empty() {

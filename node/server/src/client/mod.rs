@@ -1,6 +1,7 @@
 //! Kafka clients on tokio. Applications start at [`connect`]; [`Driver`] runs one of the core's client machines on real sockets.
 
 mod connection;
+mod link_files;
 mod runtime;
 #[doc(hidden)]
 pub mod schemas;
@@ -27,8 +28,8 @@ use tokio::{sync::mpsc, time};
 use self::connection::{Connection, ConnectionEvent};
 pub use self::runtime::{connect, connect_with};
 pub use self::security::{ClientSecurity, SecurityError};
-pub(crate) use self::transport::Transport;
 pub use self::unsent::Unsent;
+pub(crate) use self::{link_files::LinkFiles, transport::Transport};
 use crate::{
     Clock,
     oidc::TokenSource,

@@ -32,6 +32,14 @@ impl Transport {
         Ok(Self { socket, tls })
     }
 
+    pub(crate) fn into_parts(self) -> (TcpStream, Option<Box<Tls>>) {
+        (
+            self.socket,
+            self.tls
+                .map(|it| it.into_inner().unwrap_or_else(PoisonError::into_inner)),
+        )
+    }
+
     /// Reads at least one byte.
     pub(crate) async fn read(&self, target: &mut impl BufMut) -> io::Result<()> {
         let count = match &self.tls {

@@ -162,6 +162,7 @@ impl Server {
                     status,
                     store,
                     conditions,
+                    links,
                     ..
                 } = self.snapshot().await?;
                 let mut lags = Lags::local(&status);
@@ -173,6 +174,7 @@ impl Server {
                     Page {
                         status,
                         store,
+                        links,
                         conditions,
                         lags,
                     }

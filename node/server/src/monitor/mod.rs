@@ -19,6 +19,7 @@ use seedlog_core::{
     event::Event,
     ids::ConnectionId,
     protocol::health::Condition,
+    protocol::linking::LinkStatus,
     remote::StoreStatus,
     time::Instant,
 };
@@ -53,6 +54,7 @@ pub(crate) enum Query {
 #[derive(Debug)]
 pub(crate) struct Snapshot {
     pub(crate) store: Option<StoreStatus>,
+    pub(crate) links: Vec<LinkStatus>,
     pub(crate) conditions: Vec<Condition>,
     pub(crate) slow_followers: Vec<seedlog_core::ids::NodeId>,
     pub(crate) status: Status,

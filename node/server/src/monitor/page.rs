@@ -11,6 +11,7 @@ use seedlog_core::{
     controller::{decide::is_internal_topic, image::NO_LEADER},
     ids::NodeId,
     protocol::health::{Condition, ConditionKind},
+    protocol::linking::{LinkStatus, MirrorState},
     remote::StoreStatus,
 };
 
@@ -29,6 +30,7 @@ type Row<const N: usize> = (&'static str, [String; N]);
 pub(super) struct Page {
     pub(super) status: Status,
     pub(super) store: Option<StoreStatus>,
+    pub(super) links: Vec<LinkStatus>,
     pub(super) conditions: Vec<Condition>,
     pub(super) lags: Lags,
 }
@@ -91,6 +93,7 @@ impl Display for Page {
         self.brokers(f)?;
         self.groups(f)?;
         self.tiers(f)?;
+        self.mirrors(f)?;
         self.partitions(f)
     }
 }
@@ -250,6 +253,62 @@ impl Page {
         ];
         let note = "The tiered replicas on this broker. The largest upload lag comes first.";
         table(f, "Tiers", note, header, rows)
+    }
+
+    fn mirrors(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        if self.links.is_empty() {
+            return Ok(());
+        }
+        let mut all = Vec::from_iter(
+            self.links
+                .iter()
+                .flat_map(|link| link.partitions.iter().map(move |it| (link, it))),
+        );
+        all.sort_by_key(|(_, it)| {
+            (
+                it.state != MirrorState::Failed,
+                Reverse(it.lag().unwrap_or(i64::MAX)),
+            )
+        });
+        let rows = all.into_iter().map(|(link, it)| {
+            let number = |value: Option<i64>| {
+                value.map_or_else(|| "unknown".to_owned(), |it| it.to_string())
+            };
+            let (class, state) = match it.failure.filter(|_| it.state == MirrorState::Failed) {
+                Some(failure) => (
+                    "bad",
+                    format!("failed: {failure}; {}", failure.kind.remedy()),
+                ),
+                None => ("", it.state.name().to_owned()),
+            };
+            let leader = it.leader.as_ref();
+            (
+                class,
+                [
+                    link.name.clone(),
+                    format!("{}-{}", it.topic, it.partition),
+                    number(leader.map(|it| it.end)),
+                    number(it.source_end),
+                    number(leader.and_then(|it| Some(it.behind_ms? / 1_000))),
+                    state,
+                ],
+            )
+        });
+        let header = [
+            "Link",
+            "Partition",
+            "End",
+            "Source end",
+            "Seconds behind",
+            "State",
+        ];
+        table(
+            f,
+            "Mirrors",
+            "The mirror partitions that this broker leads.",
+            header,
+            rows,
+        )
     }
 
     fn partitions(&self, f: &mut Formatter<'_>) -> fmt::Result {

@@ -8,7 +8,9 @@ mod writer;
 use std::{collections::VecDeque, fmt, sync::Arc};
 
 use seedlog_core::{
-    broker::{Broker, BrokerConfig, CompressedProduce, Identity, Input, Output, schemas},
+    broker::{
+        Broker, BrokerConfig, CompressedProduce, Identity, Input, Output, mirroring, schemas,
+    },
     config::OverrideMap,
     ids::ConnectionId,
     protocol::Listener,
@@ -103,6 +105,9 @@ pub fn apply(broker: &mut Broker, call: Call) {
             }
         }
         Call::Store(now, id, result) => broker.on_store_result(now, id, &result),
+        Call::DialFailed(connection, reason) => {
+            mirroring::on_dial_failed(broker, connection, &reason)
+        }
         Call::Schemas(now, id, command) => schemas::submit(broker, now, id, command),
         _ => unreachable!("the node knows every call of its core"),
     }

@@ -1,4 +1,4 @@
-//! Opens outbound connections to other nodes.
+//! Opens outbound connections to other nodes, and to the sources of cluster links.
 
 use std::{
     cell::RefCell,
@@ -9,7 +9,15 @@ use std::{
     task::{Context, Poll, Waker},
 };
 
-use seedlog_core::{broker::Input, ids::ConnectionId};
+use seedlog_core::{
+    broker::{
+        Input,
+        mirroring::{self, DialledLink},
+    },
+    client::Address,
+    ids::ConnectionId,
+    recording::Call,
+};
 use tokio::{
     net::TcpStream,
     task::{AbortHandle, spawn_local},
@@ -17,6 +25,7 @@ use tokio::{
 
 use super::{Shard, connection::Connection, tls_offload::Transport};
 use crate::{
+    client::LinkFiles,
     machine::Machine,
     resolver,
     tls::{Connector, Tls},
@@ -29,6 +38,7 @@ struct DialRequest {
     port: u16,
     frame_bytes_max: usize,
     tls: Option<Connector>,
+    link: Option<(LinkFiles, DialledLink)>,
 }
 
 /// Connection attempts in progress.
@@ -61,6 +71,11 @@ async fn connect<M: Machine + 'static>(shard: Rc<RefCell<Shard<M>>>, request: Di
             let mut shard = shard.borrow_mut();
             shard.log_tls_failure(None, &format!("{}:{}", request.host, request.port), &error);
             if shard.dials.under_way.remove(&id).is_some() {
+                if request.link.is_some() {
+                    shard
+                        .machine
+                        .update(Call::DialFailed(id, error.to_string()));
+                }
                 shard.turn(|shard| shard.feed(Input::Closed { connection: id }));
             }
             return;
@@ -70,6 +85,16 @@ async fn connect<M: Machine + 'static>(shard: Rc<RefCell<Shard<M>>>, request: Di
 }
 
 async fn open(request: &DialRequest) -> io::Result<(TcpStream, Option<Box<Tls>>)> {
+    if mirroring::is_source(request.id) {
+        let (files, link) = request
+            .link
+            .as_ref()
+            .ok_or(io::ErrorKind::ConnectionAborted)?;
+        let transport = files
+            .connect(link, Address::new(&request.host, request.port))
+            .await;
+        return Ok(transport.map_err(io::Error::other)?.into_parts());
+    }
     let stream = resolver::connect(&request.host, request.port).await?;
     let tls = match &request.tls {
         Some(connector) => Some(connector.connect(&stream, &request.host).await?),
@@ -116,7 +141,12 @@ impl<M: Machine> Shard<M> {
         port: u16,
         frame_bytes_max: usize,
     ) {
+        let link = self
+            .machine
+            .as_broker()
+            .and_then(|it| mirroring::dialled_link(it, id));
         self.dials.requests.push_back(DialRequest {
+            link: link.map(|it| (self.security.link_files.clone(), it)),
             id,
             host,
             port,

@@ -2,7 +2,7 @@
 //!
 //! Responses from other nodes never wait, so clients cannot starve replication. The machine bounds their number and size.
 
-use seedlog_core::{config::MemoryBudget, ids::ConnectionId};
+use seedlog_core::{broker::mirroring::is_source, config::MemoryBudget, ids::ConnectionId};
 
 use super::{Limits, Shard, buffers::READ_BYTES, connection::Origin};
 use crate::machine::Machine;
@@ -141,6 +141,26 @@ impl<M: Machine> Shard<M> {
         }
         for (id, _) in slow {
             self.drop_connection(id);
+        }
+        self.drop_oversized_responses();
+    }
+
+    /// A link requests little from each source broker, but must accept a large batch from any. The largest response may go on.
+    fn drop_oversized_responses(&mut self) {
+        let limit = self.limits.partial_bytes_max;
+        if self.memory.partial_bytes <= limit {
+            return;
+        }
+        let sources = self.connections.iter().filter(|(id, _)| is_source(**id));
+        let mut sizes = Vec::from_iter(sources.map(|(id, it)| (it.memory, *id)));
+        sizes.sort_unstable();
+        sizes.pop();
+        let mut total = 0;
+        for (bytes, id) in sizes {
+            total += bytes;
+            if total > limit {
+                self.drop_connection(id);
+            }
         }
     }
 

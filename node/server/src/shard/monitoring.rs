@@ -3,7 +3,7 @@
 use std::{cell::RefCell, rc::Rc};
 
 use seedlog_core::{
-    broker::{Input, LimitUsage},
+    broker::{Input, LimitUsage, mirroring},
     recording::Call,
 };
 
@@ -85,6 +85,7 @@ impl<M: Machine> Shard<M> {
         Some(Snapshot {
             status: broker.status()?,
             store: broker.store_status(),
+            links: mirroring::status(broker, self.now),
             conditions: broker.conditions(),
             slow_followers: broker.slow_followers(),
             connections: self.connections.len(),

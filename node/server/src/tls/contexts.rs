@@ -25,6 +25,7 @@ use super::{
     stores::Sources,
     trust::NO_SYSTEM_CA,
 };
+use crate::client::LinkFiles;
 use crate::oidc::Issuer;
 
 /// A configuration that follows its files.
@@ -189,6 +190,7 @@ pub(crate) struct NodeSecurity {
     to_controllers: Option<Connector>,
     /// By listener index.
     issuers: Vec<(usize, Arc<Issuer>)>,
+    pub(crate) link_files: LinkFiles,
 }
 
 impl NodeSecurity {
@@ -206,7 +208,10 @@ impl NodeSecurity {
                 })
                 .transpose()
         }
-        let mut security = Self::default();
+        let mut security = Self {
+            link_files: LinkFiles::new(&config.properties),
+            ..Self::default()
+        };
         for (index, listener) in config.listeners.iter().enumerate() {
             if uses_bearer_tokens(&config.properties, &listener.name) {
                 let issuer = Issuer::load(&config.properties, &listener.name)

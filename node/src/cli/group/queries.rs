@@ -32,7 +32,9 @@ impl<'a> Queries<'a> {
         })
     }
 
-    pub(super) async fn groups(&mut self) -> Result<BTreeMap<String, GroupListing>, CommandError> {
+    pub(in crate::cli) async fn groups(
+        &mut self,
+    ) -> Result<BTreeMap<String, GroupListing>, CommandError> {
         match self.coordinators.call(AdminRequest::ListGroups).await? {
             AdminResponse::Groups(groups) => Ok(groups),
             _ => Err(unexpected()),
@@ -84,7 +86,7 @@ impl<'a> Queries<'a> {
         }
     }
 
-    pub(super) async fn committed(&mut self, group: &str) -> Result<Offsets, CommandError> {
+    pub(in crate::cli) async fn committed(&mut self, group: &str) -> Result<Offsets, CommandError> {
         let request = AdminRequest::FetchOffsets {
             group: group.to_owned(),
         };
@@ -94,7 +96,7 @@ impl<'a> Queries<'a> {
         }
     }
 
-    pub(super) async fn commit(
+    pub(in crate::cli) async fn commit(
         &mut self,
         group: &str,
         offsets: Offsets,

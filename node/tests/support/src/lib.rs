@@ -8,6 +8,7 @@ pub mod client;
 pub mod data;
 pub mod features;
 pub mod issuer;
+pub mod linking;
 pub mod links;
 pub mod paths;
 pub mod preload;

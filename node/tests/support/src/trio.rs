@@ -185,9 +185,9 @@ impl Trio {
         }
     }
 
-    /// Starts Apache Kafka on every node instead.
+    /// Starts Apache Kafka instead, on every node that does not run.
     pub fn start_kafka(&mut self, distribution: &Path) {
-        for node in &mut self.nodes {
+        for node in self.nodes.iter_mut().filter(|it| it.process.is_none()) {
             node.process = Some(node.site.launch_kafka(distribution));
         }
         for address in self.addresses() {

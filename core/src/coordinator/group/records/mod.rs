@@ -125,7 +125,7 @@ impl Value for CommittedOffset {
             writer.i64(self.expire_timestamp);
         }
         if let Some(stamp) = &self.mirrored {
-            let stamp = [stamp.metadata_offset, stamp.round].map(i64::to_be_bytes);
+            let stamp = [stamp.generation, stamp.round].map(i64::to_be_bytes);
             writer.end_with_tags(&[(0, &self.topic_id.0), (MIRRORED_TAG, stamp.as_flattened())]);
         } else {
             writer.end_with_tag(self.topic_id != Uuid::ZERO, |tag| tag.raw(&self.topic_id.0));
@@ -148,11 +148,8 @@ impl Value for CommittedOffset {
             if tag == 0 {
                 value.topic_id = Uuid(field.fixed()?);
             } else if tag == MIRRORED_TAG {
-                let (metadata_offset, round) = (field.i64()?, field.i64()?);
-                value.mirrored = Some(Box::new(SyncStamp {
-                    metadata_offset,
-                    round,
-                }));
+                let (generation, round) = (field.i64()?, field.i64()?);
+                value.mirrored = Some(Box::new(SyncStamp { generation, round }));
             }
             Ok(())
         })?;

@@ -1,5 +1,6 @@
 //! The body of `/metrics`.
 
+mod links;
 mod remote;
 
 use std::{fmt, sync::Arc};
@@ -55,6 +56,7 @@ impl Collector for Scrape {
         out.remote_logs(status)?;
         out.store(self.snapshot.store.as_ref())?;
         out.conditions(&self.snapshot.conditions)?;
+        out.links(&self.snapshot.links)?;
         out.scrub(status)?;
         out.groups(status, &self.lags)?;
         out.shares(&status.shares, &self.lags)

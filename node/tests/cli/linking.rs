@@ -1,0 +1,424 @@
+//! `seedlog link` between two Seedlog clusters.
+
+use std::{
+    env, fs,
+    process::{Command, Stdio},
+};
+
+use seedlog_core::{
+    protocol::{
+        ErrorCode,
+        linking::LinkQuery,
+        messages::{OffsetCommitRequestData, offset_commit_request::OffsetCommitRequestTopic},
+    },
+    recording::Reader,
+};
+use seedlog_test_support::{
+    broker::{Process, Site, free_ports, http},
+    features::{commit, committed, eventually, text},
+    linking::{Side, Writer, assert_absent},
+    paths::{self, temp_dir},
+    raw::Connection,
+    security::{Certificates, PASSWORD, jaas, login},
+};
+use tempfile::TempDir;
+
+use crate::{groups::column, running::wait_until};
+
+const SETTINGS: &str = "seedlog.link.sync.interval.ms=100\noffsets.topic.num.partitions=1\ntransaction.state.log.num.partitions=1\n\
+    group.initial.rebalance.delay.ms=0\nseedlog.http.listener=127.0.0.1:0\n";
+
+struct Node {
+    process: Option<Process>,
+    site: Site,
+    directory: TempDir,
+}
+
+impl Node {
+    fn start(more: &str) -> (Self, Side) {
+        let directory = temp_dir();
+        let site = Site::new(directory.path(), None, &format!("{SETTINGS}{more}"));
+        let side = Side(vec![site.address()]);
+        (
+            Self {
+                process: Some(site.start()),
+                site,
+                directory,
+            },
+            side,
+        )
+    }
+
+    fn kill(&mut self) {
+        self.process.take().unwrap().kill();
+    }
+
+    fn stop(&mut self) {
+        assert!(self.process.take().unwrap().stop().success());
+    }
+
+    fn restart(&mut self) {
+        self.process = Some(self.site.start());
+    }
+
+    fn await_metric(&self, sample: &str) {
+        wait_until(sample, || http(&self.site, "/metrics").contains(sample));
+    }
+}
+
+#[test]
+fn book_moves_topics_and_groups_and_returns_them() {
+    let ((_source, old), (target, new)) = (Node::start(""), Node::start(""));
+    old.ok("topic create t --config retention.ms=-1 --config flush.ms=5");
+    let mut writer = Writer::new(&old, "t", Some("id"));
+    writer.transact("a b c", true);
+    writer.transact("aborted", false);
+    assert_eq!(old.read("t -g g -n 2"), "a b");
+
+    let printed = new.follow_book("Mirror", &old);
+    assert!(
+        printed.contains("flush.ms=5 does not carry over"),
+        "{printed}"
+    );
+    assert_eq!(new.assert_mirrors(&old, "t", 0), 4);
+    assert!(new.ok("topic describe t").contains("retention.ms=-1"));
+    for line in [
+        "produce -t t",
+        "topic trim t --all",
+        "topic alter t --partitions 2",
+        "topic alter t --config retention.ms=1",
+    ] {
+        new.fails(line, "POLICY_VIOLATION");
+    }
+    new.fails("link delete old", "still has mirror topics");
+    new.fails("link promote old --wait 0", "cancelled");
+    new.await_status("t", "state", "mirroring");
+
+    new.follow_book("Cut over", &old);
+    let mut writer = Writer::new(&new, "t", Some("id"));
+    writer.transact("aborted", false);
+    writer.transact("d e", true);
+    assert_eq!(new.read("t -g g -n 2"), "c d");
+
+    assert!(
+        new.follow_book("Go back", &old)
+            .contains("differ from 8 on")
+    );
+    new.produce("t", "f");
+    new.follow_book("Go back", &old);
+    assert_eq!([old.read("t"), old.read("t -g g")], ["a b c d e f", "e f"]);
+    target.await_metric(r#"condition{kind="source_written"} 1"#);
+    old.produce("t", "other");
+    new.produce("t", "g");
+    new.fails("link copy-back old", "other records in t-0 from offset 9");
+    new.follow_book("Finish", &old);
+    target.await_metric(r#"condition{kind="source_written"} 0"#);
+    assert_eq!(new.read("t"), "a b c d e f g");
+}
+
+#[test]
+fn failover_aborts_open_transactions_and_the_old_primary_returns_as_a_standby() {
+    let ((mut source, old), data) = (Node::start(""), temp_dir());
+    let options = [
+        "--brokers",
+        "3",
+        "--override",
+        "seedlog.link.sync.interval.ms=100",
+    ];
+    let target = Process::dev(data.path(), &options, Stdio::null());
+    let new = Side(target.addresses().to_vec());
+    old.ok("topic create t");
+    let mut first = Writer::new(&old, "t", None);
+    first.write("a b");
+    commit(old.0[0], "t", 1);
+    new.follow_book("Mirror", &old);
+    Writer::new(&old, "t", Some("id")).write("open");
+    // The group's output may be in the open transaction.
+    commit(old.0[0], "t", 2);
+    wait_until("the offsets wait", || {
+        new.ok("link status old")
+            .contains("has yet to reach offset 3")
+    });
+    new.await_status("t", "end_offset", 3);
+    let mut local = Writer::new(&new, "t", Some("id"));
+    new.call(3, &local.add_partition().unwrap(), |it| {
+        it.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code
+            - ErrorCode::PolicyViolation.code()
+    });
+
+    source.kill();
+    new.await_status("t", "lag", ());
+    new.fails("link status old --check", "unknown");
+    let printed = new.follow_book("Fail over", &old);
+    assert!(
+        printed
+            .lines()
+            .any(|it| it.split_whitespace().eq(["t", "0", "3", "0", "1"])),
+        "{printed}"
+    );
+    assert_eq!(local.state.producer_id, first.state.producer_id);
+    local.transact("c d", true);
+    assert_eq!(new.read("t"), "a b c d");
+    assert_eq!(committed(new.0[0]), Some(1));
+
+    new.follow_book("Finish", &old);
+    source.restart();
+    old.ok("topic delete t");
+    old.follow_book("Mirror", &new);
+    assert_eq!(old.assert_mirrors(&new, "t", 0), 5);
+}
+
+#[test]
+fn mirror_follows_partitions_configs_and_the_log_start_but_yields_to_local_state() {
+    let ((_source, old), (mut target, new)) = (Node::start(""), Node::start(""));
+    old.ok("topic create t");
+    let mut writer = Writer::new(&old, "t", None);
+    writer.write("a b");
+    writer.write("c d");
+    old.ok("topic trim t -p 0 --before-offset 3");
+    commit(old.0[0], "t", 4);
+    old.produce("taken", "theirs");
+    new.produce("taken", "ours");
+    let printed = new.ok(&format!("link create old --source {}", old.servers()));
+    assert!(printed.contains("topic taken is not mirrored"), "{printed}");
+    new.fails("link promote old", "topic taken is not mirrored");
+    new.assert_mirrors(&old, "t", 0);
+    eventually("the offset", || committed(new.0[0]));
+    commit(new.0[0], "t", 3);
+
+    target.kill();
+    writer.write("e f");
+    old.ok("topic trim t --all");
+    old.ok("topic alter t --partitions 2 --config retention.bytes=77777");
+    old.produce("t -p 1", "g");
+    target.restart();
+    new.await_status("t", "skipped_offsets", 2);
+    assert_eq!([0, 1].map(|it| new.assert_mirrors(&old, "t", it)), [0, 1]);
+    assert!(new.ok("topic describe t").contains("retention.bytes=77777"));
+    wait_until("the group's turn", || {
+        new.ok("link status old").contains("is in use here")
+    });
+    assert_eq!(
+        (committed(new.0[0]), &*new.read("taken")),
+        (Some(3), "ours")
+    );
+}
+
+#[test]
+fn throttled_copy_shows_its_progress_and_expires_only_after_the_cutover() {
+    let settings =
+        "seedlog.link.fetch.max.bytes.per.second=100000\nlog.retention.check.interval.ms=20";
+    let ((_source, old), (_target, new)) = (Node::start(""), Node::start(settings));
+    old.ok("topic create t --config retention.ms=1");
+    let mut writer = Writer::new(&old, "t", None);
+    for _ in 0..40 {
+        writer.write(&"x".repeat(5_000));
+    }
+    let printed = new.follow_book("Mirror", &old);
+    assert!(printed.contains("partitions caught up, lag"), "{printed}");
+    assert_eq!(new.assert_mirrors(&old, "t", 0), 40);
+    new.follow_book("Fail over", &old);
+    wait_until("retention", || new.leader("t", 0).0 == [40, 40]);
+}
+
+#[test]
+fn changed_source_stops_the_partition_until_a_confirmed_resync() {
+    let ((_source, old), (target, new)) = (Node::start(""), Node::start(""));
+    old.produce("recreated", "a");
+    old.produce("deleted", "a");
+    new.follow_book("Mirror", &old);
+    new.ok("link pause old");
+    old.ok("topic delete recreated deleted");
+    old.produce("recreated", "x y z");
+    old.ok("topic trim recreated -p 0 --before-offset 2");
+    new.ok("link resume old");
+
+    new.await_status("recreated", "cause", "topic_recreated");
+    new.await_status("deleted", "cause", "topic_deleted");
+    target.await_metric(r#"state="failed",cause="topic_recreated"} 1"#);
+    target.await_metric(r#"condition{kind="mirror_failed"} 1"#);
+    assert!(http(&target.site, "/").contains("failed: the topic was recreated"));
+    assert_eq!(column(&new.ok("link list"), "STATE"), ["failed"]);
+    new.fails("link promote old", "does not follow the source");
+    new.fails("link resync old", "--accept-data-loss");
+    assert_eq!(new.read("recreated"), "a");
+    new.fails("link resync old --accept-data-loss", "does not offer all");
+    assert_eq!(new.assert_mirrors(&old, "recreated", 0), 1);
+    assert_eq!(new.read("deleted"), "a");
+}
+
+#[test]
+fn registry_waits_for_the_cutover_and_skips_ids_after_a_failover() {
+    let addresses: [_; 2] = free_ports();
+    let [(source, old), (_target, new)] =
+        addresses.map(|it| Node::start(&format!("seedlog.schema.registry.listener={it}")));
+    let register = |at: usize, kind: &str| {
+        let file = source.directory.path().join("schema.avsc");
+        fs::write(&file, format!("\"{kind}\"")).unwrap();
+        let line = format!(
+            "seedlog schema register {kind} {} --timeout-ms 2000 --schema-registry http://{}",
+            file.display(),
+            addresses[at]
+        );
+        old.shell(&line).map(|it| it.trim().parse::<i32>().unwrap())
+    };
+    assert_eq!(register(0, "int"), Ok(1));
+    new.follow_book("Mirror", &old);
+    assert!(register(1, "long").unwrap_err().contains("is a mirror"));
+    new.follow_book("Fail over", &old);
+    assert_eq!(register(1, "int"), Ok(1));
+    assert!(register(1, "long").unwrap() > 100);
+}
+
+#[test]
+fn secrets_stay_in_the_links_file() {
+    let (files, directory, [plain, secure]) = (Certificates::generate(), temp_dir(), free_ports());
+    let settings = format!(
+        "listeners=PLAINTEXT://{plain},SASL_SSL://{secure}\nsasl.enabled.mechanisms=PLAIN\n{}listener.name.sasl_ssl.plain.sasl.jaas.config={}",
+        files.key_store("node"),
+        jaas(
+            "PLAIN",
+            "link",
+            PASSWORD,
+            &format!("user_link=\"{PASSWORD}\"")
+        )
+    );
+    let (_source, old) = (
+        Site::with(directory.path(), plain, &settings).start(),
+        Side(vec![plain]),
+    );
+    let recordings = files.directory().join("recordings");
+    let (mut target, new) = Node::start(&format!(
+        "seedlog.link.config.dir={}\nseedlog.record.dir={}",
+        files.directory().display(),
+        recordings.display()
+    ));
+    let write = |password: &str| {
+        let settings = files.client("SASL_SSL", &login("PLAIN", "link", password));
+        fs::write(
+            files.directory().join("old.properties"),
+            format!("bootstrap.servers={secure}\n{settings}{PASSWORD}\n"),
+        )
+        .unwrap();
+    };
+    old.produce("t", "a");
+    write(PASSWORD);
+    new.ok("link create old");
+    new.assert_mirrors(&old, "t", 0);
+
+    new.ok(&format!("link alter old --source {secure}"));
+    new.await_status(
+        "t",
+        "error",
+        "old.properties exists, so the link must have no --source",
+    );
+    write(&format!("{PASSWORD}-old"));
+    new.ok("link alter old --source ''");
+    wait_until("the login fails", || {
+        new.ok("link status old").contains("Authentication failed")
+    });
+    write(PASSWORD);
+    old.produce("t", "b");
+    assert_eq!(new.assert_mirrors(&old, "t", 0), 2);
+
+    target.stop();
+    assert_absent(target.directory.path(), PASSWORD);
+    let recording = fs::read_dir(recordings)
+        .unwrap()
+        .map(|it| it.unwrap().path())
+        .find(|it| it.extension().is_some_and(|it| it == "rec"))
+        .unwrap();
+    let (mut reader, mut bytes) = (
+        Reader::new(fs::File::open(&recording).unwrap()).unwrap(),
+        Vec::new(),
+    );
+    while let Some(entry) = reader.next_entry().unwrap() {
+        entry.encode(&mut bytes);
+    }
+    let recorded = String::from_utf8_lossy(&bytes);
+    assert!(recorded.contains("Authentication failed") && !recorded.contains(PASSWORD));
+    new.ok(&format!("replay {}", recording.display()));
+}
+
+#[test]
+fn commands_need_valid_input_and_cluster_rights() {
+    let (_node, new) = Node::start(
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\nallow.everyone.if.no.acl.found=true",
+    );
+    new.fails("link create ../old", "A link's name");
+    new.fails("link create old --topics '('", "not a regular expression");
+    new.fails("link create old --source nowhere", "needs a port");
+    new.fails("link failover old", "there is no link");
+    new.produce("t", "a");
+    commit(new.0[0], "t", 1);
+    new.ok("acl add admin --cluster --operation all --force");
+    for line in ["link create old --dry-run", "link pause old", "link list"] {
+        new.fails(line, "CLUSTER_AUTHORIZATION_FAILED");
+    }
+    let as_link = OffsetCommitRequestData {
+        group_id: text("g"),
+        topics: vec![
+            OffsetCommitRequestTopic::default()
+                .with_name(text("t"))
+                .with_partitions(vec![Default::default()]),
+        ],
+        _unknown_tagged_fields: LinkQuery::default().to_request()._unknown_tagged_fields,
+        ..Default::default()
+    };
+    let response = Connection::to(new.0[0]).call(9, &as_link).unwrap();
+    assert_eq!(
+        response.topics[0].partitions[0].error_code,
+        ErrorCode::ClusterAuthorizationFailed.code()
+    );
+    Node::start("seedlog.initial.metadata.version=5")
+        .1
+        .fails("link create old", "seedlog.metadata.version=6");
+}
+
+/// `links.tar.gz` is never regenerated. This test wrote it, with `SEEDLOG_FIXTURE` set to its path.
+#[test]
+fn stored_mirror_keeps_its_producers_and_offsets_apart() {
+    let ((_source, old), (mut target, new)) = (
+        Node::start(""),
+        Node::start("metadata.log.max.record.bytes.between.snapshots=1024"),
+    );
+    old.ok("topic create t --config retention.ms=-1");
+    Writer::new(&old, "t", None).write("a");
+    commit(old.0[0], "t", 1);
+    new.follow_book("Mirror", &old);
+    Writer::new(&old, "t", Some("id")).write("open");
+    new.await_status("t", "end_offset", 2);
+    new.ok("link pause old");
+    target.stop();
+    let data = target.site.log_dir();
+    let tar =
+        |command: &mut Command| assert!(command.current_dir(&data).status().unwrap().success());
+    if let Some(archive) = env::var_os("SEEDLOG_FIXTURE") {
+        tar(Command::new("tar")
+            .args(["--numeric-owner", "-czf"])
+            .arg(archive)
+            .arg("."));
+    }
+    for is_archived in [false, true] {
+        if is_archived {
+            fs::remove_dir_all(&data)
+                .and_then(|()| fs::create_dir(&data))
+                .unwrap();
+            tar(Command::new("tar")
+                .arg("-xzf")
+                .arg(paths::workspace().join("node/tests/broker/formats/links.tar.gz")));
+        }
+        target.restart();
+        new.fails("produce -t t", "POLICY_VIOLATION");
+        assert_eq!(committed(new.0[0]), Some(1));
+        new.ok("link failover old");
+        let mut writer = Writer::new(&new, "t", None);
+        assert_eq!((writer.state.producer_id, writer.write("b")), (0, 3));
+        target.kill();
+        target.restart();
+        writer.state.base_sequence = 0;
+        assert_eq!(writer.write("b"), 3, "a retry");
+        assert_eq!(new.read("t"), "a b");
+        target.kill();
+    }
+}
