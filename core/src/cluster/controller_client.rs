@@ -218,7 +218,7 @@ impl Cluster {
                 };
                 match registration.on_response(now.instant, &reply) {
                     Ok(false) => {}
-                    Ok(true) => self.register_again(now, backs_off(&reply)),
+                    Ok(true) => register_again(self, now, backs_off(&reply)),
                     Err(message) => self.events.push_back(ClusterEvent::Fatal(message)),
                 }
             }
@@ -266,7 +266,7 @@ impl Cluster {
                 let reply = request.rejected(ErrorCode::RequestTimedOut, None);
                 self.events.push_back(ClusterEvent::Reply(to, reply));
             }
-            Purpose::Registration => self.register_again(now, true),
+            Purpose::Registration => register_again(self, now, true),
             Purpose::OwnVoter | Purpose::Heartbeat | Purpose::RemoteLogs | Purpose::Mirrors => {}
             Purpose::ReplicaReport => self.events.push_back(ClusterEvent::ReplicasReported(false)),
             Purpose::ProducerIds => self
@@ -275,20 +275,6 @@ impl Cluster {
             Purpose::IsrChange(number) => {
                 self.events.push_back(ClusterEvent::IsrChange(number, None));
             }
-        }
-    }
-
-    fn register_again(&mut self, now: Now, backs_off: bool) {
-        let Some(registration) = &self.registration else {
-            return;
-        };
-        let request = ControllerRequest::RegisterBroker(registration.request());
-        let timeout = self.registration_timeout_ms();
-        let at = self
-            .controller_requests
-            .add(now.instant, request, Purpose::Registration, timeout);
-        if backs_off {
-            self.controller_requests.back_off(now.instant, at);
         }
     }
 
@@ -355,4 +341,18 @@ fn for_own_controller(mut request: AnyRequest) -> AnyRequest {
 /// A retry with the epoch that the controller has named needs no backoff.
 const fn backs_off(reply: &BrokerRegistrationResponseData) -> bool {
     reply.error_code != ErrorCode::StaleBrokerEpoch.code()
+}
+
+fn register_again(cluster: &mut Cluster, now: Now, backs_off: bool) {
+    let Some(registration) = &cluster.registration else {
+        return;
+    };
+    let request = ControllerRequest::RegisterBroker(registration.request());
+    let timeout = cluster.registration_timeout_ms();
+    let at = cluster
+        .controller_requests
+        .add(now.instant, request, Purpose::Registration, timeout);
+    if backs_off {
+        cluster.controller_requests.back_off(now.instant, at);
+    }
 }

@@ -12,8 +12,7 @@ use crate::{
         decide::credentials::describe_credentials,
     },
     coordinator::CoordinatorKind,
-    protocol::RequestBody,
-    protocol::linking::is_attached,
+    protocol::{RequestBody, linking::is_attached},
     registry,
 };
 

@@ -154,6 +154,24 @@ impl Fetcher {
             .filter_map(move |it| it.poll_proposal(now))
     }
 
+    /// Returns the kind of the next request to a broker, and its partitions.
+    fn choose(&self, node: NodeId, needs: &[(SlotId, Need)]) -> Option<(Stage, Vec<SlotId>)> {
+        let ready = needs.iter().filter_map(|(slot, need)| match need {
+            Need::Request(stage) => Some((*slot, Stage::Comparing.min(*stage))),
+            Need::Soon | Need::Nothing => None,
+        });
+        // The stages take turns, so partitions that keep starting over hold up no other.
+        let last = self.last_stages.get(&node).copied();
+        let stage = ready
+            .clone()
+            .map(|(_, it)| it)
+            .min_by_key(|it| (Some(*it) <= last, *it))?;
+        let mut slots = Vec::from_iter(ready.filter(|(_, it)| *it == stage).map(|(slot, _)| slot));
+        // A broker fills its response in the order of the request.
+        slots.sort_by_key(|slot| self.feeds[slot].progress.served_at);
+        Some((stage, slots))
+    }
+
     fn send(
         &mut self,
         host: &mut Host<'_, '_>,
@@ -162,27 +180,9 @@ impl Fetcher {
         needs: &[(SlotId, Need)],
         bytes_max: usize,
     ) {
-        let ready = needs.iter().filter_map(|(slot, need)| match need {
-            Need::Request(stage) => Some((*slot, Stage::Comparing.min(*stage))),
-            Need::Soon | Need::Nothing => None,
-        });
-        // The stages take turns, so partitions that keep starting over hold up no other.
-        let last = self.last_stages.get(&node).copied();
-        let Some(stage) = ready
-            .clone()
-            .map(|(_, it)| it)
-            .min_by_key(|it| (Some(*it) <= last, *it))
-        else {
+        let Some((stage, slots)) = self.choose(node, needs) else {
             return;
         };
-        let mut slots = Vec::from_iter(
-            ready
-                .clone()
-                .filter(|(_, it)| *it == stage)
-                .map(|(slot, _)| slot),
-        );
-        // A broker fills its response in the order of the request.
-        slots.sort_by_key(|slot| self.feeds[slot].progress.served_at);
         let (feeds, now) = (
             Vec::from_iter(slots.iter().map(|slot| &self.feeds[slot])),
             host.now(),
@@ -208,7 +208,7 @@ impl Fetcher {
                     }
                 };
                 let is_partial =
-                    ready.count() > slots.len() || needs.iter().any(|(_, it)| *it == Need::Soon);
+                    needs.iter().filter(|(_, it)| *it != Need::Nothing).count() > slots.len();
                 let wait_ms = if is_partial {
                     SHORT_POLL_MS
                 } else {

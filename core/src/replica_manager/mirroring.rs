@@ -12,22 +12,10 @@ impl ReplicaManager {
     /// Applies a record about a mirror topic, or about one of its partitions.
     pub(crate) fn on_mirror(&mut self, env: &mut Env<'_>, topic_id: Uuid, index: Option<i32>) {
         if let Some(index) = index {
-            self.update_mirror(env, (topic_id, index));
+            update_mirror(self, env, (topic_id, index));
         } else if let Some(topic) = env.cluster().image().topic_by_id(topic_id) {
             // Retention starts at the cutover.
             self.apply_config(env, &ConfigResource::topic(topic.name().as_str()));
-        }
-    }
-
-    /// Call this before a replica opens its log or takes a new leader epoch.
-    pub(super) fn update_mirror(&mut self, env: &mut Env<'_>, key: (Uuid, i32)) {
-        if let Some(history) = history(env.cluster().image(), key)
-            && let Some(slot) = self.slot_of(key.0, key.1)
-        {
-            self.partitions
-                .with(&mut env.io, slot, |partition, log, _| {
-                    mirroring::set_history(partition, log, history)
-                });
         }
     }
 }
@@ -50,4 +38,17 @@ fn history(image: &MetadataImage, key: (Uuid, i32)) -> Option<MirrorHistory> {
             .map(|it| (it.epoch, it.base))
             .collect(),
     })
+}
+
+/// Call this before a replica opens its log or takes a new leader epoch.
+pub(super) fn update_mirror(replicas: &mut ReplicaManager, env: &mut Env<'_>, key: (Uuid, i32)) {
+    if let Some(history) = history(env.cluster().image(), key)
+        && let Some(slot) = replicas.slot_of(key.0, key.1)
+    {
+        replicas
+            .partitions
+            .with(&mut env.io, slot, |partition, log, _| {
+                mirroring::set_history(partition, log, history)
+            });
+    }
 }

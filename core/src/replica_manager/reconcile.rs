@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Env, Provenance, ReplicaManager, random_id};
+use super::{Env, Provenance, ReplicaManager, mirroring::update_mirror, random_id};
 use crate::{
     cluster::Cluster,
     config::{LogConfig, tiering::TierConfig},
@@ -184,7 +184,7 @@ impl ReplicaManager {
             return;
         };
         self.tiering.update(env, &mut self.partitions, slot, tiers);
-        self.update_mirror(env, log);
+        update_mirror(self, env, log);
         let elections = elections(cluster.image(), log, partition);
         self.partitions.with(&mut env.io, slot, |partition, _, _| {
             partition.seed_high_watermark(high_watermark);
@@ -273,7 +273,7 @@ impl ReplicaManager {
         }
         // A new leader must know every upload of its predecessors.
         self.on_remote_log(env, topic_id, partition_id);
-        self.update_mirror(env, log);
+        update_mirror(self, env, log);
         let assignment = assignment(partition, self.node_id);
 
         let writes_checksums = env.cluster().image().supports(Capability::Checksums);

@@ -68,7 +68,7 @@ impl Node {
 
 #[test]
 fn book_moves_topics_and_groups_and_returns_them() {
-    let ((_source, old), (target, new)) = (Node::start(""), Node::start(""));
+    let ((source, old), (target, new)) = (Node::start(""), Node::start(""));
     old.ok("topic create t --config retention.ms=-1 --config flush.ms=5");
     let mut writer = Writer::new(&old, "t", Some("id"));
     writer.transact("a b c", true);
@@ -113,6 +113,7 @@ fn book_moves_topics_and_groups_and_returns_them() {
     new.fails("link copy-back old", "other records in t-0 from offset 9");
     new.follow_book("Finish", &old);
     target.await_metric(r#"condition{kind="source_written"} 0"#);
+    source.await_metric("seedlog_connections 0\n");
     assert_eq!(new.read("t"), "a b c d e f g");
 }
 
@@ -129,10 +130,15 @@ fn failover_aborts_open_transactions_and_the_old_primary_returns_as_a_standby() 
     let new = Side(target.addresses().to_vec());
     old.ok("topic create t");
     let mut first = Writer::new(&old, "t", None);
+    let mut local = Writer::new(&new, "t", Some("id"));
+    let mut open = Writer::new(&old, "t", Some("id"));
+    // The id, epoch and sequence collide.
+    first.state = local.state;
     first.write("a b");
+    open.state.base_sequence = if open.state == local.state { 2 } else { 0 };
     commit(old.0[0], "t", 1);
     new.follow_book("Mirror", &old);
-    Writer::new(&old, "t", Some("id")).write("open");
+    open.write("open");
     // The group's output may be in the open transaction.
     commit(old.0[0], "t", 2);
     wait_until("the offsets wait", || {
@@ -140,7 +146,7 @@ fn failover_aborts_open_transactions_and_the_old_primary_returns_as_a_standby() 
             .contains("has yet to reach offset 3")
     });
     new.await_status("t", "end_offset", 3);
-    let mut local = Writer::new(&new, "t", Some("id"));
+
     new.call(3, &local.add_partition().unwrap(), |it| {
         it.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code
             - ErrorCode::PolicyViolation.code()
@@ -156,7 +162,7 @@ fn failover_aborts_open_transactions_and_the_old_primary_returns_as_a_standby() 
             .any(|it| it.split_whitespace().eq(["t", "0", "3", "0", "1"])),
         "{printed}"
     );
-    assert_eq!(local.state.producer_id, first.state.producer_id);
+
     local.transact("c d", true);
     assert_eq!(new.read("t"), "a b c d");
     assert_eq!(committed(new.0[0]), Some(1));
@@ -222,6 +228,54 @@ fn throttled_copy_shows_its_progress_and_expires_only_after_the_cutover() {
 }
 
 #[test]
+fn tiered_mirror_serves_uploaded_records_and_follows_the_log_start() {
+    let store = temp_dir();
+    let settings = format!(
+        "remote.log.storage.system.enable=true\nseedlog.remote.storage.url=file://{}\n\
+         remote.log.manager.task.interval.ms=50\nlog.retention.check.interval.ms=50",
+        store.path().display()
+    );
+    let ((_source, old), (target, new)) = (Node::start(""), Node::start(&settings));
+    let await_upload = |end: i64| {
+        target.await_metric(&format!(
+            r#"local_start_offset{{topic="t",partition="0"}} {end}"#
+        ))
+    };
+    old.produce("t", "a b");
+    new.follow_book("Mirror", &old);
+    new.ok("topic alter t --config remote.storage.enable=true --config local.retention.ms=1");
+    await_upload(2);
+    old.ok("topic trim t -p 0 --before-offset 1");
+    assert_eq!(new.assert_mirrors(&old, "t", 0), 1);
+    new.ok("link pause old");
+    old.produce("t", "c");
+    old.ok("topic trim t --all");
+    old.produce("t", "d");
+    new.ok("link resume old");
+    await_upload(4);
+    assert_eq!(new.assert_mirrors(&old, "t", 0), 1);
+}
+
+#[test]
+fn forced_quorum_pauses_the_link_and_offsets_follow_again_after_it() {
+    let ((_source, old), (mut target, new)) = (Node::start(""), Node::start(""));
+    old.produce("t", "a b");
+    commit(old.0[0], "t", 1);
+    new.follow_book("Mirror", &old);
+    target.stop();
+    let data = target.site.log_dir();
+    new.ok(&format!(
+        "recover --log-dir {} --force-quorum --accept-data-loss",
+        data.display()
+    ));
+    target.restart();
+    new.await_status("t", "state", "paused");
+    commit(old.0[0], "t", 2);
+    new.ok("link resume old");
+    wait_until("the offset", || committed(new.0[0]) == Some(2));
+}
+
+#[test]
 fn changed_source_stops_the_partition_until_a_confirmed_resync() {
     let ((_source, old), (target, new)) = (Node::start(""), Node::start(""));
     old.produce("recreated", "a");
@@ -256,11 +310,15 @@ fn registry_waits_for_the_cutover_and_skips_ids_after_a_failover() {
         let file = source.directory.path().join("schema.avsc");
         fs::write(&file, format!("\"{kind}\"")).unwrap();
         let line = format!(
-            "seedlog schema register {kind} {} --timeout-ms 2000 --schema-registry http://{}",
+            "seedlog schema register {kind} {} --json --timeout-ms 2000 --schema-registry http://{}",
             file.display(),
             addresses[at]
         );
-        old.shell(&line).map(|it| it.trim().parse::<i32>().unwrap())
+        old.shell(&line).map(|it| {
+            it.parse::<serde_json::Value>().unwrap()["id"]
+                .as_i64()
+                .unwrap()
+        })
     };
     assert_eq!(register(0, "int"), Ok(1));
     new.follow_book("Mirror", &old);
@@ -409,7 +467,7 @@ fn stored_mirror_keeps_its_producers_and_offsets_apart() {
                 .arg(paths::workspace().join("node/tests/broker/formats/links.tar.gz")));
         }
         target.restart();
-        new.fails("produce -t t", "POLICY_VIOLATION");
+        new.fails("produce -t t --no-idempotence", "POLICY_VIOLATION");
         assert_eq!(committed(new.0[0]), Some(1));
         new.ok("link failover old");
         let mut writer = Writer::new(&new, "t", None);

@@ -181,10 +181,7 @@ impl MetadataImage {
             Record::Config(record) => self.replay_config(record),
             Record::ScramCredential(record) => Ok(self.credentials.set(record)),
             Record::RemoveScramCredential(record) => Ok(self.credentials.remove(record)),
-            Record::GroupConfig(record) => {
-                self.replay_group_config(record);
-                Ok(Change::None)
-            }
+            Record::GroupConfig(record) => Ok(self.replay_group_config(record)),
             Record::ProducerIds(record) => {
                 self.next_producer_id = record.next_producer_id;
                 Ok(Change::None)
@@ -260,7 +257,7 @@ impl MetadataImage {
         Ok(Change::Config(resource))
     }
 
-    fn replay_group_config(&mut self, record: &GroupConfigV1) {
+    fn replay_group_config(&mut self, record: &GroupConfigV1) -> Change {
         let configs = self
             .group_configs
             .entry(record.group_id.clone())
@@ -272,6 +269,7 @@ impl MetadataImage {
         if configs.is_empty() {
             self.group_configs.remove(&record.group_id);
         }
+        Change::None
     }
 
     fn replay_feature_level(&mut self, name: &str, level: u16) -> Result<Change, ReplayError> {

@@ -404,14 +404,13 @@ impl Producers {
             Some((Loading::Replay(replay), _)) => {
                 let (now_ms, segments, planted) = (io.now_ms, io.segments, io.planted);
                 let step = replay.on_completion(io, completion, |header, body| {
-                    self.bytes_since_snapshot = self
-                        .bytes_since_snapshot
-                        .saturating_add(header.total_size());
+                    let size = header.total_size();
+                    self.bytes_since_snapshot = self.bytes_since_snapshot.saturating_add(size);
                     if is_tracked(header) {
                         let marker = Marker::read(header, body);
                         if let Some(mirror) = &self.mirror {
-                            self.table
-                                .set_mirrored(mirror.is_mirrored(header, marker), planted);
+                            let is_mirrored = mirror.is_mirrored(header, marker);
+                            self.table.set_mirrored(is_mirrored, planted);
                         }
                         if let Some(txn) = self.table.apply(header, marker, now_ms) {
                             self.aborted
@@ -424,9 +423,7 @@ impl Producers {
                     // As on a replica that began at the log start. A transaction whose marker was lost must not stay open.
                     self.table = ProducerTable::default();
                 }
-                if step.is_done {
-                    self.loading = None;
-                }
+                self.loading.take_if(|_| step.is_done);
             }
             Some((Loading::Removal, _)) | None => unreachable!("the completion was awaited"),
         }

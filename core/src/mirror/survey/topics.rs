@@ -77,13 +77,7 @@ impl Topics {
                 "some groups have no coordinator at the source".to_owned(),
             );
         }
-        topics.retain(|it| {
-            let name = name_of(it);
-            let is_internal = it.is_internal && name != registry::TOPIC
-                || is_internal_topic(name)
-                || name == "__remote_log_metadata";
-            !is_internal && invalid_topic_name(name).is_none()
-        });
+        topics.retain(is_eligible);
         let (mirrored, mut new): (Vec<_>, Vec<_>) = topics
             .into_iter()
             .partition(|it| mirror_of(image, link, name_of(it)).is_some());
@@ -350,6 +344,14 @@ fn has_configs(image: &MetadataImage, topic: &str, configs: &OverrideMap) -> boo
     configs
         .iter()
         .all(|(name, value)| own.get(name) == Some(value))
+}
+
+fn is_eligible(topic: &MetadataResponseTopic) -> bool {
+    let name = name_of(topic);
+    let is_internal = topic.is_internal && name != registry::TOPIC
+        || is_internal_topic(name)
+        || name == "__remote_log_metadata";
+    !is_internal && invalid_topic_name(name).is_none()
 }
 
 fn name_of(topic: &MetadataResponseTopic) -> &str {

@@ -142,26 +142,7 @@ impl<M: Machine> Shard<M> {
         for (id, _) in slow {
             self.drop_connection(id);
         }
-        self.drop_oversized_responses();
-    }
-
-    /// A link requests little from each source broker, but must accept a large batch from any. The largest response may go on.
-    fn drop_oversized_responses(&mut self) {
-        let limit = self.limits.partial_bytes_max;
-        if self.memory.partial_bytes <= limit {
-            return;
-        }
-        let sources = self.connections.iter().filter(|(id, _)| is_source(**id));
-        let mut sizes = Vec::from_iter(sources.map(|(id, it)| (it.memory, *id)));
-        sizes.sort_unstable();
-        sizes.pop();
-        let mut total = 0;
-        for (bytes, id) in sizes {
-            total += bytes;
-            if total > limit {
-                self.drop_connection(id);
-            }
-        }
+        drop_oversized_responses(self);
     }
 
     /// Passes the overdraft on when its frame is complete or its connection is gone.
@@ -192,6 +173,25 @@ impl<M: Machine> Shard<M> {
         let produce_bytes = self.produce_bytes();
         if produce_bytes < std::mem::replace(&mut self.memory.produce_bytes, produce_bytes) {
             self.wake_short_of_memory();
+        }
+    }
+}
+
+/// A link requests little from each source broker, but must accept a large batch from any. The largest response may go on.
+fn drop_oversized_responses<M: Machine>(shard: &mut Shard<M>) {
+    let limit = shard.limits.partial_bytes_max;
+    if shard.memory.partial_bytes <= limit {
+        return;
+    }
+    let sources = shard.connections.iter().filter(|(id, _)| is_source(**id));
+    let mut sizes = Vec::from_iter(sources.map(|(id, it)| (it.memory, *id)));
+    sizes.sort_unstable();
+    sizes.pop();
+    let mut total = 0;
+    for (bytes, id) in sizes {
+        total += bytes;
+        if total > limit {
+            shard.drop_connection(id);
         }
     }
 }

@@ -64,16 +64,17 @@ pub(super) fn failover(setting: &Setting) -> String {
 }
 
 /// Each topic is named after its fate.
+const CAUSES: [(&str, &str); 7] = [
+    ("shorter", "diverged"),
+    ("rewritten", "diverged"),
+    ("deleted", "topic_deleted"),
+    ("recreated", "topic_recreated"),
+    ("legacy", "old_format"),
+    ("flipped", "corrupt"),
+    ("late", "compacted"),
+];
+
 pub(super) fn each_cause(setting: &Setting) -> String {
-    const CAUSES: [(&str, &str); 7] = [
-        ("shorter", "diverged"),
-        ("rewritten", "diverged"),
-        ("deleted", "topic_deleted"),
-        ("recreated", "topic_recreated"),
-        ("legacy", "old_format"),
-        ("flipped", "corrupt"),
-        ("late", "compacted"),
-    ];
     let ((site, old), (_target, new)) = (kafka_node(setting), seedlog(setting, ""));
     let kafka = site.start_kafka(&jars());
     old.ok("topic create shorter rewritten deleted recreated legacy flipped trimmed");

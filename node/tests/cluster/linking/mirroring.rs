@@ -28,20 +28,8 @@ pub(super) fn under_kills(setting: &Setting) -> String {
     kafka.start_kafka(&jars());
     kafka.create(TOPIC, PARTITIONS, &[]);
     let (mut target, new) = secured.start(setting, &old, "");
-    old.ok("topic create codecs transactions trimmed unreadable");
-    old.ok("acl add link --topic unreadable --operation describe-configs --deny");
-    old.ok(&format!("topic create compacted {COMPACTED}"));
-    make_gaps(&old, "compacted");
-    for codec in CODECS {
-        old.produce(&format!("codecs --compression-type {codec}"), "$(seq 500)");
-    }
-    let (mut trimmed, mut transactions) = (
-        Writer::new(&old, "trimmed", None),
-        Writer::new(&old, "transactions", Some("id")),
-    );
-    trimmed.write("a b c");
-    trimmed.write("d e f");
-    old.ok("topic trim trimmed -p 0 --before-offset 4");
+    fill_topics(&old);
+    let mut transactions = Writer::new(&old, "transactions", Some("id"));
     let mut producer = clients(setting, "clients", &old).start("java", "produce", &[TOPIC]);
     let ((running, stopped), input) = (mpsc::channel(), producer.input());
     let feeder = thread::spawn(move || feed(input, &stopped));
@@ -98,6 +86,20 @@ pub(super) fn under_kills(setting: &Setting) -> String {
     );
     assert!(!new.ok("link status old").contains("failed"));
     format!("{batches} batches agree after two kills on each side")
+}
+
+fn fill_topics(old: &Side) {
+    old.ok("topic create codecs transactions trimmed unreadable");
+    old.ok("acl add link --topic unreadable --operation describe-configs --deny");
+    old.ok(&format!("topic create compacted {COMPACTED}"));
+    make_gaps(old, "compacted");
+    for codec in CODECS {
+        old.produce(&format!("codecs --compression-type {codec}"), "$(seq 500)");
+    }
+    let mut trimmed = Writer::new(old, "trimmed", None);
+    trimmed.write("a b c");
+    trimmed.write("d e f");
+    old.ok("topic trim trimmed -p 0 --before-offset 4");
 }
 
 /// Compares a link to one broker with Kafka's own consumer benchmark, both from Kafka's page cache.
