@@ -18,6 +18,8 @@ use crate::{
 
 /// Backoffs and waits end at the next tick.
 const TICK_MS: u64 = 200;
+/// A run of the fetcher visits every feed, so with many feeds it rests between runs.
+const FEEDS_PER_MS: usize = 100;
 const SURVEY_TIMEOUT_MS: u64 = 10_000;
 /// Bounds the records of one request to the controller.
 const PROPOSED_MAX: usize = 1_000;
@@ -42,6 +44,7 @@ pub(super) struct RunningLink {
     pub(super) is_fetch_due: bool,
     pub(super) is_sync_due: bool,
     may_propose: bool,
+    fetch_at: Instant,
     pub(super) deadline: Option<Instant>,
 }
 
@@ -61,6 +64,7 @@ impl RunningLink {
             is_fetch_due: true,
             is_sync_due: true,
             may_propose: false,
+            fetch_at: Instant::ORIGIN,
             deadline: None,
         }
     }
@@ -136,12 +140,16 @@ impl RunningLink {
 
     /// Returns whether there was work.
     pub(super) fn run(&mut self, host: &mut Host<'_, '_>) -> bool {
+        let now = host.now();
+        if now < self.fetch_at && std::mem::take(&mut self.is_fetch_due) {
+            self.deadline = self.deadline.into_iter().chain([self.fetch_at]).min();
+        }
         if !self.is_fetch_due && !self.is_sync_due {
             return false;
         }
-        let now = host.now();
         let mut deadline = self.deadline.unwrap_or_else(|| now.plus_millis(TICK_MS));
         if std::mem::take(&mut self.is_fetch_due) {
+            self.fetch_at = now.plus_millis((self.fetcher.feeds.len() / FEEDS_PER_MS) as u64);
             deadline = deadline.min(
                 self.fetcher
                     .run(host, self.fetch_client.as_mut())

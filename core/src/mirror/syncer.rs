@@ -54,6 +54,8 @@ pub(super) struct Syncer {
     surveyed: Option<Notes>,
     stored: Notes,
     moving: Notes,
+    /// The reasons why `pending` has outlasted a survey.
+    waiting: Notes,
     pub(super) changes: Vec<LinkChange>,
 }
 
@@ -137,6 +139,7 @@ impl Syncer {
         self.surveyed
             .iter()
             .chain([&self.stored, &self.moving])
+            .chain(self.pending.as_ref().map(|_| &self.waiting))
             .flat_map(Notes::list)
             .collect()
     }
@@ -201,8 +204,9 @@ impl Syncer {
                 .iter()
                 .any(|(key, was)| reading.ends.get(key).is_some_and(|is| is.0 < was.0))
         });
+        self.waiting = Notes::default();
         match &self.pending {
-            Some(pending) => pending.explain(image, &mut notes),
+            Some(pending) => pending.explain(image, &mut self.waiting),
             None => {
                 self.pending = (!reading.lacks_topics && !link.phase.is_stopped())
                     .then(|| PendingOffsets::new(reading))
