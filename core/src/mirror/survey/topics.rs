@@ -8,7 +8,7 @@ use crate::{
     config::{ConfigSource, OverrideMap, validate_topic_overrides},
     controller::{
         decide::{
-            DecisionContext, invalid_topic_name, is_internal_topic,
+            DecisionContext, OFFSETS_TOPIC, invalid_topic_name, is_internal_topic,
             mirrors::{LinkChange, MIRRORED_CONFIGS, SourceTopic, sync_topic},
         },
         image::{MetadataImage, ResourceKind},
@@ -68,13 +68,16 @@ impl Topics {
             .decode::<MetadataRequestData>()
             .filter(|it| it.error_code == 0)?
             .topics;
-        topics.retain(|it| {
-            let name = name_of(it);
-            let is_internal = it.is_internal && name != registry::TOPIC
-                || is_internal_topic(name)
-                || name == "__remote_log_metadata";
-            !is_internal && invalid_topic_name(name).is_none()
-        });
+        if topics.iter().any(|it| {
+            name_of(it) == OFFSETS_TOPIC && it.partitions.iter().any(|it| it.leader_id < 0)
+        }) {
+            reading.lacks_groups = true;
+            reading.notes.add(
+                NoteKind::Waiting,
+                "some groups have no coordinator at the source".to_owned(),
+            );
+        }
+        topics.retain(is_eligible);
         let (mirrored, mut new): (Vec<_>, Vec<_>) = topics
             .into_iter()
             .partition(|it| mirror_of(image, link, name_of(it)).is_some());
@@ -341,6 +344,14 @@ fn has_configs(image: &MetadataImage, topic: &str, configs: &OverrideMap) -> boo
     configs
         .iter()
         .all(|(name, value)| own.get(name) == Some(value))
+}
+
+fn is_eligible(topic: &MetadataResponseTopic) -> bool {
+    let name = name_of(topic);
+    let is_internal = topic.is_internal && name != registry::TOPIC
+        || is_internal_topic(name)
+        || name == "__remote_log_metadata";
+    !is_internal && invalid_topic_name(name).is_none()
 }
 
 fn name_of(topic: &MetadataResponseTopic) -> &str {
