@@ -158,6 +158,10 @@ impl Feed {
                 start
             };
         }
+        if high_watermark == 0 && !self.has_begun(host) {
+            self.propose(host, true, |it| it.complete = (0, sent_ms));
+            return Ok(());
+        }
         self.progress.verified_in = Some(self.source_epoch());
         self.progress
             .on_source_end(host.now(), high_watermark, sent_ms);
@@ -208,10 +212,15 @@ impl Feed {
         Err((FailureKind::Diverged, ours.base_offset()))
     }
 
+    /// Returns whether any leader has followed the source. An empty log cannot show that, so the metadata must.
+    fn has_begun(&self, host: &Host<'_, '_>) -> bool {
+        self.partition(host).log().end() > 0 || self.record(host).complete != (0, 0)
+    }
+
     /// The source has deleted all that we have, and more.
     fn restart(&mut self, host: &Host<'_, '_>, to: Offset) {
         let from = self.partition(host).log().end();
-        let had_begun = from > 0 || self.progress.caught_up_ms.is_some();
+        let had_begun = self.has_begun(host);
         self.propose(host, true, |record| {
             let total = record
                 .skipped
