@@ -241,10 +241,12 @@ impl Feed {
         let mut new = batches::continue_at(end, parsed, host.env.io.planted)?;
         let retention_ms = self.progress.delete_retention_ms;
         let marks = self.progress.complete.into_iter().chain([record.complete]);
+        // A time in the future is from a wrong clock, and must not pass for a recent one.
+        let age_ms = |time: i64| host.wall_ms().saturating_sub(time).saturating_abs();
         let complete_ms = marks
             .filter(|(offset, _)| *offset <= end)
             .map(|(_, time)| time)
-            .max()
+            .min_by_key(|time| age_ms(*time))
             .unwrap_or(0);
         let log = self.partition(host).log();
         let (has_state, is_compact) = (
@@ -252,7 +254,7 @@ impl Feed {
             log.config().compact,
         );
         if has_state
-            && host.wall_ms().saturating_sub(complete_ms) > retention_ms
+            && age_ms(complete_ms) > retention_ms
             && new.iter().any(|it| batches::is_compacted(it.header()))
         {
             return Err(FailureKind::Compacted);
@@ -268,7 +270,7 @@ impl Feed {
             });
         } else if has_state
             && self.wanted.is_none()
-            && complete_ms.saturating_sub(record.complete.1) > store_ms
+            && complete_ms.abs_diff(record.complete.1) > store_ms.unsigned_abs()
         {
             self.propose(host, false, |_| {});
         }
