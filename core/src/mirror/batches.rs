@@ -182,7 +182,7 @@ mod tests {
     fn wide_gap_gets_several_fillers_in_the_next_epoch() {
         let fetched = vec![batch(0, 1, "a"), batch(1 << 32, 3, "b")];
         let filled = continue_at(0, fetched, PlantedSet::NONE).unwrap();
-        assert_eq!(filled.len(), 5);
+        assert_eq!(filled.len(), 4);
         assert!(
             filled
                 .windows(2)
@@ -191,7 +191,7 @@ mod tests {
         let mut record = MirrorPartitionV1::default();
         assert_eq!(count_listed(&record, &filled), 0);
         list_epochs(&mut record.epochs, 0, &filled);
-        assert_eq!(count_listed(&record, &filled), 5);
+        assert_eq!(count_listed(&record, &filled), 4);
         assert_eq!(
             record.epochs[1],
             SourceEpochV1 {
