@@ -53,6 +53,8 @@ pub(crate) struct Mirrors {
     shared: Shared,
     /// The metadata has changed since the last run.
     is_outdated: bool,
+    /// A replica that waits for its predecessor's deletion is added without a metadata change.
+    replicas_added: usize,
     conditions_at: Instant,
 }
 
@@ -93,6 +95,7 @@ impl Mirrors {
             links: Vec::new(),
             shared,
             is_outdated: false,
+            replicas_added: 0,
             conditions_at: Instant::ORIGIN,
         }
     }
@@ -128,6 +131,8 @@ impl Mirrors {
         self.links
             .extract_if(.., has_ended)
             .for_each(|mut it| it.disconnect(host));
+        let added = host.replicas.partitions().added_count();
+        self.is_outdated |= std::mem::replace(&mut self.replicas_added, added) != added;
         if is_serving && std::mem::take(&mut self.is_outdated) {
             host.shared.configure(host.env);
             self.conditions_at = now;

@@ -136,6 +136,10 @@ impl Partitions {
         Some(slot)
     }
 
+    pub(crate) const fn added_count(&self) -> usize {
+        self.slots.len()
+    }
+
     /// Deletes all partitions of a topic.
     pub fn delete_topic(&mut self, context: &mut Context<'_>, topic: &TopicName) {
         let Some(entry) = self.topics.remove(topic) else {

@@ -41,7 +41,10 @@ impl Side {
     pub fn shell(&self, script: &str) -> Result<String, String> {
         let mut command = Command::new("sh");
         command
-            .args(["-ec", &format!("seedlog() {{ \"$0\" \"$@\"; }}\n{script}")])
+            .args([
+                "-ec",
+                &format!("seedlog() {{ timeout 150 \"$0\" \"$@\"; }}\n{script}"),
+            ])
             .arg(paths::binary());
         let Output {
             status,
