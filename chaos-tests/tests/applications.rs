@@ -6,7 +6,7 @@ use seedlog_sim::{
     disk::{Damage, Survival},
     group::{Group, MemberFault, Protocol},
     history::Acks,
-    plan::{Aim, ClockFault, Cutover, Fault, Glob, SourceFault},
+    plan::{Aim, ClockFault, Cutover, Fault, Glob, OperatorFault, SourceFault},
     report::Report,
     scenario::{FlushPolicy, Producers, Scenario, SchemasTopic},
     transaction::{Processor, TransactionStep},
@@ -417,4 +417,36 @@ fn mirror_stops_when_its_source_loses_a_tail() {
     )
     .fault_at(3_500, Fault::Source(SourceFault::LoseTail(0)));
     run(&scenario, &["mirror-failed"]);
+}
+
+fn single_link(name: &str) -> Scenario {
+    Scenario::new("applications", name)
+        .topic("orders", 1, FlushPolicy::Durable)
+        .cluster_link(Cutover::Failover, 100_000)
+}
+
+/// No leader that saw the empty partition survives.
+#[test]
+fn empty_mirror_reports_the_offsets_that_it_skips() {
+    let scenario = single_link("empty_mirror_reports_the_offsets_that_it_skips")
+        .lasting_ms(20_000)
+        .fault_at(500, Fault::Source(SourceFault::AddPartition))
+        .fault_at(3_000, Fault::Source(SourceFault::Unreachable(15_000)))
+        .fault_at(4_000, CRASH)
+        .fault_at(17_000, Fault::Source(SourceFault::Trim(3)));
+    assert!(activity(&check(8, &scenario), "mirror-skipped") > 0);
+}
+
+/// The source's tombstones expire during its outage, on the seeds with a short `delete.retention.ms`.
+#[test]
+fn clock_that_was_ahead_hides_no_missed_tombstone() {
+    let clock = |off_ms| Fault::Operator(OperatorFault::SetClock { node: 0, off_ms });
+    let scenario = single_link("clock_that_was_ahead_hides_no_missed_tombstone")
+        .lasting_ms(45_000)
+        .fault_at(3_000, clock(86_400_000))
+        .fault_at(6_000, clock(0))
+        .fault_at(10_000, Fault::Source(SourceFault::Unreachable(33_000)))
+        .fault_at(26_000, Fault::Source(SourceFault::Compact))
+        .fault_at(42_000, Fault::Source(SourceFault::Compact));
+    assert!(activity(&check(8, &scenario), "mirror-failed") > 0);
 }

@@ -137,8 +137,8 @@ drills! {
     fn b181_release_of_another_members_records_is_found: Single, ShareGroup, B181, 18;
     fn b182_snapshot_without_batches_is_found: Single, ShareGroup, B182, 14;
     fn b200_reused_schema_id_is_found: Single, Schemas, B200, 8;
-    fn b221_producer_that_collides_with_a_mirrored_one_is_found: Single, Link, B221, 3;
-    fn b226_link_that_rewinds_a_moved_group_is_found: Single, Link, B226, 3;
+    fn b221_producer_that_collides_with_a_mirrored_one_is_found: Single, Link, B221, 5;
+    fn b226_link_that_rewinds_a_moved_group_is_found: Single, Link, B226, 25;
 }
 
 #[test]

@@ -126,6 +126,8 @@ pub(crate) enum SourceEvent {
     Truncated {
         to: i64,
     },
+    /// A Fetch response had whole batches up to this offset.
+    Fetched(i64),
     Recreated,
     /// A fault was injected for which the mirror may stop with this cause.
     Injected(FailureKind),

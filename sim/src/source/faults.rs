@@ -2,7 +2,7 @@
 
 use seedlog_core::protocol::linking::FailureKind;
 
-use super::{Era, Source, log::SourceLog};
+use super::{Era, Source};
 use crate::{
     linking::{OUTPUT, PARTITIONS, SourceEvent, SourceFault, TABLE},
     time::SimTime,
@@ -36,7 +36,7 @@ impl Source {
                 self.report_everywhere(FailureKind::Corrupt);
             }
             // Before its first fetch, the link might pin the other cluster.
-            SourceFault::Impostor(millis) if self.logs.iter().any(SourceLog::was_fetched) => {
+            SourceFault::Impostor(millis) if self.logs.iter().any(|it| it.fetched_end > 0) => {
                 self.outages.impostor = now.plus_millis(millis);
                 self.report_everywhere(FailureKind::ClusterChanged);
             }

@@ -39,7 +39,7 @@ pub(super) struct SourceLog {
     sequences: BTreeMap<i64, i32>,
     /// The cleaner has relied on the batches below this offset.
     cleaned_end: i64,
-    fetched_end: i64,
+    pub(super) fetched_end: i64,
 }
 
 impl SourceLog {
@@ -183,10 +183,6 @@ impl SourceLog {
         } else {
             self.end
         }
-    }
-
-    pub(super) const fn was_fetched(&self) -> bool {
-        self.fetched_end > 0
     }
 
     pub(super) fn epoch(&self) -> i32 {

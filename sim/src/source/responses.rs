@@ -20,7 +20,8 @@ use super::{
 use crate::{
     batch::HEADER,
     linking::{
-        BatchKind, EARLY_GROUP, INPUT, OUTPUT, PARTITIONS, PIPELINE, Record, TABLE, index_of,
+        BatchKind, EARLY_GROUP, INPUT, OUTPUT, PARTITIONS, PIPELINE, Record, SourceEvent, TABLE,
+        index_of,
     },
     time::SimTime,
 };
@@ -177,7 +178,12 @@ impl Broker<'_> {
     fn configs(&self, request: &m::DescribeConfigsRequestData) -> ResponseBody {
         let retention_ms = self.source.delete_retention_ms.to_string();
         let results = request.resources.iter().map(|resource| {
-            let mut configs = vec![("retention.ms", "-1"), ("segment.ms", "4000")];
+            let mut configs = vec![
+                ("retention.ms", "-1"),
+                ("segment.ms", "4000"),
+                // A broker's clock may be far behind.
+                ("message.timestamp.after.max.ms", "9223372036854775807"),
+            ];
             if resource.resource_name.as_str() == PARTITIONS[TABLE].0 {
                 configs.extend([
                     ("cleanup.policy", "compact"),
@@ -405,13 +411,15 @@ impl Broker<'_> {
         {
             *byte ^= 1;
         }
-        Ok((
-            message!(FetchPartitionResponse {
-                high_watermark: log.high_watermark(now),
-                log_start_offset: log.start
-            }),
-            bytes,
-        ))
+        let found = message!(FetchPartitionResponse {
+            high_watermark: log.high_watermark(now),
+            log_start_offset: log.start
+        });
+        if !bytes.is_empty() {
+            let event = SourceEvent::Fetched(self.source.logs[index].fetched_end);
+            self.source.report(index, event);
+        }
+        Ok((found, bytes))
     }
 }
 

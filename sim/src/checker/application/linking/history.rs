@@ -87,12 +87,7 @@ impl History {
                 "commit {number} has {offset} instead of {committed:?}"
             );
         }
-        Ok(())
-    }
-
-    fn check_final(&self) -> Check {
         for (index, mirror) in self.mirrors.iter().enumerate() {
-            mirror.check_final().map_err(|it| it.within(name(index)))?;
             // Offsets do not wait for a partition that has failed.
             if let Some(commit) = self
                 .highest_stored
@@ -100,11 +95,18 @@ impl History {
                 .filter(|_| !mirror.may_fail())
             {
                 ensure!(
-                    mirror.mirrored_end() >= commit.ends[index],
+                    mirror.reach() >= commit.ends[index],
                     "MirroredOffset": "a group's offset arrives after all that it had read and written",
-                    "offset {} needs {} up to {}, whose cutover is at {}", commit.offset, name(index), commit.ends[index], mirror.mirrored_end()
+                    "offset {} needs {} up to {}, which has at most {}", commit.offset, name(index), commit.ends[index], mirror.reach()
                 );
             }
+        }
+        Ok(())
+    }
+
+    fn check_final(&self) -> Check {
+        for (index, mirror) in self.mirrors.iter().enumerate() {
+            mirror.check_final().map_err(|it| it.within(name(index)))?;
         }
         let least = self.promoted.max(self.highest_stored);
         ensure!(

@@ -27,6 +27,7 @@ pub(super) struct Mirror {
     /// The highest end that a read or a status has shown for mirrored records.
     shown_end: i64,
     has_caught_up: bool,
+    fetched_end: i64,
     /// The mirror can reach this offset only by skipping records.
     skips_to: Option<i64>,
     is_cutover_requested: bool,
@@ -51,6 +52,7 @@ impl Mirror {
             injected: Vec::new(),
             shown_end: 0,
             has_caught_up: false,
+            fetched_end: 0,
             skips_to: None,
             is_cutover_requested: false,
             promoted: None,
@@ -83,6 +85,7 @@ impl Mirror {
                 self.lineages.push(next);
                 self.injected.push(FailureKind::Diverged);
             }
+            SourceEvent::Fetched(end) => self.fetched_end = end,
             SourceEvent::Recreated => {
                 self.lineages.push(Lineage {
                     conflict: (self.shown_end > 0).then_some(i64::MAX),
@@ -143,7 +146,8 @@ impl Mirror {
 
     /// Call it after the last read, which covers the whole log.
     pub(super) fn check_final(&self) -> Check {
-        let cutover = self.mirrored_end();
+        // A partition that was never mirrored has none.
+        let cutover = self.cutover.unwrap_or(0);
         for (value, write) in self.writes.iter().filter(|(_, it)| it.is_acknowledged) {
             ensure!(
                 write.offset.is_some_and(|it| (cutover..self.last_read_end).contains(&it)),
@@ -169,9 +173,10 @@ impl Mirror {
         self.current().end()
     }
 
-    /// A partition that was never mirrored has no cutover.
-    pub(super) fn mirrored_end(&self) -> i64 {
-        self.cutover.unwrap_or(0)
+    /// Returns the highest offset that the mirrored records can have reached.
+    pub(super) fn reach(&self) -> i64 {
+        self.cutover
+            .unwrap_or_else(|| self.fetched_end.max(self.current().start))
     }
 
     pub(super) const fn may_fail(&self) -> bool {

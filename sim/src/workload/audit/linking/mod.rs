@@ -12,7 +12,7 @@ use seedlog_core::protocol::messages as m;
 
 use super::{
     partition::Partition,
-    script::{Connection, Io, Script, Step, Stop, succeeded},
+    script::{Connection, Io, Script, Step, Stop, require, succeeded},
     text, topics,
 };
 use crate::{
@@ -63,6 +63,7 @@ impl LinkPlan {
             io: io.clone(),
             stream,
             last_value: number << 32,
+            leader_epochs: Default::default(),
         };
         Box::new(Script::new(io, script(client)))
     }
@@ -74,6 +75,8 @@ struct LinkClient {
     stream: Stream,
     /// Above the source's keys and values.
     last_value: u64,
+    /// As Kafka's clients do, it never returns to the leader of an older epoch.
+    leader_epochs: [i32; PARTITIONS.len()],
 }
 
 impl LinkClient {
@@ -115,13 +118,18 @@ impl LinkClient {
         self.io.connect(present(wire::node(id), "no leader")?).await
     }
 
-    async fn leader(&mut self, index: usize) -> Step<Partition> {
-        let (topic, index) = PARTITIONS[index];
+    async fn leader(&mut self, at: usize) -> Step<Partition> {
+        let (topic, index) = PARTITIONS[at];
         let found = topics::describe(&self.any_broker().await?, topic).await?;
         let found = present(
             found.iter().find(|it| it.partition_index == index),
             "the partition is unknown",
         )?;
+        require(
+            found.leader_epoch >= self.leader_epochs[at],
+            "the metadata is stale",
+        )?;
+        self.leader_epochs[at] = found.leader_epoch;
         Ok(Partition {
             broker: self.broker(found.leader_id).await?,
             topic: topic.to_owned(),
