@@ -43,6 +43,7 @@ pub(crate) struct Agreement {
     store: Vec<Condition>,
     followers: Vec<Condition>,
     dead_letters: Option<Condition>,
+    links: Vec<Condition>,
     logged: Vec<Condition>,
 }
 
@@ -55,6 +56,7 @@ impl Agreement {
             store: Vec::new(),
             followers: Vec::new(),
             dead_letters: None,
+            links: Vec::new(),
             logged: Vec::new(),
         }
     }
@@ -76,12 +78,17 @@ impl Agreement {
         self.dead_letters = condition;
     }
 
+    pub(crate) fn set_link_conditions(&mut self, conditions: Vec<Condition>) {
+        self.links = conditions;
+    }
+
     /// Returns the conditions that only this broker knows, for its heartbeats.
     pub(crate) fn own_conditions(&self) -> Vec<Condition> {
         [
             &self.store[..],
             &self.followers,
             self.dead_letters.as_slice(),
+            &self.links,
         ]
         .concat()
     }

@@ -45,6 +45,12 @@ pub enum ConditionKind {
     TooFewVoters,
     /// A share group's dead letters cannot be written, so its deliveries stop.
     DeadLettersBlocked,
+    /// A mirror partition no longer follows its source.
+    MirrorFailed,
+    /// A link cannot use its source.
+    SourceUnreachable,
+    /// A link's source has records above a cutover offset.
+    SourceWritten,
 }
 
 impl ConditionKind {
@@ -60,6 +66,9 @@ impl ConditionKind {
         Self::RestoreUnfinished,
         Self::TooFewVoters,
         Self::DeadLettersBlocked,
+        Self::MirrorFailed,
+        Self::SourceUnreachable,
+        Self::SourceWritten,
     ];
 
     /// Returns the name in metrics and log lines.
@@ -76,6 +85,9 @@ impl ConditionKind {
             Self::RestoreUnfinished => "restore_unfinished",
             Self::TooFewVoters => "too_few_voters",
             Self::DeadLettersBlocked => "dead_letters_blocked",
+            Self::MirrorFailed => "mirror_failed",
+            Self::SourceUnreachable => "source_unreachable",
+            Self::SourceWritten => "source_written",
             Self::Unknown => "unknown",
         }
     }

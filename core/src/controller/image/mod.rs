@@ -11,6 +11,7 @@ mod configs;
 mod credentials;
 mod error;
 mod index;
+mod links;
 mod manifest;
 mod offline;
 mod partition;
@@ -101,6 +102,7 @@ pub struct MetadataImage {
     balancing: balancing::Balancing,
     recoveries: recovery::Recoveries,
     pub(crate) remote: remote::RemoteLogs,
+    pub(crate) links: links::ClusterLinks,
     configs: Configs,
     pub(crate) credentials: credentials::Credentials,
     access: access::Access,
@@ -158,6 +160,10 @@ impl MetadataImage {
                 Ok(Change::Broker(record.broker_id))
             }
             Record::StoreClaim(record) => Ok(self.remote.replay_claim(*record)),
+            Record::Link(_)
+            | Record::RemoveLink(_)
+            | Record::MirrorTopic(_)
+            | Record::MirrorPartition(_) => Ok(self.links.replay(record)),
             Record::Topic(record) => self.replay_topic(record),
             Record::Partition(record) => self.replay_partition(record),
             Record::PartitionChange(record) => self.replay_partition_change(record),
@@ -175,10 +181,7 @@ impl MetadataImage {
             Record::Config(record) => self.replay_config(record),
             Record::ScramCredential(record) => Ok(self.credentials.set(record)),
             Record::RemoveScramCredential(record) => Ok(self.credentials.remove(record)),
-            Record::GroupConfig(record) => {
-                self.replay_group_config(record);
-                Ok(Change::None)
-            }
+            Record::GroupConfig(record) => Ok(self.replay_group_config(record)),
             Record::ProducerIds(record) => {
                 self.next_producer_id = record.next_producer_id;
                 Ok(Change::None)
@@ -254,7 +257,7 @@ impl MetadataImage {
         Ok(Change::Config(resource))
     }
 
-    fn replay_group_config(&mut self, record: &GroupConfigV1) {
+    fn replay_group_config(&mut self, record: &GroupConfigV1) -> Change {
         let configs = self
             .group_configs
             .entry(record.group_id.clone())
@@ -266,6 +269,7 @@ impl MetadataImage {
         if configs.is_empty() {
             self.group_configs.remove(&record.group_id);
         }
+        Change::None
     }
 
     fn replay_feature_level(&mut self, name: &str, level: u16) -> Result<Change, ReplayError> {
@@ -303,6 +307,7 @@ impl MetadataImage {
         self.balancing.forget(topic_id);
         self.recoveries.forget(topic_id);
         self.remote.forget(topic_id);
+        self.links.forget(topic_id);
         Ok(Change::TopicRemoved(topic))
     }
 

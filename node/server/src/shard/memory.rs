@@ -2,7 +2,7 @@
 //!
 //! Responses from other nodes never wait, so clients cannot starve replication. The machine bounds their number and size.
 
-use seedlog_core::{config::MemoryBudget, ids::ConnectionId};
+use seedlog_core::{broker::mirroring::is_source, config::MemoryBudget, ids::ConnectionId};
 
 use super::{Limits, Shard, buffers::READ_BYTES, connection::Origin};
 use crate::machine::Machine;
@@ -142,6 +142,7 @@ impl<M: Machine> Shard<M> {
         for (id, _) in slow {
             self.drop_connection(id);
         }
+        drop_oversized_responses(self);
     }
 
     /// Passes the overdraft on when its frame is complete or its connection is gone.
@@ -172,6 +173,25 @@ impl<M: Machine> Shard<M> {
         let produce_bytes = self.produce_bytes();
         if produce_bytes < std::mem::replace(&mut self.memory.produce_bytes, produce_bytes) {
             self.wake_short_of_memory();
+        }
+    }
+}
+
+/// A link requests little from each source broker, but must accept a large batch from any. The largest response may go on.
+fn drop_oversized_responses<M: Machine>(shard: &mut Shard<M>) {
+    let limit = shard.limits.partial_bytes_max;
+    if shard.memory.partial_bytes <= limit {
+        return;
+    }
+    let sources = shard.connections.iter().filter(|(id, _)| is_source(**id));
+    let mut sizes = Vec::from_iter(sources.map(|(id, it)| (it.memory, *id)));
+    sizes.sort_unstable();
+    sizes.pop();
+    let mut total = 0;
+    for (bytes, id) in sizes {
+        total += bytes;
+        if total > limit {
+            shard.drop_connection(id);
         }
     }
 }
