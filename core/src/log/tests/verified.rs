@@ -35,7 +35,7 @@ fn backlog(draw: &mut Draw) -> Host {
         segment_bytes: 400_000,
         ..LogConfig::default()
     };
-    let mut host = Host::opened(Disk::default(), config, fresh());
+    let mut host = Host::opened(Disk::new(), config, fresh());
     append(&mut host, draw, 200);
     pass_trust(&mut host);
     host
