@@ -322,6 +322,7 @@ impl Fault {
     /// Returns the counter name.
     #[must_use]
     pub fn kind(&self) -> &'static str {
+        use PlannedDiskFault as Disk;
         match self {
             Self::Aimed { fault, .. } => fault.kind(),
             Self::Crash { .. } => "crash",
@@ -335,18 +336,16 @@ impl Fault {
             Self::Damage { damage, .. } => damage.kind(),
             Self::Corrupt { .. } => "live-corruption",
             Self::Disk { fault, .. } => match fault {
-                PlannedDiskFault::FailSync { .. } => "failed-sync",
-                PlannedDiskFault::FailWrite { .. } => "write-error",
-                PlannedDiskFault::FailRead { .. } => "read-error",
-                PlannedDiskFault::LoseWrite { .. } => "lost-write",
-                PlannedDiskFault::Lie { .. } | PlannedDiskFault::LieAboutLogs { .. } => {
-                    "lying-sync"
-                }
-                PlannedDiskFault::Stall { .. } => "disk-stall",
-                PlannedDiskFault::Full { .. } => "disk-full",
-                PlannedDiskFault::Hang { .. } => "disk-hung",
-                PlannedDiskFault::ReadOnly { .. } => "disk-read-only",
-                PlannedDiskFault::NoInodes { .. } => "no-inodes",
+                Disk::FailSync { .. } => "failed-sync",
+                Disk::FailWrite { .. } => "write-error",
+                Disk::FailRead { .. } => "read-error",
+                Disk::LoseWrite { .. } => "lost-write",
+                Disk::Lie { .. } | Disk::LieAboutLogs { .. } => "lying-sync",
+                Disk::Stall { .. } => "disk-stall",
+                Disk::Full { .. } => "disk-full",
+                Disk::Hang { .. } => "disk-hung",
+                Disk::ReadOnly { .. } => "disk-read-only",
+                Disk::NoInodes { .. } => "no-inodes",
             },
             Self::Clock { fault, .. } => match fault {
                 ClockFault::Jump { .. } => "clock-jump",
