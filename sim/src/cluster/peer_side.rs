@@ -15,7 +15,7 @@ impl Cluster {
         frame_bytes_max: usize,
     ) {
         let now = self.engine.now();
-        let Some((to, listener)) = self.who_listens(host, port) else {
+        let Some((to, listener)) = who_listens(self, host, port) else {
             let delay = self.chance.magnitude(50_000..=2_000_000);
             let incarnation = self.hosts[node].incarnation;
             let unreachable = ClusterEvent::Unreachable {
@@ -33,17 +33,6 @@ impl Cluster {
         if let Some((at, arrival)) = knock {
             self.schedule_arrival(at, arrival);
         }
-    }
-
-    fn who_listens(&self, host: &str, port: u16) -> Option<(End, u16)> {
-        let node = self.hosts.iter().enumerate().find_map(|(node, seated)| {
-            let mut listeners = seated.seat.config.listeners.iter();
-            let number = listeners.position(|listener| {
-                listener.advertised_host == host && listener.advertised_port == port
-            })?;
-            Some((End::Node(node), u16::try_from(number).ok()?))
-        });
-        node.or_else(|| super::source_side::listener(self, host, port))
     }
 
     pub(super) fn unreachable(&mut self, node: usize, incarnation: u64, connection: ConnectionId) {
@@ -107,6 +96,17 @@ impl Cluster {
             self.links_of_nodes.remove(&link);
         }
     }
+}
+
+fn who_listens(cluster: &Cluster, host: &str, port: u16) -> Option<(End, u16)> {
+    let node = cluster.hosts.iter().enumerate().find_map(|(node, seated)| {
+        let mut listeners = seated.seat.config.listeners.iter();
+        let number = listeners.position(|listener| {
+            listener.advertised_host == host && listener.advertised_port == port
+        })?;
+        Some((End::Node(node), u16::try_from(number).ok()?))
+    });
+    node.or_else(|| super::source_side::listener(cluster, host, port))
 }
 
 #[cfg(test)]
