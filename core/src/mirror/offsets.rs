@@ -203,7 +203,7 @@ impl PendingOffsets {
         if code == ErrorCode::NonEmptyGroup {
             notes.add(
                 NoteKind::Differs,
-                format!("group {group} is in use here, so its offsets no longer follow the source"),
+                format!("group {group} is in use here, so its offsets no longer follow the source; if it still reads there, delete it here before the cutover, or it will repeat or skip records"),
             );
         } else if code.is_error() {
             notes.add(

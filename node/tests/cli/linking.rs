@@ -107,6 +107,8 @@ fn book_moves_topics_and_groups_and_returns_them() {
     new.produce("t", "f");
     new.follow_book("Go back", &old);
     assert_eq!([old.read("t"), old.read("t -g g")], ["a b c d e f", "e f"]);
+    assert!(new.follow_book("Go back", &old).contains("g is ahead"));
+    assert_eq!(old.read("t -g g"), "");
     target.await_metric(r#"condition{kind="source_written"} 1"#);
     old.produce("t", "other");
     new.produce("t", "g");
@@ -185,6 +187,17 @@ fn mirror_follows_partitions_configs_and_the_log_start_but_yields_to_local_state
     commit(old.0[0], "t", 4);
     old.produce("taken", "theirs");
     new.produce("taken", "ours");
+    new.fails(
+        &format!("link create x --source {}", new.servers()),
+        "own id",
+    );
+    new.ok(&format!(
+        "link create x --source {} --topics t,u",
+        old.servers()
+    ));
+    for line in ["status x --check", "promote x", "copy-back x"] {
+        new.fails(&format!("link {line}"), "has no topics");
+    }
     let printed = new.ok(&format!("link create old --source {}", old.servers()));
     assert!(printed.contains("topic taken is not mirrored"), "{printed}");
     new.fails("link promote old", "topic taken is not mirrored");
@@ -223,8 +236,12 @@ fn throttled_copy_shows_its_progress_and_expires_only_after_the_cutover() {
     let printed = new.follow_book("Mirror", &old);
     assert!(printed.contains("partitions caught up, lag"), "{printed}");
     assert_eq!(new.assert_mirrors(&old, "t", 0), 40);
+    new.ok("link pause old");
     new.follow_book("Fail over", &old);
-    wait_until("retention", || new.leader("t", 0).0 == [40, 40]);
+    new.fails("link status old --check", "sees no writes");
+    new.produce("t", "late");
+    wait_until("retention", || new.leader("t", 0).0 == [41, 41]);
+    assert!(new.follow_book("Go back", &old).contains("40 to 40 of t-0"));
 }
 
 #[test]

@@ -172,6 +172,9 @@ impl Survey {
                 if client.refreshed_at() > reading.began
                     && !client.cluster().brokers.is_empty() =>
             {
+                if client.cluster_id() == host.image().cluster_id() {
+                    return Some(give_up(reading, "it has this cluster's own id"));
+                }
                 if link.cluster_id.is_none() && !self.is_preview {
                     self.changes
                         .push(LinkChange::Pin(client.cluster_id()?.to_owned()));
@@ -192,12 +195,7 @@ impl Survey {
                 return None;
             }
             (Step::Connecting, _) | (_, None) => {
-                reading.notes.add(
-                    NoteKind::Unreachable,
-                    format!("cannot use the source: {}", client.error()),
-                );
-                (reading.lacks_topics, reading.lacks_groups) = (true, true);
-                return Some(Step::Done);
+                return Some(give_up(reading, client.error()));
             }
             (Step::Groups, Some(any)) => (Step::Offsets, self.groups.jobs(link, any, reading)),
             (Step::Offsets, Some(any)) => (Step::Topics, vec![(any, Job::Topics)]),
@@ -327,4 +325,13 @@ impl Survey {
         }
         Some(())
     }
+}
+
+fn give_up(reading: &mut Reading, reason: impl std::fmt::Display) -> Step {
+    reading.notes.add(
+        NoteKind::Unreachable,
+        format!("cannot use the source: {reason}"),
+    );
+    (reading.lacks_topics, reading.lacks_groups) = (true, true);
+    Step::Done
 }

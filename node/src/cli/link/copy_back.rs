@@ -97,6 +97,12 @@ pub(super) async fn run(args: &CopyBackArgs) -> Result<(), CommandError> {
                 "the source's log of {name} does not contain the cutover offset {cutover}"
             )));
         }
+        if cutover < starts[name] {
+            print(format_args!(
+                "Warning: offsets {cutover} to {} of {name} are already deleted here, and cannot be copied.",
+                starts[name] - 1
+            ))?;
+        }
         let committed = groups.values().filter_map(|it| it.get(name).copied());
         let mut transfer = Transfer {
             next: cutover.max(starts[name]),
@@ -172,6 +178,16 @@ async fn commit(
                 .source_end
                 .min(*transfer.translated.get(offset).unwrap_or(offset));
         }
+        for (name, theirs) in source.committed(&group).await? {
+            if let Some(ours) = offsets.get_mut(&name)
+                && (*ours + 1..=transfers[&name].source_end).contains(&theirs)
+            {
+                print(format_args!(
+                    "Group {group} is ahead at the source, and keeps offset {theirs} of {name} instead of {ours}."
+                ))?;
+                *ours = theirs;
+            }
+        }
         if let Some(code) = source
             .commit(&group, offsets, false)
             .await?
@@ -184,7 +200,7 @@ async fn commit(
         }
     }
     Ok(print(format_args!(
-        "The source has the records, and the offsets of {count} group(s). Restart the clients against it."
+        "The source has the records that are here, and the offsets of {count} group(s). Restart the clients against it."
     ))?)
 }
 
@@ -244,7 +260,10 @@ async fn cutovers(
     let topics = BTreeSet::from_iter(selection.of(link).map(|it| TopicName::new(&it.topic)));
     let (ours, theirs) = (
         describe(&selection.link.bootstrap, &topics).await?,
-        describe(source, &topics).await?,
+        describe(source, &topics).await.map_err(|error| match error {
+ CommandError::Unreachable { servers, last, .. } => failure(format_args!("the source does not respond at {servers}{}; --source-config gives another address or a login", last.map(|it| format!(" ({it})")).unwrap_or_default())),
+ other => other,
+})?,
     );
     if theirs.cluster_id.as_deref().unwrap_or_default()
         != link.cluster_id.as_deref().unwrap_or_default()

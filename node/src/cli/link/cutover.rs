@@ -25,16 +25,7 @@ pub(super) async fn promote(selection: &Selection, wait: Duration) -> Result<(),
         })
         .await?;
     let ids = selection.ids(&before)?;
-    if let Some(note) = before
-        .notes
-        .iter()
-        .find(|it| it.kind == NoteKind::NotMirrored && ids.is_none() && !before.phase.is_stopped())
-    {
-        return Err(failure(format_args!(
-            "{} Fix that, or leave it out with `seedlog link alter --topics`.",
-            note.text
-        )));
-    }
+    require_all_mirrored(selection, &before)?;
     session.command(LinkAction::Promote(ids)).await?;
     print("Waiting until the source has stood still for 5 s. Stop its producers and consumers.")?;
     let is_done = |link: &LinkStatus| {
@@ -47,6 +38,7 @@ pub(super) async fn promote(selection: &Selection, wait: Duration) -> Result<(),
         selection
             .of(link)
             .any(|it| !matches!(it.state, MirrorState::Promoting | MirrorState::Stopped))
+            || require_all_mirrored(selection, link).is_err()
     };
     let status = session.wait(wait, |it| is_done(it) || is_stuck(it)).await?;
     // Otherwise any later pause of the source's producers would complete it.
@@ -56,7 +48,7 @@ pub(super) async fn promote(selection: &Selection, wait: Duration) -> Result<(),
     if !is_done(&session.status().await?) {
         print_findings(&status)?;
         return Err(failure(
-            "the source was not drained, so the promotion is cancelled",
+            "the source has not stood still for 5 s with everything mirrored, so the promotion is cancelled",
         ));
     }
     let status = print_cutover(&mut session, selection).await?;
@@ -69,6 +61,22 @@ pub(super) async fn promote(selection: &Selection, wait: Duration) -> Result<(),
     Ok(print(
         "The topics are writable. Restart their clients against this cluster, and revoke Write at the source.",
     )?)
+}
+
+fn require_all_mirrored(selection: &Selection, link: &LinkStatus) -> Result<(), CommandError> {
+    match link
+        .notes
+        .iter()
+        .find(|it| it.kind == NoteKind::NotMirrored)
+    {
+        Some(note) if selection.topics.is_empty() && !link.phase.is_stopped() => {
+            Err(failure(format_args!(
+                "{} Fix that, or leave it out with `seedlog link alter --topics`.",
+                note.text
+            )))
+        }
+        _ => Ok(()),
+    }
 }
 
 pub(super) async fn fail_over(selection: &Selection) -> Result<(), CommandError> {

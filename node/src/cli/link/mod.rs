@@ -143,7 +143,15 @@ pub(super) async fn run(command: &LinkCommand) -> Result<(), CommandError> {
     };
     let mut session = LinkSession::of(link)?;
     session.command(action).await?;
-    session.report().await?;
+    if session
+        .report()
+        .await?
+        .links
+        .iter()
+        .any(|it| it.phase.is_stopped())
+    {
+        print("The link has had its cutover, so it mirrors no more topics.")?;
+    }
     Ok(print(format_args!("{done} link {}.", link.name))?)
 }
 

@@ -136,6 +136,7 @@ impl<'a> LinkSession<'a> {
 impl Selection {
     /// Returns `None` for the whole link.
     pub(super) fn ids(&self, status: &LinkStatus) -> Result<Option<Vec<Uuid>>, CommandError> {
+        require_topics(status)?;
         let ids = self.topics.iter().map(|name| {
             let found = status.partitions.iter().find(|it| it.topic == *name);
             found.map(|it| it.topic_id).ok_or_else(|| {
@@ -154,6 +155,16 @@ impl Selection {
             .iter()
             .filter(|it| self.topics.is_empty() || self.topics.contains(&it.topic))
     }
+}
+
+pub(super) fn require_topics(link: &LinkStatus) -> Result<(), CommandError> {
+    if link.partitions.is_empty() {
+        return Err(failure(format_args!(
+            "link {} has no topics; its regular expression is {:?}",
+            link.name, link.spec.topics
+        )));
+    }
+    Ok(())
 }
 
 fn unsupported() -> CommandError {

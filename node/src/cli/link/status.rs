@@ -6,7 +6,10 @@ use seedlog_core::protocol::linking::{LinkStatus, MirrorState, MirrorStatus, Not
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use super::{Named, failure, print_notes, session::LinkSession};
+use super::{
+    Named, failure, print_notes,
+    session::{LinkSession, require_topics},
+};
 use crate::cli::{
     bootstrap::CommandError,
     json,
@@ -79,8 +82,12 @@ pub(super) async fn run(args: &StatusArgs) -> Result<(), CommandError> {
     } else {
         describe(&status)?;
     }
+    if args.check {
+        require_topics(&status)?;
+    }
     if args.check
         && (!is_caught_up(&status)
+            || status.is_paused
             || status
                 .notes
                 .iter()
@@ -249,6 +256,11 @@ pub(super) fn print_findings(link: &LinkStatus) -> Result<(), CommandError> {
         if let Some(error) = it.leader.as_ref().and_then(|it| it.error.as_ref()) {
             print(format_args!("Retrying: {name}: {error}"))?;
         }
+    }
+    if link.is_paused {
+        print(
+            "Warning: the link is paused, so it sees no writes at the source until `seedlog link resume`.",
+        )?;
     }
     print_notes(&link.notes)
 }
