@@ -251,6 +251,17 @@ async fn describe(
     }
 }
 
+/// The usual remedies name the flags of this cluster.
+fn source_error(error: CommandError) -> CommandError {
+    let CommandError::Unreachable { servers, last, .. } = error else {
+        return error;
+    };
+    let cause = last.map(|it| format!(" ({it})")).unwrap_or_default();
+    failure(format_args!(
+        "the source does not respond at {servers}{cause}; --source-config gives another address or a login"
+    ))
+}
+
 /// Checks that the source still has the mirrored topics. A partition that was added here starts at 0.
 async fn cutovers(
     selection: &Selection,
@@ -260,10 +271,7 @@ async fn cutovers(
     let topics = BTreeSet::from_iter(selection.of(link).map(|it| TopicName::new(&it.topic)));
     let (ours, theirs) = (
         describe(&selection.link.bootstrap, &topics).await?,
-        describe(source, &topics).await.map_err(|error| match error {
- CommandError::Unreachable { servers, last, .. } => failure(format_args!("the source does not respond at {servers}{}; --source-config gives another address or a login", last.map(|it| format!(" ({it})")).unwrap_or_default())),
- other => other,
-})?,
+        describe(source, &topics).await.map_err(source_error)?,
     );
     if theirs.cluster_id.as_deref().unwrap_or_default()
         != link.cluster_id.as_deref().unwrap_or_default()

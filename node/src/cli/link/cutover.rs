@@ -142,6 +142,16 @@ pub(super) async fn resync(selection: &Selection, is_confirmed: bool) -> Result<
     if ids.is_empty() {
         return Err(failure("no mirror has failed; name one with --topic"));
     }
+    let mut chosen = status
+        .partitions
+        .iter()
+        .filter(|it| ids.contains(&it.topic_id));
+    if let Some(it) = chosen.find(|it| it.phase.is_stopped()) {
+        return Err(failure(format_args!(
+            "topic {} is no longer a mirror",
+            it.topic
+        )));
+    }
     let rows = status
         .partitions
         .iter()
