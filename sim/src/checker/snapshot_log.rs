@@ -30,6 +30,7 @@ impl Checker for SnapshotLog {
         let QuorumProbe {
             log_start,
             log_end,
+            flushed,
             snapshot,
             epoch,
             ..
@@ -66,7 +67,11 @@ impl Checker for SnapshotLog {
         let hole = batches
             .windows(2)
             .find(|pair| pair[0].last + 1 != pair[1].base);
-        if let Some(hole) = hole {
+        if hole.is_some_and(|pair| (flushed..log_end).contains(&(pair[0].last + 1))) {
+            // A write to a new segment may complete before those to the previous one. Each probe reads the disk again, until
+            // the records are there or the node calls them flushed.
+            self.looked.remove(node);
+        } else if let Some(hole) = hole {
             verdict.fail(
                 "the metadata log has no hole",
                 format!("node {node}: {} follows {}", hole[1].base, hole[0].last),
@@ -108,6 +113,23 @@ mod tests {
         assert!(started_at(0, Some(12)).rejects("it ends at 12"));
     }
 
+    /// Cluster seed 0x8b0134.
+    #[test]
+    fn hole_under_writes_in_flight_is_rejected_if_it_outlasts_them() {
+        let mut bench = Bench::new(SnapshotLog::default(), true);
+        metadata(&mut bench.disk, &[(0, 5, 1), (6, 9, 1)]);
+        bench.committed_metadata = 5;
+        for flushed in [5, 6] {
+            assert!(bench.is_ok());
+            bench.quorum(QuorumProbe {
+                log_end: 9,
+                flushed,
+                ..QuorumProbe::default()
+            });
+        }
+        assert!(bench.rejects("6 follows 4"));
+    }
+
     /// Cluster seed 0x760123.
     #[test]
     fn log_with_a_hole_is_rejected_once_the_node_has_loaded_it() {
@@ -118,6 +140,7 @@ mod tests {
             bench.committed_metadata = committed;
             bench.quorum(QuorumProbe {
                 log_end: 9,
+                flushed: 9,
                 ..QuorumProbe::default()
             });
         }
