@@ -40,6 +40,7 @@ impl Broker {
             owner: RAFT,
         };
         let mut cluster = Tracked::new(Cluster::new(&config));
+        cluster.agreement.clock.observe(self.now);
         cluster.start(self.now, &mut self.storage);
         self.cluster = Some(cluster);
         self.stage = Stage::Joining;

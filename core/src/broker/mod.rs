@@ -182,7 +182,7 @@ impl Broker {
 
     /// Handles one input and queues the resulting outputs.
     pub fn handle(&mut self, now: Now, input: Input) {
-        self.now = agreement::corrected(self.cluster.as_mut(), now);
+        self.now = agreement::corrected(self.cluster.as_mut(), self.now, now);
         if matches!(self.stage, Stage::Failed) {
             return;
         }

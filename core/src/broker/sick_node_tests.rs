@@ -1,9 +1,9 @@
-//! A follower that freezes or limps, and a leader whose disk is full. All timeouts are the defaults.
+//! A follower that freezes or limps, a leader whose disk is full, and a wrong clock. All timeouts are the defaults.
 
 use super::{
     Input,
     cluster_tests::{CLIENT, Net},
-    tests::produce_request,
+    tests::{Disk, Host, lone_broker, produce_request},
 };
 use crate::{
     event::Event,
@@ -13,6 +13,7 @@ use crate::{
         messages::{CreatableReplicaAssignment, ProduceRequestData},
         test_requests::{creatable_topic, create_topics_request},
     },
+    time::Timestamp,
 };
 
 /// One partition, whose leader is the active controller.
@@ -253,4 +254,17 @@ fn frozen_follower_keeps_no_completed_request_in_memory() {
     cluster.net.run(100, |_| false);
     assert_eq!(cluster.net.nodes[cluster.leader].responses.len(), 1);
     assert!(frame.is_unique());
+}
+
+/// Seed 0x8a00bb: the node believed such a clock, and expired offsets by it.
+#[test]
+fn clock_that_jumps_while_the_log_directory_is_read_is_not_believed() {
+    let mut host = Host::start(Disk::default(), 1, &[]);
+    (host.broker, host.disk) = (lone_broker(host.now, 2, &[]), Disk::default());
+    let started = host.now.wall;
+    host.now.wall = Timestamp::from_millis(started.as_millis() + 30 * 86_400_000);
+    host.handle(Input::Timeout);
+    assert!(host.broker.is_ready());
+    let clock = &host.broker.cluster.as_ref().unwrap().agreement.clock;
+    assert_eq!(clock.expiry_time(host.now), started);
 }

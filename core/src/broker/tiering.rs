@@ -42,7 +42,7 @@ fn store_status(broker: &Broker) -> Option<StoreStatus> {
 }
 
 fn on_result(broker: &mut Broker, now: Now, id: u64, result: &StoreResult) {
-    broker.now = agreement::corrected(broker.cluster.as_mut(), now);
+    broker.now = agreement::corrected(broker.cluster.as_mut(), broker.now, now);
     if broker.serves_partitions() {
         let (replicas, env) = broker.replicas();
         replicas.on_store_result(&env, id, result);

@@ -3,7 +3,7 @@
 use super::{Cluster, ClusterEvent, Tracked};
 use crate::{
     controller::image::{Change, ConfigResource, ResourceKind},
-    deletion::Members,
+    deletion::{Members, without_jump},
     ids::NodeId,
     planted::Planted,
     protocol::{
@@ -16,12 +16,15 @@ use crate::{
 };
 
 /// Replaces a wall clock that the majority contradicts. It makes no work for the cluster.
-pub(crate) fn corrected(cluster: Option<&mut Tracked<Cluster>>, now: Now) -> Now {
+///
+/// Until there is a cluster, the time runs on from `before`, so that its clock still sees a jump during the start.
+pub(crate) fn corrected(cluster: Option<&mut Tracked<Cluster>>, before: Now, now: Now) -> Now {
     match cluster {
         Some(cluster) if !cluster.planted.has(Planted::B202) => {
             cluster.untracked().agreement.clock.observe(now)
         }
-        _ => now,
+        Some(_) => now,
+        None => without_jump(before, now),
     }
 }
 

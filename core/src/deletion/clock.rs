@@ -60,6 +60,20 @@ fn millis(instant: Instant) -> i64 {
     (instant.as_nanos() / 1_000_000).cast_signed()
 }
 
+/// Returns `now` as if the wall clock had not been set since `before`.
+pub(crate) fn without_jump(before: Now, now: Now) -> Now {
+    let elapsed = millis(now.instant) - millis(before.instant);
+    let steady = before.wall.as_millis().saturating_add(elapsed);
+    // The two clocks round differently.
+    if steady.abs_diff(now.wall.as_millis()) <= 1 {
+        return now;
+    }
+    Now {
+        wall: Timestamp::from_millis(steady),
+        ..now
+    }
+}
+
 impl Clock {
     pub(crate) fn new(node_id: NodeId, layers: &Layers<'_>) -> Self {
         let number = |name| layers.broker_number(name).expect("it has a default");

@@ -18,7 +18,7 @@ mod ranges;
 mod tests;
 
 pub(crate) use self::{
-    clock::{Clock, Members},
+    clock::{Clock, Members, without_jump},
     defaults::{Defaults, longer_retention, retention_defaults},
     ownership::{Ownership, RESTORED, Standing, TAKEOVER},
     proof::{Depth, Proof, Verdict},
