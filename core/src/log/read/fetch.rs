@@ -1,7 +1,6 @@
 //! Fetches: from the tail index without a disk read, otherwise by an index search and one bounded read.
 //!
-//! Batches are verified before they are served, unless they were just written or verified. A corrupt one takes the log offline
-//! and is never sent.
+//! All but the newest batches are verified each time they are served. A corrupt one takes the log offline and is never sent.
 
 use bytes::Bytes;
 
@@ -127,7 +126,6 @@ impl Reader {
             {
                 self.start_range(src, fetch, at, cursor.at)
             }
-            Seek::At(cursor) if cursor.is_exact => self.start_verified(src, fetch, cursor.at),
             Seek::At(cursor) => self.fetch_data(src, fetch, cursor, 0),
             Seek::Search(search) => self.fetch_search(src, fetch, search),
             Seek::Rebuild => self.fetch_after_rebuild(src, fetch),
@@ -219,11 +217,6 @@ impl Reader {
                     self.add_resume_point(selected.next, fetch.segment, cursor.at);
                 }
                 let range = selected.range(&request, segment, cursor.at);
-                if range.is_some() && !matches!(end, WalkEnd::Short) {
-                    for span in selected.spans(fetch.segment, cursor.at) {
-                        self.verified.insert(src.env.now.instant, span);
-                    }
-                }
                 respond(
                     src,
                     &request,

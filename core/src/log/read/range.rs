@@ -1,7 +1,7 @@
-//! Serves a file range without reading it: recent writes that have left the tail index, or batches that were just verified.
+//! Serves recent writes that have left the tail index as a file range, without reading them.
 //!
-//! A range of recent writes ends at an offset index entry, confirmed by one batch header. If any step fails, the fetch reads and
-//! verifies the batches instead.
+//! The range ends at an offset index entry, confirmed by one batch header. If any step fails, the fetch reads and verifies
+//! the batches instead.
 
 use std::ops::Range;
 
@@ -10,8 +10,6 @@ use bytes::Bytes;
 use super::{
     Job, Next, Reader, Source,
     fetch::{Fetch, Stage, respond},
-    slice::RANGE_BYTES_MIN,
-    tail_index::Span,
 };
 use crate::{
     ids::Offset,
@@ -49,24 +47,6 @@ impl Reader {
             .last()
             .copied();
         self.read_end_header(src, fetch, from, last)
-    }
-
-    /// Starts a fetch of older batches, the first of which is at position `from`.
-    pub(super) fn start_verified(&mut self, src: &mut Source<'_>, fetch: Fetch, from: u32) -> Next {
-        let request = fetch.request;
-        let start = Span {
-            base: request.offset,
-            next: request.offset,
-            segment: fetch.segment,
-            position: from,
-            size: 0,
-        };
-        let (now, limit) = (src.env.now.instant, request.range_limit());
-        let span = self.verified.extend(now, start, limit, request.max_bytes);
-        if (span.size as usize) < RANGE_BYTES_MIN {
-            return self.read_instead(src, fetch, from);
-        }
-        self.send_range(src, fetch, from..from + span.size, span.next)
     }
 
     pub(super) fn on_range_read(

@@ -18,5 +18,4 @@ mod storm;
 mod time;
 mod transactions;
 mod trimming;
-mod verified;
 mod write_times;

@@ -150,7 +150,6 @@ struct Reader {
     disk: SyntheticDisk,
     queue: StorageQueue,
     events: Vec<LogEvent>,
-    now: Instant,
 }
 
 impl Reader {
@@ -171,7 +170,6 @@ impl Reader {
             disk: SyntheticDisk::new(batches),
             queue: StorageQueue::default(),
             events: Vec::new(),
-            now: Instant::ORIGIN,
         };
         reader.run(Log::open);
         assert!(reader.log.is_open(), "{:?}", reader.events);
@@ -182,7 +180,7 @@ impl Reader {
     fn run<T>(&mut self, call: impl FnOnce(&mut Log, &mut LogContext<'_>) -> T) -> T {
         let mut cx = LogContext {
             now: Now {
-                instant: self.now,
+                instant: Instant::ORIGIN,
                 wall: Timestamp::from_millis(TIMESTAMP),
             },
             storage: &mut self.queue,
@@ -269,11 +267,10 @@ fn bytes_read_by_a_clean_start_do_not_grow_with_the_log() {
 }
 
 #[test]
-fn old_batches_are_verified_at_every_read_two_seconds_apart() {
+fn old_batches_are_verified_at_every_read() {
     let mut reader = Reader::open(SIZES[0]);
     let is_ranged = |slice: &FetchSlice| matches!(slice.parts[..], [Part::File(_)]);
     let mut verified = |offset| {
-        reader.now = reader.now.plus_millis(2_000);
         let before = reader.cost().bytes;
         let slice = reader.fetch(offset);
         let read = reader.cost().bytes - before;
