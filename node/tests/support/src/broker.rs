@@ -289,9 +289,11 @@ pub fn http(site: &Site, path: &str) -> String {
 pub fn free_ports<const N: usize>() -> [SocketAddr; N] {
     let held = [(); N].map(|()| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port"));
     held.map(|listener| {
-        listener
-            .local_addr()
-            .expect("a bound socket has an address")
+        let address = listener.local_addr().expect("it is bound");
+        // TIME_WAIT keeps the kernel from giving the port to a parallel test, but a server can still bind it.
+        let _client = TcpStream::connect(address).expect("it listens");
+        drop(listener.accept());
+        address
     })
 }
 

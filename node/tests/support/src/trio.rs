@@ -179,8 +179,8 @@ impl Trio {
             let process = node.process.as_mut().expect("just started");
             assert!(
                 process.ready(Duration::from_secs(120)),
-                "node {id} was not ready in time; its log is {}",
-                node.site.log().display()
+                "node {id} exited, or was not ready in time:\n{}",
+                node.site.read_log()
             );
         }
     }
