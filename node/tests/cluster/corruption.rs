@@ -15,6 +15,7 @@ use seedlog_core::protocol::messages::{
 };
 use seedlog_test_support::{
     broker::Site,
+    data::now_ms,
     paths,
     raw::{Batch, Connection},
     tools,
@@ -264,12 +265,15 @@ fn elect(trio: &Trio, node: usize) {
     });
 }
 
+/// Uses acks=all, because the cases stop the leader at once.
 fn append(leader: SocketAddr, offsets: Range<i64>) {
     let mut connection = Connection::to(leader);
     connection.await_topic(TOPIC);
     for offset in offsets {
-        let appended = connection.append(TOPIC, format!("{offset:0VALUE_BYTES$}").as_bytes());
-        assert_eq!(appended.expect("an acknowledgement"), offset);
+        let batch = Batch::of(&[format!("{offset:0VALUE_BYTES$}").into()], now_ms());
+        let produced = connection.produce(TOPIC, -1, &[(0, batch.bytes)]);
+        let produced = produced.expect("a response")[0];
+        assert_eq!((produced.error, produced.base_offset), (0, offset));
     }
 }
 
