@@ -3,6 +3,7 @@
 use std::{
     io,
     sync::{Arc, Mutex},
+    time::{Duration, Instant},
 };
 
 use seedlog_core::{
@@ -17,6 +18,9 @@ use super::{
     workers::{Job, locked},
 };
 
+/// How long bytes that were read count as cached. A wrong guess costs the event loop one disk read.
+const CACHED_FOR: Duration = Duration::from_millis(100);
+
 /// An unsent file range. It keeps the file open.
 #[derive(Debug)]
 pub(crate) struct OpenRange {
@@ -28,6 +32,8 @@ pub(crate) struct OpenRange {
     pub(crate) left: usize,
     /// A worker has read the range into the page cache up to this position.
     pub(crate) warm_up_to: u64,
+    /// When the whole range was read for its verification.
+    read_at: Option<Instant>,
     truncations: Arc<Truncations>,
     truncations_seen: u64,
 }
@@ -38,6 +44,11 @@ impl OpenRange {
         let left = u64::try_from(self.left).unwrap_or(u64::MAX);
         self.truncations
             .is_intact_since(self.truncations_seen, self.at.saturating_add(left))
+    }
+
+    /// Returns whether the range is in the page cache without a probe.
+    pub(crate) fn was_just_read(&self, now: impl FnOnce() -> Instant) -> bool {
+        self.read_at.is_some_and(|at| now() < at + CACHED_FOR)
     }
 
     pub(crate) fn advance(&mut self, count: usize) {
@@ -65,6 +76,7 @@ impl Files {
             at: range.at,
             left: usize::try_from(range.len).unwrap_or(usize::MAX),
             warm_up_to: 0,
+            read_at: self.reads.covers(range).then(Instant::now),
             truncations_seen: truncations.count(),
             truncations,
         })

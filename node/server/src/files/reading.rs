@@ -1,9 +1,9 @@
 //! Reads files: on the event loop from the page cache, and otherwise on a worker.
 
-use std::{fs::File, io, time::Duration};
+use std::{fs::File, io, ops::Range, time::Duration};
 
 use bytes::Bytes;
-use seedlog_core::storage::{FileId, OpId, OpResult};
+use seedlog_core::storage::{FileId, FileRange, OpId, OpResult};
 
 use super::{Files, workers::Job};
 use crate::sys::fill_cached;
@@ -15,6 +15,16 @@ pub(super) struct TurnReads {
     unseen: usize,
     /// The budget is used up, so further reads go to workers.
     is_over: bool,
+    /// The large reads that the page cache has served.
+    cached: Vec<(FileId, Range<u64>)>,
+}
+
+impl TurnReads {
+    pub(super) fn covers(&self, range: &FileRange) -> bool {
+        let end = range.at.saturating_add(range.len.into());
+        let mut reads = self.cached.iter();
+        reads.any(|(file, read)| *file == range.file && read.start <= range.at && end <= read.end)
+    }
 }
 
 impl Files {
@@ -79,6 +89,10 @@ impl Files {
         if reads_here && len <= INLINE_READ_BYTES_MAX && (is_shorter || !is_small) {
             match self.read_cached(&source, at, len) {
                 Ok(None) => {}
+                Ok(Some(bytes)) if len > SMALL_READ_BYTES_MAX => {
+                    self.reads.cached.push((file, at..at + len as u64));
+                    return Some(Ok(OpResult::Data(bytes)));
+                }
                 known => return known.transpose().map(|bytes| bytes.map(OpResult::Data)),
             }
         }

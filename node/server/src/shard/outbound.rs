@@ -5,6 +5,7 @@ use std::{
     io::{self, IoSlice},
     os::unix::fs::FileExt,
     sync::Arc,
+    time::Instant,
 };
 
 use bytes::{Buf, Bytes};
@@ -252,7 +253,9 @@ impl Outbound {
         let unreadable =
             |range: &OpenRange, error: &io::Error| Flushed::Unreadable(range.id, fault(error));
         let is_large = range.left > COPIED_BYTES_MAX;
+        let was_just_read = is_large && range.was_just_read(Instant::now);
         let chunk = match usize::try_from(range.warm_up_to.saturating_sub(range.at)) {
+            _ if was_just_read => range.left,
             // After a partial send, the rest of the chunk needs no second read by a worker.
             Ok(warm) if warm > 0 && is_large => warm,
             _ => range.left.min(CHUNK_BYTES),
@@ -260,7 +263,7 @@ impl Outbound {
         let chunk_end = range
             .at
             .saturating_add(u64::try_from(chunk).unwrap_or(u64::MAX));
-        let is_warm = chunk_end <= range.warm_up_to;
+        let is_warm = was_just_read || chunk_end <= range.warm_up_to;
         if is_large
             && (is_warm || is_cached(range, chunk).map_err(|error| unreadable(range, &error))?)
         {

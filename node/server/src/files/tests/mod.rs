@@ -379,6 +379,42 @@ fn a_range_detects_truncation_below_its_end() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
+fn only_a_range_that_this_turn_has_read_is_sent_without_a_probe() {
+    let dir = tempfile::tempdir_in(std::env::current_exe().unwrap().parent().unwrap()).unwrap();
+    std::fs::write(dir.path().join("log"), vec![1; 200_000]).unwrap();
+    let mut host = RealFiles::new(dir.path(), 10);
+    let mut queue = StorageQueue::default();
+    let file = queue.new_file();
+    let (path, create) = (FilePath::root(LogDirId(0)).join("log"), false);
+    run(&mut host, &mut queue, FileOp::Open { file, path, create }).unwrap();
+    let (at, len) = (10, 100_000);
+    let before = std::time::Instant::now();
+    run(&mut host, &mut queue, FileOp::Read { file, at, len }).unwrap();
+    let was_read = |host: &mut RealFiles, at, now| {
+        let generation = Generation(0);
+        let range = FileRange {
+            file,
+            generation,
+            at,
+            len,
+        };
+        host.files.resolve(&range).unwrap().was_just_read(|| now)
+    };
+    assert_eq!(
+        [9, 10, 11].map(|at| was_read(&mut host, at, before)),
+        [false, true, false]
+    );
+    assert!(!was_read(
+        &mut host,
+        10,
+        before + std::time::Duration::from_secs(3_600)
+    ));
+    host.files.begin_turn();
+    assert!(!was_read(&mut host, 10, before));
+}
+
+#[test]
 fn writes_that_follow_each_other_complete_one_by_one() {
     for early in [false, true] {
         complete_one_by_one(early);
