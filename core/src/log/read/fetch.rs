@@ -1,12 +1,14 @@
 //! Fetches: from the tail index without a disk read, otherwise by an index search and one bounded read.
 //!
-//! All but the newest batches are verified each time they are served. A corrupt one takes the log offline and is never sent.
+//! Batches are verified before they are served, unless they were just written or verified. A corrupt one takes the log offline
+//! and is never sent.
 
 use bytes::Bytes;
 
 use super::{
     Cursor, Job, Next, Reader, ResumePoint, Source, Walk, WalkEnd,
     slice::Selection,
+    verified::Stamp,
     walk::{Seek, feed_offsets},
 };
 use crate::{
@@ -34,6 +36,8 @@ pub(super) struct Fetch {
     pub(super) request: ReadRequest,
     pub(super) segment: Offset,
     generation: u32,
+    /// The segment's change stamp from before the batches are read.
+    pub(super) stamp: Option<Stamp>,
 }
 
 /// The read that a fetch waits for.
@@ -43,6 +47,8 @@ pub(super) enum Stage {
     Data(Cursor),
     /// The header at the index entry that ends a file range, which starts at this position.
     Range(u32, OffsetEntry),
+    /// The change stamp, for a fetch from this position.
+    Stamp(u32),
     Rebuild,
 }
 
@@ -112,6 +118,7 @@ impl Reader {
             request,
             segment,
             generation,
+            stamp: None,
         };
         let mut points = self.resume_points.iter();
         let seek = match points.find(|it| (it.offset, it.segment) == (offset, segment)) {
@@ -126,6 +133,7 @@ impl Reader {
             {
                 self.start_range(src, fetch, at, cursor.at)
             }
+            Seek::At(cursor) if cursor.is_exact => self.start_verified(src, fetch, cursor.at),
             Seek::At(cursor) => self.fetch_data(src, fetch, cursor, 0),
             Seek::Search(search) => self.fetch_search(src, fetch, search),
             Seek::Rebuild => self.fetch_after_rebuild(src, fetch),
@@ -155,6 +163,7 @@ impl Reader {
                 Err(fault) => self.fail_fetch(src, fetch, cursor, offline_reason(fault)),
             },
             Stage::Range(from, entry) => self.on_range_read(src, fetch, from, entry, result),
+            Stage::Stamp(from) => self.on_stamp(src, fetch, from, result),
             Stage::Rebuild => self.start_fetch(src, fetch.id, fetch.request),
         }
     }
@@ -217,6 +226,14 @@ impl Reader {
                     self.add_resume_point(selected.next, fetch.segment, cursor.at);
                 }
                 let range = selected.range(&request, segment, cursor.at);
+                if let Some(stamp) = fetch.stamp
+                    && range.is_some()
+                    && !matches!(end, WalkEnd::Short)
+                {
+                    for span in selected.spans(fetch.segment, cursor.at) {
+                        self.verified.insert(src.env.now.instant, span, stamp);
+                    }
+                }
                 respond(
                     src,
                     &request,

@@ -11,6 +11,7 @@ mod slice;
 mod tail_cache;
 mod tail_index;
 mod time_check;
+mod verified;
 mod walk;
 
 pub(super) use lookup::search_batch;
@@ -29,6 +30,7 @@ use self::{
     scrub::Scrub,
     tail_cache::TailCache,
     tail_index::{Span, TailIndex},
+    verified::VerifiedRanges,
 };
 pub(crate) use self::{
     lookup::RECORDS_BYTES_MAX,
@@ -64,6 +66,7 @@ pub(super) struct Reader {
     tail_index: TailIndex,
     tail_cache: TailCache,
     recent: RecentWrites,
+    verified: VerifiedRanges,
     resume_points: Vec<ResumePoint>,
     /// The retention check that waits for a segment's largest timestamp, and whether it has a time index read in flight.
     retention: Option<(RetentionCheck, bool)>,
@@ -219,6 +222,7 @@ impl Reader {
     pub(super) fn index_batch(&mut self, now: Instant, facts: &BatchMetadata, write: &BatchWrite) {
         let (segment, position) = (write.segment(), write.position());
         self.recent.on_append(now, facts.base);
+        self.verified.expire(now);
         self.tail_index.push(Span {
             base: facts.base,
             next: facts.next(),
@@ -250,6 +254,7 @@ impl Reader {
         self.tail_index.truncate(end);
         self.tail_cache.truncate(end);
         self.resume_points.retain(|it| it.offset <= end);
+        self.verified.clear();
     }
 
     pub(super) fn clear_caches(&mut self) {
@@ -264,10 +269,12 @@ impl Reader {
 
     pub(super) fn clear_resume_points(&mut self) {
         self.resume_points.clear();
+        self.verified.clear();
     }
 
     pub(super) fn shrink(&mut self) {
         self.tail_index = TailIndex::default();
+        self.verified.clear();
     }
 
     /// An emptied B-tree keeps its root node, which is larger than the rest of the log's state.
@@ -287,6 +294,7 @@ impl Reader {
         self.tail_cache.evict_below(replaced.end);
         self.resume_points
             .retain(|it| !replaced.contains(&it.segment));
+        self.verified.clear();
         self.skip_scrub(replaced);
         let stale = self
             .jobs

@@ -3,7 +3,7 @@
 use crate::{ids::Offset, time::Instant};
 
 /// A write counts as recent for at least one period, and for less than two.
-const PERIOD_MS: u64 = 1_000;
+pub(super) const PERIOD_MS: u64 = 1_000;
 
 /// The first write of each of the last two periods, oldest first.
 #[derive(Debug, Default)]

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{Walk, fetch::READ_BYTES_MAX};
+use super::{Walk, fetch::READ_BYTES_MAX, tail_index::Span};
 use crate::{
     ids::Offset,
     log::{
@@ -14,7 +14,9 @@ use crate::{
 };
 
 /// Fewer verified bytes are sent from memory: the driver would copy them out of the file anyway.
-const RANGE_BYTES_MIN: usize = 32 << 10;
+pub(super) const RANGE_BYTES_MIN: usize = 32 << 10;
+/// The steps in which a verified range is remembered. Another fetch can end at any of them.
+const SPAN_BYTES: usize = 64 << 10;
 
 impl ReadRequest {
     /// Estimates the buffer of a disk read. The first batch is read whole, so it is at least the default `max.message.bytes`.
@@ -33,6 +35,8 @@ pub(super) struct Selection {
     pub(super) next: Offset,
     /// The offset or byte limit was reached.
     pub(super) is_done: bool,
+    /// The values of `next` and `size` at the start of each span but the first.
+    splits: Vec<(Offset, usize)>,
 }
 
 impl Selection {
@@ -43,6 +47,7 @@ impl Selection {
             base: offset,
             next: offset,
             is_done: false,
+            splits: Vec::new(),
         }
     }
 
@@ -68,6 +73,11 @@ impl Selection {
             self.from = at;
             self.base = facts.base;
         }
+        if self.size + batch.len() > self.splits.last().map_or(0, |it| it.1) + SPAN_BYTES
+            && !is_first
+        {
+            self.splits.push((self.next, self.size));
+        }
         self.size += batch.len();
         self.next = facts.next();
         Walk::On
@@ -91,6 +101,24 @@ impl Selection {
             len,
         };
         Some(FetchSlice::ranged(self.base, self.next, range))
+    }
+
+    /// Divides the verified batches, which end at position `end`.
+    pub(super) fn spans(&self, segment: Offset, end: u32) -> impl Iterator<Item = Span> {
+        let narrow = |size: usize| u32::try_from(size).expect("it lies in a segment");
+        let starts = [(self.base, 0)]
+            .into_iter()
+            .chain(self.splits.iter().copied());
+        let ends = self.splits.iter().copied().chain([(self.next, self.size)]);
+        starts
+            .zip(ends)
+            .map(move |((base, from), (next, to))| Span {
+                base,
+                next,
+                segment,
+                position: end - narrow(self.size - from),
+                size: narrow(to - from),
+            })
     }
 
     pub(super) fn slice(&self, bytes: &Bytes) -> FetchSlice {

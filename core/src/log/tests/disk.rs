@@ -147,6 +147,10 @@ impl Disk {
                 inode.unsynced.push((tick, change));
                 Ok(OpResult::Done)
             }
+            FileOp::Read { file, .. } if op.reads_stamp() => {
+                let stamp = u64::from(crc32c::crc32c(&self.inode(*file)?.cache));
+                Ok(OpResult::Data(Bytes::copy_from_slice(&stamp.to_be_bytes())))
+            }
             FileOp::Read { file, at, len } => {
                 let inode = self.inode(*file)?;
                 let from = usize::try_from(*at).unwrap().min(inode.cache.len());

@@ -162,7 +162,9 @@ impl Host {
         let (submitted, op) = self.waiting.remove(at);
         self.budget -= 1;
         self.performed += 1;
-        if let FileOp::Read { len, .. } = op.op {
+        if let FileOp::Read { len, .. } = op.op
+            && !op.op.reads_stamp()
+        {
             self.reads += 1;
             self.read_bytes += u64::from(len);
         }

@@ -18,4 +18,5 @@ mod storm;
 mod time;
 mod transactions;
 mod trimming;
+mod verified;
 mod write_times;

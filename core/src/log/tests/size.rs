@@ -117,6 +117,8 @@ impl SyntheticDisk {
                 self.open.insert(file, name);
                 Ok(OpResult::Opened { len })
             }
+            // A driver without change stamps.
+            FileOp::Read { len: 0, .. } => Ok(OpResult::Data(Bytes::new())),
             FileOp::Read { file, at, len } => {
                 self.reads += 1;
                 self.bytes += u64::from(len);

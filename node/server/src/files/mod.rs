@@ -325,6 +325,7 @@ impl Files {
                 .open(file, path, create)
                 .map(|len| OpResult::Opened { len }),
             FileOp::Write { file, at, data } => self.write(file, at, &data).map(done),
+            FileOp::Read { file, .. } if op.reads_stamp() => self.stamp(file),
             FileOp::Read { file, at, len } => return self.read(id, file, at, len),
             FileOp::Truncate { file, len } => self.truncate(file, len).map(done),
             FileOp::Sync { files, dirs } => return self.sync(id, &files, &dirs),

@@ -1,6 +1,6 @@
 //! Reads files: on the event loop from the page cache, and otherwise on a worker.
 
-use std::{fs::File, io, ops::Range, time::Duration};
+use std::{fs::File, io, ops::Range, os::unix::fs::MetadataExt, time::Duration};
 
 use bytes::Bytes;
 use seedlog_core::storage::{FileId, FileRange, OpId, OpResult};
@@ -54,6 +54,13 @@ impl Files {
         } else {
             TURN_MAX_AT_START
         }
+    }
+
+    /// Unlike the modification time, the change time cannot be set back.
+    pub(super) fn stamp(&mut self, file: FileId) -> io::Result<OpResult> {
+        let metadata = self.table.handle(file)?.metadata()?;
+        let stamp = metadata.ctime() << 30 | metadata.ctime_nsec();
+        Ok(OpResult::Data(Bytes::copy_from_slice(&stamp.to_be_bytes())))
     }
 
     /// Returns `None` if the read was submitted to a worker.

@@ -1,0 +1,84 @@
+//! Remembers the ranges that a fetch has just verified, so that other consumers get them without another read.
+//!
+//! They are trusted as long as the [newest writes](super::recent), and for the same reason: they are still in the page cache.
+//! Any write to the segment ends that trust, because it may come from another process.
+
+use std::collections::BTreeMap;
+
+use super::{recent::PERIOD_MS, tail_index::Span};
+use crate::{ids::Offset, time::Instant};
+
+/// A period with this many spans ends early.
+const SPANS_MAX: usize = 8_192;
+
+/// See [`FileOp::read_stamp`](crate::storage::FileOp::read_stamp).
+pub(super) type Stamp = [u8; 8];
+
+#[derive(Debug)]
+struct Period {
+    began: Instant,
+    /// By the offset that follows them. Those of different fetches may overlap.
+    spans: BTreeMap<Offset, (Span, Stamp)>,
+}
+
+impl Period {
+    fn is_live(&self, now: Instant) -> bool {
+        now < self.began.plus_millis(2 * PERIOD_MS)
+    }
+}
+
+/// At most two periods, oldest first.
+#[derive(Debug, Default)]
+pub(super) struct VerifiedRanges(Vec<Period>);
+
+impl VerifiedRanges {
+    pub(super) fn insert(&mut self, now: Instant, span: Span, stamp: Stamp) {
+        let is_over =
+            |it: &Period| it.began.plus_millis(PERIOD_MS) <= now || it.spans.len() >= SPANS_MAX;
+        if self.0.last().is_none_or(is_over) {
+            self.0.drain(..self.0.len().saturating_sub(1));
+            self.0.push(Period {
+                began: now,
+                spans: BTreeMap::new(),
+            });
+        }
+        let period = self.0.last_mut().expect("one was just begun");
+        period.spans.insert(span.next, (span, stamp));
+    }
+
+    /// Extends `span` by the verified batches that follow it, to at most `max_bytes` and wholly below `limit`.
+    pub(super) fn extend(
+        &self,
+        now: Instant,
+        mut span: Span,
+        stamp: Stamp,
+        limit: Offset,
+        max_bytes: u32,
+    ) -> Span {
+        loop {
+            let live = self.0.iter().filter(|it| it.is_live(now));
+            let next = live
+                .filter_map(|period| Some(period.spans.range(span.next + 1..).next()?.1))
+                .filter_map(|(it, stamp_then)| (*stamp_then == stamp).then_some(it))
+                .filter(|it| it.segment == span.segment && it.base <= span.next && it.next <= limit)
+                // In a log with gaps, a corrupt base offset can make a span claim offsets that lie elsewhere.
+                .filter(|it| {
+                    (it.position..it.position + it.size).contains(&(span.position + span.size))
+                })
+                .map(|it| (it.next, it.position + it.size - span.position))
+                .find(|(_, size)| *size <= max_bytes);
+            match next {
+                Some(next) => (span.next, span.size) = next,
+                None => return span,
+            }
+        }
+    }
+
+    pub(super) fn expire(&mut self, now: Instant) {
+        self.0.retain(|it| it.is_live(now));
+    }
+
+    pub(super) fn clear(&mut self) {
+        self.0 = Vec::new();
+    }
+}
