@@ -110,11 +110,13 @@ pub(crate) const FENCES: &[(&str, &[&str])] = &[
 
 /// The top-level entries of the workspace, apart from dot files.
 pub(crate) const TOP_LEVEL: &[&str] = &[
+    "CHANGELOG.md",
     "CONTRIBUTING.md",
     "Cargo.lock",
     "Cargo.toml",
     "LICENSE",
     "README.md",
+    "SECURITY.md",
     "book",
     "chaos-tests",
     "core",
