@@ -15,8 +15,8 @@ from branches import Branch, branches
 from counters import Profile, Terms, regions
 
 ENOUGH_SEEDS = 3
-# The clients, the parsers and the offline tools do not run in a broker's state machine.
-OTHER_CODE = tuple(f"core/src/{name}/" for name in ("client", "config", "protocol", "recording", "recover"))
+# The settings' parsers and the offline tools do not run in a broker's state machine.
+OTHER_CODE = tuple(f"core/src/{name}/" for name in ("config", "recording", "recover"))
 CHAOS, ENUMERATION = "seedlog-chaos-tests", "corruption"
 # It instruments the core alone, so that the dependencies are not built again.
 WRAPPER = """#!/bin/sh

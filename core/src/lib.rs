@@ -1,7 +1,7 @@
 //! Seedlog's sans-IO core: every decision of a Kafka-compatible replicated log.
 //!
 //! This crate implements request handling, the on-disk format, recovery, replication and the controller as state machines. It
-//! also has the client state machines: producer, consumer and admin.
+//! re-exports the wire and record formats and the client state machines of `seedlog-wire`.
 //!
 //! **What it is not.** It uses no socket, file, clock, thread, entropy source or async runtime. Its only futures compress,
 //! decompress and validate batches; the broker polls them itself, to split a large batch into slices of work. The package
@@ -34,10 +34,8 @@
 //! messages, and [`broker`] routes between them.
 
 mod acl;
-pub mod batch;
 mod boundary;
 pub mod broker;
-pub mod client;
 mod cluster;
 #[doc(hidden)]
 pub mod config;
@@ -51,7 +49,6 @@ mod fnv;
 pub mod forwarding;
 #[doc(hidden)]
 pub mod frontend;
-pub mod ids;
 #[doc(hidden)]
 pub mod log;
 #[doc(hidden)]
@@ -59,9 +56,6 @@ pub mod logdir;
 mod mirror;
 #[doc(hidden)]
 pub mod peer;
-#[doc(hidden)]
-pub mod planted;
-pub mod protocol;
 #[doc(hidden)]
 pub mod raft;
 #[doc(hidden)]
@@ -79,8 +73,13 @@ mod request;
 pub mod security;
 mod share;
 pub mod storage;
-pub mod time;
+#[cfg(test)]
+mod test_requests;
 mod work;
 
 #[doc(hidden)]
 pub use coordinator::{RecordField, decode_internal_record};
+#[doc(hidden)]
+pub use seedlog_wire::planted;
+#[doc(inline)]
+pub use seedlog_wire::{batch, client, ids, protocol, time};

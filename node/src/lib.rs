@@ -1,13 +1,20 @@
-//! The production driver of Seedlog: sockets, files, configuration and the command line around the sans-IO core.
+//! Seedlog's Kafka [`client`] and, with the default feature `server`, its production driver: sockets, files, configuration and the
+//! command line around the sans-IO core.
 //!
-//! It decides nothing that could lose data: every decision is the core's, which the simulator drives as well. Read
-//! [`shard`] first, the loop that owns a machine and its sockets, then [`files`], which performs its file operations.
+//! The driver decides nothing that could lose data: every decision is the core's, which the simulator drives as well. Read `shard`
+//! first, the loop that owns a machine and its sockets, then `files`, which performs its file operations.
 
+#[cfg(feature = "server")]
 pub mod cli;
 
+#[cfg(not(feature = "server"))]
+#[doc(inline)]
+pub use seedlog_net::{Clock, client};
+#[cfg(feature = "server")]
 #[doc(inline)]
 pub use seedlog_server::{
     Clock, Machine, StartError, client, config, embedded, faults, files, logging, recording, run,
     shard,
 };
+#[cfg(feature = "server")]
 use seedlog_server::{monitor, node, signals, sys, tls};

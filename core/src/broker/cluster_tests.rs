@@ -1,6 +1,6 @@
 //! Tests a cluster of brokers on in-memory disks, over a network that only delays.
 
-use crate::protocol::test_requests::{creatable_topic, create_topics_request, metadata_topic};
+use crate::test_requests::{creatable_topic, create_topics_request, metadata_topic};
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;

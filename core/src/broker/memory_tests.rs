@@ -1,6 +1,6 @@
 //! The memory budget, against clients that send requests and never read.
 
-use crate::protocol::test_requests::fetch_topic;
+use crate::test_requests::fetch_topic;
 use std::collections::{BTreeMap, VecDeque};
 
 use super::{

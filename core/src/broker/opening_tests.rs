@@ -4,7 +4,7 @@ use super::{
     Input,
     tests::{CLIENT, Disk, Host, produce_request},
 };
-use crate::protocol::test_requests::fetch_topic;
+use crate::test_requests::fetch_topic;
 use crate::{
     event::Event,
     ids::ConnectionId,

@@ -1,6 +1,6 @@
 //! DescribeQuorum, leader discovery, and brokers without a controller.
 
-use crate::protocol::test_requests::{creatable_topic, create_topics_request, metadata_topic};
+use crate::test_requests::{creatable_topic, create_topics_request, metadata_topic};
 use std::{collections::BTreeSet, time::Duration};
 
 use super::{

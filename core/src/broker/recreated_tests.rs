@@ -1,6 +1,6 @@
 //! Topics that are deleted and recreated under the same name before the deletion reaches a broker's disk.
 
-use crate::protocol::test_requests::{creatable_topic, create_topics_request, fetch_topic};
+use crate::test_requests::{creatable_topic, create_topics_request, fetch_topic};
 use std::collections::VecDeque;
 
 use bytes::Bytes;

@@ -1,6 +1,6 @@
 //! Tests a leader against a scripted follower: fetch offsets, and the requests that wait for them.
 
-use crate::protocol::test_requests::create_topics_request;
+use crate::test_requests::create_topics_request;
 use bytes::Bytes;
 
 use super::{

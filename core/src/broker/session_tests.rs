@@ -1,6 +1,6 @@
 //! Fetch sessions and OffsetForLeaderEpoch, through a whole broker.
 
-use crate::protocol::test_requests::fetch_topic;
+use crate::test_requests::fetch_topic;
 use bytes::Bytes;
 
 use super::{

@@ -11,8 +11,8 @@ use crate::{
     protocol::{
         ErrorCode, decode_response, encode_request,
         messages::{CreatableReplicaAssignment, ProduceRequestData},
-        test_requests::{creatable_topic, create_topics_request},
     },
+    test_requests::{creatable_topic, create_topics_request},
     time::Timestamp,
 };
 

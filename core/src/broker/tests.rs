@@ -1,6 +1,6 @@
 //! Tests a single broker on an in-memory disk without latency.
 
-use crate::protocol::test_requests::{create_topics_request, fetch_topic, metadata_topic};
+use crate::test_requests::{create_topics_request, fetch_topic, metadata_topic};
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;

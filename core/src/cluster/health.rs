@@ -73,12 +73,10 @@ fn health_report(cluster: &Cluster) -> HealthReport {
             conditions.push(condition.clone());
         }
     }
-    HealthReport {
-        stalled_disks: cluster.controller.stalled_disks(),
-        internal_partitions_to_grow: internal_partitions_to_grow(
-            cluster.image(),
-            &cluster.layers(),
-        ),
-        conditions,
-    }
+    let mut report = HealthReport::default();
+    report.stalled_disks = cluster.controller.stalled_disks();
+    report.internal_partitions_to_grow =
+        internal_partitions_to_grow(cluster.image(), &cluster.layers());
+    report.conditions = conditions;
+    report
 }

@@ -3,9 +3,7 @@
 use std::{collections::BTreeSet, sync::LazyLock};
 
 use super::{
-    broker_keys::broker_key,
-    kind::ConfigValue,
-    layers::{Layers, OverrideMap},
+    OverrideMap, broker_keys::broker_key, kind::ConfigValue, layers::Layers,
     static_config::StaticConfig,
 };
 

@@ -144,26 +144,7 @@ impl ConfigKey {
     /// Returns whether `class` is one of Kafka's OAUTHBEARER classes for this setting whose behaviour Seedlog has built in.
     #[must_use]
     pub fn is_built_in_class(&self, class: &str) -> bool {
-        let Some(class) = class.strip_prefix("org.apache.kafka.common.security.oauthbearer.")
-        else {
-            return false;
-        };
-        matches!(
-            (self.name, class.trim_start_matches("secured.")),
-            (
-                "sasl.server.callback.handler.class",
-                "OAuthBearerValidatorCallbackHandler"
-            ) | (
-                "sasl.login.callback.handler.class",
-                "OAuthBearerLoginCallbackHandler"
-            ) | (
-                "sasl.oauthbearer.jwt.validator.class",
-                "DefaultJwtValidator" | "BrokerJwtValidator" | "ClientJwtValidator"
-            ) | (
-                "sasl.oauthbearer.jwt.retriever.class",
-                "DefaultJwtRetriever" | "ClientCredentialsJwtRetriever" | "FileJwtRetriever"
-            )
-        )
+        seedlog_wire::security::bearer::is_built_in_class(self.name, class)
     }
 
     /// Parses and validates `text`.

@@ -1,9 +1,9 @@
 //! A topic's log config, parsed once for the hot path.
 
 use super::{
+    OverrideMap,
     key::topic_key,
     kind::{ConfigError, ConfigValue},
-    layers::OverrideMap,
 };
 
 /// The value of `cleanup.policy`.

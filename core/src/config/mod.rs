@@ -17,7 +17,6 @@ mod kind;
 mod layers;
 mod log_config;
 mod memory;
-mod properties;
 mod security;
 pub(crate) mod skips;
 mod static_config;
@@ -26,6 +25,8 @@ pub(crate) mod tiering;
 mod topic_keys;
 mod validation;
 
+pub use seedlog_wire::properties::{OverrideMap, Property, parse_properties};
+
 pub(crate) use self::log_config::millionths;
 pub use self::{
     broker_keys::{broker_key, broker_keys},
@@ -33,10 +34,9 @@ pub use self::{
     check::Check,
     key::{ConfigKey, UpdateMode, topic_key, topic_keys},
     kind::{ConfigError, ConfigType, ConfigValue},
-    layers::{ConfigSource, EffectiveValue, Layers, OverrideMap, SynonymValue},
+    layers::{ConfigSource, EffectiveValue, Layers, SynonymValue},
     log_config::{CleanupPolicy, CompressionType, LogConfig, TimestampType},
     memory::MemoryBudget,
-    properties::{Property, parse_properties},
     security::redacted,
     static_config::{Finding, StaticConfig},
     synonyms::{Conversion, broker_config_group, topic_synonyms},

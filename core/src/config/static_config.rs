@@ -3,11 +3,12 @@
 use std::fmt;
 
 use super::{
+    OverrideMap,
     broker_keys::{broker_key, broker_keys},
     connection_limits::ConnectionLimits,
     key::topic_key,
     kind::{ConfigError, trim},
-    layers::{Layers, OverrideMap},
+    layers::Layers,
     security::{SecurityName, redacted},
     synonyms::{broker_config_group, topic_synonyms},
     topic_keys::{DURABLE_FLUSH_MESSAGES, KAFKA_FLUSH_MESSAGES},

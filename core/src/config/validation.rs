@@ -1,11 +1,12 @@
 //! Validation across configs: conflicts, and restrictions on dynamic updates.
 
 use super::{
+    OverrideMap,
     broker_keys::broker_key,
     connection_limits::ConnectionLimits,
     key::{UpdateMode, topic_key, topic_keys},
     kind::ConfigError,
-    layers::{Layers, OverrideMap},
+    layers::Layers,
     synonyms::topic_synonyms,
 };
 

@@ -62,12 +62,10 @@ pub(super) fn respond(requester: &Principal, version: i16, body: RequestBody) ->
             .with_error_message(Some(NO_STREAMS_GROUPS))
             .into(),
         RequestBody::StreamsGroupTopologyDescriptionUpdate(_) => {
-            StreamsGroupTopologyDescriptionUpdateResponseData {
-                error_code: ErrorCode::UnsupportedVersion.code(),
-                error_message: Some(NO_STREAMS_GROUPS),
-                ..Default::default()
-            }
-            .into()
+            let mut response = StreamsGroupTopologyDescriptionUpdateResponseData::default();
+            response.error_code = ErrorCode::UnsupportedVersion.code();
+            response.error_message = Some(NO_STREAMS_GROUPS);
+            response.into()
         }
         RequestBody::StreamsGroupDescribe(request) => {
             let group =

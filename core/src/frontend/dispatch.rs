@@ -1,5 +1,10 @@
 //! Maps each API to its handler. The match is exhaustive, so an API without a handler does not compile.
 
+#![deny(
+    clippy::wildcard_enum_match_arm,
+    clippy::match_wildcard_for_single_variants
+)]
+
 use super::{
     Call, Frontend, RequestContext, Services, acls, admin, alter_configs, alter_log_dirs,
     authentication, config_resources, delete_records, describe, describe_producers, disabled,
@@ -19,7 +24,6 @@ use crate::{
 impl Frontend {
     /// The decoder has checked that the listener serves the API.
     #[expect(clippy::too_many_lines, reason = "one arm per API")]
-    #[deny(clippy::wildcard_enum_match_arm)]
     pub(super) fn execute(
         &mut self,
         services: &mut Services<'_>,
@@ -255,6 +259,7 @@ impl Frontend {
             | RequestBody::BeginQuorumEpoch(_)
             | RequestBody::EndQuorumEpoch(_)
             | RequestBody::FetchSnapshot(_) => quorum::execute(self, services, call, &body),
+            _ => unreachable!("clippy checks that every API has an arm"),
         }
     }
 }

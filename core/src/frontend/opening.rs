@@ -89,6 +89,10 @@ impl Frontend {
     clippy::too_many_lines,
     reason = "every API is listed, so that a new one cannot be missed"
 )]
+#[deny(
+    clippy::wildcard_enum_match_arm,
+    clippy::match_wildcard_for_single_variants
+)]
 fn named_slots(
     services: &mut Services<'_>,
     call: Call,
@@ -256,5 +260,6 @@ fn named_slots(
         | RequestBody::ShareGroupHeartbeat(_)
         | RequestBody::ShareAcknowledge(_)
         | RequestBody::Vote(_) => {}
+        _ => unreachable!("clippy checks that every API has an arm"),
     }
 }

@@ -156,9 +156,7 @@ pub(super) fn unregister_controller(
             format!("Controller ID {id} is not currently registered."),
         )
     };
-    UnregisterControllerResponseData {
-        error_code,
-        error_message: Some(message.into()),
-        ..Default::default()
-    }
+    let mut response = UnregisterControllerResponseData::default();
+    (response.error_code, response.error_message) = (error_code, Some(message.into()));
+    response
 }

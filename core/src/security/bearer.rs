@@ -1,10 +1,12 @@
-//! SASL OAUTHBEARER (RFC 7628): the client's message, and the rules for a token's claims.
+//! SASL OAUTHBEARER (RFC 7628): the rules for a token's claims.
 //!
 //! The driver fetches the issuer's keys and provides them as a [`TokenVerifier`]. Every other check is made here.
 
 use std::{collections::BTreeMap, fmt, panic::RefUnwindSafe, sync::Arc};
 
-use super::{Mechanism, messages, protocol::mechanism_setting};
+pub(super) use seedlog_wire::security::bearer::parse;
+
+use super::{Mechanism, protocol::mechanism_setting};
 use crate::{
     config::OverrideMap,
     time::{Instant, Now},
@@ -12,7 +14,6 @@ use crate::{
 
 /// The server's challenge after a bad token, and the message of the failure that follows.
 pub(super) const INVALID_TOKEN: &str = r#"{"status":"invalid_token"}"#;
-pub(super) const SEPARATOR: &str = "\x01";
 /// A key that a fetch did not bring is rejected for this long. The next token with it causes another fetch.
 const KEYS_FRESH_MS: u64 = 30_000;
 const UNKNOWN_KEYS_MAX: usize = 1_024;
@@ -180,26 +181,6 @@ pub fn bearer_setting<'a>(
     name: &str,
 ) -> Option<&'a str> {
     mechanism_setting(properties, listener, Mechanism::Bearer, name).filter(|it| !it.is_empty())
-}
-
-/// Returns the authorization id and the token of a client's first message. Extensions are ignored.
-pub(super) fn parse(message: &str) -> Option<(String, &str)> {
-    let (authorization_id, rest) = messages::gs2_header(message)?;
-    let pairs = rest.strip_prefix(SEPARATOR)?.strip_suffix("\x01\x01")?;
-    let mut values = pairs
-        .split(SEPARATOR)
-        .filter_map(|pair| pair.strip_prefix("auth="));
-    let (scheme, token) = values.next()?.split_once(' ')?;
-    (scheme.eq_ignore_ascii_case("bearer") && values.next().is_none())
-        .then(|| (authorization_id, token.trim_start_matches(' ')))
-}
-
-pub(super) fn first_message(token: &str, extensions: &BTreeMap<String, String>) -> String {
-    let extensions: String = extensions
-        .iter()
-        .map(|(name, value)| format!("{name}={value}\x01"))
-        .collect();
-    format!("n,,\x01auth=Bearer {token}\x01{extensions}\x01")
 }
 
 #[cfg(test)]

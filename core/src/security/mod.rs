@@ -1,44 +1,36 @@
-//! Authentication: security protocols, and both sides of SASL PLAIN, SCRAM and OAUTHBEARER.
+//! Authentication: the server side of SASL PLAIN, SCRAM and OAUTHBEARER.
 //!
 //! TLS belongs to the driver, which reports each handshake with
 //! [`Broker::on_peer_certificate`](crate::broker::Broker::on_peer_certificate). A client machine gets SASL from [`Authenticated`].
 
-mod authenticated;
 mod bearer;
-mod client;
 mod initial_users;
-mod jaas;
-mod login;
-mod messages;
 mod password;
-mod protocol;
-mod scram;
 mod server;
 mod settings;
 #[cfg(test)]
 mod tests;
 mod unsupported;
 
+pub use seedlog_wire::security::{
+    Authenticated, Login, SecurityProtocol, UNAUTHENTICATED_FRAME_BYTES_MAX, jaas_options,
+    listener_setting, salted_password,
+};
+pub(crate) use seedlog_wire::security::{
+    ClientStep, Credential, ITERATIONS, Mechanism, SaslClient, Scram, generator,
+};
+use seedlog_wire::security::{jaas, login, messages, protocol, scram};
+
 pub use self::{
-    authenticated::Authenticated,
     bearer::{Claims, TokenError, TokenVerifier, bearer_setting},
-    jaas::jaas_options,
-    login::{Login, salted_password},
     password::PasswordCheck,
-    protocol::{SecurityProtocol, listener_setting},
     settings::{check_settings, inter_broker_login, uses_bearer_tokens},
 };
 pub(crate) use self::{
-    client::{ClientStep, SaslClient},
     initial_users::initial_users,
-    login::Mechanism,
-    scram::{Credential, ITERATIONS, Scram, generator},
     server::{Exchange, Progress, Rejection},
     settings::{ListenerSecurity, SecuritySettings},
 };
-
-/// The largest frame that a peer may send before it has authenticated, except for a bearer token.
-pub const UNAUTHENTICATED_FRAME_BYTES_MAX: usize = 16 * 1024;
 
 /// Runs every SASL parser on `bytes`, for fuzzing. Returns how many accepted them.
 #[doc(hidden)]

@@ -3,7 +3,7 @@
 pub(crate) const WIDE_STRUCTS: &[(&str, usize)] = &[
     ("core/src/broker::Broker", 19),
     ("core/src/broker::PartitionProbe", 19),
-    ("core/src/client::Producer", 17),
+    ("core/wire/src/client::Producer", 17),
     ("core/src/cluster::Cluster", 22),
     ("core/src/cluster::Registration", 16),
     ("core/src/config::BrokerSettings", 35),

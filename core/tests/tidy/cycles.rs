@@ -13,7 +13,7 @@ fn top_level_modules_form_no_cycle() {
     for source in
         rust_sources().filter(|source| !source.is_test() && !source.name.contains("_tests"))
     {
-        let Some(path) = source.name.strip_prefix("core/src/") else {
+        let Some(path) = source.core_path() else {
             continue;
         };
         let parts: Vec<&str> = path

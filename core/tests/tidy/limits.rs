@@ -102,8 +102,8 @@ pub(crate) const BANNED_IN_CORE: &[(&str, &str)] = &[
 
 /// Words that are allowed only in some directories.
 pub(crate) const FENCES: &[(&str, &[&str])] = &[
-    // So that the wire crate can be replaced.
-    ("kacrab_protocol", &["core/src/protocol"]),
+    // So that this dependency can be replaced.
+    ("kacrab_protocol", &["core/wire/src/protocol"]),
     // Only one module has decode limits, without which input controls the size of allocations.
     ("bincode::", &["core/src/controller/records"]),
 ];

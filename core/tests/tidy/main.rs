@@ -155,7 +155,7 @@ fn every_silenced_lint_has_a_reason() {
 fn core_names_no_clock_file_or_thread() {
     let mut faults = Faults::default();
     let core = rust_sources();
-    for source in core.filter(|source| source.name.starts_with("core/src/")) {
+    for source in core.filter(|source| source.core_path().is_some()) {
         let code: Vec<(usize, &str)> = source.code().collect();
         for (number, line) in &code {
             for (word, instead) in BANNED_IN_CORE {
@@ -181,7 +181,7 @@ fn core_names_no_clock_file_or_thread() {
 fn replaceable_crates_stay_behind_their_module() {
     let mut faults = Faults::default();
     for source in rust_sources() {
-        if source.is_tidy() || !source.name.starts_with("core/src/") {
+        if source.is_tidy() || source.core_path().is_none() {
             continue;
         }
         for (number, line) in source.code() {
@@ -207,6 +207,7 @@ fn node_never_names_the_simulator() {
         let production = [
             "node/src/",
             "node/Cargo.toml",
+            "node/net/",
             "node/schema/",
             "node/server/",
         ];

@@ -110,13 +110,8 @@ fn production_sources() -> impl Iterator<Item = &'static Source> {
 
 /// Returns the top-level module of a file of the core, or the top-level directory of any other.
 fn module(source: &Source) -> &str {
-    let depth = if source.name.starts_with("core/src/") {
-        2
-    } else {
-        0
-    };
-    let slash = source.name.match_indices('/').nth(depth);
-    let end = slash.map_or(source.name.len(), |(at, _)| at);
+    let path = source.core_path().unwrap_or(&source.name);
+    let end = source.name.len() - path.len() + path.find('/').unwrap_or(path.len());
     source.name[..end].trim_end_matches(".rs")
 }
 

@@ -19,6 +19,12 @@ impl Source {
         self.name.ends_with(".rs")
     }
 
+    /// Returns its path below `src`, if it is in one of the sans-IO crates.
+    pub(crate) fn core_path(&self) -> Option<&str> {
+        let mut roots = ["core/src/", "core/wire/src/"].into_iter();
+        roots.find_map(|root| self.name.strip_prefix(root))
+    }
+
     pub(crate) fn is_test(&self) -> bool {
         self.name.contains("/tests/") || self.name.ends_with("/tests.rs")
     }

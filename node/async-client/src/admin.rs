@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fmt::Display, sync::Arc, time::Duration};
 
-use seedlog_core::{
+use seedlog_wire::{
     client::{
         self, AdminCall, AdminCompletion, AdminEvent, AdminRequest, AdminResponse, AdminResult,
         ApiError, CallId, ClientMachine, Cluster, ExtendedAdmin, NewTopic, OffsetSpec,

@@ -2,7 +2,7 @@
 
 use std::{fmt::Display, sync::Arc, time::Duration};
 
-use seedlog_core::client::{Address, ClientConfig};
+use seedlog_wire::client::{Address, ClientConfig};
 
 use crate::{
     Admin, Consumer, Error, Message, Producer, Result, TransactionalProducer, reader,

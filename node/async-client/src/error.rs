@@ -1,6 +1,6 @@
 //! The errors of the async client.
 
-use seedlog_core::{
+use seedlog_wire::{
     client::{
         AdminError, ApiError, ConsumeFault, Failure, RequestError, SendError, TransactionError,
     },

@@ -1,7 +1,7 @@
 //! An async Kafka client that runs on real sockets and in Seedlog's simulator.
 //!
 //! An application takes a [`Client`] and uses it for Kafka, timers and tasks. `seedlog::client::connect` makes one for a real cluster,
-//! and the test kit makes one for a simulated cluster. Retries, batching and group membership are those of [`seedlog_core::client`].
+//! and the test kit makes one for a simulated cluster. Retries, batching and group membership are those of [`seedlog_wire::client`].
 //!
 //! ```
 //! use seedlog_client::{Client, Record, Result};
@@ -35,7 +35,7 @@ pub use consumer::{Consumer, ConsumerEvent};
 pub use error::{Error, Result};
 pub use producer::Producer;
 pub use record::{Delivery, Message, Record};
-pub use seedlog_core::{
+pub use seedlog_wire::{
     client::StartAt, ids::TopicPartition, protocol::ErrorCode, time::Timestamp,
 };
 pub use transaction::{Transaction, TransactionalProducer};

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use seedlog_core::{
+use seedlog_wire::{
     client::{self, Acks, DeliveryReport, Idempotence, Outcome, ProduceRecord, SendError},
     ids::TopicName,
 };

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use seedlog_core::{
+use seedlog_wire::{
     client::{Consumer, ConsumerEvent, OffsetReset, StartAt},
     ids::{Offset, TopicName, TopicPartition},
 };

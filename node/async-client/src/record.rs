@@ -7,7 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use seedlog_core::{
+use seedlog_wire::{
     client::{ConsumedBatch, GroupMetadata, Header, ProduceRecord},
     ids::{Offset, TopicName, TopicPartition},
     time::Timestamp,

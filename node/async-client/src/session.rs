@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use seedlog_core::{
+use seedlog_wire::{
     client::{ClientInput, ClientMachine, ClientOutput},
     time::{Instant, Now},
 };

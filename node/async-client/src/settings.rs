@@ -1,6 +1,6 @@
 //! Kafka's client properties, parsed into the configurations of the machines.
 
-use seedlog_core::{
+use seedlog_wire::{
     batch::{Compression, CompressionType},
     client::{
         Acks, Admin, ClientConfig, ConsumerConfig, GroupConfig, IsolationLevel, OffsetReset,

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use seedlog_core::client::{self, SendError, TransactionError, TransactionEvent};
+use seedlog_wire::client::{self, SendError, TransactionError, TransactionEvent};
 
 use crate::{
     Error, Message, Record, Result,

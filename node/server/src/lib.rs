@@ -18,7 +18,6 @@ macro_rules! module_path {
 }
 
 pub mod client;
-mod clock;
 pub mod config;
 pub mod embedded;
 pub mod faults;
@@ -34,7 +33,6 @@ pub mod recording;
 mod registry;
 #[doc(hidden)]
 pub mod remote;
-mod resolver;
 pub mod shard;
 #[doc(hidden)]
 pub mod signals;
@@ -43,6 +41,7 @@ pub mod sys;
 #[doc(hidden)]
 pub mod tls;
 
-pub use clock::Clock;
 pub use machine::Machine;
 pub use node::{StartError, run};
+pub use seedlog_net::Clock;
+use seedlog_net::resolver;

@@ -14,7 +14,7 @@ use seedlog_core::{
 };
 
 use crate::{
-    clock::Clock,
+    Clock,
     config::{BindError, NodeConfig},
     files::{LogDirError, Space, descriptors_share},
     logging,

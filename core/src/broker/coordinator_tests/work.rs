@@ -2,13 +2,11 @@
 
 use super::*;
 use crate::{
-    protocol::{
-        messages::{
-            AlterConfigsResource, AlterableConfig, DeleteGroupsRequestData,
-            DescribeGroupsRequestData, IncrementalAlterConfigsRequestData, MetadataRequestData,
-        },
-        test_requests::{creatable_topic, create_topics_request, metadata_topic},
+    protocol::messages::{
+        AlterConfigsResource, AlterableConfig, DeleteGroupsRequestData, DescribeGroupsRequestData,
+        IncrementalAlterConfigsRequestData, MetadataRequestData,
     },
+    test_requests::{creatable_topic, create_topics_request, metadata_topic},
     work::visits,
 };
 

@@ -28,13 +28,13 @@ use crate::{
             IncrementalAlterConfigsRequestData,
             wire::{fetch_request::FetchPartition, fetch_response::PartitionData},
         },
-        test_requests::{creatable_topic, create_topics_request, fetch_topic},
         text,
     },
     remote::{
         StoreError, StoreOp, StoreResult,
         keys::{Keys, ObjectName},
     },
+    test_requests::{creatable_topic, create_topics_request, fetch_topic},
 };
 
 type Config = (&'static str, &'static str);

@@ -6,6 +6,7 @@ use std::{
 };
 
 use super::{
+    OverrideMap,
     broker_keys::{broker_key, broker_keys},
     key::{ConfigKey, topic_key, topic_keys},
     kind::ConfigError,
@@ -13,9 +14,6 @@ use super::{
     static_config::StaticConfig,
     synonyms::{broker_config_group, topic_synonyms},
 };
-
-/// Explicitly set config values, by name.
-pub type OverrideMap = BTreeMap<String, String>;
 
 /// The layer that a value comes from, as `DescribeConfigs` reports it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -16,6 +16,10 @@ use crate::{
 
 impl Balancer {
     /// Changes the goals. The error is the reason why the command cannot work. Repeating a command is harmless.
+    #[deny(
+        clippy::wildcard_enum_match_arm,
+        clippy::match_wildcard_for_single_variants
+    )]
     pub(in crate::controller) fn command(
         &mut self,
         image: &MetadataImage,
@@ -73,6 +77,7 @@ impl Balancer {
                     reply: BalanceReport::default(),
                 });
             }
+            _ => return Err("unknown command".to_owned()),
         };
         let plan = Plan::new(image, context, &goals, include_manual);
         if let Some(obstacle) = plan.obstacle {
@@ -88,17 +93,12 @@ impl Balancer {
     }
 
     fn preview(&self, image: &MetadataImage, plan: Plan) -> BalanceReport {
-        let mut reply = BalanceReport {
-            queued: plan.moves.len(),
-            obstacle: None,
-            ..self.status(image)
-        };
+        let mut reply = self.status(image);
+        (reply.queued, reply.obstacle) = (plan.moves.len(), None);
         let listed = plan.moves.into_iter().take(BalanceReport::MOVES_MAX);
-        reply.moves.extend(listed.map(|it| PlannedMove {
-            partition: name(image, it.key),
-            from: it.from,
-            to: it.to,
-        }));
+        reply
+            .moves
+            .extend(listed.map(|it| PlannedMove::new(name(image, it.key), it.from, it.to)));
         reply
             .moves
             .sort_by(|one, other| one.partition.cmp(&other.partition));
@@ -114,16 +114,15 @@ impl Balancer {
                 name(image, key)
             ))
         });
-        BalanceReport {
-            is_done: self.is_done(image.balancing()),
-            queued: plan.map_or(0, |plan| plan.moves.len()),
-            in_progress: moves_in_progress(image).count(),
-            manual: image.manual_count(),
-            registered: image.brokers().keys().copied().collect(),
-            draining: image.balancing().draining.clone(),
-            obstacle: plan.and_then(|plan| plan.obstacle.clone()).or(blocked),
-            moves: Vec::new(),
-        }
+        let mut report = BalanceReport::default();
+        report.is_done = self.is_done(image.balancing());
+        report.queued = plan.map_or(0, |plan| plan.moves.len());
+        report.in_progress = moves_in_progress(image).count();
+        report.manual = image.manual_count();
+        report.registered = image.brokers().keys().copied().collect();
+        report.draining = image.balancing().draining.clone();
+        report.obstacle = plan.and_then(|plan| plan.obstacle.clone()).or(blocked);
+        report
     }
 }
 

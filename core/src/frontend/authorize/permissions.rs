@@ -44,7 +44,10 @@ macro_rules! each {
 
 impl Check<'_> {
     #[expect(clippy::too_many_lines, reason = "one arm per API")]
-    #[deny(clippy::wildcard_enum_match_arm)]
+    #[deny(
+        clippy::wildcard_enum_match_arm,
+        clippy::match_wildcard_for_single_variants
+    )]
     pub(super) fn request(&mut self, body: &mut Body) -> Outcome {
         let is_controller = self.listener == Listener::Controller;
         match body {
@@ -315,6 +318,7 @@ impl Check<'_> {
                 self.cluster(DescribeConfigs)
             }
             Body::AlterClientQuotas(_) => self.cluster(AlterConfigs),
+            _ => unreachable!("clippy checks that every API has an arm"),
         }
     }
 

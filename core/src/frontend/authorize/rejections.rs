@@ -23,9 +23,13 @@ use crate::{
 
 /// Builds a message whose other fields have their defaults.
 macro_rules! with {
-    ($($name:ident)::+ { $($field:ident $(: $value:expr)?),* $(,)? }) => {
-        $($name)::+ { $($field $(: $value)?,)* ..Default::default() }
-    };
+    ($($name:ident)::+ { $($field:ident $(: $value:expr)?),* $(,)? }) => {{
+        let mut message = $($name)::+::default();
+        $(message.$field = with!(@value $field $($value)?);)*
+        message
+    }};
+    (@value $field:ident) => { $field };
+    (@value $field:ident $value:expr) => { $value };
 }
 
 fn map<T, U>(entries: impl IntoIterator<Item = T>, convert: impl FnMut(T) -> U) -> Vec<U> {
@@ -45,7 +49,10 @@ const fn message(error: ErrorCode) -> &'static str {
 
 /// Returns the response that fails every entry of a request.
 #[expect(clippy::too_many_lines, reason = "one arm per API")]
-#[deny(clippy::wildcard_enum_match_arm)]
+#[deny(
+    clippy::wildcard_enum_match_arm,
+    clippy::match_wildcard_for_single_variants
+)]
 pub(in crate::frontend) fn rejection(body: Body, version: i16, error: ErrorCode) -> ResponseBody {
     let error_code = error.code();
     let text = || Some(KafkaString::from_static(message(error)));
@@ -303,6 +310,7 @@ pub(in crate::frontend) fn rejection(body: Body, version: i16, error: ErrorCode)
         | Body::DescribeTopicPartitions(_)
         | Body::ListGroups(_)
         | Body::ListTransactions(_) => unreachable!("{} is not rejected here", body.api()),
+        _ => unreachable!("clippy checks that every API has an arm"),
     }
 }
 

@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use seedlog_core::{
+use seedlog_wire::{
     client::ConsumeFault,
     ids::{Offset, TopicPartition},
 };

@@ -10,7 +10,7 @@ use std::{
 };
 
 use futures_core::Stream;
-use seedlog_core::{
+use seedlog_wire::{
     client::{GroupConsumer, StartAt},
     ids::{TopicName, TopicPartition},
 };

@@ -20,7 +20,7 @@ use seedlog_core::{
 };
 use tokio::task::spawn_blocking;
 
-use super::{ClientSecurity, Transport, connection::read_frame};
+use super::{ClientSecurity, Transport, read_frame};
 use crate::{config::read_text, sys};
 
 const DIRECTORY: &str = "seedlog.link.config.dir";

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, env, path::Path};
 
 use seedlog_core::config::{OverrideMap, parse_properties};
 
-use super::{NodeConfig, Problems, SettingsError, file::read_text, image::Image, items, misspelt};
+use super::{NodeConfig, Problems, SettingsError, image::Image, items, misspelt, read_text};
 
 const PREFIX: &str = "KAFKA_";
 const NO_CLUSTER_ID: &str = "has no effect: a new cluster generates its own id";

@@ -43,11 +43,11 @@ mod unsupported;
 #[doc(hidden)]
 pub use environment::ignored_variables;
 #[doc(hidden)]
-pub use file::read_text;
-#[doc(hidden)]
 pub use listeners::split_host_port;
 pub use listeners::{BindError, ListenerConfig};
 use quorum::Roles;
+#[doc(hidden)]
+pub use seedlog_net::text_file::read_text;
 
 /// The settings whose defaults need several brokers.
 const INTERNAL_TOPIC_REPLICAS: [&str; 5] = [

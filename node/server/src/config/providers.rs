@@ -5,11 +5,7 @@ use std::{env, path::Path};
 use regex_lite::{Captures, Regex};
 use seedlog_core::config::OverrideMap;
 
-use super::{
-    Problems,
-    file::{read_properties, read_text},
-    items,
-};
+use super::{Problems, file::read_properties, items, read_text};
 
 const PACKAGE: &str = "org.apache.kafka.common.config.provider.";
 

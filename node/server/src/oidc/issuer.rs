@@ -6,12 +6,13 @@ use seedlog_core::{
     config::OverrideMap,
     security::{bearer_setting, jaas_options},
 };
+use seedlog_net::oidc::Endpoint;
 use tokio::{
     sync::Notify,
     time::{sleep, timeout},
 };
 
-use super::{endpoint::Endpoint, keys::KeySet};
+use super::keys::KeySet;
 use crate::config::read_text;
 
 const URL: &str = "sasl.oauthbearer.jwks.endpoint.url";

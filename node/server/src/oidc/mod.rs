@@ -1,9 +1,9 @@
-//! The I/O and cryptography of SASL OAUTHBEARER: a node fetches its issuer's keys, and a client fetches tokens.
+//! The I/O and cryptography of SASL OAUTHBEARER: a node fetches its issuer's keys, and verifies tokens.
 
-mod endpoint;
 mod issuer;
 mod keys;
 mod signatures;
-mod tokens;
 
-pub(crate) use self::{issuer::Issuer, keys::KeySet, tokens::TokenSource};
+pub(crate) use seedlog_net::oidc::TokenSource;
+
+pub(crate) use self::{issuer::Issuer, keys::KeySet};

@@ -16,7 +16,7 @@ use seedlog_core::{
 };
 
 use crate::{
-    clock::Clock,
+    Clock,
     files::{Done, Files},
     machine::Machine,
     monitor::Monitor,

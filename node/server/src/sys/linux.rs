@@ -1,25 +1,16 @@
 //! The Linux implementation.
 
 use std::{
-    env,
     fs::{self, File},
-    io::{self, IoSlice, IoSliceMut},
+    io::{self, IoSliceMut},
     os::fd::BorrowedFd,
     path::Path,
-    sync::LazyLock,
 };
 
 use rustix::{
     fs::{Advice, OFlags, fadvise, fcntl_setfl, sendfile, syncfs},
     io::{Errno, ReadWriteFlags, preadv2, pwrite, retry_on_intr},
-    net::{SendAncillaryBuffer, SendFlags, sendmsg},
 };
-
-pub(super) fn is_enabled() -> bool {
-    static ENABLED: LazyLock<bool> =
-        LazyLock::new(|| env::var_os("SEEDLOG_PORTABLE_IO").is_none_or(|value| value != "1"));
-    *ENABLED
-}
 
 pub(super) fn fill_cached(file: &File, at: u64, bytes: &mut [u8]) -> io::Result<bool> {
     let slices = &mut [IoSliceMut::new(bytes)];
@@ -71,21 +62,6 @@ fn dirty_bytes() -> Option<usize> {
     kib("\nDirty:")?
         .checked_add(kib("\nWriteback:")?)?
         .checked_mul(1024)
-}
-
-pub(super) fn send(
-    socket: BorrowedFd<'_>,
-    slices: &[IoSlice<'_>],
-    more: bool,
-) -> io::Result<usize> {
-    let mut flags = SendFlags::NOSIGNAL;
-    flags.set(SendFlags::MORE, more);
-    Ok(sendmsg(
-        socket,
-        slices,
-        &mut SendAncillaryBuffer::default(),
-        flags,
-    )?)
 }
 
 pub(super) fn send_file(

@@ -6,18 +6,16 @@
 mod linux;
 mod posix;
 
-use std::{
-    fs::File,
-    io::{self, IoSlice},
-    os::fd::AsFd,
-    path::Path,
-};
+use std::{fs::File, io, os::fd::AsFd, path::Path};
+
+pub use seedlog_net::sys::random;
+pub(crate) use seedlog_net::sys::send;
 
 /// Calls the implementation for this system.
 macro_rules! dispatch {
     ($function:ident $arguments:tt) => {{
         #[cfg(target_os = "linux")]
-        if linux::is_enabled() {
+        if seedlog_net::sys::uses_linux_calls() {
             return linux::$function $arguments;
         }
         posix::$function $arguments
@@ -49,19 +47,7 @@ pub(crate) fn write_back(dir: &Path, dirty_bytes_max: usize) {
     dispatch!(write_back(dir, dirty_bytes_max));
 }
 
-/// Writes to a socket. `more` hints that the rest of the message follows at once.
-pub(crate) fn send(socket: &impl AsFd, slices: &[IoSlice<'_>], more: bool) -> io::Result<usize> {
-    dispatch!(send(socket.as_fd(), slices, more))
-}
-
 /// Writes up to `len` cached bytes of a file to a socket. Returns 0 at the end of the file.
 pub(crate) fn send_file(socket: &impl AsFd, file: &File, at: u64, len: usize) -> io::Result<usize> {
     dispatch!(send_file(socket.as_fd(), file, at, len))
-}
-
-/// Returns bytes from the system's secure random number generator.
-pub fn random<const N: usize>() -> io::Result<[u8; N]> {
-    let mut bytes = [0; N];
-    getrandom::fill(&mut bytes).map_err(io::Error::other)?;
-    Ok(bytes)
 }

@@ -2,12 +2,12 @@
 
 use std::{
     fs::File,
-    io::{self, IoSlice},
+    io,
     os::{fd::BorrowedFd, unix::fs::FileExt},
     path::Path,
 };
 
-use rustix::io::{write, writev};
+use rustix::io::write;
 
 /// Bounds the bytes that are read in vain when the socket buffer is full.
 const COPY_BYTES_MAX: usize = 64 * 1024;
@@ -24,14 +24,6 @@ pub(super) fn write_direct(_file: &File, _at: u64, _bytes: &[u8]) -> io::Result<
 pub(super) fn start_writeback(_file: &File) {}
 
 pub(super) fn write_back(_dir: &Path, _dirty_bytes_max: usize) {}
-
-pub(super) fn send(
-    socket: BorrowedFd<'_>,
-    slices: &[IoSlice<'_>],
-    _more: bool,
-) -> io::Result<usize> {
-    Ok(writev(socket, slices)?)
-}
 
 pub(super) fn send_file(
     socket: BorrowedFd<'_>,

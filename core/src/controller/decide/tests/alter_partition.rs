@@ -1,5 +1,5 @@
 use super::*;
-use crate::protocol::test_requests::{alter_partition_of, isr_member};
+use crate::test_requests::{alter_partition_of, isr_member};
 use crate::{
     controller::messages::{
         AlterPartitionRequestData, alter_partition_request as wire_request,

@@ -1,5 +1,5 @@
 use super::*;
-use crate::protocol::test_requests::creatable_topic;
+use crate::test_requests::creatable_topic;
 use crate::{
     controller::messages::{
         AlterConfigsResource, CreateTopicsRequestData, DescribeConfigsRequestData,

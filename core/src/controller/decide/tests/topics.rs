@@ -1,4 +1,4 @@
-use crate::protocol::test_requests::{creatable_topic as topic, create_topics_request};
+use crate::test_requests::{creatable_topic as topic, create_topics_request};
 use std::collections::BTreeSet;
 
 use super::*;

@@ -6,7 +6,6 @@ use crate::controller::{
     messages::alter_partition_request as wire_request,
     records::NoOpV1,
 };
-use crate::protocol::test_requests::{alter_partition_of, isr_member};
 use crate::protocol::{
     balancing::tagged,
     messages::{
@@ -15,6 +14,7 @@ use crate::protocol::{
     },
     registration::set_replaced_epoch,
 };
+use crate::test_requests::{alter_partition_of, isr_member};
 
 /// Three brokers and topic "t" with so many partitions on all of them, led by broker 2.
 pub(super) fn three(partitions: i32) -> (Quorum, [i64; 3]) {

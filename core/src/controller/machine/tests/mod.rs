@@ -2,7 +2,7 @@ mod brokers;
 mod sizes;
 mod walk;
 
-use crate::protocol::test_requests::creatable_topic;
+use crate::test_requests::creatable_topic;
 use rand::SeedableRng;
 
 use super::*;

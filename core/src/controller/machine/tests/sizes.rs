@@ -1,7 +1,7 @@
 //! Tests that a request's records stay within the metadata log's size limits.
 
 use super::{brokers::three, *};
-use crate::protocol::test_requests::{alter_partition_of, isr_member};
+use crate::test_requests::{alter_partition_of, isr_member};
 use crate::{
     controller::messages::alter_partition_request as wire_request,
     protocol::messages::{BrokerListener, CreatePartitionsRequestData, CreatePartitionsTopic},

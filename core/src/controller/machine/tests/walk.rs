@@ -4,7 +4,7 @@
 //! step, so all other replicas fall behind. An unclean restart loses a broker's data. A leader adds to the ISR only replicas that
 //! caught up in its current epoch.
 
-use crate::protocol::test_requests::{alter_partition_of, creatable_topic, isr_member};
+use crate::test_requests::{alter_partition_of, creatable_topic, isr_member};
 use std::collections::{BTreeMap, BTreeSet};
 
 use rand::Rng;

@@ -1,0 +1,64 @@
+//! Sans-IO Kafka clients: producer, consumer and admin state machines.
+//!
+//! The simulator's workloads, the command line and tests drive the same machines. Each routes and retries its requests; the host
+//! owns sockets and the clock, and drives it through [`ClientMachine`]. Start with [`Producer`] or [`Consumer`].
+//!
+//! Responses are bounded before decoding and validated afterwards. A protocol violation closes the connection and never causes a
+//! panic.
+
+mod admin;
+#[doc(hidden)]
+pub mod backoff;
+mod boundary;
+mod cluster;
+mod config;
+mod consumer;
+mod coordinator;
+mod extended_admin;
+mod group;
+mod group_requests;
+mod hedge;
+mod link;
+mod negotiate;
+mod network;
+mod offsets;
+mod producer;
+mod refresh;
+mod request;
+#[doc(hidden)]
+pub mod source;
+mod transactional;
+
+#[cfg(test)]
+mod tests;
+
+pub use admin::{
+    Admin, AdminCall, AdminError, AdminEvent, AdminResult, ApiError, BrokerStatus, BrokersStatus,
+    CallId, ConfigChange, ConfigEntry, ConfigResource, CreatedTopic, NewTopic, QuorumReplica,
+    QuorumStatus,
+};
+pub use boundary::{Address, AddressError, ClientInput, ClientMachine, ClientOutput};
+pub use cluster::{Cluster, PartitionMetadata, TopicMetadata};
+pub use config::ClientConfig;
+pub use consumer::{
+    ConsumeFault, ConsumedBatch, ConsumedRecord, Consumer, ConsumerConfig, ConsumerEvent,
+    FetchSummary, IsolationLevel, OffsetReset, StartAt,
+};
+pub use extended_admin::{
+    AdminCompletion, AdminRequest, AdminResponse, BrokerFeatures, ExtendedAdmin, GroupDescription,
+    GroupListing, MemberDescription, RawRequest, RawResponse, ShareOffset,
+};
+pub use group::{GroupConfig, GroupConsumer, GroupEvent};
+pub use offsets::{ListedOffset, OffsetSpec};
+pub use producer::{
+    Acks, DeliveryReport, Failure, Header, Idempotence, IdempotenceError, Outcome, ProduceRecord,
+    Producer, ProducerConfig, SendError, Sent, murmur2, partition_for_key,
+};
+pub use request::RequestError;
+pub use transactional::{
+    GroupMetadata, TransactionConfig, TransactionError, TransactionEvent, TransactionalProducer,
+};
+
+// Released names.
+#[doc(hidden)]
+pub use self::{AdminResult as AdminAnswer, FetchSummary as FetchAnswer};

@@ -1,0 +1,124 @@
+//! The admin messages of cluster links.
+//!
+//! Kafka has no such API. A command is a tagged field of `AlterPartitionReassignments`, which needs Alter on the cluster, and a
+//! query one of `ListPartitionReassignments`, which needs Describe. The field holds JSON, so a later release may add members.
+
+mod status;
+
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+
+pub use self::status::{
+    Cutover, Failure, FailureKind, LeaderStatus, LinkReport, LinkStatus, MirrorState, MirrorStatus,
+    Note, NoteKind, Phase, Preview, Skipped, SyncStatus,
+};
+use super::{
+    balancing::{self, RawTaggedField},
+    messages::{AlterPartitionReassignmentsRequestData, ListPartitionReassignmentsRequestData},
+};
+use crate::ids::Uuid;
+
+const TAG: u32 = balancing::TAG + 1;
+const FIELD_BYTES_MAX: usize = 16 << 20;
+
+/// The settings of a link.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LinkSpec {
+    /// The plaintext bootstrap servers; empty if each broker has a file with the servers and the security settings.
+    pub source: String,
+    /// A regular expression that matches the whole names of the topics to mirror.
+    pub topics: String,
+    /// The same for groups.
+    pub groups: String,
+}
+
+/// A change of a link. A list of topics holds their ids in this cluster, and `None` stands for the whole link.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LinkAction {
+    /// Creates the link.
+    Create(LinkSpec),
+    /// Surveys the source from the broker that gets the request. Repeat it until the report has a [`Preview`].
+    Preview(LinkSpec),
+    /// Replaces the settings. Existing mirrors stay.
+    Alter(LinkSpec),
+    /// Closes the connections to the source.
+    Pause,
+    /// Ends a pause, cancels unfinished promotions and resyncs, and retries the failures that may have been fixed.
+    Resume,
+    /// Deletes a link that has no mirrors left.
+    Delete,
+    /// Makes topics writable once the source is drained.
+    Promote(Option<Vec<Uuid>>),
+    /// Makes topics writable at once.
+    Failover(Option<Vec<Uuid>>),
+    /// Replaces mirrors with empty ones, as soon as the source has topics of those names.
+    Resync(Vec<Uuid>),
+}
+
+/// A command for one link. Sending it twice does no harm.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LinkCommand {
+    /// The link.
+    pub name: String,
+    /// The change.
+    pub action: LinkAction,
+}
+
+impl LinkCommand {
+    /// Returns the request that carries the command. A successful response has a [`LinkReport`].
+    #[must_use]
+    pub fn to_request(&self) -> AlterPartitionReassignmentsRequestData {
+        AlterPartitionReassignmentsRequestData {
+            _unknown_tagged_fields: attach(self),
+            ..Default::default()
+        }
+    }
+}
+
+/// A request for one broker's [`LinkReport`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LinkQuery {
+    /// The link; `None` for all.
+    pub name: Option<String>,
+    /// Whether to list only the partitions that the broker leads.
+    pub only_led: bool,
+}
+
+impl LinkQuery {
+    /// Returns the request that carries the query.
+    #[must_use]
+    pub fn to_request(&self) -> ListPartitionReassignmentsRequestData {
+        ListPartitionReassignmentsRequestData {
+            topics: Some(Vec::new()),
+            _unknown_tagged_fields: attach(self),
+            ..Default::default()
+        }
+    }
+}
+
+/// Marks an OffsetCommit as a link's, and orders the link's readings of the source.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct SyncStamp {
+    /// It rises whenever another broker, or another incarnation, takes the link over.
+    pub generation: i64,
+    pub round: i64,
+}
+
+pub fn attach(message: &impl Serialize) -> Vec<RawTaggedField> {
+    let data = serde_json::to_vec(message).expect("every map has text keys");
+    vec![RawTaggedField {
+        tag: TAG,
+        data: data.into(),
+    }]
+}
+
+pub fn is_attached(fields: &[RawTaggedField]) -> bool {
+    fields.iter().any(|field| field.tag == TAG)
+}
+
+/// Returns `None` if the message is missing or malformed.
+pub fn attached<T: DeserializeOwned>(fields: &[RawTaggedField]) -> Option<T> {
+    let field = fields
+        .iter()
+        .find(|it| it.tag == TAG && it.data.len() <= FIELD_BYTES_MAX)?;
+    serde_json::from_slice(&field.data).ok()
+}

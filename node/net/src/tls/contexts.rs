@@ -1,0 +1,123 @@
+//! The TLS configurations in force, and their reload. A reload affects new connections only.
+
+use std::{
+    fmt, io,
+    sync::{Arc, Mutex, PoisonError},
+};
+
+use rustls::{ClientConfig, ClientConnection, pki_types::ServerName};
+use seedlog_wire::{properties::OverrideMap, security::listener_setting};
+use tokio::net::TcpStream;
+
+use super::{Tls, configs, rejection, stores::Sources};
+
+/// Log filters and JSON logs use the paths `seedlog::…`.
+const LOG_TARGET: &str = "seedlog::tls::contexts";
+
+/// A configuration that follows its files.
+pub struct Reloading<T> {
+    listener: String,
+    properties: OverrideMap,
+    build: fn(&Sources) -> Result<T, String>,
+    current: Mutex<Arc<T>>,
+    /// The input of the last attempt, so that a failure is logged once.
+    attempted: Mutex<Result<Sources, String>>,
+}
+
+impl<T> fmt::Debug for Reloading<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Reloading")
+            .field("listener", &self.listener)
+            .finish_non_exhaustive()
+    }
+}
+
+impl<T> Reloading<T> {
+    pub fn load(
+        properties: OverrideMap,
+        listener: &str,
+        build: fn(&Sources) -> Result<T, String>,
+    ) -> Result<Self, String> {
+        let sources = Sources::read(|name| listener_setting(&properties, listener, name))?;
+        Ok(Self {
+            listener: listener.to_owned(),
+            properties,
+            build,
+            current: Mutex::new(Arc::new(build(&sources)?)),
+            attempted: Mutex::new(Ok(sources)),
+        })
+    }
+
+    pub fn listener(&self) -> &str {
+        &self.listener
+    }
+
+    pub fn current(&self) -> Arc<T> {
+        Arc::clone(&self.current.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    pub fn reload(&self, dynamic: &OverrideMap, side: &str) {
+        let listener = self.listener.as_str();
+        let sources = Sources::read(|name| {
+            [dynamic, &self.properties]
+                .into_iter()
+                .find_map(|layer| listener_setting(layer, listener, name))
+        });
+        let mut attempted = self
+            .attempted
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        if *attempted == sources {
+            return;
+        }
+        match sources.as_ref().map_err(String::clone).and_then(self.build) {
+            Ok(config) => {
+                *self.current.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(config);
+                tracing::info!(target: LOG_TARGET, listener, side, "reloaded TLS certificates");
+            }
+            Err(error) => tracing::error!(
+                target: LOG_TARGET,
+                listener,
+                side,
+                error,
+                "cannot reload TLS certificates; keeping the previous ones"
+            ),
+        }
+        *attempted = sources;
+    }
+}
+
+/// The client side of TLS.
+#[derive(Clone, Debug)]
+pub struct Connector(Arc<Reloading<ClientConfig>>);
+
+impl Connector {
+    /// `listener` selects prefixed settings; a client has none.
+    pub fn load(properties: &OverrideMap, listener: &str) -> Result<Self, String> {
+        Reloading::load(properties.clone(), listener, configs::client)
+            .map(Arc::new)
+            .map(Self)
+    }
+
+    /// Like [`Self::load`], but every server's certificate is rejected.
+    pub fn trusting_nobody(properties: &OverrideMap, listener: &str) -> Result<Self, String> {
+        Reloading::load(
+            properties.clone(),
+            listener,
+            configs::client_trusting_nobody,
+        )
+        .map(Arc::new)
+        .map(Self)
+    }
+
+    pub fn reload(&self, dynamic: &OverrideMap) {
+        self.0.reload(dynamic, "client");
+    }
+
+    pub async fn connect(&self, socket: &TcpStream, host: &str) -> io::Result<Box<Tls>> {
+        let name = ServerName::try_from(host.to_owned())
+            .map_err(|_| rejection(format!("{host} is not a valid TLS server name")))?;
+        let session = ClientConnection::new(self.0.current(), name).map_err(io::Error::other)?;
+        Tls::handshake(session.into(), socket, None, |_| {}).await
+    }
+}

@@ -1,0 +1,25 @@
+//! TLS with rustls, configured by Kafka's `ssl.*` properties.
+
+mod algorithms;
+mod chain;
+mod configs;
+mod contexts;
+mod handshakes;
+mod jks;
+mod legacy_keys;
+mod principal;
+mod stores;
+mod stream;
+mod trust;
+mod verifier;
+
+pub(crate) use self::stores::own_subject;
+pub use self::{
+    configs::server as server_config,
+    contexts::{Connector, Reloading},
+    handshakes::{Step as HandshakeStep, Threads},
+    principal::PrincipalMapper,
+    stores::{SETTINGS, Sources},
+    stream::{RECORDS_BYTES_MAX, Tls, is_rejection, rejection},
+    trust::NO_SYSTEM_CA,
+};
