@@ -122,7 +122,8 @@ impl Broker {
         if let Some(event) = self.disk.on_timeout(self.now.instant) {
             self.emit(event);
         }
-        let is_stalled = self.disk.is_stalled() && !self.config.planted.has(Planted::B160);
+        let is_stalled =
+            self.disk.is_stalled() && !self.config.planted.has(Planted::STALLED_DISK_IGNORED);
         let Some(cluster) = &mut self.cluster else {
             return;
         };

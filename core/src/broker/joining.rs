@@ -125,7 +125,7 @@ impl Broker {
         if !matches!(self.stage, Stage::Joining) {
             return;
         }
-        if !self.config.planted.has(Planted::B45)
+        if !self.config.planted.has(Planted::STALE_CLEAN_SHUTDOWN)
             && let Some(removal) = self.replicas.logs().remove_marker(&mut self.storage)
         {
             self.stage = Stage::Unmarking {

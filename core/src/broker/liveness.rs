@@ -89,7 +89,9 @@ impl Broker {
                 DetectorOutput::Close(connection) => {
                     self.outputs.push_back(Output::Close { connection })
                 }
-                DetectorOutput::Reset(node, epoch) if self.config.planted.has(Planted::B132) => {
+                DetectorOutput::Reset(node, epoch)
+                    if self.config.planted.has(Planted::RESET_ALONE_FENCES) =>
+                {
                     self.on_evidence(node, epoch, Evidence::Dead)
                 }
                 DetectorOutput::Reset(node, epoch) => {

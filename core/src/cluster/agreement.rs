@@ -20,7 +20,7 @@ use crate::{
 /// Until there is a cluster, the time runs on from `before`, so that its clock still sees a jump during the start.
 pub(crate) fn corrected(cluster: Option<&mut Tracked<Cluster>>, before: Now, now: Now) -> Now {
     match cluster {
-        Some(cluster) if !cluster.planted.has(Planted::B202) => {
+        Some(cluster) if !cluster.planted.has(Planted::OWN_CLOCK_DELETES) => {
             cluster.untracked().agreement.clock.observe(now)
         }
         Some(_) => now,
@@ -34,7 +34,7 @@ pub(crate) fn expiry_time(
     now: Now,
     has_own_limit: impl FnOnce() -> bool,
 ) -> Timestamp {
-    if cluster.planted.has(Planted::B202) {
+    if cluster.planted.has(Planted::OWN_CLOCK_DELETES) {
         return now.wall;
     }
     if cluster.agreement.awaits_defaults(now.instant) && !has_own_limit() {
@@ -114,7 +114,7 @@ pub(super) fn on_changes(cluster: &mut Cluster, changes: &[Change]) {
 /// A change takes effect as that of a cluster-wide default does.
 pub(super) fn resolve_defaults(cluster: &mut Cluster) {
     let agreed = (cluster.agreement.defaults).resolve(cluster.controller.committed());
-    if agreed != *cluster.fixed.agreed() && !cluster.planted.has(Planted::B201) {
+    if agreed != *cluster.fixed.agreed() && !cluster.planted.has(Planted::OWN_DEFAULT_DELETES) {
         cluster.fixed.set_agreed(agreed.clone());
         cluster.controller.set_agreed(agreed);
         let change = Change::Config(ConfigResource::all_brokers());

@@ -112,7 +112,7 @@ impl Cluster {
         let Some(id) = self.controller_requests.next_due(now.instant) else {
             return false;
         };
-        if self.planted.has(Planted::B74) {
+        if self.planted.has(Planted::ZOMBIE_CONTROLLER_FENCES) {
             remote_leader = self
                 .controller_requests
                 .stale_controller(id)

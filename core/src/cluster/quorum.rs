@@ -126,7 +126,7 @@ impl Cluster {
                 ..
             } => {
                 let mut records = decode(&records)?;
-                if self.planted.has(Planted::B126) {
+                if self.planted.has(Planted::SNAPSHOT_LOAD_DROPS_RECORD) {
                     records.pop();
                 }
                 let loaded = self.controller.load_snapshot(end_offset, &records);

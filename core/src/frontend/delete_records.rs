@@ -187,7 +187,8 @@ fn check(
     if offset < 0 || offset > high_watermark {
         return Err(ErrorCode::OffsetOutOfRange);
     }
-    let offset = high_watermark.min(offset + i64::from(services.planted.has(Planted::B107)));
+    let offset = high_watermark
+        .min(offset + i64::from(services.planted.has(Planted::DELETE_RECORDS_OVERSHOOTS)));
     let low = low_watermark(services, partition);
     Ok(Deletion { slot, offset, low })
 }

@@ -227,7 +227,7 @@ fn is_enabled(services: &Services<'_>) -> bool {
         .layers()
         .broker_value("transaction.partition.verification.enable")
         .text;
-    !services.planted.has(Planted::B58)
+    !services.planted.has(Planted::UNVERIFIED_TXN_WRITE)
         && !value.is_some_and(|text| text.trim().eq_ignore_ascii_case("false"))
 }
 

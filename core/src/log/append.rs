@@ -77,10 +77,8 @@ impl Log {
         if let Some(latest) = self.latest_epoch()
             && epoch < latest
         {
-            return Err(AppendError::StaleEpoch {
-                given: epoch,
-                latest,
-            });
+            let given = epoch;
+            return Err(AppendError::StaleEpoch { given, latest });
         }
         // The CRC covers neither the base offset nor the leader epoch.
         batch.head[..8].copy_from_slice(&self.end().to_be_bytes());
@@ -100,7 +98,8 @@ impl Log {
         if found < expected || (found > expected && !self.may_have_gaps()) {
             return Err(AppendError::Unordered { expected, found });
         }
-        self.append_assigned(cx, batch, !cx.planted.has(Planted::B53))
+        let forgets = cx.planted.has(Planted::PRODUCER_STATE_NOT_REBUILT);
+        self.append_assigned(cx, batch, !forgets)
     }
 
     /// Returns whether the log accepts appends. After a truncation, it waits until the removed files' names are free.

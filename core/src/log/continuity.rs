@@ -16,6 +16,7 @@ pub(super) fn may_follow(
     planted: PlantedSet,
 ) -> bool {
     // A follower cannot put a gap inside a segment if an index entry cannot span it.
-    let is_gap_valid = relative(end, next).is_none() || planted.has(Planted::B155);
+    let is_gap_valid =
+        relative(end, next).is_none() || planted.has(Planted::MISSING_SEGMENT_ACCEPTED);
     end == next || (may_have_gaps && end < next && is_gap_valid)
 }

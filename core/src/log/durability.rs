@@ -201,7 +201,7 @@ impl Durability {
             }
         }
         set.files.extend(self.metadata_sync_target());
-        if !self.is_dir_synced() && !planted.has(Planted::B44) {
+        if !self.is_dir_synced() && !planted.has(Planted::NO_DIRECTORY_FSYNC) {
             set.add_dir(dir.clone());
         }
         if self.is_parent_unsynced {

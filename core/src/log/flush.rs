@@ -84,7 +84,7 @@ impl Log {
     /// earlier segments are durable.
     #[must_use]
     pub fn recovery_point(&self) -> Offset {
-        if self.planted().has(Planted::B34) {
+        if self.planted().has(Planted::CHECKPOINT_BEFORE_DATA) {
             return self.written_end();
         }
         self.durability()

@@ -61,7 +61,8 @@ pub(crate) fn mirrored_end(log: &Log, history: &MirrorHistory) -> Offset {
 /// Serves OffsetForLeaderEpoch for an epoch that a consumer brings from the source; `None` for any other.
 pub(crate) fn source_epoch_end(log: &Log, epoch: Epoch) -> Option<(Epoch, Offset)> {
     let history = history(log).filter(|it| {
-        (Epoch(0)..it.first_epoch).contains(&epoch) && !log.planted().has(Planted::B225)
+        (Epoch(0)..it.first_epoch).contains(&epoch)
+            && !log.planted().has(Planted::SOURCE_EPOCHS_FORGOTTEN)
     })?;
     let epochs = || history.source_epochs.iter();
     let floor = epochs()
@@ -78,10 +79,9 @@ pub(crate) fn end_source_producers(log: &mut Log, cx: &mut LogContext<'_>, epoch
     if !log.producers().is_mirrored || history(log).is_some_and(|it| epoch < it.cutover_epoch) {
         return;
     }
-    let open = log
-        .producers()
-        .iter()
-        .filter(|(_, it)| it.transaction_start.is_some() && !cx.planted.has(Planted::B229));
+    let open = log.producers().iter().filter(|(_, it)| {
+        it.transaction_start.is_some() && !cx.planted.has(Planted::FAILOVER_LEAVES_TRANSACTIONS)
+    });
     let markers = Vec::from_iter(open.map(|(producer_id, it)| Marker {
         producer_id,
         producer_epoch: it.epoch,

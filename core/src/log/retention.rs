@@ -77,7 +77,7 @@ impl Log {
             return;
         };
         self.delete_below_start(cx);
-        if !self.config().delete || cx.planted.has(Planted::B110) {
+        if !self.config().delete || cx.planted.has(Planted::RETENTION_NEVER_RUNS) {
             return;
         }
         self.expire(cx, self.count_oversize(check), StartReason::RetentionSize);
@@ -147,7 +147,9 @@ impl Log {
                     timestamp: newest,
                 }));
             }
-            if now.saturating_sub(newest) <= retention && !cx.planted.has(Planted::B101) {
+            if now.saturating_sub(newest) <= retention
+                && !cx.planted.has(Planted::RETENTION_DELETES_ALL)
+            {
                 break;
             }
             // The time index has no checksum, so the batches must confirm it before a deletion.

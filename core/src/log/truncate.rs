@@ -84,7 +84,11 @@ impl Writer<'_> {
 
     fn cancel_from(&mut self, offset: Offset) {
         assert!(
-            self.journal_tail.first_held().is_none() || self.env.planted.has(Planted::B172),
+            self.journal_tail.first_held().is_none()
+                || self
+                    .env
+                    .planted
+                    .has(Planted::JOURNAL_REPLAYED_OVER_TRUNCATION),
             "a replay of the journal would undo the truncation"
         );
         self.journal_tail.clear();

@@ -100,7 +100,7 @@ pub(super) fn continue_at(
             return Err(FailureKind::Corrupt);
         }
         while next < base {
-            let to = if planted.has(Planted::B224) {
+            let to = if planted.has(Planted::ONE_FILLER_PER_GAP) {
                 base
             } else {
                 base.min(next + SPAN_MAX)

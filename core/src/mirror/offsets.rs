@@ -97,7 +97,7 @@ impl PendingOffsets {
                 );
             }
         }
-        while (self.behind.is_empty() || host.env.io.planted.has(Planted::B227))
+        while (self.behind.is_empty() || host.env.io.planted.has(Planted::OFFSETS_AHEAD_OF_RECORDS))
             && self.calls.len() < COMMITS_MAX
             && let Some(topic) = topic
             && let Some((group, mut offsets)) = self.reading.offsets.pop_first()

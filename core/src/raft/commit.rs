@@ -72,7 +72,7 @@ impl Raft {
         if self.bootstrap.is_active() {
             return;
         }
-        let durable_end = if cx.planted.has(Planted::B33) {
+        let durable_end = if cx.planted.has(Planted::ACK_BEFORE_FSYNC) {
             self.log.written_end()
         } else {
             self.log.flushed_end()
@@ -224,7 +224,7 @@ impl Raft {
     /// Advances the log start offset. The first remaining segment must be durable before earlier ones are deleted, or a power loss
     /// could leave no segment to recover the offset from.
     pub(super) fn maybe_move_start(&mut self, cx: &mut RaftContext<'_>) -> Result<(), RaftError> {
-        let start = if cx.planted.has(Planted::B36) {
+        let start = if cx.planted.has(Planted::METADATA_LOG_EXPIRES) {
             self.high_watermark()
         } else {
             self.snapshots.target_log_start()

@@ -72,7 +72,7 @@ impl Raft {
             return Ok(());
         }
         let leader = self.role.leader(self.local.key.id);
-        if cx.planted.has(Planted::B24) {
+        if cx.planted.has(Planted::PRE_VOTE_FORGETS_VOTE) {
             let forgotten = ElectionState {
                 voted: None,
                 ..self.next_state(self.epoch())
@@ -120,7 +120,7 @@ impl Raft {
     /// Returns whether a candidate's vote for itself is safe.
     pub(super) fn may_campaign(&self, cx: &RaftContext<'_>) -> bool {
         let is_directory_durable = self.bootstrap.is_directory_durable();
-        cx.planted.has(Planted::B34)
+        cx.planted.has(Planted::CHECKPOINT_BEFORE_DATA)
             || self.bootstrap.is_active()
             || (self.election_store.has_own_vote(self.local.key)
                 && (is_directory_durable || self.is_only_voter()))

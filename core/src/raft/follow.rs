@@ -39,7 +39,7 @@ impl Raft {
 
     /// Returns whether the whole log and the epoch are durable, which a Fetch request guarantees to the leader.
     pub(super) fn is_durable_for_fetch(&self, cx: &RaftContext<'_>) -> bool {
-        let durable_end = if cx.planted.has(Planted::B33) {
+        let durable_end = if cx.planted.has(Planted::ACK_BEFORE_FSYNC) {
             self.log.written_end()
         } else {
             self.log.flushed_end()
@@ -156,7 +156,7 @@ impl Raft {
             self.request_vote(cx, from, true);
             return Ok(());
         }
-        if cx.planted.has(Planted::B29) {
+        if cx.planted.has(Planted::COMMIT_BEFORE_LOG_MATCH) {
             let committed = reply.high_watermark.min(Some(self.log.end()));
             self.advance(cx, committed);
         }

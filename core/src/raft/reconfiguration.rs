@@ -85,7 +85,7 @@ impl Raft {
     /// Appends a voter set and returns the new log end. Requires [`Self::may_change_voters`].
     pub(crate) fn change_voters(&mut self, cx: &mut RaftContext<'_>, voters: VoterSet) -> Offset {
         assert!(
-            self.may_change_voters() || cx.planted.has(Planted::B39),
+            self.may_change_voters() || cx.planted.has(Planted::OVERLAPPING_VOTER_CHANGES),
             "voter changes overlap"
         );
         let only_in = |one: &VoterSet, other: &VoterSet| {

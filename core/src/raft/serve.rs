@@ -64,11 +64,11 @@ impl Raft {
         }
         let now = cx.now.instant;
         leader.on_contact(self.membership.voters(), request.replica, now);
-        let counts = outcome.is_none() || cx.planted.has(Planted::B30);
+        let counts = outcome.is_none() || cx.planted.has(Planted::DIVERGING_FETCH_COUNTS);
         if counts {
             let (replica, end) = (request.replica, request.fetch.end);
             leader.on_durable(self.membership.voters(), replica, end);
-            if cx.planted.has(Planted::B125)
+            if cx.planted.has(Planted::WIPED_VOTER_COUNTS)
                 && let Some(old) = self.membership.voters().get(replica.id)
             {
                 leader.on_durable(self.membership.voters(), old.key(), end);
@@ -302,11 +302,13 @@ impl Raft {
     /// Advances the high watermark to the majority's flushed offset.
     pub(super) fn commit_by_majority(&mut self, cx: &mut RaftContext<'_>) {
         if let Role::Leader(leader) = &self.role {
-            let committed: Option<Offset> = if cx.planted.has(Planted::B27) {
+            let committed: Option<Offset> = if cx.planted.has(Planted::COMMIT_OLD_EPOCH) {
                 leader.held_by_majority(self.membership.voters())
-            } else if cx.planted.has(Planted::B40) {
+            } else if cx.planted.has(Planted::QUORUM_OF_COMMITTED_VOTERS) {
                 leader.committed(self.membership.committed().unwrap_or_else(|| self.voters()))
-            } else if cx.planted.has(Planted::B41) && !self.voters().contains(self.local.key) {
+            } else if cx.planted.has(Planted::REMOVED_LEADER_COUNTS_ITSELF)
+                && !self.voters().contains(self.local.key)
+            {
                 let mut ends: Vec<Offset> = leader
                     .counted_ends()
                     .into_iter()

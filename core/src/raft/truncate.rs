@@ -64,7 +64,7 @@ impl Raft {
     /// A planted bug: truncates to the local high watermark.
     pub(super) fn plant_early_truncation(&mut self, cx: &mut RaftContext<'_>) {
         let end = self.high_watermark();
-        if cx.planted.has(Planted::B13)
+        if cx.planted.has(Planted::TRUNCATE_TO_WATERMARK)
             && self.log.is_open()
             && !self.is_truncating_or_installing()
             && end > 0
@@ -81,7 +81,11 @@ impl Raft {
                 Ok(())
             }
             Some(Truncation::All(id, snapshot)) => {
-                self.restore_snapshot(id, *snapshot, cx.planted.has(Planted::B38));
+                self.restore_snapshot(
+                    id,
+                    *snapshot,
+                    cx.planted.has(Planted::SNAPSHOT_KEEPS_OLD_VOTERS),
+                );
                 self.snapshots.finish_install(cx.storage, id);
                 if matches!(self.phase, Phase::Loading(_)) {
                     self.replay_from(cx, id.end_offset)

@@ -81,7 +81,7 @@ impl Raft {
             self.enter(cx, role);
         }
         let reply = self.reply(ErrorCode::None, ReplyBody::Vote { granted });
-        if granted && !cx.planted.has(Planted::B23) {
+        if granted && !cx.planted.has(Planted::VOTE_BEFORE_FSYNC) {
             self.election_store.delay(vote, ticket, reply);
             self.release_votes();
         } else {
@@ -122,7 +122,7 @@ impl Raft {
     /// bootstrap election, and in later ones only if it voted in that.
     fn may_support(&self, cx: &RaftContext<'_>, last: LogPosition) -> bool {
         let own = self.last_position();
-        let is_up_to_date = if cx.planted.has(Planted::B26) {
+        let is_up_to_date = if cx.planted.has(Planted::VOTE_IGNORES_LOG_LENGTH) {
             last.epoch >= own.epoch
         } else {
             last >= own

@@ -190,7 +190,7 @@ fn register(store: &Store, new: Registration, planted: PlantedSet) -> Decision {
 
 fn next_id(store: &Store, planted: PlantedSet) -> Option<i32> {
     let last = store.max_id();
-    if planted.has(Planted::B200) && last > 0 && store.content(last).is_none() {
+    if planted.has(Planted::SCHEMA_ID_REUSED) && last > 0 && store.content(last).is_none() {
         return Some(last);
     }
     last.checked_add(1)

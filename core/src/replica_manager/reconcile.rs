@@ -31,7 +31,8 @@ impl ReplicaManager {
         let cluster = env.cluster();
         let has_marker = self.logs.clean_epoch().is_some();
         // The marker counts only for the incarnation that registered last (KIP-966). B45 trusts any marker.
-        let clean = cluster.was_clean() || has_marker && env.io.planted.has(Planted::B45);
+        let clean =
+            cluster.was_clean() || has_marker && env.io.planted.has(Planted::STALE_CLEAN_SHUTDOWN);
         let replication = ReplicationConfig::from(&cluster.settings);
         self.partitions.configure(replication);
         self.partitions.set_limits(env.io.planted);
@@ -40,7 +41,7 @@ impl ReplicaManager {
         self.fetchers = Fetchers::new(replication);
         self.tiering.start(env, &mut self.partitions);
         self.update_brokers(env);
-        if env.io.planted.has(Planted::B76) {
+        if env.io.planted.has(Planted::STRAYS_BEFORE_METADATA) {
             self.logs.clear_strays(env, &self.partitions);
         }
         let provenance = if clean {

@@ -204,7 +204,8 @@ impl ReplicaManager {
             let directory = if is_awaited { io_error } else { LOST_DIRECTORY };
             return Some(Step::Report(directory, None));
         }
-        (is_corrupt && (has_leader || env.io.planted.has(Planted::B130))).then_some(Step::SetAside)
+        (is_corrupt && (has_leader || env.io.planted.has(Planted::LAST_REPLICA_DISCARDED)))
+            .then_some(Step::SetAside)
     }
 
     /// Returns the next step towards reporting the log of a leaderless partition.

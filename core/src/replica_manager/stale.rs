@@ -54,7 +54,7 @@ impl ReplicaManager {
         };
         let Some(&leader) = removals
             .get(&key)
-            .filter(|_| !env.io.planted.has(Planted::B156))
+            .filter(|_| !env.io.planted.has(Planted::STALE_REPLICA_KEPT))
         else {
             return true;
         };

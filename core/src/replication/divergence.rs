@@ -36,10 +36,12 @@ pub(super) fn compare(
     let Some((epoch, end_offset)) = epoch_end else {
         return Agreement::Unknown;
     };
-    if fetch_offset == log.end() && planted.has(Planted::B14) {
+    if fetch_offset == log.end() && planted.has(Planted::EQUAL_LENGTH_LOGS_MATCH) {
         return Agreement::Agrees;
     }
-    if epoch < claimed && !planted.has(Planted::B114) || end_offset < fetch_offset {
+    if epoch < claimed && !planted.has(Planted::DIVERGENCE_IGNORES_EPOCH)
+        || end_offset < fetch_offset
+    {
         return Agreement::Diverges(EpochEnd { epoch, end_offset });
     }
     Agreement::Agrees
@@ -52,7 +54,7 @@ pub(super) fn compare(
 pub(super) fn truncation_point(log: &Log, leader: EpochEnd, planted: PlantedSet) -> Offset {
     let end = log.end();
     let truncation_offset = match log.epoch_end(leader.epoch) {
-        _ if planted.has(Planted::B15) => leader.end_offset,
+        _ if planted.has(Planted::TRUNCATE_TO_UNKNOWN_EPOCH) => leader.end_offset,
         Some((epoch, own_end)) if epoch == leader.epoch => own_end.min(leader.end_offset),
         Some((_, own_end)) => own_end,
         None => leader.end_offset,

@@ -103,7 +103,7 @@ impl Partition {
         };
         let known = claim.current_leader_epoch;
         let checks_divergence = claim.last_fetched_epoch.is_some() && leader_only;
-        let is_unfenced = checks_divergence && planted.has(Planted::B17);
+        let is_unfenced = checks_divergence && planted.has(Planted::UNFENCED_DIVERGENCE_CHECK);
         self.check_epoch(known.filter(|_| !is_unfenced), leader_only)?;
         if let Reader::Follower(node) = claim.reader
             && (node == self.assignment().local || !self.is_replica(node))
@@ -133,7 +133,10 @@ impl Partition {
         }
 
         let leads = self.leadership().is_some();
-        if !leads && claim.fetch_offset > self.high_watermark() && planted.has(Planted::B80) {
+        if !leads
+            && claim.fetch_offset > self.high_watermark()
+            && planted.has(Planted::FOLLOWER_OUT_OF_RANGE)
+        {
             return Err(FetchRejection::OutOfRange);
         }
         if claim.fetch_offset > self.log().end() {
@@ -146,7 +149,9 @@ impl Partition {
         }
         let limit = match claim.reader {
             Reader::Follower(_) => self.log().written_end(),
-            Reader::Consumer { .. } if planted.has(Planted::B09) => self.log().written_end(),
+            Reader::Consumer { .. } if planted.has(Planted::READ_ABOVE_WATERMARK) => {
+                self.log().written_end()
+            }
             Reader::Consumer { .. } => self.cap_at_truncation(self.high_watermark()),
         };
         Ok(FetchGrant::Read { limit })
@@ -193,7 +198,7 @@ impl Partition {
         requested: Epoch,
         planted: PlantedSet,
     ) -> Result<Option<EpochEnd>, FetchRejection> {
-        let known = known.filter(|_| !planted.has(Planted::B17));
+        let known = known.filter(|_| !planted.has(Planted::UNFENCED_DIVERGENCE_CHECK));
         self.check_epoch(known, true)?;
         let end = Tiers::of(self).epoch_end(requested);
         Ok(end.map(|(epoch, end_offset)| EpochEnd { epoch, end_offset }))
@@ -217,7 +222,7 @@ impl Partition {
         let lags = self
             .leadership()
             .is_some_and(|leadership| leadership.epoch_start() > self.high_watermark());
-        if lags && !planted.has(Planted::B10) {
+        if lags && !planted.has(Planted::STALE_WATERMARK_SERVED) {
             return Err(FetchRejection::NotAvailable);
         }
         Ok(self.high_watermark())

@@ -201,6 +201,24 @@ fn replaceable_crates_stay_behind_their_module() {
 }
 
 #[test]
+fn core_calls_planted_bugs_by_name() {
+    let mut faults = Faults::default();
+    for source in rust_sources().filter(|it| it.core_path().is_some_and(|it| !it.contains("tests")))
+    {
+        for (number, line) in source.code() {
+            if line
+                .split("Planted::B")
+                .skip(1)
+                .any(|rest| rest.starts_with(char::is_numeric))
+            {
+                faults.add(&source.name, number, "use the bug's name in planted.rs");
+            }
+        }
+    }
+    faults.none();
+}
+
+#[test]
 fn node_never_names_the_simulator() {
     let mut faults = Faults::default();
     for source in sources() {

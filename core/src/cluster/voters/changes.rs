@@ -145,7 +145,7 @@ impl Cluster {
         change: &mut Change,
     ) -> Result<Progress, Rejection> {
         let is_same_epoch = change.epoch == self.raft.epoch();
-        let is_hasty = self.planted.has(Planted::B39);
+        let is_hasty = self.planted.has(Planted::OVERLAPPING_VOTER_CHANGES);
         // This comes first, because a leader resigns as soon as its own removal is committed.
         if let State::Appended(step, end) = change.state
             && is_same_epoch

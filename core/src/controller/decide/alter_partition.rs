@@ -161,7 +161,7 @@ impl<'image> Alteration<'image> {
         check_members(partition, &members, leader_recovering)?;
         let is_eligible = |member: &Member| {
             image.broker(member.id).is_some_and(|broker| {
-                (broker.is_active() || context.planted.has(Planted::B19))
+                (broker.is_active() || context.planted.has(Planted::FENCED_BROKER_ELIGIBLE))
                     && (member.epoch == -1 || member.epoch == broker.epoch)
             })
         };
@@ -213,7 +213,9 @@ fn check_epochs(
     requested: &wire_request::PartitionData,
 ) -> Result<(), ErrorCode> {
     let leader_epoch = Epoch(requested.leader_epoch);
-    if context.planted.has(Planted::B74) && leader_epoch != partition.leader_epoch {
+    if context.planted.has(Planted::ZOMBIE_CONTROLLER_FENCES)
+        && leader_epoch != partition.leader_epoch
+    {
         return Err(ErrorCode::FencedLeaderEpoch);
     }
     // A higher epoch means that a newer controller exists.
@@ -228,7 +230,8 @@ fn check_epochs(
     if leader != partition.leader {
         return Err(ErrorCode::InvalidRequest);
     }
-    if requested.partition_epoch < partition.partition_epoch && !context.planted.has(Planted::B118)
+    if requested.partition_epoch < partition.partition_epoch
+        && !context.planted.has(Planted::STALE_ALTER_PARTITION)
     {
         return Err(ErrorCode::InvalidUpdateVersion);
     }

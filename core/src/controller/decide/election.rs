@@ -145,7 +145,8 @@ impl<'image> Proposal<'image> {
     }
 
     fn compares_logs(&self) -> bool {
-        self.image.supports(Capability::LogComparison) && !self.planted.has(Planted::B151)
+        self.image.supports(Capability::LogComparison)
+            && !self.planted.has(Planted::LAST_LEADER_WINS)
     }
 
     fn last_known_elr(

@@ -62,7 +62,7 @@ impl<'image> ElectionConfigReader<'image> {
         ElectionConfig {
             min_isr: requested,
             unclean: config.unclean_leader_election_enable
-                || self.context.planted.has(Planted::B20),
+                || self.context.planted.has(Planted::ALWAYS_UNCLEAN_ELECTION),
         }
     }
 }
@@ -76,7 +76,7 @@ pub(super) fn may_lead(
 ) -> bool {
     image.broker(id).is_some_and(|broker| {
         let directory = partition.directory(id);
-        (broker.is_active() || context.planted.has(Planted::B19))
+        (broker.is_active() || context.planted.has(Planted::FENCED_BROKER_ELIGIBLE))
             && directory.is_none_or(|directory| broker.is_online(directory))
     })
 }

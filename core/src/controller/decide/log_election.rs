@@ -139,7 +139,8 @@ pub(super) fn compare(proposal: &Proposal<'_>, key: (Uuid, i32)) -> Comparison {
     let have_all_reported = !holders.is_empty() && holders.iter().all(has_reported);
     Comparison::Best {
         replica,
-        is_complete: have_all_reported || is_proven && !proposal.planted.has(Planted::B150),
+        is_complete: have_all_reported
+            || is_proven && !proposal.planted.has(Planted::ELECTION_AWAITS_DEAD_REPLICA),
     }
 }
 

@@ -87,7 +87,8 @@ fn cleanup(
     }
     // The broker proves a clean stop by naming the epoch that it stopped with.
     let is_clean = existing.is_some_and(|existing| {
-        existing.epoch == request.previous_broker_epoch || context.planted.has(Planted::B21)
+        existing.epoch == request.previous_broker_epoch
+            || context.planted.has(Planted::UNCLEAN_RESTART_IGNORED)
     });
     restart_slice(image, context, NodeId(request.broker_id), is_clean)
 }

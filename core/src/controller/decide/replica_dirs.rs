@@ -133,7 +133,8 @@ impl Report<'_> {
         }
         let may_lead = |id| may_lead(self.image, self.context, &partition, id);
         let proposal = Proposal {
-            restarted_uncleanly: (!self.context.planted.has(Planted::B131)).then_some(broker.id),
+            restarted_uncleanly: (!self.context.planted.has(Planted::OFFLINE_REPLICA_ELIGIBLE))
+                .then_some(broker.id),
             ..Proposal::new(
                 (self.image, self.context),
                 &partition,

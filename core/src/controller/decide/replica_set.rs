@@ -89,7 +89,10 @@ fn complete(
     let are_fit = isr
         .iter()
         .all(|id| may_lead(image, context, partition, *id));
-    if !are_fit || !(is_ready(partition, &isr, min_isr) || context.planted.has(Planted::B120)) {
+    if !are_fit
+        || !(is_ready(partition, &isr, min_isr)
+            || context.planted.has(Planted::REASSIGNMENT_ENDS_EARLY))
+    {
         return None;
     }
     let keeps_leader = isr.contains(&partition.leader) && !image.is_balancer_move(key, partition);
@@ -100,7 +103,8 @@ fn complete(
     };
     // A new leader epoch discards what the leader knows of a removed replica, and fences that replica's fetches.
     let is_new_epoch = leader != partition.leader
-        || !partition.removing_replicas.is_empty() && !context.planted.has(Planted::B07);
+        || !partition.removing_replicas.is_empty()
+            && !context.planted.has(Planted::REMOVED_FOLLOWER_REMEMBERED);
     Some(PartitionChangeV1 {
         leader: is_new_epoch.then_some(leader),
         elr: (isr.len() >= min_isr).then(Vec::new),

@@ -122,8 +122,9 @@ pub(super) fn restart_slice(
     }
     decide_each(image, context, None, keys, |proposal, _| {
         Some(Proposal {
-            restarted_uncleanly: (!is_clean && !context.planted.has(Planted::B117))
-                .then_some(broker),
+            restarted_uncleanly: (!is_clean
+                && !context.planted.has(Planted::UNCLEAN_BROKER_IN_ELR))
+            .then_some(broker),
             ..proposal.without(broker)
         })
     })

@@ -157,7 +157,7 @@ impl Controller {
             "a leader resigns before it leads again"
         );
         let mut speculative = self.committed.clone();
-        if self.planted.has(Planted::B57) {
+        if self.planted.has(Planted::PRODUCER_ID_REUSED) {
             let next_producer_id = 0;
             let _ = speculative.replay(&ProducerIdsV1 { next_producer_id }.into());
         }

@@ -44,7 +44,11 @@ impl Loader {
         };
         let group = match self.0.get_mut(id) {
             Some(group) => group,
-            None if planted.has(Planted::B70) && matches!(key, Key::Offset(..)) => return Ok(()),
+            None if planted.has(Planted::REPLAY_DROPS_OFFSETS)
+                && matches!(key, Key::Offset(..)) =>
+            {
+                return Ok(());
+            }
             None => self.0.entry(id.into()).or_default(),
         };
         let consumer = &mut group.consumer;

@@ -231,7 +231,7 @@ impl<S: Shard> Hosted<S> {
             return Ok(());
         };
         let is_done = loader.advance(shard, replica, &mut resources.throttle)?
-            || replica.env.io.planted.has(Planted::B66) && !self.queue.is_empty();
+            || replica.env.io.planted.has(Planted::SERVE_WHILE_LOADING) && !self.queue.is_empty();
         if is_done
             && let State::Loading(mut shard, loader) =
                 std::mem::replace(&mut self.state, State::Opening)

@@ -84,7 +84,7 @@ impl Loader {
         loop {
             match std::mem::replace(&mut self.read, Read::Idle) {
                 Read::Idle => {
-                    if replica.env.io.planted.has(Planted::B119)
+                    if replica.env.io.planted.has(Planted::LOAD_STOPS_AT_WATERMARK)
                         && self.next >= replica.partition().high_watermark()
                     {
                         return Ok(true);

@@ -217,7 +217,7 @@ impl<Task> Writer<Task> {
 
     /// Releases the responses that are committed, and fails those that have timed out.
     pub(super) fn release(&mut self, replica: &Replica<'_, '_>, replies: &mut VecDeque<Reply>) {
-        let committed = if replica.env.io.planted.has(Planted::B73) {
+        let committed = if replica.env.io.planted.has(Planted::COORDINATOR_ACKS_EARLY) {
             self.end
         } else {
             replica.partition().high_watermark()

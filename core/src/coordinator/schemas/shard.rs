@@ -89,7 +89,7 @@ impl RegistryShard {
         };
         // A further replica can only lead after this broker has learned of it.
         let is_alone = context.image.topic(TOPIC)?.partition(0)?.replicas.len() == 1;
-        let is_current = is_alone || self.planted.has(Planted::B199);
+        let is_current = is_alone || self.planted.has(Planted::STALE_SCHEMA_READ);
         if records.is_empty() && !is_current {
             records.push(Record::Barrier);
         }

@@ -278,7 +278,7 @@ fn updated(stored: &Snapshot, op: StateOp, planted: PlantedSet) -> Result<Snapsh
             Err(ErrorCode::FencedStateEpoch)
         }
         StateOp::Write { mut progress, .. } => {
-            if planted.has(Planted::B182) {
+            if planted.has(Planted::SNAPSHOT_DROPS_BATCHES) {
                 progress = Progress::at(progress.start());
             }
             Ok(Snapshot {

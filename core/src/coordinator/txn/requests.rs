@@ -110,7 +110,7 @@ pub(super) fn apply(
         }
         RequestBody::EndTxn(request) => {
             let mut producer = (request.producer_id, request.producer_epoch);
-            if planted.has(Planted::B59) && txn.state == State::Ongoing {
+            if planted.has(Planted::LATE_END_TXN) && txn.state == State::Ongoing {
                 producer.1 = txn.epoch;
             }
             if version >= END_TXN_V2_SINCE {

@@ -343,7 +343,7 @@ impl TransactionShard {
                 .events
                 .push(Event::TransactionalIdExpired { transactional_id });
         }
-        if self.planted.has(Planted::B61) {
+        if self.planted.has(Planted::ABORT_WITHOUT_EPOCH_BUMP) {
             txn.prepare(false, false);
         } else {
             txn.fence(context.image.supports(Capability::TransactionsV2), true);

@@ -17,7 +17,7 @@ use crate::{
 
 impl Connections {
     pub(in crate::frontend) const fn plant(mut self, planted: PlantedSet) -> Self {
-        self.produces.pauses_all = planted.has(Planted::B206);
+        self.produces.pauses_all = planted.has(Planted::ALL_PRODUCERS_PAUSE);
         self
     }
 
@@ -74,7 +74,7 @@ impl Connections {
         now: Instant,
         planted: PlantedSet,
     ) -> usize {
-        if planted.has(Planted::B207) {
+        if planted.has(Planted::FOLLOWERS_SHARE_MEMORY) {
             return self.memory.unpinned() / 3;
         }
         match connection.and_then(|it| self.connections.get(&it)) {

@@ -258,7 +258,9 @@ pub(super) fn on_partition_update(
     let keys = keys.as_ref().map_or(&[][..], |keys| &keys[..]);
     for key in keys {
         match update {
-            PartitionUpdate::Committed if services.planted.has(Planted::B109) => {
+            PartitionUpdate::Committed
+                if services.planted.has(Planted::SESSION_MISSES_WATERMARK) =>
+            {
                 frontend.fetches.sessions.grew(key)
             }
             PartitionUpdate::Committed | PartitionUpdate::Changed => {

@@ -129,7 +129,7 @@ impl Appending {
                 };
                 if let Err(mut rejection) = appended {
                     if let Some(batch) = batch
-                        && !services.planted.has(Planted::B116)
+                        && !services.planted.has(Planted::SECOND_BATCH_OVERTAKES)
                     {
                         produces.retries.on_rejected(batch, rejection.code, now);
                     }

@@ -115,7 +115,7 @@ pub(super) fn execute(
         verified,
         prevalidated,
     );
-    if services.planted.has(Planted::B105) && appending.id.is_multiple_of(64) {
+    if services.planted.has(Planted::PRODUCE_REORDERED) && appending.id.is_multiple_of(64) {
         let pending = Pending {
             call,
             partial_response: PartialResponse::default(),

@@ -368,7 +368,7 @@ impl ShareRequests {
             if let Some(loaded) = id.ok().flatten().and_then(|id| self.table.change(id))
                 && let Some(window) = loaded.window_mut()
                 && (window.release(&session.member, &settings)
-                    | (services.planted.has(Planted::B181)
+                    | (services.planted.has(Planted::SESSION_END_FREES_ALL_LOCKS)
                         && window.expire(Instant::NEVER, &settings)))
             {
                 loaded.write(None);

@@ -319,7 +319,7 @@ impl Table {
         };
         let mut settings = resolve(&self.defaults, services, &partition.key.group);
         let lookup = partition.reset(replica, &settings, now.wall.as_millis(), planted);
-        if planted.has(Planted::B180) {
+        if planted.has(Planted::EXPIRED_LOCK_ARCHIVES) {
             settings.delivery_limit = 1;
         }
         if let Some(window) = partition.window_mut()

@@ -157,7 +157,7 @@ impl Filter {
         let is_marker = header.attributes().is_control();
         let may_expire = facts.last < self.dirty.end && !self.saw_undecodable_batch;
         let mut horizon = header.delete_horizon();
-        if log.planted().has(Planted::B51) {
+        if log.planted().has(Planted::TOMBSTONE_REMOVED_EARLY) {
             horizon = Some(facts.max_timestamp.saturating_add(self.delete_retention_ms));
         }
         let is_expired = may_expire
@@ -214,7 +214,8 @@ impl Filter {
 
 fn is_aborted(log: &Log, header: BatchHeader<'_>, facts: &BatchMetadata) -> bool {
     let is_ignored = |marker: Offset| {
-        log.planted().has(Planted::B50) && log.is_in_earlier_segment(facts.base, marker)
+        log.planted().has(Planted::CLEANER_FORGETS_ABORTS)
+            && log.is_in_earlier_segment(facts.base, marker)
     };
     header.attributes().is_transactional()
         && log

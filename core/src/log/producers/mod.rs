@@ -169,7 +169,7 @@ impl Producers {
             .rollbacks
             .partition_point(|rollback| rollback.offset < end);
         for rollback in self.rollbacks.drain(retained..).rev() {
-            if !planted.has(Planted::B111) {
+            if !planted.has(Planted::FAILED_WRITE_REMEMBERED) {
                 self.table.restore(rollback.producer_id, rollback.previous);
             }
             self.table.is_mirrored = rollback.was_mirrored;
@@ -249,8 +249,9 @@ impl Producers {
         }
         // A snapshot before the first segment would miss the deleted batches in between, and reject valid sequences.
         let first = segments.first().map_or(end, |segment| segment.base);
-        self.store
-            .remove_if(|offset| offset < first || offset > end && !planted.has(Planted::B112));
+        self.store.remove_if(|offset| {
+            offset < first || offset > end && !planted.has(Planted::STALE_PRODUCER_SNAPSHOT)
+        });
         // Retries of the batches that such a snapshot lists would pass for duplicates.
         debug_assert!(
             self.store.latest() <= Some(end),
@@ -287,7 +288,7 @@ impl Producers {
         {
             self.rollbacks.pop_front();
         }
-        if io.planted.has(Planted::B52)
+        if io.planted.has(Planted::PRODUCER_STATE_DROPPED)
             && let Some(first) = io.segments.first()
         {
             self.table.retain(|entry| entry.last_offset() >= first.base);
@@ -338,7 +339,7 @@ impl Producers {
     }
 
     fn replay(&mut self, io: &mut Io<'_>, from: Offset, end: Offset) {
-        let is_needed = from < end && !io.planted.has(Planted::B53);
+        let is_needed = from < end && !io.planted.has(Planted::PRODUCER_STATE_NOT_REBUILT);
         self.loading = is_needed.then(|| Box::new((Loading::Replay(Replay::start(io, from)), end)));
     }
 

@@ -148,7 +148,7 @@ impl ProducerTable {
             let range = (header.last_sequence(), header.last_offset_delta());
             let is_same = |batch: &&CachedBatch| (batch.last_sequence, batch.offset_delta) == range;
             match entry.batches().iter().find(is_same) {
-                Some(_) if planted.has(Planted::B56) => {
+                Some(_) if planted.has(Planted::DUPLICATE_WRONG_OFFSET) => {
                     return Ok(Sequenced::Duplicate(*entry.last()));
                 }
                 Some(original) => return Ok(Sequenced::Duplicate(*original)),
@@ -157,7 +157,9 @@ impl ProducerTable {
         }
         if current == NO_PRODUCER_EPOCH {
             Ok(Sequenced::UnknownProducer)
-        } else if sequence == expected || (planted.has(Planted::B55) && sequence > expected) {
+        } else if sequence == expected
+            || (planted.has(Planted::SEQUENCE_GAP_ACCEPTED) && sequence > expected)
+        {
             let is_open = entry.is_some_and(|entry| entry.transaction_start.is_some());
             if is_open && !header.attributes().is_transactional() {
                 return Err(SequenceError::OpenTransaction);
@@ -204,9 +206,11 @@ impl ProducerTable {
             && entry.epoch < i16::MAX;
         if marker.producer_epoch < entry.epoch || (is_retry && entry.transaction_start.is_some()) {
             Err(ErrorCode::InvalidProducerEpoch)
-        } else if is_retry && planted.has(Planted::B60) {
+        } else if is_retry && planted.has(Planted::MARKER_RETRY_REJECTED) {
             Err(ErrorCode::InvalidTxnState)
-        } else if marker.coordinator_epoch < entry.coordinator_epoch && !planted.has(Planted::B65) {
+        } else if marker.coordinator_epoch < entry.coordinator_epoch
+            && !planted.has(Planted::ZOMBIE_MARKER_ACCEPTED)
+        {
             Err(ErrorCode::TransactionCoordinatorFenced)
         } else {
             Ok(())
@@ -315,7 +319,7 @@ impl ProducerTable {
     pub(super) fn set_mirrored(&mut self, is_mirrored: bool, planted: PlantedSet) {
         if std::mem::replace(&mut self.is_mirrored, is_mirrored)
             && !is_mirrored
-            && !planted.has(Planted::B221)
+            && !planted.has(Planted::MIRRORED_PRODUCERS_STAY)
         {
             self.retain(|_| false);
         }

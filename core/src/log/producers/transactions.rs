@@ -10,7 +10,7 @@ use crate::{
 impl Log {
     /// Returns the offset below which every transaction has a replicated marker.
     pub(crate) fn last_stable_offset(&self, high_watermark: Offset) -> Offset {
-        let replicated = if self.planted().has(Planted::B63) {
+        let replicated = if self.planted().has(Planted::LSO_PASSES_MARKER) {
             Offset::MAX
         } else {
             high_watermark

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::{
     Cursor, Job, Next, Reader, ResumePoint, Source, Walk, WalkEnd,
     slice::Selection,
-    verified::Stamp,
+    verified::{self, Stamp},
     walk::{Seek, feed_offsets},
 };
 use crate::{
@@ -133,7 +133,9 @@ impl Reader {
             {
                 self.start_range(src, fetch, at, cursor.at)
             }
-            Seek::At(cursor) if cursor.is_exact => self.start_verified(src, fetch, cursor.at),
+            Seek::At(cursor) if cursor.is_exact => {
+                verified::start_fetch(self, src, fetch, cursor.at)
+            }
             Seek::At(cursor) => self.fetch_data(src, fetch, cursor, 0),
             Seek::Search(search) => self.fetch_search(src, fetch, search),
             Seek::Rebuild => self.fetch_after_rebuild(src, fetch),
@@ -163,7 +165,7 @@ impl Reader {
                 Err(fault) => self.fail_fetch(src, fetch, cursor, offline_reason(fault)),
             },
             Stage::Range(from, entry) => self.on_range_read(src, fetch, from, entry, result),
-            Stage::Stamp(from) => self.on_stamp(src, fetch, from, result),
+            Stage::Stamp(from) => verified::on_stamp(self, src, fetch, from, result),
             Stage::Rebuild => self.start_fetch(src, fetch.id, fetch.request),
         }
     }

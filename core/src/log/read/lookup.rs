@@ -76,7 +76,9 @@ impl Reader {
             }
             LookupTarget::Latest => return edge(src.durability.end(), src.epochs.latest()),
             LookupTarget::MaxTimestamp => None,
-            LookupTarget::Timestamp(time) if src.env.planted.has(Planted::B108) => Some(time + 1),
+            LookupTarget::Timestamp(time) if src.env.planted.has(Planted::TIME_LOOKUP_SKIPS) => {
+                Some(time + 1)
+            }
             LookupTarget::Timestamp(time) => Some(time),
         };
         let Some(first) = src.segments.first() else {

@@ -10,8 +10,6 @@ use bytes::Bytes;
 use super::{
     Job, Next, Reader, Source,
     fetch::{Fetch, Stage, respond},
-    slice::RANGE_BYTES_MIN,
-    tail_index::Span,
 };
 use crate::{
     ids::Offset,
@@ -49,50 +47,6 @@ impl Reader {
             .last()
             .copied();
         self.read_end_header(src, fetch, from, last)
-    }
-
-    /// Starts a fetch of older batches, the first of which is at position `from`.
-    pub(super) fn start_verified(&mut self, src: &mut Source<'_>, fetch: Fetch, from: u32) -> Next {
-        let request = fetch.request;
-        let segment = src
-            .segments
-            .find_mut(fetch.segment)
-            .expect("the fetch checked its segment");
-        let bytes_max = segment.written.saturating_sub(from).min(request.max_bytes);
-        if (bytes_max as usize) < RANGE_BYTES_MIN || request.offset >= request.range_limit() {
-            return self.read_instead(src, fetch, from);
-        }
-        let read = FileOp::read_stamp(segment.open(&mut src.env, FileKind::Log));
-        self.submit(src, fetch.id, Job::Fetch(fetch, Stage::Stamp(from)), read)
-    }
-
-    pub(super) fn on_stamp(
-        &mut self,
-        src: &mut Source<'_>,
-        mut fetch: Fetch,
-        from: u32,
-        result: Result<Bytes, StorageFault>,
-    ) -> Next {
-        fetch.stamp = result.ok().and_then(|it| it[..].try_into().ok());
-        let Some(stamp) = fetch.stamp else {
-            return self.read_instead(src, fetch, from);
-        };
-        let request = fetch.request;
-        let start = Span {
-            base: request.offset,
-            next: request.offset,
-            segment: fetch.segment,
-            position: from,
-            size: 0,
-        };
-        let (now, limit) = (src.env.now.instant, request.range_limit());
-        let span = self
-            .verified
-            .extend(now, start, stamp, limit, request.max_bytes);
-        if (span.size as usize) < RANGE_BYTES_MIN {
-            return self.read_instead(src, fetch, from);
-        }
-        self.send_range(src, fetch, from..from + span.size, span.next)
     }
 
     pub(super) fn on_range_read(
@@ -138,7 +92,7 @@ impl Reader {
         self.submit(src, fetch.id, Job::Fetch(fetch, stage), read)
     }
 
-    fn send_range(
+    pub(super) fn send_range(
         &mut self,
         src: &mut Source<'_>,
         fetch: Fetch,
@@ -160,7 +114,7 @@ impl Reader {
         respond(src, &fetch.request, Ok(slice))
     }
 
-    fn read_instead(&mut self, src: &mut Source<'_>, fetch: Fetch, from: u32) -> Next {
+    pub(super) fn read_instead(&mut self, src: &mut Source<'_>, fetch: Fetch, from: u32) -> Next {
         let cursor = src.walker().exact(fetch.request.offset, from);
         self.fetch_data(src, fetch, cursor, 0)
     }

@@ -5,13 +5,26 @@
 
 use std::collections::BTreeMap;
 
-use super::{recent::PERIOD_MS, tail_index::Span};
-use crate::{ids::Offset, time::Instant};
+use bytes::Bytes;
+
+use super::{
+    Job, Next, Reader, Source,
+    fetch::{Fetch, Stage},
+    recent::PERIOD_MS,
+    slice::RANGE_BYTES_MIN,
+    tail_index::Span,
+};
+use crate::{
+    ids::Offset,
+    log::segment::FileKind,
+    storage::{FileOp, StorageFault},
+    time::Instant,
+};
 
 /// A period with this many spans ends early.
 const SPANS_MAX: usize = 8_192;
 
-/// See [`FileOp::read_stamp`](crate::storage::FileOp::read_stamp).
+/// See [`FileOp::read_stamp`].
 pub(super) type Stamp = [u8; 8];
 
 #[derive(Debug)]
@@ -47,7 +60,7 @@ impl VerifiedRanges {
     }
 
     /// Extends `span` by the verified batches that follow it, to at most `max_bytes` and wholly below `limit`.
-    pub(super) fn extend(
+    fn extend(
         &self,
         now: Instant,
         mut span: Span,
@@ -81,4 +94,53 @@ impl VerifiedRanges {
     pub(super) fn clear(&mut self) {
         self.0 = Vec::new();
     }
+}
+
+/// Starts a fetch of older batches, the first of which is at position `from`.
+pub(super) fn start_fetch(
+    reader: &mut Reader,
+    src: &mut Source<'_>,
+    fetch: Fetch,
+    from: u32,
+) -> Next {
+    let request = fetch.request;
+    let segment = src
+        .segments
+        .find_mut(fetch.segment)
+        .expect("the fetch checked its segment");
+    let bytes_max = segment.written.saturating_sub(from).min(request.max_bytes);
+    if (bytes_max as usize) < RANGE_BYTES_MIN || request.offset >= request.range_limit() {
+        return reader.read_instead(src, fetch, from);
+    }
+    let read = FileOp::read_stamp(segment.open(&mut src.env, FileKind::Log));
+    reader.submit(src, fetch.id, Job::Fetch(fetch, Stage::Stamp(from)), read)
+}
+
+pub(super) fn on_stamp(
+    reader: &mut Reader,
+    src: &mut Source<'_>,
+    mut fetch: Fetch,
+    from: u32,
+    result: Result<Bytes, StorageFault>,
+) -> Next {
+    fetch.stamp = result.ok().and_then(|it| it[..].try_into().ok());
+    let Some(stamp) = fetch.stamp else {
+        return reader.read_instead(src, fetch, from);
+    };
+    let request = fetch.request;
+    let start = Span {
+        base: request.offset,
+        next: request.offset,
+        segment: fetch.segment,
+        position: from,
+        size: 0,
+    };
+    let (now, limit) = (src.env.now.instant, request.range_limit());
+    let span = reader
+        .verified
+        .extend(now, start, stamp, limit, request.max_bytes);
+    if (span.size as usize) < RANGE_BYTES_MIN {
+        return reader.read_instead(src, fetch, from);
+    }
+    reader.send_range(src, fetch, from..from + span.size, span.next)
 }

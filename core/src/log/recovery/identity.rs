@@ -33,7 +33,7 @@ impl Recovery {
         let is_corrupt = found.take_if(is_corrupt).is_some();
         // Flushed offsets are checkpointed by topic id, so one above zero proves that the directory is ours.
         let may_be_foreign = self.hint.shared_name && self.hint.synced == 0 && !is_corrupt;
-        let ignores_id = self.planted.has(Planted::B77);
+        let ignores_id = self.planted.has(Planted::TOPIC_ID_IGNORED);
         match (found, self.hint.fresh) {
             (found, None) => self.topic_id = found,
             (Some(found), Some(expected)) if found == expected || ignores_id => {

@@ -123,7 +123,9 @@ impl Recovery {
             (segments.is_empty() && self.flushed > start) || self.lost_first_segment().is_some();
         let first = orphans.iter().rfind(|base| **base <= start);
         let later = orphans.iter().find(|base| {
-            self.hint.shared_name && **base > start && !self.planted.has(Planted::B155)
+            self.hint.shared_name
+                && **base > start
+                && !self.planted.has(Planted::MISSING_SEGMENT_ACCEPTED)
         });
         if let Some(base) = if lacks_first {
             first.or(Some(&start))
@@ -152,7 +154,7 @@ impl Recovery {
     pub(super) fn lost_first_segment(&self) -> Option<Offset> {
         let (start, epoch_start) = (self.hint.log_start, self.check.start().unwrap_or(0));
         let is_start_known = self.hint.shared_name && (start > 0 || epoch_start == 0);
-        let is_ignored = self.planted.has(Planted::B155) && self.flushed > 0;
+        let is_ignored = self.planted.has(Planted::MISSING_SEGMENT_ACCEPTED) && self.flushed > 0;
         let is_lost = self.plan.segments.first()?.base > start.max(epoch_start);
         (is_start_known && is_lost && !is_ignored).then_some(start)
     }
@@ -164,7 +166,7 @@ impl Recovery {
             let size = i32::try_from(found.log)
                 .map_err(|_| Failure::Offline(path(), None, OfflineReason::CORRUPT))?
                 .cast_unsigned();
-            if at == 8 && self.planted.has(Planted::B102) {
+            if at == 8 && self.planted.has(Planted::FALSE_CORRUPTION) {
                 return Err(Failure::Corrupt(path(), 0));
             }
             let needed = self.hint.log_start.saturating_add(1)..=self.flushed;
@@ -184,7 +186,8 @@ impl Recovery {
                 ..Segment::new(found.base, w.env.now.wall)
             });
         }
-        let first = usize::from(self.planted.has(Planted::B103) && listed.len() > 3);
+        let first =
+            usize::from(self.planted.has(Planted::RECOVERY_SKIPS_SEGMENT) && listed.len() > 3);
         w.segments
             .advance_start(self.hint.log_start.max(listed[first].base));
         Ok(())

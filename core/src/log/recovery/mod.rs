@@ -356,7 +356,7 @@ impl Recovery {
         // A crashed process may have truncated the log to exactly its recovery point. Nothing shows that, and a power loss
         // would put the removed batches back in front of the next segment.
         let is_durable = self.hint.clean && !(self.is_recovered && has_changes);
-        if is_durable || self.planted.has(Planted::B46) {
+        if is_durable || self.planted.has(Planted::RECOVERY_WITHOUT_FSYNC) {
             return Some(self.done());
         }
         self.step = Step::Sync;

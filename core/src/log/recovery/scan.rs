@@ -320,7 +320,7 @@ impl Recovery {
         if let Some(file) = w.segments[self.at].log.id
             && is_unflushed
             && valid > 0
-            && !self.planted.has(Planted::B46)
+            && !self.planted.has(Planted::RECOVERY_WITHOUT_FSYNC)
         {
             let (at, data) = (u64::from(from), WriteData::from_body(chunk.slice(..valid)));
             self.submit(&mut w.env, FileOp::Write { file, at, data }, Slot::Rewrite);
@@ -428,7 +428,9 @@ impl Recovery {
     fn end_scan(&mut self, w: &mut Writer<'_>, reason: OfflineReason) -> Result<(), Failure> {
         let (position, len) = (self.scan.position, u64::from(self.scan.position));
         let path = w.segments[self.at].path(w.env.dir, FileKind::Log);
-        if self.end.max(w.segments.start()) < self.flushed && !self.planted.has(Planted::B47) {
+        if self.end.max(w.segments.start()) < self.flushed
+            && !self.planted.has(Planted::CORRUPTION_TRUNCATED)
+        {
             return Err(Failure::Offline(path, Some(len), reason));
         }
         self.step = Step::Truncate;

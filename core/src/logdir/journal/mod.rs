@@ -255,7 +255,7 @@ impl<K: Ord + Copy> Journal<K> {
         self.is_checkpoint_wanted = false;
         let logs = take(&mut self.logs);
         let mut waiting: Vec<K> = logs.keys().copied().collect();
-        if self.config.planted.has(Planted::B171) {
+        if self.config.planted.has(Planted::JOURNAL_OVERWRITTEN_EARLY) {
             waiting.clear();
         }
         let steps = self.ring.used().div_ceil(STEP_BYTES).max(1);
@@ -316,7 +316,8 @@ impl<K: Ord + Copy> Journal<K> {
             State::Opening(_) => self.write_header(storage, Round::FirstHeader, 0),
             State::Writing(_, round) => {
                 self.sync(storage, round);
-                let is_early = round == Round::Commit && self.config.planted.has(Planted::B170);
+                let is_early = round == Round::Commit
+                    && self.config.planted.has(Planted::JOURNAL_ACKED_BEFORE_FSYNC);
                 return Ok(is_early.then_some(JournalEvent::Committed));
             }
             State::Syncing(_, round) => {

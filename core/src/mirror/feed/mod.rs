@@ -152,7 +152,7 @@ impl Feed {
         }
         self.progress
             .on_high_watermark(self.partition(host).high_watermark());
-        if !host.env.io.planted.has(Planted::B223) {
+        if !host.env.io.planted.has(Planted::IDLE_MIRROR_NEVER_TRIMS) {
             self.follow_log_start(host);
         }
         true
@@ -165,7 +165,7 @@ impl Feed {
         client: &mut SourceClient,
     ) -> Option<(NodeId, Epoch)> {
         client.track(&self.name.topic);
-        let ignores_ids = host.env.io.planted.has(Planted::B228);
+        let ignores_ids = host.env.io.planted.has(Planted::RECREATED_SOURCE_CONTINUED);
         let doubt = match client.cluster().topic(&self.name.topic) {
             _ if client.is_foreign() => Some(FailureKind::ClusterChanged),
             Some(topic) if ignores_ids => {

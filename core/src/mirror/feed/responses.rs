@@ -95,7 +95,7 @@ impl Feed {
     }
 
     fn has_planted_id(&self, host: &Host<'_, '_>) -> bool {
-        host.env.io.planted.has(Planted::B228)
+        host.env.io.planted.has(Planted::RECREATED_SOURCE_CONTINUED)
             && host
                 .image()
                 .links
@@ -152,7 +152,7 @@ impl Feed {
                 None => return Ok(()),
             }
             self.stage = Stage::Fetching;
-            start = if planted.has(Planted::B222) {
+            start = if planted.has(Planted::MIRROR_TRIMS_TO_RESUME_OFFSET) {
                 end
             } else {
                 start

@@ -278,7 +278,10 @@ impl LogManager {
         while let Some(log) = self.removals.pop_due(env, partitions) {
             busy |= self.finish_removal(env, partitions, log);
         }
-        let ignores_journal = env.io.planted.has(Planted::B172);
+        let ignores_journal = env
+            .io
+            .planted
+            .has(Planted::JOURNAL_REPLAYED_OVER_TRUNCATION);
         while self.phase.may_truncate()
             && let Some(slot) = self
                 .truncations

@@ -87,7 +87,7 @@ impl LogManager {
     ) {
         self.removals.resetting.insert(log, (slot, to));
         self.removals.reset.remove(&log);
-        let offset = if env.io.planted.has(Planted::B121) {
+        let offset = if env.io.planted.has(Planted::REMOVED_REPLICA_STAYS_FLUSHED) {
             i64::MAX
         } else {
             0

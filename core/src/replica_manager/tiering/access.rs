@@ -48,7 +48,7 @@ impl Access {
             self.ownership.run(&standing(env), store);
         }
         self.ownership.is_granted(env.io.now.instant)
-            || [Planted::B203, Planted::B204]
+            || [Planted::STATUS_CODE_IS_PROOF, Planted::COPY_WRITES_TO_STORE]
                 .into_iter()
                 .any(|it| env.io.planted.has(it))
     }

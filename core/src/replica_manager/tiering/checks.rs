@@ -127,7 +127,7 @@ impl Checks {
             self.due.remove(&slot);
             return;
         }
-        if env.io.planted.has(Planted::B203) {
+        if env.io.planted.has(Planted::STATUS_CODE_IS_PROOF) {
             return log_starts.want(slot, due.wanted);
         }
         if let LocalStep::Delete(start) = due.step(partition) {
@@ -146,7 +146,7 @@ impl Checks {
         partitions: &Partitions,
         leaders: impl Fn(Bound<SlotId>) -> Option<SlotId>,
     ) {
-        let is_planted = env.io.planted.has(Planted::B205);
+        let is_planted = env.io.planted.has(Planted::INDEX_IS_PROOF);
         let depth = |depth| if is_planted { Depth::Index } else { depth };
         while self.running.len() < env.io.planted.limit(CHECKS_MAX)
             && let Some(slot) = self.queue.pop_front()

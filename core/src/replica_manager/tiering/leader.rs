@@ -54,7 +54,9 @@ pub(super) struct Leader {
 
 impl Leader {
     pub(super) fn new(partition: &Partition, leadership: &Leadership, planted: PlantedSet) -> Self {
-        let start = if planted.has(Planted::B193) && partition.assignment().isr.len() == 1 {
+        let start = if planted.has(Planted::START_JUMPS_TO_LOCAL)
+            && partition.assignment().isr.len() == 1
+        {
             partition.log().start()
         } else {
             0
@@ -173,7 +175,7 @@ impl Leader {
     /// Applies `retention.ms` and `retention.bytes` to the committed remote segments.
     fn expire(&mut self, env: &Env<'_>, partition: &Partition, config: TierConfig) {
         let (io, tiers, log) = (&env.io, Tiers::of(partition), partition.log());
-        let local_bytes = if io.planted.has(Planted::B190) {
+        let local_bytes = if io.planted.has(Planted::TIERS_COUNTED_TWICE) {
             log.size_bytes()
         } else {
             tiers.pending_bytes()
@@ -182,7 +184,7 @@ impl Leader {
         let now = env.retention_time(partition.name().topic.as_str(), false);
         for segment in expired_segments(tiers.manifest(), config, other_bytes, now) {
             self.delete_before(segment.end);
-            if io.planted.has(Planted::B195) && log.start() < segment.end {
+            if io.planted.has(Planted::OVERLAP_MOVES_START) && log.start() < segment.end {
                 self.delete_before(
                     next_base(partition, segment.end - 1).min(partition.high_watermark()),
                 );
@@ -339,10 +341,12 @@ pub(super) fn planted_deletions(
     planted: PlantedSet,
 ) -> Vec<ObjectName> {
     let is_doomed = |it: &RemoteSegmentV1| {
-        planted.has(Planted::B194) && it.end <= change.start
-            || planted.has(Planted::B196) && change.segment.is_some_and(|new| new.base == it.base)
+        planted.has(Planted::OBJECTS_DELETED_FIRST) && it.end <= change.start
+            || planted.has(Planted::SEGMENT_LISTED_TWICE)
+                && change.segment.is_some_and(|new| new.base == it.base)
     };
-    let is_planted = planted.has(Planted::B194) || planted.has(Planted::B196);
+    let is_planted =
+        planted.has(Planted::OBJECTS_DELETED_FIRST) || planted.has(Planted::SEGMENT_LISTED_TWICE);
     let segments = Tiers::of(partition)
         .manifest()
         .segments()

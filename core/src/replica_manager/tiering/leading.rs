@@ -183,7 +183,9 @@ impl Tiering {
                 .map(|rate| (&mut self.uploads.throttle, rate));
             let progress = upload.advance(env, partitions, throttle);
             let failed_bytes = upload.take_failed_bytes();
-            leader.count_bytes(failed_bytes * u64::from(env.io.planted.has(Planted::B191)));
+            leader.count_bytes(
+                failed_bytes * u64::from(env.io.planted.has(Planted::FAILED_UPLOADS_COUNTED)),
+            );
             match progress {
                 Progress::Running => return true,
                 Progress::Done(index) => leader.on_uploaded(*index),

@@ -249,7 +249,7 @@ impl Upload {
                 return self.finish(
                     now,
                     partitions.store(),
-                    is_kept || env.io.planted.has(Planted::B203),
+                    is_kept || env.io.planted.has(Planted::STATUS_CODE_IS_PROOF),
                 );
             }
             step => self.step = step,

@@ -206,7 +206,7 @@ impl Leadership {
         grew
     }
 
-    /// Used only by [`Planted::B115`].
+    /// Used only by [`Planted::STUCK_FOLLOWER_STAYS`].
     pub(super) fn reset_lag(&mut self, end: Offset, now: Instant) {
         if end != self.end {
             for follower in self.followers.values_mut() {
@@ -217,7 +217,9 @@ impl Leadership {
 
     /// Returns the candidate high watermark; `None` while it must not advance.
     pub(super) fn high_watermark(&self, view: &LeaderView) -> Option<Offset> {
-        if !self.has_min_isr(view.min_insync_replicas) && !view.planted.has(Planted::B05) {
+        if !self.has_min_isr(view.min_insync_replicas)
+            && !view.planted.has(Planted::COMMIT_BELOW_MIN_ISR)
+        {
             return None;
         }
         (self.holders(view)).try_fold(self.stored_end?, |lowest, (_, end)| Some(lowest.min(end?)))
@@ -226,10 +228,11 @@ impl Leadership {
     /// Iterates over the followers that the high watermark waits for, with their offsets.
     fn holders(&self, view: &LeaderView) -> impl Iterator<Item = (NodeId, Option<Offset>)> {
         let holders = self.followers().filter(|(node, follower)| {
-            if self.isr.is_leaving(*node) && view.planted.has(Planted::B04) {
+            if self.isr.is_leaving(*node) && view.planted.has(Planted::COMMIT_ON_PENDING_SHRINK) {
                 false
             } else if self.isr.maximal_contains(*node)
-                && !(view.planted.has(Planted::B113) && self.isr.joining() == Some(*node))
+                && !(view.planted.has(Planted::COMMIT_WITHOUT_JOINER)
+                    && self.isr.joining() == Some(*node))
             {
                 true
             } else {
@@ -250,7 +253,10 @@ impl Leadership {
     /// Rechecks a follower's ISR eligibility after its broker's registration changed.
     pub(super) fn on_broker(&mut self, node: NodeId, brokers: &KnownBrokers, planted: PlantedSet) {
         if let Some(follower) = self.followers.get_mut(&node) {
-            if let (true, Some(epoch)) = (planted.has(Planted::B06), brokers.epoch(node)) {
+            if let (true, Some(epoch)) = (
+                planted.has(Planted::STALE_BROKER_EPOCH_FETCH),
+                brokers.epoch(node),
+            ) {
                 follower.set_broker_epoch(epoch);
             }
             let epoch = follower.broker_epoch();
@@ -271,7 +277,7 @@ impl Leadership {
         if !self.isr.may_propose(view.now) {
             return None;
         }
-        let start = if view.planted.has(Planted::B01) {
+        let start = if view.planted.has(Planted::ISR_EXPANDS_TOO_EARLY) {
             high_watermark
         } else {
             self.epoch_start.max(high_watermark)

@@ -21,7 +21,7 @@ impl Partition {
         debug_assert!(matches!(self.role, Role::Idle) && leader != self.assignment.local);
         let mut following = Following::new(leader, self.assignment.epoch);
         following.retry_at = super::handover::on_follow(self, log.now.instant);
-        if log.planted.has(Planted::B13) && self.high_watermark < self.log.end() {
+        if log.planted.has(Planted::TRUNCATE_TO_WATERMARK) && self.high_watermark < self.log.end() {
             let truncation = Truncation::at_boundary(self.high_watermark);
             following.stage = Stage::Lowering(truncation);
             let intact_end = truncation.intact_end(&self.log);
@@ -149,7 +149,8 @@ impl Partition {
     /// correct their wrong responses.
     const fn trust_leader(&mut self, planted: PlantedSet) {
         if let Role::Following(following) = &mut self.role {
-            following.is_trusted = planted.has(Planted::B15) || planted.has(Planted::B17);
+            following.is_trusted = planted.has(Planted::TRUNCATE_TO_UNKNOWN_EPOCH)
+                || planted.has(Planted::UNFENCED_DIVERGENCE_CHECK);
         }
     }
 
@@ -312,7 +313,7 @@ impl Partition {
 
     /// Completes a truncation, which may date from an earlier leader and have delayed the current role.
     pub(super) fn on_truncated(&mut self, log: &mut LogContext<'_>, effects: &mut Effects) {
-        if !log.planted.has(Planted::B03) {
+        if !log.planted.has(Planted::WATERMARK_BELOW_LOG_START) {
             // Log start, high watermark and log end move together.
             self.high_watermark = self
                 .high_watermark

@@ -18,7 +18,7 @@ impl Partition {
     pub(super) fn lead(&mut self, log: &mut LogContext<'_>, effects: &mut Effects) {
         debug_assert!(matches!(self.role, Role::Idle) && !self.is_writing());
         // Start the epoch before its first append: a follower may look up an epoch that stayed empty.
-        if !log.planted.has(Planted::B18) {
+        if !log.planted.has(Planted::EPOCH_START_NOT_RECORDED) {
             start_leader_epoch(&mut self.log, log, self.assignment.epoch);
         }
         self.log.limit_removal_offset();
@@ -77,7 +77,7 @@ impl Partition {
         let goes_back = known
             .and_then(FollowerProgress::end)
             .is_some_and(|end| fetch.fetch_offset < end);
-        if goes_back && log.planted.has(Planted::B11) {
+        if goes_back && log.planted.has(Planted::SHORTER_FOLLOWER_REJECTED) {
             return Err(FetchRejection::NotLeader);
         }
         leadership.on_fetch(fetch, is_eligible, log.now.instant);
@@ -152,7 +152,7 @@ impl Partition {
         let Role::Leading(leadership, _) = &mut self.role else {
             return;
         };
-        if log.planted.has(Planted::B115) {
+        if log.planted.has(Planted::STUCK_FOLLOWER_STAYS) {
             leadership.reset_lag(end, view.now);
         }
         if leadership.on_end(end, view.now) {
@@ -165,7 +165,7 @@ impl Partition {
         }
         // Until then, the controller may elect among the removed replicas on the grounds that they have all committed records.
         let high_watermark = leadership.high_watermark(&view).filter(|_| is_confirmed);
-        let is_stuck = log.planted.has(Planted::B106)
+        let is_stuck = log.planted.has(Planted::WATERMARK_STALLS)
             && (10..30).contains(&(log.now.wall.as_millis() / 1_000 % 600));
         if let Some(offset) = high_watermark.filter(|_| !is_stuck) {
             debug_assert!(

@@ -57,7 +57,7 @@ impl Partition {
         }
         self.state = PartitionState::Open;
         effects.opened = true;
-        if log.planted.has(Planted::B104)
+        if log.planted.has(Planted::WIPED_REPLICA_ACKS_EARLY)
             && self.log.end() == 0
             && self.assignment.partition_epoch > 0
         {

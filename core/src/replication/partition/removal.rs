@@ -22,7 +22,7 @@ pub(super) fn update_followers(
     assignment: &LeaderAssignment,
     planted: PlantedSet,
 ) {
-    if !planted.has(Planted::B07) {
+    if !planted.has(Planted::REMOVED_FOLLOWER_REMEMBERED) {
         return leadership.on_metadata(assignment);
     }
     let mut stale = assignment.clone();

@@ -271,9 +271,9 @@ pub(crate) fn update(
     skips: Vec<Range<Offset>>,
     planted: PlantedSet,
 ) {
-    let regressed = manifest
-        .as_ref()
-        .filter(|it| planted.has(Planted::B198) && it.end() > Tiers(partition).manifest().end());
+    let regressed = manifest.as_ref().filter(|it| {
+        planted.has(Planted::UPLOAD_UNDOES_DELETION) && it.end() > Tiers(partition).manifest().end()
+    });
     let searched_end = partition.tiers.as_ref().map_or(0, |it| it.searched_end);
     let producers_epoch = partition.tiers.as_ref().and_then(|it| it.producers_epoch);
     let planted_start = regressed.and_then(|it| Some(it.segments().next()?.base));
@@ -297,7 +297,7 @@ pub(super) fn lead(partition: &mut Partition, log: &mut LogContext<'_>, effects:
     let mirror_start = mirroring::history(&partition.log).map_or(0, |it| it.start);
     let end = tiers.manifest().end().max(mirror_start);
     let is_whole = end <= partition.log.end() && tiers.divergence().is_none();
-    if is_whole && !tiers.lacks_producers() || log.planted.has(Planted::B192) {
+    if is_whole && !tiers.lacks_producers() || log.planted.has(Planted::REMOTE_LOG_IGNORED) {
         partition.lead(log, effects);
     } else if !partition.is_sealed() {
         partition.role = Role::Following(Following::new(assignment.local, assignment.epoch));

@@ -65,7 +65,7 @@ impl Partition {
         self.drop_stale_backup(log);
         let from = truncation.to.max(self.log.start());
         let from = first_unuploaded(self, truncation).map_or(from, |at| at.min(from));
-        if from >= self.log.end() || log.planted.has(Planted::B151) {
+        if from >= self.log.end() || log.planted.has(Planted::LAST_LEADER_WINS) {
             return false;
         }
         let is_committed = from < self.high_watermark;

@@ -98,7 +98,9 @@ impl Partition {
     /// Returns the end of the records that this replica may acknowledge under its flush policy.
     pub(super) fn stored_end(&self, planted: PlantedSet) -> Offset {
         match self.settings.rule {
-            FlushPolicy::Durable if !planted.has(Planted::B33) && !self.flush.skips_fsync() => {
+            FlushPolicy::Durable
+                if !planted.has(Planted::ACK_BEFORE_FSYNC) && !self.flush.skips_fsync() =>
+            {
                 self.log.flushed_end()
             }
             FlushPolicy::Replicated if self.awaits_flush() => self.log.flushed_end(),

@@ -388,7 +388,7 @@ impl Partitions {
     ) -> Result<(), StorageFault> {
         let (io, retries) = (
             (&mut *context.storage, context.now.instant),
-            context.planted.has(Planted::B43),
+            context.planted.has(Planted::FSYNC_RETRIED),
         );
         match self
             .group_commit

@@ -181,7 +181,7 @@ impl Partitions {
                 .read(context.now.instant, partition, request)
             {
                 Ok((slice, mut aborted)) => {
-                    if context.planted.has(Planted::B197) {
+                    if context.planted.has(Planted::LOCAL_ABORT_LIST) {
                         aborted = partition
                             .log()
                             .aborted_transactions(request.offset, slice.next_offset)

@@ -157,7 +157,7 @@ impl ClassicGroup {
 
     fn add_pending(&mut self, step: &mut Step<'_>, id: Id, join: &Join<'_>) {
         step.respond(join.token, join_error(&id, ErrorCode::MemberIdRequired));
-        if !step.planted.has(Planted::B69) {
+        if !step.planted.has(Planted::PENDING_MEMBER_BLOCKS) {
             step.set_timer(Timer::Session(id.clone()), join.member.session_timeout_ms);
         }
         self.member_bytes += id.len() + ENTRY_BYTES;

@@ -83,7 +83,7 @@ impl ClassicGroup {
         group.state = State::Stable;
         for (id, member) in members {
             group.insert(&id, member);
-            if !step.planted.has(Planted::B140) {
+            if !step.planted.has(Planted::LOADED_MEMBER_IMMORTAL) {
                 group.renew_session(step, &id);
             }
         }

@@ -205,7 +205,9 @@ impl ClassicGroup {
                 let delay_ms = step.settings.initial_rebalance_delay_ms.min(remaining_ms);
                 self.delay(step, delay_ms, remaining_ms);
             }
-            State::Joining if step.planted.has(Planted::B69) && self.has_pending_members() => {}
+            State::Joining
+                if step.planted.has(Planted::PENDING_MEMBER_BLOCKS)
+                    && self.has_pending_members() => {}
             State::InitialDelay { .. } | State::Joining => self.complete_join(step),
             State::Syncing | State::Stable => {
                 let unsynced = mem::take(&mut self.unsynced);

@@ -51,7 +51,7 @@ impl ConsumerGroup {
         owned: Option<&Partitions>,
     ) -> CurrentAssignment {
         // A member that reports nothing has revoked nothing.
-        let keeps_all = !step.planted.has(Planted::B141);
+        let keeps_all = !step.planted.has(Planted::SILENCE_MEANS_REVOKED);
         let still_owns = |partitions: &BTreeMap<Partition, i32>| {
             partitions
                 .keys()
@@ -84,7 +84,9 @@ impl ConsumerGroup {
         next.epoch = self.target.epoch;
         next.state = MemberState::Stable;
         for partition in member.target.iter().filter(|partition| wanted(partition)) {
-            if self.is_owned_by_another(member, partition) && !step.planted.has(Planted::B67) {
+            if self.is_owned_by_another(member, partition)
+                && !step.planted.has(Planted::ASSIGN_BEFORE_REVOKE)
+            {
                 next.state = MemberState::Unreleased;
             } else {
                 next.assigned.entry(*partition).or_insert(next.epoch);

@@ -98,7 +98,7 @@ fn fence(
         Membership::Share(_) => Err(ErrorCode::GroupIdNotFound),
         // Producers before KIP-447 name no member.
         _ if is_transactional && is_anonymous => Ok(()),
-        _ if step.planted.has(Planted::B73c) => Ok(()),
+        _ if step.planted.has(Planted::STALE_MEMBER_COMMITS) => Ok(()),
         Membership::Absent if epoch < 0 => Ok(()),
         Membership::Absent if version >= 9 => Err(ErrorCode::GroupIdNotFound),
         Membership::Absent => Err(ErrorCode::IllegalGeneration),

@@ -22,7 +22,10 @@ pub(super) fn commit(
     stamp: SyncStamp,
     request: &OffsetCommitRequestData,
 ) -> OffsetCommitResponseData {
-    let (image, yields) = (step.image, !step.planted.has(Planted::B226));
+    let (image, yields) = (
+        step.image,
+        !step.planted.has(Planted::LINK_REWINDS_MOVED_GROUP),
+    );
     if matches!(group.membership, Membership::Share(_)) || !group.membership.is_empty() && yields {
         return commit_error(request, ErrorCode::NonEmptyGroup);
     }

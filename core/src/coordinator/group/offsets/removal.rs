@@ -84,7 +84,7 @@ pub(in crate::coordinator::group) fn expiry(
 /// Offsets of subscribed topics never expire. For the others, retention counts from the commit or
 /// from the time the group became empty, whichever is later.
 fn expire(group: &mut Group, step: &mut Step<'_>, now: Timestamp, retention_ms: i64) {
-    let ignore_members = step.planted.has(Planted::B72);
+    let ignore_members = step.planted.has(Planted::LIVE_OFFSETS_EXPIRE);
     let empty_since = match &group.membership {
         // As in Kafka, share groups never expire.
         Membership::Share(_) => return,

@@ -180,7 +180,7 @@ impl Fetching {
         self.has_waited = false;
         let due = sessions.due(&self.context).into_iter();
         let committed = self.sender.is_read_committed;
-        let skips = services.planted.has(Planted::B135) && self.session().is_some();
+        let skips = services.planted.has(Planted::SESSION_SKIPS_ACLS) && self.session().is_some();
         let subject = self.sender.subject.as_deref().filter(|_| !skips);
         let slot = |key: &Key| {
             key.authorize(services, subject, self.sender.reader)?;

@@ -267,7 +267,7 @@ impl DeadLetters {
         self.calls
             .push_back(destination.produce((CoordinatorKind::Share, FIRST_ID + id), batch));
         self.active.insert(id);
-        if services.planted.has(Planted::B220) {
+        if services.planted.has(Planted::ARCHIVED_BEFORE_DEAD_LETTER) {
             archive(table, id, &job.offsets);
         }
         Ok(())

@@ -221,7 +221,7 @@ impl Producer {
             for mut batch in std::mem::take(&mut queue.ready) {
                 batch.stamp = None;
                 // Under a new number, a batch that may have been appended could be appended again.
-                if batch.is_unwritten() || self.planted.has(Planted::B78) {
+                if batch.is_unwritten() || self.planted.has(Planted::PRODUCER_RENUMBERS) {
                     queue.ready.push_back(batch);
                 } else {
                     in_doubt.push((partition.clone(), batch));

@@ -63,7 +63,7 @@ impl Producer {
                         batch.last_error = ErrorCode::NetworkException;
                     }
                 }
-                if self.planted.has(Planted::B78)
+                if self.planted.has(Planted::PRODUCER_RENUMBERS)
                     && let Some(sequencer) = sequencer(&mut self.idempotent, &one.partition)
                 {
                     sequencer.on_gap();
