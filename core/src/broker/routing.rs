@@ -190,9 +190,9 @@ impl Broker {
             return false;
         };
         let mut busy = false;
-        while let Some((ticket, request, clock)) = self.frontend.poll_peer_request() {
+        while let Some((ticket, request, call)) = self.frontend.poll_peer_request() {
             busy = true;
-            agreement::on_request(cluster, self.now.instant, &request, clock);
+            agreement::on_request(cluster, self.now.instant, &request, call);
             cluster.on_peer_request(self.now, &mut self.storage, ticket, request);
         }
         while let Some((ticket, reply)) = cluster.poll_peer_reply() {

@@ -7,6 +7,7 @@ use crate::{
     controller::{
         image::{BrokerImage, NO_LEADER, TopicImage},
         internal_partitions_to_grow,
+        records::METADATA_VERSION,
     },
     coordinator::{
         GROUP_STATE_LIMIT, GroupSummary, SharePartitionSummary, TRANSACTION_STATE_LIMIT,
@@ -32,6 +33,8 @@ pub struct Status {
     pub node_id: NodeId,
     /// The cluster id, once it is known.
     pub cluster_id: Option<String>,
+    /// The finalized `seedlog.metadata.version`; 0 until the node has read it.
+    pub feature_level: u16,
     /// See [`Broker::is_ready`].
     pub is_ready: bool,
     /// This node's replica of the metadata log. It names only a leader that has been heard from lately.
@@ -224,6 +227,7 @@ fn snapshot(broker: &Broker) -> Option<Status> {
             .collect(),
         groups,
         groups_omitted,
+        feature_level: image.feature_level(METADATA_VERSION),
         is_disk_stalled: broker.disk.is_stalled(),
         internal_partitions_to_grow: internal_partitions_to_grow(image, &cluster.layers()),
         scrub: broker.replicas.scrub_totals(),

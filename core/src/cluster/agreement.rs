@@ -7,11 +7,11 @@ use crate::{
     ids::NodeId,
     planted::Planted,
     protocol::{
-        clock::{ClockReading, MajorityTime},
+        clock::MajorityTime,
         health::{BrokerReport, relayed_defaults},
         messages::{BrokerHeartbeatRequestData, BrokerHeartbeatResponseData},
     },
-    raft::PeerRequest,
+    raft::{PeerRequest, wire::PeerCall},
     time::{Instant, Now, Timestamp},
 };
 
@@ -47,12 +47,15 @@ pub(crate) fn on_request(
     cluster: &mut Cluster,
     now: Instant,
     request: &PeerRequest,
-    clock: Option<ClockReading>,
+    call: PeerCall,
 ) {
     if let PeerRequest::Fetch(fetch) = request
         && (fetch.cluster_id.is_none() || fetch.cluster_id == cluster.cluster_id)
     {
-        (cluster.agreement.clock).on_follower(now, fetch.replica.id, clock);
+        (cluster.agreement.clock).on_follower(now, fetch.replica.id, call.clock);
+        cluster
+            .controller
+            .on_release(fetch.replica.id, call.release);
     }
 }
 

@@ -6,6 +6,7 @@ use crate::{
     protocol::{
         health::{Condition, ConditionKind, HealthReport},
         messages::{DescribeQuorumRequestData, DescribeQuorumResponseData},
+        release::ReleaseReport,
     },
     raft::wire,
     storage::StorageQueue,
@@ -51,6 +52,9 @@ impl Cluster {
             wire::describe_quorum_response(description.as_ref(), self.raft.voters(), version);
         if description.is_some() {
             health_report(self).attach(&mut response);
+            if ReleaseReport::is_requested(request) {
+                self.controller.releases().attach(&mut response);
+            }
         }
         response
     }

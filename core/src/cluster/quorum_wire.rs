@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use crate::{
     client::Address,
+    controller::records::METADATA_VERSION_MAX,
     protocol::{
         ApiKey, ClientRequest, EncodeError, ResponseError,
         balancing::RawTaggedField,
@@ -13,6 +14,7 @@ use crate::{
             BeginQuorumEpochRequestData, EndQuorumEpochRequestData, FetchRequestData,
             FetchSnapshotRequestData, VoteRequestData,
         },
+        release::Release,
     },
     raft::{PeerReply, PeerRequest, wire},
 };
@@ -66,7 +68,8 @@ pub(super) fn encode(
             &wire::end_request(request),
         ),
         PeerRequest::Fetch(request) => {
-            let rack_id = clock.map(ClockReading::to_rack_id).unwrap_or_default();
+            let clock = clock.map(ClockReading::to_rack_id).unwrap_or_default();
+            let rack_id = Release::own(METADATA_VERSION_MAX).appended_to(&clock);
             let request = wire::fetch_request(request).with_rack_id(rack_id.into());
             write(RaftApi::Fetch, wire::FETCH, &request)
         }

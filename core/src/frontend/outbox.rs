@@ -4,8 +4,7 @@ use super::Frontend;
 use crate::{
     coordinator::CoordinatorRequest,
     ids::ConnectionId,
-    protocol::clock::ClockReading,
-    raft::{PeerRequest, PeerTicket},
+    raft::{PeerRequest, PeerTicket, wire::PeerCall},
 };
 
 impl Frontend {
@@ -20,9 +19,7 @@ impl Frontend {
     }
 
     /// Takes the oldest Raft request that has not been passed to the metadata log.
-    pub(crate) fn poll_peer_request(
-        &mut self,
-    ) -> Option<(PeerTicket, PeerRequest, Option<ClockReading>)> {
+    pub(crate) fn poll_peer_request(&mut self) -> Option<(PeerTicket, PeerRequest, PeerCall)> {
         self.peers.poll()
     }
 

@@ -10,7 +10,7 @@ use crate::{
     ids::ConnectionId,
     protocol::{
         EncodeError, ErrorCode, Request, RequestBody,
-        clock::{ClockReading, MajorityTime},
+        clock::MajorityTime,
         messages::{
             EnvelopeRequestData, UnregisterControllerRequestData, UnregisterControllerResponseData,
         },
@@ -23,7 +23,7 @@ use crate::{
 #[derive(Debug, Default)]
 pub(super) struct PeerRequests {
     in_flight: BTreeMap<PeerTicket, (RequestToken, PeerCall)>,
-    new: VecDeque<(PeerTicket, PeerRequest, Option<ClockReading>)>,
+    new: VecDeque<(PeerTicket, PeerRequest, PeerCall)>,
     next: u64,
 }
 
@@ -32,10 +32,10 @@ impl PeerRequests {
         self.next += 1;
         let ticket = PeerTicket(self.next);
         self.in_flight.insert(ticket, (token, call));
-        self.new.push_back((ticket, request, call.clock));
+        self.new.push_back((ticket, request, call));
     }
 
-    pub(super) fn poll(&mut self) -> Option<(PeerTicket, PeerRequest, Option<ClockReading>)> {
+    pub(super) fn poll(&mut self) -> Option<(PeerTicket, PeerRequest, PeerCall)> {
         self.new.pop_front()
     }
 

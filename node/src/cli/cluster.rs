@@ -24,12 +24,13 @@ use super::{
     bootstrap::{Bootstrap, CommandError, Session, block_on, exit_status, unexpected},
     elections, features, json,
     output::escaped,
+    releases::Releases,
 };
 
 /// Commands about the cluster.
 #[derive(Debug, Subcommand)]
 pub(super) enum ClusterCommand {
-    /// Show the brokers, the controller quorum and unhealthy partitions
+    /// Show the brokers, the controller quorum, each node's release and unhealthy partitions
     ///
     /// Lag is the number of metadata log records by which a replica trails the quorum leader. A partition is under-replicated if a
     /// replica is not in the ISR, under min ISR if acks=all writes are rejected, and offline if it has no leader. If the quorum does not
@@ -108,7 +109,9 @@ async fn status(args: &StatusArgs) -> Result<(), CommandError> {
         write_brokers(&mut io::stdout().lock(), &brokers)
     };
     let quorum = quorum(&mut session, args.bootstrap.effective_timeout_ms()).await;
+    let releases = session.releases().zip(quorum.as_ref().ok());
     let report = Report {
+        releases: releases.map(|(report, quorum)| Releases::new(report, &brokers, quorum)),
         brokers,
         quorum: quorum.as_ref().ok(),
         health: session.health(),
@@ -137,6 +140,7 @@ struct Report<'a> {
     brokers: BrokersStatus,
     quorum: Option<&'a QuorumStatus>,
     health: &'a HealthReport,
+    releases: Option<Releases>,
     cluster: Cluster,
     needed: BTreeMap<TopicName, usize>,
 }
@@ -149,6 +153,9 @@ impl Report<'_> {
                 out,
                 "Quorum: no answer; brokers and partitions are shown as they were last known"
             )?,
+        }
+        if let Some(releases) = &self.releases {
+            releases.write(out)?;
         }
         write_partitions(out, &self.cluster, &self.needed)?;
         self.warnings(false)
@@ -232,6 +239,7 @@ impl Report<'_> {
             "problems": problems,
             "brokers": self.brokers.brokers.iter().map(json::broker).collect::<Value>(),
             "quorum": self.quorum.map(json::quorum),
+            "releases": self.releases.as_ref().map(Releases::document),
             "partition_count": self.partitions().count(),
             "unhealthy_partitions": unhealthy.collect::<Value>(),
         })

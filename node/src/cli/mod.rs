@@ -37,6 +37,7 @@ mod output;
 mod produce;
 mod quota;
 mod recover;
+mod releases;
 mod replay;
 mod schema;
 mod start;
@@ -52,7 +53,7 @@ mod voter;
 /// Try it: run `seedlog dev`, wait for its `ready` line, then `echo hello | seedlog produce -t greetings`, or connect any Kafka
 /// client to the printed address.
 #[derive(Debug, Parser)]
-#[command(version, arg_required_else_help = true, subcommand_required = true)]
+#[command(version, long_version = releases::VERSION.as_str(), arg_required_else_help = true, subcommand_required = true)]
 pub struct Cli {
     #[command(subcommand)]
     command: Command,

@@ -15,6 +15,7 @@ mod healing;
 mod inspection;
 mod kafka_tools;
 mod linking;
+mod releases;
 mod running;
 mod schema_cli;
 mod scripting;

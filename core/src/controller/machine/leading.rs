@@ -15,7 +15,7 @@ use crate::{
         sessions::Sessions,
     },
     ids::{Epoch, NodeId, Offset},
-    protocol::{ResponseBody, health::BrokerReport},
+    protocol::{ResponseBody, health::BrokerReport, release::Release},
     time::Instant,
 };
 
@@ -30,6 +30,7 @@ pub(super) struct ActiveState {
     pub(super) sessions: Sessions,
     /// The last report of each registered broker that this controller has heard from.
     pub(super) reports: BTreeMap<NodeId, BrokerReport>,
+    pub(super) releases: BTreeMap<NodeId, Release>,
     pub(super) work: WorkQueue,
     pub(super) balancer: Balancer,
     pub(super) log_reports: LogReports,
@@ -58,6 +59,7 @@ impl ActiveState {
             sessions: Sessions::begin(&speculative, sessions_expire),
             speculative,
             reports: BTreeMap::new(),
+            releases: BTreeMap::new(),
             log_reports: LogReports::default(),
             begins_at: log_end,
             log_end,

@@ -1,4 +1,4 @@
-//! The defaults and conditions that brokers report with their heartbeats.
+//! The defaults and conditions that brokers report with their heartbeats, and the releases of all nodes.
 
 use super::Controller;
 use crate::{
@@ -6,13 +6,38 @@ use crate::{
     controller::{
         Capability,
         messages::{BrokerHeartbeatRequestData, BrokerHeartbeatResponseData},
-        records::BrokerDefaultsV1,
+        records::{BrokerDefaultsV1, METADATA_VERSION, METADATA_VERSION_MAX},
     },
     ids::NodeId,
-    protocol::health::{BrokerReport, Condition, relay_defaults},
+    protocol::{
+        health::{BrokerReport, Condition, relay_defaults},
+        release::{Release, ReleaseReport},
+    },
 };
 
+/// Any node id may fetch the metadata log.
+const RELEASES_MAX: usize = 4_096;
+
 impl Controller {
+    pub(crate) fn on_release(&mut self, node: NodeId, release: Option<Release>) {
+        if let Some(leading) = &mut self.leading {
+            leading.releases.remove(&node);
+            if leading.releases.len() < RELEASES_MAX {
+                leading.releases.extend(release.map(|it| (node, it)));
+            }
+        }
+    }
+
+    pub(crate) fn releases(&self) -> ReleaseReport {
+        let others = self.leading.iter().flat_map(|it| it.releases.clone());
+        ReleaseReport {
+            level: self.committed.feature_level(METADATA_VERSION),
+            nodes: others
+                .chain([(self.node_id, Release::own(METADATA_VERSION_MAX))])
+                .collect(),
+        }
+    }
+
     /// Takes the report of a valid heartbeat, before that can unfence the broker.
     pub(super) fn on_report(
         &mut self,

@@ -6,6 +6,7 @@ use crate::{
         clock::{ClockReading, MajorityTime},
         encode_response,
         fetch_response::encode_tagged,
+        release::Release,
     },
     raft::messages::{FetchLogReply, PeerReply, PeerRequest, ReplyBody, SnapshotPiece},
     raft::{snapshot::SnapshotId, voters::Endpoint},
@@ -25,6 +26,7 @@ pub struct PeerCall {
     version: i16,
     correlation_id: i32,
     pub(crate) clock: Option<ClockReading>,
+    pub(crate) release: Option<Release>,
 }
 
 impl PeerCall {
@@ -51,14 +53,16 @@ impl PeerCall {
             }
             _ => return None,
         };
+        let rack_id = match body {
+            RequestBody::Fetch(data) => data.rack_id.as_str(),
+            _ => "",
+        };
         let call = Self {
             api: body.api(),
             version,
             correlation_id,
-            clock: match body {
-                RequestBody::Fetch(data) => ClockReading::from_rack_id(data.rack_id.as_str()),
-                _ => None,
-            },
+            clock: ClockReading::from_rack_id(rack_id),
+            release: Release::from_rack_id(rack_id),
         };
         Some((call, request))
     }

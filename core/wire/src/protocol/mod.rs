@@ -51,6 +51,8 @@ mod produce_response;
 mod reader;
 #[doc(hidden)]
 pub mod registration;
+#[doc(hidden)]
+pub mod release;
 mod request;
 mod response;
 mod small_array;

@@ -13,6 +13,7 @@ use crate::{
                 describe_quorum_request as wire_request, describe_quorum_response as wire_response,
             },
         },
+        release::ReleaseReport,
     },
     time::Timestamp,
 };
@@ -116,7 +117,9 @@ pub(super) fn quorum_request() -> DescribeQuorumRequestData {
     let topic = wire_request::TopicData::default()
         .with_topic_name(KafkaString::from(METADATA_TOPIC.to_owned()))
         .with_partitions(vec![partition]);
-    DescribeQuorumRequestData::default().with_topics(vec![topic])
+    let mut request = DescribeQuorumRequestData::default().with_topics(vec![topic]);
+    ReleaseReport::request(&mut request);
+    request
 }
 
 pub(super) fn quorum(response: DescribeQuorumResponseData) -> UnitResults {

@@ -23,6 +23,7 @@ use crate::{
             IncrementalAlterConfigsResponseData, ListOffsetsRequestData, ListOffsetsResponseData,
             MetadataRequestData, MetadataResponseData,
         },
+        release::ReleaseReport,
     },
 };
 
@@ -74,6 +75,7 @@ impl Admin {
             }
             ApiKey::DescribeCluster => decode!(DescribeClusterRequestData, cluster),
             ApiKey::DescribeQuorum => decode!(DescribeQuorumRequestData, |response| {
+                self.releases = ReleaseReport::from_response(&response);
                 self.health = HealthReport::from_response(&response).unwrap_or_default();
                 describe::quorum(response)
             }),

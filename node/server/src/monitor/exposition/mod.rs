@@ -13,6 +13,7 @@ use prometheus_client::{
 };
 use seedlog_core::{
     broker::{ReplicaStatus, ShareStatus, ShareTotals, Status},
+    controller::records::METADATA_VERSION_MAX,
     ids::TopicPartition,
     protocol::health::{Condition, ConditionKind},
     replication::PartitionState,
@@ -77,6 +78,16 @@ impl Writer<'_> {
             ],
         );
         self.gauges("node_info", "The identity of this node", [(labels, 1)])?;
+        self.gauge(
+            "feature_level",
+            "The finalized seedlog.metadata.version",
+            i64::from(status.feature_level),
+        )?;
+        self.gauge(
+            "feature_level_supported",
+            "The highest seedlog.metadata.version of this release",
+            i64::from(METADATA_VERSION_MAX),
+        )?;
         self.gauge("ready", "Whether /ready succeeds", status.is_ready)?;
         self.gauge(
             "connections",
