@@ -17,6 +17,7 @@ use seedlog_test_support::{
     broker::{Process, Site, free_ports, http},
     features::{commit, committed, eventually, text},
     linking::{Side, Writer, assert_absent},
+    node::Node,
     paths::{self, temp_dir},
     raw::Connection,
     security::{Certificates, PASSWORD, jaas, login},
@@ -28,47 +29,31 @@ use crate::{groups::column, running::wait_until};
 const SETTINGS: &str = "seedlog.link.sync.interval.ms=100\noffsets.topic.num.partitions=1\ntransaction.state.log.num.partitions=1\n\
     group.initial.rebalance.delay.ms=0\nseedlog.http.listener=127.0.0.1:0\n";
 
-struct Node {
-    process: Option<Process>,
-    site: Site,
+struct Broker {
+    node: Node,
     directory: TempDir,
 }
 
-impl Node {
+impl Broker {
     fn start(more: &str) -> (Self, Side) {
         let directory = temp_dir();
         let site = Site::new(directory.path(), None, &format!("{SETTINGS}{more}"));
         let side = Side(vec![site.address()]);
-        (
-            Self {
-                process: Some(site.start()),
-                site,
-                directory,
-            },
-            side,
-        )
-    }
-
-    fn kill(&mut self) {
-        self.process.take().unwrap().kill();
-    }
-
-    fn stop(&mut self) {
-        assert!(self.process.take().unwrap().stop().success());
-    }
-
-    fn restart(&mut self) {
-        self.process = Some(self.site.start());
+        let mut node = Node::new(site);
+        node.start();
+        (Self { node, directory }, side)
     }
 
     fn await_metric(&self, sample: &str) {
-        wait_until(sample, || http(&self.site, "/metrics").contains(sample));
+        wait_until(sample, || {
+            http(&self.node.site, "/metrics").contains(sample)
+        });
     }
 }
 
 #[test]
 fn book_moves_topics_and_groups_and_returns_them() {
-    let ((source, old), (target, new)) = (Node::start(""), Node::start(""));
+    let ((source, old), (target, new)) = (Broker::start(""), Broker::start(""));
     old.ok("topic create t --config retention.ms=-1 --config flush.ms=5");
     let mut writer = Writer::new(&old, "t", Some("id"));
     writer.transact("a b c", true);
@@ -121,7 +106,7 @@ fn book_moves_topics_and_groups_and_returns_them() {
 
 #[test]
 fn failover_aborts_open_transactions_and_the_old_primary_returns_as_a_standby() {
-    let ((mut source, old), data) = (Node::start(""), temp_dir());
+    let ((mut source, old), data) = (Broker::start(""), temp_dir());
     let options = [
         "--brokers",
         "3",
@@ -154,7 +139,7 @@ fn failover_aborts_open_transactions_and_the_old_primary_returns_as_a_standby() 
             - ErrorCode::PolicyViolation.code()
     });
 
-    source.kill();
+    source.node.kill();
     new.await_status("t", "lag", ());
     new.fails("link status old --check", "unknown");
     let printed = new.follow_book("Fail over", &old);
@@ -170,7 +155,7 @@ fn failover_aborts_open_transactions_and_the_old_primary_returns_as_a_standby() 
     assert_eq!(committed(new.0[0]), Some(1));
 
     new.follow_book("Finish", &old);
-    source.restart();
+    source.node.start();
     old.ok("topic delete t");
     old.follow_book("Mirror", &new);
     assert_eq!(old.assert_mirrors(&new, "t", 0), 5);
@@ -178,7 +163,7 @@ fn failover_aborts_open_transactions_and_the_old_primary_returns_as_a_standby() 
 
 #[test]
 fn mirror_follows_partitions_configs_and_the_log_start_but_yields_to_local_state() {
-    let ((_source, old), (mut target, new)) = (Node::start(""), Node::start(""));
+    let ((_source, old), (mut target, new)) = (Broker::start(""), Broker::start(""));
     old.ok("topic create t");
     let mut writer = Writer::new(&old, "t", None);
     writer.write("a b");
@@ -205,12 +190,12 @@ fn mirror_follows_partitions_configs_and_the_log_start_but_yields_to_local_state
     eventually("the offset", || committed(new.0[0]));
     commit(new.0[0], "t", 3);
 
-    target.kill();
+    target.node.kill();
     writer.write("e f");
     old.ok("topic trim t --all");
     old.ok("topic alter t --partitions 2 --config retention.bytes=77777");
     old.produce("t -p 1", "g");
-    target.restart();
+    target.node.start();
     new.await_status("t", "skipped_offsets", 2);
     assert_eq!([0, 1].map(|it| new.assert_mirrors(&old, "t", it)), [0, 1]);
     assert!(new.ok("topic describe t").contains("retention.bytes=77777"));
@@ -227,7 +212,7 @@ fn mirror_follows_partitions_configs_and_the_log_start_but_yields_to_local_state
 fn throttled_copy_shows_its_progress_and_expires_only_after_the_cutover() {
     let settings =
         "seedlog.link.fetch.max.bytes.per.second=100000\nlog.retention.check.interval.ms=20";
-    let ((_source, old), (_target, new)) = (Node::start(""), Node::start(settings));
+    let ((_source, old), (_target, new)) = (Broker::start(""), Broker::start(settings));
     old.ok("topic create t --config retention.ms=1");
     let mut writer = Writer::new(&old, "t", None);
     for _ in 0..40 {
@@ -252,7 +237,7 @@ fn tiered_mirror_serves_uploaded_records_and_follows_the_log_start() {
          remote.log.manager.task.interval.ms=50\nlog.retention.check.interval.ms=50",
         store.path().display()
     );
-    let ((_source, old), (target, new)) = (Node::start(""), Node::start(&settings));
+    let ((_source, old), (target, new)) = (Broker::start(""), Broker::start(&settings));
     let await_upload = |end: i64| {
         target.await_metric(&format!(
             r#"local_start_offset{{topic="t",partition="0"}} {end}"#
@@ -275,17 +260,17 @@ fn tiered_mirror_serves_uploaded_records_and_follows_the_log_start() {
 
 #[test]
 fn forced_quorum_pauses_the_link_and_offsets_follow_again_after_it() {
-    let ((_source, old), (mut target, new)) = (Node::start(""), Node::start(""));
+    let ((_source, old), (mut target, new)) = (Broker::start(""), Broker::start(""));
     old.produce("t", "a b");
     commit(old.0[0], "t", 1);
     new.follow_book("Mirror", &old);
-    target.stop();
-    let data = target.site.log_dir();
+    assert!(target.node.stop().success());
+    let data = target.node.site.log_dir();
     new.ok(&format!(
         "recover --log-dir {} --force-quorum --accept-data-loss",
         data.display()
     ));
-    target.restart();
+    target.node.start();
     new.await_status("t", "state", "paused");
     commit(old.0[0], "t", 2);
     new.ok("link resume old");
@@ -294,7 +279,7 @@ fn forced_quorum_pauses_the_link_and_offsets_follow_again_after_it() {
 
 #[test]
 fn changed_source_stops_the_partition_until_a_confirmed_resync() {
-    let ((_source, old), (target, new)) = (Node::start(""), Node::start(""));
+    let ((_source, old), (target, new)) = (Broker::start(""), Broker::start(""));
     old.produce("recreated", "a");
     old.produce("deleted", "a");
     new.follow_book("Mirror", &old);
@@ -308,7 +293,7 @@ fn changed_source_stops_the_partition_until_a_confirmed_resync() {
     new.await_status("deleted", "cause", "topic_deleted");
     target.await_metric(r#"state="failed",cause="topic_recreated"} 1"#);
     target.await_metric(r#"condition{kind="mirror_failed"} 1"#);
-    assert!(http(&target.site, "/").contains("failed: the topic was recreated"));
+    assert!(http(&target.node.site, "/").contains("failed: the topic was recreated"));
     assert_eq!(column(&new.ok("link list"), "STATE"), ["failed"]);
     new.fails("link promote old", "does not follow the source");
     new.fails("link resync old", "--accept-data-loss");
@@ -322,7 +307,7 @@ fn changed_source_stops_the_partition_until_a_confirmed_resync() {
 fn registry_waits_for_the_cutover_and_skips_ids_after_a_failover() {
     let addresses: [_; 2] = free_ports();
     let [(source, old), (_target, new)] =
-        addresses.map(|it| Node::start(&format!("seedlog.schema.registry.listener={it}")));
+        addresses.map(|it| Broker::start(&format!("seedlog.schema.registry.listener={it}")));
     let register = |at: usize, kind: &str| {
         let file = source.directory.path().join("schema.avsc");
         fs::write(&file, format!("\"{kind}\"")).unwrap();
@@ -363,7 +348,7 @@ fn secrets_stay_in_the_links_file() {
         Side(vec![plain]),
     );
     let recordings = files.directory().join("recordings");
-    let (mut target, new) = Node::start(&format!(
+    let (mut target, new) = Broker::start(&format!(
         "seedlog.link.config.dir={}\nseedlog.record.dir={}",
         files.directory().display(),
         recordings.display()
@@ -396,7 +381,7 @@ fn secrets_stay_in_the_links_file() {
     old.produce("t", "b");
     assert_eq!(new.assert_mirrors(&old, "t", 0), 2);
 
-    target.stop();
+    assert!(target.node.stop().success());
     assert_absent(target.directory.path(), PASSWORD);
     let recording = fs::read_dir(recordings)
         .unwrap()
@@ -417,7 +402,7 @@ fn secrets_stay_in_the_links_file() {
 
 #[test]
 fn commands_need_valid_input_and_cluster_rights() {
-    let (_node, new) = Node::start(
+    let (_node, new) = Broker::start(
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\nallow.everyone.if.no.acl.found=true",
     );
     new.fails("link create ../old", "A link's name");
@@ -445,7 +430,7 @@ fn commands_need_valid_input_and_cluster_rights() {
         response.topics[0].partitions[0].error_code,
         ErrorCode::ClusterAuthorizationFailed.code()
     );
-    Node::start("seedlog.initial.metadata.version=5")
+    Broker::start("seedlog.initial.metadata.version=5")
         .1
         .fails("link create old", "seedlog.metadata.version=6");
 }
@@ -454,8 +439,8 @@ fn commands_need_valid_input_and_cluster_rights() {
 #[test]
 fn stored_mirror_keeps_its_producers_and_offsets_apart() {
     let ((_source, old), (mut target, new)) = (
-        Node::start(""),
-        Node::start("metadata.log.max.record.bytes.between.snapshots=1024"),
+        Broker::start(""),
+        Broker::start("metadata.log.max.record.bytes.between.snapshots=1024"),
     );
     old.ok("topic create t --config retention.ms=-1");
     Writer::new(&old, "t", None).write("a");
@@ -464,8 +449,8 @@ fn stored_mirror_keeps_its_producers_and_offsets_apart() {
     Writer::new(&old, "t", Some("id")).write("open");
     new.await_status("t", "end_offset", 2);
     new.ok("link pause old");
-    target.stop();
-    let data = target.site.log_dir();
+    assert!(target.node.stop().success());
+    let data = target.node.site.log_dir();
     let tar =
         |command: &mut Command| assert!(command.current_dir(&data).status().unwrap().success());
     if let Some(archive) = env::var_os("SEEDLOG_FIXTURE") {
@@ -483,17 +468,17 @@ fn stored_mirror_keeps_its_producers_and_offsets_apart() {
                 .arg("-xzf")
                 .arg(paths::workspace().join("node/tests/broker/formats/links.tar.gz")));
         }
-        target.restart();
+        target.node.start();
         new.fails("produce -t t --no-idempotence", "POLICY_VIOLATION");
         assert_eq!(committed(new.0[0]), Some(1));
         new.ok("link failover old");
         let mut writer = Writer::new(&new, "t", None);
         assert_eq!((writer.state.producer_id, writer.write("b")), (0, 3));
-        target.kill();
-        target.restart();
+        target.node.kill();
+        target.node.start();
         writer.state.base_sequence = 0;
         assert_eq!(writer.write("b"), 3, "a retry");
         assert_eq!(new.read("t"), "a b");
-        target.kill();
+        target.node.kill();
     }
 }

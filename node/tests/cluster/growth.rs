@@ -6,6 +6,7 @@ use seedlog_core::protocol::messages as m;
 use seedlog_test_support::{
     application::wait_until,
     broker::{Process, Site, free_ports},
+    node::start_all,
 };
 
 use crate::{
@@ -110,12 +111,7 @@ pub(crate) fn from_one_node(setting: &Setting) -> String {
     assert_eq!(transaction_min_isr(&mut client).as_deref(), Some("1"));
     // The moves cannot finish at this rate, so the state in between can be seen.
     client.configure_brokers("seedlog.balance.throttled.rate", "1");
-    let mut brokers = [sites[1].launch(), sites[2].launch()];
-    assert!(
-        brokers
-            .iter_mut()
-            .all(|it| it.ready(Duration::from_mins(2)))
-    );
+    let _brokers = start_all([&sites[1], &sites[2]], Duration::from_mins(2));
     let status =
         observe::check(sites[0].address()).expect_err("the internal topics have one replica");
     assert!(

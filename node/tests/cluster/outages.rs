@@ -13,7 +13,8 @@ use seedlog_core::protocol::messages::{
 };
 use seedlog_test_support::{
     application::{Applications, wait_until},
-    broker::{Process, Site, free_ports},
+    broker::Process,
+    node::Node,
     paths,
     raw::{Batch, Connection, PartitionMetadata},
     tools,
@@ -35,8 +36,7 @@ const PAIR: &str = "pair";
 const TOPICS: [&str; 3] = [TOPIC, "__consumer_offsets", "__transaction_state"];
 
 struct Cluster {
-    sites: Vec<Site>,
-    processes: Vec<Option<Process>>,
+    nodes: Vec<Node>,
     replicas: usize,
     tools: PathBuf,
     applications: Applications,
@@ -45,34 +45,23 @@ struct Cluster {
 }
 
 impl Cluster {
-    fn begin(setting: &Setting, (nodes, replicas): (usize, i16), min_isr: usize) -> Self {
-        let ports = free_ports::<10>();
-        let (clients, controllers) = (&ports[..nodes], &ports[5..]);
-        let voters = (1..=nodes).map(|id| format!("{id}@{}", controllers[id - 1]));
-        let voters = voters.collect::<Vec<_>>().join(",");
-        let site = |id: usize| {
-            let settings = format!(
-                "process.roles=broker,controller\nnode.id={id}\ncontroller.listener.names=CONTROLLER\n\
-                 listeners=PLAINTEXT://{},CONTROLLER://{}\ncontroller.quorum.voters={voters}\n\
-                 min.insync.replicas={min_isr}\ntransaction.state.log.min.isr={min_isr}\n\
-                 offsets.topic.replication.factor={replicas}\noffsets.topic.num.partitions={PARTITIONS}\n\
-                 transaction.state.log.replication.factor={replicas}\ntransaction.state.log.num.partitions={PARTITIONS}",
-                clients[id - 1],
-                controllers[id - 1],
-            );
-            let directory = setting.dir.join(format!("node-{id}"));
-            Site::with(&directory, clients[id - 1], &settings)
-        };
+    fn begin(setting: &Setting, (count, replicas): (usize, i16), min_isr: usize) -> Self {
+        let settings = format!(
+            "min.insync.replicas={min_isr}\ntransaction.state.log.min.isr={min_isr}\n\
+             offsets.topic.replication.factor={replicas}\noffsets.topic.num.partitions={PARTITIONS}\n\
+             transaction.state.log.replication.factor={replicas}\ntransaction.state.log.num.partitions={PARTITIONS}"
+        );
+        let nodes = Node::voters(&setting.dir, count, &settings);
+        let clients: Vec<_> = nodes.iter().map(|node| node.site.address()).collect();
         let tools = tools::install("client-tools", "clients");
         let mut cluster = Self {
-            sites: (1..=nodes).map(site).collect(),
-            processes: (0..nodes).map(|_| None).collect(),
+            nodes,
             replicas: replicas.unsigned_abs().into(),
-            applications: Applications::new(&tools, clients, &setting.dir.join("clients")),
+            applications: Applications::new(&tools, &clients, &setting.dir.join("clients")),
             tools,
             steps: 0,
         };
-        cluster.start(&Vec::from_iter(1..=nodes));
+        cluster.start(&Vec::from_iter(1..=count));
         let mut connection = Connection::to(clients[0]);
         wait_until("the topic", || {
             let created = connection.create_replicated(TOPIC, (PARTITIONS, replicas), &[]);
@@ -87,29 +76,32 @@ impl Cluster {
     fn start(&mut self, ids: &[usize]) -> Instant {
         for id in ids {
             thread::sleep(Duration::from_millis(200));
-            self.processes[id - 1] = Some(self.sites[id - 1].launch());
+            self.nodes[id - 1].launch();
         }
         let started = Instant::now();
         for id in ids {
-            let process = self.processes[id - 1].as_mut().expect("just started");
-            assert!(process.ready(Duration::from_mins(2)), "node {id}");
+            self.nodes[id - 1].await_ready(Duration::from_mins(2));
         }
         started
     }
 
     /// Freezes every node first, so that none sees another die.
     fn outage(&mut self) {
-        self.processes.iter().flatten().for_each(Process::pause);
-        let running = self.processes.iter_mut().filter_map(Option::take);
-        running.for_each(Process::kill);
+        self.running().for_each(Process::pause);
+        let running = self.nodes.iter_mut().filter(|node| node.runs());
+        running.for_each(Node::kill);
+    }
+
+    fn running(&self) -> impl Iterator<Item = &Process> {
+        self.nodes.iter().filter(|it| it.runs()).map(Node::process)
     }
 
     fn data(&self, id: usize) -> PathBuf {
-        self.sites[id - 1].log().with_file_name("data")
+        self.nodes[id - 1].site.log_dir()
     }
 
     fn snapshot(&self, id: usize) {
-        let process = self.processes[id - 1].as_ref().expect("the node runs");
+        let process = self.nodes[id - 1].process();
         process.pause();
         let data = self.data(id);
         let mut copy = Command::new("cp");
@@ -160,9 +152,8 @@ impl Cluster {
         topics: &[&str],
         holds: impl Fn(&PartitionMetadata) -> bool,
     ) {
-        let running = || self.processes.iter().flatten();
         wait_until(what, || {
-            running().all(|process| {
+            self.running().all(|process| {
                 topics.iter().all(|topic| {
                     metadata_of(topic, process.address()).is_ok_and(|it| {
                         !it.partitions.is_empty() && it.partitions.values().all(&holds)
@@ -173,7 +164,7 @@ impl Cluster {
     }
 
     fn await_leaders(&self) {
-        let runs = |id: i32| self.processes[id.unsigned_abs() as usize - 1].is_some();
+        let runs = |id: i32| self.nodes[id.unsigned_abs() as usize - 1].runs();
         self.await_partitions("leaders", &TOPICS, |it| it.leader.is_some_and(runs));
     }
 
@@ -211,7 +202,7 @@ impl Cluster {
     }
 
     fn log_contains(&self, id: usize, text: &str) -> bool {
-        fs::read_to_string(self.sites[id - 1].log()).is_ok_and(|log| log.contains(text))
+        fs::read_to_string(self.nodes[id - 1].site.log()).is_ok_and(|log| log.contains(text))
     }
 }
 
@@ -254,15 +245,15 @@ pub(crate) fn node_restored_from_snapshot(setting: &Setting) -> String {
 /// Beyond the fault budget: the only ISR member is rolled back while the intact replica is down. Returns their ids.
 fn roll_back_lone_leader(setting: &Setting) -> (Cluster, usize, usize) {
     let mut cluster = Cluster::begin(setting, (3, 3), 1);
-    let mut connection = Connection::to(cluster.sites[0].address());
+    let mut connection = Connection::to(cluster.nodes[0].site.address());
     let created = connection.create_replicated(PAIR, (1, 2), &[]);
     assert_eq!(created.expect("a response"), 0);
     cluster.await_partitions("the pair", &[PAIR], |it| it.in_sync.len() == 2);
-    let placed = metadata_of(PAIR, cluster.sites[0].address()).expect("metadata");
+    let placed = metadata_of(PAIR, cluster.nodes[0].site.address()).expect("metadata");
     let [leader, follower] =
         [0, 1].map(|at| placed.partitions[&0].in_sync[at].unsigned_abs() as usize);
     let append = |cluster: &Cluster, value: &str| {
-        let mut connection = Connection::to(cluster.sites[leader - 1].address());
+        let mut connection = Connection::to(cluster.nodes[leader - 1].site.address());
         let batch = Batch::of(&[value.into()], -1);
         let produced = connection.produce(PAIR, -1, &[(0, batch.bytes)]);
         assert_eq!(produced.expect("a response")[0].error, 0);
@@ -272,8 +263,7 @@ fn roll_back_lone_leader(setting: &Setting) -> (Cluster, usize, usize) {
     append(&cluster, "rolled-back");
     // The follower learns the high watermark with its next fetch.
     append(&cluster, "last");
-    let stopped = cluster.processes[follower - 1].take().expect("it runs");
-    assert!(stopped.stop().success());
+    assert!(cluster.nodes[follower - 1].stop().success());
     cluster.await_partitions("a lone leader", &[PAIR], |it| it.in_sync.len() == 1);
     append(&cluster, "alone");
     cluster.outage();
@@ -290,10 +280,10 @@ fn roll_back_lone_leader(setting: &Setting) -> (Cluster, usize, usize) {
 
 pub(crate) fn followers_keep_committed_records(setting: &Setting) -> String {
     let (cluster, _, follower) = roll_back_lone_leader(setting);
-    let segment = cluster.sites[follower - 1].partition(PAIR, 0);
+    let segment = cluster.nodes[follower - 1].site.partition(PAIR, 0);
     let segment = segment.join(format!("{:020}.log", 0));
     assert_eq!(values(&segment), ["kept", "rolled-back", "last"]);
-    Connection::to(cluster.sites[0].address())
+    Connection::to(cluster.nodes[0].site.address())
         .configure_brokers("unclean.leader.election.enable", "true");
     cluster.await_partitions("the pair", &[PAIR], |it| it.in_sync.len() == 2);
     assert_eq!(values(&segment), ["kept"]);
@@ -311,8 +301,7 @@ pub(crate) fn followers_keep_committed_records(setting: &Setting) -> String {
 fn remove_last_intact_replica(setting: &Setting, is_down: bool) {
     let (mut cluster, leader, follower) = roll_back_lone_leader(setting);
     if is_down {
-        let stopped = cluster.processes[follower - 1].take().expect("it runs");
-        assert!(stopped.stop().success());
+        assert!(cluster.nodes[follower - 1].stop().success());
     }
     let target = vec![i32::try_from(leader).expect("a small id")];
     let partition = alter::ReassignablePartition::default().with_replicas(Some(target));
@@ -321,7 +310,7 @@ fn remove_last_intact_replica(setting: &Setting, is_down: bool) {
         .with_partitions(vec![partition]);
     let request = AlterPartitionReassignmentsRequestData::default().with_topics(vec![topic]);
     wait_until("the reassignment", || {
-        let response = Connection::to(cluster.sites[leader - 1].address()).call(0, &request);
+        let response = Connection::to(cluster.nodes[leader - 1].site.address()).call(0, &request);
         response.expect("a response").error_code == 0
     });
     if is_down {

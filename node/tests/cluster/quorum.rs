@@ -20,7 +20,8 @@ use seedlog_core::{
 };
 use seedlog_test_support::{
     application::wait_until,
-    broker::{Process, Site, free_ports},
+    broker::{Site, free_ports},
+    node::Node,
     tools,
 };
 
@@ -29,15 +30,14 @@ use crate::{raw::Connection, scenarios::Setting};
 const COMBINED: &str = "broker,controller";
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-struct Node {
+struct Member {
     id: i32,
     dir: PathBuf,
-    site: Site,
+    node: Node,
     controller: SocketAddr,
-    process: Option<Process>,
 }
 
-impl Node {
+impl Member {
     fn new(setting: &Setting, id: i32, roles: &str, controller: SocketAddr, quorum: &str) -> Self {
         let listeners = match roles {
             "broker" => "PLAINTEXT://127.0.0.1:0".to_owned(),
@@ -48,54 +48,29 @@ impl Node {
             "node.id={id}\nprocess.roles={roles}\nlisteners={listeners}\ncontroller.listener.names=CONTROLLER\n{quorum}\n"
         );
         let dir = setting.dir.join(format!("node-{id}"));
-        let site = Site::with(&dir, controller, &settings);
+        let mut node = Node::new(Site::with(&dir, controller, &settings));
+        node.launch();
         Self {
             id,
             dir,
-            process: Some(site.launch()),
-            site,
+            node,
             controller,
         }
     }
 
-    fn launch(&mut self) {
-        self.process = Some(self.site.launch());
-    }
-
-    fn is_ready_within(&mut self, timeout: Duration) -> bool {
-        self.process.as_mut().expect("it runs").ready(timeout)
-    }
-
     fn await_ready(&mut self) {
-        assert!(
-            self.is_ready_within(TIMEOUT),
-            "see {}",
-            self.site.log().display()
-        );
-    }
-
-    fn start(&mut self) {
-        self.launch();
-        self.await_ready();
-    }
-
-    fn kill(&mut self) {
-        self.process.take().expect("it runs").kill();
-    }
-
-    fn stop(&mut self) {
-        assert!(self.process.take().expect("it runs").stop().success());
+        self.node.await_ready(TIMEOUT);
     }
 
     fn wipe(&mut self) {
-        if self.process.is_some() {
-            self.kill();
+        if self.node.runs() {
+            self.node.kill();
         }
         fs::remove_dir_all(self.dir.join("data")).expect("a data directory");
     }
 
     fn address(&self) -> SocketAddr {
-        self.process.as_ref().expect("it runs").address()
+        self.node.process().address()
     }
 
     fn directory(&self) -> Uuid {
@@ -194,16 +169,16 @@ fn sorted_ports<const N: usize>() -> [SocketAddr; N] {
     ports
 }
 
-fn start_all(setting: &Setting, roles: &str, ports: &[SocketAddr], quorum: &str) -> Vec<Node> {
-    let mut nodes: Vec<Node> = (1..)
+fn start_all(setting: &Setting, roles: &str, ports: &[SocketAddr], quorum: &str) -> Vec<Member> {
+    let mut nodes: Vec<Member> = (1..)
         .zip(ports)
-        .map(|(id, port)| Node::new(setting, id, roles, *port, quorum))
+        .map(|(id, port)| Member::new(setting, id, roles, *port, quorum))
         .collect();
-    nodes.iter_mut().for_each(Node::await_ready);
+    nodes.iter_mut().for_each(Member::await_ready);
     nodes
 }
 
-fn create_topic(node: &Node, topic: &str) {
+fn create_topic(node: &Member, topic: &str) {
     assert_eq!(
         Connection::to(node.address())
             .create_topic(topic, 1, &[])
@@ -212,7 +187,7 @@ fn create_topic(node: &Node, topic: &str) {
     );
 }
 
-fn assert_has_topic(node: &Node, topic: &str) {
+fn assert_has_topic(node: &Member, topic: &str) {
     let topics = Connection::to(node.address()).topics().expect("a response");
     assert!(
         topics.iter().any(|name| name == topic),
@@ -242,7 +217,7 @@ pub(crate) fn kafka_tool(setting: &Setting) -> String {
     let [ports @ .., unused] = sorted_ports::<4>();
     let quorum = bootstrap_servers(&ports[..2]);
     let mut nodes = start_all(setting, "controller", &ports, &quorum);
-    let mut broker = Node::new(setting, 4, "broker", unused, &quorum);
+    let mut broker = Member::new(setting, 4, "broker", unused, &quorum);
     broker.await_ready();
     broker.await_voters(&nodes[..1]);
     let (code, message) = broker.add(&broker);
@@ -271,11 +246,11 @@ pub(crate) fn kafka_tool(setting: &Setting) -> String {
         ),
         "Removed",
     );
-    nodes[0].kill();
+    nodes[0].node.kill();
     create_topic(&broker, "without-the-first-voter");
-    nodes[0].start();
+    nodes[0].node.start();
     broker.wipe();
-    broker.start();
+    broker.node.start();
     tool(
         format!("{via_controller} describe --replication"),
         &broker.directory().to_string(),
@@ -322,7 +297,7 @@ fn replace_and_move(setting: &Setting, ports: [SocketAddr; 4], quorum: &str) -> 
     for at in 0..3 {
         nodes[at].wipe();
         let started = Instant::now();
-        nodes[at].start();
+        nodes[at].node.start();
         assert_has_topic(&nodes[at], "first");
         nodes[at].await_voters(&nodes);
         longest = longest.max(started.elapsed());
@@ -334,21 +309,21 @@ fn replace_and_move(setting: &Setting, ports: [SocketAddr; 4], quorum: &str) -> 
     } else {
         2..3
     };
-    for node in &mut nodes[edited.clone()] {
-        node.kill();
-        node.edit_config(ports[2], ports[3]);
-        node.launch();
+    for member in &mut nodes[edited.clone()] {
+        member.node.kill();
+        member.edit_config(ports[2], ports[3]);
+        member.node.launch();
     }
-    nodes[edited].iter_mut().for_each(Node::await_ready);
+    nodes[edited].iter_mut().for_each(Member::await_ready);
     nodes[2].await_voters(&nodes);
     nodes[1].wipe();
     create_topic(&nodes[0], "needs-the-moved-voter");
 
     nodes[0].wipe();
-    nodes[2].kill();
-    nodes[..2].iter_mut().for_each(Node::launch);
+    nodes[2].node.kill();
+    nodes[..2].iter_mut().for_each(|it| it.node.launch());
     assert!(
-        !nodes[0].is_ready_within(Duration::from_secs(7)),
+        !nodes[0].node.is_ready_within(Duration::from_secs(7)),
         "two empty nodes formed a cluster"
     );
     format!("a wiped node was a voter again within {longest:.1?}")
@@ -358,23 +333,23 @@ pub(crate) fn lone_controller(setting: &Setting) -> String {
     let [first, second, unused] = free_ports();
     let quorum = bootstrap_servers(&[first]) + "\nbroker.session.timeout.ms=600000";
     let mut nodes = start_all(setting, "controller", &[first, second], &quorum);
-    let mut broker = Node::new(setting, 3, "broker", unused, &quorum);
+    let mut broker = Member::new(setting, 3, "broker", unused, &quorum);
     broker.await_ready();
     // After a clean stop, a new disk does not wait for the old session.
-    let mut other = Node::new(setting, 4, "broker", unused, &quorum);
+    let mut other = Member::new(setting, 4, "broker", unused, &quorum);
     other.await_ready();
-    other.stop();
+    assert!(other.node.stop().success());
     other.wipe();
-    other.start();
-    other.stop();
+    other.node.start();
+    assert!(other.node.stop().success());
     let (code, message) = broker.add(&nodes[1]);
     assert!(
         code == 42 && message.contains("second cluster"),
         "{message}"
     );
-    broker.stop();
+    assert!(broker.node.stop().success());
     let started = Instant::now();
-    nodes[0].stop();
+    assert!(nodes[0].node.stop().success());
     let took = started.elapsed();
     // The shortest timeout that a stop can wait for.
     assert!(took < Duration::from_secs(5), "{took:?}");

@@ -8,6 +8,7 @@ use seedlog_test_support::{
     application::{Applications, wait_until},
     broker::{Process, Site, free_ports},
     issuer::{FLAWED, Issuer, Key},
+    node::start_all,
     paths,
     security::{Certificates, PASSWORD, jaas, login},
     tools,
@@ -122,12 +123,8 @@ impl Cluster {
     /// Kills any running nodes and starts all.
     fn restart(&mut self) {
         self.processes.drain(..).for_each(Process::kill);
-        self.processes = self.sites.iter().map(Site::launch).collect();
-        let are_ready = self
-            .processes
-            .iter_mut()
-            .all(|process| process.ready(Duration::from_mins(1)));
-        assert!(are_ready, "{}", self.logs());
+        let sites = [0, 1, 2].map(|at| &self.sites[at]);
+        self.processes = start_all(sites, Duration::from_mins(1)).into();
     }
 
     fn logs(&self) -> String {

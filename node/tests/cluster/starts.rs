@@ -10,6 +10,7 @@ use std::{
 use seedlog_test_support::{
     application::{Applications, wait_until},
     broker::{Process, Site, free_ports},
+    node::start_all,
     preload::{self, HEADLESS_NAME},
     tools,
 };
@@ -253,13 +254,10 @@ pub(crate) fn headless_service(setting: &Setting) -> String {
         .map(|id| format!("127.0.0.{id}:{controller}"))
         .join(",");
     for servers in [each, format!("{HEADLESS_NAME}:{controller}")] {
-        let mut nodes = sites.each_ref().map(|site| {
+        for site in &sites {
             site.configure(&format!("controller.quorum.bootstrap.servers={servers}"));
-            site.launch()
-        });
-        for node in &mut nodes {
-            assert!(node.ready(std::time::Duration::from_mins(2)), "{servers}");
         }
+        let _nodes = start_all(sites.each_ref(), std::time::Duration::from_mins(2));
         wait_until("three brokers", || {
             Connection::to(sites[0].address())
                 .brokers()

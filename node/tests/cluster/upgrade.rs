@@ -13,6 +13,7 @@ use seedlog_core::protocol::ApiKey;
 use seedlog_test_support::{
     broker::{Process, Site, free_ports},
     features::{self, eventually},
+    node::start_all,
     paths,
     tiering::{self, EARLIEST_LOCAL, LATEST, Store},
 };
@@ -292,20 +293,12 @@ fn separate_roles(setting: &Setting) -> [Site; 4] {
     })
 }
 
-fn start_all(sites: &[Site; 4]) -> [Process; 4] {
-    let mut processes = sites.each_ref().map(Site::launch);
-    for process in &mut processes {
-        assert!(process.ready(START_TIMEOUT));
-    }
-    processes
-}
-
 fn old_controller(setting: &Setting) -> String {
     let mut sites = separate_roles(setting);
     sites[..3]
         .iter_mut()
         .for_each(|site| site.install(&old_binary()));
-    let [first, second, third, _broker] = start_all(&sites);
+    let [first, second, third, _broker] = start_all(sites.each_ref(), START_TIMEOUT);
     let broker = sites[3].address();
     let assert_rejected = |reason: &str| {
         let error = finalize(broker).expect_err(reason);
@@ -352,7 +345,7 @@ fn mixed_bootstrap(setting: &Setting) -> String {
     eventually("a new node to win the first election", || {
         let mut sites = separate_roles(setting);
         sites[2].install(&old_binary());
-        let mut processes = start_all(&sites);
+        let mut processes = start_all(sites.each_ref(), START_TIMEOUT);
         assert_not_finalized(sites[3].address());
         assert!(processes.iter_mut().all(Process::alive));
         let error = finalize(sites[3].address()).expect_err("a voter runs the old release");

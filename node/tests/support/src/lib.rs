@@ -10,6 +10,7 @@ pub mod features;
 pub mod issuer;
 pub mod linking;
 pub mod links;
+pub mod node;
 pub mod paths;
 pub mod preload;
 pub mod program;

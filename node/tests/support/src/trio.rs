@@ -10,8 +10,9 @@ use std::{
 };
 
 use crate::{
-    broker::{Process, Site, free_ports},
+    broker::{Site, free_ports},
     links::Links,
+    node::Node,
     raw::{Connection, PartitionMetadata, TopicMetadata},
 };
 
@@ -22,12 +23,6 @@ pub const WITH_ACLS: &str = "listener.security.protocol.map=PLAINTEXT:SASL_PLAIN
     sasl.enabled.mechanisms=PLAIN\nlistener.name.plaintext.plain.sasl.jaas.config=\
     org.apache.kafka.common.security.plain.PlainLoginModule required user_admin=\"secret\" user_alice=\"secret\";\n\
     authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\nsuper.users=User:admin;User:ANONYMOUS\n";
-
-#[derive(Debug)]
-struct Node {
-    site: Site,
-    process: Option<Process>,
-}
 
 /// Three nodes; their ids are 1, 2 and 3.
 #[derive(Debug)]
@@ -80,10 +75,11 @@ impl Trio {
                 // The ratio of the defaults.
                 session_timeout_ms * 2 / 9
             );
-            Node {
-                site: Site::with(&dir.join(format!("node-{id}")), own(id, 0), &settings),
-                process: None,
-            }
+            Node::new(Site::with(
+                &dir.join(format!("node-{id}")),
+                own(id, 0),
+                &settings,
+            ))
         };
         Self {
             nodes: (1..=3).map(node).collect(),
@@ -128,10 +124,7 @@ impl Trio {
             client,
             &settings,
         );
-        self.nodes.push(Node {
-            site,
-            process: None,
-        });
+        self.nodes.push(Node::new(site));
         id
     }
 
@@ -154,7 +147,7 @@ impl Trio {
 
     /// The sites of the running nodes, in order of id.
     pub fn running(&self) -> Vec<&Site> {
-        let running = self.nodes.iter().filter(|node| node.process.is_some());
+        let running = self.nodes.iter().filter(|node| node.runs());
         running.map(|node| &node.site).collect()
     }
 
@@ -170,24 +163,16 @@ impl Trio {
     /// Starts nodes together, and waits until each is ready.
     pub fn start(&mut self, ids: &[usize]) {
         for id in ids {
-            let node = &mut self.nodes[id - 1];
-            assert!(node.process.is_none(), "node {id} runs already");
-            node.process = Some(node.site.launch());
+            self.nodes[id - 1].launch();
         }
         for id in ids {
-            let node = &mut self.nodes[id - 1];
-            let process = node.process.as_mut().expect("just started");
-            assert!(
-                process.ready(Duration::from_secs(120)),
-                "node {id} exited, or was not ready in time:\n{}",
-                node.site.read_log()
-            );
+            self.nodes[id - 1].await_ready(Duration::from_mins(2));
         }
     }
 
     /// Starts Apache Kafka instead, on every node that does not run.
     pub fn start_kafka(&mut self, distribution: &Path) {
-        for node in self.nodes.iter_mut().filter(|it| it.process.is_none()) {
+        for node in self.nodes.iter_mut().filter(|it| !it.runs()) {
             node.process = Some(node.site.launch_kafka(distribution));
         }
         for address in self.addresses() {
@@ -197,31 +182,24 @@ impl Trio {
         }
     }
 
-    fn process(&self, id: usize) -> &Process {
-        let process = self.nodes[id - 1].process.as_ref();
-        process.expect("the node runs")
-    }
-
     /// Kills nodes with SIGKILL.
     pub fn kill(&mut self, ids: &[usize]) {
         for id in ids {
-            let process = self.nodes[id - 1].process.take();
-            process.expect("the node runs").kill();
+            self.nodes[id - 1].kill();
         }
     }
 
     /// Shuts a node down cleanly and waits for its exit.
     pub fn stop(&mut self, id: usize) -> ExitStatus {
-        let process = self.nodes[id - 1].process.take();
-        process.expect("the node runs").stop()
+        self.nodes[id - 1].stop()
     }
 
     pub fn pause(&self, id: usize) {
-        self.process(id).pause();
+        self.nodes[id - 1].process().pause();
     }
 
     pub fn resume(&self, id: usize) {
-        self.process(id).resume();
+        self.nodes[id - 1].process().resume();
     }
 
     /// The metadata of the load's topic, from the first node that responds.
@@ -242,7 +220,7 @@ impl Trio {
     pub fn await_in_sync(&self) {
         let whole = |state: &PartitionMetadata| state.leader.is_some() && state.in_sync.len() == 3;
         self.wait_for("all replicas to be in sync", || {
-            let running = self.nodes.iter().filter(|node| node.process.is_some());
+            let running = self.nodes.iter().filter(|node| node.runs());
             for node in running {
                 for (topic, partitions) in &self.topics {
                     let metadata = metadata_of(topic, node.site.address()).ok()?;
