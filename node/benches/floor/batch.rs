@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use seedlog_core::{
-    batch::{BatchBuilder, Compression, NewRecord, ProducerState},
+    batch::{BatchBuilder, Compression, NewRecord},
     protocol::{
         KafkaString, encode_request,
         messages::wire::produce_request::{
@@ -22,10 +22,7 @@ pub(crate) struct Request {
 impl Request {
     /// Makes a request of about `request_bytes` for one partition, in records of one kibibyte.
     pub(crate) fn new(request_bytes: usize, partition: usize, acks: i16) -> Self {
-        Self::with_batch(&batch(request_bytes), partition, acks)
-    }
-
-    pub(crate) fn with_batch(batch: &Bytes, partition: usize, acks: i16) -> Self {
+        let batch = batch(request_bytes);
         let request = ProduceRequestData {
             acks,
             timeout_ms: 30_000,
@@ -51,19 +48,12 @@ impl Request {
 
 /// Makes a batch whose request is about `request_bytes` long.
 pub(crate) fn batch(request_bytes: usize) -> Bytes {
-    batch_of(
-        request_bytes,
-        (request_bytes / 1024).max(1),
-        ProducerState::NONE,
-    )
-}
-
-pub(crate) fn batch_of(request_bytes: usize, records: usize, producer: ProducerState) -> Bytes {
+    let records = (request_bytes / 1024).max(1);
     let timestamp = now_ms();
     // A record has about ten bytes around its value, a batch and a request about 150.
     let value_bytes = (request_bytes - 150) / records - 10;
     let value: Vec<u8> = (0..=250).cycle().take(value_bytes).collect();
-    let mut builder = BatchBuilder::new(Compression::None).producer(producer);
+    let mut builder = BatchBuilder::new(Compression::None);
     for _ in 0..records {
         let record = NewRecord {
             timestamp,

@@ -9,8 +9,7 @@ use bytes::Bytes;
 use seedlog_core::protocol::{
     ClientRequest, KafkaString, decode_response, encode_request,
     messages::{
-        CreatableTopic, CreateTopicsRequestData, FetchRequestData, MetadataRequestData,
-        MetadataRequestTopic, ProduceRequestData,
+        CreatableTopic, CreateTopicsRequestData, FetchRequestData, ProduceRequestData,
         wire::fetch_request::{FetchPartition, FetchTopic},
     },
 };
@@ -53,25 +52,6 @@ impl Client {
             .map(|topic| topic.error_code)
             .collect();
         assert_eq!(codes, [0], "the topic was not created");
-    }
-
-    /// Polls Metadata, which auto-creates the topic, until it has a leader.
-    pub(crate) fn await_topic(&mut self) {
-        let request = MetadataRequestData {
-            topics: Some(vec![MetadataRequestTopic {
-                name: Some(topic()),
-                ..Default::default()
-            }]),
-            allow_auto_topic_creation: true,
-            ..Default::default()
-        };
-        loop {
-            let response = self.call(9, &request);
-            let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
-            if partitions.any(|partition| partition.error_code == 0 && partition.leader_id >= 0) {
-                return;
-            }
-        }
     }
 
     pub(crate) fn call<R: ClientRequest>(&mut self, version: i16, request: &R) -> R::Response {

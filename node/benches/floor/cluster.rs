@@ -1,110 +1,70 @@
 //! Runs a cluster of broker processes, and finds partition leaders.
 
-use std::{
-    fs,
-    net::{SocketAddr, TcpListener},
-    path::Path,
-    process::{Child, Command},
-    time::Duration,
-};
+use std::{path::Path, time::Duration};
 
 use bytes::Bytes;
 use seedlog_core::protocol::messages::{
     CreatableTopic, CreateTopicsRequestData, MetadataRequestData, MetadataRequestTopic,
     wire::produce_request::{PartitionProduceData, ProduceRequestData, TopicProduceData},
 };
+use seedlog_test_support::{broker::Process, node::Node};
 
 use crate::{
     batch::PRODUCE_VERSION,
     client::{Client, topic},
     measure::Usage,
-    subject::{BINARY, await_ready},
 };
 
 /// Running brokers, killed when dropped; their ids begin at 1.
 pub(crate) struct Cluster {
-    brokers: Vec<Option<Broker>>,
-}
-
-struct Broker {
-    process: Child,
-    address: SocketAddr,
+    nodes: Vec<Node>,
 }
 
 impl Cluster {
-    /// Starts brokers in an empty directory and waits until all are ready.
-    pub(crate) fn start(count: usize, dir: &Path, settings: &str) -> Self {
-        let _ = fs::remove_dir_all(dir);
-        let held: Vec<TcpListener> = (0..2 * count)
-            .map(|_| TcpListener::bind("127.0.0.1:0").unwrap())
-            .collect();
-        let ports: Vec<SocketAddr> = held.iter().map(|it| it.local_addr().unwrap()).collect();
-        drop(held);
-        let voters: Vec<String> = (0..count)
-            .map(|at| format!("{}@{}", at + 1, ports[2 * at + 1]))
-            .collect();
-        let replicas = count.min(3);
-        let commands = (0..count).map(|at| {
-            let broker_dir = dir.join(format!("broker-{}", at + 1));
-            fs::create_dir_all(&broker_dir).unwrap();
-            let text = format!(
-                "process.roles=broker,controller\nnode.id={}\ncontroller.listener.names=CONTROLLER\n\
-                 listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT\n\
-                 listeners=PLAINTEXT://{},CONTROLLER://{}\ncontroller.quorum.voters={}\nlog.dirs={}\n\
-                 default.replication.factor={replicas}\nmin.insync.replicas={}\n{settings}",
-                at + 1,
-                ports[2 * at],
-                ports[2 * at + 1],
-                voters.join(","),
-                broker_dir.join("data").display(),
-                replicas.min(2),
-            );
-            let file = broker_dir.join("server.properties");
-            fs::write(&file, text).unwrap();
-            let mut command = Command::new(BINARY);
-            command.arg("start").arg("--config").arg(file);
-            command.env("SEEDLOG_LOG", "error");
-            command
-        });
-        // A broker needs the others to become ready, so start all before waiting.
-        let mut starting = Vec::new();
-        for command in commands {
-            starting.push(std::thread::spawn(|| await_ready(command)));
+    /// Starts three brokers with default timeouts and waits until all are ready.
+    pub(crate) fn start(dir: &Path) -> Self {
+        let mut nodes = Node::voters(
+            dir,
+            3,
+            "default.replication.factor=3\nmin.insync.replicas=2",
+        );
+        for node in &mut nodes {
+            node.site
+                .set_environment(&[("SEEDLOG_LOG", "error".into())]);
+            node.launch();
         }
-        let brokers = starting.into_iter().map(|broker| {
-            let (process, address) = broker.join().unwrap();
-            Some(Broker { process, address })
-        });
-        Self {
-            brokers: brokers.collect(),
+        for node in &mut nodes {
+            node.await_ready(Duration::from_mins(2));
         }
+        Self { nodes }
     }
 
-    fn running(&self) -> impl Iterator<Item = &Broker> {
-        self.brokers.iter().flatten()
+    fn running(&self) -> impl Iterator<Item = &Process> {
+        self.nodes
+            .iter()
+            .filter(|node| node.runs())
+            .map(Node::process)
     }
 
     pub(crate) fn usage(&self) -> Usage {
-        let each = self.running().map(|broker| Usage::of(broker.process.id()));
+        let each = self.running().map(|broker| Usage::of(broker.pid()));
         each.reduce(Usage::plus).unwrap()
     }
 
     pub(crate) fn connect(&self) -> Client {
-        Client::connect(self.running().next().unwrap().address)
+        Client::connect(self.running().next().unwrap().address())
     }
 
     pub(crate) fn connect_to(&self, id: usize) -> Client {
-        Client::connect(self.brokers[id - 1].as_ref().unwrap().address)
+        Client::connect(self.nodes[id - 1].process().address())
     }
 
     pub(crate) fn runs(&self, id: usize) -> bool {
-        self.brokers[id - 1].is_some()
+        self.nodes[id - 1].runs()
     }
 
     pub(crate) fn kill(&mut self, id: usize) {
-        let mut broker = self.brokers[id - 1].take().unwrap();
-        broker.process.kill().unwrap();
-        broker.process.wait().unwrap();
+        self.nodes[id - 1].kill();
     }
 
     pub(crate) fn create_topic(&self, partitions: usize, replicas: usize) {
@@ -125,39 +85,6 @@ impl Cluster {
             .map(|topic| topic.error_code)
             .collect();
         assert_eq!(codes, [0], "the topic was not created");
-    }
-
-    /// Waits until all brokers see a leader and a full ISR for the partition. Returns the leader.
-    pub(crate) fn await_in_sync(&self, partition: usize, replicas: usize) -> usize {
-        let mut clients: Vec<Client> = self
-            .running()
-            .map(|it| Client::connect(it.address))
-            .collect();
-        loop {
-            let mut leaders = clients.iter_mut().map(|client| {
-                let describe_partitions = describe_partitions(client);
-                let info = describe_partitions
-                    .iter()
-                    .find(|info| info.partition == partition)?;
-                info.leader.filter(|_| info.in_sync == replicas)
-            });
-            let first = leaders.next().unwrap();
-            if let Some(leader) = first
-                && leaders.all(|other| other == first)
-            {
-                return leader;
-            }
-            std::thread::sleep(Duration::from_millis(2));
-        }
-    }
-}
-
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        for broker in self.brokers.iter_mut().flatten() {
-            let _ = broker.process.kill();
-            let _ = broker.process.wait();
-        }
     }
 }
 

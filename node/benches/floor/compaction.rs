@@ -119,7 +119,7 @@ fn measure(dir: &Path, mebibytes: u64) -> Sample {
     }
 }
 
-pub(crate) fn produce_p99(client: &mut Connection, is_done: impl Fn() -> bool) -> f64 {
+fn produce_p99(client: &mut Connection, is_done: impl Fn() -> bool) -> f64 {
     let latencies = sorted(std::iter::from_fn(|| {
         thread::sleep(PAUSE);
         let begin = Instant::now();

@@ -45,7 +45,7 @@ pub(crate) fn run(plan: &Plan, scratch: &Path) -> bool {
 /// Returns the seconds from the kill until every partition that the victim led has acknowledged a batch.
 fn measure(is_controller: bool, partitions: usize, dir: &Path) -> f64 {
     let begin = Instant::now();
-    let mut cluster = Cluster::start(3, dir, "");
+    let mut cluster = Cluster::start(dir);
     println!(
         "  started on empty folders within {:.2} s",
         begin.elapsed().as_secs_f64()

@@ -4,13 +4,12 @@
 //! how often its threads slept. Ratios within one run hold on any machine; absolute figures do not.
 //!
 //! ```text
-//! cargo bench -p seedlog --bench floor [-- produce|durable|fetch|fsync|threads|tls|records|monitoring|start|embedded|memory|groups|compaction|scrub|move|replicated|failover …]
+//! cargo bench -p seedlog --bench floor [-- produce|durable|fetch|fsync|threads|tls|embedded|compaction|failover …]
 //!     [--rounds N] [--mebibytes N] [--request BYTES] [--partitions N] [--idle N]
 //!     [--gate RATIO]
 //! ```
 //!
-//! `replicated` compares three brokers with one, and then runs `failover`, which times partition creation, idling and a leader
-//! kill. `tls` also measures the binary in `SEEDLOG_BENCH_BASELINE`. `SEEDLOG_BENCH_ROUNDS` is the default of `--rounds`.
+//! `tls` also measures the binary in `SEEDLOG_BENCH_BASELINE`. `SEEDLOG_BENCH_ROUNDS` is the default of `--rounds`.
 
 #![expect(
     clippy::unwrap_used,
@@ -28,18 +27,10 @@ mod embedded;
 mod failover;
 mod floor;
 mod fsync;
-mod groups;
 mod measure;
-mod memory;
-mod monitoring;
-mod moving;
-mod records;
-mod replicated;
 mod report;
 #[path = "../kafka/rounds.rs"]
 mod rounds;
-mod scrub;
-mod start;
 mod subject;
 mod threads;
 mod tls;
@@ -67,37 +58,13 @@ fn main() -> ExitCode {
     if plan.selects("tls") {
         tls::run(&plan, &scratch());
     }
-    if plan.selects("records") {
-        records::run(&plan, &scratch());
-    }
-    if plan.selects("monitoring") {
-        monitoring::run(&plan, &scratch());
-    }
-    if plan.selects("start") {
-        passed &= start::run(&plan, &scratch());
-    }
     if plan.selects("embedded") {
         embedded::run(&plan);
-    }
-    if plan.selects("memory") {
-        passed &= memory::run(&plan, &scratch());
-    }
-    if plan.selects("groups") {
-        passed &= groups::run(&plan, &scratch());
-    }
-    if plan.selects("move") {
-        moving::run(&plan, &scratch());
     }
     if plan.selects("compaction") {
         compaction::run(&plan, &scratch());
     }
-    if plan.selects("scrub") {
-        scrub::run(&plan, &scratch());
-    }
-    if plan.selects("replicated") {
-        replicated::run(&plan, &scratch());
-    }
-    if plan.selects("replicated") || plan.selects("failover") {
+    if plan.selects("failover") {
         passed &= failover::run(&plan, &scratch());
     }
     if passed {

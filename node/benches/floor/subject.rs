@@ -66,7 +66,7 @@ impl Subject {
     }
 }
 
-pub(crate) fn await_ready(mut command: Command) -> (Child, SocketAddr) {
+fn await_ready(mut command: Command) -> (Child, SocketAddr) {
     let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
     let mut output = BufReader::new(child.stdout.take().unwrap());
     let mut line = String::new();
@@ -76,7 +76,7 @@ pub(crate) fn await_ready(mut command: Command) -> (Child, SocketAddr) {
     (child, address.parse().unwrap())
 }
 
-pub(crate) const BINARY: &str = env!("CARGO_BIN_EXE_seedlog");
+const BINARY: &str = env!("CARGO_BIN_EXE_seedlog");
 
 fn seedlog(work: Work, dir: &Path) -> Command {
     let file = dir.join("server.properties");

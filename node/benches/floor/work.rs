@@ -106,7 +106,9 @@ impl Plan {
                 "--gate" => plan.gate = Some(number()),
                 // Cargo passes this to every benchmark.
                 "--bench" => {}
-                _ => plan.names.push(name),
+                "produce" | "durable" | "fetch" | "fsync" | "threads" | "tls" | "embedded"
+                | "compaction" | "failover" => plan.names.push(name),
+                _ => panic!("unknown benchmark or option: {name}"),
             }
         }
         plan
