@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use super::{
-    cluster::REPLICAS,
     model::{Controller, Record},
     node::{Broker, Checkpoints, FLUSHER, Out, Peer, Startup, assignment, settings},
 };
 use crate::{
+    event::Event,
     ids::{Epoch, NodeId},
     log::tests::disk::Disk,
     planted::PlantedSet,
@@ -23,6 +23,7 @@ use crate::{
 /// The model controller fences each broker as it registers, which leaves the last one in the ISR.
 const LEADER: NodeId = NodeId(2);
 const FOLLOWER: NodeId = NodeId(1);
+const REPLICAS: [NodeId; 2] = [FOLLOWER, LEADER];
 
 struct TestNode {
     broker: Broker,
@@ -37,16 +38,13 @@ impl TestNode {
     }
 
     fn with_checkpoints(controller: &mut Controller, id: NodeId, checkpoints: Checkpoints) -> Self {
-        let (epoch, applied) = controller.register(id, 0);
+        let (epoch, applied) = controller.register(id);
         let read = controller.log.len();
-        controller.heartbeat(id, epoch, read, 0);
+        controller.heartbeat(id, epoch, read);
         let startup = Startup {
             id,
-            incarnation: 1,
             epoch,
             applied,
-            flush_policy: FlushPolicy::Durable,
-            planted: PlantedSet::NONE,
             checkpoints,
         };
         let disk = Disk::new();
@@ -72,7 +70,7 @@ impl TestNode {
             let waiting = self.broker.waiting.iter().map(|(_, op)| op.id);
             self.commits
                 .extend(waiting.filter(|id| id.owner == FLUSHER));
-            self.broker.storage_step(0, &mut self.disk, 0);
+            self.broker.storage_step(0, &mut self.disk);
         }
         std::mem::take(&mut self.broker.out)
     }
@@ -95,8 +93,8 @@ impl TestNode {
     }
 
     fn has_rolled(&self) -> bool {
-        let mut trail = self.broker.trail.iter();
-        trail.any(|line| line.contains("SegmentRolled"))
+        let mut events = self.broker.events.iter();
+        events.any(|event| matches!(event, Event::SegmentRolled { .. }))
     }
 }
 
@@ -108,7 +106,7 @@ fn members(alter_request: &AlterPartitionCall) -> Vec<NodeId> {
 #[test]
 fn replica_that_a_reassignment_adds_reports_only_fsynced_records_under_any_policy() {
     for adding in [0, 1] {
-        let mut controller = Controller::new(&REPLICAS[..2], 1);
+        let mut controller = Controller::new(&REPLICAS, 1);
         let mut follower = TestNode::new(&mut controller, FOLLOWER);
         let mut leader = TestNode::new(&mut controller, LEADER);
         leader.apply_metadata(&controller);
@@ -116,7 +114,7 @@ fn replica_that_a_reassignment_adds_reports_only_fsynced_records_under_any_polic
         assert!(leader.broker.produce(0, &leader.disk, Acks::Leader, 0));
         leader.complete_io();
         follower.apply_metadata(&controller);
-        let mut assigned = assignment(&controller.partition, FOLLOWER, &REPLICAS[..2]);
+        let mut assigned = assignment(&controller.partition, FOLLOWER, &REPLICAS);
         assigned.adding = adding;
         follower.broker.step(0, |partitions, context, slot| {
             partitions.with(context, slot, |partition, log, effects| {
@@ -126,7 +124,6 @@ fn replica_that_a_reassignment_adds_reports_only_fsynced_records_under_any_polic
         });
         let peer = Peer {
             node: FOLLOWER,
-            incarnation: 1,
             broker_epoch: follower.broker.epoch,
         };
         let next_fetch = |follower: &mut TestNode| {
@@ -143,7 +140,7 @@ fn replica_that_a_reassignment_adds_reports_only_fsynced_records_under_any_polic
             .broker
             .on_fetch(0, &leader.disk, peer, &next_fetch(&mut follower));
         for output in leader.complete_io() {
-            if let Out::Fetched(_, number, response) = output {
+            if let Out::Fetched(number, response) = output {
                 follower
                     .broker
                     .on_fetched(0, &follower.disk, LEADER, number, response);
@@ -176,7 +173,7 @@ fn replica_that_a_reassignment_adds_reports_only_fsynced_records_under_any_polic
 
 #[test]
 fn follower_syncs_once_for_all_that_one_fetch_brought() {
-    let mut controller = Controller::new(&REPLICAS[..2], 1);
+    let mut controller = Controller::new(&REPLICAS, 1);
     let mut follower = TestNode::new(&mut controller, FOLLOWER);
     let mut leader = TestNode::new(&mut controller, LEADER);
     leader.apply_metadata(&controller);
@@ -189,7 +186,6 @@ fn follower_syncs_once_for_all_that_one_fetch_brought() {
     follower.apply_metadata(&controller);
     let peer = Peer {
         node: FOLLOWER,
-        incarnation: 1,
         broker_epoch: follower.broker.epoch,
     };
     let mut fetches = 0;
@@ -204,7 +200,7 @@ fn follower_syncs_once_for_all_that_one_fetch_brought() {
         let call = call.expect("a lagging follower fetches again");
         leader.broker.on_fetch(0, &leader.disk, peer, &call);
         for output in leader.complete_io() {
-            if let Out::Fetched(_, number, response) = output {
+            if let Out::Fetched(number, response) = output {
                 fetches += 1;
                 let (broker, disk) = (&mut follower.broker, &follower.disk);
                 broker.on_fetched(0, disk, LEADER, number, response);
@@ -219,7 +215,7 @@ fn follower_syncs_once_for_all_that_one_fetch_brought() {
 
 /// Makes the only ISR member, which leads and was sent one batch.
 fn leader_with_a_batch() -> (Controller, TestNode) {
-    let mut controller = Controller::new(&REPLICAS[..2], 1);
+    let mut controller = Controller::new(&REPLICAS, 1);
     let _ = TestNode::new(&mut controller, FOLLOWER);
     let mut leader = TestNode::new(&mut controller, LEADER);
     leader.apply_metadata(&controller);
@@ -274,7 +270,7 @@ fn log_closed_before_its_truncation_checkpoints_its_end() {
 
 #[test]
 fn leader_that_cannot_serve_its_log_hands_over_to_an_isr_member() {
-    let mut controller = Controller::new(&REPLICAS[..2], 1);
+    let mut controller = Controller::new(&REPLICAS, 1);
     // The log is missing although it has a flushed offset.
     let checkpoints = Checkpoints {
         synced: 5,
@@ -403,7 +399,7 @@ fn follower_that_ends_at_the_leaders_log_start_drops_its_uncommitted_records() {
 
 #[test]
 fn follower_with_records_below_the_leaders_log_start_does_not_join_the_isr() {
-    let mut controller = Controller::new(&REPLICAS[..2], 1);
+    let mut controller = Controller::new(&REPLICAS, 1);
     let follower = TestNode::new(&mut controller, FOLLOWER);
     let mut leader = TestNode::new(&mut controller, LEADER);
     leader.apply_metadata(&controller);

@@ -1,7 +1,5 @@
-//! Replication tests: a simulated three-broker cluster, and scripted tests of its parts.
+//! Scripted tests of replication. The simulator runs whole clusters under faults.
 
-mod check;
-mod cluster;
 mod fetch_sessions;
 mod fetchers;
 mod flushing;
@@ -10,4 +8,3 @@ mod model;
 mod node;
 mod opening;
 mod serving;
-mod swarm;

@@ -2,13 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::{
-    ids::{Epoch, NodeId},
-    protocol::ErrorCode,
-    replication::{AlterPartitionCall, PartitionAltered},
-};
-
-use super::node::KEY;
+use crate::ids::{Epoch, NodeId};
 
 #[derive(Clone, Debug)]
 pub(super) enum Record {
@@ -33,19 +27,16 @@ pub(super) struct Assigned {
 struct Member {
     epoch: i64,
     is_active: bool,
-    last_heartbeat: u64,
 }
 
 pub(super) struct Controller {
     pub(super) log: Vec<Record>,
     pub(super) partition: Assigned,
-    pub(super) elr: Vec<NodeId>,
+    elr: Vec<NodeId>,
     members: BTreeMap<NodeId, Member>,
     replicas: Vec<NodeId>,
     min_isr: usize,
 }
-
-const SESSION_MS: u64 = 1_200;
 
 impl Controller {
     pub(super) fn new(replicas: &[NodeId], min_isr: usize) -> Self {
@@ -70,14 +61,13 @@ impl Controller {
     }
 
     /// Registers a new incarnation. Returns its broker epoch and its position in the metadata log.
-    pub(super) fn register(&mut self, node: NodeId, now: u64) -> (i64, usize) {
+    pub(super) fn register(&mut self, node: NodeId) -> (i64, usize) {
         let epoch = i64::try_from(self.log.len()).unwrap();
         self.members.insert(
             node,
             Member {
                 epoch,
                 is_active: false,
-                last_heartbeat: now,
             },
         );
         self.log.push(Record::Broker {
@@ -89,15 +79,14 @@ impl Controller {
         (epoch, self.log.len())
     }
 
-    /// Renews a session, and unfences a broker that has applied its own registration.
-    pub(super) fn heartbeat(&mut self, node: NodeId, epoch: i64, applied: usize, now: u64) {
+    /// Unfences a broker that has applied its own registration.
+    pub(super) fn heartbeat(&mut self, node: NodeId, epoch: i64, applied: usize) {
         let Some(member) = self.members.get_mut(&node) else {
             return;
         };
         if member.epoch != epoch {
             return;
         }
-        member.last_heartbeat = now;
         if !member.is_active && applied >= self.log.len() {
             member.is_active = true;
             self.log.push(Record::Broker {
@@ -106,37 +95,6 @@ impl Controller {
                 is_active: true,
             });
             self.elect();
-        }
-    }
-
-    /// Fences the brokers whose sessions have expired.
-    pub(super) fn check_sessions(&mut self, now: u64) {
-        for node in self.replicas.clone() {
-            let late =
-                |member: &Member| member.is_active && member.last_heartbeat + SESSION_MS < now;
-            if self.members.get(&node).is_some_and(late) {
-                let member = self.members.get_mut(&node).unwrap();
-                member.is_active = false;
-                let epoch = member.epoch;
-                self.log.push(Record::Broker {
-                    node,
-                    epoch,
-                    is_active: false,
-                });
-                self.fenced(node);
-            }
-        }
-    }
-
-    /// Moves the leadership to another member of the ISR.
-    pub(super) fn transfer(&mut self, choice: u64) {
-        let others: Vec<NodeId> = self
-            .active(&self.partition.isr)
-            .filter(|node| Some(*node) != self.partition.leader)
-            .collect();
-        if let (Some(_), false) = (self.partition.leader, others.is_empty()) {
-            let at = usize::try_from(choice).unwrap() % others.len();
-            self.commit(self.partition.isr.clone(), Some(Some(others[at])));
         }
     }
 
@@ -196,63 +154,5 @@ impl Controller {
             partition.epoch = Epoch(partition.epoch.0 + 1);
         }
         self.log.push(Record::Partition(self.partition.clone()));
-    }
-
-    /// Handles an AlterPartition request like Kafka's controller.
-    pub(super) fn alter(
-        &mut self,
-        from: NodeId,
-        broker_epoch: i64,
-        request: &AlterPartitionCall,
-    ) -> Result<Vec<PartitionAltered>, ErrorCode> {
-        if self.members.get(&from).map(|member| member.epoch) != Some(broker_epoch) {
-            return Err(ErrorCode::StaleBrokerEpoch);
-        }
-        let alterations = request.alterations.iter();
-        Ok(alterations
-            .map(|alteration| {
-                let error = self.judge(from, alteration);
-                if error == ErrorCode::None {
-                    let isr = alteration.proposal.isr.iter();
-                    let isr: Vec<NodeId> = isr.map(|member| member.node).collect();
-                    if isr != self.partition.isr {
-                        self.commit(isr, None);
-                    }
-                }
-                PartitionAltered {
-                    partition: KEY,
-                    error,
-                    leader_epoch: self.partition.epoch,
-                    partition_epoch: self.partition.partition_epoch,
-                }
-            })
-            .collect())
-    }
-
-    fn judge(
-        &self,
-        from: NodeId,
-        alteration: &crate::replication::PartitionAlteration,
-    ) -> ErrorCode {
-        let proposal = &alteration.proposal;
-        if proposal.id.leader_epoch > self.partition.epoch {
-            return ErrorCode::NotController;
-        }
-        if proposal.id.leader_epoch < self.partition.epoch || self.partition.leader != Some(from) {
-            return ErrorCode::FencedLeaderEpoch;
-        }
-        if proposal.partition_epoch != self.partition.partition_epoch {
-            return ErrorCode::InvalidUpdateVersion;
-        }
-        let is_eligible = |member: &crate::replication::IsrMember| {
-            let known = self.members.get(&member.node);
-            known.is_some_and(|known| {
-                known.is_active && (member.broker_epoch == -1 || member.broker_epoch == known.epoch)
-            })
-        };
-        if !proposal.isr.iter().all(is_eligible) {
-            return ErrorCode::IneligibleReplica;
-        }
-        ErrorCode::None
     }
 }

@@ -1,24 +1,22 @@
 //! A test broker: the real partition table, fetchers, fetch sessions and ISR proposals for one partition, on a model disk.
 
-use std::{collections::VecDeque, sync::Arc};
+use std::sync::Arc;
 
 use crate::{
-    batch::{
-        Batch, BatchBuilder, BatchIter, Compression, CompressionType, NewRecord, ProduceRules,
-    },
-    ids::{Epoch, NodeId, Offset, TopicPartition, Uuid},
+    batch::{Batch, BatchBuilder, Compression, CompressionType, NewRecord, ProduceRules},
+    event::Event,
+    ids::{NodeId, Offset, TopicPartition, Uuid},
     log::tests::disk::{Disk, Draw},
     log::{LogConfig, OpenHint},
     planted::PlantedSet,
     protocol::ErrorCode,
     replication::{
-        AckToken, Acknowledged, Acks, AlterPartitionCall, AppendFailure, Context, FetchSessions,
-        FetcherRequest, Fetchers, FlushPolicy, IsrProposals, KnownBroker, LeaderAssignment,
-        LeaderOffsetRequest, NewPartition, Outcome, Partition, PartitionAction, PartitionAltered,
-        Partitions, ReplicaFetchPartition, ReplicaFetchRequest, ReplicaFetchResponse,
-        ReplicationConfig, SlotId, TopicIdPartition, TopicSettings,
+        AckToken, Acks, AlterPartitionCall, Context, FetchSessions, FetcherRequest, Fetchers,
+        FlushPolicy, IsrProposals, KnownBroker, LeaderAssignment, NewPartition, Outcome, Partition,
+        PartitionAction, PartitionAltered, Partitions, ReplicaFetchPartition, ReplicaFetchRequest,
+        ReplicaFetchResponse, ReplicationConfig, SlotId, TopicIdPartition, TopicSettings,
     },
-    storage::{Completion, FileOp, FilePath, LogDirId, Owner, StorageOp, StorageQueue},
+    storage::{Completion, FilePath, LogDirId, Owner, StorageOp, StorageQueue},
     time::{Instant, Now, Timestamp},
 };
 
@@ -35,10 +33,6 @@ pub(super) const FLUSHER: Owner = Owner(2);
 
 pub(super) fn name() -> TopicPartition {
     TopicPartition::new("orders", 0)
-}
-
-fn dir() -> FilePath {
-    FilePath::root(LogDirId(0)).join("orders-0")
 }
 
 pub(super) fn config() -> ReplicationConfig {
@@ -71,85 +65,31 @@ pub(super) struct Checkpoints {
     pub(super) recovery_point: Offset,
     pub(super) synced: Offset,
     pub(super) log_start: Offset,
-    pub(super) high_watermark: Offset,
 }
 
-/// A batch on disk.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Stored {
-    pub(super) base: Offset,
-    pub(super) next: Offset,
-    pub(super) epoch: Epoch,
-    pub(super) crc: u32,
-}
-
-/// Reads the batches from the log start to the first gap. Segments may be written and deleted in any order.
-pub(super) fn content(disk: &Disk, log_start: Offset) -> Vec<Stored> {
-    let mut stored: Vec<Stored> = Vec::new();
-    for (file, bytes) in disk.files(&dir()) {
-        if !file.ends_with(".log") {
-            continue;
-        }
-        for view in BatchIter::new(&bytes, 0).with_crc() {
-            let Ok(view) = view else { return stored };
-            let header = view.header();
-            let (base, next) = (header.base_offset(), header.next_offset().unwrap());
-            if next <= log_start {
-                continue;
-            }
-            if stored.last().is_some_and(|last| last.next != base) {
-                return stored;
-            }
-            stored.push(Stored {
-                base,
-                next,
-                epoch: header.partition_leader_epoch(),
-                crc: header.crc(),
-            });
-        }
-    }
-    stored
-}
-
-/// A broker's outgoing messages and notifications.
+/// A broker's outgoing messages.
 #[derive(Clone, Debug)]
 pub(super) enum Out {
     Fetch(NodeId, ReplicaFetchRequest),
-    Offset(NodeId, LeaderOffsetRequest),
-    Fetched(Peer, u64, ReplicaFetchResponse),
+    Fetched(u64, ReplicaFetchResponse),
     Alter(AlterPartitionCall),
-    /// Lower the recovery point, then truncate.
-    Lower,
-    /// Checkpoint the log start offset.
-    KeepStart,
-    /// Checkpoint the high watermark.
-    KeepWatermark,
-    Acknowledged(AckToken, Result<Acknowledged, AppendFailure>),
-    /// The checked state has changed.
-    Moved,
-    Storage {
-        is_sync: bool,
-    },
 }
 
-/// The broker incarnation that receives a response.
+/// The sender of a fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Peer {
     pub(super) node: NodeId,
-    pub(super) incarnation: u64,
     pub(super) broker_epoch: i64,
 }
 
 pub(super) struct Broker {
     pub(super) id: NodeId,
-    pub(super) incarnation: u64,
     pub(super) epoch: i64,
     pub(super) partitions: Partitions,
     pub(super) slot: SlotId,
     pub(super) applied: usize,
     pub(super) out: Vec<Out>,
-    /// Recent events, for violation reports.
-    pub(super) trail: VecDeque<String>,
+    pub(super) events: Vec<Event>,
     pub(super) storage: StorageQueue,
     pub(super) waiting: Vec<(u64, StorageOp)>,
     pub(super) fetchers: Fetchers,
@@ -159,18 +99,12 @@ pub(super) struct Broker {
     pub(super) reads: u64,
     pub(super) draws: Draw,
     pub(super) replicas: Vec<NodeId>,
-    pub(super) planted: PlantedSet,
-    /// The log has a new start that is not checkpointed yet.
-    pub(super) keeps_start: bool,
 }
 
 pub(super) struct Startup {
     pub(super) id: NodeId,
-    pub(super) incarnation: u64,
     pub(super) epoch: i64,
     pub(super) applied: usize,
-    pub(super) flush_policy: FlushPolicy,
-    pub(super) planted: PlantedSet,
     pub(super) checkpoints: Checkpoints,
 }
 
@@ -208,20 +142,19 @@ impl Broker {
                     fresh: Some(KEY.topic_id),
                     shared_name: false,
                 },
-                settings: settings(startup.flush_policy),
+                settings: settings(FlushPolicy::Durable),
                 assignment,
                 vouched: false,
             })
             .unwrap();
         let mut broker = Self {
             id: startup.id,
-            incarnation: startup.incarnation,
             epoch: startup.epoch,
             partitions,
             slot,
             applied: startup.applied,
             out: Vec::new(),
-            trail: VecDeque::new(),
+            events: Vec::new(),
             storage: StorageQueue::default(),
             waiting: Vec::new(),
             fetchers: Fetchers::new(config()),
@@ -229,10 +162,8 @@ impl Broker {
             proposals: IsrProposals::default(),
             serving: Vec::new(),
             reads: 0,
-            draws: Draw(startup.incarnation * 7919 + 1),
+            draws: Draw(1),
             replicas: replicas.to_vec(),
-            planted: startup.planted,
-            keeps_start: false,
         };
         for record in brokers {
             broker.know(0, record);
@@ -279,7 +210,7 @@ impl Broker {
         let mut context = Context {
             now: now(ms),
             storage: &mut self.storage,
-            planted: self.planted,
+            planted: PlantedSet::NONE,
         };
         step(&mut self.partitions, &mut context, self.slot)
     }
@@ -296,7 +227,7 @@ impl Broker {
                 is_busy = true;
                 self.on_outcome(ms, disk, outcome);
             }
-            let (instant, planted) = (now(ms).instant, self.planted);
+            let (instant, planted) = (now(ms).instant, PlantedSet::NONE);
             let partition = self.partitions.get(self.slot).unwrap();
             let request = self
                 .fetchers
@@ -305,7 +236,7 @@ impl Broker {
                 is_busy = true;
                 self.out.push(match request {
                     FetcherRequest::Fetch(request) => Out::Fetch(leader, request),
-                    FetcherRequest::Offset(request) => Out::Offset(leader, request),
+                    FetcherRequest::Offset(request) => panic!("unexpected {request:?}"),
                 });
             }
             if let Some(request) = self.proposals.poll(instant, self.id, self.epoch) {
@@ -318,67 +249,49 @@ impl Broker {
         }
         self.partitions.flush(&mut self.storage);
         while let Some(op) = self.storage.pop() {
-            let is_sync = matches!(op.op, FileOp::Sync { .. });
             self.waiting.push((disk.tick, op));
-            self.out.push(Out::Storage { is_sync });
         }
     }
 
     fn on_action(&mut self, ms: u64, disk: &Disk, action: PartitionAction) {
         match action {
-            PartitionAction::Open => {}
+            PartitionAction::Open
+            | PartitionAction::LowerRecoveryPoint(_)
+            | PartitionAction::KeepLogStart
+            | PartitionAction::KeepHighWatermark => {}
             PartitionAction::Follow { leader } => self.fetchers.follow(self.slot, KEY, leader),
             PartitionAction::Unfollow => self.fetchers.unfollow(self.slot),
             PartitionAction::Ask => self.fetchers.wake(self.slot),
             PartitionAction::ProposeIsr(proposal) => {
                 self.proposals.submit(self.slot, KEY, proposal);
             }
-            PartitionAction::LowerRecoveryPoint(_) => self.out.push(Out::Lower),
-            PartitionAction::KeepLogStart => {
-                self.keeps_start = true;
-                self.out.push(Out::KeepStart);
-            }
-            PartitionAction::KeepHighWatermark => self.out.push(Out::KeepWatermark),
             PartitionAction::Serve => self.serve_again(ms, disk),
         }
     }
 
     fn on_outcome(&mut self, ms: u64, disk: &Disk, outcome: Outcome) {
         match outcome {
-            Outcome::Acknowledged(token, result) => {
-                self.out.push(Out::Acknowledged(token, result));
-            }
             Outcome::Read(id, result) => self.on_read(ms, disk, id, result),
             Outcome::Moved(_) | Outcome::Changed(_) => {
-                self.out.push(Out::Moved);
                 self.serve_again(ms, disk);
             }
             Outcome::RetentionDue(slot, start) => {
-                // The model's checkpoint of log starts is written at once; the disk's owner reads it back from here.
                 self.step(ms, |partitions, context, _| {
                     partitions.with(context, slot, |partition, log, effects| {
                         partition.delete_before(log, start, effects);
                     });
                 });
-                self.out.push(Out::Moved);
                 self.serve_again(ms, disk);
             }
             Outcome::SyncFailed(path, fault) => panic!("{path}: {fault}"),
             Outcome::Foreign(_, directory) => panic!("unexpected foreign directory: {directory:?}"),
-            Outcome::Lookup(..)
+            Outcome::Acknowledged(..)
+            | Outcome::Lookup(..)
             | Outcome::Opened(_)
             | Outcome::Closed(_)
             | Outcome::Unlinked(_) => {}
-            Outcome::Told(event) => self.note(ms, format!("{event:?}")),
+            Outcome::Told(event) => self.events.push(event),
         }
-    }
-
-    pub(super) fn note(&mut self, ms: u64, line: String) {
-        if self.trail.len() == 40 {
-            self.trail.pop_front();
-        }
-        self.trail
-            .push_back(format!("{ms} ms, {}: {line}", self.id));
     }
 
     /// Applies the next record of the metadata log.
@@ -433,42 +346,10 @@ impl Broker {
         taken
     }
 
-    /// Deletes records below an offset, as a DeleteRecords request does.
-    pub(super) fn delete_before(&mut self, ms: u64, disk: &Disk, offset: Offset) {
-        self.step(ms, |partitions, context, slot| {
-            partitions.with(context, slot, |partition, log, effects| {
-                partition.delete_before(log, offset, effects);
-            });
-        });
-        self.out.push(Out::Moved);
-        self.serve_again(ms, disk);
-        self.turn(ms, disk);
-    }
-
-    pub(super) fn truncate(&mut self, ms: u64, disk: &Disk) {
-        self.step(ms, |partitions, context, slot| {
-            partitions.with(context, slot, |partition, log, effects| {
-                partition.cut(log, effects);
-            });
-        });
-        self.out.push(Out::Moved);
-        self.turn(ms, disk);
-    }
-
     pub(super) fn start_is_durable(&mut self, ms: u64, disk: &Disk) {
-        self.keeps_start = false;
         self.step(ms, |partitions, context, slot| {
             partitions.with(context, slot, |partition, log, effects| {
                 partition.start_is_durable(log, effects);
-            });
-        });
-        self.turn(ms, disk);
-    }
-
-    pub(super) fn high_watermark_is_durable(&mut self, ms: u64, disk: &Disk) {
-        self.step(ms, |partitions, context, slot| {
-            partitions.with(context, slot, |partition, log, effects| {
-                partition.high_watermark_is_durable(log, effects);
             });
         });
         self.turn(ms, disk);
@@ -488,11 +369,6 @@ impl Broker {
                 });
             });
         }
-        self.turn(ms, disk);
-    }
-
-    pub(super) fn on_alter_failed(&mut self, ms: u64, disk: &Disk, number: u64) {
-        self.proposals.on_failed(now(ms).instant, number);
         self.turn(ms, disk);
     }
 
@@ -517,52 +393,9 @@ impl Broker {
         self.turn(ms, disk);
     }
 
-    pub(super) fn on_fetch_failed(&mut self, ms: u64, disk: &Disk, leader: NodeId, number: u64) {
-        if let Some(fetcher) = self.fetchers.fetcher(leader) {
-            fetcher.on_failed(now(ms).instant, number);
-        }
-        self.turn(ms, disk);
-    }
-
-    pub(super) fn on_leader_offset(
-        &mut self,
-        ms: u64,
-        disk: &Disk,
-        leader: NodeId,
-        number: u64,
-        response: Result<Offset, ErrorCode>,
-    ) {
-        let fetcher = self.fetchers.fetcher(leader);
-        if let Some((_, query)) = fetcher.and_then(|fetcher| fetcher.on_offset(number)) {
-            self.step(ms, |partitions, context, slot| {
-                partitions.with(context, slot, |partition, log, effects| {
-                    partition.on_leader_offset(log, query, response, effects);
-                });
-            });
-        }
-        self.turn(ms, disk);
-    }
-
-    /// Performs one operation of the disk: any whose file has no older one waiting.
-    pub(super) fn storage_step(&mut self, ms: u64, disk: &mut Disk, choice: u64) {
-        let older = |at: usize| {
-            let file = self.waiting[at].1.op.file();
-            let closes = matches!(self.waiting[at].1.op, FileOp::Close { .. });
-            let is_older = |op: &FileOp| match op {
-                // A driver keeps a file open until its fsync is done.
-                FileOp::Sync { files, .. } => {
-                    closes && files.iter().any(|target| Some(target.file) == file)
-                }
-                op => op.file() == file,
-            };
-            file.is_some() && self.waiting[..at].iter().any(|(_, op)| is_older(&op.op))
-        };
-        let choices: Vec<usize> = (0..self.waiting.len()).filter(|at| !older(*at)).collect();
-        if choices.is_empty() {
-            return;
-        }
-        let at = choices[usize::try_from(choice).unwrap() % choices.len()];
-        let (submitted, op) = self.waiting.remove(at);
+    /// Performs the oldest waiting operation.
+    pub(super) fn storage_step(&mut self, ms: u64, disk: &mut Disk) {
+        let (submitted, op) = self.waiting.remove(0);
         let result = disk.perform(&op.op, submitted);
         let id = op.id;
         self.step(ms, |partitions, context, _| {

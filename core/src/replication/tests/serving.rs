@@ -5,12 +5,12 @@ use bytes::Bytes;
 use crate::{
     ids::Offset,
     log::{FetchSlice, ReadError, ReadId, ReadOutcome, ReadRequest, tests::disk::Disk},
+    planted::PlantedSet,
     protocol::ErrorCode,
     replication::{
         EpochEnd, FetchClaim, FetchContext, FetchGrant, FetchRejection, FetchedPartition,
-        FollowerFetch, LeaderOffset, LeaderOffsetRequest, ReadPartition, Reader,
-        ReplicaFetchPartition, ReplicaFetchRequest, ReplicaFetchResponse, SessionError,
-        SessionRequest, TopicIdPartition,
+        FollowerFetch, ReadPartition, Reader, ReplicaFetchPartition, ReplicaFetchRequest,
+        ReplicaFetchResponse, SessionError, SessionRequest, TopicIdPartition,
     },
     storage::Part,
     time::Instant,
@@ -67,7 +67,7 @@ impl Broker {
                     error,
                     ..ReplicaFetchResponse::default()
                 };
-                self.out.push(Out::Fetched(peer, call.number, response));
+                self.out.push(Out::Fetched(call.number, response));
             }
         }
         self.serve_waiting(ms, disk);
@@ -144,7 +144,7 @@ impl Broker {
             fetch_offset: position.offset,
             last_fetched_epoch: position.last_fetched_epoch,
         };
-        let grant = self.partition().check_fetch(&claim, self.planted)?;
+        let grant = self.partition().check_fetch(&claim, PlantedSet::NONE)?;
         let limit = match grant {
             FetchGrant::Diverging(_) => None,
             FetchGrant::Read { limit } if is_noted => Some(limit),
@@ -155,7 +155,6 @@ impl Broker {
                     fetch_offset: position.offset,
                     log_start: position.log_start,
                 };
-                self.note(ms, format!("{fetch:?} in {:?}", position.leader_epoch));
                 self.step(ms, |partitions, context, slot| {
                     partitions.note_fetch(context, slot, &fetch).unwrap()
                 })?;
@@ -231,22 +230,7 @@ impl Broker {
             session_id: ended.session_id,
             partitions,
         };
-        self.out
-            .push(Out::Fetched(serving.peer, serving.number, response));
-    }
-
-    pub(super) fn on_offset(&self, request: &LeaderOffsetRequest) -> Result<Offset, ErrorCode> {
-        let partition = self.partition();
-        let known = Some(request.question.leader_epoch);
-        partition
-            .check_epoch(known, true)
-            .map_err(ErrorCode::from)?;
-        match request.question.which {
-            LeaderOffset::End => partition
-                .latest_offset(known, false, self.planted)
-                .map_err(ErrorCode::from),
-            LeaderOffset::Start => Ok(partition.log().start()),
-        }
+        self.out.push(Out::Fetched(serving.number, response));
     }
 }
 
