@@ -139,6 +139,7 @@ impl Net {
             incarnation: Uuid::from_random([seed; 16]),
             seed: [seed; 32],
         };
+        node.disk.kill();
         node.broker = Some(Broker::new(config, identity, self.now));
         self.drain(at);
         for (connection, listener) in [(CLIENT, 0), (REPLICA, 1)] {
@@ -193,7 +194,7 @@ impl Net {
             while let Some(output) = self.nodes[at].broker.as_mut().and_then(Broker::poll_output) {
                 match output {
                     Output::Storage(op) => {
-                        let result = self.nodes[at].disk.perform(op.op);
+                        let result = self.nodes[at].disk.run(op.op);
                         done.push(Completion { id: op.id, result });
                     }
                     Output::Send { connection, frame } => {

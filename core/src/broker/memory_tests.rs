@@ -102,7 +102,7 @@ impl Stalled {
             let Some(StorageOp { id, op }) = ops.pop_front() else {
                 return seen;
             };
-            let result = host.disk.perform(op);
+            let result = host.disk.run(op);
             host.broker
                 .handle(host.now, Input::Storage(Completion { id, result }));
         }

@@ -202,8 +202,7 @@ fn externally_written_cluster_id_is_preserved_verbatim() {
     // The last base64 digit has unused bits set.
     let text = "version=1\nnode.id=1\ncluster.id=MkU3OEVBNTcwNTJENDM2Qk\ndirectory.id=u8K8Zwj-6lyMeZW4dkhkFg\n";
     let mut disk = Disk::default();
-    disk.files
-        .insert("meta.properties".to_owned(), text.as_bytes().to_vec());
+    disk.put("meta.properties", text.as_bytes());
     let host = Host::start(disk, 1, &[]);
     assert!(host.events.contains(&Event::Ready), "{:?}", host.events);
 }
@@ -235,7 +234,7 @@ fn leader_epoch_from_the_future_is_corruption() {
     host.create_with("a", &[("flush.messages", "1000")]);
     host.produce("a", -1, &["old"]);
     let mut disk = host.kill();
-    disk.files.get_mut("a-0/00000000000000000000.log").unwrap()[EPOCH_AT] ^= 1;
+    disk.tamper("a-0/00000000000000000000.log", |bytes| bytes[EPOCH_AT] ^= 1);
     let mut host = Host::start(disk, 2, &[]);
     assert_eq!(host.produce("a", -1, &["first"]), (0, 0));
 }

@@ -35,19 +35,18 @@ fn cluster() -> Net {
 
 fn read(net: &Net, at: usize) -> StoppedNode {
     let mut scratch = net.nodes[at].disk.clone();
-    let meta = MetaProperties::parse(&scratch.files[META_PROPERTIES]).unwrap();
-    StoppedNode::read(meta, net.now, &mut |op| scratch.perform(op)).unwrap()
+    scratch.kill();
+    let meta = MetaProperties::parse(scratch.content(META_PROPERTIES).unwrap()).unwrap();
+    StoppedNode::read(meta, net.now, &mut |op| scratch.run(op)).unwrap()
 }
 
 fn apply(net: &mut Net, at: usize, changes: &[FileChange]) {
-    let files = &mut net.nodes[at].disk.files;
+    let disk = &mut net.nodes[at].disk;
     for change in changes {
         match change {
-            FileChange::Replace(path, content) => {
-                files.insert(path.relative().to_owned(), content.to_vec())
-            }
-            FileChange::Remove(path) => files.remove(path.relative()),
-        };
+            FileChange::Replace(path, content) => disk.put(path.relative(), content),
+            FileChange::Remove(path) => disk.remove(path.relative()),
+        }
     }
 }
 
@@ -86,8 +85,9 @@ fn voters(net: &Net, at: usize) -> Vec<(NodeId, Uuid)> {
 fn assert_whole(net: &mut Net, end: i64) {
     net.await_ready();
     net.run(20_000, |_| false);
-    let identities =
-        ALL.map(|at| MetaProperties::parse(&net.nodes[at].disk.files[META_PROPERTIES]).unwrap());
+    let identities = ALL.map(|at| {
+        MetaProperties::parse(net.nodes[at].disk.content(META_PROPERTIES).unwrap()).unwrap()
+    });
     for at in ALL {
         assert_eq!(
             voters(net, at),
@@ -210,7 +210,7 @@ fn two_old_disks_that_return_elect_no_leader_and_join_the_forced_quorum() {
     start(&mut net, &[0, 1]);
     assert_whole(&mut net, 1);
     assert!(!has_led(&net, 0) && !has_led(&net, 1));
-    let mut paths = net.nodes[0].disk.files.keys();
+    let mut paths = net.nodes[0].disk.paths().into_iter();
     assert!(paths.any(|path| path.starts_with("lost-0.") && path.contains("-stray/")));
 }
 
@@ -277,7 +277,7 @@ fn old_disk_keeps_a_replica_that_only_the_lost_metadata_assigned_to_it() {
     force(&mut net, 2, None);
     start(&mut net, &ALL);
     assert_whole(&mut net, 1);
-    let mut paths = net.nodes[0].disk.files.keys();
+    let mut paths = net.nodes[0].disk.paths().into_iter();
     assert!(
         paths.any(|path| path.starts_with("moved-0.")
             && path.ends_with("-stray/00000000000000000000.log"))
@@ -295,12 +295,12 @@ fn directory_without_a_topic_id_is_a_stray_only_if_a_partition_has_its_name() {
             &mut net.nodes[0].disk,
             FilePath::root(LogDirId(0)).join(name),
         );
-        disk.perform(FileOp::CreateDir { dir }).unwrap();
-        disk.files.insert(format!("{name}/0.log"), Vec::new());
+        disk.run(FileOp::CreateDir { dir }).unwrap();
+        disk.put(&format!("{name}/0.log"), b"");
     }
     start(&mut net, &[0]);
     net.run(15_000, |_| false);
-    let paths = net.nodes[0].disk.files.keys();
+    let paths = net.nodes[0].disk.paths().into_iter();
     let paths: Vec<_> = paths.filter(|it| it.starts_with("moved-")).collect();
     assert!(paths[0].starts_with("moved-0.") && paths[0].ends_with("-stray/0.log"));
     assert_eq!(paths[1..], ["moved-1/0.log"]);
@@ -408,23 +408,24 @@ fn first_identity_and_vote_are_written_again_after_their_fsync_failed() {
     for name in [META_PROPERTIES, "__cluster_metadata-0/quorum-state"] {
         // The page cache after the first start. A harmless edit tags content that never reaches the disk.
         let mut disk = Host::start(Disk::default(), 1, &[]).disk;
-        disk.files.retain(|path, _| {
-            path == META_PROPERTIES || path.contains('/') && !path.ends_with("synced-mark")
-        });
-        let file = disk.files.get_mut(name).unwrap();
+        for path in disk.paths() {
+            if path != META_PROPERTIES && (!path.contains('/') || path.ends_with("synced-mark")) {
+                disk.remove(&path);
+            }
+        }
         if name == META_PROPERTIES {
             // Another comment character: a start knows its own file from Kafka's by the length.
-            file[0] = b'!';
+            disk.tamper(name, |file| file[0] = b'!');
         } else {
-            file.push(b'\n');
+            disk.tamper(name, |file| file.push(b'\n'));
         }
-        let tagged = disk.files[name].clone();
+        let tagged = disk.content(name).unwrap().to_vec();
         let mut host = Host::start(disk, 2, &[]);
         host.create("orders");
         assert_eq!(host.produce("orders", -1, &["one"]), (0, 0));
         let mut disk = host.disk;
-        if disk.files[name] == tagged {
-            disk.files.insert(name.to_owned(), Vec::new());
+        if disk.content(name).unwrap() == tagged {
+            disk.put(name, b"");
         }
         let mut host = Host::start(disk, 3, &[]);
         assert!(
@@ -438,8 +439,9 @@ fn first_identity_and_vote_are_written_again_after_their_fsync_failed() {
 
 fn salvage(net: &Net, at: usize) -> Result<Plan, RecoverError> {
     let mut scratch = net.nodes[at].disk.clone();
-    let meta = MetaProperties::parse(&scratch.files[META_PROPERTIES]).unwrap();
-    salvage_metadata(meta, net.now, &mut |op| scratch.perform(op))
+    scratch.kill();
+    let meta = MetaProperties::parse(scratch.content(META_PROPERTIES).unwrap()).unwrap();
+    salvage_metadata(meta, net.now, &mut |op| scratch.run(op))
 }
 
 #[test]
@@ -448,9 +450,7 @@ fn node_that_set_its_metadata_log_aside_bootstraps_no_cluster() {
     outage(&mut net);
     net.nodes[0]
         .disk
-        .files
-        .get_mut("__cluster_metadata-0/quorum-state")
-        .unwrap()[20] ^= 1;
+        .tamper("__cluster_metadata-0/quorum-state", |bytes| bytes[20] ^= 1);
     for at in [1, 2] {
         net.nodes[at].disk = Disk::default();
     }
@@ -468,13 +468,11 @@ fn salvage_keeps_every_replica_of_a_lost_topic_and_suspends_retention() {
     net.create(0, "other");
     net.run(1_000, |_| false);
     outage(&mut net);
-    let log = net.nodes[0]
-        .disk
-        .files
-        .get_mut("__cluster_metadata-0/00000000000000000000.log")
-        .unwrap();
-    let at = log.windows(6).position(|it| it == b"orders").unwrap();
-    log[at] ^= 1;
+    let path = "__cluster_metadata-0/00000000000000000000.log";
+    net.nodes[0].disk.tamper(path, |log| {
+        let at = log.windows(6).position(|it| it == b"orders").unwrap();
+        log[at] ^= 1;
+    });
     let plan = salvage(&net, 0).unwrap();
     apply(&mut net, 0, plan.changes());
     start(&mut net, &ALL);

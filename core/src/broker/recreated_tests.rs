@@ -19,7 +19,7 @@ use crate::{
             wire::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic},
         },
     },
-    storage::{Completion, FilePath, Frame, LogDirId, Part, StorageOp},
+    storage::{Completion, FilePath, LogDirId, StorageOp},
     time::{Instant, Now, Timestamp},
 };
 
@@ -82,7 +82,7 @@ impl Machine {
                 match output {
                     Output::Storage(op) => self.waiting.push_back((self.disk.tick, op)),
                     Output::Send { frame, .. } => {
-                        let bytes = self.bytes(frame);
+                        let bytes = self.disk.bytes(frame);
                         self.sent.push_back(bytes);
                     }
                     Output::Event(event) => self.events.push(event),
@@ -102,18 +102,6 @@ impl Machine {
             let completion = Completion { id: op.id, result };
             self.broker.handle(self.now, Input::Storage(completion));
         }
-    }
-
-    fn bytes(&self, frame: Frame) -> Bytes {
-        let parts = match frame {
-            Frame::Whole(bytes) => return bytes,
-            Frame::Parts(parts) => parts,
-        };
-        let part = |part: Part| match part {
-            Part::Bytes(bytes) => bytes.to_vec(),
-            Part::File(range) => self.disk.range(range.file, range.at, range.len),
-        };
-        parts.into_iter().flat_map(part).collect::<Vec<u8>>().into()
     }
 
     fn round_trip<R: ClientRequest>(&mut self, version: i16, request: &R) -> R::Response {

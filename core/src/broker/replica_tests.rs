@@ -354,8 +354,8 @@ fn removed_replica_is_kept_if_the_others_fail_before_its_deletion() {
         let paths: Vec<_> = pair
             .host
             .disk
-            .files
-            .keys()
+            .paths()
+            .into_iter()
             .filter(|it| it.starts_with("orders-0"))
             .collect();
         assert!(paths.iter().all(|it| it.contains(suffix)), "{paths:?}");

@@ -1,11 +1,12 @@
 //! Tests a single broker on an in-memory disk without latency.
 
 use crate::protocol::test_requests::{create_topics_request, fetch_topic, metadata_topic};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use bytes::Bytes;
 
 use super::*;
+pub(super) use crate::log::tests::disk::Disk;
 use crate::{
     batch::{BatchBuilder, Compression, NewRecord},
     ids::{ConnectionId, NodeId, Uuid},
@@ -23,166 +24,13 @@ use crate::{
         },
         {self, ClientRequest, decode_response, encode_request},
     },
-    storage::{
-        Completion, DirEntry, EntryKind, FaultKind, FileId, FileOp, Frame, OpResult, Part,
-        StorageFault,
-    },
+    storage::{Completion, FileOp, FilePath, LogDirId},
     time::Timestamp,
 };
 
 pub(super) const CLIENT: ConnectionId = ConnectionId(1);
 /// A connection to the controller listener.
 pub(super) const CONTROLLER: ConnectionId = ConnectionId(2);
-
-/// Files by path; survives the broker.
-#[derive(Clone, Default)]
-pub(super) struct Disk {
-    pub(super) files: BTreeMap<String, Vec<u8>>,
-    dirs: std::collections::BTreeSet<String>,
-    open: BTreeMap<FileId, String>,
-    writes: usize,
-    syncs: usize,
-    /// Writes to paths with this prefix find no space.
-    pub(super) full: Option<&'static str>,
-}
-
-impl Disk {
-    pub(super) fn bytes(&mut self, frame: Frame) -> Bytes {
-        let parts = match frame {
-            Frame::Whole(bytes) => return bytes,
-            Frame::Parts(parts) => parts,
-        };
-        let mut whole = Vec::new();
-        for part in parts {
-            match part {
-                Part::Bytes(bytes) => whole.extend_from_slice(&bytes),
-                Part::File(range) => {
-                    let content = self.content(range.file);
-                    let from = range.at as usize;
-                    whole.extend_from_slice(&content[from..from + range.len as usize]);
-                }
-            }
-        }
-        Bytes::from(whole)
-    }
-
-    pub(super) fn perform(&mut self, op: FileOp) -> Result<OpResult, StorageFault> {
-        match op {
-            FileOp::List { dir } => Ok(OpResult::Listing(self.list(dir.relative())?)),
-            FileOp::CreateDir { dir } => {
-                self.dirs.insert(dir.relative().to_owned());
-                Ok(OpResult::Done)
-            }
-            FileOp::Open { file, path, create } => {
-                let path = path.relative().to_owned();
-                if !create && !self.files.contains_key(&path) {
-                    return Err(StorageFault::new(FaultKind::NotFound));
-                }
-                let len = self.files.entry(path.clone()).or_default().len() as u64;
-                self.open.insert(file, path);
-                Ok(OpResult::Opened { len })
-            }
-            FileOp::Write { file, at, data } => {
-                if self
-                    .full
-                    .is_some_and(|prefix| self.open[&file].starts_with(prefix))
-                {
-                    return Err(StorageFault::new(FaultKind::NoSpace));
-                }
-                self.writes += 1;
-                let content = self.content(file);
-                let end = at as usize + data.len();
-                content.resize(content.len().max(end), 0);
-                let bytes = [data.head.as_slice(), &data.body].concat();
-                content[at as usize..end].copy_from_slice(&bytes);
-                Ok(OpResult::Done)
-            }
-            FileOp::Read { file, at, len } => {
-                let content = self.content(file);
-                let from = content.len().min(at as usize);
-                let to = content.len().min(from + len as usize);
-                Ok(OpResult::Data(Bytes::copy_from_slice(&content[from..to])))
-            }
-            FileOp::Truncate { file, len } => {
-                self.content(file).resize(len as usize, 0);
-                Ok(OpResult::Done)
-            }
-            FileOp::Rename { from, to } => {
-                self.rename(from.relative(), to.relative());
-                Ok(OpResult::Done)
-            }
-            FileOp::Remove { path } => {
-                let gone = self.files.remove(path.relative());
-                gone.map(|_| OpResult::Done)
-                    .ok_or(StorageFault::new(FaultKind::NotFound))
-            }
-            FileOp::RemoveDir { dir } => {
-                let prefix = format!("{}/", dir.relative());
-                self.files.retain(|path, _| !path.starts_with(&prefix));
-                self.dirs.retain(|path| path != dir.relative());
-                Ok(OpResult::Done)
-            }
-            FileOp::Sync { .. } => {
-                self.syncs += 1;
-                Ok(OpResult::Done)
-            }
-            FileOp::Close { .. } => Ok(OpResult::Done),
-        }
-    }
-
-    pub(super) fn content(&mut self, file: FileId) -> &mut Vec<u8> {
-        let path = self.open[&file].clone();
-        self.files.entry(path).or_default()
-    }
-
-    fn list(&self, dir: &str) -> Result<Vec<DirEntry>, StorageFault> {
-        if !dir.is_empty() && !self.dirs.iter().any(|known| known == dir) {
-            return Err(StorageFault::new(FaultKind::NotFound));
-        }
-        let prefix = if dir.is_empty() {
-            String::new()
-        } else {
-            format!("{dir}/")
-        };
-        let inside = |path: &str| {
-            let name = path.strip_prefix(&prefix)?;
-            (!name.is_empty() && !name.contains('/')).then(|| name.to_owned())
-        };
-        let files = self.files.iter().filter_map(|(path, content)| {
-            let kind = EntryKind::File {
-                len: content.len() as u64,
-            };
-            Some(DirEntry {
-                name: inside(path)?,
-                kind,
-            })
-        });
-        let dirs = self.dirs.iter().filter_map(|path| {
-            Some(DirEntry {
-                name: inside(path)?,
-                kind: EntryKind::Dir,
-            })
-        });
-        Ok(files.chain(dirs).collect())
-    }
-
-    fn rename(&mut self, from: &str, to: &str) {
-        let prefix = format!("{from}/");
-        let moved = |path: &str| match path.strip_prefix(&prefix) {
-            Some(rest) => format!("{to}/{rest}"),
-            None if path == from => to.to_owned(),
-            None => path.to_owned(),
-        };
-        self.files = std::mem::take(&mut self.files)
-            .into_iter()
-            .map(|(path, c)| (moved(&path), c))
-            .collect();
-        self.dirs = self.dirs.iter().map(|path| moved(path)).collect();
-        for path in self.open.values_mut() {
-            *path = moved(path);
-        }
-    }
-}
 
 /// A broker, its disk and its recorded outputs.
 pub(super) struct Host {
@@ -219,7 +67,8 @@ impl Input {
 }
 
 impl Host {
-    pub(super) fn start(disk: Disk, seed: u8, properties: &[(&str, &str)]) -> Self {
+    pub(super) fn start(mut disk: Disk, seed: u8, properties: &[(&str, &str)]) -> Self {
+        disk.kill();
         let now = Now {
             instant: Instant::ORIGIN,
             wall: Timestamp::from_millis(1_700_000_000_000),
@@ -227,10 +76,7 @@ impl Host {
         let broker = lone_broker(now, seed, properties);
         let mut host = Self {
             broker,
-            disk: Disk {
-                open: BTreeMap::new(),
-                ..disk
-            },
+            disk,
             now,
             sent: VecDeque::new(),
             events: Vec::new(),
@@ -278,12 +124,12 @@ impl Host {
             while let Some(output) = self.broker.poll_output() {
                 match output {
                     Output::Storage(op) if matches!(op.op, FileOp::Sync { .. }) => {
-                        let result = self.disk.perform(op.op);
+                        let result = self.disk.run(op.op);
                         syncs.push(Completion { id: op.id, result });
                     }
                     Output::Storage(op) => {
                         let is_read = matches!(op.op, FileOp::Read { .. });
-                        let result = self.disk.perform(op.op);
+                        let result = self.disk.run(op.op);
                         let held = self.held.as_mut().filter(|_| is_read);
                         held.unwrap_or(&mut done)
                             .push(Completion { id: op.id, result });
@@ -516,7 +362,7 @@ pub(super) fn produce_request(topic: &str, acks: i16, values: &[&str]) -> Produc
 fn empty_directory_becomes_a_serving_broker() {
     let host = Host::start(Disk::default(), 1, &[]);
     assert!(host.events.contains(&Event::Ready), "{:?}", host.events);
-    assert!(host.disk.files.contains_key("meta.properties"));
+    assert!(host.disk.content("meta.properties").is_some());
 }
 
 #[test]
@@ -557,9 +403,9 @@ fn writes_that_end_together_share_a_sync() {
 fn first_start_that_died_over_its_meta_properties_is_repeated() {
     for torn in ["", "#\ncluster.id=x", "\0\0\0\0"] {
         let mut disk = Disk::default();
-        let content = torn.as_bytes().to_vec();
-        disk.files.insert("meta.properties".into(), content);
-        disk.dirs.insert("lost+found".into());
+        disk.put("meta.properties", torn.as_bytes());
+        let dir = FilePath::root(LogDirId(0)).join("lost+found");
+        disk.run(FileOp::CreateDir { dir }).unwrap();
         let host = Host::start(disk, 1, &[]);
         assert!(host.events.contains(&Event::Ready), "{:?}", host.events);
     }
@@ -569,14 +415,13 @@ fn first_start_that_died_over_its_meta_properties_is_repeated() {
 fn corrupt_meta_properties_is_restored_from_its_backup_or_rejected() {
     let host = Host::start(Disk::default(), 1, &[]);
     let mut disk = host.stop();
-    let content = disk.files.get_mut("meta.properties").unwrap();
-    let intact = content.clone();
-    content.truncate(20);
+    let intact = disk.content("meta.properties").unwrap().to_vec();
+    disk.tamper("meta.properties", |bytes| bytes.truncate(20));
     let mut disk = Host::start(disk, 2, &[]).stop();
-    assert_eq!(disk.files["meta.properties"], intact);
+    assert_eq!(disk.content("meta.properties").unwrap(), intact);
 
     for name in ["meta.properties", "meta.properties.backup"] {
-        disk.files.get_mut(name).unwrap().truncate(20);
+        disk.tamper(name, |bytes| bytes.truncate(20));
     }
     let host = Host::start(disk, 2, &[]);
     assert!(host.stopped);
@@ -592,10 +437,10 @@ fn produced_records_come_back_byte_for_byte_and_after_a_clean_restart_too() {
     assert_eq!(host.end_offset("orders"), 3);
     let before = host.fetch("orders", 0).unwrap();
     let disk = host.stop();
-    assert!(disk.files.contains_key(".kafka_cleanshutdown"));
+    assert!(disk.content(".kafka_cleanshutdown").is_some());
     let mut host = Host::start(disk, 2, &[]);
     assert!(
-        !host.disk.files.contains_key(".kafka_cleanshutdown"),
+        host.disk.content(".kafka_cleanshutdown").is_none(),
         "removed before the first write"
     );
     assert!(
@@ -651,7 +496,10 @@ fn recreated_topic_starts_empty_even_after_a_crash() {
     host.create("orders");
     assert_eq!(host.produce("orders", -1, &["a", "b"]), (0, 0));
     host.wait(61_000);
-    let checkpoint = &host.disk.files["recovery-point-offset-checkpoint"];
+    let checkpoint = host
+        .disk
+        .content("recovery-point-offset-checkpoint")
+        .unwrap();
     assert!(String::from_utf8_lossy(checkpoint).contains("orders 0 2"));
     let request = DeleteTopicsRequestData {
         topic_names: vec![KafkaString::from("orders".to_owned())],
@@ -663,13 +511,12 @@ fn recreated_topic_starts_empty_even_after_a_crash() {
     assert_eq!(host.produce("orders", -1, &["c"]), (0, 0));
     let mut host = Host::start(host.disk, 2, &[]);
     assert_eq!(host.end_offset("orders"), 1);
-    let left = host
-        .disk
-        .dirs
+    let names = host.disk.names(&FilePath::root(LogDirId(0)));
+    let left = names
         .iter()
         .filter(|dir| dir.starts_with("orders-0"))
         .count();
-    assert_eq!(left, 1, "{:?}", host.disk.dirs);
+    assert_eq!(left, 1, "{names:?}");
 }
 
 #[test]
@@ -702,8 +549,8 @@ fn killed_and_corrupted(corrupt: impl FnOnce(&mut Vec<u8>)) -> (Host, Vec<u8>) {
     for at in 0..3 {
         assert_eq!(host.produce("orders", -1, &["a"]), (0, at));
     }
-    corrupt(host.disk.files.get_mut(ORDERS_LOG).unwrap());
-    let left = host.disk.files[ORDERS_LOG].clone();
+    host.disk.tamper(ORDERS_LOG, corrupt);
+    let left = host.disk.content(ORDERS_LOG).unwrap().to_vec();
     (Host::start(host.disk, 2, &[]), left)
 }
 
@@ -716,7 +563,7 @@ fn corrupt_last_acknowledged_record_is_reported_and_not_truncated() {
         _ => None,
     });
     assert_eq!(offline, Some(last_batch(&left) as u64), "{:?}", host.events);
-    assert_eq!(host.disk.files[ORDERS_LOG], left);
+    assert_eq!(host.disk.content(ORDERS_LOG).unwrap(), left);
     let (host, left) = killed_and_corrupted(|log| log.truncate(last_batch(log)));
     assert!(
         host.events
@@ -725,7 +572,7 @@ fn corrupt_last_acknowledged_record_is_reported_and_not_truncated() {
         "{:?}",
         host.events
     );
-    assert_eq!(host.disk.files[ORDERS_LOG], left);
+    assert_eq!(host.disk.content(ORDERS_LOG).unwrap(), left);
 }
 
 #[test]

@@ -17,7 +17,7 @@ const LOG: &str = "orders-0/00000000000000000000.log";
 
 /// Returns the checkpointed high watermark of the only partition.
 fn saved(disk: &Disk) -> Option<i64> {
-    let text = std::str::from_utf8(disk.files.get(CHECKPOINT)?).unwrap();
+    let text = std::str::from_utf8(disk.content(CHECKPOINT)?).unwrap();
     let line = text.lines().find_map(|line| line.strip_prefix("orders 0 "));
     line.map(|offset| offset.parse().unwrap())
 }
@@ -31,13 +31,13 @@ fn log_that_lost_its_tail_goes_on_when_its_old_high_watermark_is_gone_from_the_d
     let mut ends = Vec::new();
     for at in 0..6 {
         assert_eq!(host.produce("orders", 1, &["a"]), (0, at));
-        ends.push(host.disk().files[LOG].len());
+        ends.push(host.disk().content(LOG).unwrap().len());
     }
     host.wait(6_000);
     assert_eq!(saved(host.disk()), Some(6));
 
     let mut disk = host.kill();
-    disk.files.get_mut(LOG).unwrap().truncate(ends[1]);
+    disk.tamper(LOG, |bytes| bytes.truncate(ends[1]));
     let mut host = Host::start(disk, 2, &[]);
     assert_eq!(host.produce("orders", 1, &["b"]), (0, 2));
     assert_eq!(saved(host.disk()), Some(2), "what was left of the old log");

@@ -38,8 +38,8 @@ fn unused_partitions_get_no_files() {
         );
         for path in host
             .disk()
-            .files
-            .keys()
+            .paths()
+            .into_iter()
             .filter(|path| path.starts_with(OFFSETS))
         {
             assert!(path.starts_with("__consumer_offsets-22/"), "{path}");
@@ -103,10 +103,8 @@ fn corrupt_log_is_never_served_in_part() {
     assert_eq!(host.commit("hello", 5), 0);
     assert_eq!(host.commit("hello", 6), 0);
     let mut disk = host.stop();
-    let segment = disk
-        .files
-        .get_mut("__consumer_offsets-22/00000000000000000000.log");
-    *segment.unwrap().last_mut().unwrap() ^= 1;
+    let segment = "__consumer_offsets-22/00000000000000000000.log";
+    disk.tamper(segment, |bytes| *bytes.last_mut().unwrap() ^= 1);
     let mut host = start(disk, 2);
     assert_eq!(host.committed("hello"), Err(NOT_COORDINATOR));
     assert_eq!(host.commit("g", 1), 0);

@@ -121,10 +121,11 @@ fn offset_committed_once_survives_compaction_and_a_restart() {
     }
     let logs = host
         .disk
-        .files
-        .iter()
-        .filter(|(name, _)| name.contains("__consumer_offsets") && name.ends_with(".log"));
-    let batches: usize = logs.map(|(_, log)| BatchIter::new(log, 0).count()).sum();
+        .paths()
+        .into_iter()
+        .filter(|name| name.contains("__consumer_offsets") && name.ends_with(".log"))
+        .map(|name| host.disk.content(&name).unwrap());
+    let batches: usize = logs.map(|log| BatchIter::new(log, 0).count()).sum();
     assert!(
         (4..60).contains(&batches),
         "{batches} of 120 batches are left"

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use crate::storage::{
-    DirEntry, EntryKind, FaultKind, FileId, FileOp, FilePath, OpResult, StorageFault,
+    DirEntry, EntryKind, FaultKind, FileId, FileOp, FilePath, Frame, LogDirId, OpResult, Part,
+    StorageFault,
 };
 
 #[derive(Clone, Debug)]
@@ -16,6 +17,8 @@ enum Change {
 
 #[derive(Clone, Debug, Default)]
 struct Inode {
+    /// The path under which it was last opened.
+    path: String,
     cache: Vec<u8>,
     durable: Vec<u8>,
     /// Changes that are not durable, with the tick of their completion.
@@ -53,12 +56,28 @@ pub(crate) enum Keep {
     Some(u64),
 }
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub(crate) struct Disk {
     inodes: Vec<Inode>,
     dirs: Vec<Dir>,
     open: BTreeMap<FileId, usize>,
+    /// The inode of each closed file, and the tick of its closing.
+    closed: BTreeMap<FileId, (usize, u64)>,
     pub(crate) tick: u64,
+    pub(crate) writes: usize,
+    pub(crate) syncs: usize,
+    /// Writes to paths with this prefix find no space.
+    pub(crate) full: Option<&'static str>,
+}
+
+impl Default for Disk {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+fn file_path(relative: &str) -> FilePath {
+    FilePath::root(LogDirId(0)).join(relative)
 }
 
 fn fault(kind: FaultKind) -> StorageFault {
@@ -96,8 +115,14 @@ fn apply_entry(entries: &mut BTreeMap<String, Node>, change: &EntryChange) {
 impl Disk {
     pub(crate) fn new() -> Self {
         Self {
+            inodes: Vec::new(),
             dirs: vec![Dir::default()],
-            ..Self::default()
+            open: BTreeMap::new(),
+            closed: BTreeMap::new(),
+            tick: 0,
+            writes: 0,
+            syncs: 0,
+            full: None,
         }
     }
 
@@ -126,6 +151,11 @@ impl Disk {
         Ok(&mut self.inodes[at])
     }
 
+    /// Performs an operation that was submitted just now.
+    pub(crate) fn run(&mut self, op: FileOp) -> Result<OpResult, StorageFault> {
+        self.perform(&op, self.tick)
+    }
+
     pub(crate) fn perform(
         &mut self,
         op: &FileOp,
@@ -138,6 +168,12 @@ impl Disk {
             FileOp::CreateDir { dir } => self.create_dir(dir),
             FileOp::Open { file, path, create } => self.open_file(*file, path, *create),
             FileOp::Write { file, at, data } => {
+                if let Some(prefix) = self.full
+                    && self.inode(*file)?.path.starts_with(prefix)
+                {
+                    return Err(fault(FaultKind::NoSpace));
+                }
+                self.writes += 1;
                 let mut bytes = data.head.as_slice().to_vec();
                 bytes.extend_from_slice(&data.body);
                 let at = usize::try_from(*at).unwrap();
@@ -182,7 +218,9 @@ impl Disk {
                 Ok(OpResult::Done)
             }
             FileOp::Close { file } => {
-                self.open.remove(file);
+                if let Some(inode) = self.open.remove(file) {
+                    self.closed.insert(*file, (inode, tick));
+                }
                 Ok(OpResult::Done)
             }
         }
@@ -245,6 +283,7 @@ impl Disk {
             self.open.insert(file, inode).is_none(),
             "file ids are never reused"
         );
+        self.inodes[inode].path = path.relative().to_owned();
         let len = u64::try_from(self.inodes[inode].cache.len()).unwrap();
         Ok(OpResult::Opened { len })
     }
@@ -255,8 +294,13 @@ impl Disk {
         dirs: &[FilePath],
         submitted: u64,
     ) -> Result<OpResult, StorageFault> {
+        self.syncs += 1;
         for target in files {
-            let inode = self.inode(target.file)?;
+            let inode = match self.closed.get(&target.file) {
+                // A driver keeps a file open for the fsyncs that are under way.
+                Some(&(inode, closed)) if closed > submitted => &mut self.inodes[inode],
+                _ => self.inode(target.file)?,
+            };
             let mut later = Vec::new();
             for (tick, change) in std::mem::take(&mut inode.unsynced) {
                 // An fsync only covers the changes that completed before it was submitted.
@@ -301,9 +345,36 @@ impl Disk {
         Ok(OpResult::Done)
     }
 
-    /// Closes all files, and discards the unsynced changes that `persist` does not select.
-    pub(crate) fn crash(&mut self, keep: Keep) {
+    /// Ends the process: the page cache stays.
+    pub(crate) fn kill(&mut self) {
         self.open.clear();
+        self.closed.clear();
+    }
+
+    /// A power loss that, unlike [`Keep::Some`], can keep a part of a write.
+    pub(crate) fn tear(&mut self, draw: &mut Draw) {
+        for inode in &mut self.inodes {
+            inode.unsynced.clear();
+            let Inode { cache, durable, .. } = inode;
+            let (from, is_append) = (durable.len(), cache.starts_with(durable));
+            let at = from + draw.roll(cache.len().saturating_sub(from) + 1);
+            match draw.roll(4) {
+                1 => durable.clone_from(cache),
+                2 if is_append => durable.extend_from_slice(&cache[from..at]),
+                // The length survives, but some of the bytes do not.
+                3 if is_append => {
+                    durable.clone_from(cache);
+                    durable[from..at].fill(0);
+                }
+                _ => {}
+            }
+        }
+        self.crash(Keep::Some(draw.next()));
+    }
+
+    /// Closes all files, and discards the unsynced changes that `keep` does not select.
+    pub(crate) fn crash(&mut self, keep: Keep) {
+        self.kill();
         let mut rng = match keep {
             Keep::All => return,
             Keep::None => None,
@@ -355,17 +426,90 @@ impl Disk {
 
     /// Durably replaces a file's content, or removes the file if `bytes` is `None`.
     pub(crate) fn overwrite(&mut self, path: &FilePath, bytes: Option<Vec<u8>>) {
+        match bytes {
+            Some(bytes) => self.tamper(path.relative(), |content| *content = bytes),
+            None => self.remove(path.relative()),
+        }
+    }
+
+    /// Durably changes a file.
+    pub(crate) fn tamper(&mut self, path: &str, change: impl FnOnce(&mut Vec<u8>)) {
+        let at = self.find(path, |dir| &dir.cache);
+        let inode = &mut self.inodes[at.unwrap_or_else(|| panic!("no file {path}"))];
+        change(&mut inode.cache);
+        inode.durable.clone_from(&inode.cache);
+        inode.unsynced.clear();
+    }
+
+    /// Durably creates or replaces a file.
+    pub(crate) fn put(&mut self, path: &str, bytes: &[u8]) {
+        let node = Node::File(self.inodes.len());
+        self.inodes.push(Inode::default());
+        self.force_entry(path, |name| EntryChange::Link(name, node));
+        self.tamper(path, |content| content.extend_from_slice(bytes));
+    }
+
+    /// Durably removes a file.
+    pub(crate) fn remove(&mut self, path: &str) {
+        self.force_entry(path, EntryChange::Unlink);
+    }
+
+    fn force_entry(&mut self, path: &str, change: impl FnOnce(String) -> EntryChange) {
+        let path = file_path(path);
         let dir = self.dir(&path.parent()).unwrap();
-        let Some(bytes) = bytes else {
-            self.dirs[dir].cache.remove(path.name());
-            self.dirs[dir].durable.remove(path.name());
-            return;
+        let change = change(path.name().to_owned());
+        apply_entry(&mut self.dirs[dir].cache, &change);
+        apply_entry(&mut self.dirs[dir].durable, &change);
+    }
+
+    fn find(&self, path: &str, entries: fn(&Dir) -> &BTreeMap<String, Node>) -> Option<usize> {
+        let child = |node, name| match node {
+            Node::Dir(dir) => entries(&self.dirs[dir]).get(name).copied(),
+            Node::File(_) => None,
         };
-        let Some(Node::File(inode)) = self.dirs[dir].cache.get(path.name()) else {
-            panic!("no file {path}");
+        match path.split('/').try_fold(Node::Dir(0), child)? {
+            Node::File(inode) => Some(inode),
+            Node::Dir(_) => None,
+        }
+    }
+
+    pub(crate) fn content(&self, path: &str) -> Option<&[u8]> {
+        Some(&self.inodes[self.find(path, |dir| &dir.cache)?].cache)
+    }
+
+    pub(crate) fn durable_content(&self, path: &str) -> Option<&[u8]> {
+        Some(&self.inodes[self.find(path, |dir| &dir.durable)?].durable)
+    }
+
+    /// Returns the paths of all files.
+    pub(crate) fn paths(&self) -> Vec<String> {
+        self.paths_in("")
+    }
+
+    /// Returns the paths of the files below a directory, in order of name.
+    pub(crate) fn paths_in(&self, dir: &str) -> Vec<String> {
+        let dir = file_path(dir);
+        let below = |name: &String| {
+            let path = dir.join(name);
+            match self.dir(&path) {
+                Some(_) => self.paths_in(path.relative()),
+                None => vec![path.relative().to_owned()],
+            }
         };
-        self.inodes[*inode].cache.clone_from(&bytes);
-        self.inodes[*inode].durable = bytes;
+        self.names(&dir).iter().flat_map(below).collect()
+    }
+
+    /// Returns a frame as its receiver gets it.
+    pub(crate) fn bytes(&self, frame: Frame) -> Bytes {
+        let parts = match frame {
+            Frame::Whole(bytes) => return bytes,
+            Frame::Parts(parts) => parts,
+        };
+        let parts = parts.into_iter().map(|part| match part {
+            Part::Bytes(bytes) => bytes.to_vec(),
+            Part::File(range) => self.range(range.file, range.at, range.len),
+        });
+        parts.collect::<Vec<_>>().concat().into()
     }
 
     /// Reads a file range, as a driver does when it sends a fetch response.
@@ -381,6 +525,16 @@ impl Disk {
 pub(crate) struct Draw(pub(crate) u64);
 
 impl Draw {
+    pub(crate) fn new(seed: u64) -> Self {
+        Self(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1)
+    }
+
+    /// Returns an index below `len`, or 0 if there is none.
+    pub(crate) fn roll(&mut self, len: usize) -> usize {
+        self.next();
+        usize::try_from(self.0 >> 33).unwrap() % len.max(1)
+    }
+
     pub(crate) fn next(&mut self) -> u64 {
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;

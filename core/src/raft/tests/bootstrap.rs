@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use crate::{
     ids::{Epoch, NodeId, Uuid},
+    log::tests::disk::Keep,
     protocol::ErrorCode,
     raft::{
         AppendError, LogPosition, PeerRequest, RaftConfig, RaftEvent, ReplicaKey, VoteRequest,
@@ -231,7 +232,7 @@ fn close_makes_everything_durable_and_takes_nothing_more() {
     let point = host.raft.recovery_point();
     assert_eq!(point, host.raft.probe().log_end);
     host.end(&mut world);
-    world.disk.power_loss_total();
+    world.disk.crash(Keep::None);
     let mut clean = config();
     clean.clean = true;
     clean.recovery_point = point;

@@ -1,6 +1,6 @@
 //! Tests on-disk corruption: the replica repairs it, continues or fails with a specific error, and emits only committed records.
 
-use crate::{raft::RaftConfig, storage::FaultKind};
+use crate::{log::tests::disk::Keep, raft::RaftConfig, storage::FaultKind};
 
 use super::host::{DIRECTORY, Host, World, config};
 
@@ -48,7 +48,7 @@ fn fails_to_start(world: &mut World, what: &str) -> bool {
 fn no_corrupt_byte_in_the_directory_loses_or_changes_a_committed_record() {
     let world = used_directory();
     let mut failures = 0;
-    for file in world.disk.files(DIRECTORY) {
+    for file in world.disk.paths_in(DIRECTORY) {
         for at in 0..world.disk.durable_content(&file).map_or(0, <[u8]>::len) {
             let mut corrupt = world.clone();
             corrupt.disk.tamper(&file, |bytes| bytes[at] ^= 0x21);
@@ -61,7 +61,7 @@ fn no_corrupt_byte_in_the_directory_loses_or_changes_a_committed_record() {
 #[test]
 fn no_truncated_or_missing_file_loses_or_changes_a_committed_record() {
     let world = used_directory();
-    for file in world.disk.files(DIRECTORY) {
+    for file in world.disk.paths_in(DIRECTORY) {
         let len = world.disk.durable_content(&file).map_or(0, <[u8]>::len);
         for keep in (0..len).step_by(7) {
             let mut truncated = world.clone();
@@ -82,8 +82,8 @@ fn flushed_offset_is_durable_a_second_after_the_last_append() {
     host.settle(&mut world);
     host.pass(&mut world, 1_000);
     host.end(&mut world);
-    world.disk.power_loss_total();
-    let segments = world.disk.files(DIRECTORY);
+    world.disk.crash(Keep::None);
+    let segments = world.disk.paths_in(DIRECTORY);
     let segment = segments.iter().rfind(|name| name.ends_with(".log"));
     let segment = segment.expect("a segment");
     world.disk.tamper(segment, |bytes| {

@@ -1,15 +1,13 @@
 //! Crashes, power losses and failing storage at every operation of bootstrap, appends, snapshots and restarts.
 
 use crate::{
+    log::tests::disk::Keep,
     raft::{RaftConfig, StoredLog},
     storage::{AtomicFile, Completion, FaultKind, Owner, StorageOp, StorageQueue},
     time::{Instant, Now, Timestamp},
 };
 
-use super::{
-    disk::SyncScope,
-    host::{Host, World, config},
-};
+use super::host::{Host, World, config};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum End {
@@ -65,8 +63,8 @@ fn end(world: &mut World, mut host: Host, end: End) {
     host.end(world);
     match end {
         End::Kill => world.disk.kill(),
-        End::Power => world.disk.power_loss(&mut world.dice),
-        End::TotalPowerLoss => world.disk.power_loss_total(),
+        End::Power => world.disk.tear(&mut world.dice),
+        End::TotalPowerLoss => world.disk.crash(Keep::None),
     }
 }
 
@@ -79,7 +77,7 @@ fn recovers(world: &mut World, config: &RaftConfig) {
         assert_eq!(host.fatal, None);
         world.check_acknowledged(&host);
         host.end(world);
-        world.disk.power_loss(&mut world.dice);
+        world.disk.tear(&mut world.dice);
     }
 }
 
@@ -141,7 +139,7 @@ fn replica_whose_storage_fails_stops_by_name_and_loses_nothing() {
                 assert!(message.len() > 20, "{message}");
             }
             host.end(&mut world);
-            world.disk.power_loss(&mut world.dice);
+            world.disk.tear(&mut world.dice);
             recovers(&mut world, &small());
             if !was_hit {
                 break;
@@ -174,7 +172,7 @@ fn hunt(bug: crate::planted::Planted) -> Option<String> {
             world.planted = crate::planted::PlantedSet::only(bug);
             let (host, is_early) = live(&mut world, small(), ops, None);
             drop(host);
-            world.disk.power_loss_total();
+            world.disk.crash(Keep::None);
             if let Err(shown) = verdict(&mut world) {
                 return Some(shown);
             }
@@ -222,7 +220,7 @@ fn force(world: &mut World) {
         wall: Timestamp::from_millis(0),
     };
     let mut scratch = world.disk.clone();
-    let mut perform = |op| scratch.run(op, SyncScope::default());
+    let mut perform = |op| scratch.run(op);
     let log = StoredLog::read(now, &mut perform).unwrap();
     let voter = log.voters.iter().next().unwrap().clone();
     let (path, content) = log
@@ -231,8 +229,7 @@ fn force(world: &mut World) {
     let mut storage = StorageQueue::default();
     let mut file = AtomicFile::start(&mut storage, Owner(1), path, content);
     while let Some(StorageOp { id, op }) = storage.pop() {
-        let sync_scope = world.disk.sync_scope(&op);
-        let result = world.disk.run(op, sync_scope);
+        let result = world.disk.run(op);
         if file.awaits(id) {
             file.on_completion(&mut storage, Completion { id, result })
                 .unwrap();

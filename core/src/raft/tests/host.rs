@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use crate::{
     ids::{Epoch, NodeId, Offset, Uuid},
+    log::tests::disk::{Disk, Draw},
     planted::PlantedSet,
     protocol::ErrorCode,
     raft::{
@@ -20,8 +21,6 @@ use crate::{
     time::{Instant, Now, Timestamp},
 };
 
-use super::disk::{Dice, Disk, SyncScope};
-
 pub(super) const DIRECTORY: &str = "__cluster_metadata-0";
 pub(super) const CLUSTER: &str = "this-cluster";
 pub(super) const NODE: NodeId = NodeId(1);
@@ -31,7 +30,7 @@ const OWNER: Owner = Owner(7);
 #[derive(Clone, Debug)]
 pub(super) struct World {
     pub(super) disk: Disk,
-    pub(super) dice: Dice,
+    pub(super) dice: Draw,
     pub(super) node: NodeId,
     pub(super) directory: Uuid,
     pub(super) now_ms: u64,
@@ -68,7 +67,7 @@ struct Queued {
     id: OpId,
     op: FileOp,
     key: Option<String>,
-    sync_scope: SyncScope,
+    submitted: u64,
     depth: usize,
 }
 
@@ -97,7 +96,7 @@ impl World {
     pub(super) fn new(seed: u64) -> Self {
         Self {
             disk: Disk::default(),
-            dice: Dice::new(seed),
+            dice: Draw::new(seed),
             node: NODE,
             directory: Uuid([7; 16]),
             now_ms: 1_000,
@@ -109,6 +108,7 @@ impl World {
 
     /// Starts an incarnation; nothing is performed yet.
     pub(super) fn start(&mut self, config: RaftConfig) -> Host {
+        self.disk.kill();
         let local = LocalReplica {
             key: ReplicaKey {
                 id: self.node,
@@ -177,7 +177,7 @@ impl Host {
             return false;
         };
         let is_sync = matches!(queued.op, FileOp::Sync { .. });
-        let result = self.perform(world, queued.op, queued.sync_scope);
+        let result = self.perform(world, queued.op, queued.submitted);
         let id = queued.id;
         self.depth = queued.depth + usize::from(is_sync);
         if id.owner == OWNER {
@@ -190,7 +190,7 @@ impl Host {
     /// Performs one operation and ends before its completion is handed in.
     pub(super) fn step_unseen(&mut self, world: &mut World) {
         if let Some(queued) = self.take(world) {
-            let _ = self.perform(world, queued.op, queued.sync_scope);
+            let _ = self.perform(world, queued.op, queued.submitted);
         }
     }
 
@@ -281,12 +281,12 @@ impl Host {
         &mut self,
         world: &mut World,
         op: FileOp,
-        sync_scope: SyncScope,
+        submitted: u64,
     ) -> Result<OpResult, StorageFault> {
         self.performed += 1;
         match self.fail_at {
             Some((at, kind)) if at == self.performed => Err(StorageFault::new(kind)),
-            _ => world.disk.run(op, sync_scope),
+            _ => world.disk.perform(&op, submitted),
         }
     }
 
@@ -305,7 +305,7 @@ impl Host {
             let key = ordering_key(&mut self.paths, &submitted.op);
             self.queue.push(Queued {
                 id: submitted.id,
-                sync_scope: world.disk.sync_scope(&submitted.op),
+                submitted: world.disk.tick,
                 op: submitted.op,
                 key,
                 depth: self.depth,

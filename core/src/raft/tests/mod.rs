@@ -3,7 +3,6 @@
 mod bootstrap;
 mod corruption;
 mod crash;
-mod disk;
 mod host;
 mod quorum;
 mod snapshots;

@@ -26,7 +26,7 @@ fn append_many(host: &mut Host, world: &mut World, records: usize) {
 }
 
 fn names(world: &World, suffix: &str) -> Vec<String> {
-    let mut names = world.disk.files(DIRECTORY);
+    let mut names = world.disk.paths_in(DIRECTORY);
     names.retain(|name| name.ends_with(suffix));
     names
 }

@@ -2,10 +2,10 @@
 
 use crate::{
     ids::{Epoch, Uuid},
+    log::tests::disk::Disk,
     raft::{
-        CallId, LogPosition, PeerRequest, RaftEvent, VoteRequest,
-        quorum_state::ElectionState,
-        tests::{disk::Disk, host::DIRECTORY},
+        CallId, LogPosition, PeerRequest, RaftEvent, VoteRequest, quorum_state::ElectionState,
+        tests::host::DIRECTORY,
     },
 };
 

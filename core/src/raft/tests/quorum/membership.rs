@@ -2,7 +2,8 @@
 
 use crate::{
     ids::{Epoch, Uuid},
-    raft::{Voter, VoterSet, tests::disk::Disk},
+    log::tests::disk::Disk,
+    raft::{Voter, VoterSet},
 };
 
 use super::{End, Quorum};

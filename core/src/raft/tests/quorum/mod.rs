@@ -1,14 +1,11 @@
-//! Simulates a quorum deterministically, with failing disks and a network that drops, delays, duplicates and reorders messages.
+//! Simulates a quorum deterministically, for scripted crashes and partitions. The network delays and reorders messages.
 
 mod elections;
 mod membership;
 mod model;
-#[cfg(feature = "planted-bugs")]
-mod mutants;
 mod node;
 mod replication;
 mod snapshots;
-mod swarm;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,29 +13,14 @@ use bytes::Bytes;
 
 use crate::{
     ids::{Epoch, NodeId},
+    log::tests::disk::{Draw, Keep},
     planted::PlantedSet,
     raft::{CallId, LinkLost, PeerReply, PeerRequest, RaftConfig, ReplyBody, Voter, VoterSet},
 };
 
-use super::{disk::Dice, host::check};
+use super::host::check;
 use model::ReferenceModel;
 use node::{Incarnation, Node, Outcome, StepContext};
-
-/// The network's faults.
-#[derive(Clone, Debug)]
-struct Net {
-    /// One in how many messages is lost; 0 for none.
-    lose: usize,
-    /// One in how many is delivered twice.
-    repeat: usize,
-    delay_us: usize,
-    /// One in how many takes very long.
-    stray: usize,
-    /// One in how many voters loses power right after a Vote request, and restarts immediately.
-    strike: usize,
-    /// The partitioned links, by direction.
-    block_link: BTreeSet<(NodeId, NodeId)>,
-}
 
 #[derive(Clone, Debug)]
 enum Message {
@@ -56,11 +38,12 @@ enum End {
 #[derive(Debug)]
 struct Quorum {
     nodes: Vec<Node>,
-    net: Net,
+    /// The partitioned links, by direction.
+    blocked: BTreeSet<(NodeId, NodeId)>,
     messages: BTreeMap<(u64, u64), Message>,
     sent: u64,
     now_us: u64,
-    dice: Dice,
+    dice: Draw,
     planted: PlantedSet,
     model: ReferenceModel,
     appended: u32,
@@ -85,18 +68,11 @@ impl Quorum {
             .collect();
         Self {
             nodes,
-            net: Net {
-                lose: 0,
-                repeat: 0,
-                delay_us: 2_000,
-                stray: 0,
-                strike: 0,
-                block_link: BTreeSet::new(),
-            },
+            blocked: BTreeSet::new(),
             messages: BTreeMap::new(),
             sent: 0,
             now_us: 1_000_000,
-            dice: Dice::new(seed + 1),
+            dice: Draw::new(seed + 1),
             planted: PlantedSet::NONE,
             model: ReferenceModel::default(),
             appended: 0,
@@ -145,8 +121,8 @@ impl Quorum {
         node.live = None;
         match end {
             End::Kill => node.disk.kill(),
-            End::Power => node.disk.power_loss(&mut self.dice),
-            End::TotalPowerLoss => node.disk.power_loss_total(),
+            End::Power => node.disk.tear(&mut self.dice),
+            End::TotalPowerLoss => node.disk.crash(Keep::None),
         }
     }
 
@@ -214,8 +190,7 @@ impl Quorum {
         let (from, to) = match &message {
             Message::Request(from, to, ..) | Message::Reply(from, to, ..) => (*from, *to),
         };
-        let rolls = |dice: &mut Dice, one_in: usize| one_in > 0 && dice.roll(one_in) == 0;
-        if self.net.block_link.contains(&(from, to)) || rolls(&mut self.dice, self.net.lose) {
+        if self.blocked.contains(&(from, to)) {
             // The sender may notice, or not.
             if let Message::Request(from, to, call, _) = message
                 && self.dice.roll(2) == 0
@@ -224,17 +199,11 @@ impl Quorum {
             }
             return;
         }
-        if rolls(&mut self.dice, self.net.repeat) {
-            self.put(message.clone());
-        }
         self.put(message);
     }
 
     fn put(&mut self, message: Message) {
-        let mut delay = 50 + self.dice.roll(self.net.delay_us);
-        if self.net.stray > 0 && self.dice.roll(self.net.stray) == 0 {
-            delay += self.dice.roll(4_000_000);
-        }
+        let delay = 50 + self.dice.roll(2_000);
         self.sent += 1;
         let at = self.now_us + delay as u64;
         self.messages.insert((at, self.sent), message);
@@ -245,14 +214,9 @@ impl Quorum {
         match message {
             Message::Request(from, to, call, request) => {
                 if self.is_up(index(to)) {
-                    let is_vote = matches!(&request, PeerRequest::Vote(vote) if !vote.is_pre_vote);
                     self.act(index(to), |node, moment| {
                         node.take_request(moment, (from, call), request)
                     });
-                    if is_vote && self.net.strike > 0 && self.dice.roll(self.net.strike) == 0 {
-                        self.end(index(to), End::Power);
-                        self.start(index(to));
-                    }
                 } else {
                     self.put(Message::Reply(to, from, call, Err(LinkLost)));
                 }
@@ -269,19 +233,11 @@ impl Quorum {
         let node = (1..=self.nodes.len())
             .filter_map(|id| Some((self.nodes[id - 1].next_at()?, id)))
             .min();
-        let paused = |to: &NodeId| self.nodes[usize::try_from(to.0).unwrap() - 1].paused_until;
         match (message, node) {
             (Some(at), node) if at <= until_us && node.is_none_or(|(next, _)| at <= next) => {
                 let (_, message) = self.messages.pop_first().expect("it is there");
                 self.now_us = self.now_us.max(at);
-                let (Message::Request(_, to, ..) | Message::Reply(_, to, ..)) = &message;
-                let wake = paused(to);
-                if wake > self.now_us {
-                    self.sent += 1;
-                    self.messages.insert((wake, self.sent), message);
-                } else {
-                    self.deliver(message);
-                }
+                self.deliver(message);
                 true
             }
             (_, Some((at, id))) if at <= until_us => {
@@ -328,11 +284,11 @@ impl Quorum {
 
     fn block_link(&mut self, from: usize, to: usize) {
         let pair = [from, to].map(|id| self.nodes[id - 1].key.id);
-        self.net.block_link.insert((pair[0], pair[1]));
+        self.blocked.insert((pair[0], pair[1]));
     }
 
     fn heal(&mut self) {
-        self.net.block_link.clear();
+        self.blocked.clear();
     }
 
     fn epoch(&self) -> Epoch {

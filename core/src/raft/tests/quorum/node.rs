@@ -6,16 +6,16 @@ use bytes::Bytes;
 
 use crate::{
     ids::{NodeId, Offset, Uuid},
+    log::tests::disk::{Disk, Draw},
     planted::PlantedSet,
     raft::{
         CallId, LocalReplica, PeerReply, PeerRequest, PeerTicket, Raft, RaftConfig, RaftContext,
         RaftEvent, RaftProbe, ReplicaKey, ReplyBody, VoteRequest,
     },
-    storage::{Completion, FileId, FileOp, LogDirId, OpId, OpResult, Owner, Part, StorageQueue},
+    storage::{Completion, FileId, FileOp, LogDirId, OpId, Owner, Part, StorageQueue},
     time::{Instant, Now, Timestamp},
 };
 
-use super::super::disk::{Dice, Disk, SyncScope};
 use super::super::host::{DIRECTORY, ordering_key};
 
 const OWNER: Owner = Owner(7);
@@ -30,7 +30,6 @@ pub(super) struct Node {
     pub(super) cluster_id: Option<String>,
     pub(super) live: Option<Box<Incarnation>>,
     pub(super) incarnations: u64,
-    pub(super) paused_until: u64,
     /// How much longer than usual a sync of the log takes.
     pub(super) log_sync_us: u64,
     pub(super) seed: u64,
@@ -70,7 +69,7 @@ struct Queued {
     id: OpId,
     op: FileOp,
     key: Option<String>,
-    sync_scope: SyncScope,
+    submitted: u64,
     ready_at: u64,
 }
 
@@ -83,7 +82,7 @@ pub(super) struct Outcome {
 
 pub(super) struct StepContext<'a> {
     pub(super) now_us: u64,
-    pub(super) dice: &'a mut Dice,
+    pub(super) dice: &'a mut Draw,
     pub(super) planted: PlantedSet,
 }
 
@@ -99,13 +98,13 @@ impl Node {
             cluster_id: None,
             live: None,
             incarnations: 0,
-            paused_until: 0,
             log_sync_us: 0,
             seed,
         }
     }
 
     pub(super) fn start(&mut self, moment: &mut StepContext<'_>) -> Outcome {
+        self.disk.kill();
         self.incarnations += 1;
         let mut config = self.config.clone();
         config.cluster_id.clone_from(&self.cluster_id);
@@ -157,7 +156,7 @@ impl Node {
         }
         while let Some((ticket, reply)) = live.raft.poll_reply() {
             let requested = live.tickets.remove(&ticket).expect("one reply per request");
-            let reply = read_files(&mut self.disk, reply);
+            let reply = read_files(&self.disk, reply);
             outcome.replies.push((requested, reply));
         }
         live.submit(&self.disk, moment, self.log_sync_us);
@@ -189,8 +188,7 @@ impl Node {
         let live = self.live.as_ref()?;
         let storage = live.first_ready().map(|at| live.queue[at].ready_at);
         let deadline = live.raft.deadline().map(|due| due.as_nanos() / 1_000);
-        let next = storage.into_iter().chain(deadline).min()?;
-        Some(next.max(self.paused_until))
+        storage.into_iter().chain(deadline).min()
     }
 
     /// Completes the next operation or fires the next timer.
@@ -205,7 +203,7 @@ impl Node {
             return self.call(moment, |raft, cx| raft.on_timeout(cx));
         };
         let queued = live.queue.remove(at);
-        let result = self.disk.run(queued.op, queued.sync_scope);
+        let result = self.disk.perform(&queued.op, queued.submitted);
         let id = queued.id;
         if id.owner != OWNER {
             return Outcome::default();
@@ -217,8 +215,7 @@ impl Node {
 
     /// Returns the batches that are durable here, as epoch and end of each, and the end of the latest durable snapshot.
     pub(super) fn durable_log(&self) -> (Vec<(crate::ids::Epoch, Offset)>, Offset) {
-        let mut files = self.disk.files(DIRECTORY);
-        files.sort();
+        let files = self.disk.paths_in(DIRECTORY);
         let mut batches = Vec::new();
         let mut snapshot = 0;
         for path in files {
@@ -309,7 +306,7 @@ impl Incarnation {
             };
             self.queue.push(Queued {
                 id: submitted.id,
-                sync_scope: disk.sync_scope(&submitted.op),
+                submitted: disk.tick,
                 op: submitted.op,
                 key,
                 ready_at: moment.now_us + takes_us as u64 + held_us,
@@ -345,21 +342,13 @@ impl Incarnation {
 }
 
 /// Reads the ranges of files in a reply, as a link does when it sends them.
-fn read_files(disk: &mut Disk, mut reply: PeerReply) -> PeerReply {
+fn read_files(disk: &Disk, mut reply: PeerReply) -> PeerReply {
     if let ReplyBody::Fetch(fetch) = &mut reply.body
         && let crate::raft::FetchOutcome::Records(parts) = &mut fetch.news
     {
         for part in parts {
             if let Part::File(range) = part {
-                let op = FileOp::Read {
-                    file: range.file,
-                    at: range.at,
-                    len: range.len,
-                };
-                let read = disk.run(op, SyncScope::default()).map(OpResult::into_data);
-                let bytes = read.expect("a readable file range");
-                assert_eq!(bytes.len(), range.len as usize, "a range is whole");
-                *part = Part::Bytes(bytes);
+                *part = Part::Bytes(disk.range(range.file, range.at, range.len).into());
             }
         }
     }

@@ -161,3 +161,46 @@ fn idle_quorum_sends_a_few_messages_a_second() {
     let sent = quorum.sent - before;
     assert!(sent <= 100, "{sent} messages in ten idle seconds");
 }
+
+/// These bugs also affect partitions, so the drill can find them without the quorum's part.
+#[cfg(feature = "planted-bugs")]
+mod planted {
+    use super::*;
+    use crate::planted::{Planted, PlantedSet};
+
+    fn settled_with(bug: Planted) -> (Quorum, usize) {
+        let mut quorum = Quorum::bootstrapped(1, 3, 0);
+        quorum.assert_settles(3_000);
+        quorum.planted = PlantedSet::only(bug);
+        let leader = quorum.leader().unwrap();
+        (quorum, leader)
+    }
+
+    #[test]
+    fn replicas_counted_before_their_sync_are_caught() {
+        let (mut quorum, leader) = settled_with(Planted::B33);
+        for follower in (1..=3).filter(|id| *id != leader) {
+            quorum.at(follower).log_sync_us = 500_000;
+        }
+        assert!(quorum.append(leader));
+        quorum.run(1_000);
+        assert_eq!(quorum.model.violation.unwrap().0, "CommitRule");
+    }
+
+    #[test]
+    fn truncation_to_the_own_high_watermark_is_caught() {
+        let (mut quorum, leader) = settled_with(Planted::B13);
+        assert!(quorum.append(leader));
+        let end = quorum.live(leader).raft.probe().log_end;
+        let probe = |quorum: &Quorum, id| quorum.live(id).raft.probe();
+        assert!(quorum.run_until(1_000, |quorum| {
+            (1..=3).all(|id| probe(quorum, id).log_end == end)
+        }));
+        // The followers never learn that the record is committed.
+        (1..=3).for_each(|id| quorum.block_link(leader, id));
+        assert!(quorum.run_until(1_000, |quorum| probe(quorum, leader).high_watermark == end));
+        quorum.end(leader, End::Kill);
+        quorum.run(10_000);
+        assert_eq!(quorum.model.violation.unwrap().0, "TruncBelowHW");
+    }
+}
