@@ -97,8 +97,6 @@ mod source;
 mod tests;
 pub mod time;
 mod timeline;
-#[cfg(test)]
-mod toy;
 #[doc(hidden)]
 pub mod trace;
 #[doc(hidden)]

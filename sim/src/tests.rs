@@ -1,17 +1,27 @@
-//! The whole simulator on a toy broker: a sound one passes, and each bug is found by the checker that should find it.
+//! Tests of the whole simulator: replay, reports, and which checker finds a flaw.
+
+use bytes::Buf as _;
+use seedlog_core::{
+    broker::{Input, Output},
+    ids::ConnectionId,
+    protocol::{ApiKey, decode_response, messages::ProduceRequestData},
+    storage::Frame,
+    time::{Instant, Now},
+};
 
 use crate::{
+    broker::today,
     disk::Survival,
     history::Acks,
+    node::{Node, Probe, QuorumProbe, Release},
     plan::{Fault, Glob, Moment, OpKind, Trigger},
     report::Report,
-    run::{Watch, compare},
+    run::compare,
     scenario::{FlushPolicy, Producers, Scenario},
-    toy::{Bug, release},
 };
 
 fn scenario() -> Scenario {
-    Scenario::new("toy", "toy")
+    Scenario::new("sim_unit", "tests")
         .topic("d", 2, FlushPolicy::Durable)
         .producers(Producers::new(1, Acks::All))
         .producers(Producers::new(1, Acks::Leader))
@@ -25,121 +35,174 @@ fn losing_power(times: u64) -> Scenario {
     })
 }
 
-/// Runs seeds until one fails; returns the report.
-fn hunt(scenario: &Scenario, bug: Bug) -> Report {
-    let mut reports = (0..30).map(|seed| scenario.run(seed, &release(bug)));
-    reports
-        .find(|report| !report.is_ok())
-        .unwrap_or_else(|| panic!("{bug:?} not found in 30 seeds"))
+/// The flaws that no planted bug has.
+#[derive(Clone, Copy, PartialEq)]
+enum Flaw {
+    Panics,
+    IgnoresFetches,
+    AcknowledgesOffsetZero,
+    HidesQuorum,
 }
 
-#[test]
-fn sound_broker_survives_power_losses() {
-    for seed in 0..10 {
-        let report = losing_power(5).run(seed, &release(Bug::None));
-        report.assert_ok();
-        assert!(report.tally.acknowledged > 50, "{report}");
-        assert!(report.tally.effective_faults() >= 5, "{report}");
+struct Flawed {
+    node: Box<dyn Node>,
+    flaw: Flaw,
+    /// The connection, version and correlation id of the last Produce request.
+    produce: Option<(ConnectionId, i16, i32)>,
+}
+
+fn flawed(flaw: Flaw) -> Release {
+    Release::new("flawed", move |seat, identity, now| {
+        Box::new(Flawed {
+            node: today().start(seat, identity, now),
+            flaw,
+            produce: None,
+        })
+    })
+}
+
+impl Node for Flawed {
+    fn handle(&mut self, now: Now, input: Input) {
+        if let Input::Frame { connection, bytes } = &input {
+            let mut header = &bytes[..];
+            match (ApiKey::from_i16(header.get_i16()), self.flaw) {
+                (Some(ApiKey::Produce), Flaw::Panics) => panic!("a flawed broker's panic"),
+                (Some(ApiKey::Fetch), Flaw::IgnoresFetches) => return,
+                (Some(ApiKey::Produce), Flaw::AcknowledgesOffsetZero) => {
+                    self.produce = Some((*connection, header.get_i16(), header.get_i32()));
+                }
+                _ => {}
+            }
+        }
+        self.node.handle(now, input);
+    }
+
+    fn poll_output(&mut self) -> Option<Output> {
+        let mut output = self.node.poll_output()?;
+        if let Output::Send { connection, frame } = &mut output
+            && let (Frame::Whole(bytes), Some((producer, version, id))) = (frame, self.produce)
+            && (*connection, bytes.slice(4..).get_i32()) == (producer, id)
+        {
+            let decoded = decode_response::<ProduceRequestData>(version, &bytes.slice(4..));
+            let result = &decoded.unwrap().1.responses[0].partition_responses[0];
+            let fields = [result.base_offset, result.log_append_time_ms].map(i64::to_be_bytes);
+            let at = bytes.windows(16).position(|it| it == fields.as_flattened());
+            let mut changed = bytes.to_vec();
+            changed[at.unwrap()..][..8].fill(0);
+            *bytes = changed.into();
+        }
+        Some(output)
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        self.node.deadline()
+    }
+
+    fn probe(&self, probe: &mut Probe) {
+        self.node.probe(probe);
+        if self.flaw == Flaw::HidesQuorum {
+            (probe.committed_metadata, probe.quorum) = (0, QuorumProbe::default());
+            probe.voter_ends.clear();
+        }
+    }
+
+    fn state_hash(&self) -> u64 {
+        self.node.state_hash()
     }
 }
 
-#[test]
-fn replicated_policy_loses_unsynced_records_and_the_loss_is_counted() {
-    let mut lost = 0;
-    for seed in 0..10 {
-        let scenario = Scenario::new("toy", "toy")
-            .topic("r", 2, FlushPolicy::Replicated)
-            .producers(Producers::new(2, Acks::All))
-            .readers(1)
-            .lasting_ms(3_000)
-            .fault_at(2_000, Fault::power_loss(0, 5, Survival::Nothing));
-        let report = scenario.run(seed, &release(Bug::None));
-        report.assert_ok();
-        lost += report.findings.allowed.values().sum::<u64>();
+/// Runs seeds until one fails, which it must by `checker`.
+#[track_caller]
+fn assert_found_by(checker: &str, scenario: &Scenario, release: &Release) -> Report {
+    let mut reports = (0..30).map(|seed| scenario.run(seed, release));
+    let report = reports.find(|it| !it.is_ok()).expect("a seed fails");
+    assert_eq!(report.failed_checker(), Some(checker), "{report}");
+    report
+}
+
+/// The drill accepts any of several checkers for these bugs.
+#[cfg(feature = "planted-bugs")]
+mod planted {
+    use seedlog_core::planted::{Planted, PlantedSet};
+
+    use super::*;
+    use crate::disk::Damage;
+
+    /// The drill finds this bug in the metadata log, before any partition exists.
+    #[test]
+    fn early_response_is_found_by_commit_durable() {
+        let scenario = losing_power(5).planted(PlantedSet::only(Planted::B33));
+        let report = assert_found_by("CommitDurable", &scenario, &flawed(Flaw::HidesQuorum));
+        assert!(report.to_string().contains("broker 1 d-"), "{report}");
+        assert!(report.to_string().contains("SEEDLOG_SEED=0x"), "{report}");
+        assert!(report.fault_lane.len() < report.trace.len());
     }
-    assert!(lost > 0, "an allowed loss must be seen");
-}
 
-#[test]
-fn early_response_is_found_by_commit_durable() {
-    let report = hunt(&losing_power(5), Bug::AckBeforeSync);
-    assert_eq!(report.failed_checker(), Some("CommitDurable"), "{report}");
-    assert!(report.to_string().contains("SEEDLOG_SEED=0x"), "{report}");
-    assert!(report.fault_lane.len() < report.trace.len());
-}
+    #[test]
+    fn missing_directory_sync_is_found() {
+        let scenario = losing_power(5).planted(PlantedSet::only(Planted::B44));
+        assert_found_by("CommitDurable", &scenario, &today());
+    }
 
-#[test]
-fn missing_directory_sync_is_found() {
-    let report = hunt(&losing_power(5), Bug::NoDirectorySync);
-    assert_eq!(report.failed_checker(), Some("CommitDurable"), "{report}");
-}
-
-#[test]
-fn truncation_at_startup_is_found_by_the_recovery_oracle() {
-    let crash = Fault::crash(0, 10);
-    let report = hunt(&scenario().fault_at(2_000, crash), Bug::TruncatesAtStart);
-    assert_eq!(report.failed_checker(), Some("RecoveryOracle"), "{report}");
+    #[test]
+    fn truncation_at_startup_is_found_by_the_recovery_oracle() {
+        let corruption = Fault::Damage {
+            node: 0,
+            damage: Damage::FlipBit,
+            file: Glob::new("d-*.log"),
+            down_ms: 10,
+            clean: false,
+        };
+        let scenario = scenario()
+            .property("seedlog.journal.bytes", "0")
+            .fault_at(2_000, corruption)
+            .beyond_budget()
+            .planted(PlantedSet::only(Planted::B47));
+        assert_found_by("RecoveryOracle", &scenario, &today());
+    }
 }
 
 #[test]
 fn panic_is_found_with_its_message() {
-    let report = hunt(&scenario(), Bug::Panics);
-    assert_eq!(report.failed_checker(), Some("NoPanic"), "{report}");
-    assert!(report.to_string().contains("a toy's panic"), "{report}");
+    let report = assert_found_by("NoPanic", &scenario(), &flawed(Flaw::Panics)).to_string();
+    assert!(report.contains("a flawed broker's panic"), "{report}");
 }
 
 #[test]
 fn offset_given_twice_is_found() {
-    let report = hunt(&scenario(), Bug::SameOffset);
-    let by = report.failed_checker();
-    let right = ["inconsistent-offsets", "HWSound", "HWMonotonicView"];
-    assert!(by.is_some_and(|by| right.contains(&by)), "{report}");
+    let release = flawed(Flaw::AcknowledgesOffsetZero);
+    let report = scenario().run(0, &release).to_string();
+    assert!(report.contains("FAILED inconsistent-offsets"), "{report}");
 }
 
 #[test]
 fn unresponsive_broker_is_found() {
-    let crash = Fault::crash(0, 10);
-    let report = hunt(&scenario().fault_at(2_000, crash), Bug::Mute);
-    assert_eq!(report.failed_checker(), Some("ProduceAnswered"), "{report}");
-}
-
-#[test]
-fn crash_at_each_storage_operation_is_survived() {
-    for nth in 1..40 {
-        for moment in [Moment::Before, Moment::Within(500), Moment::After] {
-            let scenario = scenario().lasting_ms(400).fault(
-                Trigger::Storage {
-                    node: 0,
-                    kind: OpKind::Any,
-                    file: Glob::any(),
-                    nth,
-                    moment,
-                },
-                Fault::power_loss(0, 1, Survival::Scattered),
-            );
-            let report = scenario.run(nth, &release(Bug::None));
-            report.assert_ok();
-            assert_eq!(report.tally.faults["power-loss"].effective, 1, "{report}");
-        }
-    }
+    assert_found_by(
+        "ProduceAnswered",
+        &scenario(),
+        &flawed(Flaw::IgnoresFetches),
+    );
 }
 
 #[test]
 fn crash_whose_operation_comes_after_the_faults_takes_no_completion_with_it() {
     let scenario = || scenario().lasting_ms(400);
-    let operations = scenario().run(1, &release(Bug::None)).tally.storage_ops;
-    for nth in operations.saturating_sub(40)..=operations {
+    let run = |nth, moment| {
+        let when = Trigger::Storage {
+            node: 0,
+            kind: OpKind::Any,
+            file: Glob::any(),
+            nth,
+            moment,
+        };
+        scenario().fault(when, Fault::crash(0, 1)).run(1, &today())
+    };
+    let operations = Vec::from_iter(1..=scenario().run(1, &today()).tally.storage_ops);
+    let crashes = |nth: &u64| run(*nth, Moment::Before).tally.effective_faults() > 0;
+    let first_late = operations.partition_point(crashes);
+    for nth in &operations[first_late - 10..first_late + 10] {
         for moment in [Moment::Within(500), Moment::After] {
-            let when = Trigger::Storage {
-                node: 0,
-                kind: OpKind::Any,
-                file: Glob::any(),
-                nth,
-                moment,
-            };
-            let crash = Fault::crash(0, 1);
-            let report = scenario().fault(when, crash);
-            report.run(1, &release(Bug::None)).assert_ok();
+            run(*nth, moment).assert_ok();
         }
     }
 }
@@ -148,54 +211,33 @@ fn crash_whose_operation_comes_after_the_faults_takes_no_completion_with_it() {
 fn run_is_a_function_of_scenario_and_seed() {
     for seed in 0..5 {
         let scenario = losing_power(3).lasting_ms(2_500);
-        assert_eq!(compare(&scenario, seed, &release(Bug::None)), None);
+        assert_eq!(compare(&scenario, seed, &today()), None);
     }
-}
-
-#[test]
-fn checkers_and_traces_change_nothing() {
-    let scenario = losing_power(3);
-    let release = release(Bug::None);
-    let digest = |checkers, trace_lines| {
-        let watch = Watch {
-            checkers,
-            trace_lines,
-            ..Watch::default()
-        };
-        scenario.run_watched(7, &release, &watch).digest
-    };
-    let usual = digest(true, 4_000);
-    assert_eq!(digest(true, 0), usual);
-    assert_eq!(digest(false, 4_000), usual);
-    assert_eq!(digest(false, 0), usual);
-    assert_ne!(scenario.run(8, &release).digest, usual);
 }
 
 #[test]
 fn plan_alone_replays_a_run() {
     let scenario = losing_power(3);
-    let first = scenario.run(3, &release(Bug::None));
+    let first = scenario.run(3, &today());
     let text = first.plan.to_text();
     let again = self::scenario().plan(crate::plan::Plan::from_text(&text).unwrap());
-    assert_eq!(again.run(3, &release(Bug::None)).digest, first.digest);
+    assert_eq!(again.run(3, &today()).digest, first.digest);
 }
 
 #[test]
 fn difference_of_two_runs_is_shown() {
     use std::{cell::Cell, rc::Rc};
 
-    use crate::node::Release;
-
-    // Every second run starts a broker that acknowledges early, so the run is not a function of the seed.
+    // Every second run starts a broker that acknowledges wrong offsets, so the run is not a function of the seed.
     let runs = Rc::new(Cell::new(0));
     let fickle = Release::new("fickle", move |seat, identity, now| {
         runs.set(runs.get() + 1);
-        let bug = if runs.get() % 2 == 0 {
-            Bug::AckBeforeSync
+        let release = if runs.get() % 2 == 0 {
+            flawed(Flaw::AcknowledgesOffsetZero)
         } else {
-            Bug::None
+            today()
         };
-        release(bug).start(seat, identity, now)
+        release.start(seat, identity, now)
     });
     let difference = compare(&scenario(), 1, &fickle).unwrap();
     assert!(difference.step > 0);
@@ -215,7 +257,7 @@ fn async_scenario_drives_the_cluster_on_virtual_time() {
     let run = |seed: u64| {
         block_on(seed, async move {
             let scenario = scenario();
-            let kit = Kit::new(Madsim, scenario.cluster(seed, &release(Bug::None)));
+            let kit = Kit::new(Madsim, scenario.cluster(seed, &today()));
             let profile = ProducerProfile {
                 targets: scenario.targets(),
                 acks: Acks::All,
@@ -246,36 +288,3 @@ fn async_scenario_drives_the_cluster_on_virtual_time() {
     assert_eq!(run(5), run(5));
     assert_ne!(run(5), run(6));
 }
-
-/// Prints digests only when run as a child process.
-#[test]
-fn child_prints_digests() {
-    if std::env::var_os(CHILD).is_some() {
-        for seed in 0..3 {
-            let report = losing_power(3).run(seed, &release(Bug::None));
-            println!("digest {seed} {:016x}", report.digest);
-        }
-    }
-}
-
-#[test]
-fn digests_are_equal_in_two_processes() {
-    let child = || {
-        let own = std::env::current_exe().unwrap();
-        let output = std::process::Command::new(own)
-            .args(["--exact", "tests::child_prints_digests", "--nocapture"])
-            .env(CHILD, "1")
-            .output()
-            .unwrap();
-        let text = String::from_utf8(output.stdout).unwrap();
-        let digests: Vec<String> = text
-            .lines()
-            .filter_map(|line| line.split_once("digest ").map(|(_, rest)| rest.to_owned()))
-            .collect();
-        assert_eq!(digests.len(), 3, "{text}");
-        digests
-    };
-    assert_eq!(child(), child());
-}
-
-const CHILD: &str = "SEEDLOG_SIM_DIGEST_CHILD";

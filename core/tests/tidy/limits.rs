@@ -19,7 +19,6 @@ pub(crate) const LONG_FILES: &[(&str, usize)] = &[
     ("sim/src/cluster/node_side.rs", 650),
     ("sim/src/disk/device.rs", 550),
     ("sim/src/nemesis/mod.rs", 550),
-    ("sim/src/toy.rs", 650),
 ];
 
 /// The most fields of a struct, unless `ceilings.rs` lists it.
