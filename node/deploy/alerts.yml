@@ -110,6 +110,11 @@ groups:
         for: 5m
         annotations:
           description: A link cannot use its source. Check the source, and the link's file. Run seedlog link status for details.
+      - alert: SeedlogLinkPaused
+        expr: max(seedlog_condition{kind="link_paused"}) == 1
+        for: 15m
+        annotations:
+          description: A link is paused, so its mirrors fall behind. Run seedlog link status for details.
       - alert: SeedlogLinkSourceWritten
         expr: max(seedlog_condition{kind="source_written"}) == 1
         for: 1m

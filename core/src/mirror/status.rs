@@ -7,6 +7,7 @@ use crate::{
         image::MetadataImage,
         records::{LinkV1, MirrorTopicV1},
     },
+    ids::NodeId,
     protocol::{
         health::{Condition, ConditionKind},
         linking::{
@@ -60,7 +61,7 @@ impl Mirrors {
         }
     }
 
-    /// Returns the conditions of the links when they are due for an update. Only the syncer has any.
+    /// Returns the conditions of the links when they are due for an update. A leader reports its fetches, and the syncer the rest.
     pub(crate) fn take_conditions(
         &mut self,
         now: Instant,
@@ -77,6 +78,7 @@ impl Mirrors {
             .filter(|_| image.link_syncer() == Some(cluster.node_id()))
         {
             let name = &link.name;
+            conditions.extend(paused(link));
             let keys = image
                 .links
                 .topics_of(link.id)
@@ -120,10 +122,41 @@ impl Mirrors {
                 ));
             }
         }
+        conditions.extend(
+            self.links
+                .iter()
+                .filter_map(|it| failing_fetch(it, now, cluster.node_id())),
+        );
         // They share a heartbeat with the others.
         conditions.truncate(8);
         Some(conditions)
     }
+}
+
+fn paused(link: &LinkV1) -> Option<Condition> {
+    let name = &link.name;
+    (link.is_paused && !link.phase.is_stopped()).then(|| {
+        let message = format!(
+            "link {name} is paused, so its mirrors fall behind; see `seedlog link status {name}`"
+        );
+        Condition::new(ConditionKind::LinkPaused, message)
+    })
+}
+
+fn failing_fetch(link: &RunningLink, now: Instant, node: NodeId) -> Option<Condition> {
+    let client = link
+        .fetch_client
+        .as_ref()
+        .filter(|_| !link.record.is_paused)?;
+    let feeds = link.fetcher.feeds.values().map(|it| &it.progress);
+    let error = feeds
+        .filter(|it| it.recent_end(now).is_none())
+        .find_map(|it| client.last_error().or(it.error.as_deref()))?;
+    let name = &link.record.name;
+    let message = format!(
+        "link {name}: broker {node} cannot fetch from the source: {error}; see `seedlog link status {name}`"
+    );
+    Some(Condition::new(ConditionKind::SourceUnreachable, message))
 }
 
 impl View<'_> {

@@ -21,6 +21,7 @@ use seedlog_test_support::{
     paths::{self, temp_dir},
     raw::Connection,
     security::{Certificates, PASSWORD, jaas, login},
+    trio::Trio,
 };
 use tempfile::TempDir;
 
@@ -272,9 +273,49 @@ fn forced_quorum_pauses_the_link_and_offsets_follow_again_after_it() {
     ));
     target.node.start();
     new.await_status("t", "state", "paused");
+    await_check(&new, Some("link old is paused"));
     commit(old.0[0], "t", 2);
     new.ok("link resume old");
     wait_until("the offset", || committed(new.0[0]) == Some(2));
+    await_check(&new, None);
+}
+
+fn await_check(side: &Side, problem: Option<&str>) {
+    wait_until(problem.unwrap_or("a healthy cluster"), || {
+        match side.shell("seedlog cluster status --check") {
+            Ok(_) => problem.is_none(),
+            Err(text) => problem.is_some_and(|it| text.contains(it)),
+        }
+    });
+}
+
+#[test]
+fn cluster_is_unhealthy_while_one_leader_lacks_the_links_file() {
+    let ((_source, old), directory) = (Node::start(""), temp_dir());
+    let settings = format!(
+        "{SETTINGS}seedlog.link.config.dir={}/node-$ID\n",
+        directory.path().display()
+    );
+    let mut trio = Trio::with(directory.path(), 9_000, None, &settings);
+    let write = |id: usize| {
+        let path = directory.path().join(format!("node-{id}/old.properties"));
+        fs::write(path, format!("bootstrap.servers={}\n", old.servers())).unwrap();
+    };
+    (1..=3).for_each(write);
+    trio.start(&[1, 2, 3]);
+    let new = Side(trio.addresses().to_vec());
+    old.ok("topic create t --partitions 3");
+    new.ok("link create old");
+    new.await_status("t", "state", "mirroring");
+
+    // Broker 1 is the syncer. A changed link connects again.
+    fs::remove_file(directory.path().join("node-3/old.properties")).unwrap();
+    new.ok("link pause old");
+    await_check(&new, Some("link old is paused"));
+    new.ok("link resume old");
+    await_check(&new, Some("broker 3 cannot fetch from the source"));
+    write(3);
+    await_check(&new, None);
 }
 
 #[test]

@@ -51,6 +51,8 @@ pub enum ConditionKind {
     SourceUnreachable,
     /// A link's source has records above a cutover offset.
     SourceWritten,
+    /// A link is paused, by an operator or by a forced quorum.
+    LinkPaused,
 }
 
 impl ConditionKind {
@@ -69,6 +71,7 @@ impl ConditionKind {
         Self::MirrorFailed,
         Self::SourceUnreachable,
         Self::SourceWritten,
+        Self::LinkPaused,
     ];
 
     /// Returns the name in metrics and log lines.
@@ -88,6 +91,7 @@ impl ConditionKind {
             Self::MirrorFailed => "mirror_failed",
             Self::SourceUnreachable => "source_unreachable",
             Self::SourceWritten => "source_written",
+            Self::LinkPaused => "link_paused",
             Self::Unknown => "unknown",
         }
     }

@@ -75,6 +75,8 @@ fn report(context: &mut Context<'_>, violation: Violation) {
         })
     };
     let is_allowed = match violation.checker {
+        // Only the metadata says that a topic is a mirror.
+        "MirrorReadOnly" => model.has_lost_majority(),
         _ if model.has_exceeded_one_disk() || model.has_lost_majority() => true,
         "MovedGroup" => is_lossy(OFFSETS_TOPIC),
         "G1a" | "TxnAtomic" | "TxnCompletes" => is_lossy(STATE_TOPIC),
