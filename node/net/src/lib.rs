@@ -6,6 +6,8 @@
 pub mod client;
 mod clock;
 #[doc(hidden)]
+pub mod http;
+#[doc(hidden)]
 pub mod oidc;
 #[doc(hidden)]
 pub mod resolver;

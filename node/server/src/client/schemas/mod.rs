@@ -1,6 +1,5 @@
 //! A blocking client of Confluent's schema registry API, and the framing of records with a schema id.
 
-mod connection;
 mod rest;
 mod settings;
 

@@ -1,22 +1,17 @@
 //! Sends a JSON request to the first URL of a registry that responds.
 
-use std::{cell::Cell, fmt::Display, panic, thread, time::Duration};
+use std::{cell::Cell, fmt::Display, io, panic, thread, time::Duration};
 
+use hyper::{Request, Uri};
+use seedlog_net::http;
 use serde_json::Value;
-use ureq::{
-    Agent,
-    http::{Request, Uri},
-    unversioned::resolver::DefaultResolver,
-};
+use tokio::{runtime, time::timeout};
 
-use super::{
-    connection::Dialer,
-    settings::{Credentials, RegistrySettings},
-};
+use super::settings::{Credentials, RegistrySettings};
 use crate::tls::Connector;
 
 const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
-const RESPONSE_BYTES_MAX: u64 = 16 << 20;
+const RESPONSE_BYTES_MAX: usize = 16 << 20;
 
 /// An invalid setting, an unreachable registry or its error response.
 #[derive(Debug, thiserror::Error)]
@@ -92,7 +87,7 @@ impl Rest {
                     RegistryError::of_response(status, &body).message
                 }
                 Ok((status, body)) => return Err(RegistryError::of_response(status, &body)),
-                Err(error) => error.into_io().to_string(),
+                Err(error) => error.to_string(),
             };
             failures.push(format!("{} ({failure})", server.url));
             self.current
@@ -138,35 +133,28 @@ impl Server {
     }
 
     /// Returns the status and the body, which is null unless it is JSON.
-    fn send(&self, path: &str, body: Option<&Value>) -> Result<(u16, Value), ureq::Error> {
-        let dialer = Dialer::new(self.tls.clone(), self.timeout)?;
-        let mut request = Request::builder()
-            .uri(format!("{}{path}", self.url))
-            .header("accept", MEDIA_TYPE);
-        if let Some(credentials) = &self.credentials {
-            request = request.header("authorization", dialer.wait(credentials.header())?);
-        }
-        let config = Agent::config_builder()
-            .http_status_as_error(false)
-            .max_redirects(0)
-            .proxy(None)
-            .timeout_global(Some(self.timeout))
-            .build();
-        let agent = Agent::with_parts(config, dialer, DefaultResolver::default());
-        let mut response = match body {
-            Some(body) => {
-                let request = request.method("POST").header("content-type", MEDIA_TYPE);
-                agent.run(request.body(body.to_string())?)?
+    fn send(&self, path: &str, body: Option<&Value>) -> io::Result<(u16, Value)> {
+        let uri = format!("{}{path}", self.url)
+            .parse()
+            .map_err(io::Error::other)?;
+        let exchange = async {
+            let mut head = Request::builder().header("accept", MEDIA_TYPE);
+            if let Some(credentials) = &self.credentials {
+                head = head.header("authorization", credentials.header().await?);
             }
-            None => agent.run(request.body(())?)?,
+            if body.is_some() {
+                head = head.method("POST").header("content-type", MEDIA_TYPE);
+            }
+            let body = body.map(Value::to_string).unwrap_or_default();
+            http::send(&uri, self.tls.clone(), head, body, RESPONSE_BYTES_MAX).await
         };
-        let bytes = response
-            .body_mut()
-            .with_config()
-            .limit(RESPONSE_BYTES_MAX)
-            .read_to_vec()?;
+        let runtime = runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()?;
+        let (status, bytes) =
+            runtime.block_on(async { timeout(self.timeout, exchange).await })??;
         Ok((
-            response.status().as_u16(),
+            status.as_u16(),
             serde_json::from_slice(&bytes).unwrap_or_default(),
         ))
     }
