@@ -185,6 +185,8 @@ pub fn bearer_setting<'a>(
 
 #[cfg(test)]
 mod tests {
+    use seedlog_wire::security::bearer::first_message;
+
     use super::*;
     use crate::time::Timestamp;
 

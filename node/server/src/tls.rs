@@ -43,7 +43,7 @@ impl Acceptor {
         Ok(Self {
             config: Reloading::load(properties, listener, server_config)?,
             rules,
-            threads: Threads::new(),
+            threads: Threads::default(),
         })
     }
 

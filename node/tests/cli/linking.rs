@@ -291,7 +291,7 @@ fn await_check(side: &Side, problem: Option<&str>) {
 
 #[test]
 fn cluster_is_unhealthy_while_one_leader_lacks_the_links_file() {
-    let ((_source, old), directory) = (Node::start(""), temp_dir());
+    let ((_source, old), directory) = (Broker::start(""), temp_dir());
     let settings = format!(
         "{SETTINGS}seedlog.link.config.dir={}/node-$ID\n",
         directory.path().display()

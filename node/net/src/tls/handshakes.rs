@@ -42,6 +42,12 @@ impl Drop for Admission<'_> {
     }
 }
 
+impl Default for Threads {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
 impl Threads {
     pub const fn new() -> Self {
         Self {

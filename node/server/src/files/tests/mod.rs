@@ -382,7 +382,7 @@ fn a_range_detects_truncation_below_its_end() {
 #[cfg(target_os = "linux")]
 fn only_a_range_that_this_turn_has_read_is_sent_without_a_probe() {
     let dir = tempfile::tempdir_in(std::env::current_exe().unwrap().parent().unwrap()).unwrap();
-    std::fs::write(dir.path().join("log"), vec![1; 200_000]).unwrap();
+    fs::write(dir.path().join("log"), vec![1; 200_000]).unwrap();
     let mut host = RealFiles::new(dir.path(), 10);
     let mut queue = StorageQueue::default();
     let file = queue.new_file();

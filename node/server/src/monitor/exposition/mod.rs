@@ -67,7 +67,7 @@ impl Collector for Scrape {
 struct Writer<'a>(DescriptorEncoder<'a>);
 
 impl Writer<'_> {
-    fn node(&mut self, snapshot: &Snapshot) -> fmt::Result {
+    fn identity(&mut self, snapshot: &Snapshot) -> fmt::Result {
         let status = &snapshot.status;
         let cluster_id = status.cluster_id.as_deref().unwrap_or_default();
         let labels = (
@@ -87,7 +87,12 @@ impl Writer<'_> {
             "feature_level_supported",
             "The highest seedlog.metadata.version of this release",
             i64::from(METADATA_VERSION_MAX),
-        )?;
+        )
+    }
+
+    fn node(&mut self, snapshot: &Snapshot) -> fmt::Result {
+        self.identity(snapshot)?;
+        let status = &snapshot.status;
         self.gauge("ready", "Whether /ready succeeds", status.is_ready)?;
         self.gauge(
             "connections",
