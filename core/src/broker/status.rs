@@ -33,8 +33,6 @@ pub struct Status {
     pub node_id: NodeId,
     /// The cluster id, once it is known.
     pub cluster_id: Option<String>,
-    /// The finalized `seedlog.metadata.version`; 0 until the node has read it.
-    pub feature_level: u16,
     /// See [`Broker::is_ready`].
     pub is_ready: bool,
     /// This node's replica of the metadata log. It names only a leader that has been heard from lately.
@@ -113,6 +111,12 @@ impl Broker {
     #[must_use]
     pub fn limit_usage(&self) -> Vec<LimitUsage> {
         limit_usage(self)
+    }
+
+    /// Returns the finalized `seedlog.metadata.version`; 0 until the node has read it.
+    #[must_use]
+    pub fn feature_level(&self) -> u16 {
+        (self.cluster.as_deref()).map_or(0, |it| it.image().feature_level(METADATA_VERSION))
     }
 
     /// Returns the conditions that this node knows of.
@@ -227,7 +231,6 @@ fn snapshot(broker: &Broker) -> Option<Status> {
             .collect(),
         groups,
         groups_omitted,
-        feature_level: image.feature_level(METADATA_VERSION),
         is_disk_stalled: broker.disk.is_stalled(),
         internal_partitions_to_grow: internal_partitions_to_grow(image, &cluster.layers()),
         scrub: broker.replicas.scrub_totals(),

@@ -355,10 +355,6 @@ impl Session<'_> {
         self.driver.machine().health()
     }
 
-    pub(super) fn releases(&self) -> Option<&seedlog_core::protocol::release::ReleaseReport> {
-        self.driver.machine().releases()
-    }
-
     pub(super) async fn call(&mut self, call: AdminCall) -> Result<CallOutcome, CommandError> {
         let is_mutation = is_mutation(&call);
         let (machine, now) = self.driver.machine_now();

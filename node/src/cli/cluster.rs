@@ -109,7 +109,7 @@ async fn status(args: &StatusArgs) -> Result<(), CommandError> {
         write_brokers(&mut io::stdout().lock(), &brokers)
     };
     let quorum = quorum(&mut session, args.bootstrap.effective_timeout_ms()).await;
-    let releases = session.releases().zip(quorum.as_ref().ok());
+    let releases = session.health().releases.as_ref().zip(quorum.as_ref().ok());
     let report = Report {
         releases: releases.map(|(report, quorum)| Releases::new(report, &brokers, quorum)),
         brokers,

@@ -11,6 +11,7 @@ use super::{
     messages::{
         BrokerHeartbeatRequestData, BrokerHeartbeatResponseData, DescribeQuorumResponseData,
     },
+    release::ReleaseReport,
 };
 use crate::ids::NodeId;
 
@@ -159,6 +160,9 @@ pub struct HealthReport {
     pub internal_partitions_to_grow: usize,
     /// The conditions of all nodes.
     pub conditions: Vec<Condition>,
+    /// From a field of its own; `None` if the controller runs Kafka or a release before 0.2.0.
+    #[doc(hidden)]
+    pub releases: Option<ReleaseReport>,
 }
 
 impl HealthReport {
@@ -180,6 +184,7 @@ impl HealthReport {
         Some(Self {
             stalled_disks: brokers(data)?,
             internal_partitions_to_grow: count(data)?,
+            releases: None,
             conditions: conditions(data).unwrap_or_default(),
         })
     }

@@ -49,7 +49,7 @@ impl Default for Threads {
 }
 
 impl Threads {
-    pub const fn new() -> Self {
+    pub(super) const fn new() -> Self {
         Self {
             running: Semaphore::const_new(THREADS),
             admitted: Semaphore::const_new(THREADS),

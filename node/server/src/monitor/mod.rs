@@ -56,6 +56,7 @@ pub(crate) struct Snapshot {
     pub(crate) store: Option<StoreStatus>,
     pub(crate) links: Vec<LinkStatus>,
     pub(crate) conditions: Vec<Condition>,
+    pub(crate) feature_level: u16,
     pub(crate) slow_followers: Vec<seedlog_core::ids::NodeId>,
     pub(crate) status: Status,
     pub(crate) connections: usize,

@@ -87,6 +87,7 @@ impl<M: Machine> Shard<M> {
             store: broker.store_status(),
             links: mirroring::status(broker, self.now),
             conditions: broker.conditions(),
+            feature_level: broker.feature_level(),
             slow_followers: broker.slow_followers(),
             connections: self.connections.len(),
             usage: self.limit_usage(),

@@ -23,7 +23,7 @@ use super::{
 };
 use crate::{
     ids::{NodeId, TopicName, TopicPartition},
-    protocol::{ApiKey, ErrorCode, health::HealthReport, release::ReleaseReport},
+    protocol::{ApiKey, ErrorCode, health::HealthReport},
     time::{Instant, Now},
 };
 
@@ -80,7 +80,6 @@ pub struct Admin {
     next_call: u64,
     needs_pump: bool,
     health: HealthReport,
-    releases: Option<ReleaseReport>,
     now: Instant,
 }
 
@@ -98,7 +97,6 @@ impl Admin {
             calls: BTreeMap::new(),
             events: VecDeque::new(),
             health: HealthReport::default(),
-            releases: None,
             next_call: 0,
             needs_pump: false,
             now: Instant::ORIGIN,
@@ -144,13 +142,6 @@ impl Admin {
     #[must_use]
     pub const fn health(&self) -> &HealthReport {
         &self.health
-    }
-
-    /// Returns the releases in the last description of the quorum; `None` if its leader runs Kafka or a release before 0.2.0.
-    #[doc(hidden)]
-    #[must_use]
-    pub const fn releases(&self) -> Option<&ReleaseReport> {
-        self.releases.as_ref()
     }
 
     fn pump(&mut self) {

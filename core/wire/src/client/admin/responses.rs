@@ -75,8 +75,8 @@ impl Admin {
             }
             ApiKey::DescribeCluster => decode!(DescribeClusterRequestData, cluster),
             ApiKey::DescribeQuorum => decode!(DescribeQuorumRequestData, |response| {
-                self.releases = ReleaseReport::from_response(&response);
                 self.health = HealthReport::from_response(&response).unwrap_or_default();
+                self.health.releases = ReleaseReport::from_response(&response);
                 describe::quorum(response)
             }),
             ApiKey::Metadata => decode!(MetadataRequestData, metadata),

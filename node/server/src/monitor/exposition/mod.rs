@@ -81,7 +81,7 @@ impl Writer<'_> {
         self.gauge(
             "feature_level",
             "The finalized seedlog.metadata.version",
-            i64::from(status.feature_level),
+            i64::from(snapshot.feature_level),
         )?;
         self.gauge(
             "feature_level_supported",
