@@ -7,7 +7,6 @@ use crate::{
         image::MetadataImage,
         records::{LinkV1, MirrorTopicV1},
     },
-    ids::NodeId,
     protocol::{
         health::{Condition, ConditionKind},
         linking::{
@@ -125,7 +124,7 @@ impl Mirrors {
         conditions.extend(
             self.links
                 .iter()
-                .filter_map(|it| failing_fetch(it, now, cluster.node_id())),
+                .filter_map(|it| failing_fetch(it, now, cluster)),
         );
         // They share a heartbeat with the others.
         conditions.truncate(8);
@@ -143,18 +142,20 @@ fn paused(link: &LinkV1) -> Option<Condition> {
     })
 }
 
-fn failing_fetch(link: &RunningLink, now: Instant, node: NodeId) -> Option<Condition> {
+fn failing_fetch(link: &RunningLink, now: Instant, cluster: &Cluster) -> Option<Condition> {
     let client = link
         .fetch_client
         .as_ref()
         .filter(|_| !link.record.is_paused)?;
-    let feeds = link.fetcher.feeds.values().map(|it| &it.progress);
+    let feeds = link.fetcher.feeds.values();
     let error = feeds
+        .filter(|it| it.is_following(cluster.image()))
+        .map(|it| &it.progress)
         .filter(|it| it.recent_end(now).is_none())
         .find_map(|it| client.last_error().or(it.error.as_deref()))?;
-    let name = &link.record.name;
+    let (name, node) = (&link.record.name, cluster.node_id());
     let message = format!(
-        "link {name}: broker {node} cannot fetch from the source: {error}; see `seedlog link status {name}`"
+        "link {name}: broker {node} cannot copy records: {error}; see `seedlog link status {name}`"
     );
     Some(Condition::new(ConditionKind::SourceUnreachable, message))
 }

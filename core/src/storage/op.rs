@@ -97,7 +97,7 @@ pub enum FileOp {
 const STAMP_AT: u64 = i64::MAX as u64;
 
 impl FileOp {
-    /// Returns the empty read that asks for a file's change stamp: 8 bytes that differ after any process has written the file.
+    /// Returns the empty read that asks for a file's change stamp: 8 bytes that differ after a write, as its change time does.
     ///
     /// A driver may treat it as any other read. Consumers then share no verification.
     #[must_use]

@@ -68,7 +68,7 @@ pub(super) struct StatusArgs {
     /// or there is another warning
     #[arg(long)]
     check: bool,
-    /// Accept defaults that differ between brokers, as they do during a rolling change of one
+    /// Accept paused links, and defaults that differ between brokers, as they do during a rolling change of one
     #[arg(long)]
     rolling: bool,
     /// Print JSON
@@ -164,8 +164,13 @@ impl Report<'_> {
 
     /// Lists the problems that the controller reports.
     fn warnings(&self, is_rolling: bool) -> impl Iterator<Item = String> {
-        let conditions = (self.health.conditions.iter())
-            .filter(move |it| !(is_rolling && it.kind == ConditionKind::DefaultsDiffer));
+        let conditions = (self.health.conditions.iter()).filter(move |it| {
+            !(is_rolling
+                && matches!(
+                    it.kind,
+                    ConditionKind::DefaultsDiffer | ConditionKind::LinkPaused
+                ))
+        });
         let stalled = self.health.stalled_disks.iter();
         let short = self.health.internal_partitions_to_grow;
         stalled

@@ -274,6 +274,7 @@ fn forced_quorum_pauses_the_link_and_offsets_follow_again_after_it() {
     target.node.start();
     new.await_status("t", "state", "paused");
     await_check(&new, Some("link old is paused"));
+    new.ok("cluster status --check --rolling");
     commit(old.0[0], "t", 2);
     new.ok("link resume old");
     wait_until("the offset", || committed(new.0[0]) == Some(2));
@@ -313,9 +314,18 @@ fn cluster_is_unhealthy_while_one_leader_lacks_the_links_file() {
     new.ok("link pause old");
     await_check(&new, Some("link old is paused"));
     new.ok("link resume old");
-    await_check(&new, Some("broker 3 cannot fetch from the source"));
+    await_check(&new, Some("broker 3 cannot copy records"));
     write(3);
     await_check(&new, None);
+
+    // A failed partition is no failing fetch, although the link still fetches another.
+    old.ok("topic create u --partitions 3");
+    new.await_status("u", "state", "mirroring");
+    old.ok("topic delete t");
+    wait_until("only the failed mirror is reported", || {
+        let status = new.ok("cluster status");
+        status.contains("no longer mirrors t-") && !status.contains("cannot copy")
+    });
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Remembers the ranges that a fetch has just verified, so that other consumers get them without another read.
 //!
 //! They are trusted as long as the [newest writes](super::recent), and for the same reason: they are still in the page cache.
-//! Any write to the segment ends that trust, because it may come from another process.
+//! A new change stamp ends that trust, because the write may come from another process.
 
 use std::collections::BTreeMap;
 

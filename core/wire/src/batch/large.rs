@@ -55,6 +55,7 @@ impl fmt::Debug for LargeBatch {
 
 impl Validator {
     /// Like [`Self::validate`], but returns a large batch for the caller to step through.
+    #[doc(hidden)]
     pub fn validate_small(
         &mut self,
         records: Option<&Bytes>,

@@ -27,6 +27,7 @@ pub struct Prevalidated {
 
 impl Validator {
     /// Returns `None` for anything but a flawless batch. Takes the decompressed size out of `budget` either way.
+    #[doc(hidden)]
     pub fn prevalidate(&mut self, records: &Bytes, budget: &mut usize) -> Option<Prevalidated> {
         let rules = ProduceRules {
             max_message_bytes: usize::MAX,
