@@ -10,7 +10,16 @@ permissions:
   contents: read
 
 jobs:
+  advisories:
+    runs-on: ubuntu-24.04
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: .ci/advisories
+
   wheel:
+    needs: advisories
     strategy:
       fail-fast: false
       matrix:
@@ -86,6 +95,7 @@ jobs:
 
   # Container engines on macOS run these Linux images.
   image:
+    needs: advisories
     strategy:
       fail-fast: false
       matrix:
