@@ -5,6 +5,12 @@ x-node: &node
     dockerfile: node/deploy/Dockerfile
   restart: unless-stopped
   stop_grace_period: 1m
+  # Healthy once the node serves clients and is in every ISR that it can join.
+  healthcheck:
+    test: printf 'GET /in-sync HTTP/1.0\r\n\r\n' | nc -w 6 127.0.0.1 9644 | grep -q '^HTTP/1.. 200'
+    interval: 5s
+    timeout: 10s
+    start_period: 1m
 
 x-settings: &settings
   KAFKA_PROCESS_ROLES: broker,controller

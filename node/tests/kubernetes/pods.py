@@ -48,6 +48,13 @@ class Network:
 
     def publish(self, name: str, address: str) -> None:
         self._names[name] = address
+        self._write_hosts()
+
+    def withdraw(self, name: str) -> None:
+        del self._names[name]
+        self._write_hosts()
+
+    def _write_hosts(self) -> None:
         self._hosts.write_text("".join(f"{address} {name}\n" for name, address in self._names.items()))
 
     def attach(self) -> tuple[str, str]:
