@@ -1,6 +1,6 @@
 //! The memory budget, against clients that send requests and never read.
 
-use crate::protocol::test_requests::fetch_topic;
+use crate::test_requests::fetch_topic;
 use std::collections::{BTreeMap, VecDeque};
 
 use super::{
@@ -102,7 +102,7 @@ impl Stalled {
             let Some(StorageOp { id, op }) = ops.pop_front() else {
                 return seen;
             };
-            let result = host.disk.perform(op);
+            let result = host.disk.run(op);
             host.broker
                 .handle(host.now, Input::Storage(Completion { id, result }));
         }

@@ -1,6 +1,6 @@
 //! Tests a leader against a scripted follower: fetch offsets, and the requests that wait for them.
 
-use crate::protocol::test_requests::create_topics_request;
+use crate::test_requests::create_topics_request;
 use bytes::Bytes;
 
 use super::{
@@ -354,8 +354,8 @@ fn removed_replica_is_kept_if_the_others_fail_before_its_deletion() {
         let paths: Vec<_> = pair
             .host
             .disk
-            .files
-            .keys()
+            .paths()
+            .into_iter()
             .filter(|it| it.starts_with("orders-0"))
             .collect();
         assert!(paths.iter().all(|it| it.contains(suffix)), "{paths:?}");

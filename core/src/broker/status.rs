@@ -7,6 +7,7 @@ use crate::{
     controller::{
         image::{BrokerImage, NO_LEADER, TopicImage},
         internal_partitions_to_grow,
+        records::METADATA_VERSION,
     },
     coordinator::{
         GROUP_STATE_LIMIT, GroupSummary, SharePartitionSummary, TRANSACTION_STATE_LIMIT,
@@ -110,6 +111,12 @@ impl Broker {
     #[must_use]
     pub fn limit_usage(&self) -> Vec<LimitUsage> {
         limit_usage(self)
+    }
+
+    /// Returns the finalized `seedlog.metadata.version`; 0 until the node has read it.
+    #[must_use]
+    pub fn feature_level(&self) -> u16 {
+        (self.cluster.as_deref()).map_or(0, |it| it.image().feature_level(METADATA_VERSION))
     }
 
     /// Returns the conditions that this node knows of.

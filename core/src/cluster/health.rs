@@ -6,6 +6,7 @@ use crate::{
     protocol::{
         health::{Condition, ConditionKind, HealthReport},
         messages::{DescribeQuorumRequestData, DescribeQuorumResponseData},
+        release::ReleaseReport,
     },
     raft::wire,
     storage::StorageQueue,
@@ -51,6 +52,9 @@ impl Cluster {
             wire::describe_quorum_response(description.as_ref(), self.raft.voters(), version);
         if description.is_some() {
             health_report(self).attach(&mut response);
+            if ReleaseReport::is_requested(request) {
+                self.controller.releases().attach(&mut response);
+            }
         }
         response
     }
@@ -73,12 +77,10 @@ fn health_report(cluster: &Cluster) -> HealthReport {
             conditions.push(condition.clone());
         }
     }
-    HealthReport {
-        stalled_disks: cluster.controller.stalled_disks(),
-        internal_partitions_to_grow: internal_partitions_to_grow(
-            cluster.image(),
-            &cluster.layers(),
-        ),
-        conditions,
-    }
+    let mut report = HealthReport::default();
+    report.stalled_disks = cluster.controller.stalled_disks();
+    report.internal_partitions_to_grow =
+        internal_partitions_to_grow(cluster.image(), &cluster.layers());
+    report.conditions = conditions;
+    report
 }

@@ -19,7 +19,6 @@ pub(crate) const LONG_FILES: &[(&str, usize)] = &[
     ("sim/src/cluster/node_side.rs", 650),
     ("sim/src/disk/device.rs", 550),
     ("sim/src/nemesis/mod.rs", 550),
-    ("sim/src/toy.rs", 650),
 ];
 
 /// The most fields of a struct, unless `ceilings.rs` lists it.
@@ -102,19 +101,21 @@ pub(crate) const BANNED_IN_CORE: &[(&str, &str)] = &[
 
 /// Words that are allowed only in some directories.
 pub(crate) const FENCES: &[(&str, &[&str])] = &[
-    // So that the wire crate can be replaced.
-    ("kacrab_protocol", &["core/src/protocol"]),
+    // So that this dependency can be replaced.
+    ("kacrab_protocol", &["core/wire/src/protocol"]),
     // Only one module has decode limits, without which input controls the size of allocations.
     ("bincode::", &["core/src/controller/records"]),
 ];
 
 /// The top-level entries of the workspace, apart from dot files.
 pub(crate) const TOP_LEVEL: &[&str] = &[
+    "CHANGELOG.md",
     "CONTRIBUTING.md",
     "Cargo.lock",
     "Cargo.toml",
     "LICENSE",
     "README.md",
+    "SECURITY.md",
     "book",
     "chaos-tests",
     "core",

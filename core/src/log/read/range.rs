@@ -1,7 +1,7 @@
-//! Serves recent writes that have left the tail index as a file range, without reading them.
+//! Serves a file range without reading it: recent writes that have left the tail index, or batches that were just verified.
 //!
-//! The range ends at an offset index entry, confirmed by one batch header. If any step fails, the fetch reads and verifies
-//! the batches instead.
+//! A range of recent writes ends at an offset index entry, confirmed by one batch header. If any step fails, the fetch reads and
+//! verifies the batches instead.
 
 use std::ops::Range;
 
@@ -92,7 +92,7 @@ impl Reader {
         self.submit(src, fetch.id, Job::Fetch(fetch, stage), read)
     }
 
-    fn send_range(
+    pub(super) fn send_range(
         &mut self,
         src: &mut Source<'_>,
         fetch: Fetch,
@@ -114,7 +114,7 @@ impl Reader {
         respond(src, &fetch.request, Ok(slice))
     }
 
-    fn read_instead(&mut self, src: &mut Source<'_>, fetch: Fetch, from: u32) -> Next {
+    pub(super) fn read_instead(&mut self, src: &mut Source<'_>, fetch: Fetch, from: u32) -> Next {
         let cursor = src.walker().exact(fetch.request.offset, from);
         self.fetch_data(src, fetch, cursor, 0)
     }

@@ -13,6 +13,7 @@ use prometheus_client::{
 };
 use seedlog_core::{
     broker::{ReplicaStatus, ShareStatus, ShareTotals, Status},
+    controller::records::METADATA_VERSION_MAX,
     ids::TopicPartition,
     protocol::health::{Condition, ConditionKind},
     replication::PartitionState,
@@ -66,7 +67,7 @@ impl Collector for Scrape {
 struct Writer<'a>(DescriptorEncoder<'a>);
 
 impl Writer<'_> {
-    fn node(&mut self, snapshot: &Snapshot) -> fmt::Result {
+    fn identity(&mut self, snapshot: &Snapshot) -> fmt::Result {
         let status = &snapshot.status;
         let cluster_id = status.cluster_id.as_deref().unwrap_or_default();
         let labels = (
@@ -77,6 +78,21 @@ impl Writer<'_> {
             ],
         );
         self.gauges("node_info", "The identity of this node", [(labels, 1)])?;
+        self.gauge(
+            "feature_level",
+            "The finalized seedlog.metadata.version",
+            i64::from(snapshot.feature_level),
+        )?;
+        self.gauge(
+            "feature_level_supported",
+            "The highest seedlog.metadata.version of this release",
+            i64::from(METADATA_VERSION_MAX),
+        )
+    }
+
+    fn node(&mut self, snapshot: &Snapshot) -> fmt::Result {
+        self.identity(snapshot)?;
+        let status = &snapshot.status;
         self.gauge("ready", "Whether /ready succeeds", status.is_ready)?;
         self.gauge(
             "connections",
