@@ -111,11 +111,14 @@ fn failure_is_one_screen_and_its_explanation_follows_the_record() {
     let explained = shell(directory.path(), after(&report, "explain: "), 0);
     assert_eq!(after(&explained, "digest "), after(&report, "digest "));
     assert!(explained.lines().count() <= 70, "{explained}");
-    let steps = ["appended offset", "committed offset", "LOST offset"];
+    // The failure is the last loss. A replica may also drop the record before its commit.
+    let steps = [
+        explained.find("appended offset"),
+        explained.find("committed offset"),
+        explained.rfind("LOST offset"),
+    ];
     assert!(
-        steps
-            .map(|step| explained.find(step).expect(step))
-            .is_sorted(),
+        steps.map(|it| it.expect(&explained)).is_sorted(),
         "{explained}"
     );
     for internal in ["place ", "node 0", "NodeId", "Some(", "{"] {
