@@ -25,6 +25,8 @@ struct Session {
     next_epoch: i32,
     fetches: usize,
     connection: ConnectionId,
+    /// It replaced another connection's session, perhaps by a late request. That one must not continue with these partitions.
+    is_exclusive: bool,
     partitions: BTreeSet<PartitionId>,
 }
 
@@ -79,6 +81,8 @@ impl Sessions {
         key: &SessionKey,
         connection: ConnectionId,
     ) -> Result<(), ErrorCode> {
+        let earlier = self.by_key.get(key);
+        let is_exclusive = earlier.is_some_and(|it| it.is_exclusive || it.connection != connection);
         self.close(key);
         if self.len() >= self.limit {
             return Err(ErrorCode::ShareSessionLimitReached);
@@ -89,6 +93,7 @@ impl Sessions {
             next_epoch: 1,
             fetches: 0,
             connection,
+            is_exclusive,
             partitions: BTreeSet::new(),
         };
         self.by_key.insert(key.clone(), session);
@@ -100,7 +105,12 @@ impl Sessions {
     }
 
     /// Checks the epoch of a request in an open session.
-    pub(super) fn advance(&mut self, key: &SessionKey, epoch: i32) -> Result<(), ErrorCode> {
+    pub(super) fn advance(
+        &mut self,
+        key: &SessionKey,
+        connection: ConnectionId,
+        epoch: i32,
+    ) -> Result<(), ErrorCode> {
         if epoch == OPENING_EPOCH {
             return Err(ErrorCode::InvalidShareSessionEpoch);
         }
@@ -108,6 +118,9 @@ impl Sessions {
             .by_key
             .get_mut(key)
             .ok_or(ErrorCode::ShareSessionNotFound)?;
+        if session.is_exclusive && session.connection != connection {
+            return Err(ErrorCode::InvalidShareSessionEpoch);
+        }
         if epoch == session.next_epoch {
             session.next_epoch = epoch.checked_add(1).unwrap_or(1);
         } else if epoch != CLOSING_EPOCH {
@@ -157,5 +170,28 @@ impl Sessions {
 
     pub(super) fn first_of(&self, connection: ConnectionId) -> Option<SessionKey> {
         self.by_connection.get(&connection)?.first().cloned()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Found by seed 0x8c009e of the single-broker swarm.
+    #[test]
+    fn member_does_not_continue_a_session_that_its_late_request_has_replaced() {
+        let (mut sessions, [old, new]) = (Sessions::new(9), [1, 2].map(ConnectionId));
+        let key = &SessionKey {
+            group: "g".into(),
+            member: "m".into(),
+        };
+        sessions.open(key, new).unwrap();
+        sessions.open(key, old).unwrap();
+        assert_eq!(
+            sessions.advance(key, new, 1),
+            Err(ErrorCode::InvalidShareSessionEpoch)
+        );
+        sessions.open(key, new).unwrap();
+        assert_eq!(sessions.advance(key, new, 1), Ok(()));
     }
 }

@@ -80,7 +80,11 @@ pub(in crate::frontend) fn acknowledge(
         .and_then(|request| {
             shares
                 .sessions
-                .advance(&request.session, body.share_session_epoch)
+                .advance(
+                    &request.session,
+                    call.token.connection,
+                    body.share_session_epoch,
+                )
                 .map_err(|error| (error, None))?;
             Ok(request)
         });
@@ -242,8 +246,14 @@ impl ShareRequests {
     ) -> Result<(), ErrorCode> {
         match body.share_session_epoch {
             OPENING_EPOCH => self.sessions.open(session, call.token.connection)?,
-            CLOSING_EPOCH => return self.sessions.advance(session, CLOSING_EPOCH),
-            epoch => self.sessions.advance(session, epoch)?,
+            CLOSING_EPOCH => {
+                return self
+                    .sessions
+                    .advance(session, call.token.connection, CLOSING_EPOCH);
+            }
+            epoch => self
+                .sessions
+                .advance(session, call.token.connection, epoch)?,
         }
         let named = body.topics.iter().flat_map(|topic| {
             topic
