@@ -185,11 +185,8 @@ impl Partition {
         else {
             return self.pause_following(log);
         };
-        // The leader forgets the epochs below its log start, so uncommitted records that would stay there may have diverged too.
-        let is_unverifiable =
-            truncation.to == leader_start && super::staleness::may_differ_below(self, leader_start);
-        (truncation.fully, truncation.may_split_batch) =
-            (is_unverifiable, truncation.to == leader_start);
+        truncation.fully = super::staleness::is_unverifiable(self, truncation.to, leader_start);
+        truncation.may_split_batch = truncation.to == leader_start;
         self.request_truncation(log, truncation, effects);
     }
 

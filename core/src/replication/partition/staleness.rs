@@ -65,6 +65,19 @@ impl Partition {
     }
 }
 
+/// Returns whether records that a truncation to `to` would keep may have diverged too. Each replica forgets the epochs below its
+/// log start, although the segment of that offset still has earlier batches.
+pub(super) fn is_unverifiable(follower: &Partition, to: Offset, leader_start: Offset) -> bool {
+    if to == leader_start {
+        return may_differ_below(follower, leader_start);
+    }
+    // An unclean election can leave the follower with the higher start.
+    to > leader_start
+        && to == follower.log.start()
+        && follower.tiers.is_none()
+        && !follower.assignment.isr.contains(&follower.assignment.local)
+}
+
 /// Returns whether a follower's records below the leader's local start may differ from the leader's. In a tiered partition those
 /// are not deleted, so committed ones count too: an unclean election may have replaced them. They also count if the logs diverge below
 /// the high watermark.

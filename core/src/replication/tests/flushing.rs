@@ -431,3 +431,47 @@ fn follower_with_records_below_the_leaders_log_start_does_not_join_the_isr() {
         assert_eq!(leader.alter_request().is_some(), log_start == end);
     }
 }
+
+/// Found by seed 0x8d002d of the cluster swarm.
+#[test]
+fn follower_that_diverges_at_its_own_log_start_keeps_no_batch_below_it() {
+    let (mut controller, mut old) = leader_with_a_batch();
+    let start = old.broker.partition().log().end();
+    old.complete_io();
+    assert!(old.broker.produce(0, &old.disk, Acks::Leader, 2));
+    old.broker.step(0, |partitions, context, slot| {
+        partitions.with(context, slot, |partition, log, effects| {
+            partition.delete_before(log, start, effects)
+        });
+    });
+    controller.partition.isr = vec![FOLLOWER];
+    old.assign_leader(&controller, FOLLOWER);
+    old.complete_io();
+    let partition = old.broker.partition();
+    assert_eq!(partition.log().start(), start);
+    assert_eq!(partition.high_watermark(), start);
+    let Readiness::Fetch(sent) = partition.readiness(Instant::ORIGIN, PlantedSet::NONE) else {
+        panic!("a follower fetches");
+    };
+    let response = FetchedPartition {
+        diverging: Some(EpochEnd {
+            epoch: Epoch(0),
+            end_offset: start,
+        }),
+        log_start: 0,
+        ..FetchedPartition::default()
+    };
+    old.broker.step(0, |partitions, context, slot| {
+        partitions.with(context, slot, |partition, log, effects| {
+            partition.on_fetched(log, &sent, &response, effects);
+            partition.cut(log, effects);
+        });
+    });
+    old.broker.turn(0, &old.disk);
+    old.complete_io();
+    let log = old.broker.partition().log();
+    assert_eq!(
+        (log.start(), log.end(), log.size_bytes()),
+        (start, start, 0)
+    );
+}
