@@ -453,7 +453,8 @@ fn ranges_that_miss_the_page_cache_arrive_whole() {
         client.request(APPEND_DURABLY, &body);
         let log = std::fs::File::open(dir.path().join("toy-0/log")).unwrap();
         // Eviction is only advice, and the probe's own readahead may finish before it looks.
-        let is_evicted = (0..100).any(|_| {
+        let is_evicted = (0..200).any(|attempt| {
+            std::thread::sleep(Duration::from_millis(attempt));
             rustix::fs::fadvise(&log, 0, None, rustix::fs::Advice::DontNeed).unwrap();
             let mut first = [0];
             let slices = &mut [std::io::IoSliceMut::new(&mut first)];
