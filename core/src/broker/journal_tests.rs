@@ -11,7 +11,7 @@ use crate::{
     event::Event,
     log::tests::disk::{Disk, Keep},
     protocol::{decode_response, encode_request, messages::ProduceRequestData},
-    storage::{FilePath, LogDirId},
+    storage::{FileOp, FilePath, LogDirId, StorageQueue, WriteData},
 };
 
 /// Room for six records.
@@ -134,6 +134,27 @@ fn recreated_topic_gets_no_record_of_its_predecessor() {
     let machine = start(disk, 2, u64::MAX);
     let log = String::from_utf8_lossy(&machine.content("orders-0")).into_owned();
     assert!(log.contains("<new3>") && !log.contains("old"));
+}
+
+/// Found by seed 0x860113 of the cluster swarm.
+#[test]
+fn power_loss_restores_no_flushed_offset_that_a_start_did_not_see() {
+    for full in [None, Some("synced-marks")] {
+        let mut machine = with_journaled_records();
+        machine.wait(200);
+        let mut disk = machine.lose_power(Keep::None);
+        let file = StorageQueue::default().new_file();
+        let (path, create) = (FilePath::root(LogDirId(0)).join("synced-marks"), false);
+        let data = WriteData::from_body(Bytes::from_static(b"#torn"));
+        disk.run(FileOp::Open { file, path, create }).unwrap();
+        disk.run(FileOp::Write { file, at: 0, data }).unwrap();
+        disk.kill();
+        disk.full = full;
+        let mut machine = start(disk, 2, u64::MAX);
+        assert_log(&mut machine, "old", 4, "with a torn line");
+        let disk = machine.lose_power(Keep::None);
+        assert!(disk.content("synced-marks").unwrap().starts_with(b"#torn"));
+    }
 }
 
 #[test]

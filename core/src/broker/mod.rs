@@ -102,6 +102,7 @@ pub struct Broker {
 #[derive(Debug)]
 enum Stage {
     Reading(Box<Startup>),
+    Rewriting(Box<starting::Rewriting>),
     Replaying(Box<starting::Replaying>),
     Repairing(Box<Repair>),
     Identifying,

@@ -7,27 +7,29 @@ use crate::{
     event::Event,
     ids::NodeId,
     logdir::{
-        Found, JournalReplay, Replayed, StartError,
+        FlushedOffsetsRewrite, Found, JournalReplay, Replayed, StartError,
         files::{self, MetaProperties},
         names::METADATA_LOG,
     },
     replica_manager::random_id,
-    storage::{Completion, DirEntry, EntryKind, FilePath, LogDirId, StorageQueue},
+    storage::{Completion, DirEntry, EntryKind, FilePath, LogDirId},
 };
 
-/// A journal replay, and the state with which startup continues.
+/// A step of startup, and the state with which startup continues.
 #[derive(Debug)]
-pub(super) struct Replaying {
-    replay: JournalReplay,
+pub(super) struct Pending<T> {
+    step: T,
     found: Found,
     partition: Option<String>,
 }
 
-impl Replaying {
-    fn start(storage: &mut StorageQueue, found: Found, partition: Option<String>) -> Box<Self> {
-        let replay = JournalReplay::start(storage, LOG_DIR, FilePath::root(LogDirId(0)));
+pub(super) type Rewriting = Pending<FlushedOffsetsRewrite>;
+pub(super) type Replaying = Pending<JournalReplay>;
+
+impl<T> Pending<T> {
+    fn new(step: T, found: Found, partition: Option<String>) -> Box<Self> {
         Box::new(Self {
-            replay,
+            step,
             found,
             partition,
         })
@@ -44,12 +46,20 @@ impl Broker {
                     let partition = startup.partition().map(str::to_owned);
                     let backup = startup.backup().cloned();
                     if let Some(found) = repairing::check_identity(self, found, backup) {
-                        replay_journal(self, found, partition);
+                        rewrite_flushed_offsets(self, found, partition);
                     }
                 }
                 Err(error) => self.fail(unusable(error.to_string())),
             },
-            Stage::Replaying(it) => match it.replay.on_completion(&mut self.storage, completion) {
+            Stage::Rewriting(it) => match it.step.on_completion(&mut self.storage, completion) {
+                Ok(false) => {}
+                Ok(true) => {
+                    let (found, partition) = (take(&mut it.found), it.partition.take());
+                    replay_journal(self, found, partition);
+                }
+                Err(error) => self.fail(unusable(error.to_string())),
+            },
+            Stage::Replaying(it) => match it.step.on_completion(&mut self.storage, completion) {
                 Ok(None) => {}
                 Ok(Some(Replayed { bytes, is_corrupt })) => {
                     let (found, partition) = (take(&mut it.found), it.partition.take());
@@ -155,10 +165,14 @@ impl Broker {
     }
 }
 
-/// A clean shutdown leaves the journal empty. Another node's directory is left untouched.
+/// Another node's directory is left untouched.
+fn is_own(found: &Found, node_id: NodeId) -> bool {
+    found.meta.as_ref().is_some_and(|it| it.node_id == node_id)
+}
+
+/// A clean shutdown leaves the journal empty.
 fn needs_replay(found: &Found, node_id: NodeId) -> bool {
-    let is_own = found.meta.as_ref().is_some_and(|it| it.node_id == node_id);
-    is_own && found.clean.is_none() && found.has(files::JOURNAL)
+    is_own(found, node_id) && found.clean.is_none() && found.has(files::JOURNAL)
 }
 
 fn replay_failed(error: &StartError) -> String {
@@ -178,11 +192,22 @@ fn is_only_identity(found: &Found) -> bool {
     !later_files.iter().any(|name| found.has(name)) && found.entries.iter().any(is_own)
 }
 
+fn rewrite_flushed_offsets(broker: &mut Broker, found: Found, partition: Option<String>) {
+    let content = found.synced_marks.clone().filter(|it| !it.is_empty());
+    let Some(content) = content.filter(|_| is_own(&found, broker.config.node_id)) else {
+        return replay_journal(broker, found, partition);
+    };
+    let root = FilePath::root(LogDirId(0));
+    let rewrite = FlushedOffsetsRewrite::start(&mut broker.storage, LOG_DIR, &root, content);
+    broker.stage = Stage::Rewriting(Pending::new(rewrite, found, partition));
+}
+
 fn replay_journal(broker: &mut Broker, found: Found, partition: Option<String>) {
     if !needs_replay(&found, broker.config.node_id) {
         return broker.on_found(found, partition);
     }
-    broker.stage = Stage::Replaying(Replaying::start(&mut broker.storage, found, partition));
+    let replay = JournalReplay::start(&mut broker.storage, LOG_DIR, FilePath::root(LogDirId(0)));
+    broker.stage = Stage::Replaying(Pending::new(replay, found, partition));
 }
 
 fn identity_missing(name: &str) -> String {

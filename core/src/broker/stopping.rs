@@ -64,6 +64,7 @@ impl Broker {
             Stage::Running | Stage::Registered => {}
             Stage::Stopping(_) => return,
             Stage::Reading(_)
+            | Stage::Rewriting(_)
             | Stage::Replaying(_)
             | Stage::Repairing(_)
             | Stage::Identifying

@@ -15,6 +15,7 @@ mod startup;
 pub use checkpoints::{CheckpointKind, Checkpoints};
 pub(crate) use clean_marker::MarkerRemoval;
 pub use flushed_offsets::FlushedOffsets;
+pub(crate) use flushed_offsets::FlushedOffsetsRewrite;
 pub use flusher::Flusher;
 pub(crate) use identity_backup::{IDENTITY_BACKUP, IdentityBackup};
 pub(crate) use journal::{Journal, JournalConfig, JournalEvent};

@@ -16,6 +16,7 @@
 //! torn write leaves it either old or new. Invalid lines are ignored.
 
 mod line;
+mod rewrite;
 #[cfg(test)]
 mod tests;
 
@@ -27,6 +28,7 @@ use std::{
 use bytes::Bytes;
 
 use self::line::{LINE_BYTES, LogId, decode, encode};
+pub(crate) use self::rewrite::FlushedOffsetsRewrite;
 use super::files::SYNCED_MARKS;
 use crate::{
     ids::{Offset, Uuid},
