@@ -19,6 +19,8 @@ use crate::{
 };
 
 const CONDITIONS_MS: u64 = 1_000;
+/// They share a heartbeat with the broker's other conditions.
+const CONDITIONS_MAX: usize = 8;
 
 struct View<'a> {
     now: Now,
@@ -126,10 +128,19 @@ impl Mirrors {
                 .iter()
                 .filter_map(|it| failing_fetch(it, now, cluster)),
         );
-        // They share a heartbeat with the others.
-        conditions.truncate(8);
-        Some(conditions)
+        Some(within_limit(conditions))
     }
+}
+
+/// Keeps the first condition of every kind, since checks and alerts go by kind.
+fn within_limit(conditions: Vec<Condition>) -> Vec<Condition> {
+    let mut kept: Vec<Condition> = Vec::new();
+    for condition in conditions {
+        if kept.len() < CONDITIONS_MAX || kept.iter().all(|it| it.kind != condition.kind) {
+            kept.push(condition);
+        }
+    }
+    kept
 }
 
 fn paused(link: &LinkV1) -> Option<Condition> {
@@ -248,5 +259,19 @@ impl View<'_> {
             source_end,
             leader,
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn paused_links_hide_no_failed_mirror() {
+        let condition = |kind| Condition::new(kind, String::new());
+        let failed = condition(ConditionKind::MirrorFailed);
+        let mut conditions = vec![condition(ConditionKind::LinkPaused); 20];
+        conditions.extend([failed.clone(), failed.clone()]);
+        assert_eq!(within_limit(conditions)[CONDITIONS_MAX..], [failed]);
     }
 }

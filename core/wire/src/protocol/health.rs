@@ -123,6 +123,16 @@ fn put_conditions(data: &mut Vec<u8>, conditions: &[Condition]) {
     }
 }
 
+/// A controller drops all conditions of a report that is too long, so the messages share half of its limit.
+fn shortened(conditions: &[Condition]) -> Vec<Condition> {
+    let bytes_max = REPORT_BYTES_MAX / 2 / conditions.len().max(1);
+    let shorten = |it: &Condition| {
+        let message = &it.message[..it.message.floor_char_boundary(bytes_max)];
+        Condition::new(it.kind, message.to_owned())
+    };
+    conditions.iter().map(shorten).collect()
+}
+
 fn conditions(data: &mut Bytes) -> Option<Vec<Condition>> {
     let number = count(data)?;
     let read = |_| {
@@ -216,7 +226,7 @@ impl BrokerReport {
     pub fn attach(&self, request: &mut BrokerHeartbeatRequestData) {
         let mut data = vec![reports_stalled_disk(request).into()];
         put_settings(&mut data, &self.defaults);
-        put_conditions(&mut data, &self.conditions);
+        put_conditions(&mut data, &shortened(&self.conditions));
         request._unknown_tagged_fields = tagged(data);
     }
 
@@ -256,4 +266,24 @@ pub fn relayed_defaults(
     (0..count(data)?)
         .map(|_| Some((NodeId(data.try_get_i32().ok()?), settings(data)?)))
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn long_message_hides_no_condition() {
+        let long = Condition::new(ConditionKind::SourceUnreachable, "€".repeat(10_000));
+        let short = Condition::new(ConditionKind::MirrorFailed, "short".to_owned());
+        let report = BrokerReport {
+            defaults: Settings::new(),
+            conditions: vec![long.clone(), short.clone()],
+        };
+        let mut request = BrokerHeartbeatRequestData::default();
+        report.attach(&mut request);
+        let cut = Condition::new(long.kind, "€".repeat(1_365));
+        let received = BrokerReport::from_request(&request).unwrap();
+        assert_eq!(received.conditions, [cut, short]);
+    }
 }
