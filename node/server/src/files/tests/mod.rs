@@ -401,9 +401,12 @@ fn only_a_range_that_this_turn_has_read_is_sent_without_a_probe() {
         };
         host.files.resolve(&range).unwrap().was_just_read(|| now)
     };
+    // On overlayfs every read goes to a worker.
+    let log = File::open(dir.path().join("log")).unwrap();
+    let reads_inline = crate::sys::fill_cached(&log, 0, &mut [0]).unwrap();
     assert_eq!(
         [9, 10, 11].map(|at| was_read(&mut host, at, before)),
-        [false, true, false]
+        [false, reads_inline, false]
     );
     assert!(!was_read(
         &mut host,
@@ -412,6 +415,25 @@ fn only_a_range_that_this_turn_has_read_is_sent_without_a_probe() {
     ));
     host.files.begin_turn();
     assert!(!was_read(&mut host, 10, before));
+}
+
+#[test]
+fn stamp_changes_with_a_write_by_another_program() {
+    let dir = tempfile::tempdir().unwrap();
+    let log = dir.path().join("log");
+    fs::write(&log, "a").unwrap();
+    let mut host = RealFiles::new(dir.path(), 10);
+    let mut queue = StorageQueue::default();
+    let file = queue.new_file();
+    let (path, create) = (FilePath::root(LogDirId(0)).join("log"), false);
+    run(&mut host, &mut queue, FileOp::Open { file, path, create }).unwrap();
+    let mut stamp = || run(&mut host, &mut queue, FileOp::read_stamp(file)).unwrap();
+    let first = stamp();
+    // Change times advance with the kernel's tick.
+    std::thread::sleep(std::time::Duration::from_millis(30));
+    assert_eq!(stamp(), first);
+    fs::write(&log, "b").unwrap();
+    assert_ne!(stamp(), first);
 }
 
 #[test]
