@@ -3,7 +3,7 @@
 use seedlog_chaos_tests::seeds::{check, effective};
 use seedlog_sim::{
     history::Acks,
-    plan::{ClockFault, Fault},
+    plan::{Audit, ClockFault, Fault, OperatorFault},
     scenario::{FlushPolicy, Producers, Scenario},
 };
 
@@ -47,4 +47,37 @@ fn drifting_or_frozen_clock_only_delays() {
         .fault_at(7_000, clock(ClockFault::Drift { ppm: -80_000 }));
     let reports = check(6, &scenario);
     assert_eq!(effective(&reports, "clock-stall"), reports.len() as u64);
+}
+
+/// The crashes interrupt the operator, which leaves two voters until the final audits. Found by seed 0x8e008a of the cluster swarm.
+#[test]
+fn producers_expire_once_a_third_voter_outvotes_a_wrong_clock() {
+    let audit = |audit| Fault::Audit { audit, place: 0 };
+    let (node, off_ms) = (0, -54 * 86_400_000);
+    let mut scenario = scenario("producers_expire_once_a_third_voter_outvotes_a_wrong_clock")
+        .brokers(3)
+        .strict()
+        .lasting_ms(50_000)
+        .property("producer.id.expiration.ms", "1000")
+        .property("producer.id.expiration.check.interval.ms", "1000")
+        .fault_at(100, audit(Audit::ProducerExpiry))
+        .fault_at(3_000, audit(Audit::Voters))
+        .fault_at(
+            48_000,
+            Fault::Operator(OperatorFault::SetClock { node, off_ms }),
+        );
+    for node in 0..3 {
+        scenario = scenario.fault_at(
+            3_012,
+            Fault::Crash {
+                node,
+                down_ms: 40_000,
+            },
+        );
+    }
+    for report in check(6, &scenario) {
+        assert_eq!(report.activity["audit-producer-expiry"], 2, "{report}");
+        // Each failed attempt of the final audit takes 20 s.
+        assert!(report.simulated.as_secs() < 100, "{report}");
+    }
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 pub use self::compare::{Difference, compare};
 use self::healing::{converge, settle, settle_groups};
 use crate::{
-    audit::FINAL_ATTEMPTS,
+    audit::{Audit, FINAL_ATTEMPTS},
     checker::{self, Checkers, Findings, Moment, Phase, Verdict},
     cluster::{Cluster, clock_budget, fault_budget, high_offsets},
     digest::Digest,
@@ -150,6 +150,9 @@ fn audit(cluster: &mut Cluster, scenario: &Scenario) {
         return;
     }
     let audits: BTreeMap<_, _> = scenario.plan.audits().collect();
+    let mut audits = Vec::from_iter(audits);
+    // This one adds back a voter whose removal a fault interrupted. Two voters cannot outvote a wrong clock, so nothing would expire.
+    audits.sort_by_key(|(audit, _)| *audit != Audit::Voters);
     for (audit, place) in audits {
         cluster.audit(audit, place, true);
         // Each attempt may wait for the difference between the clocks.
