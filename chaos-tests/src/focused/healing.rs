@@ -92,22 +92,42 @@ pub(super) fn repair(scenario: Scenario, stream: &mut Stream) -> Scenario {
     scenario
 }
 
-/// A disk is restored from a backup that predates tombstones which have since expired.
-pub(super) fn stale_replica(scenario: Scenario, stream: &mut Stream) -> Scenario {
-    let (node, audit) = (stream.index(3), Audit::Compaction);
-    let restore = Fault::Restore {
-        node,
-        directory: None,
-        down_ms: stream.magnitude(1..=1_000),
-    };
+fn with_compaction_audit(scenario: Scenario) -> Scenario {
+    let audit = Audit::Compaction;
     scenario
         .topic("t0", 1, FlushPolicy::Durable)
         .replication(3, 2)
         .property("log.cleaner.backoff.ms", "400")
         .fault_at(1, Fault::Audit { audit, place: 0 })
+        .lasting_ms(30_000)
+}
+
+/// A disk is restored from a backup that predates tombstones which have since expired.
+pub(super) fn stale_replica(scenario: Scenario, stream: &mut Stream) -> Scenario {
+    let node = stream.index(3);
+    let restore = Fault::Restore {
+        node,
+        directory: None,
+        down_ms: stream.magnitude(1..=1_000),
+    };
+    with_compaction_audit(scenario)
         .fault_at(stream.within(3_000..=8_000), Fault::Snapshot { node })
         .fault_at(stream.within(15_000..=24_000), restore)
-        .lasting_ms(30_000)
+}
+
+/// One node loses segments of a compacted log, where a gap in the offsets proves nothing.
+pub(super) fn missing_segments(scenario: Scenario, stream: &mut Stream) -> Scenario {
+    let node = stream.index(3);
+    (1..=3).fold(with_compaction_audit(scenario), |scenario, round| {
+        let fault = Fault::Damage {
+            node,
+            damage: Damage::Remove,
+            file: Glob::new("audit-*-compacted-0/*.log"),
+            down_ms: stream.magnitude(1..=500),
+            clean: stream.one_in(2),
+        };
+        scenario.fault_at(7_000 * round + stream.within(0..=2_000), fault)
+    })
 }
 
 /// All nodes crash at once, and one never returns.

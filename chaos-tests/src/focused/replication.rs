@@ -5,7 +5,7 @@ use seedlog_sim::{
     group::{Group, Protocol},
     history::Acks,
     network::{Cut, Ends, Jam},
-    plan::{Aim, ClockFault, Decisive, Fault, LinkFault, Order, Trigger},
+    plan::{Aim, ClockFault, Decisive, Fault, LinkFault, Order, StoreFault, Trigger},
     random::Stream,
     scenario::{CONTROL_PLANE, DATA_PLANE, FlushPolicy, Producers, Scenario},
 };
@@ -404,4 +404,23 @@ pub(super) fn tiered_elections(scenario: Scenario, stream: &mut Stream) -> Scena
             );
     }
     scenario
+}
+
+/// Uploads fail while size retention trims a tiered log.
+pub(super) fn failed_uploads(scenario: Scenario, stream: &mut Stream) -> Scenario {
+    let fault = *stream.pick(&[
+        StoreFault::Throttled,
+        StoreFault::ReadOnly,
+        StoreFault::Late,
+    ]);
+    let at = stream.within(3_000..=8_000);
+    scenario
+        .tiered()
+        .property("log.retention.check.interval.ms", "500")
+        .topic("t", 1, FlushPolicy::Durable)
+        .config("internal.segment.bytes", "2048")
+        .config("retention.bytes", "16384")
+        .producers(producer())
+        .fault_at(at, Fault::Store(fault, stream.within(4_000..=10_000)))
+        .lasting_ms(24_000)
 }
