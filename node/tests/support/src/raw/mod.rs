@@ -11,7 +11,7 @@ use std::{
     collections::BTreeMap,
     io,
     net::{SocketAddr, TcpStream},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use self::bytes::count;
@@ -295,10 +295,17 @@ impl Connection {
 
     /// All batches of a partition from an offset to its high watermark.
     pub fn read_all(&mut self, topic: &str, partition: i32, from: i64) -> io::Result<Vec<Batch>> {
+        const NOT_LEADER_OR_FOLLOWER: i16 = 6;
+        let deadline = Instant::now() + Duration::from_secs(30);
         let mut batches: Vec<Batch> = Vec::new();
         let mut next = from;
         loop {
             let fetched = self.fetch(topic, partition, next, 0)?;
+            // A leader that has just started returns this until its high watermark covers the recovered records.
+            if fetched.error == NOT_LEADER_OR_FOLLOWER && Instant::now() < deadline {
+                std::thread::sleep(Duration::from_millis(10));
+                continue;
+            }
             assert_eq!(
                 fetched.error, 0,
                 "{topic}-{partition} is readable at {next}"
