@@ -91,3 +91,8 @@ pub(crate) enum GroupObservation {
     /// An OffsetFetch sent no earlier than `sent` returned these offsets.
     Fetched { sent: Instant, offsets: Offsets },
 }
+
+/// Maps a tenure to that of its late commit, and back.
+pub(crate) const fn paired_tenure(tenure: u32) -> u32 {
+    u32::MAX - tenure
+}

@@ -8,7 +8,12 @@ use std::collections::BTreeMap;
 use seedlog_core::protocol::ErrorCode;
 
 use super::{StateCheck, Violation, sim_time};
-use crate::{application::GroupObservation, history::Place, model::ReferenceModel, time::SimTime};
+use crate::{
+    application::{GroupObservation, paired_tenure},
+    history::Place,
+    model::ReferenceModel,
+    time::SimTime,
+};
 
 #[derive(Debug, Default)]
 pub(super) struct Ownership {
@@ -53,8 +58,12 @@ impl Ownership {
                 self.clients.insert(client, *heartbeats);
             }
             GroupObservation::Owns { tenure, places } => {
+                // A late commit's claim is as old as the assignment that it comes from.
+                let origin = self.tenures.get(&(client, paired_tenure(*tenure)));
+                let acquired = |place| origin?.owns.get(place).copied();
+                let claimed_at = places.iter().filter_map(acquired).min().unwrap_or(now);
                 let Tenure { owns, began, .. } = self.tenures.entry((client, *tenure)).or_default();
-                began.get_or_insert(now);
+                began.get_or_insert(claimed_at);
                 *owns = places
                     .iter()
                     .map(|place| (*place, owns.get(place).copied().unwrap_or(now)))
@@ -201,3 +210,35 @@ impl Ownership {
 
 /// Longer than a session timeout, so that dead members are gone.
 const QUIET_MS: u64 = 4_000;
+
+#[cfg(test)]
+mod tests {
+    use seedlog_core::time::Instant;
+
+    use super::*;
+
+    /// Found by seed 0xfe of the single-broker swarm.
+    #[test]
+    fn late_commit_is_a_violation_that_dates_from_its_assignment() {
+        let at = |ms| SimTime::START.plus_millis(ms);
+        let owns = |tenure| GroupObservation::Owns {
+            tenure,
+            places: [Place(0)].into(),
+        };
+        let confirmed = |tenure, ms| GroupObservation::Confirmed {
+            tenure,
+            sent: Instant::ORIGIN.plus_millis(ms),
+        };
+        let (mut ownership, late) = (Ownership::default(), paired_tenure(1));
+        for (ms, client, observation) in [
+            (10, 0, owns(1)),
+            (20, 0, owns(late)),
+            (30, 1, owns(1)),
+            (41, 1, confirmed(1, 40)),
+        ] {
+            assert!(ownership.observe(at(ms), client, &observation).is_ok());
+        }
+        let result = ownership.observe(at(51), 0, &confirmed(late, 50));
+        assert_eq!(result.map_err(|(_, since)| since), Err(at(10)));
+    }
+}

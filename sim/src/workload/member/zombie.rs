@@ -6,7 +6,7 @@ use seedlog_core::time::{Instant, Now};
 
 use super::{Member, profile::Identity};
 use crate::{
-    application::{GroupObservation, Offsets},
+    application::{GroupObservation, Offsets, paired_tenure},
     history::Place,
 };
 
@@ -27,7 +27,7 @@ impl Member {
             return;
         }
         // The claim on the revoked partitions is a tenure of its own.
-        let tenure = u32::MAX - self.process.identity.tenure;
+        let tenure = paired_tenure(self.process.identity.tenure);
         self.observe(GroupObservation::Owns { tenure, places });
         self.zombie = Some(Zombie {
             identity: Identity {
