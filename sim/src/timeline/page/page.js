@@ -222,8 +222,9 @@ function drawChart(entries) {
       lane(`broker ${id}`, (y) => drawBroker(y, node, entries, range), { "data-node": node });
     }
   });
-  const { isr, replicas } = partition();
-  const full = Object.keys(replicas).length;
+  const { isr } = partition();
+  // After a reassignment, more brokers have held the partition than it has replicas.
+  const full = isr[0]?.members.length ?? 0;
   const sets = isr.map(({ at, members }) => ({ at, label: `[${members}]`, style: members.length < full ? "shrunk" : "isr" }));
   if (sets.length > 0) lane("ISR", (y) => drawStates(y, sets));
   lane("controller", (y) => drawStates(y, quorumLeaders()));
