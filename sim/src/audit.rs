@@ -7,6 +7,8 @@ use crate::{history::Place, time::SimTime};
 /// How often an audit may try in the healed cluster.
 pub(crate) const FINAL_ATTEMPTS: u64 = 6;
 
+pub(crate) const COMPLETES: &str = "an audit completes in a healthy cluster";
+
 /// A script that [`Fault::Audit`](crate::plan::Fault::Audit) starts.
 ///
 /// A wrong result fails the run. An error or a timeout only ends the attempt, because a fault may explain it. Each audit of a

@@ -1,6 +1,6 @@
 //! Starts admin operations and audits during a run, and pauses producers.
 
-use super::{Cluster, inject::Effect};
+use super::{ClientId, Cluster, inject::Effect};
 use crate::{
     admin_operation::Order,
     client::ClientInput,
@@ -39,34 +39,41 @@ impl Cluster {
         Effect::Later
     }
 
-    pub(crate) fn audit(&mut self, audit: Audit, place: usize, must_complete: bool) {
-        if let Some((target, number, stream)) = self.new_admin_client(place) {
-            let nodes = self.hosts.len();
-            let model = self.checkers.model_mut();
-            if audit == Audit::Voters {
-                model.expect_voter_removals();
-            }
-            let voters = (0..nodes).filter(|node| model.is_voter(*node)).count();
-            let has_fixed_voters = !model.starts_with_one_voter()
-                && !self
-                    .plan
-                    .faults
-                    .iter()
-                    .any(|fault| changes_voters(&fault.planned.what));
-            let plan = AuditPlan {
-                audit,
-                number,
-                nodes,
-                voters,
-                has_fixed_voters,
-                target,
-                must_complete,
-                first_epoch: self.hosts[0].seat.config.planted.first_epoch(),
-                clock_spread_ms: super::clock_budget::spread_ms(self),
-            };
-            self.request_faults.late.never_copy(self.visitors.len());
-            self.add_application(plan.start(stream));
+    /// Starts an audit and returns its client, unless the scenario has no partition.
+    pub(crate) fn audit(
+        &mut self,
+        audit: Audit,
+        place: usize,
+        must_complete: bool,
+    ) -> Option<ClientId> {
+        let (target, number, stream) = self.new_admin_client(place)?;
+        let nodes = self.hosts.len();
+        let model = self.checkers.model_mut();
+        if audit == Audit::Voters {
+            model.expect_voter_removals();
         }
+        let voters = (0..nodes).filter(|node| model.is_voter(*node)).count();
+        let has_fixed_voters = !model.starts_with_one_voter()
+            && !self
+                .plan
+                .faults
+                .iter()
+                .any(|fault| changes_voters(&fault.planned.what));
+        let plan = AuditPlan {
+            audit,
+            number,
+            nodes,
+            voters,
+            has_fixed_voters,
+            target,
+            must_complete,
+            first_epoch: self.hosts[0].seat.config.planted.first_epoch(),
+            clock_spread_ms: super::clock_budget::spread_ms(self),
+        };
+        let client = self.visitors.len();
+        self.request_faults.late.never_copy(client);
+        self.add_application(plan.start(stream));
+        Some(ClientId(client))
     }
 
     /// Stores the scenario's topic definitions, for recreating topics.

@@ -1,16 +1,14 @@
 //! The phases of a run: set up, safety, heal and settle, drain, judge.
 
+mod audits;
 mod compare;
 mod healing;
-
-use std::collections::BTreeMap;
 
 pub use self::compare::{Difference, compare};
 use self::healing::{converge, settle, settle_groups};
 use crate::{
-    audit::{Audit, FINAL_ATTEMPTS},
     checker::{self, Checkers, Findings, Moment, Phase, Verdict},
-    cluster::{Cluster, clock_budget, fault_budget, high_offsets},
+    cluster::{Cluster, fault_budget, high_offsets},
     digest::Digest,
     group::Protocol,
     history::Acks,
@@ -135,31 +133,13 @@ pub(crate) fn run_around(
         }
     }
     if ready && extra.failed.is_empty() {
-        audit(&mut cluster, scenario);
+        audits::repeat(&mut cluster, scenario);
         if !failed(&cluster) && cluster.inject_final_faults() {
             cluster.run(cluster.now().plus_millis(AFTERMATH_MS), |_| false);
         }
     }
     let report = close(scenario, (seed, release), cluster, extra, watch);
     Report { plan, ..report }
-}
-
-/// Repeats each kind of audit in the plan. It follows the final checks, because an audit may delete records.
-fn audit(cluster: &mut Cluster, scenario: &Scenario) {
-    if failed(cluster) || !cluster.jury().ghost().is_whole() {
-        return;
-    }
-    let audits: BTreeMap<_, _> = scenario.plan.audits().collect();
-    let mut audits = Vec::from_iter(audits);
-    // This one adds back a voter whose removal a fault interrupted. Two voters cannot outvote a wrong clock, so nothing would expire.
-    audits.sort_by_key(|(audit, _)| *audit != Audit::Voters);
-    for (audit, place) in audits {
-        cluster.audit(audit, place, true);
-        // Each attempt may wait for the difference between the clocks.
-        let delay_ms = FINAL_ATTEMPTS * clock_budget::spread_ms(cluster);
-        let limit = cluster.now().plus_millis(scenario.drain_ms + delay_ms);
-        cluster.run(limit, Cluster::all_idle);
-    }
 }
 
 /// Makes a cluster with its topics, in the safety phase, without clients.

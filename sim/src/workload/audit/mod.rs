@@ -27,7 +27,7 @@ use self::script::{Connection, Io, Script, Step, Stop};
 use super::Target;
 use crate::{
     application::{Application, Observation},
-    audit::{Audit, Basis, FINAL_ATTEMPTS, Mismatch},
+    audit::{Audit, Basis, COMPLETES, FINAL_ATTEMPTS, Mismatch},
     random::Stream,
 };
 
@@ -94,7 +94,7 @@ impl Auditor {
                 }
                 Err(Stop::Wrong(guarantee, seen)) => (guarantee, seen),
                 Err(Stop::Interrupted(seen)) if self.plan.must_complete && attempt == attempts => {
-                    ("an audit completes in a healthy cluster", seen)
+                    (COMPLETES, seen)
                 }
                 Err(Stop::Interrupted(_)) => {
                     self.io.sleep(attempt * 1_000).await;

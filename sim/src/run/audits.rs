@@ -1,0 +1,61 @@
+//! The audits of the healed cluster. They follow the final checks, because an audit may delete records.
+
+use std::collections::BTreeMap;
+
+use super::failed;
+use crate::{
+    audit::{Audit, COMPLETES, FINAL_ATTEMPTS},
+    cluster::{Cluster, clock_budget},
+    scenario::Scenario,
+};
+
+/// Repeats each kind of audit in the plan.
+pub(super) fn repeat(cluster: &mut Cluster, scenario: &Scenario) {
+    if failed(cluster) || !cluster.jury().ghost().is_whole() {
+        return;
+    }
+    let audits: BTreeMap<_, _> = scenario.plan.audits().collect();
+    let mut audits = Vec::from_iter(audits);
+    // This one adds back a voter whose removal a fault interrupted. Two voters cannot outvote a wrong clock, so nothing would expire.
+    audits.sort_by_key(|(audit, _)| *audit != Audit::Voters);
+    for (audit, place) in audits {
+        let auditor = cluster.audit(audit, place, true);
+        let has_ended = |cluster: &Cluster| auditor.is_none_or(|it| cluster.is_idle(it));
+        // Each attempt may wait for the difference between the clocks.
+        let delay_ms = FINAL_ATTEMPTS * clock_budget::spread_ms(cluster);
+        let limit = cluster.now().plus_millis(scenario.drain_ms + delay_ms);
+        cluster.run(limit, Cluster::all_idle);
+        // Only the auditor gets the time for its other attempts.
+        let limit = limit.plus_millis((FINAL_ATTEMPTS - 1) * scenario.drain_ms);
+        if !cluster.run(limit, has_ended) && !failed(cluster) {
+            let seen = format!("still running: {}", cluster.client_status());
+            cluster.fail(audit.name(), COMPLETES, seen);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{broker::today, plan::Fault, run::Watch, scenario::Rule};
+
+    #[test]
+    fn an_audit_that_outlasts_its_time_limit_fails_the_run() {
+        // By default, retention is checked less often than the audit waits. Its attempts take over a minute together.
+        let (audit, place) = (Audit::Retention, 0);
+        for (drain_ms, is_cut_off) in [(3_000, true), (30_000, false)] {
+            let mut scenario = Scenario::new("", "")
+                .topic("events", 1, Rule::Durable)
+                .lasting_ms(1_000)
+                .fault_at(100, Fault::Audit { audit, place });
+            scenario.drain_ms = drain_ms;
+            let report = scenario.run_watched(1, &today(), &Watch::default());
+            let [finding] = &report.findings.failed[..] else {
+                panic!("{report}");
+            };
+            let text = finding.to_string();
+            assert!(text.contains(COMPLETES), "{text}");
+            assert_eq!(text.contains("still running"), is_cut_off, "{text}");
+        }
+    }
+}
