@@ -102,7 +102,7 @@ func sendOffsetsWithoutMember(client *kgo.Client) {
 	var err error
 	request.ProducerID, request.ProducerEpoch, err = client.ProducerID(ctx)
 	check(err)
-	topic := kmsg.TxnOffsetCommitRequestTopic{Topic: "in"}
+	topic := kmsg.TxnOffsetCommitRequestTopic{Topic: "in", TopicID: inputID(client)}
 	for partition, next := range client.UncommittedOffsets()["in"] {
 		topic.Partitions = append(topic.Partitions,
 			kmsg.TxnOffsetCommitRequestTopicPartition{Partition: partition, Offset: next.Offset, LeaderEpoch: next.Epoch})
@@ -111,6 +111,13 @@ func sendOffsetsWithoutMember(client *kgo.Client) {
 	for _, partition := range must(request.RequestWith(ctx, client)).Topics[0].Partitions {
 		check(kerr.ErrorForCode(partition.ErrorCode))
 	}
+}
+
+// From version 6, TxnOffsetCommit names a topic by its id.
+func inputID(client *kgo.Client) [16]byte {
+	request := kmsg.NewPtrMetadataRequest()
+	request.Topics = []kmsg.MetadataRequestTopic{{Topic: kmsg.StringPtr("in")}}
+	return must(client.RequestCachedMetadata(ctx, request, time.Hour)).Topics[0].TopicID
 }
 
 func produce() {
