@@ -284,6 +284,19 @@ impl<'a> Blame<'a> {
         })
     }
 
+    /// Returns whether an output was held by the time of a commit, and its process never wrote to that partition again.
+    fn stayed_blocked(&self, commit: &Commit, is_own: impl Fn(u16, Duration) -> bool) -> bool {
+        self.history.held.iter().any(|held| {
+            is_own(held.instance, held.at)
+                && held.partition.is_in(self.topics)
+                && held.at <= commit.at + MOMENT
+                && !self
+                    .history
+                    .acknowledged_since(held.at)
+                    .any(|it| it.partition == held.partition && is_own(it.instance, it.at))
+        })
+    }
+
     /// `commit` was the first to cover a missing record.
     fn of_commit(
         &self,
@@ -328,9 +341,12 @@ impl<'a> Blame<'a> {
             return Cause::CommitAfterRevoke;
         }
         if is_redelivered {
-            // After a crash, it may also have had no time for the record.
+            // After a crash, it may also have had no time for the record, or queued it behind a held request.
             let has_crashed = history.has_restarted(instance, fetched..commit.at + 6 * MOMENT);
-            return if has_crashed || self.is_revoked(commit, fetched) {
+            return if has_crashed
+                || self.stayed_blocked(commit, is_own)
+                || self.is_revoked(commit, fetched)
+            {
                 Cause::Unknown
             } else {
                 Cause::Redelivery

@@ -435,6 +435,31 @@ fn a_redelivery_that_is_dropped_is_no_early_commit() {
 }
 
 #[test]
+fn a_redelivery_behind_a_held_request_may_not_have_been_dropped() {
+    // Instance 2 commits at 0 s.
+    for (holder, topic, held_at, last_writer, cause) in [
+        (2, "out", 0, 1, Cause::Unknown),
+        (2, "out", 0, 2, Cause::Redelivery),
+        (2, "out", 1, 1, Cause::Redelivery),
+        (2, "audit", 0, 1, Cause::Redelivery),
+        (1, "out", 0, 1, Cause::Redelivery),
+    ] {
+        let mut case = consumed(Producer::Idempotent, CommitKind::Plain)
+            .fetch(0..4, true)
+            .send(0, None)
+            .write(&[0, 1, 2]);
+        case.input().fetches[1].instance = 2;
+        case.input().commits[0].instance = 2;
+        let mut held = case.history.writes.remove(0);
+        (held.instance, held.partition) = (holder, partition(topic));
+        held.at = Duration::from_secs(held_at);
+        case.history.held.push(held);
+        case.history.writes[2].instance = last_writer;
+        assert_eq!(case.causes(ALO), [(cause, 1)]);
+    }
+}
+
+#[test]
 fn an_exit_after_the_batch_with_a_failed_send_is_no_ignored_error() {
     for (commit_at, exits, cause) in [
         (3, true, Cause::CommitBeforeOutput),
