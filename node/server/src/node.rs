@@ -141,6 +141,7 @@ pub(crate) fn run_bound<M: Machine + 'static>(
     let identity = draw_identity().map_err(StartError::Random)?;
     tracing::info!(
         node = broker_config.node_id.0,
+        version = env!("CARGO_PKG_VERSION"),
         incarnation = %identity.incarnation,
         log_dirs = ?config.log_dirs,
         "starting"
