@@ -404,6 +404,8 @@ fn only_a_range_that_this_turn_has_read_is_sent_without_a_probe() {
     // On overlayfs every read goes to a worker.
     let log = File::open(dir.path().join("log")).unwrap();
     let reads_inline = crate::sys::fill_cached(&log, 0, &mut [0]).unwrap();
+    let is_ext4 = rustix::fs::fstatfs(&log).unwrap().f_type == 0xef53;
+    assert!(reads_inline || !is_ext4 || !seedlog_net::sys::uses_linux_calls());
     assert_eq!(
         [9, 10, 11].map(|at| was_read(&mut host, at, before)),
         [false, reads_inline, false]
