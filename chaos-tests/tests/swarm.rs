@@ -9,7 +9,8 @@ use seedlog_core::planted::PlantedSet;
 use seedlog_sim::{broker::today, plan::Fault, report::Report};
 
 /// All checkers pass under any faults within the fault budget. Log corruption exceeds the budget, and must be reported, never
-/// silently truncated. The non-idle runs must cover every common kind of fault, which takes the 80 seeds of `.ci/long slow-tests`.
+/// silently truncated. The non-idle runs must cover every common kind of fault, which takes 20 seeds.
+/// Every client activity takes the 80 of `.ci/long slow-tests`.
 #[test]
 fn swarm_holds_every_promise() {
     let seeds = seeds::seeds(5);
@@ -26,11 +27,14 @@ fn swarm_holds_every_promise() {
         sweep.add(&report, began.elapsed());
     }
     println!("{sweep}");
-    if seeds.len() < 80 {
+    if seeds.len() < 20 {
         return;
     }
     assert!(sweep.idle.is_empty(), "{sweep}");
-    assert!(sweep.missing_activities().is_empty(), "{sweep}");
+    assert!(
+        seeds.len() < 80 || sweep.missing_activities().is_empty(),
+        "{sweep}"
+    );
     for kind in [
         "crash",
         "power-loss",
