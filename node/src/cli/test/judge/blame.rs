@@ -297,6 +297,24 @@ impl<'a> Blame<'a> {
         })
     }
 
+    /// A process fetched a record again and committed it without a write.
+    fn of_redelivery(
+        &self,
+        commit: &Commit,
+        fetched: Duration,
+        is_own: impl Fn(u16, Duration) -> bool,
+    ) -> Cause {
+        // After a crash, it may have had no time for the record, or queued it behind a held request.
+        let has_crashed = self
+            .history
+            .has_restarted(commit.instance, fetched..commit.at + 6 * MOMENT);
+        if has_crashed || self.stayed_blocked(commit, is_own) || self.is_revoked(commit, fetched) {
+            Cause::Unknown
+        } else {
+            Cause::Redelivery
+        }
+    }
+
     /// `commit` was the first to cover a missing record.
     fn of_commit(
         &self,
@@ -341,16 +359,7 @@ impl<'a> Blame<'a> {
             return Cause::CommitAfterRevoke;
         }
         if is_redelivered {
-            // After a crash, it may also have had no time for the record, or queued it behind a held request.
-            let has_crashed = history.has_restarted(instance, fetched..commit.at + 6 * MOMENT);
-            return if has_crashed
-                || self.stayed_blocked(commit, is_own)
-                || self.is_revoked(commit, fetched)
-            {
-                Cause::Unknown
-            } else {
-                Cause::Redelivery
-            };
+            return self.of_redelivery(commit, fetched, is_own);
         }
         if history.has_event(instance, Event::Sigterm, started..commit.at)
             && !history.consumed[partition]
