@@ -66,6 +66,12 @@ static ISSUER: LazyLock<Issuer> = LazyLock::new(|| Issuer::start(Key::rsa));
 /// These tests change ACLs or broker configs, expect to see no other test's groups, or must flush 5,000 times in two minutes.
 const ISOLATED: [&str; 5] = ["0081", "0109", "0115", "0119", "0174"];
 
+/// librdkafka's 0180 waits for its fetch connection to be idle for 3 to 5 s. With a heartbeat every 5 s, the client also closes
+/// the coordinator's connection as idle, and each close sends a Metadata request that can keep the other one in use.
+const FAST_HEARTBEATS: &str = "fast-heartbeats";
+const FAST_HEARTBEATS_BROKER: &str =
+    "group.share.min.heartbeat.interval.ms=2000\ngroup.share.heartbeat.interval.ms=2000\n";
+
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Case {
     /// Tests with the same value share a cluster.
@@ -99,6 +105,7 @@ pub(crate) fn cases(installed: &Path) -> Vec<Case> {
         let number = &entry[..4];
         let cluster = match number {
             "0126" => continue,
+            "0180" => FAST_HEARTBEATS,
             "0135" | "0142" => SASL,
             _ if entry.contains(NO_AUTO_CREATE) => NO_AUTO_CREATE,
             _ if ISOLATED.contains(&number) => number,
@@ -120,6 +127,7 @@ impl Case {
     pub(crate) fn broker_settings(&self) -> String {
         match self.cluster.as_str() {
             NO_AUTO_CREATE => "auto.create.topics.enable=false\n".to_owned(),
+            FAST_HEARTBEATS => FAST_HEARTBEATS_BROKER.to_owned(),
             SASL => SASL_BROKER.to_owned(),
             OIDC => SASL_BROKER.to_owned() + &ISSUER.broker_settings("plaintext"),
             _ => String::new(),
