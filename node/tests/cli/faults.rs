@@ -156,6 +156,31 @@ fn dev_shuts_down_cleanly_when_stdin_closes() {
     }
 }
 
+/// The slowest broker of any shutdown can be left without a quorum too.
+#[test]
+fn dev_without_a_quorum_shuts_down_cleanly_when_stdin_closes() {
+    let data = temp_dir();
+    let mut dev =
+        seedlog("dev --listen 127.0.0.1:0 --stop-on-stdin-close --brokers 3 --faults 127.0.0.1:0");
+    dev.current_dir(data.path()).stderr(Stdio::null());
+    dev.stdin(Stdio::piped()).stdout(Stdio::piped());
+    let mut dev = Running(dev.spawn().unwrap());
+    let lines = dev.lines().take(2);
+    let (url, bootstrap) = lines.trim().split_once("\nready bootstrap=").unwrap();
+    let address = url.strip_prefix("faults url=http://").unwrap();
+    let host = format!("Host: {address}");
+    for (broker, listener) in (1..=2).zip(bootstrap.split(',')) {
+        let kill = json!({"action": "kill", "broker": broker}).to_string();
+        assert_eq!(http(address, "POST /faults", &host, &kill).0, 201);
+        wait_until("the broker is down", || {
+            TcpStream::connect(listener).is_err()
+        });
+    }
+
+    drop(dev.0.stdin.take());
+    assert_eq!(dev.status(), Some(0));
+}
+
 #[test]
 fn faults_need_dev_and_a_loopback_address() {
     for (line, expected) in [

@@ -332,6 +332,13 @@ impl Registry {
             .is_none_or(|node| node.is_exiting)
     }
 
+    pub(super) fn was_killed(&self, broker: i32) -> bool {
+        self.lock()
+            .nodes
+            .get(&broker)
+            .is_some_and(|node| node.alive.is_none())
+    }
+
     /// Kills a broker without a restart, and ends the faults that would keep its successor from running.
     pub(crate) fn terminate(&self, broker: i32) {
         if let Some(node) = self.lock().nodes.get_mut(&broker) {

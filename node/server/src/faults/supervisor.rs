@@ -104,6 +104,10 @@ impl Supervisor {
             let on_ready = Rc::clone(&on_ready);
             let ready = move || on_ready.take().map_or((), |on_ready| on_ready());
             let exit = node::run_bound(bound, make, ready, Stop::Channel(stop))?;
+            // A kill that overlaps the shutdown has not cut it short.
+            if exit == Exit::Forced && registry.is_exiting(id) && registry.was_killed(id) {
+                break;
+            }
             if exit != Exit::Forced || registry.is_exiting(id) {
                 return Ok(exit);
             }

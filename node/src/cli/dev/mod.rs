@@ -19,8 +19,9 @@ use crate::{
     node,
 };
 
-/// How long a clean shutdown may take once standard input has closed.
-const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a clean shutdown may take once standard input has closed. A broker that the others have left without a quorum
+/// first waits up to 15 s to hand over its leaderships.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The directory of `--tiered`. A single broker has it in its log directory, where no partition has such a name.
 const STORE: &str = "remote";
