@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::{Broker, Output, coordinator_links::CoordinatorLinks, link_logins::LinkLogins};
 use crate::{
     client::Address,
-    cluster::{ControllerRequestId, RaftApi},
+    cluster::{ControllerRequestId, RaftApi, Source},
     event::Event,
     ids::{ConnectionId, NodeId},
     mirror::Mirrors,
@@ -267,7 +267,7 @@ impl Broker {
         if let Some(conditions) = self.replicas.take_follower_conditions()
             && let Some(cluster) = &mut self.cluster
         {
-            cluster.agreement.set_follower_conditions(conditions);
+            cluster.conditions.set(Source::Followers, conditions);
         }
         let (replicas, env) = self.replicas();
         if let Some((number, request)) = replicas.poll_alter_partition(&env)

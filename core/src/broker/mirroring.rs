@@ -4,7 +4,7 @@ use super::{Broker, Input};
 pub use crate::client::source::is_source;
 use crate::{
     client::ClientInput,
-    cluster::mirrors,
+    cluster::{Source, mirrors},
     ids::{ConnectionId, Uuid},
     protocol::linking::{LinkQuery, LinkStatus},
     replica_manager::Env,
@@ -100,7 +100,7 @@ pub(super) fn settle(broker: &mut Broker) -> bool {
         busy = true;
     }
     if let Some(conditions) = links.take_conditions(now.instant, cluster) {
-        cluster.agreement.set_link_conditions(conditions);
+        cluster.conditions.set(Source::Links, conditions);
     }
     busy
 }

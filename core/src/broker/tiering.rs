@@ -2,7 +2,7 @@
 
 use super::{Broker, Stage};
 use crate::{
-    cluster::{agreement, remote_logs},
+    cluster::{Source, agreement, remote_logs},
     controller::image::remote_segments_max,
     ids::Uuid,
     remote::{StoreRequest, StoreResult, StoreStatus},
@@ -76,7 +76,7 @@ pub(super) fn settle(broker: &mut Broker) -> bool {
         .as_mut()
         .zip(broker.replicas.take_store_conditions())
     {
-        cluster.agreement.set_store_conditions(conditions);
+        cluster.conditions.set(Source::Store, conditions);
     }
     busy
 }

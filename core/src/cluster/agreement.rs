@@ -85,7 +85,7 @@ pub(super) fn review(cluster: &mut Cluster, now: Instant) {
     cluster.agreement.clock.set_members(now, members);
     // The history that a node replays at startup is not logged.
     if cluster.has_caught_up {
-        let events = cluster.agreement.changes();
+        let events = (cluster.conditions).take_events(cluster.agreement.conditions());
         (cluster.events).extend(events.into_iter().map(ClusterEvent::Emit));
     }
 }
@@ -93,7 +93,7 @@ pub(super) fn review(cluster: &mut Cluster, now: Instant) {
 pub(super) fn report(cluster: &Cluster, request: &mut BrokerHeartbeatRequestData) {
     let report = BrokerReport {
         defaults: cluster.agreement.defaults.own().clone(),
-        conditions: cluster.agreement.own_conditions(),
+        conditions: cluster.conditions.local().collect(),
     };
     report.attach(request);
 }

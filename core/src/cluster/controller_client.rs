@@ -135,10 +135,8 @@ impl Cluster {
                 }
                 return true;
             }
-            let ticket = self.ticket();
+            let ticket = self.requesters.add(Requester::PendingRequest(id));
             self.controller_requests.on_sent_locally(id, ticket);
-            self.requesters
-                .insert(ticket, Requester::PendingRequest(id));
             self.decide_here(now, ticket, request);
             return true;
         }
@@ -280,7 +278,7 @@ impl Cluster {
 
     /// Handles a reply from the local controller.
     pub(super) fn on_decided(&mut self, now: Now, ticket: Ticket, reply: AnyReply) {
-        match self.requesters.remove(&ticket) {
+        match self.requesters.remove(ticket) {
             Some(Requester::Call(call, rejection)) => {
                 let reply = match reply {
                     AnyReply::Public(ControllerReply::NotController) => *rejection,

@@ -62,6 +62,7 @@ impl Cluster {
 
 pub(crate) fn own_conditions(cluster: &Cluster) -> Vec<Condition> {
     let mut conditions = cluster.agreement.conditions();
+    conditions.extend(cluster.conditions.local());
     conditions.extend(cluster.joining.condition());
     conditions
 }

@@ -8,6 +8,7 @@ pub(crate) mod agreement;
 mod bootstrap;
 mod boundary;
 mod changes;
+mod conditions;
 mod configs;
 mod controller_client;
 mod controller_requests;
@@ -23,15 +24,13 @@ mod quorum_wire;
 mod registration;
 pub(crate) mod remote_logs;
 mod request;
+mod requesters;
 mod throttles;
 mod tracked;
 mod voter_probe;
 mod voters;
 
-use std::{
-    collections::{BTreeMap, VecDeque},
-    sync::Arc,
-};
+use std::{collections::VecDeque, sync::Arc};
 
 use bytes::Bytes;
 use rand_chacha::{
@@ -41,6 +40,7 @@ use rand_chacha::{
 
 pub(crate) use self::{
     boundary::{ClusterConfig, ClusterEvent},
+    conditions::Source,
     controller_requests::ControllerRequestId,
     health::own_conditions,
     quorum::RaftApi,
@@ -48,16 +48,18 @@ pub(crate) use self::{
     tracked::Tracked,
 };
 use self::{
+    conditions::Conditions,
     controller_requests::{PendingRequests, Purpose},
     features::FeatureUpdates,
     quorum_monitor::QuorumMonitor,
     registration::Registration,
+    requesters::{Requester, Requesters},
     voters::{Addresses, Joining, VoterChanges},
 };
 use crate::{
     config::{BrokerSettings, StaticConfig},
     controller::{
-        AnyReply, AnyRequest, Controller, ControllerOutput, ControllerRequest, Ticket,
+        AnyReply, AnyRequest, Controller, ControllerOutput, ControllerRequest,
         decide::{DecisionContext, describe_configs},
         image::{BrokerImage, MetadataImage},
         records::{EndpointV1, Record, RecordError},
@@ -87,15 +89,6 @@ const REQUEST_TIMEOUT_MS: u64 = 30_000;
 /// The version of AlterPartition that is sent.
 const ALTER_PARTITION: i16 = 3;
 
-/// The origin of a request to the local controller.
-#[derive(Debug)]
-enum Requester {
-    /// This node itself, or one of its clients.
-    PendingRequest(ControllerRequestId),
-    /// Another node or a client of the controller listener, with the NOT_CONTROLLER response to fall back on.
-    Call(Call, Box<AnyReply>),
-}
-
 #[derive(Debug)]
 pub(crate) struct Cluster {
     node_id: NodeId,
@@ -108,13 +101,13 @@ pub(crate) struct Cluster {
     quorum_timeout_ms: u64,
     controller: Controller,
     pub(crate) agreement: Agreement,
+    pub(crate) conditions: Conditions,
     /// `None` on a controller-only node.
     registration: Option<Registration>,
     controller_requests: PendingRequests,
     features: FeatureUpdates,
-    requesters: BTreeMap<Ticket, Requester>,
+    requesters: Requesters,
     reports_changes: bool,
-    next_ticket: u64,
     events: VecDeque<ClusterEvent>,
     watch: QuorumMonitor,
     has_caught_up: bool,
@@ -160,13 +153,13 @@ impl Cluster {
             raft,
             controller,
             agreement: Agreement::new(node_id, config.fixed),
+            conditions: Conditions::default(),
             registration: config.broker.is_broker().then(|| Registration::new(config)),
             controller_requests: PendingRequests::default(),
             features: FeatureUpdates::new(config, bootstrap_id),
-            requesters: BTreeMap::new(),
+            requesters: Requesters::default(),
             has_caught_up: false,
             reports_changes: false,
-            next_ticket: 0,
             events: VecDeque::new(),
             watch: QuorumMonitor::default(),
             addresses: Addresses::new(config.broker),
@@ -268,15 +261,9 @@ impl Cluster {
         let message = rejection::wrong_controller(self.raft.leader_id());
         let request = request.into();
         let rejection = request.rejected(ErrorCode::NotController, Some(&message));
-        let ticket = self.ticket();
-        self.requesters
-            .insert(ticket, Requester::Call(call, Box::new(rejection)));
+        let requester = Requester::Call(call, Box::new(rejection));
+        let ticket = self.requesters.add(requester);
         self.decide_here(now, ticket, request);
-    }
-
-    const fn ticket(&mut self) -> Ticket {
-        self.next_ticket += 1;
-        Ticket(self.next_ticket)
     }
 
     /// Requests a controlled shutdown; [`ClusterEvent::MayStop`] follows.

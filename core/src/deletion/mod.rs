@@ -26,25 +26,19 @@ pub(crate) use self::{
 };
 use crate::{
     config::{Layers, StaticConfig},
-    event::Event,
     ids::NodeId,
-    protocol::health::{Condition, ConditionKind},
+    protocol::health::Condition,
     time::Instant,
 };
 
 /// How long after its start a node waits for the defaults of older releases: enough for a rolling upgrade, with bounded disk use.
 const UPGRADE_MS: u64 = 3_600_000;
 
-/// A node's part in the agreement on settings and time, and the conditions that it reports.
+/// A node's part in the agreement on settings and time.
 #[derive(Debug)]
 pub(crate) struct Agreement {
     pub(crate) clock: Clock,
     pub(crate) defaults: Defaults,
-    store: Vec<Condition>,
-    followers: Vec<Condition>,
-    dead_letters: Option<Condition>,
-    links: Vec<Condition>,
-    logged: Vec<Condition>,
 }
 
 impl Agreement {
@@ -53,11 +47,6 @@ impl Agreement {
         Self {
             clock: Clock::new(node_id, &Layers::new(fixed, &none, &none)),
             defaults: Defaults::new(node_id, fixed),
-            store: Vec::new(),
-            followers: Vec::new(),
-            dead_letters: None,
-            links: Vec::new(),
-            logged: Vec::new(),
         }
     }
 
@@ -66,59 +55,8 @@ impl Agreement {
         !self.defaults.is_complete() && now < self.clock.started_at().plus_millis(UPGRADE_MS)
     }
 
-    pub(crate) fn set_store_conditions(&mut self, conditions: Vec<Condition>) {
-        self.store = conditions;
-    }
-
-    pub(crate) fn set_follower_conditions(&mut self, conditions: Vec<Condition>) {
-        self.followers = conditions;
-    }
-
-    pub(crate) fn set_dead_letter_condition(&mut self, condition: Option<Condition>) {
-        self.dead_letters = condition;
-    }
-
-    pub(crate) fn set_link_conditions(&mut self, conditions: Vec<Condition>) {
-        self.links = conditions;
-    }
-
-    /// Returns the conditions that only this broker knows, for its heartbeats.
-    pub(crate) fn own_conditions(&self) -> Vec<Condition> {
-        [
-            &self.store[..],
-            &self.followers,
-            self.dead_letters.as_slice(),
-            &self.links,
-        ]
-        .concat()
-    }
-
+    /// Describes the defaults and the clocks in which the nodes differ.
     pub(crate) fn conditions(&self) -> Vec<Condition> {
-        [
-            self.defaults.conditions(),
-            &self.clock.conditions(),
-            &self.own_conditions(),
-        ]
-        .concat()
-    }
-
-    /// Returns the events for the conditions that have begun or ended since the last call.
-    pub(crate) fn changes(&mut self) -> Vec<Event> {
-        let mut current = self.conditions();
-        // The store logs its own failures.
-        current.retain(|it| it.kind != ConditionKind::StoreFailed);
-        let has = |all: &[Condition], kind| all.iter().any(|it| it.kind == kind);
-        let ended = ConditionKind::ALL
-            .iter()
-            .filter(|kind| has(&self.logged, **kind) && !has(&current, **kind))
-            .map(|kind| Event::ConditionEnded(*kind));
-        let begun = current.iter().filter(|it| !self.logged.contains(it));
-        let events = begun
-            .cloned()
-            .map(Event::ConditionBegan)
-            .chain(ended)
-            .collect();
-        self.logged = current;
-        events
+        [self.defaults.conditions(), &self.clock.conditions()].concat()
     }
 }

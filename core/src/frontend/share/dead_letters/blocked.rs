@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use super::Table;
 use crate::{
     boundary::Output,
+    cluster::Source,
     event::Event,
     frontend::Services,
     protocol::health::{Condition, ConditionKind},
@@ -51,9 +52,7 @@ impl Blocked {
     fn publish(&self, services: &mut Services<'_>) {
         let first = self.0.values().next().cloned();
         let condition = first.map(|it| Condition::new(ConditionKind::DeadLettersBlocked, it));
-        services
-            .cluster
-            .agreement
-            .set_dead_letter_condition(condition);
+        let conditions = &mut services.cluster.conditions;
+        conditions.set(Source::DeadLetters, Vec::from_iter(condition));
     }
 }

@@ -1,0 +1,59 @@
+//! Collects the conditions that the parts of a broker find, for its heartbeats and its log.
+
+use std::collections::BTreeMap;
+
+use crate::{
+    event::Event,
+    protocol::health::{Condition, ConditionKind},
+};
+
+/// The part of a broker that finds a condition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Source {
+    Store,
+    Followers,
+    DeadLetters,
+    Links,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Conditions {
+    by_source: BTreeMap<Source, Vec<Condition>>,
+    /// The conditions whose beginning has been logged.
+    logged: Vec<Condition>,
+}
+
+impl Conditions {
+    /// Replaces all conditions of `source`.
+    pub(crate) fn set(&mut self, source: Source, conditions: Vec<Condition>) {
+        self.by_source.insert(source, conditions);
+    }
+
+    /// Returns the events for the conditions that have begun or ended since the last call. `shared` are those of the whole
+    /// cluster, which every node derives for itself.
+    pub(super) fn take_events(&mut self, shared: Vec<Condition>) -> Vec<Event> {
+        let mut current = shared;
+        current.extend(self.local());
+        // The store logs its own failures.
+        current.retain(|condition| condition.kind != ConditionKind::StoreFailed);
+        let has = |all: &[Condition], kind| all.iter().any(|condition| condition.kind == kind);
+        let ended = ConditionKind::ALL
+            .iter()
+            .filter(|kind| has(&self.logged, **kind) && !has(&current, **kind))
+            .map(|kind| Event::ConditionEnded(*kind));
+        let events = current
+            .iter()
+            .filter(|condition| !self.logged.contains(condition))
+            .cloned()
+            .map(Event::ConditionBegan)
+            .chain(ended)
+            .collect();
+        self.logged = current;
+        events
+    }
+
+    /// Iterates over the conditions that only this broker knows.
+    pub(super) fn local(&self) -> impl Iterator<Item = Condition> {
+        self.by_source.values().flatten().cloned()
+    }
+}
