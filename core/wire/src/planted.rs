@@ -196,6 +196,11 @@ planted! {
     B227 OFFSETS_AHEAD_OF_RECORDS "A link stores group offsets before their records are mirrored.",
     B228 RECREATED_SOURCE_CONTINUED "A mirror continues a recreated source topic at the old offset.",
     B229 FAILOVER_LEAVES_TRANSACTIONS "A failover leaves the source's open transactions open.",
+    B230 VOTERS_REPLACE_CLOCK "The voters' clocks replace a broker's own for expiry and timestamps, although most of all nodes agree with it.",
+    B231 QUORUM_LOSS_STOPS_CLIENTS "A broker stops using its credentials and ACLs 30 s after it lost the quorum.",
+    B232 HICCUP_RENEWS_PROBATION "Any short pause of a follower on probation keeps it out of the ISR for another full period.",
+    B233 DELETION_NEEDS_PUT "No object is deleted while the store rejects every PUT.",
+    B234 FAILED_READ_RESTARTS_PROOF "One failed GET restarts the proof of a whole remote segment.",
 }
 
 /// The bugs switched on in one broker, and the cap on its internal limits.

@@ -54,6 +54,12 @@ pub enum ConditionKind {
     SourceWritten,
     /// A link is paused, by an operator or by a forced quorum.
     LinkPaused,
+    /// This node has no contact with a quorum leader. Only that node can report it.
+    QuorumLost,
+    /// A broker's disk has no space for its replicas.
+    DiskFull,
+    /// A broker's file system cannot tell the directories of two topics apart.
+    NamesCollide,
 }
 
 impl ConditionKind {
@@ -73,6 +79,9 @@ impl ConditionKind {
         Self::SourceUnreachable,
         Self::SourceWritten,
         Self::LinkPaused,
+        Self::QuorumLost,
+        Self::DiskFull,
+        Self::NamesCollide,
     ];
 
     /// Returns the name in metrics and log lines.
@@ -93,6 +102,9 @@ impl ConditionKind {
             Self::SourceUnreachable => "source_unreachable",
             Self::SourceWritten => "source_written",
             Self::LinkPaused => "link_paused",
+            Self::QuorumLost => "quorum_lost",
+            Self::DiskFull => "disk_full",
+            Self::NamesCollide => "names_collide",
             Self::Unknown => "unknown",
         }
     }
