@@ -23,36 +23,46 @@ enum Rule {
     TimestampType,
 }
 
-const DELETE_TOPICS: (&str, Rule) = ("delete.topic.enable", Rule::False);
+/// A setting in which brokers may differ.
+#[derive(Clone, Copy, Debug)]
+struct Setting {
+    /// The name of the topic config, where there is one.
+    name: &'static str,
+    rule: Rule,
+}
 
-/// By the name of the topic config, where there is one. `min.insync.replicas` is missing because it is always cluster-wide.
-const SETTINGS: [(&str, Rule); 17] = [
-    ("cleanup.policy", Rule::CommonPolicies),
-    ("default.replication.factor", Rule::Larger),
-    ("delete.retention.ms", Rule::Larger),
+const DELETE_TOPICS: Setting = Setting::new("delete.topic.enable", Rule::False);
+
+/// `min.insync.replicas` is missing because it is always cluster-wide.
+const SETTINGS: [Setting; 17] = [
+    Setting::new("cleanup.policy", Rule::CommonPolicies),
+    Setting::new("default.replication.factor", Rule::Larger),
+    Setting::new("delete.retention.ms", Rule::Larger),
     DELETE_TOPICS,
-    ("flush.messages", Rule::Smaller),
-    ("flush.ms", Rule::Smaller),
-    ("local.retention.bytes", Rule::LargerOrUnlimited(-2)),
-    ("local.retention.ms", Rule::LargerOrUnlimited(-2)),
-    ("max.compaction.lag.ms", Rule::Larger),
-    ("message.timestamp.type", Rule::TimestampType),
-    ("min.compaction.lag.ms", Rule::Larger),
-    ("offsets.retention.minutes", Rule::Larger),
-    ("producer.id.expiration.ms", Rule::Larger),
-    ("retention.bytes", Rule::LargerOrUnlimited(-1)),
-    ("retention.ms", Rule::LargerOrUnlimited(-1)),
-    ("transactional.id.expiration.ms", Rule::Larger),
-    ("unclean.leader.election.enable", Rule::False),
+    Setting::new("flush.messages", Rule::Smaller),
+    Setting::new("flush.ms", Rule::Smaller),
+    Setting::new("local.retention.bytes", Rule::LargerOrUnlimited(-2)),
+    Setting::new("local.retention.ms", Rule::LargerOrUnlimited(-2)),
+    Setting::new("max.compaction.lag.ms", Rule::Larger),
+    Setting::new("message.timestamp.type", Rule::TimestampType),
+    Setting::new("min.compaction.lag.ms", Rule::Larger),
+    Setting::new("offsets.retention.minutes", Rule::Larger),
+    Setting::new("producer.id.expiration.ms", Rule::Larger),
+    Setting::new("retention.bytes", Rule::LargerOrUnlimited(-1)),
+    Setting::new("retention.ms", Rule::LargerOrUnlimited(-1)),
+    Setting::new("transactional.id.expiration.ms", Rule::Larger),
+    Setting::new("unclean.leader.election.enable", Rule::False),
 ];
 
+/// By the bits of [`Rule::parse`]: 1 for `delete`, 2 for `compact`.
 const POLICIES: [&str; 4] = ["", "delete", "compact", "compact,delete"];
 
 impl Rule {
+    /// Maps a value to a number that [`Self::merge`] can compare.
     fn parse(self, text: &str) -> Option<i64> {
         match self {
             Self::Larger | Self::Smaller => text.parse().ok(),
-            Self::LargerOrUnlimited(_) => text.parse().ok().map(|it: i64| it.max(-1)),
+            Self::LargerOrUnlimited(_) => text.parse().ok().map(|limit: i64| limit.max(-1)),
             Self::False => Some((text == "true").into()),
             Self::TimestampType => Some((text == "LogAppendTime").into()),
             Self::CommonPolicies => {
@@ -65,7 +75,8 @@ impl Rule {
     fn merge(self, values: impl Iterator<Item = i64>) -> Option<i64> {
         match self {
             Self::Larger => values.max(),
-            Self::LargerOrUnlimited(_) => values.max_by_key(|it| it.cast_unsigned()),
+            // Without its sign, -1 is the largest number.
+            Self::LargerOrUnlimited(_) => values.max_by_key(|limit| limit.cast_unsigned()),
             Self::Smaller => values.min(),
             Self::False | Self::CommonPolicies => values.reduce(|one, other| one & other),
             Self::TimestampType => None,
@@ -85,34 +96,42 @@ impl Rule {
     }
 }
 
-/// Returns the broker settings behind an entry of [`SETTINGS`], strongest first.
-fn broker_names(name: &'static str) -> Vec<&'static str> {
-    match topic_synonyms(name) {
-        [] => vec![name],
-        synonyms => synonyms.iter().map(|(name, _)| *name).collect(),
+impl Setting {
+    const fn new(name: &'static str, rule: Rule) -> Self {
+        Self { name, rule }
+    }
+
+    /// Returns the broker settings behind this one, strongest first.
+    fn broker_names(self) -> Vec<&'static str> {
+        match topic_synonyms(self.name) {
+            [] => vec![self.name],
+            synonyms => synonyms.iter().map(|(name, _)| *name).collect(),
+        }
+    }
+
+    /// Returns the broker setting that overrides all its synonyms.
+    fn broker_name(self) -> &'static str {
+        self.broker_names()[0]
+    }
+
+    fn value(self, layers: &Layers<'_>) -> Option<i64> {
+        self.rule.parse(&match topic_key(self.name) {
+            Some(key) => layers.topic_default_plain(key)?,
+            None => layers.broker_value(self.name).text?,
+        })
     }
 }
 
-fn value(layers: &Layers<'_>, (name, rule): (&str, Rule)) -> Option<i64> {
-    rule.parse(&match topic_key(name) {
-        Some(key) => layers.topic_default_plain(key)?,
-        None => layers.broker_value(name).text?,
-    })
-}
-
-fn retention_settings() -> impl Iterator<Item = (&'static str, Rule)> {
-    SETTINGS
-        .into_iter()
-        .filter(|(name, _)| matches!(*name, "cleanup.policy" | "retention.bytes" | "retention.ms"))
+fn retention_settings() -> impl Iterator<Item = Setting> {
+    let names = ["cleanup.policy", "retention.bytes", "retention.ms"];
+    (SETTINGS.into_iter()).filter(move |setting| names.contains(&setting.name))
 }
 
 /// Returns the broker settings by which the records of a topic without configs expire.
 pub(crate) fn retention_defaults(layers: &Layers<'_>) -> Vec<(String, String)> {
-    let entry = |it: (_, Rule)| {
-        Some((
-            broker_names(it.0)[0].to_owned(),
-            it.1.text(value(layers, it)?),
-        ))
+    let entry = |setting: Setting| {
+        let text = setting.rule.text(setting.value(layers)?);
+        Some((setting.broker_name().to_owned(), text))
     };
     retention_settings().filter_map(entry).collect()
 }
@@ -122,13 +141,11 @@ pub(crate) fn longer_retention(
     defaults: &OverrideMap,
     layers: &Layers<'_>,
 ) -> Vec<(&'static str, String)> {
-    let entry = |(name, rule): (_, Rule)| {
-        let key = broker_names(name)[0];
-        let (old, new) = (
-            rule.parse(defaults.get(key)?)?,
-            value(layers, (name, rule))?,
-        );
-        (rule.merge([old, new].into_iter())? != new).then(|| (key, rule.text(old)))
+    let entry = |setting: Setting| {
+        let (name, rule) = (setting.broker_name(), setting.rule);
+        let old = rule.parse(defaults.get(name)?)?;
+        let new = setting.value(layers)?;
+        (rule.merge([old, new].into_iter())? != new).then(|| (name, rule.text(old)))
     };
     retention_settings().filter_map(entry).collect()
 }
@@ -145,7 +162,7 @@ pub(crate) struct Defaults {
 
 impl Defaults {
     pub(crate) fn new(node_id: NodeId, fixed: &StaticConfig) -> Self {
-        let names = SETTINGS.iter().flat_map(|(name, _)| broker_names(name));
+        let names = SETTINGS.into_iter().flat_map(Setting::broker_names);
         let set = |name: &str| Some((name.to_owned(), fixed.text(name)?.to_owned()));
         Self {
             node_id,
@@ -190,9 +207,9 @@ impl Defaults {
         // The controller decides this one, and a node that is only a controller may lack what all brokers have.
         if layers
             .iter()
-            .any(|(_, it)| value(it, DELETE_TOPICS) == Some(0))
+            .any(|(_, layers)| DELETE_TOPICS.value(layers) == Some(0))
         {
-            agreed.insert(DELETE_TOPICS.0.to_owned(), "false".to_owned());
+            agreed.insert(DELETE_TOPICS.name.to_owned(), "false".to_owned());
         }
         let is_alike = |pair: &[(NodeId, Layers<'_>)]| {
             let (one, other) = (pair[0].1, pair[1].1);
@@ -201,18 +218,19 @@ impl Defaults {
         if layers.windows(2).all(is_alike) {
             return agreed;
         }
-        for (name, rule) in SETTINGS {
+        for setting in SETTINGS {
             let mut by_value: BTreeMap<i64, Vec<String>> = BTreeMap::new();
             for (id, layers) in &layers {
-                if let Some(value) = value(layers, (name, rule)) {
+                if let Some(value) = setting.value(layers) {
                     by_value.entry(value).or_default().push(id.to_string());
                 }
             }
             if by_value.len() > 1 {
-                let merged = rule.merge(by_value.keys().copied());
-                self.conditions
-                    .push(describe((name, rule), &by_value, merged));
-                agreed.extend(merged.map(|it| (broker_names(name)[0].to_owned(), rule.text(it))));
+                let merged = setting.rule.merge(by_value.keys().copied());
+                self.conditions.push(describe(setting, &by_value, merged));
+                if let Some(value) = merged {
+                    agreed.insert(setting.broker_name().to_owned(), setting.rule.text(value));
+                }
             }
         }
         agreed
@@ -229,11 +247,11 @@ impl Defaults {
 }
 
 fn describe(
-    (name, rule): (&'static str, Rule),
+    setting: Setting,
     by_value: &BTreeMap<i64, Vec<String>>,
     merged: Option<i64>,
 ) -> Condition {
-    let shown = |value| match rule.text(value) {
+    let shown = |value| match setting.rule.text(value) {
         text if text.is_empty() => "an empty list".to_owned(),
         text => text,
     };
@@ -242,10 +260,11 @@ fn describe(
         format!("{} on broker{plural} {}", shown(*value), ids.join(","))
     });
     let message = format!(
-        "the default of {name} is {}, so {} applies; give all brokers the same {}, or unregister one that is gone",
+        "the default of {} is {}, so {} applies; give all brokers the same {}, or unregister one that is gone",
+        setting.name,
         groups.collect::<Vec<_>>().join(" and "),
         merged.map_or_else(|| "that of each leader".to_owned(), shown),
-        broker_names(name).join(" or "),
+        setting.broker_names().join(" or "),
     );
     Condition::new(ConditionKind::DefaultsDiffer, message)
 }

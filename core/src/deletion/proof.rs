@@ -1,4 +1,15 @@
 //! Reads one remote segment back from the store. Only checksummed content counts: a server may return 200 for anything.
+//!
+//! | reading | result | next |
+//! | --- | --- | --- |
+//! | the index | valid | its chunks |
+//! | the index | invalid | the index again, until [`CONFIRMATIONS`] reads agree |
+//! | the original | an object is missing or corrupt | the repair copy, from its index |
+//! | the repair copy | the same | [`Verdict::Lost`] |
+//! | any | the request fails | [`Verdict::Unknown`] |
+//! | the last chunk | valid, like all others | [`Verdict::Intact`] |
+//!
+//! The caller submits the reads with [`Proof::read`], and passes every result of the store to [`Proof::on_result`].
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -45,23 +56,59 @@ pub(crate) enum Verdict {
     Unknown,
 }
 
+/// An object of the segment.
+#[derive(Debug)]
+enum Object {
+    Index,
+    Chunk(Chunk),
+}
+
+/// The blocks of one chunk, at least one.
+#[derive(Debug)]
+struct Chunk {
+    blocks: Vec<BlockEntry>,
+}
+
+impl Chunk {
+    fn first_offset(&self) -> Offset {
+        self.blocks[0].chunk
+    }
+
+    fn size_bytes(&self) -> u64 {
+        let last = self.blocks.last().expect("a chunk has a block");
+        u64::from(last.position) + u64::from(last.len)
+    }
+
+    fn is_read_whole(&self, depth: Depth) -> bool {
+        depth == Depth::Content || self.size_bytes() <= SMALL_CHUNK_BYTES
+    }
+}
+
+/// What is known of the first upload, once it has turned out to be incomplete.
+#[derive(Debug)]
+struct Original {
+    lost_object: ObjectName,
+    index: Option<Index>,
+}
+
 #[derive(Debug)]
 pub(crate) struct Proof {
+    /// The index of the version that is being read: the original, or the repair copy.
     name: ObjectName,
     segment: RemoteSegmentV1,
     depth: Depth,
     index: Option<Index>,
     /// The checksum of each invalid response for the index.
-    invalid: Vec<u32>,
-    /// The blocks of each chunk; none stand for the index.
-    unread: VecDeque<Vec<BlockEntry>>,
-    reading: BTreeMap<u64, Vec<BlockEntry>>,
-    failure: Option<Verdict>,
-    /// While the repair copy is read: the original's lost object, and its index.
-    original: Option<(ObjectName, Option<Index>)>,
+    invalid_indexes: Vec<u32>,
+    unread: VecDeque<Object>,
+    /// By the id of the request.
+    reading: BTreeMap<u64, Object>,
+    has_store_failed: bool,
+    /// `Some` while the repair copy is read.
+    original: Option<Original>,
     /// The first lost object of the version that is being read.
     lost_object: Option<ObjectName>,
-    lost: Vec<Range<Offset>>,
+    lost_offsets: Vec<Range<Offset>>,
 }
 
 impl Proof {
@@ -71,143 +118,174 @@ impl Proof {
             segment,
             depth,
             index: None,
-            invalid: Vec::new(),
-            unread: VecDeque::from([Vec::new()]),
+            invalid_indexes: Vec::new(),
+            unread: VecDeque::from([Object::Index]),
             reading: BTreeMap::new(),
-            failure: None,
+            has_store_failed: false,
             original: None,
             lost_object: None,
-            lost: Vec::new(),
+            lost_offsets: Vec::new(),
         }
-    }
-
-    /// Returns the index of a lost segment, if it was intact.
-    pub(crate) fn index(&self) -> Option<&Index> {
-        self.original.as_ref()?.1.as_ref()
-    }
-
-    /// Returns the unreadable offsets of a lost segment.
-    pub(crate) fn lost_offsets(&self) -> Vec<Range<Offset>> {
-        merged(self.lost.clone())
-    }
-
-    pub(crate) fn reads(&self) -> usize {
-        self.reading.len()
     }
 
     /// Submits the next read; returns whether there was one.
     pub(crate) fn read(&mut self, store: &mut Store) -> bool {
-        let may_read = self.failure.is_none() && self.reading.len() < READS_MAX;
-        let Some(blocks) = self.unread.pop_front_if(|_| may_read) else {
+        let may_read = !self.has_store_failed && self.reading.len() < READS_MAX;
+        let Some(object) = self.unread.pop_front_if(|_| may_read) else {
             return false;
         };
-        let (name, range) = match blocks.last() {
-            None => (self.name, INDEX_RANGE),
-            Some(last) => {
-                let end = end_of(last);
-                let from = if self.reads_whole(last) { 0 } else { end - 1 };
-                (self.name.chunk(last.chunk), from..end + 1)
+        let (name, range) = match &object {
+            Object::Index => (self.name, INDEX_RANGE),
+            Object::Chunk(chunk) => {
+                let size = chunk.size_bytes();
+                let from = if chunk.is_read_whole(self.depth) {
+                    0
+                } else {
+                    size - 1
+                };
+                // One byte more reveals an object that is too long.
+                (self.name.chunk(chunk.first_offset()), from..size + 1)
             }
         };
         let key = store.keys().expect("the broker has a store").object(name);
-        let id = store.read_back(key, range);
-        self.reading.insert(id, blocks);
+        self.reading.insert(store.read_back(key, range), object);
         true
-    }
-
-    fn reads_whole(&self, last: &BlockEntry) -> bool {
-        self.depth == Depth::Content || end_of(last) <= SMALL_CHUNK_BYTES
     }
 
     pub(crate) fn on_result(&mut self, id: u64, result: &StoreResult) {
-        let Some(blocks) = self.reading.remove(&id) else {
+        let Some(object) = self.reading.remove(&id) else {
             return;
         };
-        self.check(&blocks, result);
+        match (object, result) {
+            (_, Err(StoreError::Failed(_))) => self.has_store_failed = true,
+            (Object::Index, Ok(bytes)) => self.on_index(bytes),
+            (Object::Index, Err(StoreError::Missing)) => self.on_index_lost(),
+            (Object::Chunk(chunk), result) => self.on_chunk(&chunk, result.as_deref().ok()),
+        }
         if let (Some(Verdict::Lost(object)), None) = (self.verdict(), &self.original) {
-            self.original = Some((object, self.index.take()));
-            self.name.attempt = self.segment.repair_copy().attempt;
-            (self.failure, self.lost_object, self.invalid) = (None, None, Vec::new());
-            self.unread = VecDeque::from([Vec::new()]);
+            self.turn_to_repair_copy(object);
         }
-    }
-
-    fn check(&mut self, blocks: &[BlockEntry], result: &StoreResult) {
-        let is_intact = match (result, blocks.last()) {
-            (Err(StoreError::Failed(_)), _) => {
-                self.failure.get_or_insert(Verdict::Unknown);
-                return;
-            }
-            (Err(StoreError::Missing), _) => false,
-            (Ok(bytes), None) => self.on_index(bytes) || self.doubts(bytes),
-            (Ok(bytes), Some(last)) if self.reads_whole(last) => {
-                bytes.len() as u64 == end_of(last) && blocks.iter().all(|it| matches(it, bytes))
-            }
-            (Ok(bytes), Some(_)) => bytes.len() == 1,
-        };
-        if !is_intact {
-            let chunk = blocks.last().map(|it| self.name.chunk(it.chunk));
-            let object = self.original.as_ref().map(|it| it.0).or(chunk);
-            self.lost_object
-                .get_or_insert_with(|| object.unwrap_or(self.name));
-            if blocks.is_empty() && self.original.is_none() {
-                self.lost.push(self.segment.base..self.segment.end);
-            }
-            let is_whole = blocks.last().is_some_and(|it| self.reads_whole(it));
-            let mut start = blocks.first().map_or(0, |it| it.chunk);
-            for block in blocks {
-                let offsets = std::mem::replace(&mut start, block.end)..block.end;
-                if !(is_whole && result.as_ref().is_ok_and(|it| matches(block, it))) {
-                    self.lost.push(offsets);
-                }
-            }
-        }
-    }
-
-    fn on_index(&mut self, bytes: &Bytes) -> bool {
-        self.index =
-            Index::decode(bytes, self.name).filter(|it| it.segment.epoch == self.segment.epoch);
-        if let Some(index) = self.index.as_ref().filter(|_| self.depth != Depth::Index) {
-            let chunks = index.blocks.chunk_by(|a, b| a.chunk == b.chunk);
-            // Readers prefer a repair copy that has an index.
-            self.lost.clear();
-            self.unread = chunks.map(<[BlockEntry]>::to_vec).collect();
-        }
-        self.index.is_some()
-    }
-
-    /// Returns whether an invalid index may have been corrupted in transit, and if so reads it again or gives up.
-    fn doubts(&mut self, bytes: &Bytes) -> bool {
-        let crc = crc32c::crc32c(bytes);
-        self.invalid.push(crc);
-        if self.invalid.iter().filter(|it| **it == crc).count() == CONFIRMATIONS {
-            return false;
-        }
-        if self.invalid.len() < INDEX_READS_MAX {
-            self.unread.push_back(Vec::new());
-        } else {
-            self.failure = Some(Verdict::Unknown);
-        }
-        true
     }
 
     /// Returns `None` while reads are left.
     pub(crate) fn verdict(&self) -> Option<Verdict> {
-        let intact = || self.unread.is_empty().then_some(Verdict::Intact);
-        let verdict = self.failure.clone().or_else(intact);
-        let verdict = verdict.map(|it| self.lost_object.map_or(it, Verdict::Lost));
-        verdict.filter(|_| self.reading.is_empty())
+        // After a loss the other chunks are still read, to name all lost offsets.
+        let is_done = self.reading.is_empty() && (self.has_store_failed || self.unread.is_empty());
+        is_done.then(|| match self.lost_object {
+            Some(object) => Verdict::Lost(object),
+            None if self.has_store_failed => Verdict::Unknown,
+            None => {
+                assert!(self.index.is_some(), "an intact segment has a valid index");
+                Verdict::Intact
+            }
+        })
     }
-}
 
-fn end_of(block: &BlockEntry) -> u64 {
-    u64::from(block.position) + u64::from(block.len)
+    /// Returns the index of a lost segment, if it was intact.
+    pub(crate) fn index(&self) -> Option<&Index> {
+        self.original.as_ref()?.index.as_ref()
+    }
+
+    /// Returns the unreadable offsets of a lost segment.
+    pub(crate) fn lost_offsets(&self) -> Vec<Range<Offset>> {
+        merged(self.lost_offsets.clone())
+    }
+
+    /// Returns the number of reads in flight.
+    pub(crate) fn reads(&self) -> usize {
+        self.reading.len()
+    }
+
+    fn on_index(&mut self, bytes: &Bytes) {
+        self.index = Index::decode(bytes, self.name)
+            .filter(|index| index.segment.epoch == self.segment.epoch);
+        let Some(index) = &self.index else {
+            return self.on_invalid_index(bytes);
+        };
+        if self.depth != Depth::Index {
+            // Readers prefer a repair copy that has an index, so only its losses count.
+            self.lost_offsets.clear();
+            let chunks = index.blocks.chunk_by(|one, next| one.chunk == next.chunk);
+            let object = |blocks: &[BlockEntry]| {
+                Object::Chunk(Chunk {
+                    blocks: blocks.to_vec(),
+                })
+            };
+            self.unread = chunks.map(object).collect();
+        }
+    }
+
+    /// The index may have been corrupted in transit.
+    fn on_invalid_index(&mut self, bytes: &Bytes) {
+        let crc = crc32c::crc32c(bytes);
+        self.invalid_indexes.push(crc);
+        let agreeing = self.invalid_indexes.iter().filter(|other| **other == crc);
+        if agreeing.count() == CONFIRMATIONS {
+            self.on_index_lost();
+        } else if self.invalid_indexes.len() < INDEX_READS_MAX {
+            self.unread.push_back(Object::Index);
+        } else {
+            self.has_store_failed = true;
+        }
+    }
+
+    fn on_index_lost(&mut self) {
+        self.on_lost(self.name);
+        // Most segments have no repair copy, which leaves the original's losses as they are.
+        if self.original.is_none() {
+            self.lost_offsets.push(self.segment.base..self.segment.end);
+        }
+    }
+
+    /// `bytes` is `None` for a missing chunk.
+    fn on_chunk(&mut self, chunk: &Chunk, bytes: Option<&[u8]>) {
+        let is_whole = chunk.is_read_whole(self.depth);
+        let is_valid = |block| is_whole && bytes.is_some_and(|bytes| matches(block, bytes));
+        let size = bytes.map(|bytes| bytes.len() as u64);
+        let is_intact = match is_whole {
+            true => size == Some(chunk.size_bytes()) && chunk.blocks.iter().all(is_valid),
+            false => size == Some(1),
+        };
+        if is_intact {
+            return;
+        }
+        self.on_lost(self.name.chunk(chunk.first_offset()));
+        let mut start = chunk.first_offset();
+        for block in &chunk.blocks {
+            if !is_valid(block) {
+                self.lost_offsets.push(start..block.end);
+            }
+            start = block.end;
+        }
+    }
+
+    /// The operator knows only the original's keys, so its object is named even if the repair copy is lost too.
+    fn on_lost(&mut self, object: ObjectName) {
+        let original = self.original.as_ref().map(|original| original.lost_object);
+        self.lost_object.get_or_insert(original.unwrap_or(object));
+    }
+
+    fn turn_to_repair_copy(&mut self, lost_object: ObjectName) {
+        assert!(
+            self.reading.is_empty(),
+            "a late result would count for the copy"
+        );
+        self.original = Some(Original {
+            lost_object,
+            index: self.index.take(),
+        });
+        self.name.attempt = self.segment.repair_copy().attempt;
+        self.has_store_failed = false;
+        self.lost_object = None;
+        self.invalid_indexes.clear();
+        self.unread = VecDeque::from([Object::Index]);
+    }
 }
 
 fn matches(block: &BlockEntry, chunk: &[u8]) -> bool {
     let bytes = chunk.get(block.position as usize..);
-    let bytes = bytes.and_then(|it| it.get(..block.len as usize));
-    bytes.is_some_and(|it| crc32c::crc32c(it) == block.crc)
+    let bytes = bytes.and_then(|rest| rest.get(..block.len as usize));
+    bytes.is_some_and(|bytes| crc32c::crc32c(bytes) == block.crc)
 }
 
 #[cfg(test)]

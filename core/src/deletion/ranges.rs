@@ -85,15 +85,17 @@ pub(crate) fn is_garbage(image: &MetadataImage, name: ObjectName) -> bool {
     }
 }
 
+/// Returns whether an object belongs to a segment of the manifest.
 pub(super) fn is_committed(image: &MetadataImage, name: ObjectName) -> bool {
     let owner = image
         .remote
         .get(name.partition)
-        .and_then(|it| owner(it, name));
-    owner.is_some_and(|it| it.is_named(name.base, name.attempt))
+        .and_then(|manifest| owner(manifest, name));
+    owner.is_some_and(|segment| segment.is_named(name.base, name.attempt))
 }
 
+/// Returns the committed segment that has the offset of an object.
 fn owner(manifest: &Manifest, name: ObjectName) -> Option<RemoteSegmentV1> {
     let first = manifest.segments_from(name.offset).next();
-    first.filter(|it| it.base <= name.offset)
+    first.filter(|segment| segment.base <= name.offset)
 }

@@ -16,8 +16,10 @@ use crate::{
 #[derive(Debug, Default)]
 pub(super) struct Access {
     ownership: Ownership,
-    /// The last conditions, and whether the heartbeats have yet to get them.
-    conditions: (Vec<Condition>, bool),
+    conditions: Vec<Condition>,
+    /// The heartbeats have yet to get the conditions.
+    has_changed: bool,
+    /// The conditions need another look.
     is_outdated: bool,
 }
 
@@ -62,8 +64,7 @@ impl Access {
     ) {
         if self.ownership.awaits(id) {
             self.is_outdated = true;
-            self.ownership
-                .on_result(&standing(env), store, (id, result));
+            self.ownership.on_result(&standing(env), store, id, result);
         }
     }
 
@@ -96,13 +97,13 @@ impl Access {
             .chain(self.ownership.restore_conditions())
             .chain(losses.conditions(node, env.cluster().image()))
             .collect();
-        if all != self.conditions.0 {
-            self.conditions = (all, true);
+        if all != self.conditions {
+            (self.conditions, self.has_changed) = (all, true);
         }
     }
 
     pub(super) fn take_conditions(&mut self) -> Option<Vec<Condition>> {
-        std::mem::take(&mut self.conditions.1).then(|| self.conditions.0.clone())
+        std::mem::take(&mut self.has_changed).then(|| self.conditions.clone())
     }
 }
 
