@@ -95,7 +95,11 @@ impl Capsule {
         if seedlog_sim::nemesis::has_source_faults(&self.plan) {
             scenario = seedlog_sim::nemesis::with_link(scenario, self.seed);
         }
-        if seedlog_sim::nemesis::has_operator_faults(&self.plan) {
+        // A lasting fault displaces some of the operator's mistakes, but not their settings.
+        let mut faults = self.plan.faults.iter();
+        if seedlog_sim::nemesis::has_operator_faults(&self.plan)
+            || faults.any(|fault| matches!(fault.what, Fault::Lasting(_)))
+        {
             scenario = seedlog_sim::nemesis::with_operator_faults(scenario, self.seed);
         }
         scenario

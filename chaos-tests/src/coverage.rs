@@ -27,6 +27,7 @@ const JOBS: &[&str] = &[
     "transaction-timed-out",
     "transactional-id-expired",
     "completion-batch",
+    "lasting-fault-endured",
 ];
 
 /// Jobs that only the cluster swarm runs.
@@ -38,6 +39,7 @@ const CLUSTER_JOBS: &[&str] = &[
     "stale-replica-replaced",
     "leader-rebalance",
     "metadata-snapshot",
+    "audit-tenant",
 ];
 
 /// These always fail and change no state, so no fault can affect them.

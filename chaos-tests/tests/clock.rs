@@ -49,12 +49,12 @@ fn drifting_or_frozen_clock_only_delays() {
     assert_eq!(effective(&reports, "clock-stall"), reports.len() as u64);
 }
 
-/// The crashes interrupt the operator, which leaves two voters until the final audits. Found by seed 0x8e008a of the cluster swarm.
+/// The crashes interrupt the operator, which leaves two voters and a third broker. Found by seed 0x8e008a of the cluster swarm.
 #[test]
-fn producers_expire_once_a_third_voter_outvotes_a_wrong_clock() {
+fn producers_expire_while_one_of_two_voters_has_a_wrong_clock() {
     let audit = |audit| Fault::Audit { audit, place: 0 };
-    let (node, off_ms) = (0, -54 * 86_400_000);
-    let mut scenario = scenario("producers_expire_once_a_third_voter_outvotes_a_wrong_clock")
+    let (node, off_ms) = (0, 54 * 86_400_000);
+    let mut scenario = scenario("producers_expire_while_one_of_two_voters_has_a_wrong_clock")
         .brokers(3)
         .strict()
         .lasting_ms(50_000)

@@ -1,6 +1,9 @@
 //! Random scenarios with three or five brokers: each seed selects topics, replicas, flush policies, clients and faults.
 
-use seedlog_chaos_tests::{drill, focused::PROFILES, seeds, swarm::Family, sweep::Sweep};
+use seedlog_chaos_tests::{
+    capsule::Capsule, drill, focused::PROFILES, seeds, swarm::Family, sweep::Sweep,
+};
+use seedlog_core::planted::PlantedSet;
 
 /// All checkers pass under any broker and network faults within the fault budget.
 #[test]
@@ -49,46 +52,56 @@ fn requests_arrive_late_after_handovers() {
     assert!(late.sum::<u64>() > 100);
 }
 
+/// Runs a seed with the faults under which it found a bug.
+fn check_regression(seed: u64) {
+    let scenario = Family::Cluster.without_lasting_faults(seed, PlantedSet::NONE);
+    let capsule = Capsule {
+        plan: scenario.planned().clone(),
+        ..Capsule::of(Family::Cluster, seed, None)
+    };
+    capsule.run(&seeds::watch()).assert_ok();
+}
+
 /// The store loses a segment's index while its extension awaits the commit.
 #[test]
 fn repair_does_not_overtake_an_extension() {
-    drill::run(Family::Cluster, 0x83030a, None).assert_ok();
+    check_regression(0x83030a);
 }
 
 /// The retry of a checkpoint is due while a new log's topic id is not durable yet.
 #[test]
 fn checkpoint_that_waits_for_an_fsync_does_not_spin() {
-    drill::run(Family::Cluster, 0x850126, None).assert_ok();
+    check_regression(0x850126);
 }
 
 /// A follower that saves its tail is elected, and must truncate to the remote log.
 #[test]
 fn election_abandons_a_tail_backup() {
-    drill::run(Family::Cluster, 0x8501f6, None).assert_ok();
+    check_regression(0x8501f6);
 }
 
 /// The store loses objects, and earlier PUTs land after their repair.
 #[test]
 fn repairs_survive_late_puts() {
-    drill::run(Family::Cluster, 0x8502ee, None).assert_ok();
+    check_regression(0x8502ee);
 }
 
 /// A late copy of a member's join releases partitions that it still consumes.
 #[test]
 fn late_join_fences_its_member() {
-    drill::run(Family::Cluster, 0x8501fa, None).assert_ok();
+    check_regression(0x8501fa);
 }
 
 /// The leader's log start moves more often than a long poll ends.
 #[test]
 fn follower_catches_a_moving_log_start() {
-    drill::run(Family::Cluster, 0x85026e, None).assert_ok();
+    check_regression(0x85026e);
 }
 
 /// After unclean elections, a follower's committed records differ from those that its leader has deleted.
 #[test]
 fn follower_keeps_no_diverged_record_below_the_log_start() {
-    drill::run(Family::Cluster, 0x86031c, None).assert_ok();
+    check_regression(0x86031c);
 }
 
 #[test]

@@ -59,6 +59,12 @@ pub enum Audit {
     /// Times a modest client on brokers 1 and 2, beside a neighbour on brokers 1 and 3 that floods, is throttled, stops reading or
     /// sends large admin requests. No fault but of broker 3 may accompany it, so [`Self::ALL`] omits it.
     Bystander,
+    /// Logs in as a SCRAM user whom ACLs allow its own topic, and deny the partition's. The scenario gets an authorizer and a
+    /// `SASL` listener for it. Only the cluster swarm runs it, so [`Self::ALL`] omits it.
+    Tenant,
+    /// Throttles the replication of the partition's topic and its own writes, for good. It belongs to
+    /// [`LastingFault::Throttles`](crate::plan::LastingFault::Throttles), so [`Self::ALL`] omits it.
+    Throttles,
 }
 
 impl Audit {
@@ -100,6 +106,8 @@ impl Audit {
             Self::Defaults => "audit-defaults",
             Self::Bystander => "audit-bystander",
             Self::Takeover => "audit-takeover",
+            Self::Tenant => "audit-tenant",
+            Self::Throttles => "audit-throttles",
             Self::Topics => "audit-topics",
             Self::Groups => "audit-groups",
             Self::Access => "audit-access",

@@ -5,6 +5,7 @@ use std::fmt;
 use seedlog_core::{
     batch::Validator,
     broker::{self, Broker, CompressedProduce, Input, Output},
+    protocol::health::Condition,
     remote::{StoreRequest, StoreResult},
     replication::{FlushPolicy, PartitionState},
     time::{Instant, Now},
@@ -48,6 +49,10 @@ impl Node for Today {
 
     fn poll_output(&mut self) -> Option<Output> {
         self.0.poll_output()
+    }
+
+    fn conditions(&self) -> Vec<Condition> {
+        self.0.conditions()
     }
 
     fn poll_store_request(&mut self) -> Option<StoreRequest> {

@@ -97,6 +97,8 @@ impl Budget {
             | Fault::Store(..)
             | Fault::Source(_)
             | Fault::Operator(_)
+            | Fault::Lasting(_)
+            | Fault::DedicatedControllers
             | Fault::Lull { .. } => true,
         }
     }

@@ -104,6 +104,14 @@ impl Clock {
         self.wrong_ms
     }
 
+    /// Like [`Self::wrong_ms`], at the earlier end of a strobe.
+    pub(crate) fn lowest_wrong_ms(&self, at: SimTime) -> i64 {
+        let strobe = self
+            .strobe
+            .filter(|strobe| strobe.is_wrong && at < strobe.until);
+        self.wrong_ms + strobe.map_or(0, |strobe| strobe.by_ms.min(0))
+    }
+
     /// Replaces the steps beyond the tolerance by one.
     pub(crate) const fn set_wrong(&mut self, by_ms: i64) {
         self.jump(by_ms - self.wrong_ms);

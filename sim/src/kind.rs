@@ -106,6 +106,10 @@ pub const KINDS: &[&str] = &[
     "late-request",
     "no-inodes",
     "link-source",
+    "lasting-pauses",
+    "lasting-store-errors",
+    "lasting-full-store",
+    "lasting-throttles",
 ];
 
 /// The kinds that a multi-broker cluster has in addition to [`KINDS`].
@@ -133,4 +137,7 @@ pub const CLUSTER_KINDS: &[&str] = &[
     "request-failure",
     "other-defaults",
     "forced-quorum",
+    "lasting-wrong-clocks",
+    "lasting-quorum-loss",
+    "dedicated-controllers",
 ];

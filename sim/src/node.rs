@@ -5,6 +5,7 @@ use std::{fmt, rc::Rc};
 use seedlog_core::{
     broker::{BrokerConfig, Identity, Input, Output},
     ids::{Epoch, NodeId, Offset, TopicPartition, Uuid},
+    protocol::health::Condition,
     remote::{StoreRequest, StoreResult},
     time::{Instant, Now},
 };
@@ -23,6 +24,11 @@ pub trait Node {
     fn probe(&self, probe: &mut Probe);
     /// Digests the whole state.
     fn state_hash(&self) -> u64;
+
+    /// Returns the conditions that its status shows.
+    fn conditions(&self) -> Vec<Condition> {
+        Vec::new()
+    }
 
     /// Takes the next request to the object store.
     fn poll_store_request(&mut self) -> Option<StoreRequest> {

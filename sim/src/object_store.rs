@@ -39,6 +39,10 @@ pub(crate) struct Fate {
 pub(crate) struct ObjectStore {
     pub(crate) objects: BTreeMap<String, Bytes>,
     fault: Option<(StoreFault, SimTime)>,
+    /// The share of the requests that it rejects, beside any fault.
+    pub(crate) error_percent: u32,
+    /// Whether it rejects every request that adds bytes.
+    pub(crate) is_full: bool,
     stream: Stream,
 }
 
@@ -47,6 +51,8 @@ impl ObjectStore {
         Self {
             objects: BTreeMap::new(),
             fault: None,
+            error_percent: 0,
+            is_full: false,
             stream,
         }
     }
@@ -65,6 +71,12 @@ impl ObjectStore {
         let soon = now.plus_nanos(self.stream.magnitude(200_000..=30_000_000));
         let (lands, error) = match self.fault(now) {
             Some(StoreFault::Down) => (None, Some((soon, "connection refused"))),
+            _ if self.is_full && matches!(op, StoreOp::Put { .. } | StoreOp::Copy { .. }) => {
+                (None, Some((soon, "400 QuotaExceeded")))
+            }
+            _ if self.error_percent > 0 && self.stream.permille(10 * self.error_percent) => {
+                (None, Some((soon, "503 SlowDown")))
+            }
             Some(StoreFault::ReadOnly)
                 if !matches!(op, StoreOp::Get { .. } | StoreOp::List { .. }) =>
             {

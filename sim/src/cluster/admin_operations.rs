@@ -1,6 +1,6 @@
 //! Starts admin operations and audits during a run, and pauses producers.
 
-use super::{ClientId, Cluster, inject::Effect};
+use super::{ClientId, Cluster, brokers, inject::Effect};
 use crate::{
     admin_operation::Order,
     client::ClientInput,
@@ -17,7 +17,7 @@ impl Cluster {
         let Some((target, number, stream)) = self.new_admin_client(order.place()) else {
             return Effect::None;
         };
-        let command = AdminCommand::new(number, self.hosts.len(), order.clone(), target, stream);
+        let command = AdminCommand::new(number, brokers(self), order.clone(), target, stream);
         self.add_client(Box::new(command));
         Effect::Later
     }
@@ -25,7 +25,7 @@ impl Cluster {
     /// Starts an admin client that deletes and recreates a topic.
     pub(super) fn recreate(&mut self, place: usize, pause_ms: u64) -> Effect {
         // With one broker, clients request no topic ids and could not distinguish the two topics.
-        let nodes = self.hosts.len();
+        let nodes = brokers(self);
         let Some((target, number, stream)) = self.new_admin_client(place).filter(|_| nodes > 1)
         else {
             return Effect::None;
@@ -47,12 +47,11 @@ impl Cluster {
         must_complete: bool,
     ) -> Option<ClientId> {
         let (target, number, stream) = self.new_admin_client(place)?;
-        let nodes = self.hosts.len();
+        let nodes = brokers(self);
         let model = self.checkers.model_mut();
         if audit == Audit::Voters {
             model.expect_voter_removals();
         }
-        let voters = (0..nodes).filter(|node| model.is_voter(*node)).count();
         let has_fixed_voters = !model.starts_with_one_voter()
             && !self
                 .plan
@@ -63,7 +62,7 @@ impl Cluster {
             audit,
             number,
             nodes,
-            voters,
+            voters: self.checkers.ghost().voters.clone(),
             has_fixed_voters,
             target,
             must_complete,

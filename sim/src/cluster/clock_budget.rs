@@ -1,6 +1,13 @@
 //! Keeps the wall clocks of a strict run within what brokers can detect, and reports the rest of their errors to the model.
 //!
 //! A clock is *wrong* after a step of more than the tolerance. Smaller steps, drift and stalls are undetectable.
+//!
+//! | a broker's wrong clock | is within the budget |
+//! | --- | --- |
+//! | ahead | while its process runs; at a start only if other nodes can veto an expiry |
+//! | behind | only in a process that has had the time of a majority: any other stamps records with it, as Kafka does |
+
+use std::collections::BTreeSet;
 
 use super::Cluster;
 use crate::{
@@ -15,16 +22,26 @@ pub(super) struct ClockBudget {
     /// The node whose clock may be wrong. A process that has seen the error distrusts its correction too, so only a restart
     /// frees this.
     wrong: Option<usize>,
+    /// The nodes whose processes have had the time of a majority.
+    compared: BTreeSet<usize>,
 }
+
+/// Healthy nodes fetch the metadata log, which carries the clocks, several times in this period.
+const COMPARISON_MS: u64 = 2_000;
 
 fn exceeds_tolerance(cluster: &Cluster, by_ms: i64) -> bool {
     by_ms.abs() > cluster.checkers.ghost().health.clocks.tolerance_ms
 }
 
-/// Returns whether a node's clock may go wrong now, and reserves that for it.
-pub(super) fn claim(cluster: &mut Cluster, node: usize) -> bool {
-    let model = cluster.checkers.model_mut();
-    if *cluster.plan.clocks.wrong.get_or_insert(node) != node && model.is_strict() {
+/// Returns whether a node's clock may be `off_ms` ahead from now on, and reserves that for it.
+pub(super) fn claim(cluster: &mut Cluster, node: usize, off_ms: i64) -> bool {
+    let (model, budget) = (cluster.checkers.model_mut(), &mut cluster.plan.clocks);
+    let is_compared = budget.has_majority && budget.compared.contains(&node);
+    let stamps_early = off_ms < 0 && !is_compared && cluster.hosts[node].seat.config.is_broker();
+    if model.is_strict() && stamps_early {
+        return false;
+    }
+    if *budget.wrong.get_or_insert(node) != node && model.is_strict() {
         return false;
     }
     model.health.clocks.see_wrong_clock();
@@ -37,7 +54,8 @@ pub(super) fn step(cluster: &mut Cluster, node: usize, fault: ClockFault) -> boo
         return true;
     };
     let is_wrong = exceeds_tolerance(cluster, by_ms);
-    if is_wrong && !claim(cluster, node) {
+    let off_ms = cluster.hosts[node].clock.lowest_wrong_ms(cluster.now()) + by_ms;
+    if is_wrong && !claim(cluster, node, off_ms) {
         return false;
     }
     let now = cluster.now();
@@ -68,45 +86,35 @@ pub(super) fn before_start(cluster: &mut Cluster, node: usize) {
             cluster.hosts[node].clock.jump(-skew_ms);
         }
     }
+    let is_broker = cluster.hosts[node].seat.config.is_broker();
     let (clock, budget) = (&mut cluster.hosts[node].clock, &mut cluster.plan.clocks);
-    if is_strict && !budget.has_majority {
+    budget.compared.remove(&node);
+    if is_strict && (!budget.has_majority || is_broker && clock.lowest_wrong_ms(now) < 0) {
         clock.correct();
     }
     if !clock.is_wrong(now) {
         budget.wrong.take_if(|it| *it == node);
     }
-    observe(cluster, node);
+    see_error(cluster, node);
 }
 
-/// Nothing expires while no time has a majority, which only a lossy run allows. As the status tells an operator to, this corrects
-/// the clocks, and returns the nodes to restart.
-pub(super) fn restore_majority(cluster: &mut Cluster) -> Vec<usize> {
-    let (now, model) = (cluster.now(), cluster.checkers.ghost());
+/// Corrects the clocks that keep state from expiring, as the status tells an operator to. Returns the nodes to restart.
+///
+/// Nothing expires while no time has a majority, which only a lossy run allows, nor on a broker whose clock is behind.
+pub(super) fn restore_expiry(cluster: &mut Cluster) -> Vec<usize> {
+    let (now, nodes) = (cluster.now(), cluster.hosts.len());
+    if nodes == 1 {
+        // It distrusts a jump ahead for an hour or until a restart.
+        return Vec::from_iter(cluster.plan.clocks.wrong.filter(|_| awaits_expiry(cluster)));
+    }
     let error_ms =
         |node: usize| cluster.hosts[node].clock.read(now).wall.as_millis() - true_ms(now);
-    let nodes = 0..cluster.hosts.len();
-    let wrong: Vec<usize> = (nodes.clone())
+    let mut wrong: Vec<usize> = (0..nodes)
         .filter(|node| exceeds_tolerance(cluster, error_ms(*node)))
         .collect();
-    let voters = nodes.filter(|node| model.is_voter(*node)).count();
-    // With fewer than three voters, the brokers' clocks count too.
-    let has_majority = voters >= 3 && model.is_quorum(|voter| !wrong.contains(&voter));
-    if cluster.hosts.len() == 1 {
-        // It distrusts a jump for an hour or until a restart, and only this audit needs an expiry sooner.
-        let mut faults = cluster.plan.faults.iter().map(|it| &it.planned.what);
-        let needs_expiry = faults.any(|it| {
-            matches!(
-                it,
-                Fault::Audit {
-                    audit: Audit::ProducerExpiry,
-                    ..
-                }
-            )
-        });
-        return Vec::from_iter(cluster.plan.clocks.wrong.filter(|_| needs_expiry));
-    }
-    if model.is_strict() || has_majority {
-        return Vec::new();
+    if cluster.checkers.ghost().is_strict() || 2 * wrong.len() < nodes {
+        let brokers = super::brokers(cluster);
+        wrong.retain(|node| *node < brokers && error_ms(*node) < 0 && awaits_expiry(cluster));
     }
     for node in &wrong {
         let clock = &mut cluster.hosts[*node].clock;
@@ -116,8 +124,41 @@ pub(super) fn restore_majority(cluster: &mut Cluster) -> Vec<usize> {
     wrong
 }
 
-/// A node reads its clock. A lossy run keeps no budget, so no error of it is sure to be detected.
+/// Whether an audit waits for producers or tombstones to expire. In other runs a wrong clock stays.
+fn awaits_expiry(cluster: &Cluster) -> bool {
+    cluster.plan.faults.iter().any(|fault| {
+        let Fault::Audit { audit, .. } = fault.planned.what else {
+            return false;
+        };
+        matches!(
+            audit,
+            Audit::ProducerExpiry | Audit::Compaction | Audit::CoordinatorCompaction
+        )
+    })
+}
+
+/// A running node reads its clock.
 pub(super) fn observe(cluster: &mut Cluster, node: usize) {
+    if !cluster.plan.clocks.compared.contains(&node) && reaches_majority(cluster, node) {
+        cluster.plan.clocks.compared.insert(node);
+    }
+    see_error(cluster, node);
+}
+
+/// Whether a node, a quorum and most of all nodes have been healthy for long enough to compare their clocks.
+fn reaches_majority(cluster: &Cluster, node: usize) -> bool {
+    let (model, nodes) = (cluster.checkers.ghost(), cluster.hosts.len());
+    let is_healthy = |node: usize| {
+        let since = model.health.of(node).healthy_since();
+        since.plus_millis(COMPARISON_MS) <= cluster.now()
+    };
+    is_healthy(node)
+        && 2 * (0..nodes).filter(|node| is_healthy(*node)).count() > nodes
+        && model.is_quorum(is_healthy)
+}
+
+/// A lossy run keeps no budget, so no error of it is sure to be detected.
+fn see_error(cluster: &mut Cluster, node: usize) {
     let (now, clock) = (cluster.now(), &cluster.hosts[node].clock);
     let model = cluster.checkers.model_mut();
     let wall_ms = if model.is_strict() {

@@ -28,6 +28,7 @@ pub(super) struct Disasters {
     /// Nodes that never start again.
     lost: BTreeSet<usize>,
     pub(super) mistakes: super::operator_faults::Mistakes,
+    pub(super) lasting: super::lasting_faults::LastingFaults,
 }
 
 impl Disasters {

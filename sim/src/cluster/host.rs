@@ -180,6 +180,7 @@ pub(super) enum ClusterEvent {
     CutOver,
     /// The copy of the cluster runs for a slice of time.
     Copy,
+    Pause(super::lasting_faults::Turn),
     Late(Box<super::late_requests::LateEvent>),
     Store(Box<super::store_side::StoreEvent>),
     Fault {

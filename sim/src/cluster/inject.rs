@@ -7,7 +7,7 @@ use super::{
     fault_budget::{age_recent_writes, may_destroy},
     forced_quorum,
     host::{ConnectionGate, PendingRestart},
-    late_requests, operator_faults, permanent_faults,
+    lasting_faults, late_requests, operator_faults, permanent_faults,
     plan_runner::ends_process,
     rare::{Operation, arm},
     tally::{CRASH_AT_OPERATION, ENTRY_LOST, UNSYNCED_LOSS},
@@ -166,7 +166,7 @@ impl Cluster {
             Fault::PowerLossAll { down_ms, survival } => {
                 self.lose_power_everywhere(millis(*down_ms), *survival)
             }
-            Fault::Pause { node, for_ms } => self.pause(*node, millis(*for_ms)),
+            Fault::Pause { node, for_ms } => pause(self, *node, millis(*for_ms)),
             Fault::Limit { .. } => Effect::None,
             Fault::SmallLimits { .. } | Fault::StartHigh { .. } => Effect::Later,
             Fault::LateRequests { for_ms } => late_requests::start(self, *for_ms),
@@ -218,6 +218,8 @@ impl Cluster {
             Fault::Source(fault) => super::source_side::inject(self, *fault),
             Fault::Store(fault, for_ms) => super::store_side::inject(self, *fault, *for_ms),
             Fault::Operator(fault) => operator_faults::inject(self, fault),
+            Fault::Lasting(fault) => lasting_faults::inject(self, fault),
+            Fault::DedicatedControllers => Effect::Now,
             Fault::Lull { for_ms } => self.rest(*for_ms),
             Fault::Snapshot { node } => self.take_snapshot(*node),
             Fault::Restore {
@@ -336,18 +338,6 @@ impl Cluster {
         self.node_changed(node, NodeChange::Wiped);
     }
 
-    fn pause(&mut self, node: usize, nanos: u64) -> Effect {
-        let now = self.engine.now();
-        let host = &mut self.hosts[node];
-        if !host.is_running() || host.paused_until.is_some_and(|until| until > now) {
-            return Effect::None;
-        }
-        host.paused_until = Some(now.plus_nanos(nanos));
-        self.engine
-            .schedule_in(nanos, ClusterEvent::Resume { node });
-        Effect::Now
-    }
-
     fn join(&mut self, node: usize) -> Effect {
         if !std::mem::replace(&mut self.hosts[node].is_absent, false) {
             return Effect::None;
@@ -418,6 +408,19 @@ impl Cluster {
             Effect::None
         }
     }
+}
+
+pub(super) fn pause(cluster: &mut Cluster, node: usize, nanos: u64) -> Effect {
+    let now = cluster.engine.now();
+    let host = &mut cluster.hosts[node];
+    if !host.is_running() || host.paused_until.is_some_and(|until| until > now) {
+        return Effect::None;
+    }
+    host.paused_until = Some(now.plus_nanos(nanos));
+    cluster
+        .engine
+        .schedule_in(nanos, ClusterEvent::Resume { node });
+    Effect::Now
 }
 
 fn inject_all(cluster: &mut Cluster, faults: &[Fault]) -> Effect {

@@ -38,6 +38,7 @@ mod forced_quorum;
 pub(crate) mod high_offsets;
 mod host;
 mod inject;
+mod lasting_faults;
 mod late_requests;
 mod lost_objects;
 mod naming;
@@ -48,6 +49,7 @@ mod permanent_faults;
 mod plan_runner;
 mod rare;
 mod requests;
+pub(crate) mod service;
 pub(crate) mod source_side;
 pub(crate) mod store_side;
 mod tally;
@@ -397,6 +399,7 @@ impl Cluster {
             ClusterEvent::Store(event) => store_side::happen(self, *event),
             ClusterEvent::Late(event) => late_requests::happen(self, *event),
             ClusterEvent::Copy => copy::run_slice(self),
+            ClusterEvent::Pause(turn) => lasting_faults::pause(self, turn),
             ClusterEvent::CutOver => self.release_blocked_packets(),
             ClusterEvent::Start { node } => self.start(node),
             ClusterEvent::Resume { node } => self.resume(node),
@@ -424,6 +427,11 @@ impl Cluster {
         let (at, step) = (self.engine.now(), self.engine.steps());
         self.trace.push(at, step, what);
     }
+}
+
+/// Returns the number of brokers. They precede any dedicated controllers.
+fn brokers(cluster: &Cluster) -> usize {
+    (cluster.hosts).partition_point(|host| host.seat.config.is_broker())
 }
 
 const PHASE_TAG: u64 = 0x7068_6173_6500;

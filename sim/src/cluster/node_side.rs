@@ -330,7 +330,7 @@ impl Cluster {
             Input::Connected {
                 connection: ConnectionId(link.0),
                 peer,
-                listener,
+                listener: listener - super::peer_side::first_listener(&self.hosts[node].seat),
             },
         );
     }

@@ -50,7 +50,8 @@ pub(super) fn inject(cluster: &mut Cluster, fault: &OperatorFault) -> Effect {
             restart(cluster, node);
         }
         OperatorFault::SetClock { node, off_ms } => {
-            if off_ms == cluster.hosts[node].clock.wrong_ms() || !clock_budget::claim(cluster, node)
+            if off_ms == cluster.hosts[node].clock.wrong_ms()
+                || !clock_budget::claim(cluster, node, off_ms)
             {
                 return Effect::None;
             }
@@ -77,7 +78,7 @@ pub(super) fn heal(cluster: &mut Cluster) {
         *configured = Endpoint::Right;
         misdirected.extend((*used != Endpoint::Right).then_some(*node));
     }
-    misdirected.extend(clock_budget::restore_majority(cluster));
+    misdirected.extend(clock_budget::restore_expiry(cluster));
     misdirected.sort_unstable();
     misdirected.dedup();
     for node in misdirected {
@@ -86,7 +87,7 @@ pub(super) fn heal(cluster: &mut Cluster) {
 }
 
 /// A node that is down or stopping reads its settings when it returns.
-fn restart(cluster: &mut Cluster, node: usize) {
+pub(super) fn restart(cluster: &mut Cluster, node: usize) {
     let back = intact_after(RESTART_MS);
     if cluster.hosts[node].status == Status::Starting {
         cluster.crash(node, back.down_nanos);

@@ -3,7 +3,11 @@
 use seedlog_core::{broker::Input, ids::ConnectionId};
 
 use super::{Cluster, ClusterEvent};
-use crate::network::{End, LinkId, Packet, Side};
+use crate::{
+    network::{End, LinkId, Packet, Side},
+    node::Seat,
+    scenario::CONTROL_PLANE,
+};
 
 impl Cluster {
     /// Connects to the node or the link source that listens on this address.
@@ -98,13 +102,25 @@ impl Cluster {
     }
 }
 
+/// Returns the network's number for a node's first listener. A partition of the control plane must hit a dedicated controller too.
+pub(super) fn first_listener(seat: &Seat) -> u16 {
+    if seat.config.is_broker() {
+        0
+    } else {
+        CONTROL_PLANE
+    }
+}
+
 fn who_listens(cluster: &Cluster, host: &str, port: u16) -> Option<(End, u16)> {
     let node = cluster.hosts.iter().enumerate().find_map(|(node, seated)| {
         let mut listeners = seated.seat.config.listeners.iter();
         let number = listeners.position(|listener| {
             listener.advertised_host == host && listener.advertised_port == port
         })?;
-        Some((End::Node(node), u16::try_from(number).ok()?))
+        Some((
+            End::Node(node),
+            u16::try_from(number).ok()? + first_listener(&seated.seat),
+        ))
     });
     node.or_else(|| super::source_side::listener(cluster, host, port))
 }

@@ -1,6 +1,9 @@
 //! The reference model: the client history and the true state of the disks, tracked outside the system under test.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+};
 
 use seedlog_core::{
     event::Event,
@@ -121,8 +124,8 @@ pub struct ReferenceModel {
     left_behind: BTreeSet<usize>,
     /// Node ids, by node index.
     nodes: Vec<NodeId>,
-    /// The first `voters` nodes form the controller quorum.
-    voters: usize,
+    /// The nodes that are configured as the controller quorum.
+    pub(crate) voters: Range<usize>,
     quorum: voters::VoterHistory,
     /// By running node, the partitions that lost records to a failed fsync, each with the lowest lost offset.
     fsync_losses: BTreeMap<usize, Vec<(Place, i64)>>,
@@ -150,7 +153,7 @@ impl ReferenceModel {
             lied: BTreeSet::new(),
             left_behind: BTreeSet::new(),
             nodes: vec![NodeId(1)],
-            voters: 1,
+            voters: 0..1,
             quorum: voters::VoterHistory::default(),
             fsync_losses: BTreeMap::new(),
             latest_metadata: 0,
@@ -164,7 +167,7 @@ impl ReferenceModel {
     pub fn of_nodes(mut self, nodes: Vec<NodeId>, voters: usize) -> Self {
         self.health = health::Health::new(nodes.len());
         self.nodes = nodes;
-        self.voters = voters;
+        self.voters = 0..voters;
         self
     }
 

@@ -107,13 +107,13 @@ impl ReferenceModel {
     /// Returns how many voters make a majority of the controller quorum.
     #[must_use]
     pub const fn majority(&self) -> usize {
-        self.voters / 2 + 1
+        (self.voters.end - self.voters.start) / 2 + 1
     }
 
     /// Returns whether a node is configured as a voter of the controller quorum.
     #[must_use]
     pub const fn is_voter(&self, node: usize) -> bool {
-        node < self.voters
+        self.voters.start <= node && node < self.voters.end
     }
 
     /// Returns whether a node duplicates another node's id.

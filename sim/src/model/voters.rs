@@ -118,7 +118,7 @@ impl ReferenceModel {
 
     /// Whether a node's metadata log is exempt: its disk lied, or it was the only voter and lost its cluster with its disk.
     pub(crate) fn is_quorum_exempt(&self, node: usize) -> bool {
-        self.has_lied(node) || self.voters == 1 && self.is_voter(node) && self.is_beyond(node)
+        self.has_lied(node) || self.voters.len() == 1 && self.is_voter(node) && self.is_beyond(node)
     }
 
     /// Returns the last quorum epoch that a node was seen in.
@@ -201,11 +201,11 @@ impl ReferenceModel {
     ) -> bool {
         let Some(voters) = voters else {
             let initial = if self.starts_with_one_voter() {
-                1
+                0..1
             } else {
-                self.voters
+                self.voters.clone()
             };
-            return 2 * (0..initial).filter(|node| counts(*node)).count() > initial;
+            return initial.len() < 2 * initial.filter(|node| counts(*node)).count();
         };
         let is_counted = |(id, directory): &&(NodeId, Uuid)| match self.quorum.wiped.get(directory)
         {

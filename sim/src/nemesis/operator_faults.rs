@@ -95,13 +95,17 @@ fn with_other_defaults(scenario: Scenario, stream: &mut Stream) -> Scenario {
 }
 
 /// The error exceeds the default retention of a week, and stays below the year by which audits backdate their records.
+pub(super) fn far_off_ms(stream: &mut Stream) -> i64 {
+    let far_ms = stream.within(8 * DAY_MS..=300 * DAY_MS).cast_signed();
+    if stream.one_in(3) { -far_ms } else { far_ms }
+}
+
 fn with_wrong_clock(mut scenario: Scenario, stream: &mut Stream) -> Scenario {
     let (node, at) = (
         stream.index(scenario.nodes()),
         stream.within(0..=scenario.safety_ms),
     );
-    let far_ms = stream.within(8 * DAY_MS..=300 * DAY_MS).cast_signed();
-    let off_ms = if stream.one_in(3) { -far_ms } else { far_ms };
+    let off_ms = far_off_ms(stream);
     scenario = scenario.fault_at(
         at,
         Fault::Operator(OperatorFault::SetClock { node, off_ms }),

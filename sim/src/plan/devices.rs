@@ -81,6 +81,21 @@ pub enum PlannedDiskFault {
 }
 
 impl PlannedDiskFault {
+    pub(super) const fn kind(&self) -> &'static str {
+        match self {
+            Self::FailSync { .. } => "failed-sync",
+            Self::FailWrite { .. } => "write-error",
+            Self::FailRead { .. } => "read-error",
+            Self::LoseWrite { .. } => "lost-write",
+            Self::Lie { .. } | Self::LieAboutLogs { .. } => "lying-sync",
+            Self::Stall { .. } => "disk-stall",
+            Self::Full { .. } => "disk-full",
+            Self::Hang { .. } => "disk-hung",
+            Self::ReadOnly { .. } => "disk-read-only",
+            Self::NoInodes { .. } => "no-inodes",
+        }
+    }
+
     /// The fault kind of a failing write.
     #[must_use]
     pub const fn write_fault(no_space: bool) -> FaultKind {

@@ -1,6 +1,7 @@
 //! The fault plan: faults and their triggers. It is drawn from a seed, but can be edited and replayed without it.
 
 mod devices;
+mod lasting;
 mod operator;
 mod text;
 
@@ -10,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::{
     devices::{ClockFault, LinkFault, PlannedDiskFault},
+    lasting::LastingFault,
     operator::{Endpoint, LostObjects, OperatorFault, TieredRecovery},
     text::PlanError,
 };
@@ -295,6 +297,10 @@ pub enum Fault {
     Tiered(TieredRecovery),
     /// The source of a cluster link changes or misbehaves.
     Source(SourceFault),
+    /// A condition begins that no healing ends.
+    Lasting(LastingFault),
+    /// Three more nodes, after the brokers, are the voters and no brokers. It applies to the whole run, whatever the trigger.
+    DedicatedControllers,
 }
 
 /// The kind of [`Fault::LateRequests`].
@@ -322,7 +328,6 @@ impl Fault {
     /// Returns the counter name.
     #[must_use]
     pub fn kind(&self) -> &'static str {
-        use PlannedDiskFault as Disk;
         match self {
             Self::Aimed { fault, .. } => fault.kind(),
             Self::Crash { .. } => "crash",
@@ -335,18 +340,7 @@ impl Fault {
             Self::Wipe { .. } => "wipe",
             Self::Damage { damage, .. } => damage.kind(),
             Self::Corrupt { .. } => "live-corruption",
-            Self::Disk { fault, .. } => match fault {
-                Disk::FailSync { .. } => "failed-sync",
-                Disk::FailWrite { .. } => "write-error",
-                Disk::FailRead { .. } => "read-error",
-                Disk::LoseWrite { .. } => "lost-write",
-                Disk::Lie { .. } | Disk::LieAboutLogs { .. } => "lying-sync",
-                Disk::Stall { .. } => "disk-stall",
-                Disk::Full { .. } => "disk-full",
-                Disk::Hang { .. } => "disk-hung",
-                Disk::ReadOnly { .. } => "disk-read-only",
-                Disk::NoInodes { .. } => "no-inodes",
-            },
+            Self::Disk { fault, .. } => fault.kind(),
             Self::Clock { fault, .. } => match fault {
                 ClockFault::Jump { .. } => "clock-jump",
                 ClockFault::Drift { .. } => "clock-drift",
@@ -380,6 +374,8 @@ impl Fault {
             Self::Store(..) => "object-store",
             Self::Source(_) => "link-source",
             Self::Operator(fault) => fault.kind(),
+            Self::Lasting(fault) => fault.kind(),
+            Self::DedicatedControllers => "dedicated-controllers",
             Self::AtStep(..) => "transaction-step",
             Self::AtAcknowledgement(..) => "share-acknowledgement",
             Self::Audit { .. } => "audit",
@@ -421,6 +417,8 @@ impl Fault {
             | Self::Tiered(_)
             | Self::Store(..)
             | Self::Source(_)
+            | Self::Lasting(_)
+            | Self::DedicatedControllers
             | Self::Lull { .. } => None,
             Self::Operator(fault) => fault.node(),
             Self::Crash { node, .. }

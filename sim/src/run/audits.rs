@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::failed;
 use crate::{
-    audit::{Audit, COMPLETES, FINAL_ATTEMPTS},
+    audit::{COMPLETES, FINAL_ATTEMPTS},
     cluster::{Cluster, clock_budget},
     scenario::Scenario,
 };
@@ -15,9 +15,6 @@ pub(super) fn repeat(cluster: &mut Cluster, scenario: &Scenario) {
         return;
     }
     let audits: BTreeMap<_, _> = scenario.plan.audits().collect();
-    let mut audits = Vec::from_iter(audits);
-    // This one adds back a voter whose removal a fault interrupted. Two voters cannot outvote a wrong clock, so nothing would expire.
-    audits.sort_by_key(|(audit, _)| *audit != Audit::Voters);
     for (audit, place) in audits {
         let auditor = cluster.audit(audit, place, true);
         let has_ended = |cluster: &Cluster| auditor.is_none_or(|it| cluster.is_idle(it));
@@ -37,7 +34,12 @@ pub(super) fn repeat(cluster: &mut Cluster, scenario: &Scenario) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{broker::today, plan::Fault, run::Watch, scenario::Rule};
+    use crate::{
+        broker::today,
+        plan::{Audit, Fault},
+        run::Watch,
+        scenario::Rule,
+    };
 
     #[test]
     fn an_audit_that_outlasts_its_time_limit_fails_the_run() {

@@ -8,7 +8,7 @@ pub use self::compare::{Difference, compare};
 use self::healing::{converge, settle, settle_groups};
 use crate::{
     checker::{self, Checkers, Findings, Moment, Phase, Verdict},
-    cluster::{Cluster, fault_budget, high_offsets},
+    cluster::{Cluster, fault_budget, high_offsets, service},
     digest::Digest,
     group::Protocol,
     history::Acks,
@@ -134,6 +134,7 @@ pub(crate) fn run_around(
     }
     if ready && extra.failed.is_empty() {
         audits::repeat(&mut cluster, scenario);
+        service::check(&mut cluster);
         if !failed(&cluster) && cluster.inject_final_faults() {
             cluster.run(cluster.now().plus_millis(AFTERMATH_MS), |_| false);
         }
@@ -160,8 +161,9 @@ pub(crate) fn start_cluster(
 fn build(scenario: &Scenario, streams: Streams, release: &Release, watch: &Watch) -> Cluster {
     let seats = scenario.seats(release);
     let nodes = seats.iter().map(|(seat, _)| seat.id).collect();
-    let model = ReferenceModel::new(scenario.places(), &scenario.guarantees())
+    let mut model = ReferenceModel::new(scenario.places(), &scenario.guarantees())
         .of_nodes(nodes, scenario.voters());
+    model.voters = scenario.voter_nodes();
     let checkers = if watch.checkers {
         checker::all()
     } else {

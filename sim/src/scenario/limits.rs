@@ -42,6 +42,7 @@ impl Scenario {
             // Leaves room for the epochs that a forced quorum skips.
             scenario.planted = scenario.planted.with_first_epoch(i32::MAX - 1_100_000);
         }
+        super::settings::fit_to_plan(&mut scenario);
         scenario
             .plan
             .faults
@@ -129,6 +130,13 @@ impl Scenario {
             count(self.targets().len(), "partition"),
             count(clients.map(|(_, size)| size).sum(), "client"),
         ];
+        let dedicated = self.has_dedicated_controllers();
+        facts.extend(dedicated.then(|| count(self.voters(), "dedicated controller")));
+        facts.extend(
+            self.plan
+                .lasting_faults()
+                .map(|fault| fault.kind().to_owned()),
+        );
         facts.extend(self.small_limit().map(|to| format!("limits of {to}")));
         facts.extend(self.first_offset().map(|it| format!("offsets from {it}")));
         let bugs = seedlog_core::planted::Planted::ALL

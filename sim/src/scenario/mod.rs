@@ -5,6 +5,7 @@ mod limits;
 mod linking;
 mod quorum;
 pub(crate) mod schemas;
+mod settings;
 mod share;
 mod strict;
 mod tiering;
@@ -188,11 +189,7 @@ impl Scenario {
         self
     }
 
-    pub(crate) fn voters(&self) -> usize {
-        self.voters.unwrap_or(self.brokers).min(self.brokers)
-    }
-
-    /// Returns how many nodes there are, late ones included.
+    /// Returns how many nodes clients may use: the brokers, late ones included.
     pub(crate) const fn nodes(&self) -> usize {
         self.brokers + self.late.len()
     }
@@ -422,7 +419,7 @@ impl Scenario {
             id: node_id(original),
             config: BrokerConfig {
                 node_id: node_id(original),
-                listeners: self.listeners(node, original < self.voters()),
+                listeners: self.listeners(node, self.voter_nodes().contains(&original)),
                 voters: self.voter_list(original),
                 rack: self.rack(original),
                 log_dirs: 1,
@@ -434,8 +431,10 @@ impl Scenario {
         let first = (0..self.brokers).map(|node| seat(node, node, false));
         let late = (self.brokers..).zip(&self.late);
         let late = late.map(|(node, original)| seat(node, original.unwrap_or(node), true));
+        let controllers = self.nodes()..self.voter_nodes().end;
         first
             .chain(late)
+            .chain(controllers.map(|node| seat(node, node, false)))
             .map(|seat| (seat, release.clone()))
             .collect()
     }
@@ -448,6 +447,9 @@ impl Scenario {
     }
 
     fn listeners(&self, node: usize, is_voter: bool) -> Vec<Listener> {
+        if node >= self.nodes() {
+            return vec![quorum::controller_listener(node)];
+        }
         let mut listeners = vec![Listener {
             name: "PLAINTEXT".to_owned(),
             advertised_host: host_name(node),
@@ -456,7 +458,7 @@ impl Scenario {
         }];
         // A single node reaches its controller without a connection.
         if self.nodes() > 1 && is_voter {
-            listeners.push(controller_listener(node));
+            listeners.push(quorum::controller_listener(node));
         }
         if SecurityProtocol::of_listener(&self.properties, "SASL").uses_sasl() {
             listeners.push(Listener {
@@ -470,15 +472,6 @@ impl Scenario {
 
     pub(crate) fn streams(seed: u64) -> Streams {
         Streams::new(seed)
-    }
-}
-
-fn controller_listener(node: usize) -> Listener {
-    Listener {
-        name: "CONTROLLER".to_owned(),
-        advertised_host: host_name(node),
-        advertised_port: CONTROLLER_PORT,
-        kind: Kind::Controller,
     }
 }
 

@@ -40,6 +40,7 @@ pub(super) fn entry(injected: &Injected, at: SimTime, names: &Names) -> Entry {
         | Fault::After(..)
         | Fault::AfterSending(..)
         | Fault::Together(_)
+        | Fault::DedicatedControllers
         | Fault::BatchCompletions { .. }
         | Fault::Audit { .. } => Entry::new(Kind::Detail, text),
         _ => Entry {
@@ -59,7 +60,7 @@ pub(super) fn entry(injected: &Injected, at: SimTime, names: &Names) -> Entry {
             }
             "network"
         }
-        Fault::PowerLossAll { .. } | Fault::LoseMajority { .. } => {
+        Fault::PowerLossAll { .. } | Fault::LoseMajority { .. } | Fault::Lasting(_) => {
             entry.nodes.extend(0..names.brokers.len());
             "cluster"
         }
@@ -135,6 +136,10 @@ fn wording(fault: &Fault, names: &Names) -> Wording {
         Fault::ForceQuorum { .. } => ("forced to be the only voter".to_owned(), None),
         Fault::Source(fault) => (format!("{fault:?}"), None),
         Fault::Store(fault, for_ms) => lasting(format!("object store: {fault:?}"), for_ms),
+        Fault::Lasting(fault) => (
+            format!("{}, until the run ends", names.describe(fault)),
+            None,
+        ),
         Fault::Operator(fault) => operator(fault),
         Fault::Lull { for_ms } => lasting("producers idle", for_ms),
         Fault::Aimed { at, fault } => (

@@ -23,7 +23,7 @@ pub(crate) use self::admin::configure_topic;
 pub use admin_command::AdminCommand;
 pub(crate) use audit::AuditPlan;
 pub(crate) use audit::transactions::{final_read, processor};
-pub(crate) use audit::{linking, schemas, share};
+pub(crate) use audit::{linking, schemas, share, tenant};
 pub use drain::Drain;
 pub(crate) use idempotent::IdempotentProducer;
 pub(crate) use member::Member;

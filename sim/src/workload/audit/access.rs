@@ -26,7 +26,7 @@ const LITERAL: i8 = 3;
 const ALLOW_ALL: (i8, i8) = (3, 2);
 const DENY_READ: (i8, i8) = (2, 3);
 /// Bytes per second. Ten seconds' worth pass without throttling.
-const RATE: usize = 1_000;
+pub(super) const RATE: usize = 1_000;
 
 pub(super) async fn run(auditor: &mut Auditor) -> Step {
     let mut log = Partition::temporary(auditor, &[("retention.ms", "-1")]).await?;

@@ -44,7 +44,9 @@ pub(super) async fn run(auditor: &mut Auditor) -> Step {
     voters.sort_unstable();
     equal(
         voters,
-        (1..).take(auditor.plan.voters).collect(),
+        (auditor.plan.voters.clone())
+            .map(|node| node as i32 + 1)
+            .collect(),
         "the quorum has the configured voters",
     )?;
     let leader = state
@@ -60,7 +62,7 @@ pub(super) async fn run(auditor: &mut Auditor) -> Step {
         .filter(|end| *end == -1 || *end >= state.high_watermark)
         .count();
     check(
-        leader.is_some() && 2 * holders > auditor.plan.voters,
+        leader.is_some() && 2 * holders > auditor.plan.voters.len(),
         "the quorum leader is a voter, and a majority has all committed records",
         &state,
     )?;

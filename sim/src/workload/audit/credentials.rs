@@ -15,7 +15,7 @@ use seedlog_core::{
 
 use super::{
     Auditor,
-    script::{Step, equal, only, succeeded},
+    script::{Connection, Step, equal, only, succeeded},
     text,
 };
 
@@ -92,7 +92,20 @@ pub(super) async fn run(auditor: &mut Auditor) -> Step {
 /// Returns whether the broker serves a request after the exchange.
 async fn log_in(auditor: &Auditor, node: usize, password: &str) -> Step<bool> {
     let broker = auditor.io.connect_with_sasl(node).await?;
-    let login = Login::new("SCRAM-SHA-256", &auditor.name, password).expect("a valid login");
+    let is_accepted = authenticate(&broker, &auditor.name, password).await?;
+    let response = broker
+        .call(1, &m::DescribeClusterRequestData::default())
+        .await;
+    if is_accepted {
+        response.map(|_| true)
+    } else {
+        Ok(response.is_ok())
+    }
+}
+
+/// Returns whether the SCRAM exchange succeeds.
+pub(super) async fn authenticate(broker: &Connection, user: &str, password: &str) -> Step<bool> {
+    let login = Login::new("SCRAM-SHA-256", user, password).expect("a valid login");
     let mut client = Authenticated::new(
         OneConnection(Some(Address::new("broker", 1))),
         Some(login),
@@ -113,13 +126,7 @@ async fn log_in(auditor: &Auditor, node: usize, password: &str) -> Step<bool> {
         };
         client.handle(now, input);
     }
-    let response = broker
-        .call(1, &m::DescribeClusterRequestData::default())
-        .await;
-    match client.poll_failure() {
-        Some(_) => Ok(response.is_ok()),
-        None => response.map(|_| true),
-    }
+    Ok(client.poll_failure().is_none())
 }
 
 /// A machine that only connects.

@@ -13,7 +13,7 @@ use super::{
 type Resource<'a> = (i8, &'a str);
 
 pub(super) const TOPIC: i8 = 2;
-const BROKER: i8 = 4;
+pub(super) const BROKER: i8 = 4;
 pub(super) const GROUP: i8 = 32;
 const INDEX_BYTES: &str = "log.index.size.max.bytes";
 const SESSION: &str = "consumer.session.timeout.ms";

@@ -16,10 +16,14 @@ pub(crate) mod schemas;
 mod script;
 mod sessions;
 pub(crate) mod share;
+pub(crate) mod tenant;
+mod throttles;
 mod topics;
 pub(super) mod transactions;
 mod voters;
 mod writes;
+
+use std::ops::Range;
 
 use seedlog_core::protocol::KafkaString;
 
@@ -37,8 +41,10 @@ pub(crate) struct AuditPlan {
     pub(crate) audit: Audit,
     /// Unique in the run.
     pub(crate) number: usize,
+    /// The number of brokers.
     pub(crate) nodes: usize,
-    pub(crate) voters: usize,
+    /// The indexes of the voters.
+    pub(crate) voters: Range<usize>,
     /// Nothing in the plan changes the voter set.
     pub(crate) has_fixed_voters: bool,
     pub(crate) target: Target,
@@ -130,6 +136,8 @@ impl Auditor {
             Audit::Defaults => defaults::run(self).await,
             Audit::Takeover => defaults::take_over_store(self).await,
             Audit::Bystander => bystander::run(self).await,
+            Audit::Tenant => tenant::run(self).await,
+            Audit::Throttles => throttles::run(self).await,
             Audit::Topics => topics::run(self).await,
             Audit::Voters => voters::run(self).await,
             Audit::Groups => groups::run(self).await,

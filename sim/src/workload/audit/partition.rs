@@ -139,8 +139,7 @@ impl Partition {
         Ok(records)
     }
 
-    /// Returns the error code and the base offset.
-    pub(super) async fn produce(&self, batch: Bytes) -> Step<(i16, i64)> {
+    pub(super) fn produce_request(&self, batch: Bytes) -> m::ProduceRequestData {
         let partition_data = vec![message!(produce::PartitionProduceData {
             index: self.index,
             records: Some(batch)
@@ -149,11 +148,16 @@ impl Partition {
             name: text(&self.topic),
             partition_data
         })];
-        let request = message!(m::ProduceRequestData {
+        message!(m::ProduceRequestData {
             acks: -1,
             timeout_ms: 5_000,
             topic_data
-        });
+        })
+    }
+
+    /// Returns the error code and the base offset.
+    pub(super) async fn produce(&self, batch: Bytes) -> Step<(i16, i64)> {
+        let request = self.produce_request(batch);
         let result =
             only(only(self.broker.call(9, &request).await?.responses)?.partition_responses)?;
         Ok((result.error_code, result.base_offset))

@@ -23,7 +23,7 @@ const TIMEOUT_MS: i32 = 5_000;
 
 pub(super) async fn run(auditor: &mut Auditor) -> Step {
     let (broker, name) = (&auditor.any_broker().await?, &auditor.name.clone());
-    let factor = auditor.plan.voters.min(2);
+    let factor = auditor.plan.voters.len().min(2);
     let request = creation(name, 1, factor as i16, &[("segment.ms", "100000")]);
     auditor.has_topic = true;
     succeeded(create(broker, &request.clone().with_validate_only(true)).await?)?;

@@ -19,7 +19,7 @@ use super::{
 
 pub(super) async fn run(auditor: &mut Auditor) -> Step {
     let broker = &auditor.any_broker().await?;
-    let controllers = auditor.plan.voters;
+    let controllers = auditor.plan.voters.len();
     promote_observers(broker, controllers).await?;
     let state = describe_quorum(broker).await?;
     let leader = state
