@@ -17,6 +17,7 @@ use seedlog_test_support::{
     data::now_ms,
     paths,
     raw::{Batch, Connection},
+    status::{HTTP, Status, assert_ready, has_condition},
     trio::{PARTITIONS, TOPIC, Trio},
 };
 
@@ -29,6 +30,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn main() {
     if let Some(root) = std::env::var_os(MOUNTED) {
+        name_the_follower(Path::new(&root));
         hand_over(Path::new(&root));
         drain(Path::new(&root));
         fill(Path::new(&root));
@@ -57,6 +59,47 @@ fn main() {
         .status()
         .expect("it could be started a moment ago");
     assert!(status.success(), "{status}");
+}
+
+/// Only node 1 has the small disk, and only a partition that it follows is written to.
+fn name_the_follower(root: &Path) {
+    let (dir, small) = (paths::temp_dir(), root.join("follower"));
+    let mut trio = Trio::with(dir.path(), 9_000, None, HTTP);
+    (trio.site(1)).configure(&format!("log.dirs={}\n", small.display()));
+    trio.begin();
+    let partition = (0..PARTITIONS).find(|index| trio.leader(*index) == 2);
+    let partition = partition.expect("each node leads one partition");
+    let leader = trio.addresses()[1];
+    let mut client = Connection::to(leader);
+    let mut write = || {
+        let batch = Batch::of(&[value(0)], now_ms());
+        let produced = client.produce(TOPIC, -1, &[(partition, batch.bytes)]);
+        assert_eq!(produced.expect("a response")[0].error, 0);
+    };
+    let filler = root.join("filler");
+    fs::write(&filler, vec![0; 64 << 20]).expect_err("the disk is smaller");
+
+    let status = Status::poll("a smaller ISR and its cause", leader, &[], |status| {
+        write();
+        let is_named = status.has_line(&["Warning:", "disk", "broker 1", "full"]);
+        (is_named && status.has_line(&["isr 2,3", "under-replicated"])).then_some(status)
+    });
+    assert!(
+        !status.passed && !status.has_line(&["slowly"]),
+        "{}",
+        status.text
+    );
+    assert!(has_condition(trio.site(1), "disk_full"));
+    assert!(!has_condition(trio.site(2), "slow_follower"));
+    // A broker with a full disk still serves reads and deletions.
+    assert_ready(trio.running());
+
+    fs::remove_file(filler).expect("it was written in part");
+    Status::await_passed(leader, &[]);
+    assert!(!has_condition(trio.site(1), "disk_full"));
+    println!("status names a follower's full disk, until there is room again");
+    drop(trio);
+    fs::remove_dir_all(small).expect("the node has stopped");
 }
 
 /// Only node 1 has the small disk. It runs out of bytes, and then out of inodes.
@@ -168,7 +211,7 @@ fn fill(dir: &Path) {
     println!("a deleted topic made room; retention kept it while 100 MiB went through 64");
     assert!(process.alive());
     assert!(process.stop().success());
-    println!("6 passed, 0 failed");
+    println!("7 passed, 0 failed");
 }
 
 /// New groups read a full disk, and compaction frees it.

@@ -4,8 +4,10 @@ mod abuse;
 mod every_api;
 mod generator;
 mod nodes;
+mod outages;
 mod quotas;
 mod revocation;
+mod rotation;
 mod share;
 mod visibility;
 

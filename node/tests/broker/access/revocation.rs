@@ -31,17 +31,17 @@ use seedlog_test_support::{
 
 use super::*;
 
-const SCRAM: &str = "SCRAM-SHA-256";
+pub(super) const SCRAM: &str = "SCRAM-SHA-256";
 /// Adds SCRAM to [`WITH_ACLS`], with the super users `former` and `staying`.
 const WITH_SCRAM: &str = "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256\n\
     super.users=User:admin;User:ANONYMOUS;User:node;User:former;User:staying\n\
     seedlog.scram.initial.users=SCRAM-SHA-256=[name=former,password=secret],SCRAM-SHA-256=[name=staying,password=secret],\
     SCRAM-SHA-256=[name=node,password=secret]\n";
-const LIMIT: &str = "seedlog.access.max.staleness.ms";
+pub(super) const LIMIT: &str = "seedlog.access.max.staleness.ms";
 const WAIT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, PartialEq)]
-enum Failure {
+pub(super) enum Failure {
     /// Clients retry.
     Closed,
     /// Clients give up.
@@ -91,7 +91,7 @@ fn scram(mut socket: Connection, user: &str) -> Result<Connection, Failure> {
     Ok(socket)
 }
 
-fn scram_at(address: SocketAddr, user: &str) -> Result<Connection, Failure> {
+pub(super) fn scram_at(address: SocketAddr, user: &str) -> Result<Connection, Failure> {
     scram(
         eventually("the listener", || Connection::open(address).ok()),
         user,
@@ -140,7 +140,7 @@ fn all_acls() -> m::DescribeAclsRequestData {
 }
 
 /// Returns the error code of a request that needs Describe on the cluster, or `None` if the connection is closed.
-fn describe(connection: &mut Connection) -> Option<i16> {
+pub(super) fn describe(connection: &mut Connection) -> Option<i16> {
     Some(connection.call(3, &all_acls()).ok()?.error_code)
 }
 

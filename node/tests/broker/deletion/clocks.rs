@@ -1,10 +1,18 @@
-//! One node's wall clock is wrong.
+//! The wall clocks of a minority of the nodes are wrong.
 
-use std::time::Instant;
+use std::{ops::Range, time::Instant};
 
-use seedlog_test_support::{paths::temp_dir, preload::Clock, trio::metadata_of};
+use seedlog_test_support::{
+    data::now_ms,
+    node::Separate,
+    paths::temp_dir,
+    preload::Clock,
+    raw::Connection,
+    status::{Status, assert_ready},
+    trio::metadata_of,
+};
 
-use super::{NODES, Nodes, restart, single_node, trio};
+use super::{NODES, Nodes, SETTINGS, restart, single_node, trio};
 
 const ONE_HOUR: &str = "retention.ms=3600000";
 
@@ -39,16 +47,17 @@ fn follower_whose_clock_was_ahead_leads_with_every_record() {
 }
 
 /// Node 2 leads one partition of each topic, and follows in two.
-fn retention_follows_the_true_time(hours: i64) {
+#[test]
+#[ignore = "slow: .ci/long slow-tests"]
+fn disks_stay_bounded_while_one_clock_is_ahead() {
     let dir = temp_dir();
     let mut trio = trio(dir.path(), "");
     let clock = Clock::install(trio.site_mut(2));
     trio.start(&NODES);
     let nodes = Nodes::of(&trio);
     let orders = nodes.create("orders", 3, ONE_HOUR);
-    // A leader whose clock is behind would reject the producer's timestamps.
-    let configs = "retention.ms=300 message.timestamp.after.max.ms=9223372036854775807";
-    let [jumped, started] = ["jumped", "started"].map(|it| nodes.create(it, 3, configs));
+    let [jumped, started] =
+        ["jumped", "started"].map(|name| nodes.create(name, 3, "retention.ms=300"));
     nodes.produce(orders, 0..300, 0);
     let assert_retention = |nodes: Nodes<'_>, events| {
         nodes.elect(2, orders);
@@ -60,23 +69,50 @@ fn retention_follows_the_true_time(hours: i64) {
         });
     };
 
-    clock.set(hours);
+    clock.set(72);
     assert_retention(nodes, jumped);
     // The new process sees no jump, so only the other nodes contradict its clock.
     restart(&mut trio, 2);
     assert_retention(Nodes::of(&trio), started);
 }
 
+/// As on Kafka, the node's own clock must agree before it deletes a record.
 #[test]
 #[ignore = "slow: .ci/long slow-tests"]
-fn disks_stay_bounded_while_one_clock_is_ahead() {
-    retention_follows_the_true_time(72);
-}
+fn clock_that_is_behind_delays_expiry_on_its_node_until_it_is_corrected() {
+    let dir = temp_dir();
+    let mut trio = trio(dir.path(), "");
+    let clock = Clock::install(trio.site_mut(2));
+    trio.start(&NODES);
+    let orders = Nodes::of(&trio).create("orders", 3, ONE_HOUR);
+    // Produces to a topic that node 2 leads, which takes the majority's time for its timestamps.
+    let assert_delayed = |nodes: Nodes<'_>, name, offsets: Range<i64>| {
+        let events = nodes.create(name, 1, "retention.ms=300");
+        nodes.run(&format!("topic reassign {name} -p 0 --replicas 2,1,3"));
+        nodes.elect(2, events);
+        nodes.elect(2, orders);
+        nodes.await_warning("clock", &["clock of node 2"], || {});
+        nodes.produce(orders, offsets.clone(), 0);
+        nodes.produce(events, 0..300, 1_000);
+        nodes.await_retention();
+        nodes.assert_holds(events, 0..300);
+        nodes.assert_holds(orders, 0..offsets.end);
+        events
+    };
 
-#[test]
-#[ignore = "slow: .ci/long slow-tests"]
-fn disks_stay_bounded_while_one_clock_is_behind() {
-    retention_follows_the_true_time(-72);
+    clock.set(-72);
+    let jumped = assert_delayed(Nodes::of(&trio), "jumped", 0..300);
+    // The new process sees no jump, so only the other nodes contradict its clock.
+    restart(&mut trio, 2);
+    let started = assert_delayed(Nodes::of(&trio), "started", 300..600);
+
+    clock.set(0);
+    let nodes = Nodes::of(&trio);
+    nodes.await_deleted(jumped, 300);
+    nodes.await_deleted(started, 300);
+    nodes.await_healthy(&[]);
+    nodes.assert_holds(orders, 0..600);
+    nodes.assert_on_disk(orders);
 }
 
 #[test]
@@ -112,4 +148,65 @@ fn single_node_accepts_a_jump_that_outlasts_the_wait() {
     nodes.await_deleted(orders, 1000);
     assert!(jumped.elapsed().as_millis() >= 900, "the node did not wait");
     nodes.await_healthy(&[]);
+}
+
+/// They are a majority of the voters, and a minority of all nodes.
+fn two_controllers_restart_with_wrong_clocks(hours: i64) {
+    let dir = temp_dir();
+    let settings = format!("{SETTINGS}min.insync.replicas=2");
+    let mut cluster = Separate::new(dir.path(), 3, &settings);
+    let clocks = [0, 1].map(|index| Clock::install(&mut cluster.controllers[index].site));
+    cluster.start();
+    let nodes = Nodes::brokers_of(&cluster);
+    let orders = nodes.create("orders", 1, "retention.ms=21600000");
+    let stamped = nodes.create("stamped", 1, "message.timestamp.type=LogAppendTime");
+    let events = nodes.create("events", 1, "retention.ms=300");
+    nodes.produce(orders, 0..1000, 0);
+
+    for (controller, clock) in cluster.controllers.iter_mut().zip(&clocks) {
+        assert!(controller.stop().success());
+        clock.set(hours);
+        controller.start();
+    }
+    let nodes = Nodes::brokers_of(&cluster);
+    let blames = |status: &Status, id| status.has_line(&[&format!("clock of node {id} ")]);
+    Status::poll("both wrong clocks", nodes.addresses()[0], &[], |status| {
+        nodes.assert_holds(orders, 0..1000);
+        let blamed = [1, 2, 3, 11, 12, 13]
+            .into_iter()
+            .filter(|id| blames(&status, *id));
+        (!status.passed && blamed.eq([11, 12])).then_some(())
+    });
+    nodes.await_retention();
+    nodes.produce(orders, 1000..1100, 0);
+    nodes.assert_holds(orders, 0..1100);
+    nodes.assert_on_disk(orders);
+    nodes.assert_bounded(events, 0);
+    nodes.produce(stamped, 0..100, 0);
+    let metadata = metadata_of("stamped", nodes.addresses()[0]).unwrap();
+    let leader = usize::try_from(metadata.partitions[&0].leader.unwrap()).unwrap();
+    let batches = Connection::to(nodes.addresses()[leader - 1]).read_all("stamped", 0, 0);
+    assert!(batches.unwrap()[0].max_timestamp().abs_diff(now_ms()) < 60_000);
+    assert_ready(
+        cluster
+            .brokers
+            .iter()
+            .chain(&cluster.controllers)
+            .map(|node| &node.site),
+    );
+
+    clocks.iter().for_each(|clock| clock.set(0));
+    nodes.await_healthy(&[]);
+    nodes.await_retention();
+    nodes.assert_holds(orders, 0..1100);
+}
+
+#[test]
+fn records_outlast_two_controllers_whose_clocks_are_ahead() {
+    two_controllers_restart_with_wrong_clocks(8);
+}
+
+#[test]
+fn writes_go_on_beside_two_controllers_whose_clocks_are_behind() {
+    two_controllers_restart_with_wrong_clocks(-2);
 }

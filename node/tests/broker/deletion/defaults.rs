@@ -1,8 +1,12 @@
 //! Brokers whose static defaults differ.
 
-use seedlog_test_support::paths::temp_dir;
+use seedlog_test_support::{
+    node::Separate,
+    paths::temp_dir,
+    status::{Status, assert_ready},
+};
 
-use super::{HOUR_MS, NODES, Nodes, restart, trio};
+use super::{HOUR_MS, NODES, Nodes, SETTINGS, restart, trio};
 
 const MONTH_MS: i64 = 30 * 24 * HOUR_MS;
 const FOREVER: &str = "log.retention.hours=-1\n";
@@ -83,4 +87,22 @@ fn disks_stay_bounded_while_a_follower_is_down() {
     nodes.await_healthy(&[]);
     nodes.await_deleted(events, 900);
     nodes.assert_holds(events, 900..900);
+}
+
+#[test]
+fn min_isr_that_only_the_brokers_have_fails_the_check() {
+    let dir = temp_dir();
+    let mut cluster = Separate::new(dir.path(), 1, SETTINGS);
+    for broker in &cluster.brokers {
+        broker.site.configure("min.insync.replicas=2");
+    }
+    cluster.start();
+    let nodes = Nodes::brokers_of(&cluster);
+    nodes.create("orders", 1, "");
+    let remedy = "config set min.insync.replicas=2";
+    Status::await_failed(nodes.addresses()[0], &[], &["but 1 applies", remedy]);
+    assert_ready(nodes.0.iter().copied());
+
+    nodes.run(remedy);
+    nodes.await_healthy(&[]);
 }

@@ -8,18 +8,22 @@ mod bucket;
 mod clocks;
 mod copies;
 mod defaults;
+#[cfg(target_os = "linux")]
+mod names;
 mod restores;
+mod store_errors;
 mod stores;
 
-use std::{fs, net::SocketAddr, ops::Range, path::Path, process::Command};
+use std::{fs, net::SocketAddr, ops::Range, path::Path};
 
 use seedlog_core::protocol::ErrorCode;
 use seedlog_test_support::{
     broker::{Site, http},
     data::now_ms,
     features::eventually,
-    paths,
+    node::Separate,
     raw::{Batch, Connection},
+    status::Status,
     tiering::{EARLIEST, LATEST, LATEST_TIERED, offset_in, shell},
     trio::{Trio, metadata_of},
 };
@@ -83,6 +87,10 @@ struct Nodes<'a>(Vec<&'a Site>);
 impl<'a> Nodes<'a> {
     fn of(trio: &'a Trio) -> Self {
         Self(trio.running())
+    }
+
+    fn brokers_of(cluster: &'a Separate) -> Self {
+        Self(cluster.brokers.iter().map(|node| &node.site).collect())
     }
 
     fn addresses(&self) -> Vec<SocketAddr> {
@@ -183,13 +191,9 @@ impl<'a> Nodes<'a> {
             assert_eq!(fetched.error, 0, "reading {topic}-{index} at {next}");
             for batch in Batch::split(&fetched.records) {
                 assert_eq!(batch.base_offset(), next);
-                assert!(
-                    batch
-                        .values()
-                        .into_iter()
-                        .eq((next..next + SEGMENT).map(value))
-                );
-                next += SEGMENT;
+                let offsets = next..batch.next_offset();
+                next = offsets.end;
+                assert!(batch.values().into_iter().eq(offsets.map(value)));
             }
         }
     }
@@ -269,46 +273,20 @@ impl<'a> Nodes<'a> {
         }
     }
 
-    /// Runs `cluster status --check`, and returns whether it passed and its output.
-    fn check(&self, flags: &[&str]) -> (bool, String) {
-        let output = Command::new(paths::binary())
-            .args(["cluster", "status", "--check", "-b"])
-            .arg(self.0[0].address().to_string())
-            .args(flags)
-            .output()
-            .unwrap();
-        assert!(matches!(output.status.code(), Some(0 | 1)), "{output:?}");
-        let passed = output.status.success();
-        let text = [output.stdout, output.stderr].concat();
-        (passed, String::from_utf8_lossy(&text).into_owned())
-    }
-
-    /// Polls the check until `find` accepts its result. A failed test shows each change of the output.
+    /// Polls `cluster status --check` until `find` accepts whether it passed and its output.
     fn await_check<T>(
         &self,
         what: &str,
         flags: &[&str],
         find: impl Fn(bool, &str) -> Option<T>,
     ) -> T {
-        let mut last = String::new();
-        eventually(what, || {
-            let (passed, text) = self.check(flags);
-            let lines = text
-                .lines()
-                .filter(|it| it.starts_with("Warning:") || it.starts_with("error"));
-            let problems = lines.collect::<Vec<_>>().join("\n");
-            if problems != last {
-                println!("{problems}");
-                last = problems;
-            }
-            find(passed, &text)
+        Status::poll(what, self.0[0].address(), flags, |status| {
+            find(status.passed, &status.text)
         })
     }
 
     fn await_healthy(&self, flags: &[&str]) {
-        self.await_check("a check that passes", flags, |passed, _| {
-            passed.then_some(())
-        });
+        Status::await_passed(self.0[0].address(), flags);
     }
 
     /// Waits until the check fails with a warning that has all `texts`, which a node's status page and metrics show too. `assert_intact` must

@@ -11,7 +11,7 @@ use super::{
 };
 
 /// Keeps all records on disk too.
-const TIERED: &str = "remote.storage.enable=true";
+pub(super) const TIERED: &str = "remote.storage.enable=true";
 /// Keeps only the active segment on disk.
 pub(super) const OFFLOADED: &str = "remote.storage.enable=true local.retention.bytes=1";
 

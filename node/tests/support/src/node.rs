@@ -43,6 +43,14 @@ impl Node {
         self.await_ready(Duration::from_mins(1));
     }
 
+    /// Starts nodes that need each other, and waits until each is ready.
+    pub fn start_together(nodes: &mut [Self]) {
+        nodes.iter_mut().for_each(Self::launch);
+        for node in nodes {
+            node.await_ready(Duration::from_mins(1));
+        }
+    }
+
     /// Starts it without waiting, since it may need its peers to become ready.
     pub fn launch(&mut self) {
         assert!(!self.runs(), "{} runs already", self.site.dir.display());
@@ -74,6 +82,57 @@ impl Node {
     /// Shuts it down cleanly and waits for its exit.
     pub fn stop(&mut self) -> ExitStatus {
         self.process.take().expect("the node runs").stop()
+    }
+}
+
+/// Brokers 1 to 3, and dedicated controllers with ids from 11. The listeners have the names of a [`crate::trio::Trio`]'s.
+#[derive(Debug)]
+pub struct Separate {
+    pub controllers: Vec<Node>,
+    pub brokers: Vec<Node>,
+}
+
+impl Separate {
+    /// Sets up the nodes with default settings except for `more`, and does not start them.
+    pub fn new(dir: &Path, controllers: usize, more: &str) -> Self {
+        let ports: [SocketAddr; 9] = free_ports();
+        let (broker_ports, controller_ports) = ports.split_at(6);
+        let voters = || (11..).zip(&controller_ports[..controllers]);
+        let quorum: Vec<_> = voters().map(|(id, at)| format!("{id}@{at}")).collect();
+        let node = |id: usize, address: SocketAddr, role: String| {
+            let settings = format!(
+                "{role}\nnode.id={id}\ncontroller.listener.names=CONTROLLER\ncontroller.quorum.voters={}\n\
+                 listener.security.protocol.map=PLAINTEXT:PLAINTEXT,INSIDE:PLAINTEXT,CONTROLLER:PLAINTEXT\n{more}",
+                quorum.join(",")
+            );
+            Node::new(Site::with(
+                &dir.join(format!("node-{id}")),
+                address,
+                &settings,
+            ))
+        };
+        let controller = |(id, at): (usize, &SocketAddr)| {
+            node(
+                id,
+                *at,
+                format!("process.roles=controller\nlisteners=CONTROLLER://{at}"),
+            )
+        };
+        let broker = |(id, [client, inside]): (usize, &[SocketAddr; 2])| {
+            let role = format!(
+                "process.roles=broker\nlisteners=PLAINTEXT://{client},INSIDE://{inside}\ninter.broker.listener.name=INSIDE"
+            );
+            node(id, *client, role)
+        };
+        Self {
+            controllers: voters().map(controller).collect(),
+            brokers: (1..).zip(broker_ports.as_chunks().0).map(broker).collect(),
+        }
+    }
+
+    pub fn start(&mut self) {
+        Node::start_together(&mut self.controllers);
+        Node::start_together(&mut self.brokers);
     }
 }
 

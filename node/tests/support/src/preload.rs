@@ -1,4 +1,4 @@
-//! Gives a broker process a disk that can hang, and a wall clock and a name server of its own, through `LD_PRELOAD`.
+//! Gives a broker process a disk that can hang or ignores case, and a wall clock and a name server of its own, through `LD_PRELOAD`.
 
 use std::{
     fs,
@@ -82,16 +82,26 @@ impl Names {
 
 /// Compiles the library and preloads it from the node's next start on.
 pub fn install(site: &mut Site) -> Disk {
-    let (library, gate) = (site.dir.join("preload.so"), site.dir.join("fsync-gate"));
+    let gate = site.dir.join("fsync-gate");
+    preload(site, "preload");
+    site.environment.push(("FSYNC_GATE", gate.clone()));
+    Disk { gate }
+}
+
+/// Makes the node's log directory ignore the case of names. This replaces the other library.
+pub fn ignore_case(site: &mut Site) {
+    preload(site, "case_folding");
+    site.environment.push(("CASE_FOLDED_DIR", site.log_dir()));
+}
+
+fn preload(site: &mut Site, name: &str) {
+    let library = site.dir.join(format!("{name}.so"));
     let status = Command::new("cc")
         .args(["-shared", "-fPIC", "-o"])
         .arg(&library)
-        .args([
-            concat!(env!("CARGO_MANIFEST_DIR"), "/src/preload.c"),
-            "-ldl",
-        ])
+        .arg(format!("{}/src/{name}.c", env!("CARGO_MANIFEST_DIR")))
+        .arg("-ldl")
         .status();
     assert!(status.expect("a C compiler is installed").success());
-    site.environment = vec![("LD_PRELOAD", library), ("FSYNC_GATE", gate.clone())];
-    Disk { gate }
+    site.environment = vec![("LD_PRELOAD", library)];
 }

@@ -78,6 +78,10 @@ impl Batch {
         self.base_offset() + i64::from(Input::of(&self.bytes[23..]).i32()) + 1
     }
 
+    pub fn max_timestamp(&self) -> i64 {
+        Input::of(&self.bytes[35..]).i64()
+    }
+
     pub fn leader_epoch(&self) -> i32 {
         Input::of(&self.bytes[12..]).i32()
     }
