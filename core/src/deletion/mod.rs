@@ -20,7 +20,7 @@ mod tests;
 pub(crate) use self::{
     clock::{Clock, Members, without_jump},
     defaults::{Defaults, longer_retention, retention_defaults},
-    ownership::{Ownership, RESTORED, Standing, TAKEOVER},
+    ownership::{Ownership, Permission, RESTORED, Standing, TAKEOVER},
     proof::{Depth, Proof, Verdict},
     ranges::{LocalStep, expired_segments, expiry_ms, is_garbage, local_step, retention_end},
 };

@@ -6,10 +6,11 @@
 //! | the index | invalid | the index again, until [`CONFIRMATIONS`] reads agree |
 //! | the original | an object is missing or corrupt | the repair copy, from its index |
 //! | the repair copy | the same | [`Verdict::Lost`] |
-//! | any | the request fails | [`Verdict::Unknown`] |
+//! | any | the request fails | the same object after a pause; [`Verdict::Unknown`] after [`RETRIES_MAX`] retries |
 //! | the last chunk | valid, like all others | [`Verdict::Intact`] |
 //!
-//! The caller submits the reads with [`Proof::read`], and passes every result of the store to [`Proof::on_result`].
+//! The caller submits the reads with [`Proof::read`], and passes every result of the store to [`Proof::on_result`]. It calls
+//! [`Proof::on_timeout`] at the deadline.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -27,6 +28,7 @@ use crate::{
         format::{BlockEntry, INDEX_RANGE, Index},
         keys::ObjectName,
     },
+    time::Instant,
 };
 
 /// A smaller chunk costs no more to read whole than to probe.
@@ -35,6 +37,9 @@ const READS_MAX: usize = 4;
 /// A repair without the index cannot restore the same blocks, so an index is corrupt only if this many reads agree.
 const CONFIRMATIONS: usize = 3;
 const INDEX_READS_MAX: usize = 8;
+/// Among the hundreds of reads of a segment, some fail in the best store. The pause doubles with each retry.
+const RETRY_MS: u64 = 100;
+const RETRIES_MAX: u32 = 4;
 
 /// How much is read after the index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,6 +66,18 @@ pub(crate) enum Verdict {
 enum Object {
     Index,
     Chunk(Chunk),
+}
+
+#[derive(Debug)]
+struct Read {
+    object: Object,
+    retries: u32,
+}
+
+impl Read {
+    const fn of(object: Object) -> Self {
+        Self { object, retries: 0 }
+    }
 }
 
 /// The blocks of one chunk, at least one.
@@ -100,9 +117,11 @@ pub(crate) struct Proof {
     index: Option<Index>,
     /// The checksum of each invalid response for the index.
     invalid_indexes: Vec<u32>,
-    unread: VecDeque<Object>,
+    unread: VecDeque<Read>,
     /// By the id of the request.
-    reading: BTreeMap<u64, Object>,
+    reading: BTreeMap<u64, Read>,
+    /// No read starts until then, since the store may have asked for fewer requests.
+    paused_until: Option<Instant>,
     has_store_failed: bool,
     /// `Some` while the repair copy is read.
     original: Option<Original>,
@@ -119,8 +138,9 @@ impl Proof {
             depth,
             index: None,
             invalid_indexes: Vec::new(),
-            unread: VecDeque::from([Object::Index]),
+            unread: VecDeque::from([Read::of(Object::Index)]),
             reading: BTreeMap::new(),
+            paused_until: None,
             has_store_failed: false,
             original: None,
             lost_object: None,
@@ -130,11 +150,12 @@ impl Proof {
 
     /// Submits the next read; returns whether there was one.
     pub(crate) fn read(&mut self, store: &mut Store) -> bool {
-        let may_read = !self.has_store_failed && self.reading.len() < READS_MAX;
-        let Some(object) = self.unread.pop_front_if(|_| may_read) else {
+        let may_read =
+            !self.has_store_failed && self.paused_until.is_none() && self.reading.len() < READS_MAX;
+        let Some(read) = self.unread.pop_front_if(|_| may_read) else {
             return false;
         };
-        let (name, range) = match &object {
+        let (name, range) = match &read.object {
             Object::Index => (self.name, INDEX_RANGE),
             Object::Chunk(chunk) => {
                 let size = chunk.size_bytes();
@@ -148,23 +169,36 @@ impl Proof {
             }
         };
         let key = store.keys().expect("the broker has a store").object(name);
-        self.reading.insert(store.read_back(key, range), object);
+        self.reading.insert(store.read_back(key, range), read);
         true
     }
 
-    pub(crate) fn on_result(&mut self, id: u64, result: &StoreResult) {
-        let Some(object) = self.reading.remove(&id) else {
+    pub(crate) fn on_result(&mut self, now: Instant, id: u64, result: &StoreResult) {
+        let Some(read) = self.reading.remove(&id) else {
             return;
         };
-        match (object, result) {
-            (_, Err(StoreError::Failed(_))) => self.has_store_failed = true,
+        match (&read.object, result) {
+            (_, Err(StoreError::Failed(_))) => self.on_failure(now, read),
             (Object::Index, Ok(bytes)) => self.on_index(bytes),
             (Object::Index, Err(StoreError::Missing)) => self.on_index_lost(),
-            (Object::Chunk(chunk), result) => self.on_chunk(&chunk, result.as_deref().ok()),
+            (Object::Chunk(chunk), result) => self.on_chunk(chunk, result.as_deref().ok()),
         }
         if let (Some(Verdict::Lost(object)), None) = (self.verdict(), &self.original) {
             self.turn_to_repair_copy(object);
         }
+    }
+
+    pub(crate) fn on_timeout(&mut self, now: Instant) {
+        self.paused_until.take_if(|until| *until <= now);
+    }
+
+    /// Planted: no read is retried.
+    pub(crate) const fn give_up_if_paused(&mut self) {
+        self.has_store_failed |= self.paused_until.is_some();
+    }
+
+    pub(crate) const fn deadline(&self) -> Option<Instant> {
+        self.paused_until
     }
 
     /// Returns `None` while reads are left.
@@ -196,6 +230,17 @@ impl Proof {
         self.reading.len()
     }
 
+    fn on_failure(&mut self, now: Instant, mut read: Read) {
+        if read.retries == RETRIES_MAX {
+            self.has_store_failed = true;
+            return;
+        }
+        let until = now.plus_millis(RETRY_MS << read.retries);
+        self.paused_until = self.paused_until.max(Some(until));
+        read.retries += 1;
+        self.unread.push_front(read);
+    }
+
     fn on_index(&mut self, bytes: &Bytes) {
         self.index = Index::decode(bytes, self.name)
             .filter(|index| index.segment.epoch == self.segment.epoch);
@@ -211,7 +256,7 @@ impl Proof {
                     blocks: blocks.to_vec(),
                 })
             };
-            self.unread = chunks.map(object).collect();
+            self.unread = chunks.map(object).map(Read::of).collect();
         }
     }
 
@@ -223,7 +268,7 @@ impl Proof {
         if agreeing.count() == CONFIRMATIONS {
             self.on_index_lost();
         } else if self.invalid_indexes.len() < INDEX_READS_MAX {
-            self.unread.push_back(Object::Index);
+            self.unread.push_back(Read::of(Object::Index));
         } else {
             self.has_store_failed = true;
         }
@@ -262,7 +307,7 @@ impl Proof {
     /// The operator knows only the original's keys, so its object is named even if the repair copy is lost too.
     fn on_lost(&mut self, object: ObjectName) {
         let original = self.original.as_ref().map(|original| original.lost_object);
-        self.lost_object.get_or_insert(original.unwrap_or(object));
+        self.lost_object = self.lost_object.or(original).or(Some(object));
     }
 
     fn turn_to_repair_copy(&mut self, lost_object: ObjectName) {
@@ -278,7 +323,7 @@ impl Proof {
         self.has_store_failed = false;
         self.lost_object = None;
         self.invalid_indexes.clear();
-        self.unread = VecDeque::from([Object::Index]);
+        self.unread = VecDeque::from([Read::of(Object::Index)]);
     }
 }
 
@@ -301,13 +346,44 @@ mod tests {
             let mut bytes = index.encode().to_vec();
             flip.iter().for_each(|at| bytes[*at] ^= 1);
             proof.reading.insert(1, proof.unread.pop_front().unwrap());
-            proof.on_result(1, &Ok(bytes.into()));
+            proof.on_result(Instant::ORIGIN, 1, &Ok(bytes.into()));
         }
         if proof.original.is_some() {
             proof.reading.insert(1, proof.unread.pop_front().unwrap());
-            proof.on_result(1, &Err(StoreError::Missing));
+            proof.on_result(Instant::ORIGIN, 1, &Err(StoreError::Missing));
         }
         proof.verdict()
+    }
+
+    #[test]
+    fn failed_read_is_retried_alone_after_a_growing_pause() {
+        let index = crate::remote::tests::index(0..10, 2, 7);
+        let mut proof = Proof::new(&index.log, index.segment, Depth::Content);
+        let (mut store, mut now) = (Store::default(), Instant::ORIGIN);
+        store.enable(crate::remote::keys::Keys::new("c"));
+        assert!(proof.read(&mut store));
+        let id = store.poll_request().unwrap().id;
+        proof.on_result(now, id, &Ok(index.encode()));
+        let mut pauses = Vec::new();
+        let mut keys = std::collections::BTreeSet::new();
+        while proof.verdict().is_none() {
+            assert!(proof.read(&mut store));
+            let request = store.poll_request().unwrap();
+            keys.insert(request.op.describe().1.to_owned());
+            proof.on_result(
+                now,
+                request.id,
+                &Err(StoreError::Failed("SlowDown".to_owned())),
+            );
+            assert!(!proof.read(&mut store));
+            if let Some(deadline) = proof.deadline() {
+                pauses.push(deadline.since(now).as_millis());
+                now = deadline;
+                proof.on_timeout(now);
+            }
+        }
+        assert_eq!((pauses, keys.len()), (vec![100, 200, 400, 800], 1));
+        assert_eq!(proof.verdict(), Some(Verdict::Unknown));
     }
 
     #[test]

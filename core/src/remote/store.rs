@@ -15,6 +15,8 @@ use crate::{event::Event, time::Instant};
 
 /// A failure that does not recur is forgotten after this long.
 const FAILURE_MS: u64 = 120_000;
+/// Any store fails a request now and then, and each is retried. So many failures in a row show that the store is failing.
+const LASTING_FAILURES: u32 = 3;
 
 /// A broker's use of the object store since it started.
 #[derive(Clone, Debug, Default)]
@@ -36,6 +38,15 @@ pub struct StoreStatus {
     pub segments_limit: u64,
 }
 
+/// The failures of one kind since its last success.
+#[derive(Debug)]
+struct Failure {
+    /// The time and the message of the last.
+    at: Instant,
+    message: String,
+    count: u32,
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Store {
     /// `None` on a broker without a store.
@@ -46,7 +57,7 @@ pub(crate) struct Store {
     last_id: u64,
     put_bytes: usize,
     /// By kind, since a store may deny writes and allow reads.
-    failures: BTreeMap<&'static str, (Instant, String)>,
+    failures: BTreeMap<&'static str, Failure>,
     reported: Vec<&'static str>,
     totals: StoreStatus,
     /// The requests for which a missing object is a result, and no failure of the store.
@@ -154,13 +165,21 @@ impl Store {
             }
             Err(error) => {
                 self.totals.failed_requests += 1;
-                self.fail(now, name, format!("{name} {key}: {error}"));
+                let count = match self.failures.get(name) {
+                    // The store has never worked, so its settings are probably wrong.
+                    _ if self.totals.failed_requests == self.totals.requests => LASTING_FAILURES,
+                    before => before.map_or(1, |failure| failure.count.saturating_add(1)),
+                };
+                let (at, message) = (now, format!("{name} {key}: {error}"));
+                self.failures.insert(name, Failure { at, message, count });
             }
         }
     }
 
+    /// Records a failure that no retry will fix.
     pub(crate) fn fail(&mut self, now: Instant, kind: &'static str, message: String) {
-        self.failures.insert(kind, (now, message));
+        let (at, count) = (now, LASTING_FAILURES);
+        self.failures.insert(kind, Failure { at, message, count });
     }
 
     pub(crate) fn clear_failure(&mut self, kind: &'static str) {
@@ -169,20 +188,21 @@ impl Store {
 
     /// Reports each kind of failure once, until the store has recovered.
     pub(crate) fn poll_failure(&mut self) -> Option<Event> {
-        let (kind, (_, message)) = self
+        let (kind, failure) = self
             .failures
             .iter()
             .find(|(kind, _)| !self.reported.contains(kind))?;
         self.reported.push(kind);
         Some(Event::RemoteStorageFailed {
-            message: message.clone(),
+            message: failure.message.clone(),
         })
     }
 
-    /// This runs periodically, so that sporadic errors do not flood the log.
-    pub(crate) fn check_recovery(&mut self, now: Instant) -> Option<Event> {
+    /// This runs once per `interval_ms`, so that sporadic errors do not flood the log. Retries may be as far apart.
+    pub(crate) fn check_recovery(&mut self, now: Instant, interval_ms: u64) -> Option<Event> {
+        let memory_ms = FAILURE_MS.max(interval_ms.saturating_mul(2));
         self.failures
-            .retain(|_, (at, _)| now < at.plus_millis(FAILURE_MS));
+            .retain(|_, failure| now < failure.at.plus_millis(memory_ms));
         (self.failures.is_empty() && !std::mem::take(&mut self.reported).is_empty())
             .then_some(Event::RemoteStorageRecovered)
     }
@@ -191,8 +211,9 @@ impl Store {
         let error = self
             .failures
             .values()
-            .max()
-            .map(|(_, message)| message.clone());
+            .filter(|failure| failure.count >= LASTING_FAILURES)
+            .max_by_key(|failure| failure.at)
+            .map(|failure| failure.message.clone());
         (self.keys.is_some() || error.is_some()).then_some(StoreStatus {
             error,
             ..self.totals

@@ -1,5 +1,6 @@
 //! Tests tiered storage on three brokers and an in-memory object store.
 
+mod lasting;
 mod repairs;
 
 use std::collections::BTreeMap;
@@ -74,6 +75,8 @@ struct Cluster {
     cut_off: Option<usize>,
     /// A part of the keys that cannot be written.
     denied_puts: Option<&'static str>,
+    /// Every request with a multiple of this number fails.
+    failing_period: Option<usize>,
     store_requests: usize,
 }
 
@@ -94,6 +97,7 @@ impl Cluster {
             is_store_down: false,
             cut_off: None,
             denied_puts: None,
+            failing_period: None,
             store_requests: 0,
         }
     }
@@ -111,11 +115,14 @@ impl Cluster {
             {
                 self.store_requests += 1;
                 let is_denied = matches!((&request.op, self.denied_puts), (StoreOp::Put { key, .. }, Some(part)) if key.contains(part));
-                let result = if is_denied || self.is_store_down || self.cut_off == Some(at) {
-                    Err(StoreError::Failed("down".to_owned()))
-                } else {
-                    perform(&mut self.objects, request.op)
-                };
+                let is_unlucky = (self.failing_period)
+                    .is_some_and(|period| self.store_requests.is_multiple_of(period));
+                let result =
+                    if is_denied || is_unlucky || self.is_store_down || self.cut_off == Some(at) {
+                        Err(StoreError::Failed("down".to_owned()))
+                    } else {
+                        perform(&mut self.objects, request.op)
+                    };
                 broker.on_store_result(self.net.now, request.id, &result);
                 self.net.drain(at);
             }

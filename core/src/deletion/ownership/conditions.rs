@@ -42,6 +42,9 @@ impl Ownership {
         };
         match self.access {
             Access::Pending | Access::Granted => None,
+            // The store reports its own failure.
+            Access::Unwritable => None,
+            Access::Unshared { .. } if self.has_last_put_failed => None,
             Access::Restored => Some(not_owned(
                 "the metadata was restored and the original cluster may still run",
                 &format!("run: {command}"),
@@ -66,7 +69,7 @@ impl Ownership {
             Access::Unshared { markers } => {
                 let brokers = image.brokers().len();
                 let cause = format!("is used by {markers} of {brokers} registered brokers");
-                Some(differs(&cause, ""))
+                Some(differs(&cause, ", or unregister those that are gone"))
             }
         }
     }

@@ -13,8 +13,12 @@
 //! | a claim that the metadata does not know | `Claimed` | newer metadata, or a forced quorum and a takeover |
 //! | no trace of the committed segments | `Empty` | the right store, or a takeover |
 //! | no claim was committed since this broker's start | `Pending` | another broker's claim, or its own after the watch |
-//! | that claim or most markers are not in the store | `Unshared` | their PUTs |
+//! | that claim or most markers are not in the store, which keeps rejecting them | `Unwritable` | their PUTs |
+//! | they are not in the store | `Unshared` | their PUTs |
 //! | none of these | `Granted` | the lease, unless a survey renews it |
+//!
+//! Only deletions make room in a full store, so they go on in `Unwritable`. Two clusters that cannot write cannot see each other,
+//! which leaves a copy that starts meanwhile undetected until there is room.
 //!
 //! The caller must call [`Ownership::tick`] periodically, and pass the claims of [`Ownership::take_claim`] to the controller.
 
@@ -77,6 +81,15 @@ impl Standing<'_> {
     }
 }
 
+/// What a broker may do in its store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Permission {
+    Read,
+    /// All but new uploads, which might land in a store that the other brokers do not use.
+    Maintain,
+    Upload,
+}
+
 /// The result of the last survey; see the module's table.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Access {
@@ -86,6 +99,7 @@ enum Access {
     /// Also the state before the first survey.
     #[default]
     Pending,
+    Unwritable,
     Unshared {
         /// The registered brokers whose markers the store has.
         markers: usize,
@@ -136,6 +150,7 @@ pub(crate) struct Ownership {
     quiet_since: Option<Instant>,
     /// The PUTs of marks in flight.
     puts: BTreeSet<u64>,
+    has_last_put_failed: bool,
     restores: Restores,
 }
 
@@ -199,6 +214,7 @@ impl Ownership {
         result: &StoreResult,
     ) {
         if self.puts.remove(&id) {
+            self.has_last_put_failed = result.is_err();
             if result.is_ok() && self.access != Access::Granted {
                 self.next_survey.get_or_insert(Trigger::Change);
             }
@@ -219,8 +235,12 @@ impl Ownership {
         self.survey = Some(survey);
     }
 
-    pub(crate) fn is_granted(&self, now: Instant) -> bool {
-        self.access == Access::Granted && now < self.valid_until
+    pub(crate) fn permission(&self, now: Instant) -> Permission {
+        match self.access {
+            Access::Granted if now < self.valid_until => Permission::Upload,
+            Access::Unwritable if now < self.valid_until => Permission::Maintain,
+            _ => Permission::Read,
+        }
     }
 
     pub(crate) const fn has_claim(&self) -> bool {
@@ -324,7 +344,10 @@ impl Ownership {
         let is_marker = |mark: &&Mark| matches!(**mark, Mark::Broker(id, epoch) if standing.is_registered(id, epoch));
         let markers = survey.marks.iter().filter(is_marker).count();
         if survey.newest_claim() <= inherited || markers * 2 <= standing.image.brokers().len() {
-            return Access::Unshared { markers };
+            return match self.is_unwritable(standing, survey) {
+                true => Access::Unwritable,
+                false => Access::Unshared { markers },
+            };
         }
         // The broker that raises the claim also tidies up.
         if survey.trigger == Trigger::Tick && self.has_claim() {
@@ -333,14 +356,33 @@ impl Ownership {
         Access::Granted
     }
 
+    /// Returns whether the marks are missing only because the cluster's store rejects them.
+    fn is_unwritable(&self, standing: &Standing<'_>, survey: &Survey) -> bool {
+        // An original that can write shows its next claim during this wait.
+        let has_waited = match self.access {
+            Access::Unshared { .. } => self.has_lasted(standing.now),
+            access => access == Access::Unwritable,
+        };
+        // Without this, a read-only directory under a lost mount would pass for a full store.
+        let has_own_objects = survey.claims().next().is_some()
+            || survey.has_committed_object
+            || !standing.image.remote.has_segments();
+        self.has_last_put_failed && has_waited && has_own_objects
+    }
+
     fn put_missing_marks(&mut self, standing: &Standing<'_>, store: &mut Store, survey: &Survey) {
         let current = standing.image.remote.claim();
         // A PUT causes a survey, so a store that keeps nothing would get an endless series of both.
         let may_put = survey.trigger == Trigger::Tick
             || self.access == Access::Pending
             || self.claims.proposed == Some(current.sequence);
-        let marker = Mark::Broker(standing.node_id, standing.broker_epoch);
-        for mark in [marker, Mark::Claim(current)] {
+        let marks = [
+            Mark::Broker(standing.node_id, standing.broker_epoch),
+            Mark::Claim(current),
+        ];
+        // A PUT that timed out may have landed, and another broker may have written the claim.
+        self.has_last_put_failed &= !marks.iter().all(|mark| survey.marks.contains(mark));
+        for mark in marks {
             if may_put && !survey.marks.contains(&mark) {
                 let key = store.keys().expect("the store was listed").mark(mark);
                 let parts = vec![Bytes::from_static(VERSION)];

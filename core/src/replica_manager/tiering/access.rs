@@ -6,7 +6,7 @@ use super::{audit::Losses, is_housekeeper};
 use crate::{
     cluster::remote_logs,
     controller::records::StoreClaimV1,
-    deletion::{Ownership, Standing, TAKEOVER},
+    deletion::{Ownership, Permission, Standing, TAKEOVER},
     planted::Planted,
     protocol::health::{Condition, ConditionKind},
     remote::{Store, StoreResult},
@@ -41,18 +41,22 @@ impl Access {
         self.ownership.on_metadata(env.cluster().image())
     }
 
-    /// Returns whether this broker may now write and delete objects.
-    pub(super) fn run(&mut self, env: &Env<'_>, store: &mut Store) -> bool {
+    /// Returns what this broker may now do in the store.
+    pub(super) fn run(&mut self, env: &Env<'_>, store: &mut Store) -> Permission {
         if store.keys().is_none() {
-            return false;
+            return Permission::Read;
         }
         if self.ownership.is_due() {
             self.ownership.run(&standing(env), store);
         }
-        self.ownership.is_granted(env.io.now.instant)
-            || [Planted::STATUS_CODE_IS_PROOF, Planted::COPY_WRITES_TO_STORE]
-                .into_iter()
-                .any(|it| env.io.planted.has(it))
+        let has = |bug| env.io.planted.has(bug);
+        match self.ownership.permission(env.io.now.instant) {
+            _ if has(Planted::STATUS_CODE_IS_PROOF) || has(Planted::COPY_WRITES_TO_STORE) => {
+                Permission::Upload
+            }
+            Permission::Maintain if has(Planted::DELETION_NEEDS_PUT) => Permission::Read,
+            permission => permission,
+        }
     }
 
     pub(super) fn on_result(

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 
+use super::retained::Retained;
 use crate::{
     cluster::{Cluster, remote_logs},
     config::{broker_key, tiering::is_set},
@@ -15,6 +16,7 @@ use crate::{
     },
     deletion::{TAKEOVER, retention_defaults},
     ids::{Offset, Uuid},
+    planted::Planted,
     registry,
     remote::{
         StoreError, StoreOp, StoreResult,
@@ -28,7 +30,7 @@ use crate::{
 /// Brokers other than the housekeeper back the metadata up once in this many ticks, in case that one cannot.
 const SPARE_TICKS: u64 = 10;
 
-type PartitionId = (Uuid, i32);
+pub(super) type PartitionId = (Uuid, i32);
 
 /// The state that this broker's coordinators have loaded.
 #[derive(Clone, Copy)]
@@ -68,9 +70,9 @@ pub(super) struct Backups {
     manifests: BTreeMap<PartitionId, (u32, Offset, Option<Offset>)>,
     /// Those that are uploaded now, and after the next tick.
     changed: [BTreeSet<PartitionId>; 2],
-    /// Where the remote logs start in this broker's backups of their manifests, and in the one that it is uploading.
-    starts: BTreeMap<PartitionId, Offset>,
-    next_start: Option<(PartitionId, Offset)>,
+    retained: Retained,
+    /// Where the remote log starts in the manifest that is being uploaded.
+    next_start: Offset,
 }
 
 fn first_base(manifest: &Manifest) -> Offset {
@@ -83,6 +85,7 @@ fn first_base(manifest: &Manifest) -> Offset {
 impl Backups {
     pub(super) fn tick(&mut self, is_housekeeper: bool, partitions: &Partitions) {
         (self.is_check_due, self.is_demanded, self.ticks) = (true, false, self.ticks + 1);
+        self.retained.tick();
         if self.changed[0].is_empty() {
             self.changed.swap(0, 1);
         }
@@ -128,10 +131,9 @@ impl Backups {
         }
     }
 
-    /// Returns whether an object has expired since this broker's last backup of its manifest, and then plans the next one. A
-    /// restore or a forced quorum would take the object for lost.
+    /// Returns whether an object is [`Retained`], and then plans the next backup of its manifest.
     pub(super) fn defers_deletion(&mut self, image: &MetadataImage, name: ObjectName) -> bool {
-        let from = self.starts.get(&name.partition).map_or(0, |it| *it);
+        let from = self.retained.start(name.partition);
         let is_deferred = image.supports(Capability::ManifestBackups)
             && image.remote.get(name.partition).is_some_and(|it| {
                 it.generation() == name.generation && (from..first_base(it)).contains(&name.base)
@@ -188,12 +190,12 @@ impl Backups {
             };
             let Some(mut fields) = fields else { continue };
             let remote = &env.cluster().image().remote;
-            self.next_start = match series {
-                Series::Manifest(key) => remote.get(key).map(|it| (key, first_base(it))),
-                _ => None,
-            };
-            if series == Series::Metadata {
-                self.starts.retain(|key, _| remote.get(*key).is_some());
+            match series {
+                Series::Manifest(key) => {
+                    self.next_start = first_base(remote.get(key).expect("its records were read"));
+                }
+                Series::Metadata => self.retained.prune(|key| remote.get(key).is_some()),
+                Series::Groups(_) | Series::Schemas => {}
             }
             fields.push(Bytes::copy_from_slice(
                 &env.io.now.wall.as_millis().to_be_bytes(),
@@ -215,8 +217,14 @@ impl Backups {
         !self.uploaded.contains_key(&Series::Metadata)
     }
 
-    /// Returns the prefixes to sweep. Expired segments go after the backup of their manifest, so that a restore does not miss them.
-    pub(super) fn on_result(&mut self, keys: &Keys, id: u64, result: &StoreResult) -> Vec<String> {
+    /// Returns the prefixes to sweep.
+    pub(super) fn on_result(
+        &mut self,
+        env: &Env<'_>,
+        keys: &Keys,
+        id: u64,
+        result: &StoreResult,
+    ) -> Vec<String> {
         if let Some((_, series)) = self.checking.take_if(|it| it.0 == id)
             && matches!(result.as_deref(), Ok([]) | Err(StoreError::Missing))
         {
@@ -227,13 +235,21 @@ impl Backups {
         };
         if result.is_err() {
             self.retry(series);
+            if let Series::Manifest(partition) = series
+                && !env.io.planted.has(Planted::DELETION_NEEDS_PUT)
+                && self.retained.on_failure(env.io.now.instant, partition)
+            {
+                return vec![keys.partition(partition)];
+            }
             return Vec::new();
         }
-        self.starts.extend(self.next_start.take());
         let mut prefixes = Vec::from_iter(key.rfind('/').map(|at| key[..=at].to_owned()));
         match series {
             Series::Metadata => self.covered.swap(0, 1),
-            Series::Manifest(partition) => prefixes.push(keys.partition(partition)),
+            Series::Manifest(partition) => {
+                self.retained.on_backup(partition, self.next_start);
+                prefixes.push(keys.partition(partition));
+            }
             Series::Groups(_) | Series::Schemas => {}
         }
         if !matches!(series, Series::Manifest(it) if !self.manifests.contains_key(&it)) {

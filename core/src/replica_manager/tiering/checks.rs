@@ -279,6 +279,9 @@ impl Checks {
                 return None;
             }
         };
+        if env.io.planted.has(Planted::FAILED_READ_RESTARTS_PROOF) {
+            proof.give_up_if_paused();
+        }
         let object = match proof.verdict()? {
             Verdict::Unknown => return Some(false),
             Verdict::Lost(object) => object,
@@ -335,7 +338,7 @@ impl Checks {
 
     pub(super) fn on_result(&mut self, now: Instant, id: u64, result: &StoreResult) {
         for proof in self.running.values_mut().filter_map(Check::proof) {
-            proof.on_result(id, result);
+            proof.on_result(now, id, result);
         }
         self.uploads().for_each(|it| it.on_result(now, id, result));
     }
@@ -345,13 +348,16 @@ impl Checks {
     }
 
     pub(super) fn on_timeout(&mut self, now: Instant) {
+        for proof in self.running.values_mut().filter_map(Check::proof) {
+            proof.on_timeout(now);
+        }
         self.uploads().for_each(|it| it.on_timeout(now));
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
         let deadlines = self.running.values().filter_map(|it| match &it.step {
             Step::Uploading(upload) => upload.deadline(),
-            _ => None,
+            Step::Reading(proof) | Step::ReadingAgain(proof) => proof.deadline(),
         });
         deadlines.min()
     }

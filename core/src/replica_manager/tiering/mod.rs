@@ -12,6 +12,7 @@ mod leader;
 mod leading;
 mod producer_state;
 mod proposals;
+mod retained;
 mod reviews;
 mod settings;
 mod sweep;
@@ -32,6 +33,7 @@ use crate::{
         tiering::{TierConfig, has_store},
     },
     controller::{Capability, records::Record},
+    deletion::Permission,
     ids::{Epoch, Offset, Uuid},
     log::{FetchSlice, ReadError, ReadId},
     logdir::LogStarts,
@@ -233,7 +235,8 @@ impl Tiering {
         let (image, store) = (env.cluster().image(), partitions.store());
         (self.sweeper).on_result(image, &mut self.backups, store, id, result);
         if let Some(keys) = partitions.store().keys() {
-            self.sweeper.add(self.backups.on_result(keys, id, result));
+            self.sweeper
+                .add(self.backups.on_result(env, keys, id, result));
         }
         self.is_woken = true;
     }
@@ -287,8 +290,11 @@ impl Tiering {
         while let Some(slot) = self.to_review.pop_first() {
             self.review(env, partitions, log_starts, slot);
         }
-        if self.access.run(env, partitions.store()) {
+        let permission = self.access.run(env, partitions.store());
+        if permission == Permission::Upload {
             self.start_uploads(env, partitions);
+        }
+        if permission != Permission::Read {
             self.backups.run(env, partitions, state);
             if !self.access.has_reader() {
                 self.sweeper.run(partitions.store());
@@ -367,7 +373,7 @@ impl Tiering {
             }
             _ => {}
         }
-        if let Some(event) = partitions.store().check_recovery(now) {
+        if let Some(event) = partitions.store().check_recovery(now, settings.interval_ms) {
             env.emit(event);
         }
     }

@@ -14,6 +14,8 @@ use crate::{
 };
 
 const DELETES_MAX: usize = 8;
+/// A listing that fails this often in a row waits for the next tick.
+const LISTS_MAX: usize = 3;
 /// A restore falls back to an earlier backup if the latest is corrupt.
 const GENERATIONS: usize = 3;
 /// Listing a large store takes days, so it yields to the other sweeps after this many keys per tick.
@@ -41,7 +43,9 @@ pub(super) struct Sweeper {
     resume_after: String,
     deletes: BTreeSet<u64>,
     next_full_sweep: Instant,
-    errors: usize,
+    /// Failures in a row. Sporadic ones must not limit the work of a tick.
+    failed_lists: usize,
+    failed_deletes: usize,
     /// The sweep goes on from its position at the next tick.
     is_paused: bool,
 }
@@ -54,7 +58,7 @@ impl Sweeper {
     /// `full` is set on the broker that sweeps everything, with the interval.
     pub(super) fn tick(&mut self, now: Instant, full: Option<(&Keys, u64)>) {
         self.prefixes.append(&mut self.failed);
-        (self.errors, self.is_paused) = (0, false);
+        (self.failed_lists, self.failed_deletes, self.is_paused) = (0, 0, false);
         if let Some((keys, interval_ms)) = full.filter(|_| self.next_full_sweep <= now) {
             self.prefixes.extend([keys.backups(), keys.segments()]);
             self.next_full_sweep = now.plus_millis(interval_ms);
@@ -118,18 +122,20 @@ impl Sweeper {
             return;
         }
         match result {
-            Ok(page) if is_listing => sweep.on_page(
-                image,
-                backups,
-                store.keys().expect("the store was listed"),
-                &String::from_utf8_lossy(page),
-            ),
-            Ok(_) => {}
-            Err(_) if is_listing => self.is_paused = true,
+            Ok(page) if is_listing => {
+                self.failed_lists = 0;
+                let keys = store.keys().expect("the store was listed");
+                sweep.on_page(image, backups, keys, &String::from_utf8_lossy(page));
+            }
+            Ok(_) => self.failed_deletes = 0,
+            Err(_) if is_listing => {
+                self.failed_lists += 1;
+                self.is_paused |= self.failed_lists >= LISTS_MAX;
+            }
             Err(_) => {
                 // A store that denies every DELETE gets few of them per tick.
-                self.errors += 1;
-                self.is_paused |= self.errors > DELETES_MAX;
+                self.failed_deletes += 1;
+                self.is_paused |= self.failed_deletes > DELETES_MAX;
                 self.failed.insert(sweep.prefix.clone());
             }
         }
