@@ -266,5 +266,5 @@ fn clock_that_jumps_while_the_log_directory_is_read_is_not_believed() {
     host.handle(Input::Timeout);
     assert!(host.broker.is_ready());
     let clock = &host.broker.cluster.as_ref().unwrap().agreement.clock;
-    assert_eq!(clock.expiry_time(host.now), started);
+    assert_eq!(clock.expiry_time(host.now.instant), started);
 }

@@ -3,7 +3,7 @@
 use super::{Cluster, ClusterEvent, Tracked};
 use crate::{
     controller::image::{Change, ConfigResource, ResourceKind},
-    deletion::{Members, without_jump},
+    deletion::without_jump,
     ids::NodeId,
     planted::Planted,
     protocol::{
@@ -40,7 +40,10 @@ pub(crate) fn expiry_time(
     if cluster.agreement.awaits_defaults(now.instant) && !has_own_limit() {
         return Timestamp::NONE;
     }
-    cluster.agreement.clock.expiry_time(now)
+    if cluster.planted.has(Planted::VOTERS_REPLACE_CLOCK) {
+        return cluster.agreement.clock.reached_time(now.instant);
+    }
+    cluster.agreement.clock.expiry_time(now.instant)
 }
 
 pub(crate) fn on_request(
@@ -52,10 +55,12 @@ pub(crate) fn on_request(
     if let PeerRequest::Fetch(fetch) = request
         && (fetch.cluster_id.is_none() || fetch.cluster_id == cluster.cluster_id)
     {
-        (cluster.agreement.clock).on_follower(now, fetch.replica.id, call.clock);
-        cluster
-            .controller
-            .on_release(fetch.replica.id, call.release);
+        let id = fetch.replica.id;
+        let is_voter = || cluster.raft.voters().iter().any(|voter| voter.id == id);
+        if !cluster.planted.has(Planted::VOTERS_REPLACE_CLOCK) || is_voter() {
+            cluster.agreement.clock.on_follower(now, id, call.clock);
+        }
+        cluster.controller.on_release(id, call.release);
     }
 }
 
@@ -76,11 +81,11 @@ pub(super) fn on_fetched(
 
 /// Updates the members and logs the conditions. Timeouts and changes of leadership call this often enough.
 pub(super) fn review(cluster: &mut Cluster, now: Instant) {
-    let members = cluster.controller.leading_epoch().map(|_| Members {
-        voters: cluster.raft.voters().iter().map(|it| it.id).collect(),
-        brokers: (cluster.image().brokers().iter())
-            .map(|(id, it)| (*id, !it.fenced))
-            .collect(),
+    let members = cluster.controller.leading_epoch().map(|_| {
+        let voters = cluster.raft.voters().iter().map(|voter| voter.id);
+        let brokers = cluster.image().brokers().keys().copied();
+        let counts_brokers = !cluster.planted.has(Planted::VOTERS_REPLACE_CLOCK);
+        voters.chain(brokers.filter(|_| counts_brokers)).collect()
     });
     cluster.agreement.clock.set_members(now, members);
     // The history that a node replays at startup is not logged.
@@ -114,8 +119,10 @@ pub(super) fn on_changes(cluster: &mut Cluster, changes: &[Change]) {
     }
 }
 
-/// A change takes effect as that of a cluster-wide default does.
+/// Applies the broker configs. A change of the agreed defaults takes effect as that of a cluster-wide default does.
 pub(super) fn resolve_defaults(cluster: &mut Cluster) {
+    let layers = (cluster.controller.committed()).layers(&cluster.fixed, cluster.node_id);
+    cluster.agreement.clock.configure(&layers);
     let agreed = (cluster.agreement.defaults).resolve(cluster.controller.committed());
     if agreed != *cluster.fixed.agreed() && !cluster.planted.has(Planted::OWN_DEFAULT_DELETES) {
         cluster.fixed.set_agreed(agreed.clone());

@@ -3,7 +3,7 @@
 //! | question | decided by | evidence |
 //! | --- | --- | --- |
 //! | How long is state kept? | [`Defaults`] | the topic's config, or the default of all brokers that keeps most |
-//! | What time is it? | [`Clock`] | the clocks of a majority of the voters |
+//! | What time is it? | [`Clock`] | this node's clock, and those of a majority of all nodes |
 //! | How far may a replica delete? | [`retention_end`], [`local_step`] | its leader's log start, and the committed manifest |
 //! | Is a range in the store? | [`Proof`] | the objects, read back by the replica that deletes it |
 //! | May this broker change the store? | [`Ownership`] | the cluster's claim and its brokers' markers in that store |
@@ -18,7 +18,7 @@ mod ranges;
 mod tests;
 
 pub(crate) use self::{
-    clock::{Clock, Members, without_jump},
+    clock::{Clock, without_jump},
     defaults::{Defaults, longer_retention, retention_defaults},
     ownership::{Ownership, Permission, RESTORED, Standing, TAKEOVER},
     proof::{Depth, Proof, Verdict},

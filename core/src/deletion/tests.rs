@@ -24,14 +24,11 @@ struct Leader {
 }
 
 impl Leader {
-    fn new(voters: i32, brokers: i32, skew: i64) -> Self {
+    fn new(nodes: i32, skew: i64) -> Self {
         let clock = Agreement::new(NodeId(1), &StaticConfig::default()).clock;
         let mut leader = Self { clock, elapsed: 0 };
         leader.errors(0, skew, &[]);
-        let members = Members {
-            voters: (1..=voters).map(NodeId).collect(),
-            brokers: (1..=brokers).map(|id| (NodeId(id), true)).collect(),
-        };
+        let members = (1..=nodes).map(NodeId).collect();
         leader.clock.set_members(Instant::ORIGIN, Some(members));
         leader
     }
@@ -53,7 +50,8 @@ impl Leader {
                 self.clock.on_follower(raw.instant, NodeId(id), reading);
             }
             let now = self.clock.observe(raw);
-            let expiry = Some(self.clock.expiry_time(now)).filter(|it| *it != Timestamp::NONE);
+            let expiry =
+                Some(self.clock.expiry_time(now.instant)).filter(|it| *it != Timestamp::NONE);
             result = (
                 expiry.map(|it| it.as_millis() - truth),
                 now.wall.as_millis() - truth,
@@ -69,11 +67,11 @@ impl Leader {
 }
 
 #[test]
-fn one_wrong_clock_of_three_is_outvoted_from_the_start() {
+fn one_wrong_clock_of_three_is_outvoted_from_the_start_and_keeps_its_veto() {
     for (skew, word) in [(8 * DAY, "ahead of"), (-8 * DAY, "behind")] {
-        let mut leader = Leader::new(3, 3, skew);
+        let mut leader = Leader::new(3, skew);
         assert_eq!(leader.errors(1, skew, &[]).0, None);
-        assert_eq!(leader.errors(1, skew, &[0, 0]), (Some(0), 0));
+        assert_eq!(leader.errors(1, skew, &[0, 0]), (Some(skew.min(0)), 0));
         assert!(
             leader
                 .warning()
@@ -81,66 +79,119 @@ fn one_wrong_clock_of_three_is_outvoted_from_the_start() {
         );
         // With a voter down the others have no majority, and the earlier verdict stands for new records.
         assert_eq!(leader.errors(20, skew, &[0]), (Some(skew.min(0)), 0));
+        assert_eq!(leader.errors(20, skew, &[]), (Some(skew.min(0)), 0));
     }
 }
 
 #[test]
-fn only_voter_acts_on_a_jump_after_the_wait() {
-    let mut leader = Leader::new(1, 1, 0);
+fn two_wrong_clocks_of_six_change_nothing_while_the_nodes_start_one_by_one() {
+    for skew in [DAY, -DAY] {
+        let (mut leader, others) = (Leader::new(6, 0), [skew, skew, 0, 0, 0]);
+        for running in 0..=others.len() {
+            let (expiry, stamps) = leader.errors(1, 0, &others[..running]);
+            assert!(expiry <= Some(0) && stamps == 0, "{running} others");
+        }
+        assert_eq!(leader.errors(1, 0, &others), (Some(0), 0));
+        let named = (1..=6).filter(|id| leader.warning().contains(&format!("node {id} ")));
+        assert_eq!(Vec::from_iter(named), [2, 3]);
+    }
+}
+
+#[test]
+fn wrong_majority_expires_nothing_before_the_own_clock() {
+    assert_eq!(Leader::new(3, 0).errors(1, 0, &[DAY, DAY]), (Some(0), DAY));
+}
+
+#[test]
+fn single_node_expires_by_a_jump_ahead_only_after_the_wait() {
+    let mut leader = Leader::new(1, 0);
     assert_eq!(leader.errors(6, DAY * 30, &[]), (Some(0), DAY * 30));
     assert!(leader.warning().contains("node 1 jumped ahead 30 days"));
     assert_eq!(leader.errors(1, 0, &[]), (Some(0), 0));
     assert_eq!(leader.warning(), "");
-    // Records stamped with the earlier time would expire when the clock returns.
-    assert_eq!(leader.errors(6, -DAY, &[]), (Some(-DAY), 0));
     assert_eq!(leader.errors(3_599, DAY, &[]).0, Some(0));
     assert_eq!(leader.errors(1, DAY, &[]), (Some(DAY), DAY));
     assert_eq!(leader.warning(), "");
 }
 
 #[test]
-fn corrected_clock_is_accepted_as_soon_as_the_majority_confirms_it() {
-    let mut leader = Leader::new(3, 3, -DAY);
-    leader.errors(1, -DAY, &[0, 0]);
-    assert_eq!(leader.errors(1, 0, &[0, 0]), (Some(0), 0));
+fn single_node_follows_a_clock_that_is_set_back_and_its_return() {
+    let mut leader = Leader::new(1, DAY);
+    assert_eq!(leader.errors(0, 0, &[]), (Some(0), 0));
     assert_eq!(leader.warning(), "");
+    assert_eq!(leader.errors(6, DAY, &[]), (Some(DAY), DAY));
 }
 
 #[test]
-fn only_voter_and_its_brokers_check_each_other() {
-    assert_eq!(Leader::new(1, 3, DAY).errors(1, DAY, &[0, 0]), (Some(0), 0));
-    assert_eq!(Leader::new(1, 3, 0).errors(1, 0, &[DAY, DAY]).0, Some(0));
+fn corrected_clock_is_accepted_as_soon_as_the_majority_confirms_it() {
+    for skew in [DAY, -DAY] {
+        let mut leader = Leader::new(3, skew);
+        leader.errors(1, skew, &[0, 0]);
+        assert_eq!(leader.errors(1, 0, &[0, 0]), (Some(0), 0));
+        assert_eq!(leader.warning(), "");
+    }
 }
 
 #[test]
-fn voter_that_starts_before_its_fenced_brokers_does_not_decide_alone() {
-    let mut leader = Leader::new(1, 3, 30 * DAY);
-    let members = || Members {
-        voters: [NodeId(1)].into(),
-        brokers: (1..=3).map(|id| (NodeId(id), false)).collect(),
+fn clock_that_jumps_back_while_a_node_is_down_stamps_nothing_early() {
+    let mut leader = Leader::new(3, 0);
+    leader.errors(20, 0, &[0]);
+    assert_eq!(leader.errors(20, -DAY, &[0]), (Some(-DAY), 0));
+}
+
+#[test]
+fn tokens_are_checked_by_the_own_clock_while_it_is_contradicted() {
+    let mut leader = Leader::new(3, 0);
+    leader.errors(0, 0, &[-DAY, -DAY]);
+    let raw = Now {
+        instant: Instant::ORIGIN,
+        wall: Timestamp::from_millis(NOON),
     };
-    leader.clock.set_members(Instant::ORIGIN, Some(members()));
-    assert_eq!(leader.errors(60, 30 * DAY, &[]).0, None);
-    // Brokers that stay away must not stop retention for good.
-    leader.errors(3_600, 30 * DAY, &[]);
-    let now = Instant::ORIGIN.plus_millis(leader.elapsed as u64);
-    leader.clock.set_members(now, Some(members()));
-    assert_eq!(leader.errors(0, 30 * DAY, &[]).0, Some(30 * DAY));
+    let corrected = leader.clock.observe(raw);
+    assert_eq!(corrected.wall.as_millis(), NOON - DAY);
+    assert_eq!(leader.clock.uncorrected(corrected), raw);
 }
 
 #[test]
-fn node_that_starts_in_a_tie_stamps_the_later_time_and_expires_by_the_earlier() {
-    for (own, other) in [(-DAY, 0), (0, -DAY)] {
-        assert_eq!(
-            Leader::new(3, 3, own).errors(1, own, &[other]),
-            (Some(-DAY), 0)
-        );
+fn node_that_starts_first_decides_alone_only_after_the_wait() {
+    let mut leader = Leader::new(3, 30 * DAY);
+    let mut review = |seconds| {
+        leader.errors(seconds, 30 * DAY, &[]);
+        let now = Instant::ORIGIN.plus_millis(leader.elapsed as u64);
+        (leader.clock).set_members(now, Some((1..=3).map(NodeId).collect()));
+        (leader.errors(0, 30 * DAY, &[]).0, leader.warning())
+    };
+    let (expiry, warning) = review(60);
+    assert_eq!(expiry, None);
+    assert!(warning.contains("only 1 of 3 nodes"), "{warning}");
+    // Brokers that stay away must not stop retention for good.
+    assert_eq!(review(3_600), (Some(30 * DAY), String::new()));
+}
+
+#[test]
+fn leader_does_not_decide_alone_right_after_its_election_or_a_pause() {
+    let fixed = StaticConfig::new(values(&[("seedlog.clock.jump.wait.ms", "0")])).unwrap();
+    let mut clock = Agreement::new(NodeId(1), &fixed).clock;
+    for instant in [0, 7_200_000].map(|millis| Instant::ORIGIN.plus_millis(millis)) {
+        let wall = Timestamp::from_millis(NOON + instant.since(Instant::ORIGIN).as_millis() as i64);
+        clock.observe(Now { instant, wall });
+        clock.set_members(instant, Some((1..=3).map(NodeId).collect()));
+        assert_eq!(clock.expiry_time(instant), Timestamp::NONE);
+    }
+}
+
+#[test]
+fn node_that_starts_in_a_tie_stamps_its_own_time_and_expires_by_the_earlier() {
+    for (own, other) in [(-DAY, 0), (0, -DAY), (0, DAY)] {
+        let mut leader = Leader::new(3, own);
+        assert_eq!(leader.errors(1, own, &[other]), (Some(own.min(other)), own));
+        assert!(leader.warning().contains("no time has a majority"));
     }
 }
 
 #[test]
 fn broker_that_has_yet_to_register_is_not_outvoted_by_one_voter() {
-    let mut leader = Leader::new(1, 0, -DAY);
+    let mut leader = Leader::new(1, -DAY);
     leader.errors(1, -DAY, &[0]);
     let time = leader.clock.majority_time(Instant::ORIGIN).unwrap();
     assert_eq!((time.reached, time.high), (NOON - DAY, NOON));

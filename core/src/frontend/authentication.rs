@@ -382,7 +382,9 @@ fn step(
         used = Some(scram).zip(credential);
         Ok(credential)
     };
-    let stepped = exchange.step(services.now, token, listener, look_up, rng);
+    // A token's issuer knows nothing of the other nodes' clocks, and a wrong majority must not revive an expired token.
+    let own_time = services.cluster.agreement.clock.uncorrected(services.now);
+    let stepped = exchange.step(own_time, token, listener, look_up, rng);
     match stepped {
         Ok((token, Progress::Continue(exchange))) => {
             session.exchange = Some(Box::new(exchange));

@@ -83,7 +83,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
     key("seedlog.balance.auto.enable", Boolean, None, Any, ClusterWide, "Whether the controller rebalances when a broker joins or is decommissioned. Unset means true in a new cluster and false in an upgraded one.").internal(),
     key("seedlog.balance.max.moves.per.broker", Int, Some("8"), AtLeast(1), ClusterWide, "The most replicas that the balancer moves to one broker at a time.").internal(),
     key("seedlog.balance.throttled.rate", Long, Some("52428800"), AtLeast(1), ClusterWide, "Bytes per second that a broker sends, and that it fetches, for the balancer's moves.").internal(),
-    key("seedlog.clock.jump.wait.ms", Long, Some("3600000"), AtLeast(0), ReadOnly, "How long a jump of the wall clock must last before anything expires by it, unless a majority of the voters confirms it.").internal(),
+    key("seedlog.clock.jump.wait.ms", Long, Some("3600000"), AtLeast(0), ClusterWide, "How long expiry waits for a majority of all nodes to confirm the time, after a clock jumps ahead or while half of them are down.").internal(),
     key("seedlog.clock.tolerance.ms", Long, Some("60000"), AtLeast(100), ReadOnly, "How far a wall clock may jump, or differ from the majority's, before it counts as wrong.").internal(),
     key("seedlog.disk.stall.timeout.ms", Int, Some("8000"), AtLeast(0), ReadOnly, "How long the disk may make no progress before the node gives up its leaderships; 0 for no limit.").internal(),
     key("seedlog.features.auto.upgrade.enable", Boolean, Some("false"), Any, ReadOnly, "Whether the active controller finalizes new feature levels as soon as every node supports them.").internal(),

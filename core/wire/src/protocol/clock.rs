@@ -19,10 +19,6 @@ impl ClockReading {
         self.wall.min(self.steady)
     }
 
-    pub fn latest(self) -> i64 {
-        self.wall.max(self.steady)
-    }
-
     pub const fn plus(self, millis: i64) -> Self {
         Self {
             wall: self.wall.saturating_add(millis),
