@@ -48,7 +48,7 @@ impl<'a> Access<'a> {
         Self::at(broker, broker.now)
     }
 
-    /// Returns `None` while the broker may lack a revocation: it serves no clients, or is out of sync with the quorum.
+    /// Returns `None` while the broker may lack a revocation: it serves no clients, or has been out of sync with the quorum for too long.
     pub fn at(broker: &'a Broker, now: Now) -> Option<Self> {
         let is_stale = broker.frontend.authenticator.stored.is_stale(now.instant);
         let cluster = broker

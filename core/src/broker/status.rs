@@ -140,6 +140,8 @@ impl Broker {
     }
 
     /// Returns whether a broker is running and unfenced, or a controller-only node knows the quorum leader.
+    ///
+    /// A broker is not ready while it does not use its stored credentials and ACLs.
     #[must_use]
     pub fn is_ready(&self) -> bool {
         let (Stage::Running, Some(cluster)) = (&self.stage, &self.cluster) else {
@@ -151,6 +153,7 @@ impl Broker {
                 .broker(self.config.node_id)
                 .is_some_and(BrokerImage::is_active)
                 && !self.is_withdrawn
+                && !(self.frontend.authenticator.stored).is_stale(self.now.instant)
         } else {
             cluster.raft().live_leader().is_some()
         }

@@ -64,6 +64,9 @@ pub(crate) fn own_conditions(cluster: &Cluster) -> Vec<Condition> {
     let mut conditions = cluster.agreement.conditions();
     conditions.extend(cluster.conditions.local());
     conditions.extend(cluster.joining.condition());
+    if cluster.raft.live_leader().is_none() {
+        conditions.extend(cluster.watch.condition(cluster.node_id));
+    }
     conditions
 }
 

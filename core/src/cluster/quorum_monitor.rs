@@ -1,7 +1,12 @@
 //! Warns when the controller quorum has no leader, since the node would otherwise wait silently.
 
 use super::{Cluster, ClusterEvent};
-use crate::{event::Event, time::Instant};
+use crate::{
+    event::Event,
+    ids::NodeId,
+    protocol::health::{Condition, ConditionKind},
+    time::Instant,
+};
 
 /// The time without a leader before the first warning.
 const FIRST_MS: u64 = 5_000;
@@ -38,6 +43,16 @@ impl QuorumMonitor {
         }
         self.warned_at = Some(now);
         Some(now.since(since).as_secs())
+    }
+
+    /// Returns the condition of a node without a live leader, from the first warning on.
+    pub(super) fn condition(&self, node: NodeId) -> Option<Condition> {
+        self.warned_at?;
+        let message = format!(
+            "node {node} has no contact with a quorum leader, so it goes by the metadata that it last knew, credentials and ACLs \
+             included; start or reconnect a majority of the voters"
+        );
+        Some(Condition::new(ConditionKind::QuorumLost, message))
     }
 }
 

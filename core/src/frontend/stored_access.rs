@@ -5,6 +5,8 @@
 //! | never, or longer ago than [`STALENESS_LIMIT`] | not used: the connection is closed, so that the client retries |
 //! | since then | used |
 //!
+//! By default there is no limit. A node cannot tell its own partition from the loss of the quorum, and that must not stop clients.
+//!
 //! A login is *unconfirmed* until the metadata is known to have been current after it. Its connection is closed if the credential
 //! turns out to be revoked, and its request to change the cluster waits, because the controller trusts a forwarded principal.
 
@@ -15,6 +17,7 @@ use crate::{
     acl::Authorizer,
     config::{Layers, OverrideMap, StaticConfig},
     ids::ConnectionId,
+    planted::{Planted, PlantedSet},
     protocol::{ApiKey, Listener, RequestBody},
     raft::{Freshness, Raft},
     security::{Credential, ListenerSecurity, Mechanism, Scram},
@@ -54,6 +57,16 @@ impl StoredAccess {
             staleness_ms_max: limit.expect("the setting has a default").cast_unsigned(),
             freshness: Freshness::default(),
             unconfirmed: BTreeMap::new(),
+        }
+    }
+
+    pub(crate) fn configure(&mut self, layers: &Layers<'_>, planted: PlantedSet) {
+        // A controller that does not know the setting may have stored any value.
+        if let Some(limit) = layers.broker_number(STALENESS_LIMIT) {
+            self.staleness_ms_max = limit.cast_unsigned();
+        }
+        if planted.has(Planted::QUORUM_LOSS_STOPS_CLIENTS) {
+            self.staleness_ms_max = self.staleness_ms_max.min(30_000);
         }
     }
 

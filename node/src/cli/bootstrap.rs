@@ -14,7 +14,7 @@ use seedlog_core::{
 use tokio::{runtime, time};
 
 use super::{
-    connect_errors::ConnectErrors,
+    connect_errors::{ConnectErrors, cause_and_remedy},
     output::{print_error, print_note},
 };
 use crate::{
@@ -129,8 +129,8 @@ fn servers(text: &str) -> Result<Servers, String> {
 #[derive(Debug, thiserror::Error)]
 pub(super) enum CommandError {
     #[error(
-        "no broker responded at {servers} within {timeout_ms} ms{}; start one with `seedlog dev`, or name another with --bootstrap-server (a secured listener needs --command-config)",
-        because(.last)
+        "no broker responded at {servers} within {timeout_ms} ms{}, or name another with --bootstrap-server (a secured listener needs --command-config)",
+        cause_and_remedy(.last.as_ref())
     )]
     Unreachable {
         servers: String,
@@ -186,12 +186,6 @@ fn admin_error(error: &AdminError) -> String {
         }
         AdminError::Unsupported(_) | AdminError::Unencodable => error.to_string(),
     }
-}
-
-fn because(error: &Option<io::Error>) -> String {
-    error
-        .as_ref()
-        .map_or_else(String::new, |error| format!(" ({error})"))
 }
 
 impl Bootstrap {

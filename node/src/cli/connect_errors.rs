@@ -31,3 +31,12 @@ impl ConnectErrors {
         self.last.take()
     }
 }
+
+/// Continues the message that no broker has responded. Without a connection error, something listens at that address.
+pub(super) fn cause_and_remedy(last: Option<&io::Error>) -> String {
+    match last {
+        Some(error) => format!(" ({error}); start one with `seedlog dev`"),
+        None => "; see its log or its status page, since it may have lost the controller quorum"
+            .to_owned(),
+    }
+}

@@ -2,7 +2,11 @@
 
 use crate::config::{
     check::Check::{Any, AtLeast, OneOf},
-    key::{ConfigKey, UpdateMode::ReadOnly, key},
+    key::{
+        ConfigKey,
+        UpdateMode::{ClusterWide, ReadOnly},
+        key,
+    },
     kind::ConfigType::{Boolean, Int, Long, String},
 };
 
@@ -17,8 +21,8 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "A client may burst for one less than this many quota windows."),
     key("quota.window.size.seconds", Int, Some("1"), AtLeast(1), ReadOnly,
         "The length of a quota window."),
-    key("seedlog.access.max.staleness.ms", Long, Some("30000"), AtLeast(2000), ReadOnly,
-        "How long a node that is out of sync with the controller quorum still uses its SCRAM credentials and ACLs.").internal(),
+    key("seedlog.access.max.staleness.ms", Long, Some("9223372036854775807"), AtLeast(2000), ClusterWide,
+        "How long a node that is out of sync with the controller quorum still uses its SCRAM credentials and ACLs. By default there is no limit, as in Kafka.").internal(),
     key("super.users", String, Some(""), Any, ReadOnly,
         "Principals that ACLs do not restrict, separated by semicolons.").internal(),
 ];
