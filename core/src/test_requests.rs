@@ -3,7 +3,8 @@
 use crate::protocol::{
     KafkaString, KafkaUuid,
     messages::{
-        CreatableTopic, CreateTopicsRequestData, MetadataRequestTopic,
+        AlterConfigsResource, AlterableConfig, CreatableTopic, CreateTopicsRequestData,
+        IncrementalAlterConfigsRequestData, MetadataRequestTopic,
         alter_partition_request::{
             AlterPartitionRequestData, BrokerState, PartitionData, TopicData,
         },
@@ -74,4 +75,21 @@ pub(crate) fn alter_partition_of(
         }],
         ..AlterPartitionRequestData::default()
     }
+}
+
+/// Sets one config of a topic, or with an empty `topic` the default of all brokers.
+pub(crate) fn set_config_request(
+    topic: &str,
+    name: &str,
+    value: &str,
+) -> IncrementalAlterConfigsRequestData {
+    let text = |text: &str| KafkaString::from(text.to_owned());
+    let config = AlterableConfig::default()
+        .with_name(text(name))
+        .with_value(Some(text(value)));
+    let resource = AlterConfigsResource::default()
+        .with_resource_type(if topic.is_empty() { 4 } else { 2 })
+        .with_resource_name(text(topic))
+        .with_configs(vec![config]);
+    IncrementalAlterConfigsRequestData::default().with_resources(vec![resource])
 }

@@ -11,6 +11,11 @@ groups:
       - alert: SeedlogNoQuorumLeader
         expr: max(seedlog_quorum_is_leader) == 0
         for: 1m
+      - alert: SeedlogQuorumUnreachable
+        expr: seedlog_condition{kind="quorum_lost"} == 1
+        for: 1m
+        annotations:
+          description: This node has no contact with a quorum leader, and goes by the metadata that it last knew. Check the voters, and the network to them.
       - alert: SeedlogOfflinePartitions
         expr: max(seedlog_cluster_offline_partitions) > 0
         for: 1m
@@ -62,6 +67,16 @@ groups:
         for: 1m
         annotations:
           description: A restored or copied cluster only reads the object store. Stop it, or take the store over if the original is gone. Run seedlog cluster status for details.
+      - alert: SeedlogDiskFull
+        expr: max(seedlog_condition{kind="disk_full"}) == 1
+        for: 1m
+        annotations:
+          description: A broker's disk is full, so its replicas cannot append records. Add space, or shorten retention. Run seedlog cluster status for details.
+      - alert: SeedlogNamesCollide
+        expr: max(seedlog_condition{kind="names_collide"}) == 1
+        for: 1m
+        annotations:
+          description: A replica is offline because two topic names differ only in case. Delete one topic, or reassign its replicas. Run seedlog cluster status for details.
       - alert: SeedlogFollowerSlow
         expr: max by (follower) (seedlog_slow_follower) == 1
         for: 5m

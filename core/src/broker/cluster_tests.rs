@@ -59,6 +59,8 @@ pub(super) struct Net {
     pub(super) properties: BTreeMap<String, String>,
     /// By node, from its next start on.
     pub(super) racks: &'static [&'static str],
+    /// The first nodes are the voters and no brokers; with 0, every node is both.
+    pub(super) dedicated_controllers: usize,
 }
 
 const DELAY_MS: u64 = 1;
@@ -75,6 +77,14 @@ impl Net {
     }
 
     pub(super) fn configured(count: usize, overrides: &[(&str, &str)]) -> Self {
+        let mut net = Self::unstarted(count, overrides);
+        for at in 0..count {
+            net.start(at);
+        }
+        net
+    }
+
+    pub(super) fn unstarted(count: usize, overrides: &[(&str, &str)]) -> Self {
         let seated = || TestNode {
             broker: None,
             disk: Disk::default(),
@@ -91,7 +101,7 @@ impl Net {
             ("min.insync.replicas", "2"),
         ];
         let own = |&(name, value): &(&str, &str)| (name.to_owned(), value.to_owned());
-        let mut net = Self {
+        Self {
             nodes: (0..count).map(|_| seated()).collect(),
             parcels: Vec::new(),
             now: Now {
@@ -100,12 +110,9 @@ impl Net {
             },
             correlation_id: 0,
             racks: &[],
+            dedicated_controllers: 0,
             properties: properties.iter().chain(overrides).map(own).collect(),
-        };
-        for at in 0..count {
-            net.start(at);
         }
-        net
     }
 
     pub(super) fn start(&mut self, at: usize) {
@@ -120,7 +127,7 @@ impl Net {
             host: format!("node-{at}"),
             port: 9093,
         };
-        let config = BrokerConfig {
+        let mut config = BrokerConfig {
             node_id: node_id(at),
             listeners: vec![
                 listener("PLAINTEXT", 9092, protocol::Listener::Broker),
@@ -132,6 +139,11 @@ impl Net {
             properties: self.properties.clone(),
             planted: PlantedSet::NONE,
         };
+        if self.dedicated_controllers > 0 {
+            config.voters.truncate(self.dedicated_controllers);
+            (config.listeners).remove(usize::from(at >= self.dedicated_controllers));
+        }
+        let listeners = (0..).take(config.listeners.len());
         let node = &mut self.nodes[at];
         node.incarnation += 1;
         let seed = u8::try_from(at).unwrap() * 16 + node.incarnation;
@@ -142,7 +154,7 @@ impl Net {
         node.disk.kill();
         node.broker = Some(Broker::new(config, identity, self.now));
         self.drain(at);
-        for (connection, listener) in [(CLIENT, 0), (REPLICA, 1)] {
+        for (connection, listener) in [CLIENT, REPLICA].into_iter().zip(listeners) {
             let peer = std::net::SocketAddr::from(([127, 0, 0, 1], 5000));
             let connected = Input::Connected {
                 connection,
@@ -243,7 +255,7 @@ impl Net {
         let connected = Input::Connected {
             connection: accepted,
             peer: std::net::SocketAddr::from(([127, 0, 0, 1], 6000)),
-            listener: u16::from(port == 9093),
+            listener: u16::from(port == 9093 && self.dedicated_controllers == 0),
         };
         self.send(to, connected);
         self.send(from, Input::Dialled { connection });

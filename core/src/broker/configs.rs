@@ -148,6 +148,8 @@ impl Broker {
     pub(super) fn refresh_settings(&mut self) {
         if let Some(cluster) = &mut self.cluster {
             cluster.refresh_settings();
+            self.disk.configure(&cluster.layers());
+            (self.frontend.authenticator.stored).configure(&cluster.layers(), self.config.planted);
         }
         self.limit_connections();
     }

@@ -1,4 +1,4 @@
-//! Detects a stalled disk and its recovery.
+//! Detects a stalled disk and its recovery, and reports the other conditions of the log directory.
 //!
 //! Only the oldest pending operation is timed, so a long queue on a slow disk raises no alarm. Time is counted in ticks, so a
 //! process that was paused has waited for one tick only.
@@ -7,10 +7,12 @@ use std::collections::VecDeque;
 
 use super::{Broker, Output};
 use crate::{
+    cluster::{Source, publishing},
     config::Layers,
     event::Event,
     ids::ConnectionId,
     planted::Planted,
+    replica_manager::{DiskSpace, collisions},
     storage::{FileOp, OpId, StorageOp},
     time::Instant,
 };
@@ -21,7 +23,8 @@ const TIMEOUT: &str = "seedlog.disk.stall.timeout.ms";
 const TICKS: u64 = 8;
 /// The limit for one operation while other fsyncs complete: it may be the fsync of a large segment.
 const OVERTAKEN_TICKS: u64 = 4 * TICKS;
-/// A stalled disk has recovered once, for this long, no operation has waited this long.
+/// A stalled disk has recovered once no operation has been overdue for this long. A stricter test than the one that it failed would
+/// keep out a disk that is merely slow.
 const RECOVERY_TICKS: u64 = TICKS / 2;
 
 #[derive(Debug, Default)]
@@ -47,6 +50,14 @@ impl DiskWatch {
         Self {
             tick_ms: timeout_ms.unsigned_abs().div_ceil(TICKS),
             ..Self::default()
+        }
+    }
+
+    /// Applies a changed timeout. The pending operations stay, so that one that hangs is still noticed.
+    pub(super) fn configure(&mut self, layers: &Layers<'_>) {
+        self.tick_ms = Self::new(layers).tick_ms;
+        if self.tick_ms == 0 {
+            *self = Self::default();
         }
     }
 
@@ -89,17 +100,20 @@ impl DiskWatch {
         let count = |ticks: u64, goes_on: bool| if goes_on { ticks + 1 } else { 0 };
         self.waited_ticks = count(self.waited_ticks, is_waiting);
         self.quiet_ticks = count(self.quiet_ticks, is_quiet);
+        let is_overdue = self.quiet_ticks >= TICKS || self.waited_ticks >= OVERTAKEN_TICKS;
         let event = match self.calm_ticks {
-            None if self.quiet_ticks >= TICKS || self.waited_ticks >= OVERTAKEN_TICKS => {
+            None if is_overdue => {
                 self.calm_ticks = Some(0);
                 let waited_ms = self.waited_ticks.saturating_mul(self.tick_ms);
                 Some(Event::DiskStalled { waited_ms })
             }
             None => None,
             Some(calm) => {
-                let calm = count(calm, self.waited_ticks < RECOVERY_TICKS);
-                self.calm_ticks = (calm <= RECOVERY_TICKS).then_some(calm);
-                (!self.is_stalled()).then_some(Event::DiskRecovered)
+                let calm = count(calm, !is_overdue);
+                // An operation that is still waiting may yet become overdue.
+                let has_recovered = calm > RECOVERY_TICKS && !is_waiting;
+                self.calm_ticks = (!has_recovered).then_some(calm);
+                has_recovered.then_some(Event::DiskRecovered)
             }
         };
         if oldest.is_some() || self.is_stalled() {
@@ -147,6 +161,21 @@ impl Broker {
             self.disk.on_submitted(self.now.instant, &op);
             self.outputs.push_back(Output::Storage(op));
         }
+    }
+}
+
+/// Passes on a full disk and colliding directory names, if either has changed.
+pub(super) fn report_log_dir(broker: &mut Broker) {
+    let (now, Some(cluster)) = (broker.now.instant, &mut broker.cluster) else {
+        return;
+    };
+    if let Some(space) = broker.replicas.full_disk.take_change(now) {
+        let conditions = space.condition(cluster).into_iter().collect();
+        cluster.conditions.set(Source::FullDisk, conditions);
+        publishing::set_follower_disk_full(cluster, now, space == DiskSpace::FullForFollower);
+    }
+    if let Some(conditions) = collisions::take_conditions(&mut broker.replicas) {
+        cluster.conditions.set(Source::Names, conditions);
     }
 }
 
@@ -241,6 +270,20 @@ mod tests {
             bench.watch.on_completed(other);
         });
         assert_eq!(changes, [33]);
+    }
+
+    #[test]
+    fn stalled_disk_recovers_once_it_is_no_slower_than_a_disk_that_would_stay() {
+        let mut bench = Bench::new();
+        let mut current = bench.fsync();
+        assert_eq!(bench.run(11, |_| {}), [9]);
+        let changes = bench.run(100, |bench| {
+            if bench.second % 6 == 0 {
+                bench.watch.on_completed(current);
+                current = bench.fsync();
+            }
+        });
+        assert_eq!(changes, [18]);
     }
 
     #[test]

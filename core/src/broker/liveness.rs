@@ -1,7 +1,8 @@
 //! Fast failover: chooses the nodes that the failure detector watches, and acts on their failure.
 //!
 //! Every node watches the quorum leader. Every voter also watches the unfenced brokers, so that a new active controller already
-//! knows which of them died with its predecessor.
+//! knows which of them died with its predecessor. A broker that hands over its leaderships watches all voters, to notice when no
+//! controller can be elected any more.
 
 use std::collections::BTreeMap;
 
@@ -28,9 +29,30 @@ pub(super) struct Liveness {
     /// The committed metadata offset and the quorum leader that the targets were derived from.
     basis: (Offset, Option<NodeId>),
     was_active_controller: bool,
+    watches_voters: bool,
 }
 
 impl Liveness {
+    pub(super) fn watch_voters(&mut self, now: Instant, config: &BrokerConfig, cluster: &Cluster) {
+        self.watches_voters = true;
+        let targets = self.targets(config, cluster);
+        self.detector.watch_afresh(now, targets);
+    }
+
+    /// Returns whether too many voters refuse connections for the rest to commit anything. [`Self::watch_voters`] must precede.
+    pub(super) fn is_quorum_down(&self, cluster: &Cluster) -> bool {
+        let voters = cluster.raft().voters();
+        let running = voters
+            .iter()
+            .filter(|voter| !self.detector.is_down(voter.id));
+        running.count() < voters.majority()
+    }
+
+    fn targets(&self, config: &BrokerConfig, cluster: &Cluster) -> BTreeMap<NodeId, Target> {
+        let voters = cluster.raft().voters().iter().map(|voter| voter.id);
+        targets(config, cluster, voters.filter(|_| self.watches_voters))
+    }
+
     pub(super) fn deadline(&self) -> Option<Instant> {
         let suspicion = self.suspicion.as_ref().map(EarlyElection::deadline);
         suspicion.into_iter().chain(self.detector.deadline()).min()
@@ -45,9 +67,8 @@ impl Broker {
         let (liveness, now) = (&mut self.liveness, self.now);
         let basis = (cluster.raft().high_watermark(), cluster.raft().leader_id());
         if std::mem::replace(&mut liveness.basis, basis) != basis {
-            liveness
-                .detector
-                .watch(now.instant, targets(&self.config, cluster));
+            let targets = liveness.targets(&self.config, cluster);
+            liveness.detector.watch(now.instant, targets);
         } else if liveness
             .detector
             .deadline()
@@ -136,7 +157,11 @@ fn on_absent(cluster: &mut Cluster, now: Now, node: NodeId, broker_epoch: Option
     epoch.is_some()
 }
 
-fn targets(config: &BrokerConfig, cluster: &Cluster) -> BTreeMap<NodeId, Target> {
+fn targets(
+    config: &BrokerConfig,
+    cluster: &Cluster,
+    others: impl Iterator<Item = NodeId>,
+) -> BTreeMap<NodeId, Target> {
     let is_voter = cluster.raft().voters().get(config.node_id).is_some();
     let brokers = cluster
         .image()
@@ -145,7 +170,8 @@ fn targets(config: &BrokerConfig, cluster: &Cluster) -> BTreeMap<NodeId, Target>
         .filter(|broker| is_voter && !broker.fenced);
     let nodes = brokers
         .map(|broker| broker.id)
-        .chain(cluster.raft().leader_id());
+        .chain(cluster.raft().leader_id())
+        .chain(others);
     nodes
         .filter(|node| *node != config.node_id)
         .filter_map(|node| {

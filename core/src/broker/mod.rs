@@ -311,6 +311,8 @@ impl Broker {
 }
 
 #[cfg(test)]
+mod case_tests;
+#[cfg(test)]
 mod cluster_tests;
 #[cfg(test)]
 mod coordinator_tests;
@@ -327,6 +329,8 @@ mod memory_tests;
 #[cfg(test)]
 mod opening_tests;
 #[cfg(test)]
+mod operator_tests;
+#[cfg(test)]
 mod producer_tests;
 #[cfg(test)]
 mod quorum_tests;
@@ -336,6 +340,8 @@ mod recover_tests;
 mod recreated_tests;
 #[cfg(test)]
 mod replica_tests;
+#[cfg(test)]
+mod safeguard_tests;
 #[cfg(test)]
 mod sasl_tests;
 #[cfg(test)]

@@ -40,6 +40,7 @@ impl Broker {
         }
         let (replicas, mut env) = self.replicas();
         replicas.end_turn(&mut env);
+        super::disk_watch::report_log_dir(self);
         self.step_stopping();
     }
 

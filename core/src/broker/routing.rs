@@ -110,6 +110,7 @@ impl Broker {
         self.with_frontend(|frontend, services| frontend.on_timeout(services));
         self.coordinators.on_timeout(self.now.instant);
         self.links.on_timeout(self.now.instant);
+        super::status::report_state_limits(self);
         self.on_raft_timeout();
         let (replicas, mut env) = self.replicas();
         replicas.run_housekeeping(&mut env);

@@ -12,7 +12,7 @@ use crate::{
         ErrorCode, decode_response, encode_request,
         messages::{CreatableReplicaAssignment, ProduceRequestData},
     },
-    test_requests::{creatable_topic, create_topics_request},
+    test_requests::{creatable_topic, create_topics_request, set_config_request},
     time::Timestamp,
 };
 
@@ -139,6 +139,39 @@ fn limping_follower_stops_delaying_writes_and_stays_out_while_it_limps() {
 }
 
 #[test]
+fn follower_returns_despite_pauses_that_would_remove_nobody() {
+    let mut cluster = Cluster::new(&[]);
+    cluster.freeze(cluster.followers[0], 2_000);
+    for at in (0..3).cycle().take(9) {
+        cluster.load(3_000, &[]);
+        if at != cluster.leader {
+            cluster.freeze(at, 400);
+        }
+    }
+    assert_eq!(cluster.proposals(), [2, 3]);
+}
+
+#[test]
+fn follower_that_keeps_freezing_stays_out() {
+    let mut cluster = Cluster::new(&[]);
+    for _ in 0..4 {
+        cluster.freeze(cluster.followers[0], 2_000);
+        cluster.load(9_000, &[]);
+    }
+    assert_eq!(cluster.proposals(), [2]);
+}
+
+#[test]
+fn follower_that_a_throttle_could_keep_out_is_not_removed_early() {
+    let mut cluster = Cluster::new(&[]);
+    let request = set_config_request("orders", "follower.replication.throttled.replicas", "*");
+    cluster.net.round_trip(cluster.leader, 1, &request);
+    cluster.freeze(cluster.followers[0], 5_000);
+    assert!(cluster.load(6_000, &[]) >= 4_000);
+    assert_eq!(cluster.proposals(), [0; 0]);
+}
+
+#[test]
 fn slow_link_and_equally_slow_followers_remove_nobody() {
     for delays_ms in [[50, 0], [300, 300], [700, 650]] {
         let mut cluster = Cluster::new(&[("controller.quorum.fetch.timeout.ms", "20000")]);
@@ -212,6 +245,32 @@ fn follower_with_a_full_disk_leaves_the_isr_long_before_the_lag_time() {
     let waited_ms = cluster.load(40_000, &[]);
     assert!(waited_ms <= 7_000, "{waited_ms}");
     assert_eq!(cluster.proposals(), [2]);
+}
+
+#[test]
+fn follower_with_a_full_disk_names_it_and_is_never_called_slow() {
+    use crate::protocol::health::ConditionKind::{DiskFull, SlowFollower};
+    let mut cluster = Cluster::new(&[("log.dirs", "/data")]);
+    let full = cluster.followers[0];
+    cluster.net.nodes[full].disk.full = Some("orders");
+    cluster.load(20_000, &[]);
+    let expected = format!("the disk of broker {} is full (/data)", id(full));
+    assert!(cluster.net.messages(full, DiskFull)[0].starts_with(&expected));
+    assert_eq!(
+        (cluster.proposals(), cluster.slow_followers()),
+        (vec![2], vec![])
+    );
+
+    cluster.net.nodes[full].disk.full = None;
+    cluster.load(12_000, &[]);
+    assert_eq!(cluster.net.messages(full, DiskFull), [""; 0]);
+    assert_eq!(cluster.proposals(), [2, 3]);
+    let blames = |event: &Event| matches!(event, Event::ConditionBegan(condition) if condition.kind == SlowFollower);
+    assert!(!cluster.net.nodes[cluster.leader].events.iter().any(blames));
+
+    cluster.freeze(full, 3_000);
+    cluster.load(3_000, &[]);
+    assert_eq!(cluster.slow_followers(), [NodeId(id(full))]);
 }
 
 #[test]

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::{Broker, Stage, coordinating::Coordinators};
 use crate::{
+    cluster::Source,
     controller::{
         image::{BrokerImage, NO_LEADER, TopicImage},
         internal_partitions_to_grow,
@@ -14,7 +15,7 @@ use crate::{
         state_limit,
     },
     ids::{NodeId, Offset, TopicPartition},
-    protocol::health::Condition,
+    protocol::health::{Condition, ConditionKind},
     raft::RaftProbe,
     remote::RemoteLogStatus,
     replica_manager::ScrubTotals,
@@ -264,6 +265,28 @@ fn is_in_sync(broker: &Broker) -> bool {
                 || is_offline(topic, index)
         })
     })
+}
+
+/// Reports the limits that reject clients. Transactional ids are evicted at theirs, which is no failure.
+pub(super) fn report_state_limits(broker: &mut Broker) {
+    let node = broker.config.node_id;
+    // A request is rejected if it does not fit, so the use stays somewhat below the limit.
+    let is_full = |usage: &LimitUsage| {
+        usage.setting != TRANSACTION_STATE_LIMIT && usage.used >= usage.limit - usage.limit / 20
+    };
+    let describe = |LimitUsage {
+                        resource, setting, ..
+                    }| {
+        let message = format!(
+            "{resource} on broker {node} is at 95 % of its limit or more, and new state is rejected at the limit; delete unused \
+             groups or schemas, or raise {setting}"
+        );
+        Condition::new(ConditionKind::StateLimit, message)
+    };
+    let full = limit_usage(broker).into_iter().filter(is_full);
+    if let Some(cluster) = &mut broker.cluster {
+        (cluster.conditions).set(Source::StateLimits, full.map(describe).collect());
+    }
 }
 
 fn limit_usage(broker: &Broker) -> Vec<LimitUsage> {

@@ -13,6 +13,8 @@ const HANDOVER_MS_MAX: u64 = 15_000;
 const LEADERLESS_MS_MAX: u64 = 5_000;
 /// How long requests that wait for storage may delay shutdown.
 const DRAIN_MS_MAX: u64 = 5_000;
+/// The same without a handover: a request that waits for a stopped follower or controller would never complete.
+const ABANDONED_DRAIN_MS_MAX: u64 = 1_000;
 /// How many logs start to close in one turn.
 const CLOSING_BATCH: usize = 512;
 /// How long a batch of logs may take to close: a full or failing disk must not block shutdown forever.
@@ -79,12 +81,13 @@ impl Broker {
         match &mut self.cluster {
             Some(cluster) if self.config.is_broker() && cluster.has_other_brokers() => {
                 cluster.shut_down(now);
+                (self.liveness).watch_voters(now.instant, &self.config, cluster);
                 self.replicas.logs().begin_handover();
                 let until = now.instant.plus_millis(HANDOVER_MS_MAX);
                 let since = now.instant;
                 self.stage = Stage::Stopping(Stopping::MovingLeaderships { since, until });
             }
-            _ => self.begin_draining(),
+            _ => self.begin_draining(DRAIN_MS_MAX),
         }
     }
 
@@ -94,16 +97,16 @@ impl Broker {
             self.stage,
             Stage::Stopping(Stopping::MovingLeaderships { .. })
         ) {
-            self.begin_draining();
+            self.begin_draining(DRAIN_MS_MAX);
         }
     }
 
-    fn begin_draining(&mut self) {
+    fn begin_draining(&mut self, limit_ms: u64) {
         self.replicas.logs().begin_draining();
         self.coordinators.stop();
         self.settle_coordinator();
         self.with_frontend(|frontend, services| frontend.release(services));
-        let until = self.now.instant.plus_millis(DRAIN_MS_MAX);
+        let until = self.now.instant.plus_millis(limit_ms);
         self.stage = Stage::Stopping(Stopping::Draining { until });
     }
 
@@ -124,13 +127,8 @@ impl Broker {
                 self.finish_stop();
             }
             Stopping::MovingLeaderships { since, until } => {
-                // Elections wake this node often enough to notice.
-                let cluster = self.cluster.as_ref();
-                let lost = cluster.and_then(|cluster| cluster.leaderless_since());
-                let is_in_vain =
-                    lost.is_some_and(|lost| lost.max(*since).plus_millis(LEADERLESS_MS_MAX) <= now);
-                if *until <= now || is_in_vain {
-                    self.begin_draining();
+                if *until <= now || is_handover_in_vain(self, *since) {
+                    self.begin_draining(ABANDONED_DRAIN_MS_MAX);
                     self.step_stopping();
                 }
             }
@@ -280,4 +278,16 @@ impl Broker {
         self.stage = Stage::Stopping(Stopping::Done);
         self.outputs.push_back(Output::Stopped);
     }
+}
+
+/// Returns whether a handover that began at `since` has no broker to go to, or no controller to decide it.
+fn is_handover_in_vain(broker: &Broker, since: Instant) -> bool {
+    let Some(cluster) = broker.cluster.as_deref() else {
+        return true;
+    };
+    // A host that has vanished refuses no connection. Elections wake this node often enough to notice.
+    let is_leaderless = cluster
+        .leaderless_since()
+        .is_some_and(|lost| lost.max(since).plus_millis(LEADERLESS_MS_MAX) <= broker.now.instant);
+    !cluster.has_other_brokers() || broker.liveness.is_quorum_down(cluster) || is_leaderless
 }

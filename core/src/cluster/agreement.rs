@@ -97,7 +97,7 @@ pub(super) fn review(cluster: &mut Cluster, now: Instant) {
 
 pub(super) fn report(cluster: &Cluster, request: &mut BrokerHeartbeatRequestData) {
     let report = BrokerReport {
-        defaults: cluster.agreement.defaults.own().clone(),
+        defaults: super::publishing::with_facts(cluster, cluster.agreement.defaults.own().clone()),
         conditions: cluster.conditions.local().collect(),
     };
     report.attach(request);

@@ -14,6 +14,10 @@ pub(crate) enum Source {
     Followers,
     DeadLetters,
     Links,
+    MinIsr,
+    FullDisk,
+    Names,
+    StateLimits,
 }
 
 #[derive(Debug, Default)]
@@ -21,6 +25,8 @@ pub(crate) struct Conditions {
     by_source: BTreeMap<Source, Vec<Condition>>,
     /// The conditions whose beginning has been logged.
     logged: Vec<Condition>,
+    /// Whether the disk is too full for fetched records, which the leaders must know.
+    pub(super) is_follower_disk_full: bool,
 }
 
 impl Conditions {

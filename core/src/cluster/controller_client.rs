@@ -65,6 +65,7 @@ impl Cluster {
         let due = now.instant.plus_millis(interval);
         let registration = self.registration.as_mut();
         if let Some(mut request) = registration.and_then(|known| known.heartbeat(due, read)) {
+            super::publishing::review_min_isr(self);
             agreement::report(self, &mut request);
             let request = ControllerRequest::BrokerHeartbeat(request);
             self.controller_requests

@@ -18,6 +18,7 @@ mod failures;
 mod features;
 mod health;
 pub(crate) mod mirrors;
+pub(crate) mod publishing;
 mod quorum;
 mod quorum_monitor;
 mod quorum_wire;
@@ -45,6 +46,7 @@ pub(crate) use self::{
     health::own_conditions,
     quorum::RaftApi,
     request::ReplyTo,
+    throttles::lists_throttled_replicas,
     tracked::Tracked,
 };
 use self::{

@@ -230,6 +230,11 @@ impl Registration {
         Some(request)
     }
 
+    /// Brings the next heartbeat forward.
+    pub(super) const fn heartbeat_at(&mut self, now: Instant) {
+        self.heartbeat_due = Some(now);
+    }
+
     /// A change is reported at once.
     pub(super) const fn set_disk_stalled(&mut self, now: Instant, is_stalled: bool) {
         if std::mem::replace(&mut self.is_disk_stalled, is_stalled) != is_stalled {

@@ -2,11 +2,24 @@
 
 use super::Cluster;
 use crate::{
+    config::OverrideMap,
     ids::NodeId,
     replication::{Partition, RateLimit},
 };
 
 const BALANCER_RATE: &str = "seedlog.balance.throttled.rate";
+const LEADER_REPLICAS: &str = "leader.replication.throttled.replicas";
+const FOLLOWER_REPLICAS: &str = "follower.replication.throttled.replicas";
+
+/// Returns whether a topic's configs put any replica under Kafka's replication throttle.
+pub(crate) fn lists_throttled_replicas(configs: &OverrideMap) -> bool {
+    let is_set = |name: &&str| {
+        configs
+            .get(*name)
+            .is_some_and(|list| !list.trim().is_empty())
+    };
+    [LEADER_REPLICAS, FOLLOWER_REPLICAS].iter().any(is_set)
+}
 
 impl Cluster {
     /// Returns the limit on replicating a local partition to `follower`, which is this broker on the follower's side.
@@ -19,15 +32,9 @@ impl Cluster {
             return None;
         }
         let (rate, replicas) = if follower == self.node_id {
-            (
-                "follower.replication.throttled.rate",
-                "follower.replication.throttled.replicas",
-            )
+            ("follower.replication.throttled.rate", FOLLOWER_REPLICAS)
         } else {
-            (
-                "leader.replication.throttled.rate",
-                "leader.replication.throttled.replicas",
-            )
+            ("leader.replication.throttled.rate", LEADER_REPLICAS)
         };
         let limit = |name: &str, is_balancer: bool| {
             let bytes_per_second = self

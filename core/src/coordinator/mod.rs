@@ -30,13 +30,16 @@ pub(crate) use self::{
     share::{ShareCoordinator, StateOutcome, share_state_error},
     txn::{PartitionErrors, TransactionCoordinator, Verification, transaction_error},
 };
+use crate::config::{Layers, OverrideMap};
 
 pub(crate) const GROUP_STATE_LIMIT: &str = "seedlog.group.state.max.bytes";
 pub(crate) const TRANSACTION_STATE_LIMIT: &str = "seedlog.transaction.state.max.bytes";
 
-pub(crate) fn state_limit(layers: &crate::config::Layers<'_>, setting: &str) -> usize {
-    let bytes = layers
-        .broker_number(setting)
+pub(crate) fn state_limit(layers: &Layers<'_>, setting: &str) -> usize {
+    // A controller that does not know the setting may have stored any value.
+    let none = OverrideMap::new();
+    let bytes = (layers.broker_number(setting))
+        .or_else(|| Layers::new(layers.fixed(), &none, &none).broker_number(setting))
         .expect("the setting has a default");
     usize::try_from(bytes).unwrap_or(usize::MAX)
 }

@@ -5,7 +5,11 @@ use std::{collections::BTreeMap, convert::identity};
 use super::{Frontend, Services, alter_configs, find_coordinator, metadata, quotas::mutations};
 use crate::{
     cluster::ReplyTo,
-    controller::{AnyReply, ControllerReply, decide::legacy_result},
+    controller::{
+        AnyReply, ControllerReply,
+        decide::{case_collision, legacy_result},
+        image::MetadataImage,
+    },
     protocol::{ErrorCode, ResponseBody, messages::CreateTopicsResponseData},
 };
 
@@ -40,7 +44,7 @@ impl Frontend {
                             call,
                             &response,
                         );
-                        denied(&response)
+                        denied(services.cluster.image(), &response)
                     }
                     _ => BTreeMap::new(),
                 };
@@ -71,11 +75,19 @@ impl Frontend {
 }
 
 /// Returns the topics that the client may not create. Metadata reports any other as invalid or as not there yet.
-fn denied(response: &CreateTopicsResponseData) -> BTreeMap<String, ErrorCode> {
-    const DENIED: ErrorCode = ErrorCode::TopicAuthorizationFailed;
+fn denied(
+    image: &MetadataImage,
+    response: &CreateTopicsResponseData,
+) -> BTreeMap<String, ErrorCode> {
     let topics = response.topics.iter();
     topics
-        .filter(|topic| topic.error_code == DENIED.code())
-        .map(|topic| (topic.name.as_str().to_owned(), DENIED))
+        .filter_map(|topic| {
+            let (name, code) = (topic.name.as_str(), ErrorCode::from_code(topic.error_code)?);
+            // A client would retry a collision until its timeout, and never learn the cause.
+            let collides = code == ErrorCode::InvalidTopicException
+                && case_collision(image, name, []).is_some();
+            (collides || code == ErrorCode::TopicAuthorizationFailed)
+                .then(|| (name.to_owned(), code))
+        })
         .collect()
 }

@@ -17,7 +17,7 @@ use super::{
     producers::Producers,
     read::{Reader, verify_batches},
     recovery::{Progress, Recovery},
-    segments::Segments,
+    segments::{Segments, Unlink},
     side_files::{Failure, Io, SideFiles},
     write_times::WriteTimes,
 };
@@ -272,7 +272,9 @@ impl Log {
     }
 
     /// Closes the log and renames its directory, which is removed later only if its new name ends in `-delete`.
+    /// A directory that the log never created, or that has another topic's id, stays as it is.
     pub(crate) fn unlink_to(&mut self, cx: &mut LogContext<'_>, to: FilePath) {
+        let unlink = Unlink::new(to, self.topic_id(), self.is_uncreated());
         let metadata_file = match std::mem::replace(&mut self.state, State::Deleted) {
             State::Deleted => return,
             State::Opening(recovery) => recovery.open_file(),
@@ -280,7 +282,7 @@ impl Log {
         };
         self.pending.abandon_all();
         self.abandon_side_files(cx);
-        self.writer(cx).unlink(to, metadata_file);
+        self.writer(cx).unlink(unlink, metadata_file);
     }
 
     /// Adds the files that must be fsynced for every written record to be durable; `None` if there are none.

@@ -1,11 +1,9 @@
 //! Removal of records from an open log: truncation, and deletion of the whole log.
 
-use super::{Log, LogContext, LogEvent, ReadError, append::Writer, recovery::Recovery};
-use crate::{
-    ids::Offset,
-    planted::Planted,
-    storage::{FileId, FilePath},
+use super::{
+    Log, LogContext, LogEvent, ReadError, append::Writer, recovery::Recovery, segments::Unlink,
 };
+use crate::{ids::Offset, planted::Planted, storage::FileId};
 
 impl Log {
     /// Removes every batch that has a record at or above `offset`; [`LogEvent::Truncated`] follows.
@@ -68,7 +66,7 @@ impl Log {
 
 impl Writer<'_> {
     /// Abandons all work, and renames the directory.
-    pub(super) fn unlink(&mut self, to: FilePath, metadata_file: Option<FileId>) {
+    pub(super) fn unlink(&mut self, unlink: Unlink, metadata_file: Option<FileId>) {
         self.durability.abandon_writes();
         self.reader.cancel(self.env.events, ReadError::Offline);
         self.reader.clear_caches();
@@ -79,7 +77,7 @@ impl Writer<'_> {
             .take_open_files()
             .chain(self.epochs.abandon());
         self.segments
-            .delete_dir(&mut self.env, to, files.chain(metadata_file));
+            .delete_dir(&mut self.env, unlink, files.chain(metadata_file));
     }
 
     fn cancel_from(&mut self, offset: Offset) {

@@ -139,6 +139,18 @@ impl FailureDetector {
         self.advance(now);
     }
 
+    /// Like [`Self::watch`], and forgets every verdict: a node in its hold-down may have restarted since.
+    pub(crate) fn watch_afresh(&mut self, now: Instant, targets: BTreeMap<NodeId, Target>) {
+        self.watches.retain(|_, watch| {
+            let is_connected = matches!(watch.state, State::Connected(_));
+            if !is_connected {
+                (self.outputs).extend(watch.connection().map(DetectorOutput::Close));
+            }
+            is_connected
+        });
+        self.watch(now, targets);
+    }
+
     pub(crate) fn on_dialled(&mut self, now: Instant, connection: ConnectionId) {
         if let Some(watch) = self
             .watches
@@ -216,6 +228,14 @@ impl FailureDetector {
         watches
             .filter(|(_, watch)| watch.is_absent == Some(true))
             .map(|(node, watch)| (*node, watch.target.broker_epoch))
+    }
+
+    /// Returns whether a node is dead or absent.
+    pub(crate) fn is_down(&self, node: NodeId) -> bool {
+        let watch = self.watches.get(&node);
+        watch.is_some_and(|watch| {
+            matches!(watch.state, State::Dead) || watch.is_absent == Some(true)
+        })
     }
 
     pub(crate) const fn deadline(&self) -> Option<Instant> {

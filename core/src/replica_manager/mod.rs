@@ -3,8 +3,10 @@
 //! [`ReplicaManager`] reconciles the local partitions with the committed metadata, runs the follower fetchers, proposes ISR
 //! changes, and serves appends and reads. Its [`LogManager`] owns the files that all logs of the directory share.
 
+pub(crate) mod collisions;
 mod event;
 mod fetchers;
+mod full_disk;
 mod journaling;
 mod log_manager;
 mod mirroring;
@@ -23,6 +25,7 @@ pub use self::log_manager::ScrubTotals;
 pub(crate) use self::{
     event::{Completed, Origin, PartitionChange, ReplicaEvent},
     fetchers::LeaderCall,
+    full_disk::DiskSpace,
     log_manager::{LOG_DIR, LogManager, random_id},
     tiering::CoordinatorState,
 };
@@ -72,7 +75,12 @@ impl<'a> Env<'a> {
     /// Returns the time by which a topic's records expire, or with `is_uploaded` only leave the disk.
     fn retention_time(&self, topic: &str, is_uploaded: bool) -> Timestamp {
         let configs = || self.cluster().image().topic_configs(topic);
-        let has_own_limit = || is_uploaded || configs().contains_key("retention.ms");
+        // A cluster-wide default outranks the static ones, so their absence does not matter.
+        let has_own_limit = || {
+            is_uploaded
+                || configs().contains_key("retention.ms")
+                || (self.cluster().layers().cluster_default()).contains_key("log.retention.ms")
+        };
         agreement::expiry_time(self.cluster(), self.io.now, has_own_limit)
     }
 
@@ -89,6 +97,8 @@ pub(crate) struct ReplicaManager {
     logs: LogManager,
     repairs: repair::Repairs,
     stale: stale::StaleDirectories,
+    collisions: collisions::Collisions,
+    pub(crate) full_disk: full_disk::FullDisk,
     fetchers: Fetchers,
     throttle: throttling::FetchThrottle,
     isr_proposals: IsrProposals,
@@ -104,6 +114,8 @@ impl ReplicaManager {
             throttle: throttling::FetchThrottle::NEW,
             repairs: repair::Repairs::default(),
             stale: stale::StaleDirectories::default(),
+            collisions: collisions::Collisions::default(),
+            full_disk: full_disk::FullDisk::default(),
             fetchers: Fetchers::new(ReplicationConfig::default()),
             isr_proposals: IsrProposals::default(),
             tiering: tiering::Tiering::new(),
@@ -159,6 +171,7 @@ impl ReplicaManager {
 
     /// Handles a storage completion. Call [`LogManager::poll_event`] afterwards.
     pub(crate) fn on_completion(&mut self, env: &mut Env<'_>, completion: Completion) {
+        (self.full_disk).on_completion(env.io.now.instant, &self.partitions, &completion);
         match completion.id.owner {
             LOG_DIR => self
                 .logs
@@ -192,6 +205,7 @@ impl ReplicaManager {
     /// Runs retention and periodic checkpoints, and retries writes that found the disk full.
     pub(crate) fn run_housekeeping(&mut self, env: &mut Env<'_>) {
         self.logs.on_timeout(env, &mut self.partitions);
+        collisions::review_blocked(self, env);
     }
 
     pub(crate) fn deadline(&self) -> Option<Instant> {
@@ -251,7 +265,9 @@ impl ReplicaManager {
                 Outcome::Unlinked(name) => self.logs.on_unlinked(&name),
                 Outcome::Foreign(slot, directory) => {
                     self.forget(slot);
-                    self.logs.on_foreign(env, directory);
+                    if !collisions::yields_to_owner(self, &directory) {
+                        self.logs.on_foreign(env, directory);
+                    }
                 }
                 Outcome::Told(event) => {
                     let elected = match &event {
@@ -329,6 +345,7 @@ impl ReplicaManager {
         while let Some((topic_id, partition_id)) = self.logs.pop_unblocked() {
             self.add_partition(env, topic_id, partition_id, Provenance::Created);
         }
+        collisions::retry_waiting(self, env);
         self.logs.end_turn(env, &mut self.partitions);
         self.flush(env);
     }
@@ -408,6 +425,7 @@ impl ReplicaManager {
     /// Drops all pending work for a partition that is gone.
     fn forget(&mut self, slot: SlotId) {
         self.logs.forget(slot);
+        self.collisions.forget(slot);
         self.throttle.forget(slot);
         self.repairs.forget(slot);
         self.tiering.forget(slot);

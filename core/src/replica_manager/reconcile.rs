@@ -2,7 +2,12 @@
 
 use std::sync::Arc;
 
-use super::{Env, Provenance, ReplicaManager, mirroring::update_mirror, random_id};
+use super::{
+    Env, Provenance, ReplicaManager,
+    collisions::{DirectoryClaim, block, claim_directory, owners_first},
+    mirroring::update_mirror,
+    random_id,
+};
 use crate::{
     cluster::Cluster,
     config::{LogConfig, tiering::TierConfig},
@@ -10,7 +15,7 @@ use crate::{
         Capability,
         image::{
             Change, ConfigResource, FORCED_EPOCH_SKIP, MetadataImage, NO_LEADER, PartitionImage,
-            ResourceKind,
+            ResourceKind, published::is_follower_disk_full,
         },
     },
     event::Event,
@@ -18,7 +23,7 @@ use crate::{
     log::set_aside_name,
     planted::Planted,
     replication::{
-        Elections, Fetchers, KnownBroker, LeaderAssignment, NewPartition, Partition,
+        Elections, Fetchers, KnownBroker, LeaderAssignment, NewPartition, Partition, Partitions,
         ReplicationConfig, SlotId, Tiers, TopicSettings,
     },
     storage::FilePath,
@@ -40,7 +45,7 @@ impl ReplicaManager {
         self.enable_journal(env);
         self.fetchers = Fetchers::new(replication);
         self.tiering.start(env, &mut self.partitions);
-        self.update_brokers(env);
+        update_brokers(&mut self.partitions, env);
         if env.io.planted.has(Planted::STRAYS_BEFORE_METADATA) {
             self.logs.clear_strays(env, &self.partitions);
         }
@@ -49,7 +54,7 @@ impl ReplicaManager {
         } else {
             Provenance::UncleanStart
         };
-        for (topic_id, partition_id) in all_partitions(cluster.image()) {
+        for (topic_id, partition_id) in owners_first(self, env, all_partitions(cluster.image())) {
             self.add_partition(env, topic_id, partition_id, provenance);
         }
         if has_marker {
@@ -66,7 +71,7 @@ impl ReplicaManager {
             .filter(|(_, id)| image.topic_by_id(*id).is_none())
             .map(|(name, id)| (name.clone(), id))
             .collect();
-        self.update_brokers(env);
+        update_brokers(&mut self.partitions, env);
         self.enable_journal(env);
         for (topic, id) in gone {
             self.remove_topic(env, &topic, id);
@@ -113,7 +118,7 @@ impl ReplicaManager {
             }
             Change::TopicRemoved(ref topic) => self.remove_topic(env, topic.name(), topic.id()),
             Change::Config(ref resource) => self.apply_config(env, resource),
-            Change::Broker(node) => self.update_broker(env, node),
+            Change::Broker(node) => update_broker(&mut self.partitions, env, node),
             // This bumps the partition epoch, which the leader's next ISR proposal must carry.
             Change::ElrCleared(ref partitions) => {
                 for &(topic_id, partition_id) in partitions {
@@ -164,10 +169,16 @@ impl ReplicaManager {
         if !(is_assigned || is_left_over) || self.slot_of(topic_id, partition_id).is_some() {
             return;
         }
-        self.logs.vacate(env, &name);
-        let Some((hint, high_watermark)) = self.logs.claim(&name, topic_id, provenance) else {
+        let holder = match claim_directory(self, env, &name, topic_id) {
+            DirectoryClaim::Granted => None,
+            DirectoryClaim::HeldBy(holder) => Some(holder),
+            DirectoryClaim::Postponed => return,
+        };
+        let Some((mut hint, high_watermark)) = self.logs.claim(&name, topic_id, provenance) else {
             return;
         };
+        // A log that is known to have no directory never renames one.
+        hint.shared_name &= holder.is_none();
         // `shared_name` is set when the directory may exist from an earlier run.
         let needs_recovery = hint.shared_name && !hint.clean;
         let is_missing = hint.shared_name && !self.logs.was_found(&name);
@@ -197,7 +208,11 @@ impl ReplicaManager {
             partition.allow_unclean_election(config.unclean_leader_election_enable);
         });
         self.note_flush_policy(env, slot);
+        self.note_throttle(env, slot, name.topic.as_str());
         self.repairs.review(slot);
+        if let Some(holder) = holder {
+            block(self, env, slot, holder);
+        }
         if !is_assigned {
             // The others may have lost records while this broker was down.
             self.keep_as_stray(env, slot);
@@ -246,6 +261,7 @@ impl ReplicaManager {
             self.forget(slot);
         }
         self.partitions.delete_topic(&mut env.io, topic);
+        self.collisions.on_topic_deleted(topic);
         self.logs.unflushed_topics().note(topic_id, true);
         self.logs
             .on_topic_deleted(env.io.now.instant, topic_id, names);
@@ -329,6 +345,7 @@ impl ReplicaManager {
                     partition.allow_unclean_election(config.unclean_leader_election_enable);
                 });
             self.note_flush_policy(env, slot);
+            self.note_throttle(env, slot, topic.as_str());
         }
     }
 
@@ -342,23 +359,27 @@ impl ReplicaManager {
             unflushed.note(partition.topic_id(), partition.is_durable());
         }
     }
+}
 
-    /// Updates a broker's epoch and whether it may join an ISR.
-    fn update_broker(&mut self, env: &mut Env<'_>, node: NodeId) {
-        let registered = env.cluster().image().broker(node);
-        let rack = registered.and_then(|it| it.rack.clone());
-        self.partitions.set_rack(node, rack);
-        let broker = registered.map(|broker| KnownBroker {
-            epoch: broker.epoch,
-            is_active: broker.is_active(),
-        });
-        self.partitions.set_broker(&mut env.io, node, broker);
-    }
+/// Updates a broker's epoch and whether it may join an ISR.
+fn update_broker(partitions: &mut Partitions, env: &mut Env<'_>, node: NodeId) {
+    let registered = env.cluster().image().broker(node);
+    let rack = registered.and_then(|it| it.rack.clone());
+    partitions.set_rack(node, rack);
+    let broker = registered.map(|broker| KnownBroker {
+        epoch: broker.epoch,
+        is_active: broker.is_active(),
+    });
+    partitions.set_broker(&mut env.io, node, broker);
+    let is_full = is_follower_disk_full(env.cluster().image(), node);
+    partitions
+        .stragglers()
+        .set_disk_full(node, is_full, env.io.now.instant);
+}
 
-    fn update_brokers(&mut self, env: &mut Env<'_>) {
-        for node in env.cluster().image().brokers().keys() {
-            self.update_broker(env, *node);
-        }
+fn update_brokers(partitions: &mut Partitions, env: &mut Env<'_>) {
+    for node in env.cluster().image().brokers().keys() {
+        update_broker(partitions, env, *node);
     }
 }
 

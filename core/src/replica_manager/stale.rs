@@ -78,37 +78,41 @@ impl ReplicaManager {
                     partition.check_freshness(log, &delivery.sent, leader, effects)
                 });
         if freshness == Some(Freshness::Stale) {
-            self.replace_stale(env, delivery.slot, leader.end);
+            replace_stale(self, env, delivery.slot, leader.end);
         }
         freshness == Some(Freshness::Fresh)
     }
+}
 
-    fn replace_stale(&mut self, env: &mut Env<'_>, slot: SlotId, removal_offset: Offset) {
-        let partition = self
-            .partitions
-            .get(slot)
-            .expect("the replica was just checked");
-        let (key, name, end) = (
-            key(partition),
-            partition.name().clone(),
-            partition.log().end(),
-        );
-        // Every leader change restarts an unfinished catch-up, and the abandoned directories would fill the disk.
-        let is_redundant =
-            partition.log().removals().end > end && partition.assignment().isr.len() > 1;
-        let directory =
-            self.remove_replica(env, slot, if is_redundant { "delete" } else { "stale" });
-        if !is_redundant {
-            let directories = self.stale.0.entry(key).or_default();
-            directories.push((directory.clone(), removal_offset));
-        }
-        env.emit(Event::StaleReplicaReplaced {
-            partition: name,
-            end,
-            removal_offset,
-            directory,
-        });
+fn replace_stale(
+    replicas: &mut ReplicaManager,
+    env: &mut Env<'_>,
+    slot: SlotId,
+    removal_offset: Offset,
+) {
+    let partition = replicas
+        .partitions
+        .get(slot)
+        .expect("the replica was just checked");
+    let (key, name, end) = (
+        key(partition),
+        partition.name().clone(),
+        partition.log().end(),
+    );
+    // Every leader change restarts an unfinished catch-up, and the abandoned directories would fill the disk.
+    let is_redundant = partition.log().removals().end > end && partition.assignment().isr.len() > 1;
+    let directory =
+        replicas.remove_replica(env, slot, if is_redundant { "delete" } else { "stale" });
+    if !is_redundant {
+        let directories = replicas.stale.0.entry(key).or_default();
+        directories.push((directory.clone(), removal_offset));
     }
+    env.emit(Event::StaleReplicaReplaced {
+        partition: name,
+        end,
+        removal_offset,
+        directory,
+    });
 }
 
 const fn key(partition: &Partition) -> TopicIdPartition {

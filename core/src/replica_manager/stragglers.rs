@@ -4,20 +4,27 @@ use std::time::Duration;
 
 use super::{Env, ReplicaManager};
 use crate::{
+    cluster::lists_throttled_replicas,
     protocol::health::{Condition, ConditionKind},
-    replication::STALL_TIMEOUT,
+    replication::{STALL_TIMEOUT, SlotId},
 };
 
 impl ReplicaManager {
     pub(super) fn configure_stragglers(&mut self, env: &Env<'_>) {
         let millis = env.cluster().layers().broker_number(STALL_TIMEOUT);
         let timeout = Duration::from_millis(millis.unwrap_or(0).unsigned_abs());
-        (self.partitions.stragglers()).set_timeout(timeout, env.io.now.instant);
+        (self.partitions.stragglers()).configure(timeout, env.io.now.instant, env.io.planted);
+    }
+
+    /// Call this for a new partition, and after its topic's configs have changed.
+    pub(super) fn note_throttle(&mut self, env: &Env<'_>, slot: SlotId, topic: &str) {
+        let is_throttled = lists_throttled_replicas(env.cluster().image().topic_configs(topic));
+        (self.partitions.stragglers()).set_throttled(slot, is_throttled);
     }
 
     /// Returns a condition for each slow follower, if they have changed.
     pub(crate) fn take_follower_conditions(&mut self) -> Option<Vec<Condition>> {
-        let (leader, stragglers) = (self.node_id, self.partitions.stragglers());
+        let leader = self.node_id;
         let describe = |node| {
             let message = format!(
                 "broker {node} fetches much more slowly from broker {leader} than the other followers, and is left out of the \
@@ -25,6 +32,10 @@ impl ReplicaManager {
             );
             Condition::new(ConditionKind::SlowFollower, message)
         };
-        (stragglers.take_change()).then(|| stragglers.slow().map(describe).collect())
+        let has_changed = self.partitions.stragglers().take_change();
+        has_changed.then(|| {
+            let slow = self.partitions.slow_followers();
+            slow.into_iter().map(describe).collect()
+        })
     }
 }

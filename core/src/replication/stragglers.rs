@@ -6,7 +6,7 @@
 //!
 //! | the straggler | leaves | returns |
 //! | --- | --- | --- |
-//! | sends no Fetch for T longer than the others | every ISR in which it then straggles | after 10 T without a long turnaround |
+//! | sends no Fetch for T longer than the others | every ISR in which it then straggles | after 10 T in which no row would have removed it |
 //! | has long turnarounds that add up to 3 T, less a quarter of the time | the same | the same |
 //! | fetches, but not this partition for 3 T | this ISR | once it has fetched its backlog |
 
@@ -18,6 +18,7 @@ use std::{
 use super::SlotId;
 use crate::{
     ids::{NodeId, Offset},
+    planted::{Planted, PlantedSet},
     time::Instant,
 };
 
@@ -27,6 +28,8 @@ pub(crate) const STALL_TIMEOUT: &str = "seedlog.replica.stall.timeout.ms";
 const REVIEWS_PER_TIMEOUT: u32 = 5;
 const SLOW_TIMEOUTS: u32 = 3;
 const PROBATION_TIMEOUTS: u32 = 10;
+/// A long turnaround is forgotten after this many times its length.
+const DEBT_TIME_FACTOR: u32 = 4;
 
 /// The follower that alone holds a partition's high watermark back, for as long as it stays at one offset.
 #[derive(Clone, Copy, Debug)]
@@ -81,6 +84,8 @@ struct Follower {
     probation_until: Option<Instant>,
     /// The partitions that it may not rejoin during its probation.
     barred: BTreeSet<SlotId>,
+    /// It reports that itself, and is not named as slow.
+    is_disk_full: bool,
 }
 
 impl Follower {
@@ -102,16 +107,33 @@ pub(crate) struct Stragglers {
     /// The earliest end of a probation.
     deadline: Option<Instant>,
     has_changed: bool,
+    /// The partitions whose topics list throttled replicas.
+    throttled: BTreeSet<SlotId>,
+    planted: PlantedSet,
 }
 
 impl Stragglers {
-    pub(crate) fn set_timeout(&mut self, timeout: Duration, now: Instant) {
+    pub(crate) fn configure(&mut self, timeout: Duration, now: Instant, planted: PlantedSet) {
+        self.planted = planted;
         if std::mem::replace(&mut self.timeout, timeout) != timeout {
             let nodes: Vec<NodeId> = self.slow().collect();
             for node in nodes {
                 self.forget(node, now);
             }
         }
+    }
+
+    /// A throttle applies only outside the ISR. Below the write rate, it would keep a removed follower out for good.
+    pub(crate) fn set_throttled(&mut self, slot: SlotId, is_throttled: bool) {
+        if is_throttled {
+            self.throttled.insert(slot);
+        } else {
+            self.throttled.remove(&slot);
+        }
+    }
+
+    pub(super) fn is_throttled(&self, slot: SlotId) -> bool {
+        self.throttled.contains(&slot)
     }
 
     /// Ends a follower's probation and forgets its past, which says nothing about a new process.
@@ -125,6 +147,21 @@ impl Stragglers {
             };
             self.update_deadline();
         }
+    }
+
+    /// Notes the state of a follower's disk. Its delays on a full disk say nothing about its speed afterwards.
+    pub(crate) fn set_disk_full(&mut self, node: NodeId, is_full: bool, now: Instant) {
+        if is_full {
+            let follower = self.followers.entry(node).or_default();
+            self.has_changed |= !std::mem::replace(&mut follower.is_disk_full, true);
+        } else if self.has_full_disk(node) {
+            self.forget(node, now);
+        }
+    }
+
+    pub(crate) fn has_full_disk(&self, node: NodeId) -> bool {
+        let follower = self.followers.get(&node);
+        follower.is_some_and(|follower| follower.is_disk_full)
     }
 
     /// A Fetch has arrived, whose long poll ends at `deadline`.
@@ -158,13 +195,18 @@ impl Stragglers {
             return;
         }
         let follower = self.followers.entry(node).or_default();
-        if awaited.is_some() {
-            // The debt shrinks at a quarter of the speed of time.
-            follower.debt_until = follower.debt_until.max(now) + turnaround.min(self.timeout) * 4;
+        // No partition waits for a follower on probation, so each of its turnarounds counts as if one had.
+        let is_on_probation = follower.probation_until.is_some();
+        if awaited.is_none() && !is_on_probation {
+            return;
         }
-        if follower.probation_until.is_some()
-            || follower.debt_until.since(now) / 4 >= self.timeout * SLOW_TIMEOUTS
-        {
+        // The limit keeps a long illness from outweighing a recovery.
+        let debt_max = self.timeout * SLOW_TIMEOUTS * DEBT_TIME_FACTOR;
+        let debt = follower.debt_until.since(now) + turnaround.min(self.timeout) * DEBT_TIME_FACTOR;
+        follower.debt_until = now + debt.min(debt_max);
+        let was_silent = turnaround.saturating_sub(others) >= self.timeout
+            || self.planted.has(Planted::HICCUP_RENEWS_PROBATION);
+        if debt >= debt_max || is_on_probation && was_silent {
             self.begin_probation(node, now);
         }
     }

@@ -16,7 +16,7 @@ use seedlog_core::{
 use crate::{
     Clock,
     config::{BindError, NodeConfig},
-    files::{LogDirError, Space, descriptors_share},
+    files::{LogDirError, Space, descriptors_share, ignores_case},
     logging,
     machine::Machine,
     monitor::Monitor,
@@ -138,6 +138,10 @@ pub(crate) fn run_bound<M: Machine + 'static>(
         descriptors_share(nodes_in_process),
         volume,
     );
+    if config.log_dirs.iter().any(|dir| ignores_case(dir)) {
+        let name = "seedlog.log.dir.ignores.case".to_owned();
+        broker_config.properties.insert(name, "true".to_owned());
+    }
     let identity = draw_identity().map_err(StartError::Random)?;
     tracing::info!(
         node = broker_config.node_id.0,

@@ -1,7 +1,10 @@
 //! Limits that span shards and connections.
 
 use super::*;
-use crate::protocol::{ErrorCode, encode_request, messages::DeleteGroupsRequestData};
+use crate::{
+    protocol::{ErrorCode, encode_request, messages::DeleteGroupsRequestData},
+    test_requests::set_config_request,
+};
 
 fn limited_to_one_mib(setting: &str) -> Host {
     let settings = [
@@ -32,6 +35,25 @@ fn state_limit_covers_all_shards_of_a_broker() {
         commit_error(&host.round_trip(7, &commit("new", 1, 4_096))),
         0
     );
+}
+
+#[test]
+fn full_group_state_is_a_condition_until_the_limit_is_raised_without_a_restart() {
+    let setting = "seedlog.group.state.max.bytes";
+    let mut host = limited_to_one_mib(setting);
+    let store = |host: &mut Host, group: usize| {
+        commit_error(&host.round_trip(7, &commit(&group.to_string(), 1, 4_096)))
+    };
+    let rejected = (0..256)
+        .find(|group| store(&mut host, *group) != 0)
+        .unwrap();
+    host.wait(3_000);
+    let conditions = host.broker.conditions();
+    assert!(conditions[0].message.contains(setting), "{conditions:?}");
+    host.round_trip(1, &set_config_request("", setting, "2097152"));
+    host.wait(3_000);
+    assert_eq!(store(&mut host, rejected), 0);
+    assert_eq!(host.broker.conditions(), []);
 }
 
 #[test]

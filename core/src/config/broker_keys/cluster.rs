@@ -85,7 +85,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
     key("seedlog.balance.throttled.rate", Long, Some("52428800"), AtLeast(1), ClusterWide, "Bytes per second that a broker sends, and that it fetches, for the balancer's moves.").internal(),
     key("seedlog.clock.jump.wait.ms", Long, Some("3600000"), AtLeast(0), ClusterWide, "How long expiry waits for a majority of all nodes to confirm the time, after a clock jumps ahead or while half of them are down.").internal(),
     key("seedlog.clock.tolerance.ms", Long, Some("60000"), AtLeast(100), ReadOnly, "How far a wall clock may jump, or differ from the majority's, before it counts as wrong.").internal(),
-    key("seedlog.disk.stall.timeout.ms", Int, Some("8000"), AtLeast(0), ReadOnly, "How long the disk may make no progress before the node gives up its leaderships; 0 for no limit.").internal(),
+    key("seedlog.disk.stall.timeout.ms", Int, Some("8000"), AtLeast(0), ClusterWide, "How long the disk may make no progress before the node gives up its leaderships; 0 for no limit.").internal(),
     key("seedlog.features.auto.upgrade.enable", Boolean, Some("false"), Any, ReadOnly, "Whether the active controller finalizes new feature levels as soon as every node supports them.").internal(),
     key("seedlog.initial.metadata.version", Int, None, AtLeast(4), ReadOnly, "The highest seedlog.metadata.version that a new cluster starts at.").internal(),
     key("seedlog.replica.stall.timeout.ms", Int, Some("1250"), AtLeast(0), ClusterWide, "How long one follower alone may hold writes back before it leaves the ISR; 0 leaves that to replica.lag.time.max.ms.").internal(),

@@ -72,6 +72,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
     key("seedlog.journal.append.max.bytes", Int, Some("131072"), Between(0, 1_048_576), ReadOnly, "A partition with more unflushed bytes is fsynced in place instead of through the journal.").internal(),
     key("seedlog.journal.bytes", Int, Some("67108864"), Between(0, 1_073_741_824), ReadOnly, "The size to which the journal grows; 0 turns it off.").internal(),
     key("seedlog.journal.max.partitions", Int, Some("1024"), AtLeast(1), ReadOnly, "The journal's partitions are fsynced in place once there are this many; lower by default under a low file descriptor limit.").internal(),
+    key("seedlog.log.dir.ignores.case", Boolean, Some("false"), Any, ReadOnly, "Whether topic names that differ only in case are rejected; set at startup if the log directory's file system ignores case.").internal(),
     key("seedlog.scrub.bytes.per.second", Long, Some("4194304"), AtLeast(0), ClusterWide, "How fast the background scrub reads the logs; 0 turns it off.").internal(),
     key("seedlog.scrub.interval.ms", Long, Some("600000"), AtLeast(100), ReadOnly, "The pause between two rounds of the scrub over all logs.").internal(),
     key("unclean.leader.election.enable", Boolean, Some("false"), Any, ClusterWide, "The default of the topic config of the same name."),

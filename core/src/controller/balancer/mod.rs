@@ -89,8 +89,12 @@ impl Balancer {
                     self.registered.push(broker.broker_id);
                 }
             }
-            // The min ISR changed, or an ISR member is fit again.
-            Record::ClearElr(_) | Record::BrokerRegistrationChange(_) => self
+            // A lower min ISR may complete a reassignment.
+            Record::Config(config) if config.name == "min.insync.replicas" => self
+                .changed
+                .extend(image.reassignments().map(|(key, _)| key)),
+            // An ISR member is fit again.
+            Record::BrokerRegistrationChange(_) => self
                 .changed
                 .extend(image.reassignments().map(|(key, _)| key)),
             Record::Balancing(_) | Record::ManualAssignment(_) => self.plan = None,

@@ -9,7 +9,7 @@ use super::{
     alter_configs::VALUE_CHARS_MAX,
     partitions::{check_assignment, partition_record},
     placement::Placer,
-    topic_name::{METADATA_TOPIC_NAME, invalid_topic_name},
+    topic_name::{METADATA_TOPIC_NAME, case_collision, invalid_topic_name},
 };
 use crate::{
     config::{OverrideMap, topic_keys, validate_topic_overrides},
@@ -216,7 +216,11 @@ impl Creation<'_> {
             let message = format!("Topic '{name}' collides with existing topic: {other}");
             return Err(ApiError::new(ErrorCode::InvalidTopicException, message));
         }
-        match invalid_topic_name(name) {
+        let created = self.records.iter().filter_map(|record| match record {
+            Record::Topic(topic) => Some(topic.name.as_str()),
+            _ => None,
+        });
+        match invalid_topic_name(name).or_else(|| case_collision(self.image, name, created)) {
             Some(message) => Err(ApiError::new(ErrorCode::InvalidTopicException, message)),
             None => Ok(()),
         }

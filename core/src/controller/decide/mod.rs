@@ -55,7 +55,7 @@ pub use self::{
 };
 pub(crate) use self::{
     auto_create::{creatable, min_isr_setting},
-    topic_name::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC},
+    topic_name::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC, case_collision},
 };
 
 pub(super) use self::{

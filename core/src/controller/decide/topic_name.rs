@@ -1,5 +1,7 @@
 //! Topic name validation, and the names of the internal topics.
 
+use crate::controller::image::{MetadataImage, published::broker_that_ignores_case};
+
 /// Topics that clients may not write to: group offsets, transaction states and share group states.
 pub const INTERNAL_TOPICS: [&str; 3] = [OFFSETS_TOPIC, TRANSACTIONS_TOPIC, SHARE_STATE_TOPIC];
 
@@ -39,4 +41,24 @@ pub fn invalid_topic_name(name: &str) -> Option<String> {
         _ => return None,
     };
     Some(format!("Topic name is invalid: {why}"))
+}
+
+/// Returns the error message if a broker could not tell the directories of a new topic from those of another.
+///
+/// `created` are the topics that the same request has created so far. An internal topic counts before it exists.
+pub(crate) fn case_collision<'a>(
+    image: &'a MetadataImage,
+    name: &str,
+    created: impl IntoIterator<Item = &'a str>,
+) -> Option<String> {
+    let broker = broker_that_ignores_case(image)?;
+    let existing = image.topic_in_other_case(name).map(|other| other.as_str());
+    let other = (existing.into_iter().chain(created))
+        .chain(INTERNAL_TOPICS)
+        .chain([METADATA_TOPIC_NAME])
+        .find(|other| *other != name && other.eq_ignore_ascii_case(name))?;
+    Some(format!(
+        "Topic '{name}' collides with topic '{other}': the names differ only in case, which the file system of broker {broker} \
+         ignores. Choose another name, or move log.dirs to a case-sensitive file system."
+    ))
 }

@@ -15,6 +15,7 @@ mod links;
 mod manifest;
 mod offline;
 mod partition;
+pub(crate) mod published;
 mod recovery;
 mod remote;
 mod snapshot;
@@ -401,6 +402,11 @@ impl MetadataImage {
     #[must_use]
     pub fn colliding_topic(&self, name: &str) -> Option<&TopicName> {
         self.topics.colliding(name)
+    }
+
+    /// Returns a topic whose name differs from `name` only in case.
+    pub(crate) fn topic_in_other_case(&self, name: &str) -> Option<&TopicName> {
+        self.topics.in_other_case(name)
     }
 
     /// Returns the partitions with `broker` in their ISR, or the leaderless ones for [`NO_LEADER`].

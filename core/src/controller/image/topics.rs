@@ -55,12 +55,17 @@ impl TopicImage {
     }
 }
 
+/// Topic names by a normalized form.
+type Aliases = BTreeMap<String, BTreeSet<TopicName>>;
+
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Topics {
     by_id: BTreeMap<Uuid, Arc<TopicImage>>,
     by_name: BTreeMap<TopicName, Uuid>,
     /// Names with a dot or an underscore, by their normalized metric name.
-    by_metric_name: BTreeMap<String, BTreeSet<TopicName>>,
+    by_metric_name: Aliases,
+    /// Names with an upper-case letter, by their lower-case form.
+    by_lower_case: Aliases,
     index: PartitionIndex,
     partitions: usize,
 }
@@ -90,6 +95,13 @@ impl Topics {
         self.by_metric_name.get(&metric_name(name)?)?.first()
     }
 
+    pub(super) fn in_other_case(&self, name: &str) -> Option<&TopicName> {
+        let lower = name.to_ascii_lowercase();
+        let mixed = self.by_lower_case.get(&lower).into_iter().flatten();
+        let plain = self.find(&lower).map(|topic| &topic.name);
+        mixed.chain(plain).find(|other| other.as_str() != name)
+    }
+
     pub(super) const fn index(&self) -> &PartitionIndex {
         &self.index
     }
@@ -99,11 +111,8 @@ impl Topics {
         if self.by_id.contains_key(&id) || self.by_name.contains_key(&name) {
             return false;
         }
-        if let Some(metric_name) = metric_name(name.as_str()) {
-            self.by_metric_name
-                .entry(metric_name)
-                .or_default()
-                .insert(name.clone());
+        for (aliases, alias) in self.aliases(&name) {
+            aliases.entry(alias).or_default().insert(name.clone());
         }
         self.by_name.insert(name.clone(), id);
         self.by_id.insert(
@@ -120,12 +129,11 @@ impl Topics {
     pub(super) fn remove(&mut self, id: Uuid) -> Option<Arc<TopicImage>> {
         let topic = self.by_id.remove(&id)?;
         self.by_name.remove(&topic.name);
-        if let Some(metric_name) = metric_name(topic.name.as_str())
-            && let Some(names) = self.by_metric_name.get_mut(&metric_name)
-        {
+        for (aliases, alias) in self.aliases(&topic.name) {
+            let names = aliases.get_mut(&alias).expect("the topic was indexed");
             names.remove(&topic.name);
             if names.is_empty() {
-                self.by_metric_name.remove(&metric_name);
+                aliases.remove(&alias);
             }
         }
         for (number, partition) in (0..).zip(&topic.partitions) {
@@ -173,6 +181,13 @@ impl Topics {
             .collect()
     }
 
+    /// Lists the indexes that hold `name`, each with its key.
+    fn aliases(&mut self, name: &TopicName) -> impl Iterator<Item = (&mut Aliases, String)> {
+        let metric = metric_name(name.as_str()).map(|alias| (&mut self.by_metric_name, alias));
+        let lower = lower_case(name.as_str()).map(|alias| (&mut self.by_lower_case, alias));
+        metric.into_iter().chain(lower)
+    }
+
     /// Applies `change` to one partition, and returns its previous state if it changed.
     fn update(
         &mut self,
@@ -198,4 +213,10 @@ impl Topics {
 /// Returns the normalized metric name, if the name has a dot or an underscore.
 fn metric_name(name: &str) -> Option<String> {
     name.contains(['.', '_']).then(|| name.replace('.', "_"))
+}
+
+/// Returns the lower-case form, if it differs from the name.
+fn lower_case(name: &str) -> Option<String> {
+    let has_upper_case = name.bytes().any(|byte| byte.is_ascii_uppercase());
+    has_upper_case.then(|| name.to_ascii_lowercase())
 }

@@ -5,6 +5,7 @@ use crate::{
     config::OverrideMap,
     controller::{
         Capability,
+        image::published::{HIGHEST_MIN_ISR, highest_min_isr},
         messages::{BrokerHeartbeatRequestData, BrokerHeartbeatResponseData},
         records::{BrokerDefaultsV1, METADATA_VERSION, METADATA_VERSION_MAX},
     },
@@ -52,8 +53,15 @@ impl Controller {
         let Some(report) = BrokerReport::from_request(request) else {
             return;
         };
-        let is_new = image.broker_defaults(broker_id) != Some(&report.defaults);
-        let values = is_new.then(|| report.defaults.clone().into_iter().collect());
+        let mut published = report.defaults.clone();
+        let min_isr =
+            (image.layers(&self.fixed, self.node_id)).broker_number("min.insync.replicas");
+        let highest = highest_min_isr(image, min_isr.unwrap_or(1));
+        if highest > 1 {
+            published.insert(HIGHEST_MIN_ISR.to_owned(), highest.to_string());
+        }
+        let is_new = image.broker_defaults(broker_id) != Some(&published);
+        let values = is_new.then(|| published.into_iter().collect());
         leading.reports.insert(broker_id, report);
         if !image.supports(Capability::BrokerDefaults) {
             relay_defaults(response, &leading.reports);

@@ -7,6 +7,7 @@ use crate::{
     batch::{Compression, CompressionType},
     config::{Layers, group_keys::GroupSetting},
     controller::{Capability, image::MetadataImage},
+    coordinator::{GROUP_STATE_LIMIT, state_limit},
     protocol::ErrorCode,
 };
 
@@ -81,7 +82,7 @@ impl Settings {
                     .unsigned_abs()
                     .max(1),
             ),
-            max_state_bytes: size("seedlog.group.state.max.bytes"),
+            max_state_bytes: state_limit(&layers, GROUP_STATE_LIMIT),
             compression: compression(&layers),
         }
     }

@@ -11,9 +11,11 @@ use crate::{
     config::Layers,
     controller::image::Change,
     coordinator::{
+        GROUP_STATE_LIMIT,
         fan_out::{Order, Route},
         partition_for,
         shard::{Caller, CorruptRecord, Shard, ShardContext, ShardRecord},
+        state_limit,
     },
     event::Event,
     ids::Uuid,
@@ -321,14 +323,11 @@ impl Shard for StateShard {
     }
 
     fn new(layers: Layers<'_>, _seed: [u8; 32], planted: PlantedSet) -> Self {
-        let max_bytes = layers
-            .broker_number("seedlog.group.state.max.bytes")
-            .and_then(|bytes| bytes.try_into().ok());
         Self {
             snapshots: LargeMap::default(),
             by_topic: BTreeMap::new(),
             bytes: 0,
-            max_bytes: max_bytes.unwrap_or(usize::MAX),
+            max_bytes: state_limit(&layers, GROUP_STATE_LIMIT),
             planted,
         }
     }
@@ -393,6 +392,9 @@ impl Shard for StateShard {
         change: Option<&Change>,
         effects: &mut Effects,
     ) {
+        if matches!(change, None | Some(Change::Config(_))) {
+            self.max_bytes = state_limit(&context.layers, GROUP_STATE_LIMIT);
+        }
         match change {
             None => self.remove_deleted_topics(context, effects),
             Some(Change::TopicRemoved(topic)) => self.remove_topic(topic.id(), effects),

@@ -484,6 +484,7 @@ impl Shard for TransactionShard {
         if !matches!(change, None | Some(Change::Config(_))) {
             return;
         }
+        self.max_bytes = state_limit(&context.layers, TRANSACTION_STATE_LIMIT);
         let millis = expiration_ms(&context.layers);
         if std::mem::replace(&mut self.expiration_ms, millis) != millis {
             for (_, id) in std::mem::take(&mut self.idle) {

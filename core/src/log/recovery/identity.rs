@@ -65,7 +65,10 @@ impl Recovery {
                 self.write_metadata(w, expected);
                 return Ok(None);
             }
-            (Some(_), Some(_)) if !may_be_foreign => {
+            // A new partition's directory can be another's too: a deletion leaves such a one in place.
+            (Some(_), Some(expected))
+                if self.hint.synced > 0 || expected == Uuid::METADATA_TOPIC =>
+            {
                 let path = env.dir.join(partition_metadata::FILE_NAME);
                 return Err(Failure::Offline(path, None, OfflineReason::CORRUPT));
             }

@@ -3,6 +3,9 @@
 //! Each stage completes before the next: the log start moves; if all segments go, an empty one replaces them and its directory
 //! entry is fsynced; the files are renamed to `.deleted`; the directory is fsynced; after `file.delete.delay.ms` the files are
 //! removed. Whichever renames survive a power loss, a `.deleted` file shows recovery that all segments up to it are gone.
+//!
+//! A directory is renamed only after its `partition.metadata` is read. Its name proves nothing: the file system may ignore case,
+//! or an operator may have moved another partition there.
 
 use super::Segments;
 use crate::{
@@ -11,6 +14,7 @@ use crate::{
         LogEvent,
         durability::Durability,
         env::{Env, Pending},
+        partition_metadata,
         producers::Producers,
         segment::{FileKind, Segment, file_name},
         side_files::Failure,
@@ -19,6 +23,39 @@ use crate::{
     time::Instant,
 };
 
+/// Holds any valid `partition.metadata`.
+const METADATA_BYTES_MAX: u32 = 4096;
+
+/// The removal of a log's directory.
+#[derive(Debug)]
+pub(in crate::log) struct Unlink {
+    to: FilePath,
+    topic_id: Option<Uuid>,
+    /// Cleared once the directory is known not to be the log's. The deletion then only frees the log's own state.
+    may_rename: bool,
+}
+
+impl Unlink {
+    pub(in crate::log) const fn new(
+        to: FilePath,
+        topic_id: Option<Uuid>,
+        is_uncreated: bool,
+    ) -> Self {
+        Self {
+            to,
+            topic_id,
+            may_rename: !is_uncreated,
+        }
+    }
+
+    /// A directory without a readable id counts as the log's: a crash or a bad sector leaves it so, and its name must become free.
+    fn on_metadata(&mut self, text: &[u8]) {
+        if let (Some(found), Some(expected)) = (partition_metadata::parse(text), self.topic_id) {
+            self.may_rename = partition_metadata::is_same_topic(found, expected);
+        }
+    }
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Deletion {
     id: u64,
@@ -26,8 +63,8 @@ pub(super) struct Deletion {
     outstanding: u32,
     /// Base offsets; empty if the whole directory is deleted.
     segments: Vec<Offset>,
-    /// The new name of the directory, if it is deleted.
-    renamed_dir: Option<FilePath>,
+    /// Set if the whole directory is deleted.
+    directory: Option<Unlink>,
     open_files: Vec<FileId>,
     dir_changes: u64,
     due: Option<Instant>,
@@ -42,6 +79,8 @@ enum Stage {
     Successor,
     /// Waits for a producer snapshot that covers the deleted batches.
     Snapshot,
+    /// Reads the directory's topic id.
+    Identify,
     Rename,
     Sync,
     Delay,
@@ -84,11 +123,11 @@ impl Segments {
         Some(id)
     }
 
-    /// Renames the partition directory to `to`. `other_files` are closed with the segments' own.
+    /// Renames the partition directory if it is the log's. `other_files` are closed with the segments' own.
     pub(in crate::log) fn delete_dir(
         &mut self,
         env: &mut Env<'_>,
-        to: FilePath,
+        unlink: Unlink,
         other_files: impl Iterator<Item = FileId>,
     ) {
         let superseded = std::mem::take(&mut self.deletions).into_values();
@@ -97,12 +136,18 @@ impl Segments {
             .chain(other_files)
             .collect();
         self.list.clear();
+        let may_rename = unlink.may_rename;
         let mut deletion = Deletion {
-            renamed_dir: Some(to),
+            directory: Some(unlink),
             open_files,
             ..self.new_deletion()
         };
-        deletion.rename(env);
+        if may_rename {
+            deletion.read_topic_id(env);
+        } else {
+            deletion.stage = Stage::Sync;
+            deletion.submit(env, FileOp::sync_dir(env.dir.parent()));
+        }
         self.deletions.insert(deletion.id, deletion);
     }
 
@@ -192,9 +237,14 @@ impl Segments {
         };
         deletion.outstanding -= 1;
         let is_sync = matches!(deletion.stage, Stage::Successor | Stage::Sync);
-        let is_dir_rename = deletion.stage == Stage::Rename && deletion.renamed_dir.is_some();
+        let is_dir_rename = deletion.stage == Stage::Rename && deletion.directory.is_some();
         match result {
-            Ok(_) if is_sync && deletion.renamed_dir.is_none() => {
+            Ok(OpResult::Data(text)) => {
+                let unlink = deletion.directory.as_mut();
+                unlink.expect("only it reads").on_metadata(&text);
+            }
+            Err(_) if deletion.stage == Stage::Identify => {}
+            Ok(_) if is_sync && deletion.directory.is_none() => {
                 durability.on_dir_synced(deletion.dir_changes)
             }
             Ok(_) => {}
@@ -258,7 +308,7 @@ impl Deletion {
                 {
                     break;
                 }
-                Stage::Snapshot => self.rename(env),
+                Stage::Snapshot | Stage::Identify => self.rename(env),
                 Stage::Rename => {
                     self.stage = Stage::Sync;
                     self.sync_dir(env, durability);
@@ -267,7 +317,7 @@ impl Deletion {
                 Stage::Sync => {
                     self.stage = Stage::Delay;
                     self.due = Some(env.now.instant.plus_millis(env.config.file_delete_delay_ms));
-                    if self.renamed_dir.is_some() {
+                    if self.directory.is_some() {
                         env.events.push(LogEvent::Unlinked);
                     }
                 }
@@ -277,7 +327,7 @@ impl Deletion {
                         durability.end_removal();
                         durability.on_dir_changed();
                     }
-                    if self.renamed_dir.is_some() {
+                    if self.directory.is_some() {
                         env.events.push(LogEvent::Deleted);
                     }
                     return true;
@@ -289,7 +339,7 @@ impl Deletion {
 
     fn sync_dir(&mut self, env: &mut Env<'_>, durability: &Durability) {
         self.dir_changes = durability.dir_changes();
-        let dirs = match self.renamed_dir {
+        let dirs = match self.directory {
             Some(_) => vec![env.dir.parent()],
             None => vec![env.dir.clone()],
         };
@@ -297,9 +347,25 @@ impl Deletion {
         self.submit(env, FileOp::Sync { files, dirs });
     }
 
+    fn read_topic_id(&mut self, env: &mut Env<'_>) {
+        self.stage = Stage::Identify;
+        let (file, create) = (env.storage.new_file(), false);
+        let path = env.dir.join(partition_metadata::FILE_NAME);
+        self.submit(env, FileOp::Open { file, path, create });
+        let len = METADATA_BYTES_MAX;
+        self.submit(env, FileOp::Read { file, at: 0, len });
+        env.close(file);
+    }
+
+    /// Returns the new name of the directory, if it gets one.
+    fn new_dir(&self) -> Option<FilePath> {
+        let unlink = self.directory.as_ref()?;
+        unlink.may_rename.then(|| unlink.to.clone())
+    }
+
     fn rename(&mut self, env: &mut Env<'_>) {
         self.stage = Stage::Rename;
-        if let Some(to) = self.renamed_dir.clone() {
+        if let Some(to) = self.new_dir() {
             let from = env.dir.clone();
             self.submit(env, FileOp::Rename { from, to });
         }
@@ -314,7 +380,7 @@ impl Deletion {
         for file in std::mem::take(&mut self.open_files) {
             env.close(file);
         }
-        if let Some(dir) = self.renamed_dir.clone()
+        if let Some(dir) = self.new_dir()
             && dir.name().ends_with("-delete")
         {
             self.submit(env, FileOp::RemoveDir { dir });

@@ -11,6 +11,7 @@ use std::{
 
 pub use self::deletion::set_aside_name;
 pub(super) use self::{
+    deletion::Unlink,
     files::{Remover, Truncation},
     indexes::IndexWrite,
 };

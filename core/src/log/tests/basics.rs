@@ -385,15 +385,16 @@ fn new_partition_stores_its_topic_id() {
 }
 
 #[test]
-fn directory_of_another_topic_takes_the_log_offline() {
+fn directory_of_another_topic_is_not_opened() {
     let (host, _) = filled(1);
     let (disk, _) = host.stop();
     let hint = OpenHint {
         fresh: Some(crate::ids::Uuid([9; 16])),
         ..OpenHint::default()
     };
-    let host = Host::opened(disk, small_config(), hint);
-    assert!(host.log.is_offline());
+    let host = Host::opened(disk.clone(), small_config(), hint);
+    assert_eq!(host.log.state(), crate::log::LogState::Deleted);
+    assert_eq!(host.files(), disk.files(&super::host::dir()));
 }
 
 #[test]

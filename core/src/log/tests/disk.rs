@@ -68,6 +68,8 @@ pub(crate) struct Disk {
     pub(crate) syncs: usize,
     /// Writes to paths with this prefix find no space.
     pub(crate) full: Option<&'static str>,
+    /// Directory names match in any case, and keep the one that they were created with.
+    pub(crate) ignores_case: bool,
 }
 
 impl Default for Disk {
@@ -123,18 +125,29 @@ impl Disk {
             writes: 0,
             syncs: 0,
             full: None,
+            ignores_case: false,
         }
     }
 
     fn dir(&self, path: &FilePath) -> Option<usize> {
         let mut at = 0;
         for name in path.relative().split('/').filter(|name| !name.is_empty()) {
-            match self.dirs[at].cache.get(name)? {
+            match self.dirs[at].cache.get(&self.spelling(at, name))? {
                 Node::Dir(dir) => at = *dir,
                 Node::File(_) => return None,
             }
         }
         Some(at)
+    }
+
+    /// Returns the name under which `dir` lists `name`.
+    fn spelling(&self, dir: usize, name: &str) -> String {
+        let mut listed = self.dirs[dir]
+            .cache
+            .keys()
+            .take_while(|_| self.ignores_case);
+        let found = listed.find(|listed| listed.eq_ignore_ascii_case(name));
+        found.map_or(name, String::as_str).to_owned()
     }
 
     fn change_entry(&mut self, dir: usize, change: EntryChange) {
@@ -341,10 +354,11 @@ impl Disk {
         let dir = self
             .dir(&from.parent())
             .ok_or_else(|| fault(FaultKind::NotFound))?;
-        if !self.dirs[dir].cache.contains_key(from.name()) {
+        let from = self.spelling(dir, from.name());
+        if !self.dirs[dir].cache.contains_key(&from) {
             return Err(fault(FaultKind::NotFound));
         }
-        let change = EntryChange::Rename(from.name().to_owned(), to.name().to_owned());
+        let change = EntryChange::Rename(from, to.name().to_owned());
         self.change_entry(dir, change);
         Ok(OpResult::Done)
     }

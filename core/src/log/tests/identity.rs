@@ -160,3 +160,47 @@ fn topic_id_that_may_not_be_durable_is_rewritten() {
     host.run();
     assert!(host.events.iter().any(|event| matches!(event, LogEvent::Offline { file, .. } if file.name() == "partition.metadata")));
 }
+
+#[test]
+fn deletion_leaves_a_directory_with_another_topic_id_in_any_state() {
+    let (disk, hint) = stopped();
+    let closed = Host::on(disk.clone(), small_config(), at_startup(hint, OTHER, 0));
+    let offline = Host::opened(disk.clone(), small_config(), at_startup(hint, OTHER, 26));
+    let mut open = Host::opened(disk, small_config(), at_startup(hint, TOPIC_ID, 26));
+    let text = crate::log::partition_metadata::encode(OTHER);
+    (open.disk).overwrite(&dir().join("partition.metadata"), Some(text.into()));
+    for mut host in [closed, offline, open] {
+        let before = host.files();
+        host.with(|log, cx| log.delete(cx));
+        host.run();
+        host.now.instant = host.log.deadline().unwrap();
+        host.with(|log, cx| log.on_timeout(cx));
+        host.run();
+        assert!(
+            host.events
+                .ends_with(&[LogEvent::Unlinked, LogEvent::Deleted])
+        );
+        assert_eq!(host.files(), before);
+    }
+}
+
+#[test]
+fn deletion_of_a_log_that_was_never_created_leaves_a_directory_of_its_name() {
+    let (mut disk, _) = stopped();
+    disk.overwrite(&dir().join("partition.metadata"), None);
+    let mut host = Host::on(disk.clone(), small_config(), fresh());
+    host.with(|log, cx| log.delete(cx));
+    host.run();
+    assert!(host.events.contains(&LogEvent::Unlinked));
+    assert_eq!(host.files(), disk.files(&dir()));
+}
+
+#[test]
+fn new_log_does_not_take_another_topic_id_for_corruption() {
+    let hint = OpenHint {
+        fresh: Some(OTHER),
+        ..fresh()
+    };
+    let host = Host::opened(stopped().0, small_config(), hint);
+    assert_eq!(foreign(&host), Some((Some(TOPIC_ID), false)));
+}

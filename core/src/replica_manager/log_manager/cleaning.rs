@@ -120,10 +120,12 @@ fn start_pass(env: &mut Env<'_>, partitions: &mut Partitions, slot: SlotId) -> O
         secret
     };
     partitions.with(&mut env.io, slot, |partition, log, effects| {
-        if cluster.image().supports(Capability::RemovalOffset) {
+        let has_removal_offset = cluster.image().supports(Capability::RemovalOffset);
+        if has_removal_offset {
             partition.enable_removal_offset();
         }
-        partition.compact(log, &config, budget, secret, effects);
+        let is_gone = |node| has_removal_offset && cluster.image().broker(node).is_none();
+        partition.compact(log, &config, budget, secret, is_gone, effects);
         partition
             .log()
             .is_compacting()

@@ -183,6 +183,20 @@ impl LogManager {
         self.found.has(&name.to_string())
     }
 
+    /// During startup, takes a directory whose name differs only in case for this partition's. Its log then checks the topic id.
+    pub(in crate::replica_manager) fn list_in_own_case(&mut self, name: &TopicPartition) {
+        if self.was_found(name) {
+            return;
+        }
+        let (own, entries) = (name.to_string(), &mut self.found.entries);
+        if let Some(entry) =
+            (entries.iter_mut()).find(|entry| entry.name.eq_ignore_ascii_case(&own))
+        {
+            entry.name = own;
+            entries.sort_by(|one, other| one.name.cmp(&other.name));
+        }
+    }
+
     /// Clears everything that no partition has claimed, and starts the periodic tasks.
     pub(in crate::replica_manager) fn finish_loading(
         &mut self,

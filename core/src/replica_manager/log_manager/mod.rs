@@ -337,7 +337,7 @@ impl LogManager {
 }
 
 /// Returns the metadata log's name in checkpoints.
-fn metadata_log() -> TopicPartition {
+pub(super) fn metadata_log() -> TopicPartition {
     TopicPartition::new(METADATA_TOPIC, 0)
 }
 

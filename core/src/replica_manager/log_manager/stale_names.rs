@@ -91,6 +91,12 @@ impl StaleNames {
         stale.is_some_and(|stale| stale.successor.is_some())
     }
 
+    /// Iterates over the names whose old directory is not durably renamed yet.
+    pub(super) fn still_linked(&self) -> impl Iterator<Item = &TopicPartition> {
+        let names = self.names.iter();
+        names.filter_map(|(name, stale)| (stale.directory != Presence::Gone).then_some(name))
+    }
+
     /// Returns whether a checkpoint must be rewritten to free a name.
     pub(super) fn wants(&self, kind: CheckpointKind) -> bool {
         self.retry_at.is_none() && self.wanted.contains(&kind)

@@ -168,6 +168,25 @@ impl LogManager {
         }
     }
 
+    /// Renames the unowned directories whose names differ from `name` only in case. Returns whether any directory of such a name
+    /// is still being renamed.
+    pub(in crate::replica_manager) fn vacate_other_cases(
+        &mut self,
+        env: &mut Env<'_>,
+        name: &TopicPartition,
+    ) -> bool {
+        let is_other_case = |other: &TopicPartition| {
+            other.partition == name.partition
+                && other.topic != name.topic
+                && (other.topic.as_str()).eq_ignore_ascii_case(name.topic.as_str())
+        };
+        let mut unknown = self.stray_directories.unknown.iter();
+        if let Some(other) = unknown.find(|other| is_other_case(other)).cloned() {
+            self.vacate(env, &other);
+        }
+        self.stale_names.still_linked().any(is_other_case)
+    }
+
     fn probe(&mut self, env: &mut Env<'_>, name: Option<TopicPartition>) {
         self.stray_directories.probe = name.map(|name| {
             let dir = self.root.join(&name.to_string());
@@ -199,7 +218,12 @@ impl LogManager {
         self.probe(env, next.cloned());
     }
 
-    fn is_owned(&self, partitions: &Partitions, name: &TopicPartition) -> bool {
+    /// Returns whether a replica has the directory of this name, or waits for it.
+    pub(in crate::replica_manager) fn is_owned(
+        &self,
+        partitions: &Partitions,
+        name: &TopicPartition,
+    ) -> bool {
         let topic = name.topic.as_str();
         topic == super::METADATA_TOPIC
             || partitions.slot(topic, name.partition).is_some()

@@ -3,6 +3,7 @@
 use super::{Partition, PartitionAction, PartitionState};
 use crate::{
     config,
+    ids::NodeId,
     log::{LogContext, PassBudget},
     replication::Effects,
 };
@@ -15,12 +16,13 @@ impl Partition {
         config: &config::LogConfig,
         budget: PassBudget,
         secret: impl FnOnce() -> [u8; 16],
+        is_gone: impl Fn(NodeId) -> bool,
         effects: &mut Effects,
     ) {
         if self.state == PartitionState::Closed {
             effects.actions.push(PartitionAction::Open);
         } else if !self.is_sealed() {
-            self.note_replication();
+            self.note_replication(is_gone);
             self.log
                 .compact(log, config, self.high_watermark, budget, secret);
             effects.dirty |= self.log.is_open() && self.log.has_unflushed_sealed_segment();
@@ -28,13 +30,11 @@ impl Partition {
         }
     }
 
-    pub(super) fn note_replication(&mut self) {
-        let assignment = &self.assignment;
-        self.log.set_fully_replicated(
-            assignment
-                .replicas
-                .iter()
-                .all(|replica| assignment.isr.contains(replica)),
-        );
+    /// A replica outside the ISR still needs the tombstones, unless its broker is gone. If that one returns, it starts from empty.
+    pub(super) fn note_replication(&mut self, is_gone: impl Fn(NodeId) -> bool) {
+        let (replicas, isr) = (&self.assignment.replicas, &self.assignment.isr);
+        let is_served = |replica: &NodeId| isr.contains(replica) || is_gone(*replica);
+        self.log
+            .set_fully_replicated(replicas.iter().all(is_served));
     }
 }

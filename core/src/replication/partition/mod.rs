@@ -268,7 +268,7 @@ impl Partition {
         }
         let is_new_epoch = assignment.epoch > known.epoch;
         self.assignment = assignment;
-        self.note_replication();
+        self.note_replication(|_| false);
         if is_new_epoch {
             self.drop_role(AppendFailure::NotLeader, effects);
             self.take_role(log, effects);

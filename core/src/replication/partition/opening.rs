@@ -1,11 +1,13 @@
 //! Opens a partition's log and restores its high watermark.
 
-use super::{Partition, PartitionAction, PartitionState};
+use super::{Partition, PartitionAction, PartitionState, handover};
 use crate::{
+    event::OfflineReason,
     ids::Uuid,
     log::{Integrity, LogContext, Replicas},
     planted::Planted,
     replication::{Effects, ForeignDirectory, TopicIdPartition},
+    storage::{FaultKind, StorageFault},
 };
 
 impl Partition {
@@ -18,6 +20,15 @@ impl Partition {
         if self.request_open() {
             self.start_recovery(log, effects);
         }
+    }
+
+    /// Takes a new replica offline because its directory is another's. As after an I/O error, no repair sets it aside.
+    pub(crate) fn deny_directory(&mut self, log: &mut LogContext<'_>, effects: &mut Effects) {
+        assert!(self.log.is_uncreated(), "the log has touched no directory");
+        let fault = StorageFault::new(FaultKind::Denied);
+        self.state = PartitionState::Offline(OfflineReason::Fault(fault));
+        handover::resign_if_offline(self, log.now.instant, effects);
+        effects.opened = true;
     }
 
     /// Marks a closed partition as opening. If it returns true, [`Self::start_recovery`] must follow.

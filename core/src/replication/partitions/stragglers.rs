@@ -21,7 +21,9 @@ impl Partitions {
     }
 
     pub(crate) fn slow_followers(&self) -> Vec<NodeId> {
-        self.stragglers.slow().collect()
+        let slow = self.stragglers.slow();
+        slow.filter(|node| !self.stragglers.has_full_disk(*node))
+            .collect()
     }
 
     pub(crate) fn set_rack(&mut self, node: NodeId, rack: Option<String>) {
@@ -44,14 +46,14 @@ impl Partitions {
             let racks: BTreeSet<_> = members.map(|it| self.brokers.rack(*it)).collect();
             racks.len().min(2)
         };
-        let keeps_racks = racks(Some(node)) == racks(None);
+        let may_leave = racks(Some(node)) == racks(None) && !self.stragglers.is_throttled(slot);
         let others: Vec<NodeId> = leadership.peers_of(node, straggler.end).collect();
         straggler.on_reviewed(now);
         let verdict = self.stragglers.review(&straggler, &others, now);
         let is_removed = self.with(context, slot, |partition, log, effects| {
             with_leadership(partition, log, effects, |leadership, view| {
                 leadership.set_straggler(straggler);
-                match (verdict, keeps_racks && leadership.can_spare(node, view)) {
+                match (verdict, may_leave && leadership.can_spare(node, view)) {
                     (Verdict::Silent, false) => leadership.admit_substitutes(),
                     (Verdict::Slow | Verdict::Silent, true) => {
                         return leadership.remove_straggler(true, view);

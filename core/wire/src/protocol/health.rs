@@ -60,6 +60,8 @@ pub enum ConditionKind {
     DiskFull,
     /// A broker's file system cannot tell the directories of two topics apart.
     NamesCollide,
+    /// A broker is about to reject new groups or schemas, or does so, because their memory is at its limit.
+    StateLimit,
 }
 
 impl ConditionKind {
@@ -82,6 +84,7 @@ impl ConditionKind {
         Self::QuorumLost,
         Self::DiskFull,
         Self::NamesCollide,
+        Self::StateLimit,
     ];
 
     /// Returns the name in metrics and log lines.
@@ -105,6 +108,7 @@ impl ConditionKind {
             Self::QuorumLost => "quorum_lost",
             Self::DiskFull => "disk_full",
             Self::NamesCollide => "names_collide",
+            Self::StateLimit => "state_limit",
             Self::Unknown => "unknown",
         }
     }

@@ -162,6 +162,19 @@ impl DirLock {
     }
 }
 
+/// Returns whether the file system of a locked log directory ignores case: the lock file is found under a name that is not listed.
+///
+/// The file is not opened, because closing it would release the lock. Inode numbers would not do, since FUSE makes them up.
+pub(crate) fn ignores_case(dir: &Path) -> bool {
+    let upper_case = LOCK_FILE.to_ascii_uppercase();
+    let is_listed = || {
+        let entries = fs::read_dir(dir).into_iter().flatten().flatten();
+        let names: Vec<_> = entries.map(|entry| entry.file_name()).collect();
+        [LOCK_FILE, &upper_case].map(|name| names.iter().any(|listed| listed == name)) == [true; 2]
+    };
+    dir.join(&upper_case).exists() && !is_listed()
+}
+
 fn is_at(file: &File, path: &Path) -> bool {
     matches!((file.metadata(), fs::metadata(path)), (Ok(open), Ok(named)) if open.ino() == named.ino())
 }
@@ -192,6 +205,16 @@ mod tests {
         let _lock = DirLock::take(dir.path(), &mut Vec::new()).unwrap();
         let file = File::open(dir.path().join(LOCK_FILE)).unwrap();
         assert!(file.try_lock().is_ok());
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn a_second_file_in_upper_case_does_not_pass_for_ignored_case() {
+        let dir = tempfile::tempdir().unwrap();
+        let _lock = DirLock::take(dir.path(), &mut Vec::new()).unwrap();
+        assert!(!ignores_case(dir.path()));
+        fs::write(dir.path().join(".LOCK"), b"").unwrap();
+        assert!(!ignores_case(dir.path()));
     }
 
     #[test]

@@ -46,7 +46,7 @@ mod writer;
 #[doc(hidden)]
 pub use fault::fault;
 pub use lock::LogDirError;
-pub(crate) use lock::access_remedy;
+pub(crate) use lock::{access_remedy, ignores_case};
 pub(crate) use {
     creator::Ticket,
     descriptors::{OpenFile, descriptors_share},

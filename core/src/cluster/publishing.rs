@@ -1,0 +1,65 @@
+//! What a broker publishes besides its defaults, and its check of `min.insync.replicas` against the published history.
+
+use super::{Cluster, Source};
+use crate::{
+    config::OverrideMap,
+    controller::{
+        Capability,
+        image::published::{FOLLOWER_DISK_FULL, IGNORES_CASE, highest_min_isr},
+    },
+    protocol::health::{Condition, ConditionKind},
+    time::Instant,
+};
+
+const MIN_ISR: &str = "min.insync.replicas";
+
+/// Returns whether the log directory's file system ignores case.
+pub(crate) fn ignores_case(cluster: &Cluster) -> bool {
+    cluster.layers().broker_value(IGNORES_CASE).text.as_deref() == Some("true")
+}
+
+/// Tells the leaders at once, before they take this broker for a slow follower.
+pub(crate) fn set_follower_disk_full(cluster: &mut Cluster, now: Instant, is_full: bool) {
+    if std::mem::replace(&mut cluster.conditions.is_follower_disk_full, is_full) != is_full
+        && let Some(registration) = &mut cluster.registration
+    {
+        registration.heartbeat_at(now);
+    }
+}
+
+/// Adds this broker's facts to the `defaults` of a heartbeat.
+pub(super) fn with_facts(cluster: &Cluster, mut defaults: OverrideMap) -> OverrideMap {
+    for (name, is_true) in [
+        (IGNORES_CASE, ignores_case(cluster)),
+        (FOLLOWER_DISK_FULL, cluster.conditions.is_follower_disk_full),
+    ] {
+        if is_true {
+            defaults.insert(name.to_owned(), "true".to_owned());
+        }
+    }
+    defaults
+}
+
+/// Reports a `min.insync.replicas` in this broker's file that has never applied: the bootstrap took the controller's.
+///
+/// A value that applied once was lowered by an operator, which is no mistake. Raising it unasked could stop writes.
+pub(super) fn review_min_isr(cluster: &mut Cluster) {
+    let is_registered = (cluster.registration.as_ref()).is_some_and(|own| own.is_read());
+    if !is_registered || !cluster.image().supports(Capability::BrokerDefaults) {
+        return;
+    }
+    let applied = cluster.layers().broker_number(MIN_ISR).unwrap_or(1);
+    let in_file = cluster.fixed.text(MIN_ISR);
+    let unapplied = in_file
+        .and_then(|text| text.trim().parse::<i64>().ok())
+        .filter(|wanted| *wanted > highest_min_isr(cluster.image(), applied));
+    // It names no broker, so that status shows one line for all of them.
+    let condition = unapplied.map(|wanted| {
+        let message = format!(
+            "{MIN_ISR} is {wanted} in a broker's file, but {applied} applies, because that setting is cluster-wide and only \
+             the first controller's file was read; run `seedlog config set {MIN_ISR}={wanted}`, or remove it from the brokers' files"
+        );
+        Condition::new(ConditionKind::DefaultsDiffer, message)
+    });
+    (cluster.conditions).set(Source::MinIsr, condition.into_iter().collect());
+}
