@@ -295,6 +295,14 @@ pub const DRILLS: &[Drill] = &[
     single(Planted::B227, &["MirroredOffset"]),
     single(Planted::B228, &["MirrorRead", "MirrorFailure"]),
     single(Planted::B229, &["CutoverCompletes", "MirrorRead"]),
+    cluster(
+        Planted::B230,
+        &["LogStart", "RemoteLog", "Expiry", "Service"],
+    ),
+    cluster(Planted::B231, &["audit-tenant"]),
+    cluster(Planted::B232, &["Service", "IsrRegrow"]),
+    single(Planted::B233, &["Service", "RemoteLog"]),
+    single(Planted::B234, &["Service"]),
 ];
 
 const fn single(bug: Planted, checkers: &'static [&'static str]) -> Drill {

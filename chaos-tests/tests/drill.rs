@@ -169,6 +169,51 @@ fn look_in_profile(name: &str, bug: Planted) {
     assert!((0..MAX_SEEDS).any(finds));
 }
 
+/// One of the swarm's first seeds with a kind of lasting fault endures it, and fails an expected checker with the bug.
+fn look_under(kind: &str, family: Family, bug: Planted) {
+    let drill = known(family, bug);
+    let has_kind = |seed: &u64| {
+        let scenario = family.scenario(*seed, PlantedSet::NONE);
+        let mut faults = scenario.planned().faults.iter();
+        faults.any(|fault| fault.what.kind() == kind)
+    };
+    let finds = |seed: &u64| {
+        let checker = drill.first_checker(&drill::run(family, *seed, Some(bug)));
+        checker.is_some_and(|checker| drill.checkers.contains(&checker))
+    };
+    let recorded = drill.recorded_seed(drill::RECORDED_SEEDS);
+    let mut seeds = recorded.into_iter().chain(0..500).filter(has_kind);
+    let seed = seeds.find(finds).expect("a seed finds the bug");
+    let report = drill::run(family, seed, None);
+    report.assert_ok();
+    assert_eq!(report.tally.events.get("lasting-fault-endured"), Some(&1));
+}
+
+#[test]
+fn b230_expiry_by_the_voters_clocks_is_found() {
+    look_under("lasting-wrong-clocks", Family::Cluster, Planted::B230);
+}
+
+#[test]
+fn b231_quorum_loss_that_stops_clients_is_found() {
+    look_under("lasting-quorum-loss", Family::Cluster, Planted::B231);
+}
+
+#[test]
+fn b232_probation_that_never_ends_is_found() {
+    look_under("lasting-pauses", Family::Cluster, Planted::B232);
+}
+
+#[test]
+fn b233_full_store_that_cannot_be_emptied_is_found() {
+    look_under("lasting-full-store", Family::Single, Planted::B233);
+}
+
+#[test]
+fn b234_proof_that_never_completes_is_found() {
+    look_under("lasting-store-errors", Family::Single, Planted::B234);
+}
+
 /// A tiered cluster without other faults survives the mistakes, and with the bug it fails an expected checker.
 fn check_mistakes(name: &str, bug: Planted, mistakes: &[OperatorFault]) {
     let scenario = Scenario::new("drill", name)
