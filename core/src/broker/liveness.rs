@@ -142,6 +142,10 @@ impl Broker {
                 .raft()
                 .suspect(self.now.instant, node)
                 .or(self.liveness.suspicion);
+            if self.liveness.watches_voters {
+                // The others may be stopping too.
+                (self.liveness).watch_voters(self.now.instant, &self.config, cluster);
+            }
             self.emit(Event::NodeDown { node });
         }
     }

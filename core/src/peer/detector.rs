@@ -139,15 +139,12 @@ impl FailureDetector {
         self.advance(now);
     }
 
-    /// Like [`Self::watch`], and forgets every verdict: a node in its hold-down may have restarted since.
+    /// Like [`Self::watch`], and dials every node again. One in its hold-down may have restarted since, and one that is stopping
+    /// keeps its connections but accepts no new one.
     pub(crate) fn watch_afresh(&mut self, now: Instant, targets: BTreeMap<NodeId, Target>) {
-        self.watches.retain(|_, watch| {
-            let is_connected = matches!(watch.state, State::Connected(_));
-            if !is_connected {
-                (self.outputs).extend(watch.connection().map(DetectorOutput::Close));
-            }
-            is_connected
-        });
+        for watch in std::mem::take(&mut self.watches).into_values() {
+            (self.outputs).extend(watch.connection().map(DetectorOutput::Close));
+        }
         self.watch(now, targets);
     }
 

@@ -101,9 +101,9 @@ impl Tiering {
         }
     }
 
-    /// A broker without a store must say so, since it backs up neither metadata nor offsets.
+    /// A broker without a store must say so, since it backs up neither metadata nor offsets. A controller needs none.
     pub(super) fn on_remote_log(&mut self, env: &Env<'_>) {
-        if env.cluster().image().remote.has_segments() {
+        if env.cluster().image().remote.has_segments() && env.cluster().broker_epoch().is_some() {
             self.next_tick.get_or_insert(env.io.now.instant);
         }
     }
