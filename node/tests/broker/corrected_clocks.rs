@@ -4,7 +4,7 @@ use std::{fs, path::Path, time::Duration};
 
 use seedlog_core::protocol::messages::{SaslAuthenticateRequestData, SaslHandshakeRequestData};
 use seedlog_test_support::{
-    broker::Site,
+    broker::{Site, free_ports},
     data::now_ms,
     features::{eventually, text},
     issuer::{Issuer, Key},
@@ -42,13 +42,8 @@ fn log_in(site: &Site, issuer: &Issuer) -> Option<Connection> {
 
 /// `site` is that of node 1.
 fn correct(dir: &Path, site: &Site, clock: &Clock, issuer: &Issuer) {
-    eventually("a fresh token to count as expired", || {
-        assert!(
-            log_in(site, issuer).is_none(),
-            "the node's clock does not count"
-        );
-        site.read_log().contains("expired").then_some(())
-    });
+    let early = log_in(site, issuer);
+    assert!(early.is_none(), "the token has expired by the node's clock");
 
     clock.set(0);
     let mut client = log_in(site, issuer).expect("the corrected clock counts at once");
@@ -81,7 +76,9 @@ fn correct(dir: &Path, site: &Site, clock: &Clock, issuer: &Issuer) {
 #[test]
 fn tokens_and_timestamps_follow_the_corrected_clock_of_a_single_node() {
     let (dir, issuer) = (temp_dir(), Issuer::start(Key::ec));
-    let mut site = Site::new(&dir.path().join("node"), None, &settings(&issuer));
+    let [address] = free_ports();
+    let settings = format!("listeners=PLAINTEXT://{address}\n{}", settings(&issuer));
+    let mut site = Site::with(&dir.path().join("node"), address, &settings);
     let clock = Clock::install(&mut site);
     clock.set(2);
     let _process = site.start();

@@ -13,10 +13,11 @@ use seedlog_test_support::{
     tiering::shell,
 };
 
-/// Docker sends SIGKILL after 10 s.
-const EXIT_MAX: Duration = Duration::from_secs(7);
+/// Docker sends SIGKILL after 10 s. A node that takes half of that has waited for an election that cannot happen.
+const EXIT_MAX: Duration = Duration::from_secs(5);
 
 #[test]
+#[ignore = "slow: .ci/long slow-tests"]
 fn nodes_that_stop_together_wait_for_no_successor() {
     let dir = temp_dir();
     let mut nodes = Node::voters(dir.path(), 3, &format!("{HTTP}min.insync.replicas=2"));

@@ -202,11 +202,13 @@ fn two_controllers_restart_with_wrong_clocks(hours: i64) {
 }
 
 #[test]
+#[ignore = "slow: .ci/long slow-tests"]
 fn records_outlast_two_controllers_whose_clocks_are_ahead() {
     two_controllers_restart_with_wrong_clocks(8);
 }
 
 #[test]
+#[ignore = "slow: .ci/long slow-tests"]
 fn writes_go_on_beside_two_controllers_whose_clocks_are_behind() {
     two_controllers_restart_with_wrong_clocks(-2);
 }

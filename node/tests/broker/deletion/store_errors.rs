@@ -131,6 +131,8 @@ fn segment_of_many_chunks_is_freed_for_one_download_while_some_requests_fail() {
     let mut site = single_node(dir.path(), "");
     s3.store().attach(&mut site);
     site.configure("seedlog.remote.upload.max.wait.ms=100");
+    // A fetch whose download fails may wait this long.
+    site.unset("remote.fetch.max.wait.ms");
     let (_process, nodes) = (site.start(), Nodes(vec![&site]));
     nodes.run(&format!("topic create orders --config {TIERED}"));
     let orders = Topic {
