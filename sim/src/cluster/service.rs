@@ -327,7 +327,10 @@ fn wrong_status(cluster: &Cluster) -> Option<String> {
 fn run_new_clients(cluster: &mut Cluster, targets: &[Target]) -> Step {
     let mut clients = std::mem::take(&mut cluster.disasters.lasting.auditors);
     let tenant = (cluster.plan.faults.iter()).find_map(|fault| match fault.planned.what {
-        Fault::Audit { audit, place } if audit == Audit::Tenant => Some(place),
+        Fault::Audit {
+            audit: Audit::Tenant,
+            place,
+        } => Some(place),
         _ => None,
     });
     clients.extend(tenant.and_then(|place| cluster.audit(Audit::Tenant, place, true)));

@@ -80,10 +80,11 @@ fn draw_kind(scenario: &Scenario, stream: &mut Stream) -> Option<Kind> {
 
 fn add(mut scenario: Scenario, kind: Kind, stream: &mut Stream) -> Scenario {
     scenario.plan.faults.retain(|fault| {
-        !matches!(fault.when, Trigger::Heal | Trigger::End)
-            && !is_any(&fault.what, BEYOND_KAFKA)
-            && !(kind == Kind::FullStore && is_any(&fault.what, NEED_PUTS))
-            && !(kind == Kind::FlakyStore && matches!(fault.what, Fault::SmallLimits { .. }))
+        let is_excluded = matches!(fault.when, Trigger::Heal | Trigger::End)
+            || is_any(&fault.what, BEYOND_KAFKA)
+            || kind == Kind::FullStore && is_any(&fault.what, NEED_PUTS)
+            || kind == Kind::FlakyStore && matches!(fault.what, Fault::SmallLimits { .. });
+        !is_excluded
     });
     // Nodes restart before and after it, and a store has objects by then.
     let midway = Trigger::At(stream.within(scenario.safety_ms / 4..=scenario.safety_ms * 2 / 3));
