@@ -394,6 +394,31 @@ fn stalled_sole_isr_member_is_fenced_once_a_former_member_is_back() {
     assert!(beat(&mut quorum, 3, (true, false)));
 }
 
+/// Cluster seed 0x13b.
+#[test]
+fn stalled_sole_isr_member_is_fenced_if_an_election_waits_for_its_log() {
+    let (mut quorum, epochs) = three(1);
+    for (id, epoch) in (1..).map(NodeId).zip(epochs) {
+        (quorum.controller).on_broker_failure(quorum.now, id, epoch, Evidence::Dead);
+        quorum.settle();
+    }
+    for id in 1..=3 {
+        assert_eq!(quorum.register(&registration_of(id, 20)).error_code, 0);
+    }
+    let epochs = [1, 2, 3].map(|id| quorum.join(id, 20));
+    let mut alone = creatable_topic("alone", -1, -1);
+    alone.assignments = vec![CreatableReplicaAssignment::default().with_broker_ids(vec![3])];
+    let request = CreateTopicsRequestData::default().with_topics(vec![alone]);
+    quorum.submit(10, ControllerRequest::CreateTopics(request));
+    quorum.commit();
+    assert_eq!(code(&quorum.replies.pop().unwrap().1), 0);
+    assert_eq!(quorum.partition(0).leader, NO_LEADER);
+
+    let mut request = heartbeat_of(3, epochs[2], quorum.end());
+    crate::protocol::health::report_stalled_disk(&mut request);
+    assert!(quorum.beat(&request).is_fenced);
+}
+
 #[test]
 fn election_stops_waiting_for_a_replica_that_registers_again() {
     let (mut quorum, epochs) = three(1);
