@@ -3,6 +3,7 @@
 use super::{ApiError, ErrorCode};
 use crate::{
     controller::{
+        Capability,
         image::{MetadataImage, PartitionImage},
         records::{PartitionV1, Record},
     },
@@ -73,6 +74,14 @@ pub(super) fn partition_record(
         .iter()
         .map(|id| default_directory(image, *id))
         .collect();
+    // The inactive replicas lack no committed record either. If only the leader counted, the loss of its disk would leave no
+    // log that can be elected.
+    let is_alone = isr.len() == 1 && image.supports(Capability::LogComparison);
+    let last_known_elr = replicas
+        .iter()
+        .copied()
+        .filter(|id| is_alone && *id != leader)
+        .collect();
     let record = PartitionV1 {
         topic_id,
         partition_id,
@@ -80,7 +89,7 @@ pub(super) fn partition_record(
         directories,
         isr,
         elr: Vec::new(),
-        last_known_elr: Vec::new(),
+        last_known_elr,
         removing_replicas: Vec::new(),
         adding_replicas: Vec::new(),
         leader,
