@@ -107,11 +107,13 @@ fn use_cluster(cluster: &mut Cluster, late: &[usize]) -> Step {
         let left = |prefix| on_disk(cluster, prefix).or_else(|| in_store(cluster, prefix));
         prefixes.iter().copied().find_map(left)
     })?;
-    run_new_clients(cluster, &targets)?;
+    run_audits(cluster)?;
     let status = "status names a lasting fault that needs an operator, and no other";
     eventually(cluster, status, 0, wrong_status)?;
     cluster.feed_client(producer.0, ClientInput::WindDown);
     await_clients(cluster, &[producer])?;
+    // A writer and a retention of a few segments can outrun a reader for ever, as on Kafka.
+    read_all(cluster, &targets)?;
     let mut writes = cluster.checkers.ghost().writes();
     match writes.find(|(_, write)| write.invoked >= began && write.acked.is_none()) {
         Some((id, write)) => Err(Unmet {
@@ -200,6 +202,8 @@ fn produce(cluster: &mut Cluster, number: u32, targets: &[Target], pause_ms: u64
 /// Writes a segment that takes many requests to upload and to read back.
 fn free_long_segment(cluster: &mut Cluster, target: &Target) -> Step {
     for (name, value) in [
+        // A topic that the run has recreated is not tiered yet.
+        ("remote.storage.enable", "true"),
         ("retention.ms", "-1"),
         ("retention.bytes", "-1"),
         ("local.retention.ms", "-2"),
@@ -324,7 +328,7 @@ fn wrong_status(cluster: &Cluster) -> Option<String> {
 }
 
 /// Runs the restricted user, and has a new consumer read all that is left.
-fn run_new_clients(cluster: &mut Cluster, targets: &[Target]) -> Step {
+fn run_audits(cluster: &mut Cluster) -> Step {
     let mut clients = std::mem::take(&mut cluster.disasters.lasting.auditors);
     let tenant = (cluster.plan.faults.iter()).find_map(|fault| match fault.planned.what {
         Fault::Audit {
@@ -334,6 +338,11 @@ fn run_new_clients(cluster: &mut Cluster, targets: &[Target]) -> Step {
         _ => None,
     });
     clients.extend(tenant.and_then(|place| cluster.audit(Audit::Tenant, place, true)));
+    await_clients(cluster, &clients)
+}
+
+fn read_all(cluster: &mut Cluster, targets: &[Target]) -> Step {
+    let mut clients = Vec::new();
     for target in targets {
         let stream = cluster.streams.numbered("reread", target.place.0 as u64);
         let reader = Drain::new(brokers(cluster), target.clone(), stream);
