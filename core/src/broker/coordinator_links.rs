@@ -80,6 +80,7 @@ impl CoordinatorLinks {
             }
             RequestBody::Produce(request) => (DEAD_LETTERS, encode_produce(version, request)),
             RequestBody::OffsetCommit(request) => (CLUSTER_LINKS, encode(version, request)),
+            RequestBody::ListGroups(request) => (CLUSTER_LINKS, encode(version, request)),
             RequestBody::ListPartitionReassignments(request) => {
                 (CLUSTER_LINKS, encode(version, request))
             }

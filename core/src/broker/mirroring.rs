@@ -43,8 +43,8 @@ pub fn on_dial_failed(broker: &mut Broker, connection: ConnectionId, reason: &st
 #[must_use]
 pub fn status(broker: &Broker, now: Now) -> Vec<LinkStatus> {
     let query = LinkQuery {
-        name: None,
         only_led: true,
+        ..LinkQuery::default()
     };
     let cluster = broker.cluster.as_deref();
     cluster.map_or_else(Vec::new, |it| {

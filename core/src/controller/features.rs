@@ -197,6 +197,12 @@ pub(crate) enum Capability {
     NewTopicConfigs,
     /// Links, mirror topics, and their marks in producer snapshots and committed offsets.
     ClusterLinks,
+    /// The topics and groups that a link leaves out.
+    LinkExclusions,
+    /// The progress of copies between a link's clusters after its cutover.
+    LinkCheckpoints,
+    /// A mirror that replaces an unused `_schemas`.
+    SchemasMirror,
 }
 
 impl Capability {
@@ -226,6 +232,9 @@ impl Capability {
             Self::SkippedOffsets => ("skipped remote offsets", METADATA_VERSION, 6),
             Self::NewTopicConfigs => ("the topic configs of Kafka 4.4", METADATA_VERSION, 6),
             Self::ClusterLinks => ("cluster links", METADATA_VERSION, 6),
+            Self::LinkExclusions => ("a link's exclusions", METADATA_VERSION, 7),
+            Self::LinkCheckpoints => ("a link's checkpoints", METADATA_VERSION, 7),
+            Self::SchemasMirror => ("mirrors of a registry's topic", METADATA_VERSION, 7),
             Self::StoreClaims => ("claims to the object store", METADATA_VERSION, 6),
             Self::ShareGroups => ("share groups", SHARE_VERSION, 1),
             Self::DeadLetters => ("dead-letter topics", SHARE_VERSION, 2),

@@ -188,6 +188,11 @@ pub(crate) trait Shard {
 
     fn replay_marker(&mut self, _marker: Marker) {}
 
+    /// Responds from the records so far, while the topic is a mirror. Its shard keeps loading until the cutover.
+    fn read_mirror(&self, request: &RequestBody, version: i16) -> ResponseBody {
+        Self::error_response(request, version, ErrorCode::CoordinatorNotAvailable)
+    }
+
     /// Starts timers and catches up with the metadata image.
     fn on_loaded(&mut self, context: &ShardContext<'_>, effects: &mut Effects<Self::Task>);
 

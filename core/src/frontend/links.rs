@@ -71,7 +71,7 @@ pub(super) fn command(
 /// Returns `None` if the command is for the controller.
 fn serve(
     services: &mut Services<'_>,
-    LinkCommand { name, action }: LinkCommand,
+    LinkCommand { name, action, .. }: LinkCommand,
 ) -> Result<Option<LinkReport>, ApiError> {
     let image = services.cluster.image();
     links::check(image, &name, &action)?;

@@ -1,17 +1,21 @@
 //! Checks the batches of a source, and fills the gaps between them.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 
 use crate::{
-    batch::{Batch, BatchHeader, BatchIter, ScanFaultKind},
+    batch::{Batch, BatchHeader, BatchIter, Marker, ScanFaultKind},
     controller::records::{MirrorPartitionV1, SourceEpochV1},
-    ids::Offset,
+    ids::{Epoch, Offset},
     planted::{Planted, PlantedSet},
     protocol::linking::FailureKind,
 };
 
 /// Leaves room for the records after a cutover.
 pub(super) const OFFSET_MAX: Offset = 1 << 62;
+/// As a source without leader epochs has it in its batches.
+pub(super) const UNKNOWN_EPOCH: Epoch = Epoch(-1);
 /// The most offsets of one batch, and so of one segment.
 const SPAN_MAX: Offset = i32::MAX as Offset;
 /// A gap takes one segment per filler.
@@ -40,8 +44,8 @@ pub(super) fn parse(records: &Bytes, high_watermark: Offset) -> Result<Vec<Batch
             }
         };
         let (header, base) = (view.header(), view.header().base_offset());
-        let after = header.next_offset().filter(|it| {
-            next <= base && base < *it && (0..=it - base).contains(&header.count().into())
+        let after = header.next_offset().filter(|after| {
+            next <= base && base < *after && (0..=after - base).contains(&header.count().into())
         });
         let after = after.ok_or(FailureKind::Corrupt)?;
         if after > high_watermark {
@@ -67,15 +71,16 @@ pub(super) fn is_compacted(header: BatchHeader<'_>) -> bool {
 
 /// Returns whether two batches with a common offset can be the same one, compacted or not.
 pub(super) fn agree(ours: BatchHeader<'_>, theirs: BatchHeader<'_>) -> bool {
-    let identity = |it: BatchHeader<'_>| {
+    let identity = |header: BatchHeader<'_>| {
         (
-            it.base_offset(),
-            it.last_offset(),
-            it.producer_id(),
-            it.base_sequence(),
+            header.base_offset(),
+            header.last_offset(),
+            header.producer_id(),
+            header.base_sequence(),
         )
     };
-    let is_rewritten = |it: BatchHeader<'_>| is_compacted(it) || it.delete_horizon().is_some();
+    let is_rewritten =
+        |header: BatchHeader<'_>| is_compacted(header) || header.delete_horizon().is_some();
     ours.count() == 0
         || theirs.count() == 0
         || identity(ours) == identity(theirs)
@@ -89,7 +94,7 @@ pub(super) fn continue_at(
     planted: PlantedSet,
 ) -> Result<Vec<Batch>, FailureKind> {
     let (mut touching, mut next) = (Vec::with_capacity(batches.len()), end);
-    for mut batch in batches.into_iter().filter(|it| end_of(it) > end) {
+    for mut batch in batches.into_iter().filter(|batch| end_of(batch) > end) {
         let (base, after) = (batch.header().base_offset(), end_of(&batch));
         if base < next {
             // The source may have replaced our last records with one filler.
@@ -117,13 +122,52 @@ pub(super) fn continue_at(
     Ok(touching)
 }
 
+/// Returns whether [`bridge`] can span a gap that cuts off so many open transactions.
+pub(super) fn can_bridge(gap: &Range<Offset>, transactions: usize) -> bool {
+    let length = gap.end - gap.start;
+    length <= GAP_MAX && usize::try_from(length).is_ok_and(|length| length >= transactions)
+}
+
+/// Returns batches for offsets that the source has deleted: the given markers, and then fillers.
+pub(super) fn bridge(gap: &Range<Offset>, markers: &[Marker], now_ms: i64) -> Vec<Batch> {
+    assert!(
+        can_bridge(gap, markers.len()),
+        "each marker needs an offset"
+    );
+    let (mut batches, mut next) = (Vec::new(), gap.start);
+    for marker in markers {
+        let mut batch = marker.to_batch(now_ms);
+        let is_assigned = batch.assign(next, Epoch(0));
+        assert!(is_assigned, "the offset is below OFFSET_MAX");
+        batches.push(batch);
+        next += 1;
+    }
+    // A filler keeps nothing of its template.
+    let template = Marker {
+        producer_id: 0,
+        producer_epoch: 0,
+        coordinator_epoch: 0,
+        is_commit: false,
+    }
+    .to_batch(now_ms);
+    while next < gap.end {
+        let to = gap.end.min(next + SPAN_MAX);
+        batches.push(Batch::filler(template.header(), next..to).expect("the span fits a batch"));
+        next = to;
+    }
+    batches
+}
+
 /// Returns how many batches are in the epochs that the committed table gives them.
 pub(super) fn count_listed(record: &MirrorPartitionV1, batches: &[Batch]) -> usize {
     let is_listed = |batch: &&Batch| {
-        let entry = record.epochs.iter().rfind(|it| it.from < end_of(batch));
-        entry.is_some_and(|it| {
-            it.from <= batch.header().base_offset()
-                && it.epoch == batch.header().partition_leader_epoch()
+        let entry = record
+            .epochs
+            .iter()
+            .rfind(|entry| entry.from < end_of(batch));
+        entry.is_some_and(|entry| {
+            entry.from <= batch.header().base_offset()
+                && entry.epoch == batch.header().partition_leader_epoch()
         })
     };
     batches.iter().take_while(is_listed).count()
@@ -132,32 +176,40 @@ pub(super) fn count_listed(record: &MirrorPartitionV1, batches: &[Batch]) -> usi
 /// Replaces the table's entries from `end` on with the first epochs of the batches that start there.
 pub(super) fn list_epochs(epochs: &mut Vec<SourceEpochV1>, end: Offset, batches: &[Batch]) {
     const NEW_MAX: usize = MirrorPartitionV1::EPOCHS_MAX / 4;
-    epochs.retain(|it| it.from < end);
-    let epoch_of = |it: &Batch| it.header().partition_leader_epoch();
+    epochs.retain(|entry| entry.from < end);
+    let epoch_of = |batch: &Batch| batch.header().partition_leader_epoch();
     for run in batches
-        .chunk_by(|a, b| epoch_of(a) == epoch_of(b))
+        .chunk_by(|one, next| epoch_of(one) == epoch_of(next))
         .take(NEW_MAX)
     {
         let (epoch, from) = (epoch_of(&run[0]), run[0].header().base_offset());
-        let first = run.iter().find(|it| it.header().count() > 0);
+        let first = run.iter().find(|batch| batch.header().count() > 0);
         let base = first.map_or_else(
             || end_of(&run[run.len() - 1]),
-            |it| it.header().base_offset(),
+            |batch| batch.header().base_offset(),
         );
-        if epochs.last().is_none_or(|it| it.epoch != epoch) {
+        if epochs.last().is_none_or(|entry| entry.epoch != epoch) {
             epochs.push(SourceEpochV1 { epoch, from, base });
         }
     }
     epochs.drain(..epochs.len().saturating_sub(MirrorPartitionV1::EPOCHS_MAX));
 }
 
+/// Replaces the table's entries from `from` on with one for offsets that the mirror never saw.
+pub(super) fn list_unknown_epoch(epochs: &mut Vec<SourceEpochV1>, from: Offset) {
+    epochs.retain(|entry| entry.from < from);
+    epochs.push(SourceEpochV1 {
+        epoch: UNKNOWN_EPOCH,
+        from,
+        base: from,
+    });
+    epochs.drain(..epochs.len().saturating_sub(MirrorPartitionV1::EPOCHS_MAX));
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        batch::{BatchBuilder, Compression, NewRecord},
-        ids::Epoch,
-    };
+    use crate::batch::{BatchBuilder, Compression, NewRecord};
 
     fn batch(base: Offset, epoch: i32, value: &str) -> Batch {
         let mut builder = BatchBuilder::new(Compression::None);
@@ -200,6 +252,26 @@ mod tests {
                 base: 1 << 32
             }
         );
+    }
+
+    #[test]
+    fn bridge_ends_each_open_transaction_and_covers_its_gap() {
+        let marker = |producer_id| Marker {
+            producer_id,
+            producer_epoch: 0,
+            coordinator_epoch: 0,
+            is_commit: false,
+        };
+        let batches = bridge(&(10..1 << 32), &[marker(7), marker(8)], 0);
+        let mut next = 10;
+        for batch in &batches {
+            assert_eq!(batch.header().base_offset(), next);
+            next = end_of(batch);
+        }
+        assert_eq!(next, 1 << 32);
+        let producers = Vec::from_iter(batches.iter().map(|batch| batch.header().producer_id()));
+        assert_eq!(producers, [7, 8, -1, -1]);
+        assert!(!can_bridge(&(10..11), 2));
     }
 
     #[test]

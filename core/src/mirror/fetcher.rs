@@ -1,18 +1,25 @@
 //! Batches the requests of one link's [`Feed`]s, with one in flight per source broker.
+//!
+//! | a source broker is | until |
+//! | --- | --- |
+//! | idle | a feed that it leads needs a request, and the rate limit and the memory allow it |
+//! | busy | its response arrives, or its connection ends |
+//! | throttled | the time that its response or the link's rate limit has named |
 
 use std::collections::BTreeMap;
 
 use super::{
     Host,
-    feed::{Feed, Need, Route, Stage},
-    requests::{self, EARLIEST, LATEST},
+    feed::{Feed, Fetched, Need, Retention, Route, Stage},
+    requests::{self, EARLIEST, LATEST, ListedOffsets},
 };
 use crate::{
     client::source::{Reach, SourceClient, SourceResponse},
-    controller::decide::mirrors::Proposal,
+    controller::{decide::mirrors::Proposal, records::LinkV1},
     ids::{NodeId, Uuid},
     protocol::{
-        ApiKey,
+        ApiKey, RequestBody, ResponseBody,
+        linking::{LinkQuery, LinkReport},
         source_fetch::{SourceFetch, TOPIC_ID_SINCE},
     },
     replication::SlotId,
@@ -23,20 +30,32 @@ const LONG_POLL_MS: i32 = 500;
 const SHORT_POLL_MS: i32 = 10;
 const RESPONSE_BYTES_MAX: usize = 8 << 20;
 const THROTTLE_MS_MAX: i32 = 60_000;
+/// How often to ask the syncer for the age of the group offsets, while a feed holds a deletion back.
+const OFFSETS_POLL_MS: u64 = 1_000;
 
 #[derive(Debug)]
 struct InFlight {
+    node: NodeId,
     ticket: u64,
     stage: Stage,
     slots: Vec<SlotId>,
 }
 
+#[derive(Clone, Copy, Debug)]
+struct FeedNeed {
+    slot: SlotId,
+    need: Need,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Fetcher {
-    pub(super) feeds: BTreeMap<SlotId, Feed>,
+    feeds: BTreeMap<SlotId, Feed>,
     in_flight: BTreeMap<NodeId, InFlight>,
     throttled: BTreeMap<NodeId, Instant>,
     last_stages: BTreeMap<NodeId, Stage>,
+    /// The call to the syncer that is in flight, and when the last one was sent.
+    offsets_call: Option<u64>,
+    offsets_asked_at: Instant,
 }
 
 impl Fetcher {
@@ -45,38 +64,31 @@ impl Fetcher {
         &mut self,
         host: &Host<'_, '_>,
         link: Uuid,
-        mut client: Option<&mut SourceClient>,
+        client: Option<&mut SourceClient>,
     ) {
         let (mut old, partitions) = (std::mem::take(&mut self.feeds), host.replicas.partitions());
         for topic in host.image().links.topics_of(link) {
             let Some(name) = partitions.topic_name(topic.topic_id) else {
                 continue;
             };
-            let retention_ms = host
-                .env
-                .cluster()
-                .topic_config(name.as_str())
-                .delete_retention_ms;
-            for slot in topic
-                .partitions()
-                .filter_map(|(_, index)| partitions.slot(name.as_str(), index))
-            {
-                if let Some(partition) = partitions
-                    .get(slot)
-                    .filter(|it| it.assignment().leader == Some(it.assignment().local))
+            let retention = Retention::of(host, name.as_str());
+            for (_, index) in topic.partitions() {
+                if let Some(slot) = partitions.slot(name.as_str(), index)
+                    && let Some(partition) = partitions.get(slot)
+                    && partition.assignment().leader == Some(partition.assignment().local)
                 {
                     let mut feed = old
                         .remove(&slot)
                         .unwrap_or_else(|| Feed::new(slot, partition, topic.source_id));
-                    feed.progress.delete_retention_ms = retention_ms;
+                    feed.set_retention(retention);
                     self.feeds.insert(slot, feed);
                 }
             }
         }
-        for feed in old.values() {
-            client
-                .iter_mut()
-                .for_each(|it| it.untrack(&feed.name.topic));
+        if let Some(client) = client {
+            for feed in old.values() {
+                client.untrack(&feed.name().topic);
+            }
         }
     }
 
@@ -89,43 +101,27 @@ impl Fetcher {
     pub(super) fn run(
         &mut self,
         host: &mut Host<'_, '_>,
+        link: &LinkV1,
         client: Option<&mut SourceClient>,
     ) -> Option<Instant> {
         let now = host.now();
         let Some(client) = client else {
-            self.feeds
-                .values_mut()
-                .for_each(|feed| _ = feed.review(host));
+            for feed in self.feeds.values_mut() {
+                feed.review(host);
+            }
             return None;
         };
         while let Some((ticket, response)) = client.poll_response(now) {
-            let ended = self
-                .in_flight
-                .extract_if(.., |_, it| it.ticket == ticket)
-                .next();
-            if let Some((node, request)) = ended {
-                self.on_response(host, client, (node, &request), response.as_ref());
+            let mut requests = self.in_flight.values();
+            let node = requests
+                .find(|request| request.ticket == ticket)
+                .map(|request| request.node);
+            if let Some(request) = node.and_then(|node| self.in_flight.remove(&node)) {
+                self.on_response(host, client, &request, response.as_ref());
             }
         }
         self.throttled.retain(|_, until| *until > now);
-        let (mut needs, mut unwritten) = (BTreeMap::<NodeId, Vec<(SlotId, Need)>>::new(), 0);
-        for (slot, feed) in &mut self.feeds {
-            if feed.review(host)
-                && let Some((node, epoch)) = feed.locate(host, client)
-            {
-                unwritten += feed.unwritten_bytes(host);
-                match client.reach(now, node) {
-                    Reach::Ready(connection) => needs
-                        .entry(node)
-                        .or_default()
-                        .push((*slot, feed.need(host, Route { epoch, connection }))),
-                    Reach::Connecting => feed.disconnect(),
-                    Reach::Down => {
-                        feed.back_off(host, format!("source broker {node}: {}", client.error()))
-                    }
-                }
-            }
-        }
+        let (needs, unwritten) = self.gather_needs(host, client);
         // Half of the memory is for responses on their way, and half for those that wait for the disk.
         let share = host.shared.memory_bytes / 2;
         let bytes_max = if unwritten > share {
@@ -135,41 +131,123 @@ impl Fetcher {
         };
         // Under a rate limit, the broker that has waited longest goes first.
         let mut needs = Vec::from_iter(needs);
-        needs.sort_by_cached_key(|(_, it)| {
-            it.iter()
-                .map(|(slot, _)| self.feeds[slot].progress.served_at)
-                .max()
+        needs.sort_by_cached_key(|(_, needs)| {
+            let feeds = needs.iter().map(|need| &self.feeds[&need.slot]);
+            feeds.map(Feed::served_at).max()
         });
         for (node, needs) in needs {
             if !self.in_flight.contains_key(&node) && !self.throttled.contains_key(&node) {
                 self.send(host, client, node, &needs, bytes_max);
             }
         }
+        self.maybe_ask_for_offsets(host, link);
         self.throttled.values().copied().min()
+    }
+
+    /// Takes the syncer's response. Returns whether the call was this fetcher's.
+    pub(super) fn on_call(
+        &mut self,
+        link: &LinkV1,
+        call: u64,
+        response: Option<&ResponseBody>,
+    ) -> bool {
+        if self.offsets_call.take_if(|own| *own == call).is_none() {
+            return false;
+        }
+        if let Some(ResponseBody::ListPartitionReassignments(response)) = response
+            && let Some(report) = LinkReport::from_fields(&response._unknown_tagged_fields)
+            && let Some(sync) = report.links.first().and_then(|status| status.sync)
+            && let Some(age_ms) = sync.offsets_age_ms
+            // A reading from before a command may lack a partition that has resumed since.
+            && sync.offsets_version.is_none_or(|version| version == link.version)
+        {
+            for feed in self.feeds.values_mut() {
+                feed.on_offsets_stored(self.offsets_asked_at, age_ms);
+            }
+        }
+        true
     }
 
     pub(super) fn proposals(&mut self, now: Instant) -> impl Iterator<Item = Proposal> {
         self.feeds
             .values_mut()
-            .filter_map(move |it| it.poll_proposal(now))
+            .filter_map(move |feed| feed.poll_proposal(now))
+    }
+
+    pub(super) fn feed_mut(&mut self, slot: SlotId) -> Option<&mut Feed> {
+        self.feeds.get_mut(&slot)
+    }
+
+    pub(super) fn feed(&self, slot: SlotId) -> Option<&Feed> {
+        self.feeds.get(&slot)
+    }
+
+    pub(super) fn feeds(&self) -> impl ExactSizeIterator<Item = &Feed> {
+        self.feeds.values()
+    }
+
+    /// Returns what the feeds need from each source broker, and the size of the responses that wait for the disk.
+    fn gather_needs(
+        &mut self,
+        host: &mut Host<'_, '_>,
+        client: &mut SourceClient,
+    ) -> (BTreeMap<NodeId, Vec<FeedNeed>>, usize) {
+        let (mut needs, mut unwritten) = (BTreeMap::<NodeId, Vec<FeedNeed>>::new(), 0);
+        for (&slot, feed) in &mut self.feeds {
+            if feed.review(host)
+                && let Some((node, epoch)) = feed.locate(host, client)
+            {
+                unwritten += feed.unwritten_bytes(host);
+                match client.reach(host.now(), node) {
+                    Reach::Ready(connection) => {
+                        let need = feed.need(host, Route { epoch, connection });
+                        needs.entry(node).or_default().push(FeedNeed { slot, need });
+                    }
+                    Reach::Connecting => feed.disconnect(),
+                    Reach::Down => {
+                        feed.back_off(host, format!("source broker {node}: {}", client.error()))
+                    }
+                }
+            }
+        }
+        (needs, unwritten)
+    }
+
+    fn maybe_ask_for_offsets(&mut self, host: &mut Host<'_, '_>, link: &LinkV1) {
+        let pause_ms = host.shared.sync_interval_ms.min(OFFSETS_POLL_MS);
+        if self.offsets_call.is_none()
+            && self.offsets_asked_at.plus_millis(pause_ms) <= host.now()
+            && self.feeds().any(Feed::holds_deletion)
+            && let Some(syncer) = host.image().link_syncer()
+        {
+            let query = LinkQuery {
+                name: Some(link.name.clone()),
+                only_led: true,
+                is_brief: true,
+                ..LinkQuery::default()
+            };
+            let request = RequestBody::ListPartitionReassignments(query.to_request());
+            self.offsets_call = Some(host.shared.call(syncer, 0, request));
+            self.offsets_asked_at = host.now();
+        }
     }
 
     /// Returns the kind of the next request to a broker, and its partitions.
-    fn choose(&self, node: NodeId, needs: &[(SlotId, Need)]) -> Option<(Stage, Vec<SlotId>)> {
-        let ready = needs.iter().filter_map(|(slot, need)| match need {
-            Need::Request(stage) => Some((*slot, Stage::Comparing.min(*stage))),
+    fn choose(&self, node: NodeId, needs: &[FeedNeed]) -> Option<(Stage, Vec<SlotId>)> {
+        // One Fetch serves both the feeds that compare and those that copy.
+        let ready = needs.iter().filter_map(|feed| match feed.need {
+            Need::Request(stage) => Some((feed.slot, Stage::Comparing.min(stage))),
             Need::Soon | Need::Nothing => None,
         });
         // The stages take turns, so partitions that keep starting over hold up no other.
         let last = self.last_stages.get(&node).copied();
-        let stage = ready
-            .clone()
-            .map(|(_, it)| it)
-            .min_by_key(|it| (Some(*it) <= last, *it))?;
-        let mut slots = Vec::from_iter(ready.filter(|(_, it)| *it == stage).map(|(slot, _)| slot));
+        let stages = ready.clone().map(|(_, stage)| stage);
+        let chosen = stages.min_by_key(|stage| (Some(*stage) <= last, *stage))?;
+        let mut slots =
+            Vec::from_iter(ready.filter_map(|(slot, stage)| (stage == chosen).then_some(slot)));
         // A broker fills its response in the order of the request.
-        slots.sort_by_key(|slot| self.feeds[slot].progress.served_at);
-        Some((stage, slots))
+        slots.sort_by_key(|slot| self.feeds[slot].served_at());
+        Some((chosen, slots))
     }
 
     fn send(
@@ -177,29 +255,31 @@ impl Fetcher {
         host: &mut Host<'_, '_>,
         client: &mut SourceClient,
         node: NodeId,
-        needs: &[(SlotId, Need)],
+        needs: &[FeedNeed],
         bytes_max: usize,
     ) {
         let Some((stage, slots)) = self.choose(node, needs) else {
             return;
         };
-        let (feeds, now) = (
-            Vec::from_iter(slots.iter().map(|slot| &self.feeds[slot])),
-            host.now(),
-        );
-        let named = feeds.iter().map(|it| (&it.name, it.source_epoch()));
+        let now = host.now();
+        let feeds = Vec::from_iter(slots.iter().map(|slot| &self.feeds[slot]));
         let ticket = match stage {
-            Stage::Start => client.send(now, node, i16::MAX, |_| {
-                requests::list_offsets(named, EARLIEST)
-            }),
-            Stage::End => client.send(now, node, i16::MAX, |_| {
-                requests::list_offsets(named, LATEST)
-            }),
+            Stage::New | Stage::Reading(_) => unreachable!("these stages need no request"),
+            Stage::Start | Stage::End => {
+                let named = feeds.iter().map(|feed| (feed.name(), feed.source_epoch()));
+                let timestamp = if stage == Stage::End {
+                    LATEST
+                } else {
+                    EARLIEST
+                };
+                let request = requests::list_offsets(named, timestamp);
+                client.send(now, node, i16::MAX, |_| request)
+            }
             Stage::Epoch => {
                 client.send(now, node, i16::MAX, |_| requests::epoch_ends(host, &feeds))
             }
-            _ if bytes_max == 0 => return,
-            _ => {
+            Stage::Comparing | Stage::Fetching if bytes_max == 0 => return,
+            Stage::Comparing | Stage::Fetching => {
                 let bytes = match host.shared.credit(now) {
                     Ok(credit) => credit.clamp(1, bytes_max),
                     Err(until) => {
@@ -207,14 +287,15 @@ impl Fetcher {
                         return;
                     }
                 };
-                let is_partial =
-                    needs.iter().filter(|(_, it)| *it != Need::Nothing).count() > slots.len();
+                // A long poll would hold up the feeds that are about to need another request.
+                let active = needs.iter().filter(|feed| feed.need != Need::Nothing);
+                let is_partial = active.count() > slots.len();
                 let wait_ms = if is_partial {
                     SHORT_POLL_MS
                 } else {
                     LONG_POLL_MS
                 };
-                let has_ids = feeds.iter().all(|it| it.source_id != Uuid::ZERO);
+                let has_ids = feeds.iter().all(|feed| feed.source_id() != Uuid::ZERO);
                 let version_max = if has_ids {
                     i16::MAX
                 } else {
@@ -225,99 +306,111 @@ impl Fetcher {
                 })
             }
         };
-        for slot in &slots {
+        self.last_stages
+            .retain(|node, _| client.cluster().brokers.contains_key(node));
+        self.last_stages.insert(node, stage);
+        self.on_sent(host, client, ticket, &slots);
+        if let Some(ticket) = ticket {
+            let request = InFlight {
+                node,
+                ticket,
+                stage,
+                slots,
+            };
+            let earlier = self.in_flight.insert(node, request);
+            assert!(earlier.is_none(), "one request per source broker");
+        }
+    }
+
+    fn on_sent(
+        &mut self,
+        host: &Host<'_, '_>,
+        client: &SourceClient,
+        ticket: Option<u64>,
+        slots: &[SlotId],
+    ) {
+        for slot in slots {
             let feed = self.feeds.get_mut(slot).expect("it has a need");
             match ticket {
                 Some(ticket) => feed.on_sent(host, ticket),
                 None => feed.back_off(host, client.error().to_owned()),
             }
         }
-        self.last_stages
-            .retain(|node, _| client.cluster().brokers.contains_key(node));
-        self.last_stages.insert(node, stage);
-        self.in_flight.extend(ticket.map(|ticket| {
-            (
-                node,
-                InFlight {
-                    ticket,
-                    stage,
-                    slots,
-                },
-            )
-        }));
     }
 
     fn on_response(
         &mut self,
         host: &mut Host<'_, '_>,
         client: &mut SourceClient,
-        (node, request): (NodeId, &InFlight),
+        request: &InFlight,
         response: Option<&SourceResponse>,
     ) {
-        let (offsets, fetch) = match request.stage {
-            Stage::Start | Stage::End => (response.and_then(requests::listed_offsets), None),
-            Stage::Epoch => (response.and_then(requests::ended_epochs), None),
-            _ => (
-                None,
-                response.and_then(|it| SourceFetch::decode(it.version, &it.frame)),
-            ),
-        };
-        let partitions = || {
-            fetch
-                .iter()
-                .flat_map(|it| &it.partitions)
-                .filter(|it| it.topic.0.len() <= requests::NAME_BYTES_MAX)
-        };
-        let bytes: usize = partitions().map(|it| it.records.len()).sum();
+        let node = request.node;
+        let (offsets, fetch) = decode(request.stage, response);
+        let partitions = fetch.iter().flat_map(|fetch| &fetch.partitions);
+        let partitions = partitions.filter(|row| row.topic.0.len() <= requests::NAME_BYTES_MAX);
+        let bytes: usize = partitions.clone().map(|row| row.records.len()).sum();
         host.shared.charge(host.env.io.now.instant, bytes);
-        let throttle_ms = fetch
-            .as_ref()
-            .map_or(0, |it| it.throttle_ms.clamp(0, THROTTLE_MS_MAX));
-        self.throttled.insert(
-            node,
-            host.now().plus_millis(throttle_ms.unsigned_abs().into()),
+        let throttle_ms = fetch.as_ref().map_or(0, |fetch| fetch.throttle_ms);
+        let throttle_ms = throttle_ms.clamp(0, THROTTLE_MS_MAX).unsigned_abs();
+        self.throttled
+            .insert(node, host.now().plus_millis(throttle_ms.into()));
+        let rows = BTreeMap::from_iter(
+            partitions.map(|row| ((row.topic.0.as_str(), row.topic.1, row.index), row)),
         );
-        let records = BTreeMap::from_iter(
-            partitions().map(|it| ((it.topic.0.as_str(), it.topic.1, it.index), it)),
-        );
-        let by_id = response.is_some_and(|it| it.version >= TOPIC_ID_SINCE);
+        let is_by_id = response.is_some_and(|response| response.version >= TOPIC_ID_SINCE);
         for slot in &request.slots {
-            let Some((sent_ms, feed)) = self
-                .feeds
-                .get_mut(slot)
-                .and_then(|it| Some((it.accept(host, request.ticket)?, it)))
-            else {
+            let Some(feed) = self.feeds.get_mut(slot) else {
                 continue;
             };
-            let name = feed.name.clone();
-            let key = if by_id {
-                ("", feed.source_id, name.partition)
+            let Some(sent_ms) = feed.accept(host, request.ticket) else {
+                continue;
+            };
+            let name = feed.name().clone();
+            let key = if is_by_id {
+                ("", feed.source_id(), name.partition)
             } else {
                 (name.topic.as_str(), Uuid::ZERO, name.partition)
             };
-            match (
-                records.get(&key),
-                offsets.as_ref().and_then(|it| it.get(&name)),
-            ) {
-                (Some(fetched), _) if fetched.error == 0 => {
-                    feed.on_fetched(host, fetched, sent_ms, bytes == 0 && throttle_ms == 0)
+            match (rows.get(&key), offsets.get(&name)) {
+                (Some(row), _) if row.error == 0 => {
+                    let fetched = Fetched {
+                        row,
+                        sent_ms,
+                        had_room: bytes == 0 && throttle_ms == 0,
+                    };
+                    feed.on_fetched(host, &fetched);
                 }
-                (Some(fetched), _) => feed.on_error(host, fetched.error),
-                (_, Some(Ok(offset))) => feed.on_offset(
-                    host,
-                    *offset,
-                    client.supports(node, ApiKey::OffsetForLeaderEpoch),
-                ),
-                (_, Some(Err(code))) => feed.on_error(host, *code),
+                (Some(row), _) => feed.on_error(host, row.error),
+                (None, Some(Ok(offset))) => {
+                    let serves_epochs = client.supports(node, ApiKey::OffsetForLeaderEpoch);
+                    feed.on_offset(host, *offset, serves_epochs);
+                }
+                (None, Some(Err(code))) => feed.on_error(host, *code),
                 // A throttled response has no partitions.
-                (None, None) if throttle_ms > 0 => {}
+                (None, None) if throttle_ms > 0 => feed.on_throttled(node),
                 (None, None) => {
                     feed.back_off(host, format!("source broker {node}: no valid response"))
                 }
             }
+            // It has started over, perhaps because the leader has moved.
             if feed.is_new() {
                 client.forget_leader(&name);
             }
         }
     }
+}
+
+/// A lost or malformed response has no offsets and is no fetch.
+fn decode(stage: Stage, response: Option<&SourceResponse>) -> (ListedOffsets, Option<SourceFetch>) {
+    let offsets = match (stage, response) {
+        (_, None) => None,
+        (Stage::Start | Stage::End, Some(response)) => requests::listed_offsets(response),
+        (Stage::Epoch, Some(response)) => requests::ended_epochs(response),
+        (_, Some(response)) => {
+            let fetch = SourceFetch::decode(response.version, &response.frame);
+            return (ListedOffsets::new(), fetch);
+        }
+    };
+    (offsets.unwrap_or_default(), None)
 }

@@ -1,17 +1,29 @@
 //! This broker's part in one link: its fetcher, its syncer or preview, and a connection pool for each.
+//!
+//! | part | exists while |
+//! | --- | --- |
+//! | fetcher's client | the link runs, its source's cluster id is pinned, and this broker leads a partition that follows it |
+//! | syncer, with its client | the link runs, and this broker is the active one with the lowest id |
+//! | preview, with the syncer's client | a client keeps asking for it |
 
-use std::collections::BTreeSet;
-
-use super::{Host, fetcher::Fetcher, survey::Survey, syncer::Syncer};
+use super::{
+    Host,
+    fetcher::Fetcher,
+    survey::{KnownGroups, Survey},
+    syncer::Syncer,
+};
 use crate::{
     boundary::Output,
     client::{Address, ClientConfig, ClientInput, ClientOutput, source::SourceClient},
     controller::{
-        decide::mirrors::{LinkChange, Proposal},
-        records::LinkV1,
+        decide::mirrors::Proposal,
+        image::MetadataImage,
+        records::{LinkExclusionsV1, LinkV1},
     },
     ids::ConnectionId,
-    protocol::linking::Preview,
+    log::{FetchSlice, ReadId},
+    protocol::{ResponseBody, linking::Preview},
+    replication::SlotId,
     storage::Frame,
     time::Instant,
 };
@@ -21,44 +33,52 @@ const TICK_MS: u64 = 200;
 /// A run of the fetcher visits every feed, so with many feeds it rests between runs.
 const FEEDS_PER_MS: usize = 100;
 const SURVEY_TIMEOUT_MS: u64 = 10_000;
+/// A preview ends this long after its client last asked for it.
+const PREVIEW_MS: u64 = 3_000;
 /// Bounds the records of one request to the controller.
 const PROPOSED_MAX: usize = 1_000;
 
 /// A preview, which has no metadata.
 #[derive(Debug)]
-pub(super) struct Trial {
-    pub(super) expires: Instant,
-    pub(super) result: Option<Preview>,
+struct Trial {
+    exclusions: LinkExclusionsV1,
+    expires: Instant,
     survey: Option<Survey>,
+    result: Option<Preview>,
+}
+
+/// What a connection pool is for.
+#[derive(Clone, Copy, Debug)]
+enum Purpose {
+    Fetch,
+    Survey,
 }
 
 #[derive(Debug)]
 pub(super) struct RunningLink {
-    pub(super) record: LinkV1,
-    pub(super) fetcher: Fetcher,
-    pub(super) syncer: Option<Syncer>,
-    pub(super) trial: Option<Trial>,
+    record: LinkV1,
+    fetcher: Fetcher,
+    syncer: Option<Syncer>,
+    trial: Option<Trial>,
     /// A long poll would hold up the syncer's requests, so each has its own client.
-    pub(super) fetch_client: Option<SourceClient>,
+    fetch_client: Option<SourceClient>,
     sync_client: Option<SourceClient>,
-    pub(super) is_fetch_due: bool,
-    pub(super) is_sync_due: bool,
+    is_fetch_due: bool,
+    is_sync_due: bool,
+    /// Something has run since the last look for proposals found none.
     may_propose: bool,
+    /// The end of the fetcher's rest.
     fetch_at: Instant,
-    pub(super) deadline: Option<Instant>,
+    deadline: Option<Instant>,
 }
 
 impl RunningLink {
-    pub(super) fn new(record: LinkV1, trial_expires: Option<Instant>) -> Self {
+    pub(super) fn new(record: LinkV1) -> Self {
         Self {
             record,
             fetcher: Fetcher::default(),
             syncer: None,
-            trial: trial_expires.map(|expires| Trial {
-                expires,
-                result: None,
-                survey: None,
-            }),
+            trial: None,
             fetch_client: None,
             sync_client: None,
             is_fetch_due: true,
@@ -69,7 +89,21 @@ impl RunningLink {
         }
     }
 
+    pub(super) fn preview(now: Instant, record: LinkV1, exclusions: LinkExclusionsV1) -> Self {
+        let trial = Trial {
+            exclusions,
+            expires: now.plus_millis(PREVIEW_MS),
+            survey: None,
+            result: None,
+        };
+        Self {
+            trial: Some(trial),
+            ..Self::new(record)
+        }
+    }
+
     pub(super) fn reconcile(&mut self, host: &mut Host<'_, '_>, record: &LinkV1) {
+        assert!(self.trial.is_none(), "a preview has no metadata record");
         // The addresses that one source has advertised must never get the credentials for another.
         if (&record.source, &record.cluster_id) != (&self.record.source, &self.record.cluster_id) {
             self.disconnect(host);
@@ -81,20 +115,20 @@ impl RunningLink {
         self.fetcher
             .reconcile(host, record.id, self.fetch_client.as_mut());
         let image = host.image();
-        if !record.is_paused
-            && record.cluster_id.is_some()
-            && self.fetcher.feeds.values().any(|it| it.is_following(image))
-        {
+        let has_work = self.fetcher.feeds().any(|feed| feed.is_following(image));
+        if !record.is_paused && record.cluster_id.is_some() && has_work {
             self.fetch_client
-                .get_or_insert_with(|| connect(host, record, true));
+                .get_or_insert_with(|| connect(host, record, Purpose::Fetch));
         } else {
             close(host, self.fetch_client.take());
             self.fetcher.disconnect();
         }
-        if !record.is_paused && image.link_syncer() == Some(host.env.cluster().node_id()) {
+        if !record.is_paused && image.link_syncer() == Some(host.node_id()) {
             self.sync_client
-                .get_or_insert_with(|| connect(host, record, false));
-            self.syncer.get_or_insert_default().on_metadata(image);
+                .get_or_insert_with(|| connect(host, record, Purpose::Survey));
+            self.syncer
+                .get_or_insert_with(|| Syncer::new(host.now()))
+                .on_metadata(image);
         } else {
             close(host, self.sync_client.take());
             self.syncer = None;
@@ -108,29 +142,65 @@ impl RunningLink {
         self.fetcher.disconnect();
     }
 
-    /// Returns the client that has a connection, and schedules its user.
-    pub(super) fn client_of(&mut self, connection: ConnectionId) -> Option<&mut SourceClient> {
-        let clients = [
-            (&mut self.fetch_client, &mut self.is_fetch_due),
-            (&mut self.sync_client, &mut self.is_sync_due),
-        ];
-        clients.into_iter().find_map(|(client, is_due)| {
-            client
-                .as_mut()
-                .filter(|it| it.owns(connection))
-                .inspect(|_| *is_due = true)
-        })
+    /// Returns a preview's result, after which it ends. Until then, each call keeps it alive.
+    pub(super) fn poll_preview(&mut self, now: Instant) -> Option<Preview> {
+        let trial = self.trial.as_mut()?;
+        let lasts_ms = if trial.result.is_some() {
+            0
+        } else {
+            PREVIEW_MS
+        };
+        trial.expires = now.plus_millis(lasts_ms);
+        trial.result.clone()
     }
 
-    pub(super) fn owns(&self, connection: ConnectionId) -> bool {
-        self.fetch_client
-            .iter()
-            .chain(&self.sync_client)
-            .any(|it| it.owns(connection))
+    /// Returns the client that has a connection, and schedules its user.
+    pub(super) fn client_of(&mut self, connection: ConnectionId) -> Option<&mut SourceClient> {
+        let owns = |client: &&mut SourceClient| client.owns(connection);
+        if let Some(client) = self.fetch_client.as_mut().filter(owns) {
+            self.is_fetch_due = true;
+            return Some(client);
+        }
+        let client = self.sync_client.as_mut().filter(owns)?;
+        self.is_sync_due = true;
+        Some(client)
+    }
+
+    pub(super) fn on_partition_change(&mut self, slot: SlotId) {
+        self.is_fetch_due |= self.fetch_client.is_some()
+            && self
+                .fetcher
+                .feed(slot)
+                .is_some_and(|feed| feed.is_waiting());
+    }
+
+    pub(super) fn on_read(
+        &mut self,
+        now: Instant,
+        slot: SlotId,
+        id: ReadId,
+        slice: Option<&FetchSlice>,
+    ) {
+        if let Some(feed) = self.fetcher.feed_mut(slot) {
+            feed.on_read(now, id, slice);
+            self.is_fetch_due = true;
+        }
+    }
+
+    /// Takes the response of a broker of this cluster. It may be for another link.
+    pub(super) fn on_response(&mut self, call: u64, response: Option<&ResponseBody>) {
+        self.is_fetch_due |= self.fetcher.on_call(&self.record, call, response);
+        if let Some(syncer) = &mut self.syncer {
+            syncer.on_response(call, response);
+        }
+        if let Some(survey) = self.trial.as_mut().and_then(|trial| trial.survey.as_mut()) {
+            survey.on_call(call, response);
+        }
+        self.is_sync_due = true;
     }
 
     pub(super) fn on_timeout(&mut self, now: Instant) {
-        if self.deadline.take_if(|at| *at <= now).is_some() {
+        if self.deadline.take_if(|deadline| *deadline <= now).is_some() {
             (self.is_fetch_due, self.is_sync_due) = (true, true);
             for client in self.fetch_client.iter_mut().chain(&mut self.sync_client) {
                 client.handle(now, ClientInput::Timeout);
@@ -148,13 +218,13 @@ impl RunningLink {
             return false;
         }
         let mut deadline = self.deadline.unwrap_or_else(|| now.plus_millis(TICK_MS));
+        let feeds = self.fetcher.feeds().len();
         if std::mem::take(&mut self.is_fetch_due) {
-            self.fetch_at = now.plus_millis((self.fetcher.feeds.len() / FEEDS_PER_MS) as u64);
-            deadline = deadline.min(
-                self.fetcher
-                    .run(host, self.fetch_client.as_mut())
-                    .unwrap_or(deadline),
-            );
+            self.fetch_at = now.plus_millis((feeds / FEEDS_PER_MS) as u64);
+            let unthrottled_at = self
+                .fetcher
+                .run(host, &self.record, self.fetch_client.as_mut());
+            deadline = deadline.min(unthrottled_at.unwrap_or(deadline));
         }
         if std::mem::take(&mut self.is_sync_due) {
             self.sync(host);
@@ -164,26 +234,9 @@ impl RunningLink {
             drain(host, client);
             deadline = deadline.min(client.deadline(now).unwrap_or(deadline));
         }
-        self.deadline =
-            Some(deadline).filter(|_| self.sync_client.is_some() || !self.fetcher.feeds.is_empty());
+        self.deadline = (self.sync_client.is_some() || feeds > 0).then_some(deadline);
         self.may_propose = true;
         true
-    }
-
-    fn sync(&mut self, host: &mut Host<'_, '_>) {
-        if let Some(trial) = &mut self.trial {
-            let client = self
-                .sync_client
-                .get_or_insert_with(|| connect(host, &self.record, false));
-            let survey = trial
-                .survey
-                .get_or_insert_with(|| Survey::new(host, client, BTreeSet::new(), true));
-            if trial.result.is_none() && survey.run(host, &self.record, client) {
-                trial.result = Some(survey.preview());
-            }
-        } else if let Some((syncer, client)) = self.syncer.as_mut().zip(self.sync_client.as_mut()) {
-            syncer.run(host, &self.record, client);
-        }
     }
 
     pub(super) fn take_proposals(&mut self, now: Instant) -> Vec<Proposal> {
@@ -191,29 +244,76 @@ impl RunningLink {
             return Vec::new();
         }
         let mut proposals = Vec::from_iter(self.fetcher.proposals(now).take(PROPOSED_MAX));
-        if let Some(Syncer { changes, .. }) = &mut self.syncer {
-            let mut records = 0;
-            let fits = |change: &&LinkChange| {
-                let had_room = records < PROPOSED_MAX;
-                if let LinkChange::Topic(it) = change {
-                    records += it.epochs.len() + it.configs.len();
-                }
-                had_room
-            };
-            let count = changes.iter().take_while(fits).count();
-            proposals.extend(
-                changes
-                    .drain(..count)
-                    .map(|it| Proposal::Link(self.record.id, self.record.version, it)),
-            );
+        if let Some(syncer) = &mut self.syncer {
+            let LinkV1 { id, version, .. } = self.record;
+            let changes = syncer.take_changes(PROPOSED_MAX);
+            proposals.extend(changes.map(|change| Proposal::Link(id, version, change)));
         }
         self.may_propose = !proposals.is_empty();
         proposals
     }
+
+    pub(super) const fn record(&self) -> &LinkV1 {
+        &self.record
+    }
+
+    pub(super) const fn fetcher(&self) -> &Fetcher {
+        &self.fetcher
+    }
+
+    pub(super) const fn syncer(&self) -> Option<&Syncer> {
+        self.syncer.as_ref()
+    }
+
+    pub(super) const fn fetch_client(&self) -> Option<&SourceClient> {
+        self.fetch_client.as_ref()
+    }
+
+    pub(super) const fn deadline(&self) -> Option<Instant> {
+        self.deadline
+    }
+
+    pub(super) const fn is_preview(&self) -> bool {
+        self.trial.is_some()
+    }
+
+    pub(super) fn is_preview_of(&self, record: &LinkV1, exclusions: &LinkExclusionsV1) -> bool {
+        let trial = self.trial.as_ref();
+        self.record == *record && trial.is_some_and(|trial| trial.exclusions == *exclusions)
+    }
+
+    pub(super) fn has_ended(&self, now: Instant, image: &MetadataImage) -> bool {
+        match &self.trial {
+            Some(trial) => trial.expires <= now,
+            None => image.links.get(self.record.id).is_none(),
+        }
+    }
+
+    pub(super) fn owns(&self, connection: ConnectionId) -> bool {
+        let mut clients = self.fetch_client.iter().chain(&self.sync_client);
+        clients.any(|client| client.owns(connection))
+    }
+
+    fn sync(&mut self, host: &mut Host<'_, '_>) {
+        if let Some(trial) = &mut self.trial {
+            let client = self
+                .sync_client
+                .get_or_insert_with(|| connect(host, &self.record, Purpose::Survey));
+            let survey = trial.survey.get_or_insert_with(|| {
+                let exclusions = trial.exclusions.clone();
+                Survey::new(host, client, exclusions, KnownGroups::none()).into_preview()
+            });
+            if trial.result.is_none() && survey.run(host, &self.record, client) {
+                trial.result = Some(survey.preview());
+            }
+        } else if let Some((syncer, client)) = self.syncer.as_mut().zip(self.sync_client.as_mut()) {
+            syncer.run(host, &self.record, client);
+        }
+    }
 }
 
 /// A link with a file bootstraps from an empty host, which the driver replaces with one of the file's servers.
-fn connect(host: &mut Host<'_, '_>, link: &LinkV1, fetches: bool) -> SourceClient {
+fn connect(host: &mut Host<'_, '_>, link: &LinkV1, purpose: Purpose) -> SourceClient {
     let bootstrap = match link.source.as_str() {
         "" => vec![Address::new("", 0)],
         source => Address::parse_list(source).unwrap_or_default(),
@@ -224,23 +324,18 @@ fn connect(host: &mut Host<'_, '_>, link: &LinkV1, fetches: bool) -> SourceClien
         host.random() as u64,
     );
     config.metadata_max_age_ms = host.shared.sync_interval_ms;
-    if fetches {
-        // Followers can fetch any batch that a request could have brought.
-        let limit = host
-            .env
-            .cluster()
-            .layers()
-            .broker_number("socket.request.max.bytes");
-        config.response_bytes_max = limit
-            .and_then(|it| it.try_into().ok())
-            .unwrap_or(0)
-            .max(ClientConfig::CONTROL_BYTES_MAX);
-    } else {
-        (config.response_bytes_max, config.request_timeout_ms) =
-            (ClientConfig::CONTROL_BYTES_MAX, SURVEY_TIMEOUT_MS);
+    config.response_bytes_max = ClientConfig::CONTROL_BYTES_MAX;
+    match purpose {
+        Purpose::Fetch => {
+            // Followers can fetch any batch that a request could have brought.
+            let layers = host.env.cluster().layers();
+            let limit = layers.broker_number("socket.request.max.bytes");
+            let limit = limit.and_then(|bytes| bytes.try_into().ok()).unwrap_or(0);
+            config.response_bytes_max = config.response_bytes_max.max(limit);
+        }
+        Purpose::Survey => config.request_timeout_ms = SURVEY_TIMEOUT_MS,
     }
-    host.shared.clients += 1;
-    SourceClient::new(config, host.shared.clients, link.cluster_id.clone())
+    SourceClient::new(config, host.shared.next_client(), link.cluster_id.clone())
 }
 
 fn close(host: &mut Host<'_, '_>, client: Option<SourceClient>) {

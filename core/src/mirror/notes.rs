@@ -2,30 +2,36 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::PartitionKey;
 use crate::{
     controller::image::MetadataImage,
-    ids::Uuid,
     protocol::linking::{Note, NoteKind},
 };
 
+/// A source chooses the names in the notes, so both their number and their length have a limit.
 const PER_KIND_MAX: usize = 200;
-const TEXT_BYTES_MAX: usize = 600;
+const TEXT_BYTES_MAX: usize = 1_000;
 
-/// The texts of each kind, and how many more there were.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Notes(BTreeMap<NoteKind, (BTreeSet<String>, usize)>);
+pub(super) struct Notes(BTreeMap<NoteKind, Texts>);
+
+#[derive(Clone, Debug, Default)]
+struct Texts {
+    shown: BTreeSet<String>,
+    omitted: usize,
+}
 
 impl Notes {
     pub(super) fn add(&mut self, kind: NoteKind, mut text: String) {
-        let (texts, more) = self.0.entry(kind).or_default();
-        if texts.len() < PER_KIND_MAX {
-            if let Some((end, _)) = text.char_indices().find(|(at, _)| *at >= TEXT_BYTES_MAX) {
-                text.truncate(end);
-                text.shrink_to_fit();
-            }
-            texts.insert(text);
-        } else {
-            *more += 1;
+        let texts = self.0.entry(kind).or_default();
+        if text.len() > TEXT_BYTES_MAX {
+            text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));
+            text.shrink_to_fit();
+        }
+        if texts.shown.len() < PER_KIND_MAX {
+            texts.shown.insert(text);
+        } else if !texts.shown.contains(&text) {
+            texts.omitted += 1;
         }
     }
 
@@ -34,7 +40,7 @@ impl Notes {
         &mut self,
         kind: NoteKind,
         image: &MetadataImage,
-        (topic_id, index): (Uuid, i32),
+        (topic_id, index): PartitionKey,
         rest: &str,
     ) {
         if let Some(topic) = image.topic_by_id(topic_id) {
@@ -42,15 +48,17 @@ impl Notes {
         }
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     pub(super) fn list(&self) -> Vec<Note> {
-        let all = self.0.iter().flat_map(|(&kind, (texts, more))| {
-            let rest = (*more > 0).then(|| format!("{more} more of this kind are not shown"));
-            texts
-                .iter()
-                .cloned()
-                .chain(rest)
-                .map(move |text| Note { kind, text })
-        });
-        all.collect()
+        let mut notes = Vec::new();
+        for (&kind, Texts { shown, omitted }) in &self.0 {
+            let rest = (*omitted > 0).then(|| format!("{omitted} more of this kind are not shown"));
+            let texts = shown.iter().cloned().chain(rest);
+            notes.extend(texts.map(|text| Note { kind, text }));
+        }
+        notes
     }
 }

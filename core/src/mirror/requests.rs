@@ -25,7 +25,7 @@ const CONSUMER: i32 = -1;
 const PARTITION_BYTES_MAX: i32 = 4 << 20;
 
 /// An offset or an error code for each partition.
-type Offsets = BTreeMap<TopicPartition, Result<Offset, i16>>;
+pub(super) type ListedOffsets = BTreeMap<TopicPartition, Result<Offset, i16>>;
 
 fn by_topic<'a, T>(
     rows: impl Iterator<Item = (&'a TopicPartition, T)>,
@@ -67,12 +67,12 @@ pub(super) fn list_offsets<'a>(
 pub(super) fn epoch_ends(host: &Host<'_, '_>, feeds: &[&Feed]) -> OffsetForLeaderEpochRequestData {
     let rows = feeds.iter().map(|feed| {
         let row = OffsetForLeaderPartition {
-            partition: feed.name.partition,
+            partition: feed.name().partition,
             current_leader_epoch: feed.source_epoch().0,
-            leader_epoch: feed.last_epoch(host).map_or(-1, |it| it.0),
+            leader_epoch: feed.last_epoch(host).map_or(-1, |epoch| epoch.0),
             ..Default::default()
         };
-        (&feed.name, row)
+        (feed.name(), row)
     });
     let topics = by_topic(rows).map(|(topic, partitions)| OffsetForLeaderTopic {
         topic,
@@ -94,17 +94,17 @@ pub(super) fn fetch(
     bytes: usize,
 ) -> FetchRequestData {
     let partition = |feed: &&Feed| FetchPartition {
-        partition: feed.name.partition,
+        partition: feed.name().partition,
         current_leader_epoch: feed.source_epoch().0,
         fetch_offset: feed.fetch_offset(host),
         partition_max_bytes: PARTITION_BYTES_MAX,
         ..Default::default()
     };
     let topics = feeds
-        .chunk_by(|a, b| a.name.topic == b.name.topic)
+        .chunk_by(|one, next| one.name().topic == next.name().topic)
         .map(|run| FetchTopic {
-            topic: text(run[0].name.topic.as_str()),
-            topic_id: run[0].source_id.into(),
+            topic: text(run[0].name().topic.as_str()),
+            topic_id: run[0].source_id().into(),
             partitions: run.iter().map(partition).collect(),
             ..Default::default()
         });
@@ -119,12 +119,34 @@ pub(super) fn fetch(
     }
 }
 
-fn results(topic: &KafkaString, rows: impl Iterator<Item = (i32, i16, Offset)>) -> Offsets {
+/// Asks for one batch, which a broker sends whole if it is the first in the response.
+pub(super) fn fetch_one(name: &TopicPartition, offset: Offset) -> FetchRequestData {
+    let partition = FetchPartition {
+        partition: name.partition,
+        current_leader_epoch: -1,
+        fetch_offset: offset,
+        partition_max_bytes: 1,
+        ..Default::default()
+    };
+    FetchRequestData {
+        replica_id: CONSUMER,
+        max_bytes: 1,
+        session_epoch: -1,
+        topics: vec![FetchTopic {
+            topic: text(name.topic.as_str()),
+            partitions: vec![partition],
+            ..Default::default()
+        }],
+        ..Default::default()
+    }
+}
+
+fn results(topic: &KafkaString, rows: impl Iterator<Item = (i32, i16, Offset)>) -> ListedOffsets {
     if topic.len() > NAME_BYTES_MAX {
-        return Offsets::new();
+        return ListedOffsets::new();
     }
     let topic = TopicName::new(topic.as_str());
-    Offsets::from_iter(rows.map(|(partition, code, offset)| {
+    ListedOffsets::from_iter(rows.map(|(partition, code, offset)| {
         (
             TopicPartition {
                 topic: topic.clone(),
@@ -135,7 +157,7 @@ fn results(topic: &KafkaString, rows: impl Iterator<Item = (i32, i16, Offset)>) 
     }))
 }
 
-pub(super) fn listed_offsets(response: &SourceResponse) -> Option<Offsets> {
+pub(super) fn listed_offsets(response: &SourceResponse) -> Option<ListedOffsets> {
     let topics = response.decode::<ListOffsetsRequestData>()?.topics;
     let rows = topics.iter().flat_map(|topic| {
         results(
@@ -143,13 +165,13 @@ pub(super) fn listed_offsets(response: &SourceResponse) -> Option<Offsets> {
             topic
                 .partitions
                 .iter()
-                .map(|it| (it.partition_index, it.error_code, it.offset)),
+                .map(|row| (row.partition_index, row.error_code, row.offset)),
         )
     });
     Some(rows.collect())
 }
 
-pub(super) fn ended_epochs(response: &SourceResponse) -> Option<Offsets> {
+pub(super) fn ended_epochs(response: &SourceResponse) -> Option<ListedOffsets> {
     let topics = response.decode::<OffsetForLeaderEpochRequestData>()?.topics;
     let rows = topics.iter().flat_map(|topic| {
         results(
@@ -157,7 +179,7 @@ pub(super) fn ended_epochs(response: &SourceResponse) -> Option<Offsets> {
             topic
                 .partitions
                 .iter()
-                .map(|it| (it.partition, it.error_code, it.end_offset)),
+                .map(|row| (row.partition, row.error_code, row.end_offset)),
         )
     });
     Some(rows.collect())

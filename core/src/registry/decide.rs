@@ -66,6 +66,7 @@ pub(crate) fn decide(store: &Store, command: Command, planted: PlantedSet) -> De
             mode,
             force,
         } => return set_mode(store, store.subject(&subject), mode, force),
+        Command::Vacate { is_dry_run } => return vacate(store, is_dry_run),
     };
     Ok((Vec::new(), reply))
 }
@@ -329,6 +330,14 @@ fn set_mode(store: &Store, subject: Subject, mode: Option<Mode>, force: bool) ->
         vec![Record::Mode(subject.name.clone(), mode)],
         Reply::Subject(subject),
     ))
+}
+
+fn vacate(store: &Store, is_dry_run: bool) -> Decision {
+    if !store.is_unused() {
+        return Err(Code::NotPermitted.because("The registry here has schemas or settings."));
+    }
+    let read_only = (!is_dry_run).then(|| Record::Mode(String::new(), Some(Mode::Readonly)));
+    Ok((Vec::from_iter(read_only), Reply::Numbers(Vec::new())))
 }
 
 /// A subject's setting can be removed only if it is set.

@@ -260,6 +260,13 @@ impl Store {
         self.has_barrier
     }
 
+    /// Returns whether no id was ever issued, and nothing is set but the global mode.
+    pub(super) fn is_unused(&self) -> bool {
+        let mut settings = self.settings.iter();
+        self.max_id() == 0
+            && settings.all(|(subject, own)| subject.is_empty() && own.config.is_none())
+    }
+
     pub(crate) fn bytes(&self) -> usize {
         self.bytes + ENTRY_BYTES * self.schemas.len()
     }

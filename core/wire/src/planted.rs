@@ -201,6 +201,11 @@ planted! {
     B232 HICCUP_RENEWS_PROBATION "Any short pause of a follower on probation keeps it out of the ISR for another full period.",
     B233 DELETION_NEEDS_PUT "No object is deleted while the store rejects every PUT.",
     B234 FAILED_READ_RESTARTS_PROOF "One failed GET restarts the proof of a whole remote segment.",
+    B235 MIRROR_PURGES_AT_ONCE "A mirror deletes what its source has deleted before the group offsets here have passed it.",
+    B236 PROMOTION_IGNORES_MEMBERS "A promotion completes while a group still has members at the source.",
+    B237 PROMOTION_IGNORES_LOCAL_COMMITS "A promotion completes although a group has other offsets here than at the source.",
+    B238 PROMOTION_OUTLIVES_DEADLINE "A promotion goes on after its deadline, unless its command cancels it.",
+    B239 STALE_OFFSETS_ARE_GREEN "A link needs no attention, however old its group offsets are.",
 }
 
 /// The bugs switched on in one broker, and the cap on its internal limits.

@@ -1,4 +1,14 @@
 //! An operator's commands for cluster links.
+//!
+//! | a topic's phase | on | becomes |
+//! | --- | --- | --- |
+//! | mirroring | promote; resync | promoting; resyncing |
+//! | promoting | the syncer finds the source drained | promoted, or failed over if the link excludes it |
+//! | promoting | resume, its deadline, or a new controller | mirroring |
+//! | resyncing | the syncer finds the source's topic; resume | a new topic; mirroring |
+//! | any of these | failover | failed over |
+//!
+//! A command for the whole link gives the link the same phase, and new topics take the link's.
 
 use std::collections::BTreeSet;
 
@@ -11,12 +21,12 @@ use crate::{
     controller::{
         Capability,
         image::MetadataImage,
-        records::{LinkV1, MirrorTopicV1, Record, RemoveLinkV1},
+        records::{LinkCheckpointV1, LinkV1, MirrorTopicV1, Record, RemoveLinkV1},
     },
     ids::Uuid,
     protocol::{
         ErrorCode,
-        linking::{Failure, FailureKind, LinkAction, LinkCommand, LinkSpec, Phase},
+        linking::{Checkpoint, Failure, FailureKind, LinkAction, LinkSpec, Phase},
     },
 };
 
@@ -29,31 +39,27 @@ pub(crate) fn command(
     image: &MetadataImage,
     context: &DecisionContext<'_>,
     rng: &mut dyn Rng,
-    LinkCommand { name, action }: LinkCommand,
+    name: &str,
+    action: LinkAction,
 ) -> Result<Vec<Vec<Record>>, ApiError> {
-    check(image, &name, &action)?;
-    let mut link = match (image.links.all().find(|it| it.name == name), &action) {
-        (Some(link), _) => link.clone(),
-        (None, LinkAction::Create(spec)) if image.links.all().count() < LINKS_MAX => {
-            return Ok(vec![vec![
-                LinkV1::new(random_id(rng), &name, spec.clone()).into(),
-            ]]);
-        }
-        (None, LinkAction::Create(_)) => {
-            return Err(invalid(format!("A cluster has at most {LINKS_MAX} links.")));
-        }
-        (None, _) => return Err(invalid(format!("There is no link '{name}'."))),
+    check(image, name, &action)?;
+    let Some(mut link) = image.links.all().find(|link| link.name == name).cloned() else {
+        return create(image, rng, name, action).map(|records| vec![records]);
     };
-    let mut groups = Vec::new();
+    let (mut groups, mut with_link) = (Vec::new(), Vec::new());
     match action {
-        LinkAction::Create(spec) if spec == link.spec() && link.phase == Phase::Mirroring => {
-            return Ok(groups);
-        }
+        LinkAction::Create(spec) if is_unchanged(image, &link, &spec) => return Ok(groups),
         LinkAction::Create(_) | LinkAction::Preview(_) => {
             return Err(invalid(format!("Link '{name}' already exists.")));
         }
         LinkAction::Alter(spec) => {
-            (link.source, link.topics, link.groups) = (spec.source, spec.topics, spec.groups)
+            with_link.extend(change_exclusions(image, link.id, &spec));
+            (link.source, link.topics, link.groups) = (spec.source, spec.topics, spec.groups);
+        }
+        LinkAction::AcceptSkipped => groups = accept_skipped(image, &link),
+        // Checkpoints come every few seconds, and outdate no proposal.
+        LinkAction::Checkpoint(update) => {
+            return store_checkpoints(image, &link, update.checkpoints);
         }
         LinkAction::Pause => link.is_paused = true,
         LinkAction::Resume => groups = resume(image, &mut link),
@@ -81,8 +87,124 @@ pub(crate) fn command(
         LinkAction::Resync(topics) => groups = resync(image, &mut link, &topics)?,
     }
     link.version = link.version.wrapping_add(1);
-    groups.push(vec![link.into()]);
+    with_link.push(link.into());
+    groups.push(with_link);
     Ok(groups)
+}
+
+/// Cancels the promotions for which `has_ended` holds. It gets a link's id, and a topic's unless it is asked about the link itself.
+pub(crate) fn cancel_promotions(
+    image: &MetadataImage,
+    has_ended: &dyn Fn(Uuid, Option<Uuid>) -> bool,
+) -> Vec<Vec<Record>> {
+    let mut groups = Vec::new();
+    for link in image.links.all() {
+        let (mut link, before) = (link.clone(), groups.len());
+        for topic in image.links.topics_of(link.id) {
+            if topic.phase == Phase::Promoting && has_ended(link.id, Some(topic.topic_id)) {
+                groups.push(with_phase(topic, Phase::Mirroring));
+            }
+        }
+        if link.phase == Phase::Promoting && has_ended(link.id, None) {
+            link.phase = Phase::Mirroring;
+        } else if groups.len() == before {
+            continue;
+        }
+        link.version = link.version.wrapping_add(1);
+        groups.push(vec![link.into()]);
+    }
+    groups
+}
+
+fn create(
+    image: &MetadataImage,
+    rng: &mut dyn Rng,
+    name: &str,
+    action: LinkAction,
+) -> Result<Vec<Record>, ApiError> {
+    let LinkAction::Create(spec) = action else {
+        return Err(invalid(format!("There is no link '{name}'.")));
+    };
+    if image.links.all().count() >= LINKS_MAX {
+        return Err(invalid(format!("A cluster has at most {LINKS_MAX} links.")));
+    }
+    let id = random_id(rng);
+    let exclusions = change_exclusions(image, id, &spec);
+    let mut records = vec![LinkV1::new(id, name, spec).into()];
+    records.extend(exclusions);
+    Ok(records)
+}
+
+fn is_unchanged(image: &MetadataImage, link: &LinkV1, spec: &LinkSpec) -> bool {
+    link.phase == Phase::Mirroring
+        && (&link.source, &link.topics, &link.groups) == (&spec.source, &spec.topics, &spec.groups)
+        && change_exclusions(image, link.id, spec).is_none()
+}
+
+fn change_exclusions(image: &MetadataImage, link_id: Uuid, spec: &LinkSpec) -> Option<Record> {
+    let old = image.links.exclusions(link_id);
+    let new = old.with(spec);
+    (new != old).then(|| new.into())
+}
+
+fn accept_skipped(image: &MetadataImage, link: &LinkV1) -> Vec<Vec<Record>> {
+    let mut groups = Vec::new();
+    for key in image
+        .links
+        .topics_of(link.id)
+        .flat_map(MirrorTopicV1::partitions)
+    {
+        let mut partition = image.links.partition(key).into_owned();
+        if partition.skipped.take().is_some() {
+            partition.version = partition.version.wrapping_add(1);
+            groups.push(vec![partition.into()]);
+        }
+    }
+    groups
+}
+
+fn store_checkpoints(
+    image: &MetadataImage,
+    link: &LinkV1,
+    checkpoints: Vec<Checkpoint>,
+) -> Result<Vec<Vec<Record>>, ApiError> {
+    let mut groups = Vec::new();
+    for checkpoint in checkpoints {
+        require(image, Capability::LinkCheckpoints)?;
+        let Checkpoint {
+            topic_id,
+            partition,
+            state,
+            pairs,
+        } = checkpoint;
+        let is_ascending = pairs
+            .windows(2)
+            .all(|two| two[0].here <= two[1].here && two[0].source <= two[1].source);
+        if !is_ascending || !(1..=Checkpoint::PAIRS_MAX).contains(&pairs.len()) {
+            return Err(invalid(format!(
+                "A checkpoint has 1 to {} ascending pairs of offsets.",
+                Checkpoint::PAIRS_MAX
+            )));
+        }
+        if image.partition_at((topic_id, partition)).is_none() {
+            return Err(invalid("A topic was deleted during the copy."));
+        }
+        let record = LinkCheckpointV1 {
+            link_id: link.id,
+            topic_id,
+            partition_id: partition,
+            state,
+            pairs,
+        };
+        groups.push(vec![record.into()]);
+    }
+    Ok(groups)
+}
+
+fn require(image: &MetadataImage, capability: Capability) -> Result<(), ApiError> {
+    image
+        .require(capability)
+        .map_err(|text| ApiError::new(ErrorCode::UnsupportedVersion, text))
 }
 
 /// Checks the parts of a command that do not depend on existing links. The name becomes that of a file.
@@ -91,27 +213,28 @@ pub(crate) fn check(
     name: &str,
     action: &LinkAction,
 ) -> Result<(), ApiError> {
-    image
-        .require(Capability::ClusterLinks)
-        .map_err(|text| ApiError::new(ErrorCode::UnsupportedVersion, text))?;
+    require(image, Capability::ClusterLinks)?;
     if name.len() > NAME_BYTES_MAX || invalid_topic_name(name).is_some() {
         return Err(invalid(format!(
             "A link's name has up to {NAME_BYTES_MAX} ASCII letters, digits, '.', '_' and '-'."
         )));
     }
-    if let LinkAction::Create(spec) | LinkAction::Alter(spec) | LinkAction::Preview(spec) = action
-        && let LinkSpec {
-            source,
-            topics,
-            groups,
-        } = spec
-        && [source, topics, groups]
-            .iter()
-            .any(|it| it.len() > SETTING_BYTES_MAX)
+    let (LinkAction::Create(spec) | LinkAction::Alter(spec) | LinkAction::Preview(spec)) = action
+    else {
+        return Ok(());
+    };
+    let mut exclusions = spec.exclude_topics.iter().chain(&spec.exclude_groups);
+    let settings = [&spec.source, &spec.topics, &spec.groups].into_iter();
+    if settings
+        .chain(exclusions.clone())
+        .any(|setting| setting.len() > SETTING_BYTES_MAX)
     {
         return Err(invalid(format!(
             "A link's setting has at most {SETTING_BYTES_MAX} bytes."
         )));
+    }
+    if exclusions.any(|regex| !regex.is_empty()) {
+        require(image, Capability::LinkExclusions)?;
     }
     Ok(())
 }
@@ -234,7 +357,7 @@ fn resume(image: &MetadataImage, link: &mut LinkV1) -> Vec<Vec<Record>> {
             if is_unidentified {
                 partition.failure.get_or_insert(Failure {
                     kind: FailureKind::TopicRecreated,
-                    offset: partition.complete.0,
+                    offset: partition.complete.offset,
                 });
             }
             groups.extend((retried.is_some() || is_unidentified).then(|| vec![partition.into()]));

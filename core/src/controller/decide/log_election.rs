@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use super::election::Proposal;
 use crate::{
     controller::{
-        image::{BrokerImage, MetadataImage, NO_LEADER},
+        image::{BrokerImage, CutoverPoint, MetadataImage, NO_LEADER},
         log_report::LogReport,
         messages::from_wire_uuid,
         records::Record,
@@ -130,7 +130,8 @@ pub(super) fn compare(proposal: &Proposal<'_>, key: (Uuid, i32)) -> Comparison {
         (_, []) => {}
     }
     let unclean_epoch = image.leader_recovery(key).unclean_epoch;
-    let Some((replica, is_proven)) = best(&reports, &holders, unclean_epoch) else {
+    let cutover = image.links.cutover_point(key);
+    let Some((replica, is_proven)) = best(&reports, &holders, unclean_epoch, cutover) else {
         return Comparison::NoLiveReplica;
     };
     // Only a forced quorum leaves an unclean epoch without a leader. Its holders are all survivors, in sync or not.
@@ -149,6 +150,7 @@ fn best(
     reports: &[(NodeId, &LogReport)],
     holders: &[NodeId],
     unclean_epoch: Epoch,
+    cutover: Option<CutoverPoint>,
 ) -> Option<(NodeId, bool)> {
     let rank = |id: &NodeId, log: &LogReport| {
         // An unclean election may have discarded earlier committed records.
@@ -167,10 +169,16 @@ fn best(
         let contained = || reports.iter().filter(|(_, other)| log.contains(other));
         let held = || contained().filter(|(id, _)| holders.contains(id));
         let durable = held().filter(|(_, other)| other.is_durable).count();
+        // A former mirror's uncommitted tail would move the cutover offset that the operator was told.
+        let passes_cutover = cutover.is_some_and(|cutover| {
+            let epoch = log.epoch_before(cutover.offset + 1);
+            log.end > cutover.offset && epoch.is_some_and(|epoch| epoch < cutover.epoch)
+        });
         // The latest epoch comes late: a snapshot can revive an uncommitted tail that outranks committed records.
         (
             has_committed && durable >= DURABLE_REPORTS_MIN,
             has_committed,
+            !passes_cutover,
             contained().count() == reports.len(),
             held().next().is_some(),
             log.latest_epoch(),
@@ -191,7 +199,7 @@ mod tests {
     fn winner(logs: &[LogReport], holders: &[i32], unclean_epoch: i32) -> (i32, bool) {
         let reports: Vec<_> = (1..).map(NodeId).zip(logs).collect();
         let holders: Vec<_> = holders.iter().copied().map(NodeId).collect();
-        let (replica, is_proven) = best(&reports, &holders, Epoch(unclean_epoch)).unwrap();
+        let (replica, is_proven) = best(&reports, &holders, Epoch(unclean_epoch), None).unwrap();
         (replica.0, is_proven)
     }
 
@@ -231,6 +239,26 @@ mod tests {
         let retained = committed(log(&[(1, 0)], 365), 365);
         let holder = log(&[(1, 0), (4, 42)], 2_255);
         assert_eq!(winner(&[retained, holder], &[2], -1).0, 2);
+    }
+
+    #[test]
+    fn uncommitted_tail_of_a_former_mirror_does_not_move_its_cutover() {
+        let cutover = CutoverPoint {
+            epoch: Epoch(2),
+            offset: 50,
+        };
+        let holder = log(&[(1, 0)], 50);
+        for (other, expected) in [
+            (log(&[(1, 0)], 90), 1),
+            (committed(log(&[(1, 0)], 90), 90), 2),
+            (log(&[(1, 0), (2, 50)], 90), 2),
+            // Retention has passed the cutover.
+            (log(&[(2, 60)], 90), 2),
+        ] {
+            let reports = [(NodeId(1), &holder), (NodeId(2), &other)];
+            let (replica, _) = best(&reports, &[NodeId(1)], Epoch(-1), Some(cutover)).unwrap();
+            assert_eq!(replica.0, expected, "{other:?}");
+        }
     }
 
     #[test]

@@ -27,6 +27,7 @@ use crate::{
         messages::{CreatableTopicConfig, CreatePartitionsTopic, CreateTopicsRequestData},
         text,
     },
+    registry,
 };
 
 /// The topic configs that follow the source. Each is validated together with those before it.
@@ -73,6 +74,8 @@ pub(crate) enum LinkChange {
     Topic(SourceTopic),
     /// A topic with this many partitions is drained.
     Promote(Uuid, usize),
+    /// A promotion goes on without this topic, which the link excludes. Sent only from feature level 7 on.
+    Abandon(Uuid),
     /// All topics are promoted.
     Finish,
 }
@@ -84,6 +87,9 @@ pub(crate) struct SourceTopic {
     /// The leader epoch of each partition.
     pub(crate) epochs: Vec<Epoch>,
     pub(crate) configs: OverrideMap,
+    /// The id of an unused topic here that the mirror may replace.
+    #[serde(default)]
+    pub(crate) replaces: Option<Uuid>,
 }
 
 /// Returns `None` for a stale or invalid proposal. The caller has checked the broker epoch.
@@ -125,6 +131,11 @@ pub(crate) fn commit(
             ((topic.link_id, topic.phase, topic.first_epochs.len())
                 == (link.id, Phase::Promoting, count))
                 .then(|| cut_over(image, topic, Phase::Promoted))
+        }
+        LinkChange::Abandon(id) => {
+            let topic = image.links.topic(id)?;
+            (topic.link_id == link.id && topic.phase == Phase::Promoting)
+                .then(|| cut_over(image, topic, Phase::FailedOver))
         }
         LinkChange::Finish => {
             let is_done = image
@@ -227,11 +238,13 @@ pub(crate) fn sync_topic(
     let Some(local) = image.topic(&source.name) else {
         return create(image, context, rng, link, source);
     };
-    let mirror = image
-        .links
-        .topic(local.id())
-        .filter(|it| it.link_id == link.id);
-    let mirror = mirror.ok_or_else(|| invalid("A topic of that name exists here."))?;
+    let mirror = image.links.topic(local.id());
+    if mirror.is_none() && source.name == registry::TOPIC && source.replaces == Some(local.id()) {
+        return create(image, context, rng, link, source);
+    }
+    let mirror = mirror
+        .filter(|mirror| mirror.link_id == link.id)
+        .ok_or_else(|| invalid("A topic of that name exists here."))?;
     if mirror.phase == Phase::Resyncing {
         return create(image, context, rng, link, source);
     }

@@ -4,28 +4,59 @@ use std::{borrow::Cow, collections::BTreeMap};
 
 use super::{Change, MetadataImage};
 use crate::{
-    controller::records::{LinkV1, MirrorPartitionV1, MirrorTopicV1, Record},
-    ids::{NodeId, Uuid},
-    protocol::linking::Phase,
+    controller::records::{
+        LinkCheckpointV1, LinkExclusionsV1, LinkV1, MirrorPartitionV1, MirrorTopicV1, Record,
+    },
+    ids::{Epoch, NodeId, Offset, Uuid},
+    protocol::linking::{LinkSpec, Phase},
 };
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ClusterLinks {
     links: BTreeMap<Uuid, LinkV1>,
+    /// By link.
+    exclusions: BTreeMap<Uuid, LinkExclusionsV1>,
     topics: BTreeMap<Uuid, MirrorTopicV1>,
     partitions: BTreeMap<(Uuid, i32), MirrorPartitionV1>,
+    checkpoints: BTreeMap<CheckpointKey, LinkCheckpointV1>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct CheckpointKey {
+    topic_id: Uuid,
+    partition: i32,
+    link_id: Uuid,
+}
+
+/// Where the local records of a former mirror begin.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct CutoverPoint {
+    pub(crate) epoch: Epoch,
+    pub(crate) offset: Offset,
 }
 
 impl ClusterLinks {
     pub(super) fn replay(&mut self, record: &Record) -> Change {
         match record {
-            Record::Link(it) => _ = self.links.insert(it.id, it.clone()),
-            Record::RemoveLink(it) => _ = self.links.remove(&it.id),
-            Record::MirrorTopic(it) => _ = self.topics.insert(it.topic_id, it.clone()),
-            Record::MirrorPartition(it) => {
-                _ = self
-                    .partitions
-                    .insert((it.topic_id, it.partition_id), it.clone())
+            Record::Link(link) => _ = self.links.insert(link.id, link.clone()),
+            Record::RemoveLink(link) => {
+                self.links.remove(&link.id);
+                self.exclusions.remove(&link.id);
+                self.checkpoints.retain(|key, _| key.link_id != link.id);
+            }
+            Record::LinkExclusions(new) => _ = self.exclusions.insert(new.link_id, new.clone()),
+            Record::LinkCheckpoint(new) => {
+                let key = CheckpointKey {
+                    topic_id: new.topic_id,
+                    partition: new.partition_id,
+                    link_id: new.link_id,
+                };
+                self.checkpoints.insert(key, new.clone());
+            }
+            Record::MirrorTopic(topic) => _ = self.topics.insert(topic.topic_id, topic.clone()),
+            Record::MirrorPartition(partition) => {
+                let key = (partition.topic_id, partition.partition_id);
+                self.partitions.insert(key, partition.clone());
             }
             _ => unreachable!("the record is about links"),
         }
@@ -41,13 +72,55 @@ impl ClusterLinks {
         {
             self.partitions.remove(&key);
         }
+        self.checkpoints.retain(|key, _| key.topic_id != topic_id);
     }
 
     pub(super) fn records(&self) -> impl Iterator<Item = Record> {
         let links = self.all().cloned().map(Record::from);
         links
+            .chain(self.exclusions.values().cloned().map(Record::from))
             .chain(self.topics.values().cloned().map(Record::from))
             .chain(self.partitions.values().cloned().map(Record::from))
+            .chain(self.checkpoints.values().cloned().map(Record::from))
+    }
+
+    pub(crate) fn exclusions(&self, link_id: Uuid) -> LinkExclusionsV1 {
+        let none = || LinkExclusionsV1 {
+            link_id,
+            ..Default::default()
+        };
+        self.exclusions.get(&link_id).cloned().unwrap_or_else(none)
+    }
+
+    pub(crate) fn spec(&self, link: &LinkV1) -> LinkSpec {
+        let exclusions = self.exclusions(link.id);
+        LinkSpec {
+            source: link.source.clone(),
+            topics: link.topics.clone(),
+            groups: link.groups.clone(),
+            exclude_topics: Some(exclusions.topics),
+            exclude_groups: Some(exclusions.groups),
+        }
+    }
+
+    pub(crate) fn checkpoint(
+        &self,
+        link_id: Uuid,
+        (topic_id, partition): (Uuid, i32),
+    ) -> Option<&LinkCheckpointV1> {
+        self.checkpoints.get(&CheckpointKey {
+            topic_id,
+            partition,
+            link_id,
+        })
+    }
+
+    pub(crate) fn cutover_point(&self, key: (Uuid, i32)) -> Option<CutoverPoint> {
+        let epochs = &self.topic(key.0)?.cutover_epochs;
+        Some(CutoverPoint {
+            epoch: *epochs.get(usize::try_from(key.1).ok()?)?,
+            offset: self.partitions.get(&key)?.cutover?.offset,
+        })
     }
 
     pub(crate) fn all(&self) -> impl Iterator<Item = &LinkV1> {

@@ -25,6 +25,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 pub(crate) use self::access::QuotaKey;
 pub(crate) use self::balancing::without;
+pub(crate) use self::links::CutoverPoint;
 pub(crate) use self::offline::{LOST_DIRECTORY, io_error_marker, is_offline_in, offline_marker};
 pub(crate) use self::recovery::{FORCED_EPOCH_SKIP, PRODUCER_ID_SKIP, forced_recoveries};
 pub use self::{
@@ -163,6 +164,8 @@ impl MetadataImage {
             Record::StoreClaim(record) => Ok(self.remote.replay_claim(*record)),
             Record::Link(_)
             | Record::RemoveLink(_)
+            | Record::LinkExclusions(_)
+            | Record::LinkCheckpoint(_)
             | Record::MirrorTopic(_)
             | Record::MirrorPartition(_) => Ok(self.links.replay(record)),
             Record::Topic(record) => self.replay_topic(record),

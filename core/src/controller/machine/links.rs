@@ -10,36 +10,58 @@ use crate::{
         },
     },
     ids::NodeId,
+    planted::Planted,
     protocol::{
-        ErrorCode,
-        linking::{LinkReport, attach, attached},
+        linking::{LinkAction, LinkCommand, LinkReport, attach, attached},
         messages::{
             AlterPartitionReassignmentsRequestData, AlterPartitionReassignmentsResponseData,
             AssignReplicasToDirsRequestData,
         },
     },
+    time::Instant,
 };
+
+/// The wait of a promotion that names none, about 140 years.
+const WAIT_MS_MAX: u64 = 1 << 42;
 
 impl Controller {
     pub(super) fn command_link(
         &mut self,
+        now: Instant,
         request: &AlterPartitionReassignmentsRequestData,
     ) -> Result<Decision<AnyReply>, ApiError> {
+        // Otherwise this command could extend a promotion that is already over.
+        self.cancel_overdue_promotions(now);
         let context = DecisionContext {
             node_id: self.node_id,
             fixed: &self.fixed,
             planted: self.planted,
         };
         let leading = self.leading.as_mut().expect("the caller checked the role");
-        let command = attached(&request._unknown_tagged_fields)
+        let LinkCommand {
+            name,
+            action,
+            wait_ms,
+        } = attached(&request._unknown_tagged_fields)
             .filter(|_| request.topics.is_empty())
-            .ok_or_else(|| {
-                ApiError::new(
-                    ErrorCode::InvalidRequest,
-                    "Unknown or malformed link command.",
-                )
-            })?;
-        for records in links::command(&leading.speculative, &context, &mut self.rng, command)? {
+            .ok_or_else(|| links::invalid("Unknown or malformed link command."))?;
+        let image = &leading.speculative;
+        let groups = links::command(image, &context, &mut self.rng, &name, action.clone())?;
+        let link = image.links.all().find(|link| link.name == name);
+        match (link, &action) {
+            (Some(link), LinkAction::Promote(topics)) => {
+                let wait_ms =
+                    wait_ms.filter(|_| !self.planted.has(Planted::PROMOTION_OUTLIVES_DEADLINE));
+                let deadline = now.plus_millis(wait_ms.unwrap_or(u64::MAX).min(WAIT_MS_MAX));
+                self.link_leases
+                    .on_promote(link.id, topics.as_deref(), deadline);
+            }
+            (Some(link), LinkAction::Checkpoint(update)) => {
+                self.link_leases.on_checkpoint(now, link.id, update)?;
+            }
+            _ => {}
+        }
+        for records in groups {
             leading.append(records, &mut self.outputs);
         }
         let report = LinkReport {
@@ -52,6 +74,20 @@ impl Controller {
                 ..Default::default()
             },
         )))
+    }
+
+    /// Call this before any decision that could complete a promotion.
+    pub(super) fn cancel_overdue_promotions(&mut self, now: Instant) {
+        let leases = &mut self.link_leases;
+        if let Some(leading) = &mut self.leading
+            && leases.deadline().is_some_and(|deadline| deadline <= now)
+        {
+            let has_ended = |link, topic| leases.has_promotion_ended(now, link, topic);
+            for records in links::cancel_promotions(&leading.speculative, &has_ended) {
+                leading.append(records, &mut self.outputs);
+            }
+            leases.forget_ended(now);
+        }
     }
 
     pub(super) fn commit_mirrors(&mut self, request: &AssignReplicasToDirsRequestData) {

@@ -19,6 +19,7 @@
 
 mod brokers;
 mod leading;
+mod link_leases;
 mod links;
 mod placement;
 mod reports;
@@ -29,7 +30,7 @@ use std::collections::VecDeque;
 
 use rand_chacha::ChaCha12Rng;
 
-use self::{leading::ActiveState, work::WorkQueue};
+use self::{leading::ActiveState, link_leases::LinkLeases, work::WorkQueue};
 use super::{
     AnyReply, AnyRequest,
     batch_size::{BatchSize, fits_one_batch, separable_prefix},
@@ -67,6 +68,8 @@ pub struct Controller {
     /// The offset after the last committed record.
     committed_end: Offset,
     leading: Option<ActiveState>,
+    /// Begun anew with each leadership.
+    link_leases: LinkLeases,
     outputs: VecDeque<ControllerOutput>,
     /// Committed replies that a [`ControllerOutput`] cannot carry.
     responses: VecDeque<(Ticket, ResponseBody)>,
@@ -84,6 +87,7 @@ impl Controller {
             committed: MetadataImage::new(),
             committed_end: 0,
             leading: None,
+            link_leases: LinkLeases::default(),
             outputs: VecDeque::new(),
             responses: VecDeque::new(),
             planted: PlantedSet::NONE,
@@ -163,6 +167,7 @@ impl Controller {
         }
         let expires = self.session_end(now);
         let work = WorkQueue::begin(now, &speculative, &self.settings());
+        self.link_leases = LinkLeases::begin(now, &speculative);
         self.leading = Some(ActiveState::begin(
             epoch,
             speculative,
@@ -226,6 +231,7 @@ impl Controller {
         voters: &VoterFeatures,
     ) {
         if let AnyRequest::AssignReplicasToDirs(data) = &request {
+            self.cancel_overdue_promotions(now);
             self.commit_mirrors(data);
         }
         let Some(image) = self.speculative() else {
@@ -300,6 +306,7 @@ impl Controller {
             leading.sessions.deadline(),
             leading.work.deadline(),
             leading.balancer.deadline(),
+            self.link_leases.deadline(),
         ];
         deadlines.into_iter().flatten().min()
     }

@@ -25,7 +25,7 @@ impl Controller {
         ticket: Ticket,
         request: &PlacementRequest,
     ) {
-        let decision = self.decide_placement(request).unwrap_or_else(|error| {
+        let decision = self.decide_placement(now, request).unwrap_or_else(|error| {
             Decision::answer(request.rejected(error.code, error.message.as_deref()))
         });
         self.adopt(ticket, decision);
@@ -34,6 +34,7 @@ impl Controller {
 
     fn decide_placement(
         &mut self,
+        now: Instant,
         request: &PlacementRequest,
     ) -> Result<Decision<AnyReply>, ApiError> {
         let context = DecisionContext {
@@ -56,7 +57,7 @@ impl Controller {
                 })
             }
             PlacementRequest::Alter(data) if is_attached(&data._unknown_tagged_fields) => {
-                self.command_link(data)
+                self.command_link(now, data)
             }
             PlacementRequest::Alter(data) => {
                 image

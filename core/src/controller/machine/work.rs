@@ -139,6 +139,7 @@ impl Controller {
     /// Fences brokers whose session has expired, and continues queued work.
     pub fn on_timeout(&mut self, now: Instant) {
         self.fence_expired_sessions(now);
+        self.cancel_overdue_promotions(now);
         if let Some(leading) = &mut self.leading {
             leading.work.begin_periodic(now);
         }

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     ids::{Epoch, Offset, Uuid},
-    protocol::linking::{Cutover, Failure, LinkSpec, Phase, Skipped},
+    protocol::linking::{CopyState, Cutover, Failure, LinkSpec, OffsetPair, Phase, Skipped},
 };
 
 /// A link's full state. It holds no secret.
@@ -36,14 +36,35 @@ impl LinkV1 {
             phase: Phase::Mirroring,
         }
     }
+}
 
-    pub(crate) fn spec(&self) -> LinkSpec {
-        LinkSpec {
-            source: self.source.clone(),
-            topics: self.topics.clone(),
-            groups: self.groups.clone(),
+/// The regular expressions for what a link leaves out. An empty one matches no name.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LinkExclusionsV1 {
+    pub(crate) link_id: Uuid,
+    pub(crate) topics: String,
+    pub(crate) groups: String,
+}
+
+impl LinkExclusionsV1 {
+    /// Returns these exclusions with those that `spec` sets.
+    pub(crate) fn with(&self, spec: &LinkSpec) -> Self {
+        Self {
+            link_id: self.link_id,
+            topics: spec.exclude_topics.as_ref().unwrap_or(&self.topics).clone(),
+            groups: spec.exclude_groups.as_ref().unwrap_or(&self.groups).clone(),
         }
     }
+}
+
+/// The stored form of a [`Checkpoint`](crate::protocol::linking::Checkpoint). Its topic need not have been a mirror.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LinkCheckpointV1 {
+    pub(crate) link_id: Uuid,
+    pub(crate) topic_id: Uuid,
+    pub(crate) partition_id: i32,
+    pub(crate) state: CopyState,
+    pub(crate) pairs: Vec<OffsetPair>,
 }
 
 /// Deletes a link. Its topics keep their mirror records.
@@ -85,8 +106,8 @@ pub struct MirrorPartitionV1 {
     /// A leader whose log ends below this offset restarts the log here.
     pub(crate) start: Offset,
     pub(crate) skipped: Option<Skipped>,
-    /// A log that reaches this offset needs no tombstone or marker that the source had before this time.
-    pub(crate) complete: (Offset, i64),
+    /// The default until a leader has followed the source.
+    pub(crate) complete: Completeness,
     pub(crate) failure: Option<Failure>,
     pub(crate) cutover: Option<Cutover>,
 }
@@ -96,6 +117,28 @@ impl MirrorPartitionV1 {
 
     pub(crate) fn source_epoch_at(&self, offset: Offset) -> Option<Epoch> {
         Some(self.epochs.iter().rfind(|it| it.from <= offset)?.epoch)
+    }
+}
+
+/// A log that reaches `offset` needs no tombstone or marker that the source had before `time_ms`.
+///
+/// Proposals carry it as a JSON array, so it is encoded as a pair.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "(Offset, i64)", into = "(Offset, i64)")]
+pub(crate) struct Completeness {
+    pub(crate) offset: Offset,
+    pub(crate) time_ms: i64,
+}
+
+impl From<(Offset, i64)> for Completeness {
+    fn from((offset, time_ms): (Offset, i64)) -> Self {
+        Self { offset, time_ms }
+    }
+}
+
+impl From<Completeness> for (Offset, i64) {
+    fn from(complete: Completeness) -> Self {
+        (complete.offset, complete.time_ms)
     }
 }
 

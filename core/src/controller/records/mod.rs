@@ -13,7 +13,7 @@ mod links;
 mod remote;
 mod topics;
 
-pub(crate) use self::links::SourceEpochV1;
+pub(crate) use self::links::{Completeness, SourceEpochV1};
 pub use self::{
     access::{AclV1, ClientQuotaV1, RateQuotaV1},
     balancing::{BalancingV1, ManualAssignmentV1},
@@ -23,7 +23,9 @@ pub use self::{
         UnregisterBrokerV1, VoterV1, VotersV1,
     },
     credentials::{RemoveScramCredentialV1, ScramCredentialV1},
-    links::{LinkV1, MirrorPartitionV1, MirrorTopicV1, RemoveLinkV1},
+    links::{
+        LinkCheckpointV1, LinkExclusionsV1, LinkV1, MirrorPartitionV1, MirrorTopicV1, RemoveLinkV1,
+    },
     remote::{RemoteLogV1, RemoteSegmentV1, RemoteSegmentsV1, RemoteTombstoneV1, StoreClaimV1},
     topics::{
         ClearElrV1, LeaderRecoveryV1, PartitionChangeV1, PartitionV1, RemoveTopicV1, TopicV1,
@@ -41,7 +43,7 @@ pub const METADATA_VERSION: &str = "seedlog.metadata.version";
 pub const ELIGIBLE_LEADER_REPLICAS_VERSION: &str = "eligible.leader.replicas.version";
 
 /// The highest level of [`METADATA_VERSION`] that this build understands.
-pub const METADATA_VERSION_MAX: u16 = 6;
+pub const METADATA_VERSION_MAX: u16 = 7;
 
 /// Why a record cannot be encoded or decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -218,6 +220,10 @@ records! {
     MirrorTopic(MirrorTopicV1) = 40 v 1 level 6,
     /// A mirror partition's leader records its progress.
     MirrorPartition(MirrorPartitionV1) = 41 v 1 level 6,
+    /// A cluster link leaves topics or groups out.
+    LinkExclusions(LinkExclusionsV1) = 42 v 1 level 7,
+    /// A partition's records since its cutover are reconciled with the source's up to some offsets.
+    LinkCheckpoint(LinkCheckpointV1) = 43 v 1 level 7,
 }
 
 #[cfg(test)]

@@ -21,6 +21,7 @@ fn samples() -> Vec<Record> {
         balancing_samples(),
         access_samples(),
         link_samples(),
+        link_copy_samples(),
     ]
     .concat()
 }
@@ -32,6 +33,7 @@ fn link_samples() -> Vec<Record> {
         source: "s".into(),
         topics: "t".into(),
         groups: "g".into(),
+        ..LinkSpec::default()
     };
     let link = LinkV1 {
         version: 1,
@@ -62,7 +64,7 @@ fn link_samples() -> Vec<Record> {
             to: 8,
             total: 9,
         }),
-        complete: (10, 11),
+        complete: (10, 11).into(),
         failure: Some(Failure {
             kind: FailureKind::Compacted,
             offset: 12,
@@ -80,6 +82,24 @@ fn link_samples() -> Vec<Record> {
         topic.into(),
         partition.into(),
     ]
+}
+
+fn link_copy_samples() -> Vec<Record> {
+    use crate::protocol::linking::{CopyState, OffsetPair};
+    let (id, topic_id) = (Uuid([0xbb; 16]), Uuid([0xaa; 16]));
+    let exclusions = LinkExclusionsV1 {
+        link_id: id,
+        topics: "t".into(),
+        groups: "g".into(),
+    };
+    let checkpoint = LinkCheckpointV1 {
+        link_id: id,
+        topic_id,
+        partition_id: 1,
+        state: CopyState::Returned,
+        pairs: vec![OffsetPair { here: 2, source: 3 }],
+    };
+    vec![exclusions.into(), checkpoint.into()]
 }
 
 fn balancing_samples() -> Vec<Record> {

@@ -12,9 +12,11 @@ use super::{
 use crate::{
     controller::image::MetadataImage,
     coordinator::shard::{ReplyToken, ShardContext},
+    ids::Uuid,
     protocol::{
         ErrorCode, KafkaString,
         consumer::PROTOCOL_TYPE,
+        linking::{attach, attached},
         messages::{
             ConsumerGroupDescribeRequestData, ConsumerGroupDescribeResponseData,
             DeleteGroupsRequestData, DeleteGroupsResponseData, DescribeGroupsRequestData,
@@ -32,8 +34,18 @@ use crate::{
 /// READ, DELETE, DESCRIBE, DESCRIBE_CONFIGS and ALTER_CONFIGS: without ACLs, all are allowed.
 const GROUP_OPERATIONS: i32 = 1 << 3 | 1 << 6 | 1 << 8 | 1 << 10 | 1 << 11;
 
-pub(super) fn list(shard: &GroupShard, request: &ListGroupsRequestData) -> ListGroupsResponseData {
+/// A cluster link attaches its id, and gets only the groups whose offsets it has stored.
+pub(super) fn list(
+    shard: &GroupShard,
+    image: &MetadataImage,
+    request: &ListGroupsRequestData,
+) -> ListGroupsResponseData {
     let mut response = ListGroupsResponseData::default();
+    let link: Option<Uuid> = attached(&request._unknown_tagged_fields);
+    // Release 0.2.0 ignores the field, so the link must see that this list is filtered.
+    response
+        ._unknown_tagged_fields
+        .extend(link.iter().flat_map(attach));
     if shard.groups.is_empty() {
         return response;
     }
@@ -42,6 +54,9 @@ pub(super) fn list(shard: &GroupShard, request: &ListGroupsRequestData) -> ListG
         filter(&request.types_filter),
     );
     for (id, group) in shard.groups.iter() {
+        if link.is_some_and(|link| !group.offsets.follow(image, link)) {
+            continue;
+        }
         let (group_type, state, protocol_type) = match &group.membership {
             Membership::Classic(group) => (
                 "classic",

@@ -211,7 +211,7 @@ impl GroupShard {
             RequestBody::OffsetFetch(request) => {
                 offsets::fetch(self, context.image, caller.version, request).into()
             }
-            RequestBody::ListGroups(request) => admin::list(self, request).into(),
+            RequestBody::ListGroups(request) => admin::list(self, context.image, request).into(),
             RequestBody::DescribeGroups(request) => {
                 admin::describe_classic(self, caller.version, request).into()
             }

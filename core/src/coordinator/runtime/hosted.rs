@@ -17,7 +17,7 @@ use crate::{
     planted::Planted,
     protocol::ErrorCode,
     replica_manager::{Env, ReplicaManager},
-    replication::{Acks, AppendFailure, Partition, SlotId},
+    replication::{Acks, AppendFailure, Partition, SlotId, mirroring},
     time::Instant,
 };
 
@@ -232,7 +232,13 @@ impl<S: Shard> Hosted<S> {
         };
         let is_done = loader.advance(shard, replica, &mut resources.throttle)?
             || replica.env.io.planted.has(Planted::SERVE_WHILE_LOADING) && !self.queue.is_empty();
-        if is_done
+        // The cutover starts a new leader epoch, and so a new load.
+        if is_done && mirroring::is_mirror(replica.partition()) {
+            while let Some((token, request)) = self.queue.pop_first() {
+                let response = shard.read_mirror(&request.body, request.version);
+                resources.replies.push_back((token, Ok(response)));
+            }
+        } else if is_done
             && let State::Loading(mut shard, loader) =
                 std::mem::replace(&mut self.state, State::Opening)
         {

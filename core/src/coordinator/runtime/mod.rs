@@ -218,9 +218,7 @@ impl<S: Shard> Runtime<S> {
     ) {
         let config = &self.resources.config;
         let image = env.cluster().image();
-        let is_enabled = !self.is_stopped
-            && image.supports(config.capability)
-            && image.mirror_phase(config.topic).is_none();
+        let is_enabled = !self.is_stopped && image.supports(config.capability);
         let partitions = replicas.partitions();
         let led = partitions
             .slot(config.topic, index)

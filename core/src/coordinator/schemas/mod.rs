@@ -129,10 +129,5 @@ fn check_enabled(env: &Env<'_>) -> Result<(), String> {
             cluster.node_id()
         ));
     }
-    if cluster.image().mirror_phase(TOPIC).is_some() {
-        return Err(format!(
-            "{TOPIC} is a mirror. The registry starts once it is promoted."
-        ));
-    }
     cluster.image().require(Capability::SchemaRegistry)
 }

@@ -223,6 +223,21 @@ impl Shard for RegistryShard {
         Ok(())
     }
 
+    /// Every record of a mirror is committed at its source, so no reply waits.
+    fn read_mirror(&self, request: &RequestBody, _: i16) -> ResponseBody {
+        let command = carried(request).and_then(|(_, bytes)| Command::decode(&bytes));
+        let outcome = command.ok_or_else(unknown_command).and_then(|command| {
+            let (records, reply) = decide(&self.store, command, self.planted)?;
+            if !records.is_empty() {
+                return Err(Code::NotPermitted.because(format!(
+                    "{TOPIC} is a mirror. Make this change at the source, or promote the topic first."
+                )));
+            }
+            Ok(reply)
+        });
+        to_response(Some(&outcome))
+    }
+
     /// The first barrier records that partition 0 has all the state, even if partitions are added later.
     fn on_loaded(&mut self, context: &ShardContext<'_>, effects: &mut Effects<Infallible>) {
         let (_, end) = context.uncommitted;

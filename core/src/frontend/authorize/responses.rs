@@ -13,6 +13,7 @@ use crate::{
     frontend::TopicRef,
     protocol::{
         ApiKey, ErrorCode, KafkaString, ResponseBody as Body,
+        linking::is_attached,
         messages::{
             self as m, consumer_group_describe_response::DescribedGroup,
             offset_fetch_response::OffsetFetchResponseTopics,
@@ -75,6 +76,12 @@ impl ResponseFilter {
                 self.restrict_cluster(acls, &mut body.cluster_authorized_operations)
             }
             Body::CreateTopics(body) => self.hide_configs(acls, body),
+            // The broker that syncs a cluster link may have no other right.
+            Body::ListGroups(body)
+                if is_attached(&body._unknown_tagged_fields)
+                    && self
+                        .subject
+                        .may(acls, Operation::ClusterAction, Cluster, CLUSTER) => {}
             Body::ListGroups(body) if !sees(Cluster, CLUSTER) => {
                 body.groups.retain(|it| sees(Group, it.group_id.as_str()))
             }

@@ -1,23 +1,30 @@
 //! One mirror partition on its leader: proves that the source continues its log, then copies from it.
 //!
-//! | stage | request | purpose |
+//! | stage | waits for | then |
 //! | --- | --- | --- |
-//! | new, reading | a local read | our last batch |
-//! | start, end | ListOffsets | the source's range |
-//! | epoch | OffsetForLeaderEpoch | the source epoch of our last batch must reach our end |
-//! | comparing | Fetch of our last offset | the source must have the same batch |
-//! | fetching | Fetch | |
+//! | new | a log that takes appends | reading, or start if the log is empty |
+//! | reading | our last batch, from the disk | start |
+//! | start | ListOffsets: the source's log start | end |
+//! | end | ListOffsets: its high watermark | epoch, if both sides know epochs; else comparing or fetching |
+//! | epoch | OffsetForLeaderEpoch: our last batch's epoch must reach our end | comparing; fetching if the source has deleted that batch |
+//! | comparing | Fetch of our last offset: the source must have the same batch | fetching |
+//! | fetching | Fetch | fetching |
 //!
-//! An error, a new connection or a new leader on either side starts over. A change of the partition's metadata record holds all
-//! requests back until it is committed.
+//! An error, a new connection or a new leader on either side starts over at new. A source that contradicts the mirror makes the
+//! feed propose a failure. Such a proposal holds all requests back until it is committed, so that no successor of this leader
+//! finds records that the metadata does not explain.
 
+mod checks;
+mod gap;
+mod log_start;
 mod progress;
 mod responses;
 
 use std::borrow::Cow;
 
-use self::progress::Progress;
-use super::Host;
+pub(super) use self::{checks::Stage, log_start::Retention, responses::Fetched};
+use self::{log_start::HeldStart, progress::Progress};
+use super::{Host, PartitionKey};
 use crate::{
     batch::HEADER_SIZE,
     client::source::SourceClient,
@@ -30,7 +37,7 @@ use crate::{
         linking::{Cutover, Failure, FailureKind},
     },
     replica_manager::Origin,
-    replication::{Partition, SlotId, Tiers, mirroring},
+    replication::{Partition, SlotId, mirroring},
     storage::Part,
     time::Instant,
 };
@@ -38,18 +45,8 @@ use crate::{
 /// A source broker with stale metadata may deny a topic for a moment.
 const DOUBT_MS: u64 = 5_000;
 const BACKOFF_MS: u64 = 200;
+/// A proposal gets no response, so it is repeated until the metadata has it.
 const PROPOSAL_MS: u64 = 1_000;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Stage {
-    New,
-    Reading(u64),
-    Start,
-    End,
-    Epoch,
-    Comparing,
-    Fetching,
-}
 
 /// The source's leader, as it was when the checks began.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,6 +63,7 @@ pub(super) enum Need {
     Nothing,
 }
 
+/// The request in flight.
 #[derive(Clone, Copy, Debug)]
 struct Sent {
     ticket: u64,
@@ -73,19 +71,27 @@ struct Sent {
     wall_ms: i64,
 }
 
+/// The next version of the partition's metadata record, until it is committed.
 #[derive(Debug)]
 struct Wanted {
     record: MirrorPartitionV1,
-    is_blocking: bool,
+    urgency: Urgency,
     due: Instant,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Urgency {
+    /// The feed does nothing else until the record is committed.
+    Blocking,
+    /// The record only saves a successor some work.
+    Background,
 }
 
 #[derive(Debug)]
 pub(super) struct Feed {
-    pub(super) name: TopicPartition,
-    pub(super) source_id: Uuid,
-    pub(super) progress: Progress,
-    key: (Uuid, i32),
+    name: TopicPartition,
+    source_id: Uuid,
+    key: PartitionKey,
     slot: SlotId,
     leader_epoch: Option<Epoch>,
     stage: Stage,
@@ -94,9 +100,11 @@ pub(super) struct Feed {
     retry_at: Instant,
     last_batch: Option<[u8; HEADER_SIZE]>,
     wanted: Option<Wanted>,
+    /// Since when the source's metadata has denied the topic.
     doubted_since: Option<Instant>,
-    /// The ends and sizes of the last two appends. The next fetch overlaps the replication of the later one.
-    appends: [(Offset, usize); 2],
+    progress: Progress,
+    held_start: HeldStart,
+    retention: Retention,
 }
 
 impl Feed {
@@ -104,7 +112,6 @@ impl Feed {
         Self {
             name: partition.name().clone(),
             source_id,
-            progress: Progress::default(),
             key: (partition.topic_id(), partition.name().partition),
             slot,
             leader_epoch: None,
@@ -115,19 +122,19 @@ impl Feed {
             last_batch: None,
             wanted: None,
             doubted_since: None,
-            appends: [(0, 0); 2],
+            progress: Progress::default(),
+            held_start: HeldStart::default(),
+            retention: Retention::default(),
         }
     }
 
     /// Does the local work that is due. Returns whether the partition follows its source.
     pub(super) fn review(&mut self, host: &mut Host<'_, '_>) -> bool {
-        let epoch = host
-            .replicas
-            .partitions()
-            .get(self.slot)
-            .and_then(Partition::leader_epoch);
+        let replica = host.replicas.partitions().get(self.slot);
+        let epoch = replica.and_then(Partition::leader_epoch);
         if epoch != self.leader_epoch {
-            (self.leader_epoch, self.wanted, self.appends) = (epoch, None, [(0, 0); 2]);
+            (self.leader_epoch, self.wanted) = (epoch, None);
+            self.held_start = HeldStart::default();
             self.progress.on_new_leadership();
             self.start_over();
         }
@@ -135,64 +142,45 @@ impl Feed {
             host.replicas.open_log(&mut host.env.io, self.slot);
             return false;
         }
-        let version = self.record(host).version.wrapping_add(1);
-        self.wanted.take_if(|it| it.record.version != version);
+        // The proposal is committed, or another change has outdated it.
+        let next_version = self.record(host).version.wrapping_add(1);
+        self.wanted
+            .take_if(|wanted| wanted.record.version != next_version);
         if !mirroring::is_mirror(self.partition(host)) {
-            self.route = None;
+            (self.route, self.held_start) = (None, HeldStart::default());
             self.record_cutover(host);
             return false;
         }
-        if !host.image().links.is_following(self.key) {
+        if !self.is_following(host.image()) {
+            // The offsets of this partition stand still, whatever the syncer says of the others.
+            self.held_start = HeldStart::default();
             self.disconnect();
             return false;
         }
-        if self.partition(host).log().end() < self.appends[1].0 {
-            self.appends = [(0, 0); 2];
+        if self
+            .progress
+            .take_lost_append(self.partition(host).log().end())
+        {
             self.back_off(host, "this broker cannot write the records".to_owned());
         }
         self.progress
             .on_high_watermark(self.partition(host).high_watermark());
-        if !host.env.io.planted.has(Planted::IDLE_MIRROR_NEVER_TRIMS) {
+        if !host.has_planted(Planted::IDLE_MIRROR_NEVER_TRIMS) {
             self.follow_log_start(host);
         }
         true
     }
 
-    /// Returns the source's leader, if the source still has the same topic.
+    /// Returns the source's leader and its epoch, if the source still has the same topic.
     pub(super) fn locate(
         &mut self,
         host: &Host<'_, '_>,
         client: &mut SourceClient,
     ) -> Option<(NodeId, Epoch)> {
         client.track(&self.name.topic);
-        let ignores_ids = host.env.io.planted.has(Planted::RECREATED_SOURCE_CONTINUED);
-        let doubt = match client.cluster().topic(&self.name.topic) {
-            _ if client.is_foreign() => Some(FailureKind::ClusterChanged),
-            Some(topic) if ignores_ids => {
-                self.source_id = topic.id;
-                None
-            }
-            Some(topic) if topic.error == ErrorCode::UnknownTopicOrPartition => {
-                Some(FailureKind::TopicDeleted)
-            }
-            Some(topic) if topic.error.is_error() => {
-                self.progress.error = Some(format!("the source returns {}", topic.error));
-                None
-            }
-            Some(topic) => {
-                let is_same = [Uuid::ZERO, topic.id].contains(&self.source_id)
-                    && topic.partitions.contains_key(&self.name.partition);
-                (!is_same).then_some(FailureKind::TopicRecreated)
-            }
-            None => None,
-        };
-        if let Some(kind) = doubt {
-            if self
-                .doubted_since
-                .get_or_insert_with(|| host.now())
-                .plus_millis(DOUBT_MS)
-                <= client.refreshed_at()
-            {
+        if let Some(kind) = self.doubt(host, client) {
+            let since = *self.doubted_since.get_or_insert_with(|| host.now());
+            if since.plus_millis(DOUBT_MS) <= client.refreshed_at() {
                 self.fail(host, kind, self.partition(host).log().end());
             }
         } else if let Some(leader) = client.cluster().leader(&self.name) {
@@ -218,20 +206,20 @@ impl Feed {
         if self.stage == Stage::New {
             self.read_last_batch(host);
         }
-        if self.stage < Stage::Start
-            || self.is_blocked()
-            || self.partition(host).high_watermark() < self.appends[0].0
-        {
+        let has_room = self
+            .progress
+            .may_fetch(self.partition(host).high_watermark());
+        if self.stage < Stage::Start || self.is_blocked() || !has_room {
             return Need::Soon;
         }
         Need::Request(self.stage)
     }
 
     pub(super) fn on_sent(&mut self, host: &Host<'_, '_>, ticket: u64) {
-        let log_end = self.partition(host).log().end();
+        assert!(self.sent.is_none(), "a feed has one request in flight");
         self.sent = Some(Sent {
             ticket,
-            log_end,
+            log_end: self.partition(host).log().end(),
             wall_ms: host.wall_ms(),
         });
     }
@@ -239,7 +227,7 @@ impl Feed {
     /// Returns when the request with this ticket was sent, if its response still applies.
     pub(super) fn accept(&mut self, host: &mut Host<'_, '_>, ticket: u64) -> Option<i64> {
         let follows = self.review(host);
-        let sent = self.sent.take_if(|it| it.ticket == ticket)?;
+        let sent = self.sent.take_if(|sent| sent.ticket == ticket)?;
         (follows && !self.is_blocked() && sent.log_end == self.partition(host).log().end())
             .then_some(sent.wall_ms)
     }
@@ -248,7 +236,7 @@ impl Feed {
         if self.stage != Stage::Reading(id.0) {
             return;
         }
-        (self.stage, self.last_batch) = match slice.map(|it| it.parts.first()) {
+        (self.stage, self.last_batch) = match slice.map(|slice| slice.parts.first()) {
             Some(Some(Part::Bytes(bytes))) => (Stage::Start, bytes.first_chunk().copied()),
             Some(None) => (Stage::Start, None),
             Some(Some(Part::File(_))) => unreachable!("unsettled records are returned as bytes"),
@@ -270,8 +258,12 @@ impl Feed {
         self.start_over();
     }
 
+    pub(super) const fn set_retention(&mut self, retention: Retention) {
+        self.retention = retention;
+    }
+
     pub(super) fn poll_proposal(&mut self, now: Instant) -> Option<Proposal> {
-        let wanted = self.wanted.as_mut().filter(|it| it.due <= now)?;
+        let wanted = self.wanted.as_mut().filter(|wanted| wanted.due <= now)?;
         wanted.due = now.plus_millis(PROPOSAL_MS);
         Some(Proposal::Partition(
             self.leader_epoch?,
@@ -279,15 +271,31 @@ impl Feed {
         ))
     }
 
+    pub(super) const fn name(&self) -> &TopicPartition {
+        &self.name
+    }
+
+    pub(super) const fn source_id(&self) -> Uuid {
+        self.source_id
+    }
+
+    pub(super) const fn progress(&self) -> &Progress {
+        &self.progress
+    }
+
+    pub(super) const fn served_at(&self) -> Instant {
+        self.progress.served_at
+    }
+
     pub(super) fn source_epoch(&self) -> Epoch {
-        self.route.map_or(Epoch(-1), |it| it.epoch)
+        self.route.map_or(Epoch(-1), |route| route.epoch)
     }
 
     /// Returns the source epoch of our last record, if it is known.
     pub(super) fn last_epoch(&self, host: &Host<'_, '_>) -> Option<Epoch> {
         self.record(host)
             .source_epoch_at(self.partition(host).log().end() - 1)
-            .filter(|it| it.0 >= 0)
+            .filter(|epoch| epoch.0 >= 0)
     }
 
     pub(super) fn fetch_offset(&self, host: &Host<'_, '_>) -> Offset {
@@ -297,16 +305,12 @@ impl Feed {
 
     /// Returns the size of the responses that wait for the disk.
     pub(super) fn unwritten_bytes(&self, host: &Host<'_, '_>) -> usize {
-        let written = self.partition(host).log().written_end();
-        self.appends
-            .iter()
-            .filter(|(end, _)| *end > written)
-            .map(|(_, bytes)| bytes)
-            .sum()
+        self.progress
+            .bytes_above(self.partition(host).log().written_end())
     }
 
     /// Returns whether a change of the local replica may allow a request.
-    pub(super) fn is_waiting(&self) -> bool {
+    pub(super) const fn is_waiting(&self) -> bool {
         self.sent.is_none() && (self.leader_epoch.is_none() || self.route.is_some())
     }
 
@@ -318,6 +322,29 @@ impl Feed {
         image.links.is_following(self.key)
     }
 
+    /// Returns the failure that the source's metadata suggests.
+    fn doubt(&mut self, host: &Host<'_, '_>, client: &SourceClient) -> Option<FailureKind> {
+        if client.is_foreign() {
+            return Some(FailureKind::ClusterChanged);
+        }
+        let topic = client.cluster().topic(&self.name.topic)?;
+        if host.has_planted(Planted::RECREATED_SOURCE_CONTINUED) {
+            self.source_id = topic.id;
+            return None;
+        }
+        if topic.error == ErrorCode::UnknownTopicOrPartition {
+            return Some(FailureKind::TopicDeleted);
+        }
+        if topic.error.is_error() {
+            self.progress.error = Some(format!("the source returns {}", topic.error));
+            return None;
+        }
+        // A source without topic ids shows a recreation only by a lower partition count.
+        let is_same = [Uuid::ZERO, topic.id].contains(&self.source_id)
+            && topic.partitions.contains_key(&self.name.partition);
+        (!is_same).then_some(FailureKind::TopicRecreated)
+    }
+
     const fn start_over(&mut self) {
         (self.stage, self.sent) = (Stage::New, None);
         self.progress.heard_at = None;
@@ -325,8 +352,8 @@ impl Feed {
 
     fn read_last_batch(&mut self, host: &mut Host<'_, '_>) {
         let log = self.partition(host).log();
-        let (start, end) = (log.start(), log.end());
-        if start == end {
+        let end = log.end();
+        if log.start() == end {
             (self.stage, self.last_batch) = (Stage::Start, None);
         } else if log.written_end() == end {
             let id = ReadId(host.shared.next_id());
@@ -335,6 +362,7 @@ impl Feed {
                 max_bytes: 1,
                 min_one_batch: true,
                 limit: end,
+                // With nothing settled, the log returns bytes and never a file range.
                 settled: 0,
                 id,
             };
@@ -343,30 +371,10 @@ impl Feed {
                 .replicas
                 .read(&mut host.env.io, Origin::Mirror, self.slot, request)
             {
-                Some(ReadOutcome::Pending) => _ = host.shared.reads.insert(id.0, self.slot),
+                Some(ReadOutcome::Pending) => host.shared.start_read(id, self.slot),
                 Some(ReadOutcome::Ready(slice)) => self.on_read(host.now(), id, Some(&slice)),
                 Some(ReadOutcome::Failed(_)) | None => self.on_read(host.now(), id, None),
             }
-        }
-    }
-
-    fn follow_log_start(&mut self, host: &mut Host<'_, '_>) {
-        let partition = self.partition(host);
-        let (tiers, committed) = (Tiers::of(partition), partition.high_watermark());
-        let Some(start) = self
-            .progress
-            .source_start
-            .take_if(|it| *it <= committed)
-            .filter(|it| *it > tiers.start())
-        else {
-            return;
-        };
-        let is_tiered = tiers.is_tiered();
-        let (partitions, log_starts) = host.replicas.for_clients();
-        if is_tiered {
-            partitions.delete_remote(self.slot, start);
-        } else {
-            log_starts.want(self.slot, start);
         }
     }
 
@@ -375,47 +383,47 @@ impl Feed {
         if mirroring::is_read_only(self.partition(host)) {
             if self.retry_at <= host.now() {
                 self.retry_at = host.now().plus_millis(BACKOFF_MS);
-                host.replicas.for_clients().0.with(
-                    &mut host.env.io,
-                    self.slot,
-                    mirroring::finish_cutover,
-                );
+                let (partitions, _) = host.replicas.for_clients();
+                partitions.with(&mut host.env.io, self.slot, mirroring::finish_cutover);
             }
             return;
         }
         let (partition, known) = (self.partition(host), self.record(host).cutover);
         let log = partition.log();
-        let offset = log::mirroring::mirrored_end(
-            log,
-            log::mirroring::history(log).expect("it was a mirror"),
-        );
+        let history = log::mirroring::history(log).expect("it was a mirror");
+        let offset = log::mirroring::mirrored_end(log, history);
+        // Only a loss beyond the fault budget moves a known offset, and the record then follows the log.
         if self.wanted.is_none()
-            && known.is_none_or(|it| it.offset != offset)
+            && known.is_none_or(|known| known.offset != offset)
             && partition.last_stable_offset() >= offset
+            && mirroring::has_final_end(partition)
         {
+            let aborted = log.aborted_transactions(offset, offset + 1);
             let cutover = Cutover {
                 offset,
-                aborted: log
-                    .aborted_transactions(offset, offset + 1)
-                    .filter(|it| it.first_offset < offset)
-                    .count() as u64,
+                aborted: aborted.filter(|txn| txn.first_offset < offset).count() as u64,
                 source_end: self.progress.source_end.or_else(|| known?.source_end),
                 time_ms: host.wall_ms(),
             };
-            self.propose(host, true, |it| it.cutover = Some(cutover));
+            self.propose(host, Urgency::Blocking, |record| {
+                record.cutover = Some(cutover)
+            });
         }
     }
 
     fn fail(&mut self, host: &Host<'_, '_>, kind: FailureKind, offset: Offset) {
         self.progress.verified_in = None;
         self.start_over();
-        self.propose(host, true, |it| it.failure = Some(Failure { kind, offset }));
+        self.propose(host, Urgency::Blocking, |record| {
+            record.failure = Some(Failure { kind, offset })
+        });
     }
 
+    /// Does nothing while a blocking proposal is pending: the feed finds the same reason again afterwards.
     fn propose(
         &mut self,
         host: &Host<'_, '_>,
-        is_blocking: bool,
+        urgency: Urgency,
         change: impl FnOnce(&mut MirrorPartitionV1),
     ) {
         if !self.is_blocked() {
@@ -425,24 +433,23 @@ impl Feed {
             change(&mut record);
             self.wanted = Some(Wanted {
                 record,
-                is_blocking,
+                urgency,
                 due: host.now(),
             });
         }
     }
 
     fn is_blocked(&self) -> bool {
-        self.wanted.as_ref().is_some_and(|it| it.is_blocking)
+        let wanted = self.wanted.as_ref();
+        wanted.is_some_and(|wanted| wanted.urgency == Urgency::Blocking)
     }
 
-    fn record<'a>(&self, host: &Host<'_, 'a>) -> Cow<'a, MirrorPartitionV1> {
+    fn record<'image>(&self, host: &Host<'_, 'image>) -> Cow<'image, MirrorPartitionV1> {
         host.image().links.partition(self.key)
     }
 
-    fn partition<'a>(&self, host: &'a Host<'_, '_>) -> &'a Partition {
-        host.replicas
-            .partitions()
-            .get(self.slot)
-            .expect("the review found the replica")
+    fn partition<'host>(&self, host: &'host Host<'_, '_>) -> &'host Partition {
+        let replica = host.replicas.partitions().get(self.slot);
+        replica.expect("the review found the replica")
     }
 }

@@ -1,14 +1,18 @@
 //! Judges the source's responses for one partition. Nothing is appended or deleted before the source has passed every check.
 
-use super::{Feed, Stage};
+use super::{
+    Feed, Stage, Urgency,
+    checks::{self, Epochs, Facts, Verdict},
+};
 use crate::{
     batch::{Batch, BatchHeader},
-    ids::Offset,
+    controller::records::Completeness,
+    ids::{NodeId, Offset},
     mirror::{Host, batches},
     planted::Planted,
     protocol::{
         ErrorCode,
-        linking::{FailureKind, Skipped},
+        linking::{Failure, FailureKind},
         source_fetch::SourceRecords,
     },
     replication::mirroring,
@@ -19,14 +23,29 @@ const INVALID_RESPONSES_MAX: u8 = 3;
 /// Producers with an open transaction are never evicted, so a source could add them without end.
 const PRODUCERS_MAX: usize = 200_000;
 const APPEND_RETRY_MS: u64 = 10;
+/// If the source's epoch stays below that of our last batch for this long, the source was restored or recreated.
+const OLDER_LEADER_MS: u64 = 30_000;
+
+/// One partition of a Fetch response.
+pub(in crate::mirror) struct Fetched<'response> {
+    pub(in crate::mirror) row: &'response SourceRecords,
+    /// The wall time of the request. The response shows the source as it was then or later.
+    pub(in crate::mirror) sent_ms: i64,
+    /// Whether the response could have held more records.
+    pub(in crate::mirror) had_room: bool,
+}
 
 impl Feed {
     pub(in crate::mirror) fn on_error(&mut self, host: &Host<'_, '_>, code: i16) {
         let code = ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError);
         self.back_off(host, format!("the source returns {code}"));
-        if code == ErrorCode::OffsetOutOfRange {
-            self.progress.was_out_of_range = true;
-        }
+        self.progress.was_out_of_range |= code == ErrorCode::OffsetOutOfRange;
+    }
+
+    pub(in crate::mirror) fn on_throttled(&mut self, node: NodeId) {
+        self.progress.error = Some(format!(
+            "source broker {node} throttles the link; raise its consumer_byte_rate quota there"
+        ));
     }
 
     /// Takes the result of ListOffsets or OffsetForLeaderEpoch.
@@ -36,259 +55,217 @@ impl Feed {
         offset: Offset,
         serves_epochs: bool,
     ) {
-        let (end, last_epoch) = (self.partition(host).log().end(), self.last_epoch(host));
-        let has_epochs = serves_epochs && last_epoch.is_some() && self.source_epoch().0 >= 0;
-        let is_comparable = self.last_batch.is_some() && self.progress.listed.start < end;
-        let fetch = if is_comparable {
-            Stage::Comparing
-        } else {
-            Stage::Fetching
+        let source_leader = self.source_epoch();
+        let last_record = self.last_epoch(host);
+        let facts = Facts {
+            log_end: self.partition(host).log().end(),
+            has_last_batch: self.last_batch.is_some(),
+            epochs: last_record
+                .filter(|_| serves_epochs && source_leader.0 >= 0)
+                .map(|last_record| Epochs {
+                    last_record,
+                    source_leader,
+                }),
+            listed: self.progress.listed.clone(),
+            was_out_of_range: self.progress.was_out_of_range,
         };
-        match self.stage {
-            Stage::Start | Stage::End if !(0..batches::OFFSET_MAX).contains(&offset) => {
-                self.back_off(host, format!("the source lists the offset {offset}"));
+        let verdict = match checks::judge(self.stage, offset, &facts) {
+            _ if self.stage == Stage::End && self.has_planted_id(host) => {
+                Verdict::Continue(Stage::Fetching)
             }
-            Stage::Start => (self.progress.listed.start, self.stage) = (offset, Stage::End),
-            _ if self.has_planted_id(host) => {
-                (self.progress.listed.end, self.stage) = (offset, Stage::Fetching)
+            verdict => verdict,
+        };
+        match verdict {
+            Verdict::Continue(next) => {
+                if self.stage == Stage::Start {
+                    self.progress.listed.start = offset;
+                } else if self.stage == Stage::End {
+                    (self.progress.listed.end, self.progress.older_since) = (offset, None);
+                }
+                self.stage = next;
             }
-            // A deposed leader does not know the records of its successor.
-            Stage::End if has_epochs && Some(self.source_epoch()) < last_epoch => {
-                self.on_older_epoch(host)
+            Verdict::Invalid => {
+                self.back_off(host, format!("the source lists the offset {offset}"))
             }
-            // A high watermark may lag; the end of an epoch does not.
-            Stage::End if offset < end && (!has_epochs || self.progress.was_out_of_range) => {
-                self.fail(host, FailureKind::Diverged, offset);
+            Verdict::OlderLeader => {
+                let since = *self.progress.older_since.get_or_insert_with(|| host.now());
+                if since.plus_millis(OLDER_LEADER_MS) <= host.now() {
+                    self.fail(host, FailureKind::Diverged, facts.log_end);
+                } else {
+                    self.back_off(host, "the source's leader epoch has gone back".to_owned());
+                }
             }
-            Stage::End => {
-                (self.progress.listed.end, self.progress.older_since) = (offset, None);
-                self.stage = if has_epochs { Stage::Epoch } else { fetch };
-            }
-            Stage::Epoch if (0..end).contains(&offset) => {
-                self.fail(host, FailureKind::Diverged, offset)
-            }
-            Stage::Epoch if offset < 0 && self.progress.listed.end < end => {
-                self.fail(host, FailureKind::Diverged, self.progress.listed.end);
-            }
-            _ => self.stage = fetch,
+            Verdict::Diverged(offset) => self.fail(host, FailureKind::Diverged, offset),
         }
     }
 
-    /// If the source's epoch stays below that of our last batch, it was restored or recreated.
-    fn on_older_epoch(&mut self, host: &Host<'_, '_>) {
-        const WAIT_MS: u64 = 30_000;
-        if self
-            .progress
-            .older_since
-            .get_or_insert_with(|| host.now())
-            .plus_millis(WAIT_MS)
-            <= host.now()
-        {
-            self.fail(
-                host,
-                FailureKind::Diverged,
-                self.partition(host).log().end(),
-            );
-        } else {
-            self.back_off(host, "the source's leader epoch has gone back".to_owned());
-        }
-    }
-
-    fn has_planted_id(&self, host: &Host<'_, '_>) -> bool {
-        host.env.io.planted.has(Planted::RECREATED_SOURCE_CONTINUED)
-            && host
-                .image()
-                .links
-                .topic(self.key.0)
-                .is_some_and(|it| it.source_id != self.source_id)
-    }
-
-    /// `had_room` is whether the response could have held more records.
-    pub(in crate::mirror) fn on_fetched(
-        &mut self,
-        host: &mut Host<'_, '_>,
-        fetched: &SourceRecords,
-        sent_ms: i64,
-        had_room: bool,
-    ) {
-        match self.take(host, fetched, sent_ms, had_room) {
+    pub(in crate::mirror) fn on_fetched(&mut self, host: &mut Host<'_, '_>, fetched: &Fetched<'_>) {
+        assert!(self.stage >= Stage::Comparing, "the checks come first");
+        match self.take(host, fetched) {
             Ok(()) => {}
-            Err((FailureKind::Corrupt, _))
-                if self.progress.invalid_responses < INVALID_RESPONSES_MAX =>
-            {
+            Err(Failure {
+                kind: FailureKind::Corrupt,
+                ..
+            }) if self.progress.invalid_responses < INVALID_RESPONSES_MAX => {
                 self.progress.invalid_responses += 1;
                 self.back_off(host, "the source sent an invalid batch".to_owned());
             }
-            Err((kind, offset)) => self.fail(host, kind, offset),
+            Err(Failure { kind, offset }) => self.fail(host, kind, offset),
         }
     }
 
-    fn take(
-        &mut self,
-        host: &mut Host<'_, '_>,
-        fetched: &SourceRecords,
-        sent_ms: i64,
-        had_room: bool,
-    ) -> Result<(), (FailureKind, Offset)> {
-        let (log, offset, planted) = (
-            self.partition(host).log(),
-            self.fetch_offset(host),
-            host.env.io.planted,
+    /// Appends batches that continue the log without a gap.
+    pub(super) fn append(&mut self, host: &mut Host<'_, '_>, batches: Vec<Batch>) {
+        assert_eq!(
+            self.stage,
+            Stage::Fetching,
+            "the source has passed every check"
         );
-        let (end, high_watermark) = (log.end(), fetched.high_watermark);
-        if !(0..batches::OFFSET_MAX).contains(&high_watermark)
+        let bytes = batches.iter().map(Batch::size).sum();
+        let (partitions, _) = host.replicas.for_clients();
+        let is_taken = partitions.with(&mut host.env.io, self.slot, |partition, log, effects| {
+            mirroring::append(partition, log, batches, effects)
+        });
+        if is_taken != Some(true) {
+            self.retry_at = host.now().plus_millis(APPEND_RETRY_MS);
+        }
+        let end = self.partition(host).log().end();
+        self.progress.on_append(host.now(), end, bytes);
+        self.follow_log_start(host);
+    }
+
+    fn has_planted_id(&self, host: &Host<'_, '_>) -> bool {
+        let topic = || host.image().links.topic(self.key.0);
+        host.has_planted(Planted::RECREATED_SOURCE_CONTINUED)
+            && topic().is_some_and(|topic| topic.source_id != self.source_id)
+    }
+
+    fn take(&mut self, host: &mut Host<'_, '_>, fetched: &Fetched<'_>) -> Result<(), Failure> {
+        let (log, offset) = (self.partition(host).log(), self.fetch_offset(host));
+        let (end, row) = (log.end(), fetched.row);
+        let at = |offset| move |kind| Failure { kind, offset };
+        if !(0..batches::OFFSET_MAX).contains(&row.high_watermark)
             || log.producers().iter().len() > PRODUCERS_MAX
         {
-            return Err((FailureKind::Corrupt, end));
+            return Err(at(end)(FailureKind::Corrupt));
         }
-        let parsed =
-            batches::parse(&fetched.records, high_watermark).map_err(|kind| (kind, offset))?;
-        let mut start = fetched.log_start.min(offset);
+        let parsed = batches::parse(&row.records, row.high_watermark).map_err(at(offset))?;
+        // The source has accepted the fetch offset, so a higher log start is not to be trusted.
+        let mut source_start = row.log_start.min(offset);
         if self.stage == Stage::Comparing {
-            match parsed.iter().find(|it| batches::end_of(it) >= end) {
+            match parsed.iter().find(|batch| batches::end_of(batch) >= end) {
                 Some(theirs) => self.compare(host, theirs.header())?,
                 // Compaction has removed the source's last batches.
-                None if had_room && high_watermark >= end && log.config().compact => {}
+                None if fetched.had_room && row.high_watermark >= end && log.config().compact => {}
                 None => return Ok(()),
             }
             self.stage = Stage::Fetching;
-            start = if planted.has(Planted::MIRROR_TRIMS_TO_RESUME_OFFSET) {
-                end
-            } else {
-                start
-            };
+            if host.has_planted(Planted::MIRROR_TRIMS_TO_RESUME_OFFSET) {
+                source_start = end;
+            }
         }
-        if high_watermark == 0 && !self.has_begun(host) {
-            self.propose(host, true, |it| it.complete = (0, sent_ms));
+        let complete_now = Completeness {
+            offset: end,
+            time_ms: fetched.sent_ms,
+        };
+        if row.high_watermark == 0 && !self.has_begun(host) {
+            // Without this record, a successor would take a later deletion for the state before the link, and report no gap.
+            self.propose(host, Urgency::Blocking, |record| {
+                record.complete = complete_now
+            });
             return Ok(());
         }
         self.progress.verified_in = Some(self.source_epoch());
         self.progress
-            .on_source_end(host.now(), high_watermark, sent_ms);
+            .on_source_end(host.now(), row.high_watermark, fetched.sent_ms);
+        // A log without records or transactions can miss no tombstone or marker.
         if log.start() == end && !log.has_open_transaction() {
-            self.progress.complete = Some((end, sent_ms));
+            self.progress.complete = Some(complete_now);
         }
         if offset > end {
-            // The first batch may begin below the source's log start.
-            let is_empty = self.progress.listed.end == offset;
-            match parsed
-                .first()
-                .map(|it| it.header().base_offset().min(offset))
-                .or_else(|| is_empty.then_some(offset))
-            {
-                _ if (0..offset).contains(&fetched.log_start) => {
-                    self.back_off(host, "the source's log start has gone back".to_owned())
-                }
-                Some(first) if first > end => self.restart(host, first),
-                Some(_) => self
-                    .append(host, parsed, start)
-                    .map_err(|kind| (kind, end))?,
-                None => {}
+            if (0..offset).contains(&row.log_start) {
+                self.back_off(host, "the source's log start has gone back".to_owned());
+                return Ok(());
             }
-            return Ok(());
+            // The first batch may begin below the source's log start.
+            let first = match parsed.first() {
+                Some(batch) => batch.header().base_offset().min(offset),
+                None if self.progress.listed.end == offset => offset,
+                None => return Ok(()),
+            };
+            if first > end {
+                self.skip_to(host, first);
+                return Ok(());
+            }
         }
-        self.append(host, parsed, start).map_err(|kind| (kind, end))
+        self.copy(host, parsed, source_start).map_err(at(end))
     }
 
-    fn compare(
-        &self,
-        host: &Host<'_, '_>,
-        theirs: BatchHeader<'_>,
-    ) -> Result<(), (FailureKind, Offset)> {
-        let ours = self
-            .last_batch
-            .as_ref()
-            .and_then(|it| BatchHeader::read(it).ok());
-        let Some(ours) = ours.filter(|it| Some(theirs.base_offset()) < it.next_offset()) else {
+    /// Checks that the source's batch at our last offset is our last batch.
+    fn compare(&self, host: &Host<'_, '_>, theirs: BatchHeader<'_>) -> Result<(), Failure> {
+        let ours = self.last_batch.as_ref();
+        let ours = ours.and_then(|header| BatchHeader::read(header).ok());
+        // If theirs begins later, compaction has removed ours there.
+        let Some(ours) = ours.filter(|ours| Some(theirs.base_offset()) < ours.next_offset()) else {
             return Ok(());
         };
+        // A filler has the epoch of its neighbour.
         let is_same_epoch = ours.count().min(theirs.count()) == 0
             || self
                 .last_epoch(host)
-                .is_none_or(|it| it == theirs.partition_leader_epoch());
+                .is_none_or(|epoch| epoch == theirs.partition_leader_epoch());
         if is_same_epoch && batches::agree(ours, theirs) {
             return Ok(());
         }
-        Err((FailureKind::Diverged, ours.base_offset()))
+        Err(Failure {
+            kind: FailureKind::Diverged,
+            offset: ours.base_offset(),
+        })
     }
 
-    /// Returns whether any leader has followed the source. An empty log cannot show that, so the metadata must.
-    fn has_begun(&self, host: &Host<'_, '_>) -> bool {
-        self.partition(host).log().end() > 0 || self.record(host).complete != (0, 0)
-    }
-
-    /// The source has deleted all that we have, and more.
-    fn restart(&mut self, host: &Host<'_, '_>, to: Offset) {
-        let from = self.partition(host).log().end();
-        let had_begun = self.has_begun(host);
-        self.propose(host, true, |record| {
-            let total = record
-                .skipped
-                .map_or(0, |it| it.total)
-                .saturating_add(to - from);
-            record.skipped = had_begun.then_some(Skipped { from, to, total });
-            (record.start, record.epochs) = (to, Vec::new());
-        });
-    }
-
-    fn append(
+    /// Appends the fetched batches whose source epochs are committed, and proposes the others' epochs.
+    fn copy(
         &mut self,
         host: &mut Host<'_, '_>,
         parsed: Vec<Batch>,
         source_start: Offset,
     ) -> Result<(), FailureKind> {
-        let (end, record) = (self.partition(host).log().end(), self.record(host));
+        let (log, record) = (self.partition(host).log(), self.record(host));
+        let (end, tombstone_ms) = (log.end(), self.retention.tombstone_ms);
         let mut new = batches::continue_at(end, parsed, host.env.io.planted)?;
-        let retention_ms = self.progress.delete_retention_ms;
-        let marks = self.progress.complete.into_iter().chain([record.complete]);
         // A time in the future is from a wrong clock, and must not pass for a recent one.
-        let age_ms = |time: i64| host.wall_ms().saturating_sub(time).saturating_abs();
+        let age_ms = |time_ms: i64| host.wall_ms().saturating_sub(time_ms).saturating_abs();
+        let marks = self.progress.complete.into_iter().chain([record.complete]);
         let complete_ms = marks
-            .filter(|(offset, _)| *offset <= end)
-            .map(|(_, time)| time)
-            .min_by_key(|time| age_ms(*time))
+            .filter(|mark| mark.offset <= end)
+            .map(|mark| mark.time_ms)
+            .min_by_key(|time_ms| age_ms(*time_ms))
             .unwrap_or(0);
-        let log = self.partition(host).log();
-        let (has_state, is_compact) = (
-            log.start() < end || log.has_open_transaction(),
-            log.config().compact,
-        );
-        if has_state
-            && age_ms(complete_ms) > retention_ms
-            && new.iter().any(|it| batches::is_compacted(it.header()))
-        {
+        // The cleaner may have removed a tombstone or a marker that our records need.
+        let has_state = log.start() < end || log.has_open_transaction();
+        let is_compacted = |batch: &Batch| batches::is_compacted(batch.header());
+        if has_state && age_ms(complete_ms) > tombstone_ms && new.iter().any(is_compacted) {
             return Err(FailureKind::Compacted);
         }
-        self.progress.source_start = Some(source_start);
+        self.on_source_start(host, source_start);
         let listed = batches::count_listed(&record, &new);
         // The next leader needs the time only roughly.
-        let store_ms = (retention_ms / 4).max(if is_compact { 1_000 } else { 600_000 });
+        let store_ms = (tombstone_ms / 4).max(if log.config().compact { 1_000 } else { 600_000 });
         if let Some(first) = new.get(listed) {
             let from = first.header().base_offset();
-            self.propose(host, true, |it| {
-                batches::list_epochs(&mut it.epochs, from, &new[listed..])
+            self.propose(host, Urgency::Blocking, |record| {
+                batches::list_epochs(&mut record.epochs, from, &new[listed..])
             });
         } else if has_state
             && self.wanted.is_none()
-            && complete_ms.abs_diff(record.complete.1) > store_ms.unsigned_abs()
+            && complete_ms.abs_diff(record.complete.time_ms) > store_ms.unsigned_abs()
         {
-            self.propose(host, false, |_| {});
+            self.propose(host, Urgency::Background, |_| {});
         }
         new.truncate(listed);
-        if new.is_empty() {
-            return Ok(());
+        if !new.is_empty() {
+            self.append(host, new);
         }
-        let bytes = new.iter().map(Batch::size).sum();
-        let partitions = host.replicas.for_clients().0;
-        let is_taken = partitions.with(&mut host.env.io, self.slot, |partition, log, effects| {
-            mirroring::append(partition, log, new, effects)
-        });
-        if is_taken != Some(true) {
-            self.retry_at = host.now().plus_millis(APPEND_RETRY_MS);
-        }
-        self.appends = [self.appends[1], (self.partition(host).log().end(), bytes)];
-        (self.progress.served_at, self.progress.invalid_responses) = (host.now(), 0);
-        self.follow_log_start(host);
         Ok(())
     }
 }

@@ -1,24 +1,53 @@
 //! One reading of a source: its group offsets, then its topics, then their end offsets.
 //!
 //! In this order, the ends cover all that a group had written when it committed, even to a new topic.
+//!
+//! | step | asks for | then |
+//! | --- | --- | --- |
+//! | connecting | the source's brokers and cluster id | groups; done if it is unusable, or its id must be pinned first |
+//! | groups | each broker's groups; once, those whose offsets are stored here | offsets |
+//! | offsets | each group's offsets, and its members if they matter | topics |
+//! | topics | all topics | configs |
+//! | configs | their configs | vacating |
+//! | vacating | our registry to give up an unused `_schemas` | creating; sizes in a preview |
+//! | creating | nothing: it waits for the controller to commit the changes | ends |
+//! | ends | each mirrored partition's end | done |
+//! | sizes, batches | what only a [preview] reports | batches; done |
+//!
+//! A step ends when each of its requests has a response or is lost. A loss never ends the survey: the reading says what it lacks.
 
+mod configs;
 mod groups;
+mod local;
+mod preview;
+mod reading;
 mod topics;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
-pub(super) use self::groups::GroupOffsets;
-use self::{groups::Groups, topics::Topics};
-use super::{Host, notes::Notes, requests};
+pub(super) use self::{
+    groups::KnownGroups,
+    reading::{GroupOffsets, GroupTopics, Reading, SourceEnd},
+};
+use self::{
+    groups::{GroupJob, Groups},
+    local::LocalCalls,
+    preview::{Inspection, InspectionJob},
+    topics::Topics,
+};
+use super::{Host, requests};
 use crate::{
-    client::source::{Reach, SourceClient, SourceResponse, fetch_offsets},
+    client::source::{Reach, SourceClient, SourceResponse},
     cluster::remote_logs::committed_end,
-    controller::{decide::mirrors::LinkChange, records::LinkV1},
-    ids::{Epoch, NodeId, Offset, TopicPartition, Uuid},
+    controller::{
+        decide::mirrors::LinkChange,
+        records::{LinkExclusionsV1, LinkV1},
+    },
+    ids::{Epoch, NodeId, TopicPartition, Uuid},
     protocol::{
+        ResponseBody,
         linking::{NoteKind, Preview, SyncStamp},
-        messages::{FindCoordinatorRequestData, ListGroupsRequestData, MetadataRequestData},
-        text,
+        messages::MetadataRequestData,
     },
     time::Instant,
 };
@@ -26,23 +55,8 @@ use crate::{
 /// How long to wait for the source's first response, and for our controller.
 const WAIT_MS: u64 = 5_000;
 const IN_FLIGHT_MAX: usize = 64;
-
-/// The result of a survey.
-#[derive(Debug, Default)]
-pub(super) struct Reading {
-    pub(super) stamp: SyncStamp,
-    pub(super) began: Instant,
-    pub(super) offsets: BTreeMap<String, GroupOffsets>,
-    /// The source's end and leader epoch, by our topic id.
-    pub(super) ends: BTreeMap<(Uuid, i32), (Offset, Epoch)>,
-    /// A topic or a partition may be missing from `ends`.
-    pub(super) lacks_topics: bool,
-    /// A committed offset may be missing from `offsets`.
-    pub(super) lacks_groups: bool,
-    /// A promoting topic differs from the source's in its partitions or configs.
-    pub(super) lacks_changes: bool,
-    pub(super) notes: Notes,
-}
+/// A broker closes a connection without a word if it expects a handshake, a login or a certificate.
+const SILENT: &str = "no response; if its listener needs TLS, a login or a client certificate, give the link a file with those settings in seedlog.link.config.dir";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
@@ -51,42 +65,71 @@ enum Step {
     Offsets,
     Topics,
     Configs,
-    Creating(Instant),
+    Vacating,
+    Creating { until: Instant },
     Ends,
+    Sizes,
+    Batches,
     Done,
 }
 
+/// A request to one of the source's brokers.
 #[derive(Debug)]
 enum Job {
-    ListGroups,
-    FindCoordinator(String),
-    Offsets(String),
+    Group(GroupJob),
     Topics,
     Configs(Vec<String>),
-    Ends(Vec<(TopicPartition, Uuid, Epoch)>),
+    Ends(Vec<MirroredPartition>),
+    Inspect(InspectionJob),
+}
+
+#[derive(Debug)]
+struct MirroredPartition {
+    name: TopicPartition,
+    /// In this cluster.
+    topic_id: Uuid,
+    source_epoch: Epoch,
+}
+
+#[derive(Debug)]
+struct InFlight {
+    node: NodeId,
+    job: Job,
+}
+
+/// The jobs that wait for a connection, or for room among those in flight.
+#[derive(Debug, Default)]
+struct Queue(BTreeMap<NodeId, VecDeque<Job>>);
+
+impl Queue {
+    fn push(&mut self, node: NodeId, job: Job) {
+        self.0.entry(node).or_default().push_back(job);
+    }
 }
 
 #[derive(Debug)]
 pub(super) struct Survey {
     step: Step,
-    is_preview: bool,
-    queued: BTreeMap<NodeId, VecDeque<Job>>,
-    in_flight: BTreeMap<u64, (NodeId, Job)>,
+    exclusions: LinkExclusionsV1,
+    queue: Queue,
+    in_flight: BTreeMap<u64, InFlight>,
+    local: LocalCalls,
     /// The brokers that have responded.
     alive: Vec<NodeId>,
     groups: Groups,
     topics: Topics,
+    /// Only a preview has one.
+    inspection: Option<Inspection>,
     reading: Reading,
-    pub(super) changes: Vec<LinkChange>,
+    changes: Vec<LinkChange>,
 }
 
 impl Survey {
-    /// `known` are the groups that had offsets before.
     pub(super) fn new(
         host: &mut Host<'_, '_>,
         client: &mut SourceClient,
-        known: BTreeSet<String>,
-        is_preview: bool,
+        exclusions: LinkExclusionsV1,
+        known: KnownGroups,
     ) -> Self {
         client.refresh();
         let stamp = SyncStamp {
@@ -97,18 +140,24 @@ impl Survey {
         };
         Self {
             step: Step::Connecting,
-            is_preview,
-            queued: BTreeMap::new(),
+            queue: Queue::default(),
             in_flight: BTreeMap::new(),
+            local: LocalCalls::default(),
             alive: Vec::new(),
-            groups: Groups::new(known),
+            groups: Groups::new(known, host.image(), exclusions.link_id),
             topics: Topics::default(),
-            reading: Reading {
-                stamp,
-                began: host.now(),
-                ..Default::default()
-            },
+            inspection: None,
+            reading: Reading::begin(host.image(), exclusions.link_id, stamp, host.now()),
             changes: Vec::new(),
+            exclusions,
+        }
+    }
+
+    /// Makes it a survey that changes nothing, and reports more.
+    pub(super) fn into_preview(self) -> Self {
+        Self {
+            inspection: Some(Inspection::default()),
+            ..self
         }
     }
 
@@ -120,15 +169,15 @@ impl Survey {
         client: &mut SourceClient,
     ) -> bool {
         while let Some((ticket, response)) = client.poll_response(host.now()) {
-            if let Some((node, job)) = self.in_flight.remove(&ticket) {
+            if let Some(request) = self.in_flight.remove(&ticket) {
                 let result =
-                    response.and_then(|it| self.on_response(host, link, (node, &job), &it));
-                result.unwrap_or_else(|| self.on_lost(node, &job, "no valid response"));
+                    response.and_then(|body| self.on_response(host, link, &request, &body));
+                result.unwrap_or_else(|| self.on_lost(&request, "no valid response"));
             }
         }
         loop {
             self.send(host.now(), client);
-            if !self.queued.is_empty() || !self.in_flight.is_empty() {
+            if !self.queue.0.is_empty() || !self.in_flight.is_empty() || self.local.is_waiting() {
                 return false;
             }
             match self.next_step(host, link, client) {
@@ -138,22 +187,36 @@ impl Survey {
         }
     }
 
-    pub(super) fn finish(self) -> (Reading, BTreeSet<String>) {
+    /// Takes the response of a broker of this cluster.
+    pub(super) fn on_call(&mut self, call: u64, response: Option<&ResponseBody>) {
+        self.local.on_response(call, response);
+    }
+
+    /// Returns the changes to propose, once the survey has found them all.
+    pub(super) fn take_changes(&mut self) -> Vec<LinkChange> {
+        std::mem::take(&mut self.changes)
+    }
+
+    pub(super) fn finish(self) -> (Reading, KnownGroups) {
+        assert_eq!(self.step, Step::Done, "only a whole reading is used");
         (self.reading, self.groups.into_known())
     }
 
     pub(super) fn preview(&self) -> Preview {
-        let topics = self.changes.iter().filter_map(|change| match change {
-            LinkChange::Topic(it) => Some((it.name.clone(), it.epochs.len())),
-            _ => None,
-        });
+        let inspection = self.inspection.as_ref().expect("it is a preview");
         Preview {
-            topics: topics.collect(),
+            topics: Vec::from_iter(
+                self.topics
+                    .proposed()
+                    .map(|found| (found.name().to_owned(), found.leaders().len())),
+            ),
             groups: self.reading.offsets.len(),
+            sizes: inspection.sizes(),
             notes: self.reading.notes.list(),
         }
     }
 
+    /// Queues the requests of the next step. Returns `None` while the present one waits, and at the end.
     fn next_step(
         &mut self,
         host: &mut Host<'_, '_>,
@@ -161,120 +224,140 @@ impl Survey {
         client: &SourceClient,
     ) -> Option<Step> {
         // Another broker in each survey, so that one with stale metadata cannot hide a change for long.
-        let any = self
-            .alive
-            .get(host.random() % self.alive.len().max(1))
-            .copied();
-        let reading = &mut self.reading;
-        let (next, jobs): (Step, Vec<(NodeId, Job)>) = match (self.step, any) {
+        let any = self.alive.get(host.random() % self.alive.len().max(1));
+        let (reading, queue) = (&mut self.reading, &mut self.queue);
+        Some(match (self.step, any.copied()) {
             (Step::Done, _) => return None,
-            (Step::Connecting, _)
-                if client.refreshed_at() > reading.began
-                    && !client.cluster().brokers.is_empty() =>
-            {
-                if client.cluster_id() == host.image().cluster_id() {
-                    return Some(give_up(reading, "it has this cluster's own id"));
-                }
-                if link.cluster_id.is_none() && !self.is_preview {
-                    self.changes
-                        .push(LinkChange::Pin(client.cluster_id()?.to_owned()));
-                    (reading.lacks_topics, reading.lacks_groups) = (true, true);
-                    return Some(Step::Done);
-                }
-                (
-                    Step::Groups,
-                    client
-                        .cluster()
-                        .brokers
-                        .keys()
-                        .map(|node| (*node, Job::ListGroups))
-                        .collect(),
-                )
+            (Step::Connecting, _) => return self.connect(host, link, client),
+            (_, None) => give_up(reading, client.error()),
+            (Step::Groups, Some(any)) => {
+                self.groups.add_stored(self.local.take_groups(), reading);
+                self.groups
+                    .queue_jobs(link, &self.exclusions, any, queue, reading);
+                Step::Offsets
             }
-            (Step::Connecting, _) if host.now() < reading.began.plus_millis(WAIT_MS) => {
-                return None;
+            (Step::Offsets, Some(any)) => {
+                Groups::finish(reading);
+                queue.push(any, Job::Topics);
+                Step::Topics
             }
-            (Step::Connecting, _) | (_, None) => {
-                return Some(give_up(reading, client.error()));
+            (Step::Topics, Some(any)) => {
+                self.topics.queue_config_jobs(any, queue);
+                Step::Configs
             }
-            (Step::Groups, Some(any)) => (Step::Offsets, self.groups.jobs(link, any, reading)),
-            (Step::Offsets, Some(any)) => (Step::Topics, vec![(any, Job::Topics)]),
-            (Step::Topics, Some(any)) => (Step::Configs, self.topics.config_jobs(any)),
             (Step::Configs, _) => {
-                self.changes = self.topics.changes(host, link, reading, self.is_preview);
-                return Some(if self.is_preview {
-                    Step::Done
-                } else {
-                    Step::Creating(host.now().plus_millis(WAIT_MS))
-                });
+                if self.topics.decide(host, link, reading) {
+                    self.local.vacate_registry(host, self.inspection.is_some());
+                }
+                Step::Vacating
             }
-            (Step::Creating(until), _) => {
+            (Step::Vacating, _) => {
+                if let Some(reason) = self.local.take_registry_refusal() {
+                    self.topics.keep_registry(&reason, reading);
+                }
+                if let Some(inspection) = &mut self.inspection {
+                    inspection.queue_size_jobs(&self.topics, &self.alive, queue, reading);
+                    return Some(Step::Sizes);
+                }
+                self.changes = self.topics.changes();
+                let until = host.now().plus_millis(WAIT_MS);
+                Step::Creating { until }
+            }
+            (Step::Creating { until }, _) => {
                 let is_synced = self.topics.is_synced(host.image());
                 if !is_synced && host.now() < until {
                     return None;
                 }
-                reading.lacks_topics |= !is_synced;
-                (Step::Ends, self.topics.end_jobs(host.image(), link))
+                if !is_synced {
+                    reading.lacks_topics = true;
+                    let text = "the controller has not committed the changes of the topics";
+                    reading.notes.add(NoteKind::Waiting, text.to_owned());
+                }
+                self.topics.queue_end_jobs(host.image(), link, queue);
+                Step::Ends
             }
-            (Step::Ends, _) => return Some(Step::Done),
-        };
-        for (node, job) in jobs {
-            self.queued.entry(node).or_default().push_back(job);
+            (Step::Sizes, _) => {
+                let inspection = self.inspection.as_ref().expect("it is a preview");
+                inspection.queue_batch_jobs(&self.topics, queue);
+                Step::Batches
+            }
+            (Step::Ends | Step::Batches, _) => Step::Done,
+        })
+    }
+
+    fn connect(
+        &mut self,
+        host: &mut Host<'_, '_>,
+        link: &LinkV1,
+        client: &SourceClient,
+    ) -> Option<Step> {
+        let (reading, brokers) = (&mut self.reading, &client.cluster().brokers);
+        if client.refreshed_at() <= reading.began || brokers.is_empty() {
+            let is_overdue = reading.began.plus_millis(WAIT_MS) <= host.now();
+            return is_overdue.then(|| give_up(reading, client.last_error().unwrap_or(SILENT)));
         }
-        Some(next)
+        if client.cluster_id() == host.image().cluster_id() {
+            return Some(give_up(reading, "it has this cluster's own id"));
+        }
+        if link.cluster_id.is_none() && self.inspection.is_none() {
+            self.changes = vec![LinkChange::Pin(client.cluster_id()?.to_owned())];
+            (reading.lacks_topics, reading.lacks_groups) = (true, true);
+            return Some(Step::Done);
+        }
+        for node in brokers.keys() {
+            self.queue.push(*node, Job::Group(GroupJob::List));
+        }
+        if self.groups.lacks_stored() && !link.phase.is_stopped() {
+            self.local.list_groups(host, link.id);
+        }
+        Some(Step::Groups)
     }
 
     fn send(&mut self, now: Instant, client: &mut SourceClient) {
-        for (node, mut jobs) in std::mem::take(&mut self.queued) {
+        for (node, mut jobs) in std::mem::take(&mut self.queue.0) {
             let reach = client.reach(now, node);
             while reach != Reach::Connecting
                 && self.in_flight.len() < IN_FLIGHT_MAX
                 && let Some(job) = jobs.pop_front()
             {
-                // The caps select the last versions that take one group, and that name topics.
                 let ticket = match &job {
                     _ if reach == Reach::Down => None,
-                    Job::ListGroups => {
-                        client.send(now, node, i16::MAX, |_| ListGroupsRequestData::default())
-                    }
-                    Job::FindCoordinator(group) => client.send(now, node, 3, |_| {
-                        FindCoordinatorRequestData::default().with_key(text(group))
-                    }),
-                    Job::Offsets(group) => client.send(now, node, 7, |version| {
-                        fetch_offsets(version, group, None).with_require_stable(version == 7)
-                    }),
+                    Job::Group(job) => self.groups.send(now, client, node, job),
+                    Job::Inspect(job) => job.send(now, client, node),
                     Job::Topics => client.send(now, node, i16::MAX, |version| {
                         MetadataRequestData::default()
                             .with_topics(None)
                             .with_include_topic_authorized_operations(version >= 8)
                     }),
-                    Job::Configs(names) => client.send(now, node, i16::MAX, |_| {
-                        topics::describe_configs(names, self.is_preview)
-                    }),
-                    Job::Ends(partitions) => client.send(now, node, i16::MAX, |_| {
-                        requests::list_offsets(
-                            partitions.iter().map(|(name, _, epoch)| (name, *epoch)),
-                            requests::LATEST,
-                        )
-                    }),
+                    Job::Configs(names) => {
+                        let request = configs::describe_topics(names, self.inspection.is_some());
+                        client.send(now, node, i16::MAX, |_| request)
+                    }
+                    Job::Ends(partitions) => {
+                        let named = partitions.iter().map(|one| (&one.name, one.source_epoch));
+                        let request = requests::list_offsets(named, requests::LATEST);
+                        client.send(now, node, i16::MAX, |_| request)
+                    }
                 };
+                let request = InFlight { node, job };
                 match ticket {
-                    Some(ticket) => _ = self.in_flight.insert(ticket, (node, job)),
-                    None => self.on_lost(node, &job, client.error()),
+                    Some(ticket) => _ = self.in_flight.insert(ticket, request),
+                    None => self.on_lost(&request, client.error()),
                 }
             }
-            self.queued
-                .extend((!jobs.is_empty()).then_some((node, jobs)));
+            if !jobs.is_empty() {
+                self.queue.0.insert(node, jobs);
+            }
         }
     }
 
-    fn on_lost(&mut self, node: NodeId, job: &Job, error: &str) {
+    fn on_lost(&mut self, InFlight { node, job }: &InFlight, error: &str) {
         match job {
-            Job::ListGroups | Job::FindCoordinator(_) | Job::Offsets(_) => {
-                self.reading.lacks_groups = true
-            }
+            Job::Group(_) => self.reading.lacks_groups = true,
             Job::Topics | Job::Configs(_) => self.reading.lacks_topics = true,
+            // The syncer notices each missing end.
             Job::Ends(_) => {}
+            Job::Inspect(job) => return job.on_lost(&mut self.reading.notes),
         }
         self.reading.notes.add(
             NoteKind::Unreachable,
@@ -287,38 +370,38 @@ impl Survey {
         &mut self,
         host: &Host<'_, '_>,
         link: &LinkV1,
-        (node, job): (NodeId, &Job),
+        InFlight { node, job }: &InFlight,
         response: &SourceResponse,
     ) -> Option<()> {
         let reading = &mut self.reading;
         match job {
-            Job::ListGroups => {
-                self.alive.push(node);
-                self.groups.on_listed(node, response, reading)?;
-            }
-            Job::FindCoordinator(group) => {
-                if let Some(node) = self.groups.on_coordinator(group, response, reading)? {
-                    self.queued
-                        .entry(node)
-                        .or_default()
-                        .push_back(Job::Offsets(group.clone()));
+            Job::Group(job) => {
+                if matches!(job, GroupJob::List) {
+                    self.alive.push(*node);
+                }
+                let next = self
+                    .groups
+                    .on_response(host.image(), *node, job, response, reading)?;
+                if let Some((coordinator, job)) = next {
+                    self.queue.push(coordinator, Job::Group(job));
                 }
             }
-            Job::Offsets(group) => {
-                self.groups
-                    .on_offsets(host.image(), group, response, reading)?
+            Job::Topics => {
+                self.topics
+                    .on_metadata(host.image(), link, &self.exclusions, response, reading)?
             }
-            Job::Topics => self
-                .topics
-                .on_metadata(host.image(), link, response, reading)?,
             Job::Configs(_) => self.topics.on_configs(host, response, reading)?,
+            Job::Inspect(job) => {
+                let inspection = self.inspection.as_mut()?;
+                inspection.on_response(host, job, response, &mut reading.notes)?;
+            }
             Job::Ends(partitions) => {
                 let listed = requests::listed_offsets(response)?;
-                for (name, topic_id, epoch) in partitions {
-                    if let Some(Ok(end @ 0..)) = listed.get(name) {
-                        reading
-                            .ends
-                            .insert((*topic_id, name.partition), (*end, *epoch));
+                for partition in partitions {
+                    if let Some(&Ok(offset @ 0..)) = listed.get(&partition.name) {
+                        let epoch = partition.source_epoch;
+                        let key = (partition.topic_id, partition.name.partition);
+                        reading.ends.insert(key, SourceEnd { offset, epoch });
                     }
                 }
             }
@@ -327,7 +410,7 @@ impl Survey {
     }
 }
 
-fn give_up(reading: &mut Reading, reason: impl std::fmt::Display) -> Step {
+fn give_up(reading: &mut Reading, reason: &str) -> Step {
     reading.notes.add(
         NoteKind::Unreachable,
         format!("cannot use the source: {reason}"),

@@ -1,56 +1,54 @@
-//! Compares a source's topics and configs with their mirrors.
+//! Compares a source's topics with their mirrors.
 
 use std::collections::BTreeMap;
 
-use super::{Job, Reading};
+use super::{Job, MirroredPartition, Queue, Reading, configs};
 use crate::{
     client::source::SourceResponse,
-    config::{ConfigSource, OverrideMap, validate_topic_overrides},
+    config::OverrideMap,
     controller::{
+        Capability,
         decide::{
             DecisionContext, OFFSETS_TOPIC, invalid_topic_name, is_internal_topic,
-            mirrors::{LinkChange, MIRRORED_CONFIGS, SourceTopic, sync_topic},
+            mirrors::{LinkChange, SourceTopic, sync_topic},
         },
-        image::{MetadataImage, ResourceKind},
-        records::{LinkV1, MirrorTopicV1, Record},
+        image::MetadataImage,
+        records::{LinkExclusionsV1, LinkV1, MirrorTopicV1, Record},
     },
     ids::{Epoch, NodeId, TopicPartition, Uuid},
-    mirror::{Host, retain_matches},
+    mirror::{Host, patterns},
     protocol::{
         ErrorCode,
         linking::{NoteKind, Phase},
-        messages::{
-            DescribeConfigsRequestData, DescribeConfigsResource, MetadataRequestData,
-            MetadataResponseTopic,
-        },
-        text,
+        messages::{DescribeConfigsRequestData, MetadataRequestData, MetadataResponseTopic},
     },
     registry,
 };
 
 const TOPICS_PER_REQUEST: usize = 200;
 const TOPICS_MAX: usize = 50_000;
-const VALUE_BYTES_MAX: usize = 100;
 /// The bit of the Read operation. A source that does not report operations sends a negative number.
 const READ: i32 = 1 << 3;
-/// Our defaults must not delete the records of a source that does not report these.
-const KEEP_ALL: [(&str, &str); 3] = [
-    ("cleanup.policy", "delete"),
-    ("retention.bytes", "-1"),
-    ("retention.ms", "-1"),
-];
 /// A copy may well take longer than this.
 const SHORT_RETENTION_MS: i64 = 3_600_000;
 
+/// A topic of the source that the link selects.
 #[derive(Debug)]
-struct Found {
+pub(super) struct Found {
     /// Its configs are empty until the source has described them.
     topic: SourceTopic,
     leaders: Vec<NodeId>,
     replicas: usize,
     /// The right that the link lacks.
     denied: Option<&'static str>,
-    is_proposed: bool,
+    /// Set if its mirror needs a change that the controller will accept.
+    proposal: Option<Proposed>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Proposed {
+    /// That of the partitions that the change creates.
+    replication_factor: Option<usize>,
 }
 
 #[derive(Debug, Default)]
@@ -61,86 +59,65 @@ impl Topics {
         &mut self,
         image: &MetadataImage,
         link: &LinkV1,
+        exclusions: &LinkExclusionsV1,
         response: &SourceResponse,
         reading: &mut Reading,
     ) -> Option<()> {
-        let mut topics = response
-            .decode::<MetadataRequestData>()
-            .filter(|it| it.error_code == 0)?
-            .topics;
-        if topics.iter().any(|it| {
-            name_of(it) == OFFSETS_TOPIC && it.partitions.iter().any(|it| it.leader_id < 0)
-        }) {
+        let body = response.decode::<MetadataRequestData>()?;
+        let mut topics = (body.error_code == 0).then_some(body.topics)?;
+        let offsets = topics
+            .iter()
+            .filter(|topic| name_of(topic) == OFFSETS_TOPIC);
+        let mut partitions = offsets.flat_map(|topic| &topic.partitions);
+        if partitions.any(|partition| partition.leader_id < 0) {
             reading.lacks_groups = true;
-            reading.notes.add(
-                NoteKind::Waiting,
-                "some groups have no coordinator at the source".to_owned(),
-            );
+            let text = "some groups have no coordinator at the source".to_owned();
+            reading.notes.add(NoteKind::Waiting, text);
         }
         topics.retain(is_eligible);
-        let (mirrored, mut new): (Vec<_>, Vec<_>) = topics
-            .into_iter()
-            .partition(|it| mirror_of(image, link, name_of(it)).is_some());
-        let mut matched = retain_matches(&link.topics, &mut new, name_of);
-        if new.len() > TOPICS_MAX {
-            (matched, new) = (
-                Err(format!(
-                    "more than {TOPICS_MAX} topics match; narrow --topics"
-                )),
-                Vec::new(),
-            );
+        // A mirror stays, whatever the patterns say of it later.
+        let mirrors = image.links.topics_of(link.id);
+        let mirrors = mirrors.filter_map(|mirror| image.topic_by_id(mirror.topic_id));
+        let excluded = patterns::matching(
+            &exclusions.topics,
+            mirrors.map(|topic| topic.name().to_string()).collect(),
+        );
+        let names = topics.iter().map(|topic| name_of(topic).to_owned());
+        let new = names.filter(|name| mirror_of(image, link, name).is_none());
+        let mut selected = patterns::select(&link.topics, &exclusions.topics, new.collect());
+        if selected
+            .as_ref()
+            .is_ok_and(|names| names.len() > TOPICS_MAX)
+        {
+            selected = Err(format!(
+                "more than {TOPICS_MAX} topics match; narrow --topics"
+            ));
         }
-        if let Err(error) = matched {
+        if let Some(error) = selected.as_ref().err().or_else(|| excluded.as_ref().err()) {
             reading.lacks_topics = true;
-            reading.notes.add(NoteKind::NotMirrored, error);
+            reading.notes.add(NoteKind::NotMirrored, error.clone());
         }
-        for mut topic in mirrored.into_iter().chain(new) {
-            topic.partitions.sort_by_key(|it| it.partition_index);
-            let (name, partitions) = (name_of(&topic).to_owned(), &topic.partitions);
-            if topic.error_code != 0
-                || partitions.is_empty()
-                || (0..)
-                    .zip(partitions)
-                    .any(|(at, it)| at != it.partition_index)
-            {
-                reading.lacks_topics = true;
-                reading.notes.add(
-                    NoteKind::Waiting,
-                    format!("the source cannot describe topic {name}"),
-                );
-                continue;
+        for name in excluded.unwrap_or_default() {
+            reading
+                .excluded
+                .extend(image.topic(&name).map(|topic| topic.id()));
+        }
+        let selected = selected.unwrap_or_default();
+        for topic in topics {
+            let mirror = mirror_of(image, link, name_of(&topic));
+            let is_selected = mirror.is_some() || selected.contains(name_of(&topic));
+            if is_selected && let Some(found) = Found::new(topic, mirror, reading) {
+                self.0.insert(found.topic.name.clone(), found);
             }
-            // A mirror from before the source had topic ids goes on without one.
-            let lacks_id = mirror_of(image, link, &name)
-                .is_some_and(|it| it.source_id == Uuid::ZERO && it.phase != Phase::Resyncing);
-            let operations = topic.topic_authorized_operations;
-            let found = Found {
-                topic: SourceTopic {
-                    name: name.clone(),
-                    id: if lacks_id {
-                        Uuid::ZERO
-                    } else {
-                        topic.topic_id.into()
-                    },
-                    epochs: partitions.iter().map(|it| Epoch(it.leader_epoch)).collect(),
-                    configs: OverrideMap::new(),
-                },
-                leaders: partitions.iter().map(|it| NodeId(it.leader_id)).collect(),
-                replicas: partitions[0].replica_nodes.len(),
-                denied: (operations > 0 && operations & READ == 0).then_some("Read"),
-                is_proposed: false,
-            };
-            self.0.insert(name, found);
         }
         Some(())
     }
 
-    pub(super) fn config_jobs(&self, node: NodeId) -> Vec<(NodeId, Job)> {
+    pub(super) fn queue_config_jobs(&self, node: NodeId, queue: &mut Queue) {
         let names = Vec::from_iter(self.0.keys().cloned());
-        names
-            .chunks(TOPICS_PER_REQUEST)
-            .map(|it| (node, Job::Configs(it.to_vec())))
-            .collect()
+        for chunk in names.chunks(TOPICS_PER_REQUEST) {
+            queue.push(node, Job::Configs(chunk.to_vec()));
+        }
     }
 
     pub(super) fn on_configs(
@@ -149,86 +126,48 @@ impl Topics {
         response: &SourceResponse,
         reading: &mut Reading,
     ) -> Option<()> {
-        let layers = host.env.cluster().layers();
         for result in response.decode::<DescribeConfigsRequestData>()?.results {
-            let topic = result.resource_name.as_str();
-            let found = self.0.get_mut(topic)?;
-            if result.error_code == ErrorCode::TopicAuthorizationFailed.code() {
+            let found = self.0.get_mut(result.resource_name.as_str())?;
+            if result.error_code == 0 {
+                found.topic.configs = configs::choose(host, &result, &mut reading.notes);
+            } else if result.error_code == ErrorCode::TopicAuthorizationFailed.code() {
                 found.denied = Some("DescribeConfigs");
             }
-            if result.error_code != 0 {
-                continue;
-            }
-            let mut differs = |name: &str, value: &str| {
-                reading.notes.add(
-                    NoteKind::Differs,
-                    format!("topic {topic}: {name}={value} does not carry over"),
-                );
-            };
-            let mut valid = OverrideMap::from(
-                KEEP_ALL.map(|(name, value)| (name.to_owned(), value.to_owned())),
-            );
-            let mut all = valid.clone();
-            for (config, value) in result
-                .configs
-                .iter()
-                .filter_map(|it| Some((it, it.value.as_ref()?.as_str())))
-            {
-                if MIRRORED_CONFIGS.contains(&config.name.as_str())
-                    && value.len() <= VALUE_BYTES_MAX
-                {
-                    all.insert(config.name.to_string(), value.to_owned());
-                } else if config.config_source == ConfigSource::Topic.code() {
-                    differs(config.name.as_str(), value);
-                }
-            }
-            if !has_configs(host.image(), topic, &all)
-                && validate_topic_overrides(&layers, &all).is_err()
-            {
-                for (name, value) in all {
-                    let mut more = valid.clone();
-                    more.insert(name.clone(), value.clone());
-                    match validate_topic_overrides(&layers, &more) {
-                        Ok(()) => valid = more,
-                        Err(_) => differs(&name, &value),
-                    }
-                }
-                all = valid;
-            }
-            found.topic.configs = all;
         }
         Some(())
     }
 
-    /// Returns the changes that the controller will accept, and notes why it would reject the others.
-    pub(super) fn changes(
+    /// Finds the changes that the controller will accept, and notes why it would reject the others.
+    ///
+    /// Returns whether one of them replaces the registry's topic here, which the registry must allow first.
+    pub(super) fn decide(
         &mut self,
         host: &mut Host<'_, '_>,
         link: &LinkV1,
         reading: &mut Reading,
-        is_preview: bool,
-    ) -> Vec<LinkChange> {
+    ) -> bool {
         let (cluster, image) = (host.env.cluster(), host.image());
         let context = DecisionContext {
             node_id: cluster.node_id(),
             fixed: cluster.layers().fixed(),
             planted: host.env.io.planted,
         };
-        let mut changes = Vec::new();
+        let mut replaces_registry = false;
         for (name, found) in &mut self.0 {
             let mirror = mirror_of(image, link, name);
-            if let Some(mirror) = mirror.filter(|it| it.phase.is_stopped()) {
-                if found.leaders.len() > mirror.first_epochs.len()
-                    || found.topic.id != mirror.source_id
-                {
-                    reading.notes.add(
-                        NoteKind::LateWrites,
-                        format!(
-                            "topic {name} has other partitions at the source than at the cutover"
-                        ),
-                    );
-                }
+            if mirror.is_some_and(|mirror| reading.excluded.contains(&mirror.topic_id)) {
                 continue;
+            }
+            if let Some(mirror) = mirror.filter(|mirror| mirror.phase.is_stopped()) {
+                found.watch(image, mirror, reading);
+                continue;
+            }
+            // Any request to the registry creates its topic, even a read.
+            if mirror.is_none()
+                && registry::owns(&cluster.layers(), name)
+                && image.supports(Capability::SchemasMirror)
+            {
+                found.topic.replaces = image.topic(name).map(|topic| topic.id());
             }
             let result = if let Some(right) = found.denied {
                 Err(format!("The link lacks {right} on it."))
@@ -242,110 +181,195 @@ impl Topics {
                     error.message.unwrap_or_default()
                 })
             };
-            match result {
-                Ok(records) if records.is_empty() => {}
-                Ok(records) => {
-                    if is_preview {
-                        found.warn(&records, reading);
-                    }
-                    found.is_proposed = true;
-                    changes.push(LinkChange::Topic(found.topic.clone()));
-                }
-                Err(reason) => {
-                    reading.lacks_changes |= mirror.is_some_and(|it| it.phase == Phase::Promoting);
-                    reading.lacks_topics |=
-                        mirror.is_some_and(|it| it.first_epochs.len() < found.leaders.len());
-                    let verb = if mirror.is_some() {
-                        "updated"
-                    } else {
-                        "mirrored"
+            match result.as_deref() {
+                Ok([]) => {}
+                Ok([.., last]) => {
+                    let replication_factor = match last {
+                        Record::Partition(partition) => Some(partition.replicas.len()),
+                        _ => None,
                     };
-                    reading.notes.add(
-                        NoteKind::NotMirrored,
-                        format!("topic {name} is not {verb}: {reason}"),
-                    );
+                    found.proposal = Some(Proposed { replication_factor });
+                    replaces_registry |= found.topic.replaces.is_some();
                 }
+                Err(reason) => found.on_rejected(mirror, reason, reading),
             }
         }
-        changes
+        replaces_registry
+    }
+
+    /// Withdraws the change that would replace the registry's topic.
+    pub(super) fn keep_registry(&mut self, reason: &str, reading: &mut Reading) {
+        let found = self.0.get_mut(registry::TOPIC).expect("it was proposed");
+        found.proposal = None;
+        found.on_rejected(None, reason, reading);
+    }
+
+    pub(super) fn proposed(&self) -> impl Iterator<Item = &Found> {
+        self.0.values().filter(|found| found.proposal.is_some())
+    }
+
+    pub(super) fn changes(&self) -> Vec<LinkChange> {
+        Vec::from_iter(
+            self.proposed()
+                .map(|found| LinkChange::Topic(found.topic.clone())),
+        )
     }
 
     /// Returns whether all changes are committed.
     pub(super) fn is_synced(&self, image: &MetadataImage) -> bool {
-        self.0
-            .iter()
-            .filter(|(_, it)| it.is_proposed)
-            .all(|(name, found)| {
-                image
-                    .topic(name)
-                    .is_some_and(|it| it.partitions().len() >= found.leaders.len())
-                    && image.mirror_phase(name) != Some(Phase::Resyncing)
-                    && has_configs(image, name, &found.topic.configs)
-            })
+        self.proposed().all(|Found { topic, leaders, .. }| {
+            image.topic(&topic.name).is_some_and(|ours| {
+                ours.partitions().len() >= leaders.len() && Some(ours.id()) != topic.replaces
+            }) && image.mirror_phase(&topic.name) != Some(Phase::Resyncing)
+                && configs::has_configs(image, &topic.name, &topic.configs)
+        })
     }
 
-    pub(super) fn end_jobs(&self, image: &MetadataImage, link: &LinkV1) -> Vec<(NodeId, Job)> {
-        let mut by_leader: BTreeMap<NodeId, Vec<_>> = BTreeMap::new();
+    pub(super) fn queue_end_jobs(&self, image: &MetadataImage, link: &LinkV1, queue: &mut Queue) {
+        let mut by_leader: BTreeMap<NodeId, Vec<MirroredPartition>> = BTreeMap::new();
         for (name, found) in &self.0 {
-            let mirror = mirror_of(image, link, name).filter(|it| it.source_id == found.topic.id);
+            // The ends of a recreated topic say nothing about its mirror.
+            let mirror = mirror_of(image, link, name);
+            let mirror = mirror.filter(|mirror| mirror.source_id == found.topic.id);
             let keys = mirror.into_iter().flat_map(MirrorTopicV1::partitions);
-            for ((topic_id, index), (leader, epoch)) in
-                keys.zip(found.leaders.iter().zip(&found.topic.epochs))
-            {
-                by_leader.entry(*leader).or_default().push((
-                    TopicPartition::new(name, index),
-                    topic_id,
-                    *epoch,
-                ));
+            let sources = found.leaders.iter().zip(&found.topic.epochs);
+            for ((topic_id, index), (&leader, &source_epoch)) in keys.zip(sources) {
+                if leader.0 >= 0 {
+                    by_leader
+                        .entry(leader)
+                        .or_default()
+                        .push(MirroredPartition {
+                            name: TopicPartition::new(name, index),
+                            topic_id,
+                            source_epoch,
+                        });
+                }
             }
         }
-        by_leader
-            .into_iter()
-            .filter(|(leader, _)| leader.0 >= 0)
-            .map(|(leader, it)| (leader, Job::Ends(it)))
-            .collect()
+        for (leader, partitions) in by_leader {
+            queue.push(leader, Job::Ends(partitions));
+        }
     }
 }
 
 impl Found {
-    /// Notes the risks of a mirror that these records would create.
-    fn warn(&self, records: &[Record], reading: &mut Reading) {
+    fn new(
+        mut topic: MetadataResponseTopic,
+        mirror: Option<&MirrorTopicV1>,
+        reading: &mut Reading,
+    ) -> Option<Self> {
+        topic
+            .partitions
+            .sort_by_key(|partition| partition.partition_index);
+        let (name, partitions) = (name_of(&topic).to_owned(), &topic.partitions);
+        let indexes = partitions.iter().map(|partition| partition.partition_index);
+        if topic.error_code != 0
+            || partitions.is_empty()
+            || (0..)
+                .zip(indexes)
+                .any(|(expected, index)| expected != index)
+        {
+            reading.lacks_topics = true;
+            let text = format!("the source cannot describe topic {name}");
+            reading.notes.add(NoteKind::Waiting, text);
+            return None;
+        }
+        // A mirror from before the source had topic ids goes on without one.
+        let lacks_id = mirror.is_some_and(|mirror| {
+            mirror.source_id == Uuid::ZERO && mirror.phase != Phase::Resyncing
+        });
+        let operations = topic.topic_authorized_operations;
+        Some(Self {
+            topic: SourceTopic {
+                name,
+                id: if lacks_id {
+                    Uuid::ZERO
+                } else {
+                    topic.topic_id.into()
+                },
+                epochs: partitions
+                    .iter()
+                    .map(|row| Epoch(row.leader_epoch))
+                    .collect(),
+                configs: OverrideMap::new(),
+                replaces: None,
+            },
+            leaders: partitions.iter().map(|row| NodeId(row.leader_id)).collect(),
+            replicas: partitions[0].replica_nodes.len(),
+            denied: (operations > 0 && operations & READ == 0).then_some("Read"),
+            proposal: None,
+        })
+    }
+
+    pub(super) fn name(&self) -> &str {
+        &self.topic.name
+    }
+
+    /// The leader of each partition; negative if it has none.
+    pub(super) fn leaders(&self) -> &[NodeId] {
+        &self.leaders
+    }
+
+    /// Notes the risks of a new mirror.
+    pub(super) fn warn(&self, reading: &mut Reading) {
         let SourceTopic { name, configs, .. } = &self.topic;
-        if let Some(Record::Partition(it)) = records.last()
-            && it.replicas.len() < self.replicas
-        {
-            let (ours, theirs) = (it.replicas.len(), self.replicas);
-            reading.notes.add(NoteKind::Differs, format!("topic {name}: the replication factor is {ours} here, and {theirs} at the source"));
+        let factor = self
+            .proposal
+            .and_then(|proposal| proposal.replication_factor);
+        if let Some(ours) = factor.filter(|ours| *ours < self.replicas) {
+            reading.notes.add(NoteKind::Differs, format!(
+                "topic {name}: the replication factor is {ours} here, and {} at the source; raise default.replication.factor first",
+                self.replicas
+            ));
         }
-        if configs
-            .get("cleanup.policy")
-            .is_some_and(|it| it.contains("compact"))
-            && let Some(Ok(millis @ ..SHORT_RETENTION_MS)) =
-                configs.get("delete.retention.ms").map(|it| it.parse())
+        let policy = configs.get("cleanup.policy");
+        let tombstone_ms = configs.get("delete.retention.ms");
+        if policy.is_some_and(|policy| policy.contains("compact"))
+            && let Some(Ok(millis @ ..SHORT_RETENTION_MS)) = tombstone_ms.map(|ms| ms.parse())
         {
-            reading.notes.add(NoteKind::Differs, format!("topic {name}: the mirror fails if it is behind for longer than delete.retention.ms={millis}"));
+            reading.notes.add(NoteKind::Differs, format!(
+                "topic {name}: the mirror fails if it is behind for longer than delete.retention.ms={millis}; raise that at the source"
+            ));
         }
+    }
+
+    /// Notes partitions that the source has gained since the cutover, unless a copy has dealt with them.
+    fn watch(&self, image: &MetadataImage, mirror: &MirrorTopicV1, reading: &mut Reading) {
+        let mut added = (0..)
+            .take(self.leaders.len())
+            .skip(mirror.first_epochs.len());
+        let is_unknown = |index| {
+            let key = (mirror.topic_id, index);
+            image.links.checkpoint(mirror.link_id, key).is_none()
+        };
+        let remedy = if self.topic.id != mirror.source_id {
+            "it was created anew there; stop its clients and delete it there, or exclude it"
+        } else if added.any(is_unknown) {
+            "add them here, and run `seedlog link late-records`"
+        } else {
+            return;
+        };
+        let name = self.name();
+        let text = format!(
+            "topic {name} has other partitions at the source than at the cutover: {remedy}"
+        );
+        reading.notes.add(NoteKind::LateWrites, text);
+    }
+
+    fn on_rejected(&self, mirror: Option<&MirrorTopicV1>, reason: &str, reading: &mut Reading) {
+        let verb = if let Some(mirror) = mirror {
+            reading.lacks_changes |= mirror.phase == Phase::Promoting;
+            reading.lacks_topics |= mirror.first_epochs.len() < self.leaders.len();
+            "updated"
+        } else {
+            "mirrored"
+        };
+        let text = format!("topic {} is not {verb}: {reason}", self.name());
+        reading.notes.add(NoteKind::NotMirrored, text);
     }
 }
 
-pub(super) fn describe_configs(topics: &[String], wants_all: bool) -> DescribeConfigsRequestData {
-    let keys = (!wants_all).then(|| MIRRORED_CONFIGS.map(text).to_vec());
-    let resources = topics.iter().map(|name| DescribeConfigsResource {
-        resource_type: ResourceKind::Topic.code(),
-        resource_name: text(name),
-        configuration_keys: keys.clone(),
-        ..Default::default()
-    });
-    DescribeConfigsRequestData::default().with_resources(resources.collect())
-}
-
-fn has_configs(image: &MetadataImage, topic: &str, configs: &OverrideMap) -> bool {
-    let own = image.topic_configs(topic);
-    configs
-        .iter()
-        .all(|(name, value)| own.get(name) == Some(value))
-}
-
+/// A source may call `_schemas` internal, but its records are the user's.
 fn is_eligible(topic: &MetadataResponseTopic) -> bool {
     let name = name_of(topic);
     let is_internal = topic.is_internal && name != registry::TOPIC
@@ -355,12 +379,14 @@ fn is_eligible(topic: &MetadataResponseTopic) -> bool {
 }
 
 fn name_of(topic: &MetadataResponseTopic) -> &str {
-    topic.name.as_ref().map_or("", |it| it.as_str())
+    topic.name.as_ref().map_or("", |name| name.as_str())
 }
 
-fn mirror_of<'a>(image: &'a MetadataImage, link: &LinkV1, name: &str) -> Option<&'a MirrorTopicV1> {
-    image
-        .links
-        .topic(image.topic(name)?.id())
-        .filter(|it| it.link_id == link.id)
+fn mirror_of<'image>(
+    image: &'image MetadataImage,
+    link: &LinkV1,
+    name: &str,
+) -> Option<&'image MirrorTopicV1> {
+    let mirror = image.links.topic(image.topic(name)?.id());
+    mirror.filter(|mirror| mirror.link_id == link.id)
 }

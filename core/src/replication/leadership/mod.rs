@@ -189,6 +189,16 @@ impl Leadership {
         self.isr.committed().len() >= self.effective_min_isr(min_insync_replicas)
     }
 
+    /// Returns whether every follower in the ISR has fetched in this epoch, and so has dropped the records that the leader lacks.
+    pub(super) fn is_followed(&self) -> bool {
+        let mut members = self.isr.committed().iter();
+        members.all(|member| {
+            self.followers
+                .get(member)
+                .is_none_or(|follower| follower.end().is_some())
+        })
+    }
+
     /// Records that the leader has stored all records below `up_to` as its flush policy requires.
     pub fn count_local(&mut self, up_to: Offset) {
         self.stored_end = self.stored_end.max(Some(up_to));

@@ -39,6 +39,14 @@ pub(crate) fn is_appendable(partition: &Partition) -> bool {
             .is_some_and(|it| it.has_min_isr(min_isr))
 }
 
+/// Returns whether no replica that could be elected still has mirrored records beyond this leader's.
+pub(crate) fn has_final_end(partition: &Partition) -> bool {
+    let min_isr = partition.settings.min_insync_replicas;
+    partition
+        .leadership()
+        .is_some_and(|leadership| leadership.has_min_isr(min_isr) && leadership.is_followed())
+}
+
 /// Appends batches that continue the log without a gap, in this leader's epoch. Returns whether it took all.
 pub(crate) fn append(
     partition: &mut Partition,

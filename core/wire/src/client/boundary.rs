@@ -120,7 +120,9 @@ impl std::str::FromStr for Address {
 
     fn from_str(text: &str) -> Result<Self, AddressError> {
         let missing = || AddressError::Port { text: text.into() };
-        let (host, port) = text.rsplit_once(':').ok_or_else(missing)?;
+        // Kafka's clients accept a listener name, as in `SSL://host:9093`, and ignore it.
+        let address = text.split_once("://").map_or(text, |(_, rest)| rest);
+        let (host, port) = address.rsplit_once(':').ok_or_else(missing)?;
         let port = port.parse().ok().filter(|port| *port != 0);
         let bracketed = host.strip_prefix('[').and_then(|h| h.strip_suffix(']'));
         let host = bracketed.unwrap_or(host);

@@ -62,6 +62,10 @@ pub enum ConditionKind {
     NamesCollide,
     /// A broker is about to reject new groups or schemas, or does so, because their memory is at its limit.
     StateLimit,
+    /// A link's group offsets are older than their limit, so a failover would repeat much work.
+    LinkBehind,
+    /// A link lacks a topic or records of its source, or a group has other offsets here.
+    LinkIncomplete,
 }
 
 impl ConditionKind {
@@ -85,6 +89,8 @@ impl ConditionKind {
         Self::DiskFull,
         Self::NamesCollide,
         Self::StateLimit,
+        Self::LinkBehind,
+        Self::LinkIncomplete,
     ];
 
     /// Returns the name in metrics and log lines.
@@ -109,6 +115,8 @@ impl ConditionKind {
             Self::DiskFull => "disk_full",
             Self::NamesCollide => "names_collide",
             Self::StateLimit => "state_limit",
+            Self::LinkBehind => "link_behind",
+            Self::LinkIncomplete => "link_incomplete",
             Self::Unknown => "unknown",
         }
     }

@@ -1,69 +1,86 @@
 //! The offsets that a cluster link copies from its source. They yield to anything that the group does here.
 
 use super::{
-    CommittedOffset,
+    CommittedOffset, Offsets,
     commit::{Entry, commit_error, metadata, store},
 };
 use crate::{
     controller::image::MetadataImage,
     coordinator::group::{Group, Membership, Step},
+    ids::Uuid,
     planted::Planted,
     protocol::{
         ErrorCode,
-        linking::SyncStamp,
+        linking::{OffsetConflict, SyncStamp, attach},
         messages::{OffsetCommitRequestData, OffsetCommitResponseData},
     },
 };
 
-/// Responds with NON_EMPTY_GROUP if an offset was left out because the group is in use here.
+/// Responds with NON_EMPTY_GROUP if an offset was left out because the group is in use here, and attaches those that differ.
 pub(super) fn commit(
     group: &mut Group,
     step: &mut Step<'_>,
     stamp: SyncStamp,
     request: &OffsetCommitRequestData,
 ) -> OffsetCommitResponseData {
-    let (image, yields) = (
-        step.image,
-        !step.planted.has(Planted::LINK_REWINDS_MOVED_GROUP),
-    );
-    if matches!(group.membership, Membership::Share(_)) || !group.membership.is_empty() && yields {
-        return commit_error(request, ErrorCode::NonEmptyGroup);
-    }
-    let (mut entries, mut code) = (Vec::<Entry<'_>>::new(), ErrorCode::None);
-    for (id, row) in request
-        .topics
-        .iter()
-        .flat_map(|it| it.partitions.iter().map(|row| (it.topic_id.into(), row)))
-    {
-        let index = row.partition_index;
-        let Some(topic) = image
-            .topic_by_id(id)
-            .filter(|it| it.partition(index).is_some() && image.links.is_following((id, index)))
-        else {
-            return commit_error(request, ErrorCode::UnknownTopicId);
-        };
-        let name = topic.name().as_str();
-        let old = group
-            .offsets
-            .get(name, index)
-            .filter(|it| !it.is_orphaned(image, name));
-        if (old.is_some_and(|it| it.mirrored.is_none()) || group.offsets.is_pending(name, index))
-            && yields
-        {
-            code = ErrorCode::NonEmptyGroup;
-        } else if old.is_none_or(|it| {
-            it.mirrored.as_deref() < Some(&stamp)
-                && (it.offset, &*it.metadata) != (row.committed_offset, metadata(row))
-        }) {
-            entries.push((topic, row));
+    let image = step.image;
+    let yields = !step.planted.has(Planted::LINK_REWINDS_MOVED_GROUP);
+    let has_members =
+        matches!(group.membership, Membership::Share(_)) || !group.membership.is_empty() && yields;
+    let (mut entries, mut conflicts) = (Vec::<Entry<'_>>::new(), Vec::new());
+    let mut code = ErrorCode::None;
+    for requested in &request.topics {
+        let topic_id = requested.topic_id.into();
+        for row in &requested.partitions {
+            let index = row.partition_index;
+            let Some(topic) = image.topic_by_id(topic_id).filter(|topic| {
+                topic.partition(index).is_some() && image.links.is_following((topic_id, index))
+            }) else {
+                return commit_error(request, ErrorCode::UnknownTopicId);
+            };
+            let name = topic.name().as_str();
+            let old = group
+                .offsets
+                .get(name, index)
+                .filter(|old| !old.is_orphaned(image, name));
+            let is_own = old.is_some_and(|old| old.mirrored.is_none())
+                || group.offsets.is_pending(name, index);
+            if has_members || is_own && yields {
+                code = ErrorCode::NonEmptyGroup;
+                let (here, source) = (old.map(|old| old.offset), row.committed_offset);
+                conflicts.extend((here != Some(source)).then_some(OffsetConflict {
+                    topic_id,
+                    partition: index,
+                    here,
+                    source,
+                }));
+            } else if old.is_none_or(|old| {
+                // A delayed commit of an earlier reading must not take the offset back.
+                old.mirrored.as_deref() < Some(&stamp)
+                    && (old.offset, &*old.metadata) != (row.committed_offset, metadata(row))
+            }) {
+                entries.push((topic, row));
+            }
         }
     }
-    commit_error(
-        request,
-        store(group, step, (-1, Some(stamp)), &entries)
-            .err()
-            .unwrap_or(code),
-    )
+    let stored = store(group, step, (-1, Some(stamp)), &entries);
+    OffsetCommitResponseData {
+        _unknown_tagged_fields: attach(&conflicts),
+        ..commit_error(request, stored.err().unwrap_or(code))
+    }
+}
+
+impl Offsets {
+    /// Returns whether a link has stored one of these offsets, in a partition that still follows its source.
+    pub(in crate::coordinator::group) fn follow(&self, image: &MetadataImage, link: Uuid) -> bool {
+        let mut offsets = self.topics.values().flatten();
+        offsets.any(|(index, offset)| {
+            let mirror = image.links.topic(offset.topic_id);
+            offset.mirrored.is_some()
+                && mirror.is_some_and(|mirror| mirror.link_id == link)
+                && image.links.is_following((offset.topic_id, *index))
+        })
+    }
 }
 
 /// Returns the time from which an offset's retention counts. For a mirrored one, that is the cutover.

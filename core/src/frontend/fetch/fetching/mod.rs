@@ -10,12 +10,12 @@ use super::{Key, NodeId, PartitionFetch, READ_COMMITTED, empty_batches, preferre
 use crate::{
     acl::Subject,
     frontend::{Call, Services, quotas::Quota},
-    log::{FetchSlice, ReadError, ReadId, ReadOutcome, ReadRequest},
+    log::{FetchSlice, ReadError, ReadId, ReadOutcome, ReadRequest, mirroring},
     planted::Planted,
     protocol::{ErrorCode, FetchPartition, FetchRequest},
     replication::{
         FetchContext, FetchGrant, FetchSessions, FollowerFetch, PartitionState, RateLimit, Reader,
-        SlotId, Throttle,
+        SlotId, Throttle, Tiers,
     },
     storage::Part,
     time::Instant,
@@ -347,8 +347,11 @@ impl Fetching {
             return Ok(None);
         }
         let limit = entry.isolate(partition, limit);
-        entry.hides_empty_batches =
-            self.sender.follower().is_none() && partition.log().may_have_gaps();
+        // A mirror may have uploaded fillers that this replica never had.
+        let is_remote_mirror = mirroring::history(partition.log()).is_some()
+            && Tiers::of(partition).is_remote(entry.wanted.fetch_offset);
+        entry.hides_empty_batches = self.sender.follower().is_none()
+            && (partition.log().may_have_gaps() || is_remote_mirror);
         // With `settled` at 0, the log returns bytes and never a file range, so a follower only gets verified batches.
         let settled = if entry.hides_empty_batches || self.sender.follower().is_some() {
             0

@@ -2,26 +2,33 @@
 //!
 //! Kafka has no such API. A command is a tagged field of `AlterPartitionReassignments`, which needs Alter on the cluster, and a
 //! query one of `ListPartitionReassignments`, which needs Describe. The field holds JSON, so a later release may add members.
+//! A response must never have a new enum variant, since a released command could not read it.
 
+mod checkpoint;
+mod notes;
 mod status;
 
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-pub use self::status::{
-    Cutover, Failure, FailureKind, LeaderStatus, LinkReport, LinkStatus, MirrorState, MirrorStatus,
-    Note, NoteKind, Phase, Preview, Skipped, SyncStatus,
+pub use self::{
+    checkpoint::{Checkpoint, CheckpointUpdate, CopyState, OffsetPair},
+    notes::{Note, NoteKind, exclusion_command, shell_word},
+    status::{
+        Cutover, Failure, FailureKind, LeaderStatus, LinkReport, LinkStatus, MirrorState,
+        MirrorStatus, OpenTransaction, Phase, Preview, Skipped, SyncStatus, TopicSize,
+    },
 };
 use super::{
     balancing::{self, RawTaggedField},
     messages::{AlterPartitionReassignmentsRequestData, ListPartitionReassignmentsRequestData},
 };
-use crate::ids::Uuid;
+use crate::ids::{Offset, Uuid};
 
 const TAG: u32 = balancing::TAG + 1;
 const FIELD_BYTES_MAX: usize = 16 << 20;
 
 /// The settings of a link.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LinkSpec {
     /// The plaintext bootstrap servers; empty if each broker has a file with the servers and the security settings.
     pub source: String,
@@ -29,6 +36,12 @@ pub struct LinkSpec {
     pub topics: String,
     /// The same for groups.
     pub groups: String,
+    /// A regular expression for the topics to leave out; empty for none. `None` keeps the link's.
+    #[serde(default)]
+    pub exclude_topics: Option<String>,
+    /// The same for groups.
+    #[serde(default)]
+    pub exclude_groups: Option<String>,
 }
 
 /// A change of a link. A list of topics holds their ids in this cluster, and `None` stands for the whole link.
@@ -46,12 +59,16 @@ pub enum LinkAction {
     Resume,
     /// Deletes a link that has no mirrors left.
     Delete,
-    /// Makes topics writable once the source is drained.
+    /// Makes topics writable once the source is drained, unless [`LinkCommand::wait_ms`] ends first.
     Promote(Option<Vec<Uuid>>),
     /// Makes topics writable at once.
     Failover(Option<Vec<Uuid>>),
     /// Replaces mirrors with empty ones, as soon as the source has topics of those names.
     Resync(Vec<Uuid>),
+    /// Forgets the offsets that the source deleted before they were mirrored.
+    AcceptSkipped,
+    /// Takes or renews the exclusive right to copy records after the cutover, and stores the progress.
+    Checkpoint(CheckpointUpdate),
 }
 
 /// A command for one link. Sending it twice does no harm.
@@ -61,6 +78,9 @@ pub struct LinkCommand {
     pub name: String,
     /// The change.
     pub action: LinkAction,
+    /// After this long, the controller cancels a promotion. `None` sets no deadline.
+    #[serde(default)]
+    pub wait_ms: Option<u64>,
 }
 
 impl LinkCommand {
@@ -81,6 +101,12 @@ pub struct LinkQuery {
     pub name: Option<String>,
     /// Whether to list only the partitions that the broker leads.
     pub only_led: bool,
+    /// Whether to leave out the partitions and the notes.
+    #[serde(default)]
+    pub is_brief: bool,
+    /// The topic whose checkpoints to list.
+    #[serde(default)]
+    pub checkpoints_of: Option<Uuid>,
 }
 
 impl LinkQuery {
@@ -101,6 +127,16 @@ pub struct SyncStamp {
     /// It rises whenever another broker, or another incarnation, takes the link over.
     pub generation: i64,
     pub round: i64,
+}
+
+/// A partition whose offset a link's commit could not store, because the group is in use here and has another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OffsetConflict {
+    pub topic_id: Uuid,
+    pub partition: i32,
+    /// `None` if the group has no offset here.
+    pub here: Option<Offset>,
+    pub source: Offset,
 }
 
 pub fn attach(message: &impl Serialize) -> Vec<RawTaggedField> {

@@ -6,8 +6,11 @@ use std::{collections::BTreeMap, fmt};
 
 use serde::{Deserialize, Serialize};
 
-use super::{LinkSpec, RawTaggedField};
+use super::{Checkpoint, LinkSpec, Note, RawTaggedField};
 use crate::ids::{Epoch, Offset, Uuid};
+
+/// A partition under load always lags a little.
+const CAUGHT_UP_MS: i64 = 5_000;
 
 /// How far a topic has moved. A link has the phase that it gives to new topics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -185,6 +188,16 @@ pub struct LeaderStatus {
     pub behind_ms: Option<i64>,
     /// Why the leader is retrying.
     pub error: Option<String>,
+    /// The transaction that holds the last stable offset back.
+    #[serde(default)]
+    pub open_transaction: Option<OpenTransaction>,
+}
+
+/// A transaction without a marker in a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OpenTransaction {
+    pub producer_id: i64,
+    pub first_offset: Offset,
 }
 
 /// The status of one partition.
@@ -225,30 +238,19 @@ impl MirrorStatus {
         };
         Some(self.source_end?.saturating_sub(end).max(0))
     }
-}
 
-/// The kind of a [`Note`], most urgent first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum NoteKind {
-    /// A broker cannot use the source.
-    Unreachable,
-    /// The source has records above a cutover offset.
-    LateWrites,
-    /// A matching topic is not mirrored.
-    NotMirrored,
-    /// Group offsets or a promotion wait for something.
-    Waiting,
-    /// A config or a group does not carry over.
-    Differs,
-}
+    /// Returns the time since the partition last had all of the source's records.
+    #[must_use]
+    pub fn behind_ms(&self) -> Option<i64> {
+        self.leader.as_ref()?.behind_ms
+    }
 
-/// A finding about a link.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Note {
-    /// Its kind.
-    pub kind: NoteKind,
-    /// It may quote the source, so escape it.
-    pub text: String,
+    /// Returns whether the partition lacks at most the source's last seconds, or no longer follows it.
+    #[must_use]
+    pub fn is_caught_up(&self) -> bool {
+        let is_recent = self.behind_ms().is_some_and(|ms| ms <= CAUGHT_UP_MS);
+        self.state == MirrorState::Stopped || self.lag().is_some_and(|lag| lag == 0 || is_recent)
+    }
 }
 
 /// The progress of the broker that syncs a link's topics and groups.
@@ -258,6 +260,9 @@ pub struct SyncStatus {
     pub has_surveyed: bool,
     /// The time since the stored group offsets were read from the source.
     pub offsets_age_ms: Option<u64>,
+    /// The link's version at that time.
+    #[serde(default)]
+    pub offsets_version: Option<u32>,
 }
 
 /// The status of one link.
@@ -279,6 +284,42 @@ pub struct LinkStatus {
     pub notes: Vec<Note>,
     /// The partitions, by name.
     pub partitions: Vec<MirrorStatus>,
+    /// The checkpoints that the query asked for; `None` below feature level 7, which stores none.
+    #[serde(default)]
+    pub checkpoints: Option<Vec<Checkpoint>>,
+}
+
+impl LinkStatus {
+    /// Returns whether the mirrors have caught up, and group offsets have been stored.
+    #[must_use]
+    pub fn is_caught_up(&self) -> bool {
+        let has_offsets = self
+            .sync
+            .is_some_and(|sync| sync.has_surveyed && sync.offsets_age_ms.is_some());
+        self.phase.is_stopped()
+            || has_offsets && self.partitions.iter().all(MirrorStatus::is_caught_up)
+    }
+
+    /// Returns whether a failover now would cost no more than the lag and the age of the offsets that this status shows.
+    #[must_use]
+    pub fn is_green(&self) -> bool {
+        let has_skipped = |partition: &MirrorStatus| {
+            partition.skipped.is_some() && partition.state != MirrorState::Stopped
+        };
+        self.is_caught_up()
+            && !self.is_paused
+            && !self.partitions.iter().any(has_skipped)
+            && !self.notes.iter().any(|note| note.kind.needs_attention())
+    }
+}
+
+/// How much a topic holds at the source.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TopicSize {
+    /// The sum of its partitions' offset ranges; `None` unless all were listed.
+    pub offsets: Option<i64>,
+    /// The size of one copy on the source's disks; `None` unless the link may describe them.
+    pub bytes: Option<i64>,
 }
 
 /// What a new link would mirror.
@@ -288,6 +329,9 @@ pub struct Preview {
     pub topics: Vec<(String, usize)>,
     /// The number of groups with offsets.
     pub groups: usize,
+    /// By topic.
+    #[serde(default)]
+    pub sizes: BTreeMap<String, TopicSize>,
     /// What would not carry over.
     pub notes: Vec<Note>,
 }

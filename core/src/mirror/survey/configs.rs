@@ -1,0 +1,133 @@
+//! Chooses a mirror's configs from its source's, and names those that do not carry over.
+
+use crate::{
+    config::{ConfigSource, Layers, OverrideMap, validate_topic_overrides},
+    controller::{
+        decide::mirrors::MIRRORED_CONFIGS,
+        image::{MetadataImage, ResourceKind},
+    },
+    mirror::{Host, notes::Notes},
+    protocol::{
+        linking::{NoteKind, shell_word},
+        messages::{DescribeConfigsRequestData, DescribeConfigsResource, DescribeConfigsResult},
+        text,
+    },
+};
+
+const VALUE_BYTES_MAX: usize = 100;
+/// Our defaults must not delete the records of a source that does not report these.
+const KEEP_ALL: [(&str, &str); 3] = [
+    ("cleanup.policy", "delete"),
+    ("retention.bytes", "-1"),
+    ("retention.ms", "-1"),
+];
+/// Before Kafka 3.6 it was the only limit on timestamps, and until 4.0 it stands in for those that are not set.
+const TIMESTAMP_DIFFERENCE: &str = "message.timestamp.difference.max.ms";
+const TIMESTAMP_LIMITS: [&str; 2] = [
+    "message.timestamp.after.max.ms",
+    "message.timestamp.before.max.ms",
+];
+/// The configs that are not mirrored, although their broker-wide default decides what is acknowledged or kept.
+const COMPARED_DEFAULTS: [&str; 2] = ["min.insync.replicas", "unclean.leader.election.enable"];
+
+/// Only a preview asks for the configs that are not mirrored.
+pub(super) fn describe_topics(topics: &[String], wants_all: bool) -> DescribeConfigsRequestData {
+    let mirrored = MIRRORED_CONFIGS.into_iter().chain([TIMESTAMP_DIFFERENCE]);
+    let keys = (!wants_all).then(|| Vec::from_iter(mirrored.map(text)));
+    let resources = topics.iter().map(|name| DescribeConfigsResource {
+        resource_type: ResourceKind::Topic.code(),
+        resource_name: text(name),
+        configuration_keys: keys.clone(),
+        ..Default::default()
+    });
+    DescribeConfigsRequestData::default().with_resources(resources.collect())
+}
+
+/// Returns the configs for the mirror of a described topic.
+pub(super) fn choose(
+    host: &Host<'_, '_>,
+    described: &DescribeConfigsResult,
+    notes: &mut Notes,
+) -> OverrideMap {
+    let (layers, topic) = (
+        host.env.cluster().layers(),
+        described.resource_name.as_str(),
+    );
+    let safe = OverrideMap::from(KEEP_ALL.map(|(name, value)| (name.to_owned(), value.to_owned())));
+    let (mut all, mut difference) = (safe.clone(), None);
+    for config in &described.configs {
+        let (name, Some(value)) = (config.name.as_str(), &config.value) else {
+            continue;
+        };
+        let value = value.as_str();
+        if value.len() <= VALUE_BYTES_MAX && MIRRORED_CONFIGS.contains(&name) {
+            all.insert(name.to_owned(), value.to_owned());
+        } else if value.len() <= VALUE_BYTES_MAX && name == TIMESTAMP_DIFFERENCE {
+            difference = Some(value);
+        } else if (name, value) == ("remote.storage.enable", "true") {
+            notes.add(NoteKind::Differs, format!(
+                "topic {topic} is tiered at the source, and all of it lands on the disks here unless you set remote.storage.enable=true on the mirror"
+            ));
+        } else if config.config_source == ConfigSource::Topic.code() {
+            note_left_out(&layers, topic, (name, value), notes);
+        } else if COMPARED_DEFAULTS.contains(&name) {
+            note_default(name, value, layers.topic_default(name).text, notes);
+        }
+    }
+    if let Some(difference) = difference {
+        for name in TIMESTAMP_LIMITS {
+            if all
+                .get(name)
+                .is_none_or(|limit| limit.parse() == Ok(i64::MAX))
+            {
+                all.insert(name.to_owned(), difference.to_owned());
+            }
+        }
+    }
+    // Validation is slow, and most surveys find nothing new.
+    if has_configs(host.image(), topic, &all) || validate_topic_overrides(&layers, &all).is_ok() {
+        return all;
+    }
+    let mut valid = safe;
+    for (name, value) in all {
+        let mut more = valid.clone();
+        more.insert(name.clone(), value.clone());
+        match validate_topic_overrides(&layers, &more) {
+            Ok(()) => valid = more,
+            Err(_) => note_left_out(&layers, topic, (&name, &value), notes),
+        }
+    }
+    valid
+}
+
+pub(super) fn has_configs(image: &MetadataImage, topic: &str, configs: &OverrideMap) -> bool {
+    let own = image.topic_configs(topic);
+    configs
+        .iter()
+        .all(|(name, value)| own.get(name) == Some(value))
+}
+
+/// Notes a broker-wide setting, unless it has the same value here.
+pub(super) fn note_default(name: &str, theirs: &str, ours: Option<String>, notes: &mut Notes) {
+    if let Some(ours) = ours.filter(|ours| ours != theirs) {
+        notes.add(NoteKind::Differs, format!(
+            "the brokers' {name} is {theirs:.100} at the source, and {ours} here; set it here if the applications rely on it"
+        ));
+    }
+}
+
+fn note_left_out(layers: &Layers<'_>, topic: &str, (name, value): (&str, &str), notes: &mut Notes) {
+    let alone = OverrideMap::from([(name.to_owned(), value.to_owned())]);
+    let is_settable =
+        !MIRRORED_CONFIGS.contains(&name) && validate_topic_overrides(layers, &alone).is_ok();
+    let remedy = if is_settable {
+        let setting = shell_word(&format!("{name}={value}"));
+        format!("set it with `seedlog topic alter {topic} --config {setting}`")
+    } else {
+        "this cluster does not accept it".to_owned()
+    };
+    notes.add(
+        NoteKind::Differs,
+        format!("topic {topic}: {name}={value} does not carry over; {remedy}"),
+    );
+}

@@ -1,0 +1,83 @@
+//! The questions of a survey to the brokers of this cluster.
+
+use std::collections::BTreeSet;
+
+use crate::{
+    ids::Uuid,
+    mirror::Host,
+    protocol::{
+        RequestBody, ResponseBody,
+        linking::{attach, is_attached},
+        messages::ListGroupsRequestData,
+    },
+    registry::Command,
+};
+
+/// The first version with tagged fields.
+const LIST_GROUPS_VERSION: i16 = 3;
+
+#[derive(Debug, Default)]
+pub(super) struct LocalCalls {
+    listings: BTreeSet<u64>,
+    /// The groups whose offsets the link has stored; `None` unless every broker was asked, and none has failed.
+    groups: Option<Vec<String>>,
+    vacating: Option<u64>,
+    registry_refusal: Option<String>,
+}
+
+impl LocalCalls {
+    pub(super) fn list_groups(&mut self, host: &mut Host<'_, '_>, link: Uuid) {
+        self.groups = Some(Vec::new());
+        for broker in host.image().brokers().values() {
+            if broker.is_active() {
+                let request = RequestBody::ListGroups(ListGroupsRequestData {
+                    _unknown_tagged_fields: attach(&link),
+                    ..Default::default()
+                });
+                let call = host.shared.call(broker.id, LIST_GROUPS_VERSION, request);
+                self.listings.insert(call);
+            }
+        }
+    }
+
+    /// The registry decides in one step that it is unused and takes no more schemas, so the mirror replaces none.
+    pub(super) fn vacate_registry(&mut self, host: &mut Host<'_, '_>, is_dry_run: bool) {
+        let request = RequestBody::ReadShareGroupState(Command::Vacate { is_dry_run }.to_request());
+        self.vacating = Some(host.shared.call(host.node_id(), 0, request));
+    }
+
+    pub(super) fn on_response(&mut self, call: u64, response: Option<&ResponseBody>) {
+        if self.listings.remove(&call) {
+            match (response, &mut self.groups) {
+                (Some(ResponseBody::ListGroups(body)), Some(groups)) if body.error_code == 0 => {
+                    // A broker of release 0.2.0 lists all its groups, which says nothing.
+                    if is_attached(&body._unknown_tagged_fields) {
+                        groups.extend(body.groups.iter().map(|group| group.group_id.to_string()));
+                    }
+                }
+                _ => self.groups = None,
+            }
+        } else if self.vacating.take_if(|own| *own == call).is_some() {
+            let outcome = match response {
+                Some(ResponseBody::ReadShareGroupState(body)) => Command::outcome(body),
+                _ => None,
+            };
+            self.registry_refusal = match outcome {
+                Some(outcome) => outcome.err().map(|error| error.message),
+                None => Some("The registry here does not respond.".to_owned()),
+            };
+        }
+    }
+
+    pub(super) const fn take_groups(&mut self) -> Option<Vec<String>> {
+        self.groups.take()
+    }
+
+    pub(super) const fn take_registry_refusal(&mut self) -> Option<String> {
+        self.registry_refusal.take()
+    }
+
+    pub(super) fn is_waiting(&self) -> bool {
+        !self.listings.is_empty() || self.vacating.is_some()
+    }
+}
