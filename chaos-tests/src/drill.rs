@@ -303,6 +303,11 @@ pub const DRILLS: &[Drill] = &[
     cluster(Planted::B232, &["Service", "IsrRegrow"]),
     single(Planted::B233, &["Service", "RemoteLog"]),
     single(Planted::B234, &["Service"]),
+    single(Planted::B235, &["GroupSkips"]),
+    single(Planted::B236, &["GroupRepeats"]),
+    single(Planted::B237, &["GroupMoved"]),
+    single(Planted::B238, &["PromotionDeadline"]),
+    single(Planted::B239, &["LinkStatus"]),
 ];
 
 const fn single(bug: Planted, checkers: &'static [&'static str]) -> Drill {

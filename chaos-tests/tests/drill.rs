@@ -139,6 +139,11 @@ drills! {
     fn b200_reused_schema_id_is_found: Single, Schemas, B200, 8;
     fn b221_producer_that_collides_with_a_mirrored_one_is_found: Single, Link, B221, 5;
     fn b226_link_that_rewinds_a_moved_group_is_found: Single, Link, B226, 25;
+    fn b235_purge_ahead_of_the_offsets_is_found: Single, Link, B235, 0;
+    fn b236_promotion_past_a_running_group_is_found: Single, Link, B236, 0;
+    fn b237_promotion_past_a_moved_group_is_found: Single, Link, B237, 0;
+    fn b238_promotion_after_its_deadline_is_found: Single, Link, B238, 0;
+    fn b239_green_status_with_old_offsets_is_found: Single, Link, B239, 0;
 }
 
 #[test]

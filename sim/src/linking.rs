@@ -2,8 +2,10 @@
 
 use std::{collections::BTreeMap, ops::Range};
 
-use seedlog_core::protocol::linking::{FailureKind, MirrorStatus};
+use seedlog_core::protocol::linking::{FailureKind, MirrorStatus, Phase};
 use serde::{Deserialize, Serialize};
+
+use crate::time::SimTime;
 
 /// The source's partitions. Everything else names one by its index here. The last exists only after [`SourceFault::AddPartition`].
 pub(crate) const PARTITIONS: [(&str, i32); 4] = [
@@ -17,10 +19,17 @@ pub(crate) const INPUT: usize = 0;
 pub(crate) const OUTPUT: usize = 1;
 /// The compacted partition.
 pub(crate) const TABLE: usize = 2;
-/// This group moves with the cutover.
+/// This group moves with the cutover. Its member at the source processes each record at once, and commits now and then.
 pub(crate) const PIPELINE: &str = "mirror-pipeline";
-/// This one moves before it, and leaves a member behind that still commits at the source.
+/// This one moves before it, and leaves a consumer without a membership behind that still commits at the source.
 pub(crate) const EARLY_GROUP: &str = "mirror-early";
+
+/// The source's records have keys from 1 to this, and this cluster's have higher ones.
+pub(crate) const KEY_MAX: u64 = 40;
+/// The link's limit on the age of its group offsets. It is short, so that a long transaction exceeds it.
+pub(crate) const OFFSETS_AGE_MS_MAX: u64 = 4_000;
+/// A promotion completes only after the source has stood still for this long.
+pub(crate) const STILL_MS: u64 = 5_000;
 
 /// How the mirrors of a scenario become writable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,6 +67,10 @@ pub enum SourceFault {
     AddPartition,
     /// A topic is deleted, and created again after so many milliseconds.
     Recreate(u64),
+    /// A producer keeps a transaction open in the compacted partition for so many milliseconds.
+    LongTransaction(u64),
+    /// From now on the pipeline deletes the input that it has committed, as Kafka Streams does.
+    Purge,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -157,14 +170,31 @@ pub(crate) enum MirrorEvent {
 pub(crate) enum LinkObservation {
     Source(usize, SourceEvent),
     /// Both groups commit this offset at the source. The metadata is the number of earlier commits.
-    SourceCommit(i64),
+    SourceCommit {
+        offset: i64,
+        at: SimTime,
+    },
+    /// The pipeline's last member has stopped at the source, after it had processed the input up to its last commit.
+    PipelineStopped,
+    /// The operator has chosen the early group's offsets here, and deleted the group at the source.
+    EarlyGroupResolved,
     Mirror(usize, MirrorEvent),
     Requesting(Cutover),
+    /// The operator is about to ask for a promotion that ends after so many milliseconds.
+    Deadline(u64),
+    /// The status first shows this phase of the link, in which it has stopped.
+    Stopped(Phase),
+    /// A status that was asked for at this time is green, and shows this age of the group offsets.
+    Green {
+        asked: SimTime,
+        age_ms: u64,
+    },
     /// The pipeline's offset in this cluster, with the number of its commit.
     PipelineOffset(Option<(i64, usize)>),
     /// The early group read its offset, and the same coordinator then acknowledged a commit.
     EarlyCommit {
         found_own: bool,
+        offset: i64,
     },
     /// A response broke this rule of the protocol.
     Malformed(&'static str, String),

@@ -63,10 +63,20 @@ pub fn add_link(mut scenario: Scenario, stream: &mut Stream) -> Scenario {
             );
         }
     }
-    scenario.cluster_link(
-        *stream.pick(&[Cutover::Promote, Cutover::Failover]),
-        cutover_ms,
-    )
+    let cutover = *stream.pick(&[Cutover::Promote, Cutover::Failover]);
+    if stream.one_in(2) {
+        let purge = Fault::Source(SourceFault::Purge);
+        scenario = scenario.fault_at(stream.within(1..=mirroring_ms), purge);
+    }
+    if stream.one_in(2) {
+        // It holds the group offsets back, often until the cutover.
+        let (before_ms, for_ms) = (stream.within(1_000..=15_000), stream.within(5_000..=25_000));
+        scenario = scenario.fault_at(
+            cutover_ms.min(lasting_ms).saturating_sub(before_ms).max(1),
+            Fault::Source(SourceFault::LongTransaction(for_ms)),
+        );
+    }
+    scenario.cluster_link(cutover, cutover_ms)
 }
 
 /// Returns whether a plan has a fault of [`with_link`].

@@ -6,7 +6,7 @@ use super::Scenario;
 use crate::{
     cluster::{Cluster, source_side},
     group::{OFFSETS_PARTITIONS, OFFSETS_RETENTION},
-    linking::Cutover,
+    linking::{Cutover, OFFSETS_AGE_MS_MAX},
     random::Streams,
     source::Source,
     workload::linking::LinkPlan,
@@ -27,6 +27,10 @@ impl Scenario {
             ("transaction.state.log.num.partitions", 1),
             ("transaction.state.log.replication.factor", factor),
             ("seedlog.link.sync.interval.ms", 1_000),
+            (
+                "seedlog.link.offsets.max.age.ms",
+                OFFSETS_AGE_MS_MAX as usize,
+            ),
             ("log.cleaner.backoff.ms", 1_500),
             // Clock faults exceed these two defaults.
             ("producer.id.expiration.ms", i32::MAX as usize),

@@ -2,9 +2,9 @@
 
 use seedlog_core::protocol::linking::FailureKind;
 
-use super::{Era, Source};
+use super::{Era, SLOW_PRODUCER, Source};
 use crate::{
-    linking::{OUTPUT, PARTITIONS, SourceEvent, SourceFault, TABLE},
+    linking::{BatchKind, OUTPUT, PARTITIONS, SourceEvent, SourceFault, TABLE},
     time::SimTime,
 };
 
@@ -20,6 +20,7 @@ pub(super) struct Outages {
     pub(super) impostor: SimTime,
     pub(super) deleted: SimTime,
     pub(super) loading: SimTime,
+    pub(super) slow_until: SimTime,
     /// The connections from before this time are broken.
     pub(super) restarted: SimTime,
 }
@@ -43,13 +44,17 @@ impl Source {
             SourceFault::Elect(index) => self.elect(now, index % count),
             SourceFault::LoseTail(index) => return self.lose_tail(now, index % count),
             SourceFault::Trim(index) if index % count != TABLE => {
-                let log = &mut self.logs[index % count];
+                let log = &self.logs[index % count];
                 let to = log
                     .start
                     .max(log.end + 1 - self.stream.magnitude(1..=100).cast_signed());
-                let is_unfetched = log.trim(to);
-                self.report(index % count, SourceEvent::Trimmed { to, is_unfetched });
+                self.trim(index % count, to);
             }
+            SourceFault::LongTransaction(millis) if self.next_step.is_some() => {
+                self.outages.slow_until = now.plus_millis(millis);
+                self.produce(now, TABLE, (SLOW_PRODUCER, BatchKind::Transactional));
+            }
+            SourceFault::Purge => self.groups.is_purging = true,
             SourceFault::Compact => self.logs[TABLE].compact(now, self.delete_retention_ms),
             SourceFault::Gap(offsets) if self.next_step.is_some() => {
                 self.logs[TABLE].end += offsets.min(GAP_MAX).cast_signed();

@@ -3,6 +3,7 @@
 //! It does what Seedlog's brokers never do: it leaves bare gaps, shows stale high watermarks, speaks old versions, loses
 //! acknowledged tails, and uses the producer ids of this cluster's clients. It reports each change as its own clients would see it.
 
+mod coordinator;
 mod faults;
 mod log;
 mod responses;
@@ -15,12 +16,14 @@ use seedlog_core::{ids::Uuid, protocol::linking::FailureKind};
 pub(crate) use self::server::{Server, bootstrap_servers, broker_at};
 use self::{faults::Outages, log::SourceLog};
 use crate::{
-    linking::{BatchKind, INPUT, LinkObservation, OUTPUT, Record, SourceEvent, TABLE},
+    linking::{BatchKind, INPUT, KEY_MAX, LinkObservation, OUTPUT, Record, SourceEvent, TABLE},
     random::Stream,
     time::SimTime,
 };
 
 const BROKERS: i32 = 3;
+/// The producer of [`SourceFault::LongTransaction`](crate::linking::SourceFault::LongTransaction).
+const SLOW_PRODUCER: i64 = 902;
 /// Longer than any wrong clock is off.
 const LONG_RETENTION_MS: u64 = 4_000 * 86_400_000;
 
@@ -32,6 +35,14 @@ enum Era {
     WithoutEpochs,
     WithoutTopicIds,
     Current,
+}
+
+/// What the source's consumers do.
+#[derive(Clone, Copy, Debug)]
+struct Groups {
+    is_pipeline_running: bool,
+    is_purging: bool,
+    has_early_group: bool,
 }
 
 #[derive(Debug)]
@@ -46,6 +57,7 @@ pub(crate) struct Source {
     /// The groups' offset, and the number of that commit.
     committed: Option<(i64, usize)>,
     coordinator: i32,
+    groups: Groups,
     /// When its clients act next; `None` once they have stopped.
     next_step: Option<SimTime>,
     outages: Outages,
@@ -78,6 +90,11 @@ impl Source {
             last_value: 0,
             committed: None,
             coordinator: 1,
+            groups: Groups {
+                is_pipeline_running: true,
+                is_purging: false,
+                has_early_group: true,
+            },
             next_step: None,
             outages: Outages::default(),
             observations: Vec::new(),
@@ -115,13 +132,27 @@ impl Source {
         }
     }
 
-    /// Stops the clients, and ends their transactions.
+    /// Stops the producers, and ends their transactions. The pipeline has nothing new to read, so it no longer commits.
     pub(crate) fn drain(&mut self, now: SimTime) {
         self.next_step = None;
         for index in 0..self.logs.len() {
             for producer in self.logs[index].open() {
                 self.end_transaction(now, index, producer);
             }
+        }
+    }
+
+    /// Stops the pipeline's member, which commits as it leaves.
+    pub(crate) fn stop_pipeline(&mut self, now: SimTime) {
+        if std::mem::take(&mut self.groups.is_pipeline_running) {
+            self.commit(now);
+            self.observations.push(LinkObservation::PipelineStopped);
+        }
+    }
+
+    pub(crate) fn delete_early_group(&mut self) {
+        if std::mem::take(&mut self.groups.has_early_group) {
+            self.observations.push(LinkObservation::EarlyGroupResolved);
         }
     }
 
@@ -142,12 +173,10 @@ impl Source {
     fn step(&mut self, now: SimTime) {
         self.next_step = Some(now.plus_millis(self.stream.magnitude(10..=500)));
         let index = self.stream.index(self.logs.len());
-        let open = self.logs[index].open();
+        let mut open = self.logs[index].open();
+        open.retain(|producer| *producer != SLOW_PRODUCER || self.outages.slow_until <= now);
         if self.stream.one_in(6) {
-            let offset = self.logs[INPUT].end;
-            self.committed = Some((offset, self.committed.map_or(0, |(_, number)| number + 1)));
-            self.observations
-                .push(LinkObservation::SourceCommit(offset));
+            self.commit(now);
         } else if !open.is_empty() && self.stream.one_in(2) {
             let producer = *self.stream.pick(&open);
             self.end_transaction(now, index, producer);
@@ -158,12 +187,27 @@ impl Source {
         }
     }
 
+    fn commit(&mut self, now: SimTime) {
+        let offset = self.logs[INPUT].end;
+        self.committed = Some((offset, self.committed.map_or(0, |(_, number)| number + 1)));
+        self.observations
+            .push(LinkObservation::SourceCommit { offset, at: now });
+        if self.groups.is_purging {
+            self.trim(INPUT, offset);
+        }
+    }
+
+    fn trim(&mut self, index: usize, to: i64) {
+        let is_unfetched = self.logs[index].trim(to);
+        self.report(index, SourceEvent::Trimmed { to, is_unfetched });
+    }
+
     fn produce(&mut self, now: SimTime, index: usize, (producer, kind): (i64, BatchKind)) {
         let records = Vec::from_iter((0..self.stream.magnitude(1..=5)).map(|_| {
             self.last_value += 1;
             let is_tombstone = index == TABLE && self.stream.one_in(4);
             Record {
-                key: self.stream.magnitude(1..=40),
+                key: self.stream.magnitude(1..=KEY_MAX),
                 value: (!is_tombstone).then_some(self.last_value),
             }
         }));

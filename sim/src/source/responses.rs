@@ -4,12 +4,7 @@ use bytes::Bytes;
 use seedlog_core::protocol::{
     ApiKey, ErrorCode, FetchPartition, FetchPartitionResponse, FetchRecords, FetchRequest,
     FetchResponse, FetchTopic, FetchTopicResponse, FramePart, KafkaString, Listener, Request,
-    RequestBody, ResponseBody, api_versions, encode_fetch_response, encode_response,
-    messages::{
-        self as m,
-        list_groups_response::ListedGroup,
-        offset_fetch_response::{OffsetFetchResponsePartition, OffsetFetchResponseTopic},
-    },
+    RequestBody, ResponseBody, api_versions, encode_fetch_response, encode_response, messages as m,
 };
 
 use super::{
@@ -19,17 +14,15 @@ use super::{
 };
 use crate::{
     batch::HEADER,
-    linking::{
-        BatchKind, EARLY_GROUP, INPUT, OUTPUT, PARTITIONS, PIPELINE, Record, SourceEvent, TABLE,
-        index_of,
-    },
+    linking::{BatchKind, OUTPUT, PARTITIONS, Record, SourceEvent, TABLE, index_of},
     time::SimTime,
 };
 
 /// The highest version of each API in each [`Era`].
-const VERSIONS: [(ApiKey, [i16; 3]); 9] = [
+const VERSIONS: [(ApiKey, [i16; 3]); 10] = [
     (ApiKey::ApiVersions, [i16::MAX; 3]),
     (ApiKey::DescribeConfigs, [1, 2, 4]),
+    (ApiKey::DescribeGroups, [1, 5, 6]),
     (ApiKey::Fetch, [6, 11, 17]),
     (ApiKey::FindCoordinator, [1, 3, 6]),
     (ApiKey::ListGroups, [1, 3, 5]),
@@ -74,8 +67,9 @@ impl Broker<'_> {
             RequestBody::DescribeConfigs(request) => self.configs(request),
             RequestBody::ListOffsets(request) => self.list_offsets(request),
             RequestBody::OffsetForLeaderEpoch(request) => self.epoch_ends(request),
-            RequestBody::ListGroups(_) => self.groups(),
-            RequestBody::OffsetFetch(_) => self.offsets(),
+            RequestBody::ListGroups(_) => self.groups(version),
+            RequestBody::DescribeGroups(request) => self.members(request),
+            RequestBody::OffsetFetch(request) => self.offsets(request),
             RequestBody::FindCoordinator(_) => {
                 let node_id = self.source.coordinator;
                 message!(m::FindCoordinatorResponseData {
@@ -274,56 +268,6 @@ impl Broker<'_> {
         .into()
     }
 
-    fn coordinator_error(&self) -> ErrorCode {
-        if self.id != self.source.coordinator {
-            ErrorCode::NotCoordinator
-        } else if self.now < self.source.outages.loading {
-            ErrorCode::CoordinatorLoadInProgress
-        } else {
-            ErrorCode::None
-        }
-    }
-
-    /// No broker lists a group whose coordinator is moving.
-    fn groups(&self) -> ResponseBody {
-        let names = [PIPELINE, EARLY_GROUP]
-            .into_iter()
-            .filter(|_| self.coordinator_error() == ErrorCode::None);
-        let groups = names.map(|it| {
-            message!(ListedGroup {
-                group_id: text(it),
-                protocol_type: text("consumer")
-            })
-        });
-        message!(m::ListGroupsResponseData {
-            groups: groups.collect()
-        })
-        .into()
-    }
-
-    fn offsets(&self) -> ResponseBody {
-        let error_code = self.coordinator_error().code();
-        let topic =
-            self.source
-                .committed
-                .filter(|_| error_code == 0)
-                .map(|(committed_offset, number)| {
-                    let partitions = vec![message!(OffsetFetchResponsePartition {
-                        committed_offset,
-                        metadata: Some(number.to_string().into())
-                    })];
-                    message!(OffsetFetchResponseTopic {
-                        name: text(PARTITIONS[INPUT].0),
-                        partitions
-                    })
-                });
-        message!(m::OffsetFetchResponseData {
-            error_code,
-            topics: Vec::from_iter(topic)
-        })
-        .into()
-    }
-
     /// Returns the response and the records of its slots.
     fn fetch(
         &mut self,
@@ -423,6 +367,6 @@ impl Broker<'_> {
     }
 }
 
-fn text(text: &str) -> KafkaString {
+pub(super) fn text(text: &str) -> KafkaString {
     text.to_owned().into()
 }

@@ -1,16 +1,25 @@
 //! The history of a link's partitions and groups.
 
-use super::mirror::Mirror;
+use seedlog_core::protocol::linking::Phase;
+
+use super::{gate::Gate, mirror::Mirror};
 use crate::{
     checker::Check,
-    linking::{Cutover, INPUT, LinkObservation, PARTITIONS, TABLE},
+    linking::{Cutover, INPUT, LinkObservation, OFFSETS_AGE_MS_MAX, PARTITIONS, TABLE},
+    time::SimTime,
 };
+
+/// A broker's clock may run slow, and a status takes time to gather.
+const AGE_SLACK_MS: u64 = 1_000;
 
 /// A commit at the source. The group may have written anything below the `ends` of that moment.
 #[derive(Debug)]
 struct Commit {
     offset: i64,
+    at: SimTime,
     ends: [i64; PARTITIONS.len()],
+    /// The input's log start just before it.
+    earlier_start: i64,
 }
 
 #[derive(Debug)]
@@ -24,6 +33,9 @@ pub(super) struct History {
     promoted: Option<usize>,
     has_failed_over: bool,
     has_early_commit: bool,
+    /// The last commit that a green status has promised to be here.
+    promised: Option<usize>,
+    gate: Gate,
 }
 
 impl History {
@@ -36,19 +48,33 @@ impl History {
             promoted: None,
             has_failed_over: false,
             has_early_commit: false,
+            promised: None,
+            gate: Gate::default(),
         }
     }
 
     pub(super) fn see(&mut self, observation: &LinkObservation) -> Check {
+        self.gate.see(observation)?;
         match *observation {
             LinkObservation::Source(index, ref event) => self.mirrors[index].see_source(event),
             LinkObservation::Mirror(index, ref event) => self.mirrors[index]
                 .see(event)
                 .map_err(|it| it.within(name(index)))?,
-            LinkObservation::SourceCommit(offset) => self.commits.push(Commit {
+            LinkObservation::SourceCommit { offset, at } => self.commits.push(Commit {
                 offset,
+                at,
                 ends: self.mirrors.each_ref().map(Mirror::source_end),
+                earlier_start: self.mirrors[INPUT].source_start(),
             }),
+            LinkObservation::Green { asked, age_ms } => {
+                let age_ms = age_ms.min(OFFSETS_AGE_MS_MAX) + AGE_SLACK_MS;
+                let is_older = |commit: &Commit| commit.at.plus_millis(age_ms) < asked;
+                self.promised = self.promised.max(self.commits.iter().rposition(is_older));
+            }
+            // The pipeline's last commit may follow the request.
+            LinkObservation::Stopped(Phase::Promoted) if !self.has_failed_over => {
+                self.promoted = self.commits.len().checked_sub(1);
+            }
             LinkObservation::Requesting(cutover) => {
                 self.has_failed_over |= cutover == Cutover::Failover;
                 self.promoted = self
@@ -61,14 +87,18 @@ impl History {
                     .for_each(|it| it.see_request(!self.has_failed_over));
             }
             LinkObservation::PipelineOffset(found) => self.see_offset(found)?,
-            LinkObservation::EarlyCommit { found_own } => {
+            LinkObservation::EarlyCommit { found_own, .. } => {
                 let is_first = !std::mem::replace(&mut self.has_early_commit, true);
                 ensure!(found_own || is_first, "MovedGroup": "a link never replaces a group's own commit", "the early group's offset is not its own");
             }
             LinkObservation::Malformed(guarantee, ref seen) => {
                 ensure!(false, "MirrorRead": guarantee, "{seen}")
             }
-            LinkObservation::Waiting(..) => {}
+            LinkObservation::Waiting(..)
+            | LinkObservation::Stopped(_)
+            | LinkObservation::Deadline(_)
+            | LinkObservation::PipelineStopped
+            | LinkObservation::EarlyGroupResolved => {}
             LinkObservation::Final => self.check_final()?,
         }
         Ok(())
@@ -83,7 +113,7 @@ impl History {
                 self.mirrors[INPUT].has_source_lost_records() && Some(offset) < committed;
             ensure!(
                 committed == Some(offset) || is_clamped,
-                "MirroredOffset": "a mirrored offset was committed at the source",
+                "SourceOffset": "a mirrored offset was committed at the source",
                 "commit {number} has {offset} instead of {committed:?}"
             );
         }
@@ -108,11 +138,41 @@ impl History {
         for (index, mirror) in self.mirrors.iter().enumerate() {
             mirror.check_final().map_err(|it| it.within(name(index)))?;
         }
+        self.check_offsets()?;
+        self.check_input()
+    }
+
+    fn check_offsets(&self) -> Check {
         let least = self.promoted.max(self.highest_stored);
         ensure!(
             self.last_stored >= least,
             "MovedGroup": "a mirrored offset never goes back, and after a promotion it is the source's last",
             "the pipeline has commit {:?} instead of {least:?}", self.last_stored
+        );
+        ensure!(
+            self.last_stored >= self.promised,
+            "LinkStatus": "a green status means that the group offsets are as young as it says, and as their limit",
+            "the pipeline has commit {:?} instead of {:?}", self.last_stored, self.promised
+        );
+        Ok(())
+    }
+
+    /// The pipeline goes on here from its stored offset, so it needs the input that the source still had while that offset stood.
+    fn check_input(&self) -> Check {
+        let input = &self.mirrors[INPUT];
+        let Some(number) = self
+            .last_stored
+            .filter(|_| !input.has_source_lost_records())
+        else {
+            return Ok(());
+        };
+        let next = self.commits.get(number + 1);
+        let start = next.map_or_else(|| input.source_start(), |next| next.earlier_start);
+        let needed = self.commits[number].offset.max(start);
+        ensure!(
+            input.log_start() <= needed,
+            "GroupSkips": "after a cutover, a group finds the records that follow its offset",
+            "the pipeline goes on at {needed}, but {} starts at {}", name(INPUT), input.log_start()
         );
         Ok(())
     }

@@ -65,7 +65,9 @@ impl Lineage {
             for (offset, record) in batch.records.range(range.clone()) {
                 let fate = batch.is_committed(mirrored());
                 let is_aborted = fate == Some(false) || fate.is_none() && cutover < i64::MAX;
-                if read.is_committed && fate.is_none() && !is_aborted {
+                // A gap aborts the transactions that it cuts off.
+                let is_cut_off = *offset < self.start && !read.records.contains_key(offset);
+                if read.is_committed && fate.is_none() && !is_aborted && !is_cut_off {
                     return Some((*offset, None));
                 }
                 let is_cleaned = cleaning != Cleaning::Nothing
@@ -85,6 +87,15 @@ impl Lineage {
             .filter(|it| expected.get(it) != read.records.get(it))
             .max()?;
         Some((*wrong, expected.get(wrong).copied()))
+    }
+
+    /// Whether a reader at this isolation level could get a record from this version of the source.
+    pub(super) fn shows(&self, offset: i64, record: &Record, is_committed: bool) -> bool {
+        let at = self.batches.partition_point(|it| it.offsets.end <= offset);
+        self.batches.get(at).is_some_and(|batch| {
+            batch.records.get(&offset) == Some(record)
+                && (!is_committed || batch.is_committed(self.batches[at..].iter()) == Some(true))
+        })
     }
 
     fn is_overwritten(&self, offset: i64, key: u64) -> bool {

@@ -1,13 +1,13 @@
 //! The history of one partition on both sides of a link.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, ops::Range};
 
 use seedlog_core::protocol::linking::{FailureKind, MirrorStatus};
 
 use super::lineage::{Cleaning, Lineage};
 use crate::{
     checker::Check,
-    linking::{MirrorEvent, Read, SourceEvent},
+    linking::{KEY_MAX, MirrorEvent, Read, SourceEvent},
 };
 
 /// A record that a producer has sent to this cluster.
@@ -37,7 +37,7 @@ pub(super) struct Mirror {
     /// Reads that cannot be judged before the cutover offset is known.
     deferred: Vec<Read>,
     writes: BTreeMap<u64, Write>,
-    last_read_end: i64,
+    last_read: Range<i64>,
 }
 
 impl Mirror {
@@ -59,7 +59,7 @@ impl Mirror {
             cutover: None,
             deferred: Vec::new(),
             writes: BTreeMap::new(),
-            last_read_end: 0,
+            last_read: 0..0,
         }
     }
 
@@ -150,12 +150,12 @@ impl Mirror {
         let cutover = self.cutover.unwrap_or(0);
         for (value, write) in self.writes.iter().filter(|(_, it)| it.is_acknowledged) {
             ensure!(
-                write.offset.is_some_and(|it| (cutover..self.last_read_end).contains(&it)),
+                write.offset.is_some_and(|it| (cutover..self.last_read.end).contains(&it)),
                 "lost-write": "an acknowledged write lies between the cutover offset and the end",
-                "{value} got {:?}, outside {cutover}..{}", write.offset, self.last_read_end
+                "{value} got {:?}, outside {cutover}..{}", write.offset, self.last_read.end
             );
         }
-        ensure!(self.last_read_end >= cutover, "CutoverKeeps": "a log reaches its cutover offset", "it ends at {} of {cutover}", self.last_read_end);
+        ensure!(self.last_read.end >= cutover, "CutoverKeeps": "a log reaches its cutover offset", "it ends at {} of {cutover}", self.last_read.end);
         if let Some((_, end)) = self
             .promoted
             .filter(|(lineages, _)| *lineages == self.lineages.len())
@@ -171,6 +171,15 @@ impl Mirror {
 
     pub(super) fn source_end(&self) -> i64 {
         self.current().end()
+    }
+
+    pub(super) fn source_start(&self) -> i64 {
+        self.current().start
+    }
+
+    /// Returns the log start in the last read.
+    pub(super) const fn log_start(&self) -> i64 {
+        self.last_read.start
     }
 
     /// Returns the highest offset that the mirrored records can have reached.
@@ -232,10 +241,26 @@ impl Mirror {
             "MirrorStart": "a mirror's log start never passes the source's, or the cutover offset",
             "it is {}, and the source's {start}", read.log_start
         );
+        for (offset, record) in read
+            .records
+            .range(..cutover)
+            .filter(|(_, it)| it.key <= KEY_MAX)
+        {
+            ensure!(
+                self.lineages.iter().any(|lineage| lineage.shows(*offset, record, read.is_committed)),
+                "SourceRecord": "a mirrored record had its offset at the source, and was committed there if it is here",
+                "offset {offset} has {record:?}"
+            );
+        }
         let mut differences = Vec::new();
         for lineage in &mut self.lineages {
             if let Some((offset, expected)) = lineage.difference(read, cutover, self.cleaning) {
                 lineage.conflict = lineage.conflict.max(Some(offset));
+                // A mirror that was too late for records that the source has deleted has a gap there, and reports it.
+                if offset < lineage.start {
+                    self.skips_to = self.skips_to.or(Some(offset + 1));
+                    continue;
+                }
                 differences.push(format!(
                     "offset {offset} has {:?} instead of {expected:?}",
                     read.records.get(&offset)
@@ -266,7 +291,7 @@ impl Mirror {
     }
 
     fn check_local(&mut self, read: &Read) -> Check {
-        self.last_read_end = read.offsets.end;
+        self.last_read = read.log_start..read.offsets.end;
         for (offset, record) in read.records.range(self.cutover.unwrap_or(i64::MAX)..) {
             let is_local =
                 record.value == Some(record.key) && self.writes.contains_key(&record.key);

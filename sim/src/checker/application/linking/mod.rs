@@ -1,5 +1,6 @@
 //! The guarantees of a cluster link. Mirrors have no reference model, so their fault budget is that of the audits' topics.
 
+mod gate;
 mod history;
 mod lineage;
 mod mirror;
@@ -77,8 +78,10 @@ fn report(context: &mut Context<'_>, violation: Violation) {
     let is_allowed = match violation.checker {
         // Only the metadata says that a topic is a mirror.
         "MirrorReadOnly" => model.has_lost_majority(),
+        // No lost disk explains these: they are about what the source and the operator did.
+        "PromotionDeadline" | "GroupRepeats" | "SourceOffset" | "SourceRecord" => false,
         _ if model.has_exceeded_one_disk() || model.has_lost_majority() => true,
-        "MovedGroup" => is_lossy(OFFSETS_TOPIC),
+        "MovedGroup" | "GroupMoved" | "GroupSkips" | "LinkStatus" => is_lossy(OFFSETS_TOPIC),
         "G1a" | "TxnAtomic" | "TxnCompletes" => is_lossy(STATE_TOPIC),
         _ => false,
     };

@@ -62,6 +62,7 @@ async fn commit_early(client: &mut LinkClient) -> Step {
     succeeded(only(only(coordinator.call(8, &request).await?.topics)?.partitions)?.error_code)?;
     client.observe(LinkObservation::EarlyCommit {
         found_own: metadata == OWN,
+        offset: offset + 1,
     });
     Ok(())
 }

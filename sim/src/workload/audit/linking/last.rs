@@ -30,12 +30,12 @@ const REPORTED: Goal = (
 
 pub(super) async fn run(mut client: LinkClient) {
     let client = &mut client;
-    // No record follows this deletion.
-    client
-        .plan
-        .source
-        .borrow_mut()
-        .inject(client.io.now(), SourceFault::Trim(INPUT));
+    {
+        // The source's transactions time out, and no record follows this deletion.
+        let (mut source, now) = (client.plan.source.borrow_mut(), client.io.now());
+        source.drain(now);
+        source.inject(now, SourceFault::Trim(INPUT));
+    }
     until(client, CAUGHT_UP, catch_up).await;
     let link = until(client, STOPPED, operator::cut_over).await;
     client.count(if link.phase == Phase::Promoted {
@@ -108,7 +108,10 @@ async fn catch_up(client: &mut LinkClient) -> Step {
         let is_equal = status
             .leader
             .as_ref()
-            .is_some_and(|it| (it.start..it.end) == ranges[index]);
+            // Group offsets wait for a failed mirror, and deletions wait for them.
+            .is_some_and(|it| {
+                it.end == ranges[index].end && (it.start == ranges[index].start || has_failed)
+            });
         require(
             is_equal && status.lag() == Some(0),
             &format!("the source has {:?}: {status:?}", ranges[index]),
@@ -131,7 +134,8 @@ async fn find_late_writes(client: &mut LinkClient) -> Step {
             .find(|it| operator::index(it) == index);
         if range.end > status.and_then(|it| it.cutover).map_or(0, |it| it.offset) {
             let is_noted = link.notes.iter().any(|it| {
-                it.kind == NoteKind::LateWrites
+                let is_about_topic = !it.text.starts_with("group ");
+                it.kind == NoteKind::LateWrites && is_about_topic
                     || status.is_none() && it.kind == NoteKind::NotMirrored
             });
             require(

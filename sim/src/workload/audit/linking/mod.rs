@@ -64,6 +64,7 @@ impl LinkPlan {
             stream,
             last_value: number << 32,
             leader_epochs: Default::default(),
+            decides_at: None,
         };
         Box::new(Script::new(io, script(client)))
     }
@@ -77,6 +78,8 @@ struct LinkClient {
     last_value: u64,
     /// As Kafka's clients do, it never returns to the leader of an older epoch.
     leader_epochs: [i32; PARTITIONS.len()],
+    /// When an operator chooses between a group's two offsets.
+    decides_at: Option<SimTime>,
 }
 
 impl LinkClient {

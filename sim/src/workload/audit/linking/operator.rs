@@ -7,7 +7,10 @@ use seedlog_core::protocol::linking::{
 
 use super::{LinkClient, present};
 use crate::{
-    linking::{Cutover, LinkObservation, MirrorEvent, OUTPUT, PARTITIONS, index_of},
+    linking::{
+        Cutover, EARLY_GROUP, LinkObservation, MirrorEvent, OUTPUT, PARTITIONS, PIPELINE, STILL_MS,
+        index_of,
+    },
     source::bootstrap_servers,
     time::SimTime,
     workload::audit::{
@@ -15,6 +18,9 @@ use crate::{
         script::{Step, Stop, require, succeeded},
     },
 };
+
+/// Long enough for most faults to pass. The operator asks again when a promotion has ended.
+const WAIT_MS: u64 = 20_000;
 
 pub(super) async fn run(mut client: LinkClient, cutover_at: SimTime) {
     let mut is_configured = false;
@@ -25,6 +31,9 @@ pub(super) async fn run(mut client: LinkClient, cutover_at: SimTime) {
             attempt = attempt.and(command(&mut client, LinkAction::Pause).await);
         }
         client.rest(attempt).await;
+    }
+    if client.plan.cutover == Cutover::Promote && client.stream.one_in(3) {
+        abandon_promotion(&mut client).await;
     }
     let mut late_writes = client.stream.below(2);
     loop {
@@ -45,6 +54,61 @@ pub(super) async fn run(mut client: LinkClient, cutover_at: SimTime) {
     }
 }
 
+/// The operator's command dies, and the source's clients pause only after its deadline.
+async fn abandon_promotion(client: &mut LinkClient) {
+    let wait_ms = client.stream.within(0..=STILL_MS - 1_000);
+    if promote(client, wait_ms).await.is_err() {
+        return;
+    }
+    client.count("promotion-abandoned");
+    client.io.sleep(wait_ms).await;
+    {
+        let (mut source, now) = (client.plan.source.borrow_mut(), client.io.now());
+        source.drain(now);
+        source.stop_pipeline(now);
+        source.delete_early_group();
+    }
+    let until = client.io.now().plus_millis(2 * STILL_MS);
+    while client.io.now() < until {
+        let attempt = status(client).await;
+        client.rest(attempt).await;
+    }
+}
+
+async fn promote(client: &mut LinkClient, wait_ms: u64) -> Step {
+    client.observe(LinkObservation::Deadline(wait_ms));
+    if wait_ms >= STILL_MS {
+        client.observe(LinkObservation::Requesting(Cutover::Promote));
+    }
+    send(client, LinkAction::Promote(None), Some(wait_ms)).await
+}
+
+/// The operator has forgotten both groups, and sees only to those that the status names.
+fn resolve_named_groups(client: &mut LinkClient, link: &LinkStatus) {
+    if link.phase != Phase::Promoting {
+        return;
+    }
+    let is_named = |group: &str, words: &str| {
+        let mut texts = link.notes.iter().map(|note| &note.text);
+        texts.any(|text| text.starts_with(&format!("group {group} {words}")))
+    };
+    let (mut source, now) = (client.plan.source.borrow_mut(), client.io.now());
+    if is_named(PIPELINE, "still reads") {
+        source.stop_pipeline(now);
+        client.count("running-group-named");
+    } else if is_named(EARLY_GROUP, "is in use here") {
+        // Some think about the choice for longer than a promotion takes.
+        let thinks_ms = *client.stream.pick(&[0, 2 * STILL_MS]);
+        let decides_at = client
+            .decides_at
+            .get_or_insert_with(|| now.plus_millis(thinks_ms));
+        if *decides_at <= now {
+            source.delete_early_group();
+            client.count("moved-group-named");
+        }
+    }
+}
+
 /// Returns the status of a link that runs, or else creates or resumes it.
 pub(super) async fn tend(client: &mut LinkClient) -> Step<LinkStatus> {
     let is_fixable = |it: &MirrorStatus| {
@@ -56,6 +120,7 @@ pub(super) async fn tend(client: &mut LinkClient) -> Step<LinkStatus> {
             source: bootstrap_servers(),
             topics: ".*".to_owned(),
             groups: ".*".to_owned(),
+            ..LinkSpec::default()
         }),
         Some(link)
             if link.is_paused
@@ -82,9 +147,9 @@ pub(super) async fn cut_over(client: &mut LinkClient) -> Step<LinkStatus> {
             command(client, LinkAction::Failover(None)).await?;
         } else {
             client.plan.source.borrow_mut().drain(client.io.now());
+            resolve_named_groups(client, &link);
             if link.phase != Phase::Promoting {
-                client.observe(LinkObservation::Requesting(Cutover::Promote));
-                command(client, LinkAction::Promote(None)).await?;
+                promote(client, WAIT_MS).await?;
             }
         }
     }
@@ -116,9 +181,14 @@ async fn configure(client: &mut LinkClient) -> Step {
 }
 
 async fn command(client: &mut LinkClient, action: LinkAction) -> Step {
+    send(client, action, None).await
+}
+
+async fn send(client: &mut LinkClient, action: LinkAction, wait_ms: Option<u64>) -> Step {
     let request = LinkCommand {
         name: "move".to_owned(),
         action,
+        wait_ms,
     }
     .to_request();
     succeeded(
@@ -133,7 +203,7 @@ async fn command(client: &mut LinkClient, action: LinkAction) -> Step {
 
 /// Merges the reports of the brokers that respond.
 async fn status(client: &LinkClient) -> Step<Option<LinkStatus>> {
-    let mut reports = Vec::new();
+    let (mut reports, asked) = (Vec::new(), client.io.now());
     for node in 0..client.plan.nodes {
         if let Ok(broker) = client.io.connect(node).await
             && let Ok(response) = broker.call(0, &LinkQuery::default().to_request()).await
@@ -147,6 +217,15 @@ async fn status(client: &LinkClient) -> Step<Option<LinkStatus>> {
     )?
     .links
     .pop();
+    if let Some(link) = &link {
+        let age_ms = link.sync.and_then(|sync| sync.offsets_age_ms);
+        if link.phase.is_stopped() {
+            client.observe(LinkObservation::Stopped(link.phase));
+        } else if let Some(age_ms) = age_ms.filter(|_| link.is_green()) {
+            client.observe(LinkObservation::Green { asked, age_ms });
+            client.count("link-green");
+        }
+    }
     for status in link.iter().flat_map(|it| &it.partitions) {
         client.report(index(status), MirrorEvent::Status(status.clone().into()));
     }

@@ -1,0 +1,123 @@
+//! The responses of the source's group coordinator.
+
+use bytes::{BufMut, Bytes};
+use seedlog_core::protocol::{
+    ErrorCode, ResponseBody,
+    messages::{
+        self as m,
+        describe_groups_response::{DescribedGroup, DescribedGroupMember},
+        list_groups_response::ListedGroup,
+        offset_fetch_response::{OffsetFetchResponsePartition, OffsetFetchResponseTopic},
+    },
+};
+
+use super::responses::{Broker, text};
+use crate::linking::{EARLY_GROUP, INPUT, PARTITIONS, PIPELINE};
+
+/// The first version of ListGroups with the groups' states.
+const STATES_SINCE: i16 = 4;
+
+impl Broker<'_> {
+    /// No broker lists a group whose coordinator is moving.
+    pub(super) fn groups(&self, version: i16) -> ResponseBody {
+        let is_listed = |name: &&str| self.coordinator_error() == ErrorCode::None && self.has(name);
+        let groups = [PIPELINE, EARLY_GROUP]
+            .into_iter()
+            .filter(is_listed)
+            .map(|name| {
+                message!(ListedGroup {
+                    group_id: text(name),
+                    protocol_type: text("consumer"),
+                    group_state: text(if version < STATES_SINCE {
+                        ""
+                    } else {
+                        self.state(name)
+                    })
+                })
+            });
+        message!(m::ListGroupsResponseData {
+            groups: groups.collect()
+        })
+        .into()
+    }
+
+    pub(super) fn members(&self, request: &m::DescribeGroupsRequestData) -> ResponseBody {
+        let error_code = self.coordinator_error().code();
+        let groups = request.groups.iter().map(|name| {
+            let state = self.state(name.as_str());
+            let member = (error_code == 0 && state == "Stable").then(|| {
+                message!(DescribedGroupMember {
+                    member_metadata: subscription(PARTITIONS[INPUT].0)
+                })
+            });
+            message!(DescribedGroup {
+                error_code,
+                group_id: name.clone(),
+                group_state: text(state),
+                protocol_type: text("consumer"),
+                members: Vec::from_iter(member)
+            })
+        });
+        message!(m::DescribeGroupsResponseData {
+            groups: groups.collect()
+        })
+        .into()
+    }
+
+    pub(super) fn offsets(&self, request: &m::OffsetFetchRequestData) -> ResponseBody {
+        let error_code = self.coordinator_error().code();
+        let is_known = error_code == 0 && self.has(request.group_id.as_str());
+        let topic = self
+            .source
+            .committed
+            .filter(|_| is_known)
+            .map(|(committed_offset, number)| {
+                let partitions = vec![message!(OffsetFetchResponsePartition {
+                    committed_offset,
+                    metadata: Some(number.to_string().into())
+                })];
+                message!(OffsetFetchResponseTopic {
+                    name: text(PARTITIONS[INPUT].0),
+                    partitions
+                })
+            });
+        message!(m::OffsetFetchResponseData {
+            error_code,
+            topics: Vec::from_iter(topic)
+        })
+        .into()
+    }
+
+    fn coordinator_error(&self) -> ErrorCode {
+        if self.id != self.source.coordinator {
+            ErrorCode::NotCoordinator
+        } else if self.now < self.source.outages.loading {
+            ErrorCode::CoordinatorLoadInProgress
+        } else {
+            ErrorCode::None
+        }
+    }
+
+    fn has(&self, group: &str) -> bool {
+        group == PIPELINE || group == EARLY_GROUP && self.source.groups.has_early_group
+    }
+
+    fn state(&self, group: &str) -> &'static str {
+        if group == PIPELINE && self.source.groups.is_pipeline_running {
+            "Stable"
+        } else {
+            "Empty"
+        }
+    }
+}
+
+/// Encodes version 0 of a subscription to one topic, without user data.
+fn subscription(topic: &str) -> Bytes {
+    let mut bytes = Vec::new();
+    bytes.put_i16(0);
+    bytes.put_i32(1);
+    bytes.put_u16(topic.len() as u16);
+    bytes.put_slice(topic.as_bytes());
+    bytes.put_i32(-1);
+    bytes.into()
+}
