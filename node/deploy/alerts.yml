@@ -134,7 +134,12 @@ groups:
         expr: max(seedlog_condition{kind="source_written"}) == 1
         for: 1m
         annotations:
-          description: A link's source has records above a cutover offset, which are not copied. Move its remaining producers. Run seedlog link status for details.
+          description: Clients use a link's source after the cutover, and their records are not copied. Stop them. Run seedlog link status for details.
+      - alert: SeedlogLinkIncomplete
+        expr: max(seedlog_condition{kind="link_incomplete"}) == 1
+        for: 5m
+        annotations:
+          description: A link lacks a topic or records of its source, or a group has other offsets here. Run seedlog link status for details.
       - alert: SeedlogMirrorBehind
         expr: max by (link) (seedlog_mirror_behind_seconds or seedlog_link_group_offsets_age_seconds) > 300 or count by (link) (seedlog_mirror_state{state="mirroring"} unless ignoring (state, cause) seedlog_mirror_lag)
         for: 5m

@@ -168,7 +168,10 @@ impl Report<'_> {
             !(is_rolling
                 && matches!(
                     it.kind,
-                    ConditionKind::DefaultsDiffer | ConditionKind::LinkPaused
+                    ConditionKind::DefaultsDiffer
+                        | ConditionKind::LinkPaused
+                        | ConditionKind::LinkBehind
+                        | ConditionKind::LinkIncomplete
                 ))
         });
         let stalled = self.health.stalled_disks.iter();

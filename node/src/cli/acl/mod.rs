@@ -277,6 +277,61 @@ pub(super) async fn run(command: &AclCommand) -> Result<(), CommandError> {
     }
 }
 
+pub(super) async fn all(cluster: &Bootstrap) -> Result<Vec<AclCreation>, CommandError> {
+    find(&mut ExtendedSession::new(cluster)?, None, None).await
+}
+
+/// Adds another cluster's ACLs. Those that deny come first, so that a failure halfway admits nobody whom that cluster rejects.
+pub(super) async fn add_missing(
+    cluster: &Bootstrap,
+    mut acls: Vec<AclCreation>,
+    is_dry_run: bool,
+) -> Result<(), CommandError> {
+    const PER_REQUEST: usize = 1_000;
+    let (mut session, total) = (ExtendedSession::new(cluster)?, acls.len());
+    let existing = BTreeSet::from_iter(find(&mut session, None, None).await?.iter().map(identity));
+    acls.retain(|acl| !existing.contains(&identity(acl)));
+    // The first ACL on the cluster may take this command's own rights away.
+    let turn = |acl: &AclCreation| match (acl.resource_type, acl.permission_type) {
+        (CLUSTER, _) => 2,
+        (_, DENY) => 0,
+        _ => 1,
+    };
+    acls.sort_by_key(|acl| (turn(acl), acl.permission_type != DENY));
+    let verb = if is_dry_run { "Would add" } else { "Added" };
+    let turns = acls.chunk_by(|one, next| turn(one) == turn(next));
+    for chunk in turns.flat_map(|turn| turn.chunks(PER_REQUEST)) {
+        if !is_dry_run {
+            let request = CreateAclsRequestData::default().with_creations(chunk.to_vec());
+            session
+                .request(None, &request, |response| {
+                    let mut results = response.results.iter();
+                    results.try_for_each(|row| check(row.error_code, row.error_message.as_ref()))
+                })
+                .await?;
+        }
+        for acl in chunk {
+            print(format_args!("{verb}: {}.", describe(acl)))?;
+        }
+    }
+    Ok(print(format_args!(
+        "{verb} {} of the source's {total} ACL(s); this cluster had the others. Users, super.users and allow.everyone.if.no.acl.found are not copied.",
+        acls.len()
+    ))?)
+}
+
+fn identity(acl: &AclCreation) -> ([i8; 4], [String; 3]) {
+    (
+        [
+            acl.resource_type,
+            acl.resource_pattern_type,
+            acl.operation,
+            acl.permission_type,
+        ],
+        [&acl.resource_name, &acl.principal, &acl.host].map(ToString::to_string),
+    )
+}
+
 /// Returns the stored ACLs, optionally only those of a principal or those that apply to a resource.
 async fn find(
     session: &mut ExtendedSession<'_>,

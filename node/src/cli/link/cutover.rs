@@ -3,64 +3,211 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use seedlog_core::protocol::linking::{LinkAction, LinkStatus, MirrorState, NoteKind, Phase};
+use tokio::{
+    signal::unix::{SignalKind, signal},
+    time::{Instant, sleep},
+};
 
 use super::{
     SURVEY_TIMEOUT, Selection, failure,
-    session::LinkSession,
+    session::{LinkSession, POLL_INTERVAL},
     status::{offsets_age, or_unknown, print_findings},
 };
 use crate::cli::{
     bootstrap::CommandError,
-    output::{print, print_table},
+    output::{print, print_note, print_table},
 };
 
 /// How long the brokers may take to report.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long `--force` gives a promotion to complete by itself.
+const FORCE_GRACE: Duration = Duration::from_secs(10);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
+const PROGRESS_NOTES_MAX: usize = 5;
 
-pub(super) async fn promote(selection: &Selection, wait: Duration) -> Result<(), CommandError> {
+/// Why the command stops waiting for its promotion.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Ending {
+    Promoted,
+    /// The mirrors have what the source had when it began, which is all that `--force` waits for.
+    CaughtUp,
+    Refused(&'static str),
+}
+
+/// A promotion that the cluster has begun.
+struct Promotion<'args> {
+    selection: &'args Selection,
+    began: Instant,
+    wait: Duration,
+    is_forced: bool,
+    /// The last status that showed it, since the findings end with it.
+    status: LinkStatus,
+}
+
+pub(super) async fn promote(
+    selection: &Selection,
+    wait: Duration,
+    is_forced: bool,
+) -> Result<(), CommandError> {
     let mut session = LinkSession::of(&selection.link)?;
-    let before = session
-        .wait(RECORD_TIMEOUT, |it| {
-            it.is_paused || it.sync.is_some_and(|it| it.has_surveyed)
+    let status = session
+        .wait(RECORD_TIMEOUT, |link| {
+            link.is_paused || link.sync.is_some_and(|sync| sync.has_surveyed)
         })
         .await?;
-    let ids = selection.ids(&before)?;
-    require_all_mirrored(selection, &before)?;
-    session.command(LinkAction::Promote(ids)).await?;
-    print("Waiting until the source has stood still for 5 s. Stop its producers and consumers.")?;
-    let is_done = |link: &LinkStatus| {
-        selection
-            .of(link)
-            .all(|it| it.state == MirrorState::Stopped)
-            && (link.phase.is_stopped() || !selection.topics.is_empty())
-    };
-    let is_stuck = |link: &LinkStatus| {
-        selection
-            .of(link)
-            .any(|it| !matches!(it.state, MirrorState::Promoting | MirrorState::Stopped))
-            || require_all_mirrored(selection, link).is_err()
-    };
-    let status = session.wait(wait, |it| is_done(it) || is_stuck(it)).await?;
-    // Otherwise any later pause of the source's producers would complete it.
-    if !is_done(&status) && !status.is_paused {
-        session.command(LinkAction::Resume).await?;
+    let ids = selection.ids(&status)?;
+    if !is_forced {
+        require_all_mirrored(selection, &status)?;
+        if selection
+            .of(&status)
+            .all(|partition| partition.phase == Phase::FailedOver)
+        {
+            return Err(failure(
+                "these topics were failed over, so they are writable already and may lack records",
+            ));
+        }
     }
-    if !is_done(&session.status().await?) {
-        print_findings(&status)?;
-        return Err(failure(
-            "the source has not stood still for 5 s with everything mirrored, so the promotion is cancelled",
-        ));
+    let mut interrupts = signal(SignalKind::interrupt())?;
+    let mut promotion = Promotion {
+        selection,
+        began: Instant::now(),
+        wait,
+        is_forced,
+        status,
+    };
+    session
+        .command_for(LinkAction::Promote(ids.clone()), Some(wait))
+        .await?;
+    print("Waiting until the source has stood still for 5 s. Stop its producers and consumers.")?;
+    let ending = tokio::select! {
+        ending = promotion.watch(&mut session) => ending?,
+        _ = interrupts.recv() => Ending::Refused("the command was interrupted"),
+    };
+    // The response to an interrupted request would be taken for the next one's.
+    let mut session = session.renewed()?;
+    match ending {
+        Ending::Promoted => {}
+        Ending::CaughtUp => {
+            print("Going on despite what follows, because of --force.")?;
+            print_consequences(&promotion.status, |kind| kind != NoteKind::Differs)?;
+            session.command(LinkAction::Failover(ids)).await?;
+        }
+        Ending::Refused(reason) => promotion.cancel(&mut session, reason).await?,
     }
     let status = print_cutover(&mut session, selection).await?;
     if selection
         .of(&status)
-        .any(|it| it.phase == Phase::FailedOver)
+        .any(|partition| partition.phase == Phase::FailedOver)
     {
         print("Warning: some of these topics were failed over, and may lack records.")?;
     }
     Ok(print(
         "The topics are writable. Restart their clients against this cluster, and revoke Write at the source.",
     )?)
+}
+
+impl Promotion<'_> {
+    async fn watch(&mut self, session: &mut LinkSession<'_>) -> Result<Ending, CommandError> {
+        let mut progress_at = self.began + PROGRESS_INTERVAL;
+        loop {
+            let status = session.status().await?;
+            if self.is_done(&status) {
+                return Ok(Ending::Promoted);
+            }
+            let is_overdue = self.began.elapsed() >= self.wait;
+            let is_active = self.selection.of(&status).all(|partition| {
+                matches!(
+                    partition.state,
+                    MirrorState::Promoting | MirrorState::Stopped
+                )
+            });
+            // The cluster cancels it at about the same time as this command gives up.
+            if is_active || !is_overdue {
+                self.status = status;
+            }
+            if let Some(ending) = self.judge(is_active, is_overdue) {
+                return Ok(ending);
+            }
+            if progress_at <= Instant::now() {
+                progress_at += PROGRESS_INTERVAL;
+                let notes = self.status.notes.iter();
+                let notes = notes.filter(|note| note.kind != NoteKind::Differs);
+                for note in notes.take(PROGRESS_NOTES_MAX) {
+                    print_note(format_args!("Waiting: {}", note.text));
+                }
+            }
+            sleep(2 * POLL_INTERVAL).await;
+        }
+    }
+
+    fn judge(&self, is_active: bool, is_overdue: bool) -> Option<Ending> {
+        let (link, elapsed) = (&self.status, self.began.elapsed());
+        let elapsed_ms = i64::try_from(elapsed.as_millis()).unwrap_or(i64::MAX);
+        let has_caught_up = self.selection.of(link).all(|partition| {
+            partition.state == MirrorState::Stopped
+                || partition.behind_ms().is_some_and(|ms| ms < elapsed_ms)
+        });
+        // With --topic, the group may be in the way of other topics only.
+        let needs_choice = self.selection.topics.is_empty()
+            && link
+                .notes
+                .iter()
+                .any(|note| note.kind == NoteKind::Conflict);
+        let is_due = is_overdue || is_active && elapsed >= FORCE_GRACE;
+        let reason = if self.is_forced && has_caught_up && is_due {
+            return Some(Ending::CaughtUp);
+        } else if is_overdue && self.is_forced {
+            "the mirrors have not caught up, and only `seedlog link failover` goes on without that"
+        } else if is_overdue {
+            "the source has not stood still for 5 s with everything mirrored"
+        } else if !is_active {
+            "a mirror has failed, the link was paused or resumed, or the controller has changed"
+        } else if self.is_forced {
+            return None;
+        } else if needs_choice {
+            "a group would skip or repeat records"
+        } else if require_all_mirrored(self.selection, link).is_err() {
+            "a topic is not mirrored"
+        } else {
+            return None;
+        };
+        Some(Ending::Refused(reason))
+    }
+
+    /// Fails, unless the promotion turns out to have completed first.
+    async fn cancel(
+        &self,
+        session: &mut LinkSession<'_>,
+        reason: &str,
+    ) -> Result<(), CommandError> {
+        // A pause must stay, and the deadline ends the promotion then.
+        if !session.status().await?.is_paused {
+            session.command(LinkAction::Resume).await?;
+        }
+        let status = session.status().await?;
+        if self.is_done(&status) {
+            return Ok(());
+        }
+        print_findings(&self.status)?;
+        // A new controller may have cancelled it halfway.
+        let mut partitions = self.selection.of(&status);
+        if let Some(stopped) = partitions.find(|partition| partition.state == MirrorState::Stopped)
+        {
+            print(format_args!(
+                "Warning: some topics are writable already, such as {}.",
+                stopped.topic
+            ))?;
+        }
+        Err(failure(format_args!(
+            "{reason}, so the promotion is cancelled. Resolve what is named above and run it again, or add --force to go on anyway"
+        )))
+    }
+
+    fn is_done(&self, link: &LinkStatus) -> bool {
+        let mut partitions = self.selection.of(link);
+        partitions.all(|partition| partition.state == MirrorState::Stopped)
+            && (link.phase.is_stopped() || !self.selection.topics.is_empty())
+    }
 }
 
 fn require_all_mirrored(selection: &Selection, link: &LinkStatus) -> Result<(), CommandError> {
@@ -71,7 +218,7 @@ fn require_all_mirrored(selection: &Selection, link: &LinkStatus) -> Result<(), 
     {
         Some(note) if selection.topics.is_empty() && !link.phase.is_stopped() => {
             Err(failure(format_args!(
-                "{} Fix that, or leave it out with `seedlog link alter --topics`.",
+                "{} Fix that, or leave it out with `seedlog link alter --exclude-topics`.",
                 note.text
             )))
         }
@@ -89,10 +236,29 @@ pub(super) async fn fail_over(selection: &Selection) -> Result<(), CommandError>
     print(
         "The topics are writable. The source's records from each cutover offset on are missing, and may exceed the last known lag.",
     )?;
-    Ok(print(format_args!(
+    print(format_args!(
         "Groups repeat their latest work; age of their offsets: {}.",
         offsets_age(&before)
-    ))?)
+    ))?;
+    print_consequences(&before, |kind| {
+        matches!(kind, NoteKind::Conflict | NoteKind::Stale)
+    })
+}
+
+/// Prints the notes from before a cutover, without the remedies that need a mirror.
+fn print_consequences(
+    before: &LinkStatus,
+    is_shown: fn(NoteKind) -> bool,
+) -> Result<(), CommandError> {
+    for note in before.notes.iter().filter(|note| is_shown(note.kind)) {
+        match note.text.split_once(". To keep its offsets here") {
+            Some((conflict, _)) => print(format_args!(
+                "Warning: {conflict}. It goes on from its offsets here, unless you change them with `seedlog group reset-offsets`."
+            )),
+            None => print(format_args!("Warning: {}", note.text)),
+        }?;
+    }
+    Ok(())
 }
 
 async fn print_cutover(

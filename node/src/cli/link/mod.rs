@@ -1,21 +1,29 @@
-//! `seedlog link`. The brokers do the work, so interrupting a command stops nothing, except for `copy-back`.
+//! `seedlog link`. The brokers do the work, except for the commands that copy after the cutover.
 
 mod copy_back;
+mod create;
+mod cursor;
 mod cutover;
+mod late;
+mod lease;
+mod partitions;
 mod records;
 mod session;
+mod source;
 mod status;
 
 use std::time::Duration;
 
-use seedlog_core::protocol::linking::{LinkAction, LinkSpec, Note, NoteKind};
-use tokio::time::{Instant, sleep};
+use seedlog_core::protocol::linking::{
+    LinkAction, LinkSpec, MirrorState, MirrorStatus, Note, NoteKind,
+};
 
-use self::session::{LinkSession, POLL_INTERVAL};
+use self::{session::LinkSession, source::SourceArgs};
 use super::{
+    acl,
     bootstrap::{Bootstrap, CommandError},
     listing::Listing,
-    output::{print, print_table},
+    output::print,
 };
 
 /// How long a broker may take to read a source.
@@ -32,9 +40,27 @@ pub(super) enum LinkCommand {
         link: Named,
         #[command(flatten)]
         settings: Settings,
-        /// Show what would be mirrored and what would not, and change nothing
+        /// Show the sizes, and what would not carry over or would behave differently; change nothing
         #[arg(long)]
         dry_run: bool,
+    },
+    /// Add the source's ACLs to this cluster; it needs no link
+    CopyAcls {
+        /// The source's plaintext brokers
+        #[arg(
+            long,
+            value_name = "HOST:PORT",
+            required_unless_present = "source_config",
+            conflicts_with = "source_config"
+        )]
+        source: Option<String>,
+        #[command(flatten)]
+        login: SourceArgs,
+        /// List the ACLs that would be added, and change nothing
+        #[arg(long)]
+        dry_run: bool,
+        #[command(flatten)]
+        bootstrap: Bootstrap,
     },
     /// List the links
     List(Listing),
@@ -50,14 +76,23 @@ pub(super) enum LinkCommand {
     /// Stop fetching; the mirrors stay read-only
     Pause(Named),
     /// End a pause, cancel unfinished promotions and resyncs, and retry the failures that can be fixed
-    Resume(Named),
-    /// Make mirrors writable once the source is drained, so that nothing is lost or repeated
+    Resume {
+        #[command(flatten)]
+        link: Named,
+        /// Also accept that the source deleted records before they were mirrored, so that the status passes again
+        #[arg(long)]
+        accept_skipped: bool,
+    },
+    /// Make mirrors writable, but only once no group can skip or repeat a record
     Promote {
         #[command(flatten)]
         selection: Selection,
-        /// Cancel the promotion if the source has not stood still by then
+        /// The cluster cancels the promotion after this time, even if this command is killed
         #[arg(long, value_name = "SECONDS", default_value_t = 120)]
         wait: u32,
+        /// Fail over once the mirrors have caught up, whatever is still in the way; groups may then skip or repeat records
+        #[arg(long)]
+        force: bool,
     },
     /// Make mirrors writable at once, without the source, and show what may be missing
     Failover(Selection),
@@ -69,10 +104,18 @@ pub(super) enum LinkCommand {
         #[arg(long)]
         accept_data_loss: bool,
     },
-    /// With all clients stopped, write the records and group offsets since the cutover to the source
+    /// List the records that reached the source after the cutover, and copy them here or set them aside
+    LateRecords(late::LateArgs),
+    /// Write the records and group offsets since the cutover to the source: first with --live, then with all clients stopped
     CopyBack(copy_back::CopyBackArgs),
     /// Delete a link that has no mirrors left; its topics stay
-    Delete(Named),
+    Delete {
+        #[command(flatten)]
+        link: Named,
+        /// Delete it although clients have used the source since the cutover
+        #[arg(long)]
+        force: bool,
+    },
 }
 
 #[derive(Debug, clap::Args)]
@@ -103,6 +146,12 @@ pub(super) struct Settings {
     /// Mirror the offsets of the groups whose whole name matches; at first, all
     #[arg(long, value_name = "REGEX")]
     groups: Option<String>,
+    /// Leave out the topics whose whole name matches; nothing waits for an existing mirror that does. Empty for none
+    #[arg(long, value_name = "REGEX")]
+    exclude_topics: Option<String>,
+    /// Leave out the groups whose whole name matches; empty for none
+    #[arg(long, value_name = "REGEX")]
+    exclude_groups: Option<String>,
 }
 
 impl Settings {
@@ -111,105 +160,120 @@ impl Settings {
             source: self.source.clone().unwrap_or(old.source),
             topics: self.topics.clone().unwrap_or(old.topics),
             groups: self.groups.clone().unwrap_or(old.groups),
+            exclude_topics: self.exclude_topics.clone(),
+            exclude_groups: self.exclude_groups.clone(),
         }
+    }
+
+    /// Brokers of release 0.2.0 would ignore the exclusions.
+    fn check_applied(&self, applied: &LinkSpec) -> Result<(), CommandError> {
+        let is_set = |regex: &Option<String>| regex.as_ref().is_some_and(|regex| !regex.is_empty());
+        if is_set(&self.exclude_topics) && applied.exclude_topics != self.exclude_topics
+            || is_set(&self.exclude_groups) && applied.exclude_groups != self.exclude_groups
+        {
+            return Err(failure(
+                "the link has no such exclusions; upgrade every node, then run `seedlog cluster upgrade`",
+            ));
+        }
+        Ok(())
     }
 }
 
 pub(super) async fn run(command: &LinkCommand) -> Result<(), CommandError> {
-    let (link, action, done) = match command {
+    match command {
         LinkCommand::Create {
             link,
             settings,
             dry_run,
-        } => return create(link, settings, *dry_run).await,
-        LinkCommand::List(listing) => return status::list(listing).await,
-        LinkCommand::Status(args) => return status::run(args).await,
-        LinkCommand::Promote { selection, wait } => {
-            return cutover::promote(selection, Duration::from_secs((*wait).into())).await;
+        } => create::run(link, settings, *dry_run).await,
+        LinkCommand::CopyAcls {
+            source,
+            login,
+            dry_run,
+            bootstrap,
+        } => {
+            let source = login.bootstrap(bootstrap, source.as_deref().unwrap_or_default())?;
+            let acls = acl::all(&source).await.map_err(|error| {
+                failure(format_args!(
+                    "cannot read the source's ACLs: {}",
+                    source::source_error(error)
+                ))
+            })?;
+            acl::add_missing(bootstrap, acls, *dry_run).await
         }
-        LinkCommand::Failover(selection) => return cutover::fail_over(selection).await,
+        LinkCommand::List(listing) => status::list(listing).await,
+        LinkCommand::Status(args) => status::run(args).await,
+        LinkCommand::Promote {
+            selection,
+            wait,
+            force,
+        } => cutover::promote(selection, Duration::from_secs((*wait).into()), *force).await,
+        LinkCommand::Failover(selection) => cutover::fail_over(selection).await,
         LinkCommand::Resync {
             selection,
             accept_data_loss,
-        } => return cutover::resync(selection, *accept_data_loss).await,
-        LinkCommand::CopyBack(args) => return copy_back::run(args).await,
+        } => cutover::resync(selection, *accept_data_loss).await,
+        LinkCommand::LateRecords(args) => late::run(args).await,
+        LinkCommand::CopyBack(args) => copy_back::run(args).await,
         LinkCommand::Alter { link, settings } => {
-            let old = LinkSession::of(link)?.status().await?.spec;
-            (link, LinkAction::Alter(settings.over(old)), "Altered")
+            let mut session = LinkSession::of(link)?;
+            let spec = settings.over(session.status().await?.spec);
+            session.command(LinkAction::Alter(spec)).await?;
+            settings.check_applied(&session.status().await?.spec)?;
+            confirm(session, link, "Altered").await
         }
-        LinkCommand::Pause(link) => (link, LinkAction::Pause, "Paused"),
-        LinkCommand::Resume(link) => (link, LinkAction::Resume, "Resumed"),
-        LinkCommand::Delete(link) => (link, LinkAction::Delete, "Deleted"),
+        LinkCommand::Pause(link) => {
+            let mut session = LinkSession::of(link)?;
+            session.command(LinkAction::Pause).await?;
+            confirm(session, link, "Paused").await
+        }
+        LinkCommand::Resume {
+            link,
+            accept_skipped,
+        } => {
+            let mut session = LinkSession::of(link)?;
+            session.command(LinkAction::Resume).await?;
+            if *accept_skipped {
+                accept_skipped_offsets(&mut session).await?;
+            }
+            confirm(session, link, "Resumed").await
+        }
+        LinkCommand::Delete { link, force } => {
+            let mut session = LinkSession::of(link)?;
+            if !force {
+                late::require_none(&mut session).await?;
+            }
+            session.command(LinkAction::Delete).await?;
+            confirm(session, link, "Deleted").await
+        }
+    }
+}
+
+async fn accept_skipped_offsets(session: &mut LinkSession<'_>) -> Result<(), CommandError> {
+    const GAP_TIMEOUT: Duration = Duration::from_secs(10);
+    // A leader that has yet to pass its gap would report it again.
+    let has_passed = |mirror: &MirrorStatus| {
+        let end = mirror.leader.as_ref().map(|leader| leader.end);
+        mirror.state != MirrorState::Mirroring
+            || mirror.skipped.is_none_or(|gap| end >= Some(gap.to))
     };
-    let mut session = LinkSession::of(link)?;
-    session.command(action).await?;
-    if session
-        .report()
-        .await?
-        .links
-        .iter()
-        .any(|it| it.phase.is_stopped())
-    {
+    session
+        .wait(GAP_TIMEOUT, |link| link.partitions.iter().all(has_passed))
+        .await?;
+    session.command(LinkAction::AcceptSkipped).await.map(drop)
+}
+
+/// Waits until every broker has seen a command.
+async fn confirm(
+    mut session: LinkSession<'_>,
+    link: &Named,
+    done: &str,
+) -> Result<(), CommandError> {
+    let links = session.report().await?.links;
+    if links.iter().any(|link| link.phase.is_stopped()) {
         print("The link has had its cutover, so it mirrors no more topics.")?;
     }
     Ok(print(format_args!("{done} link {}.", link.name))?)
-}
-
-async fn create(link: &Named, settings: &Settings, is_dry_run: bool) -> Result<(), CommandError> {
-    let spec = settings.over(LinkSpec {
-        source: String::new(),
-        topics: ".*".to_owned(),
-        groups: ".*".to_owned(),
-    });
-    let (mut session, deadline) = (LinkSession::of(link)?, Instant::now() + SURVEY_TIMEOUT);
-    let preview = loop {
-        match session
-            .command(LinkAction::Preview(spec.clone()))
-            .await?
-            .preview
-        {
-            Some(preview) => break preview,
-            None if Instant::now() < deadline => sleep(POLL_INTERVAL).await,
-            None => return Err(failure("the broker has not finished reading the source")),
-        }
-    };
-    if let Some(note) = preview
-        .notes
-        .first()
-        .filter(|it| it.kind == NoteKind::Unreachable && preview.topics.is_empty())
-    {
-        return Err(failure(&note.text));
-    }
-    let counts = format!(
-        "{} topic(s) and the offsets of {} group(s)",
-        preview.topics.len(),
-        preview.groups
-    );
-    if is_dry_run {
-        print_table(
-            ["TOPIC", "PARTITIONS"],
-            preview
-                .topics
-                .into_iter()
-                .map(|(name, count)| [name, count.to_string()]),
-        )?;
-        print(format_args!(
-            "The link would mirror {counts}. It sees only those that it may describe."
-        ))?;
-        print("ACLs, users, quotas, share groups and transactional ids do not carry over.")?;
-    } else {
-        session.command(LinkAction::Create(spec)).await?;
-        session
-            .wait(SURVEY_TIMEOUT, |it| {
-                it.sync.is_some_and(|it| it.has_surveyed)
-            })
-            .await?;
-        print(format_args!(
-            "Created link {}, which mirrors {counts}.",
-            link.name
-        ))?;
-    }
-    print_notes(&preview.notes)
 }
 
 fn print_notes(notes: &[Note]) -> Result<(), CommandError> {

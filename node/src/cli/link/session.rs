@@ -6,7 +6,9 @@ use seedlog_core::{
     client::RequestError,
     ids::{NodeId, Offset, Uuid},
     protocol::{
-        linking::{LinkAction, LinkCommand, LinkQuery, LinkReport, LinkStatus, MirrorStatus},
+        linking::{
+            Checkpoint, LinkAction, LinkCommand, LinkQuery, LinkReport, LinkStatus, MirrorStatus,
+        },
         messages::MetadataRequestData,
     },
 };
@@ -23,6 +25,7 @@ pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const LAG_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(super) struct LinkSession<'a> {
+    bootstrap: &'a Bootstrap,
     session: ExtendedSession<'a>,
     name: Option<&'a str>,
     /// The latest metadata that any response has shown.
@@ -35,6 +38,7 @@ impl<'a> LinkSession<'a> {
         name: Option<&'a str>,
     ) -> Result<Self, CommandError> {
         Ok(Self {
+            bootstrap,
             session: ExtendedSession::new(bootstrap)?,
             name,
             metadata_offset: 0,
@@ -45,10 +49,28 @@ impl<'a> LinkSession<'a> {
         Self::new(&link.bootstrap, Some(&link.name))
     }
 
+    /// Returns a session on new connections that has seen the same metadata.
+    pub(super) fn renewed(&self) -> Result<Self, CommandError> {
+        Ok(Self {
+            metadata_offset: self.metadata_offset,
+            ..Self::new(self.bootstrap, self.name)?
+        })
+    }
+
     pub(super) async fn command(&mut self, action: LinkAction) -> Result<LinkReport, CommandError> {
+        self.command_for(action, None).await
+    }
+
+    /// Sends a command whose effect the cluster ends after `wait`.
+    pub(super) async fn command_for(
+        &mut self,
+        action: LinkAction,
+        wait: Option<Duration>,
+    ) -> Result<LinkReport, CommandError> {
         let request = LinkCommand {
             name: self.name.unwrap_or_default().to_owned(),
             action,
+            wait_ms: wait.map(|wait| wait.as_millis().try_into().unwrap_or(u64::MAX)),
         }
         .to_request();
         let response = self
@@ -73,7 +95,10 @@ impl<'a> LinkSession<'a> {
             .await?
             .brokers
         {
-            match self.query(NodeId(broker.node_id)).await {
+            match self
+                .query(Some(NodeId(broker.node_id)), LinkQuery::default())
+                .await
+            {
                 Err(CommandError::Request(RequestError::TimedOut(_))) => {}
                 report => reports.extend(report?),
             }
@@ -86,17 +111,40 @@ impl<'a> LinkSession<'a> {
         Ok(report)
     }
 
-    async fn query(&mut self, broker: NodeId) -> Result<Option<LinkReport>, CommandError> {
+    /// Returns the stored checkpoints of a topic.
+    pub(super) async fn checkpoints(
+        &mut self,
+        topic: Uuid,
+    ) -> Result<Vec<Checkpoint>, CommandError> {
+        let query = LinkQuery {
+            is_brief: true,
+            checkpoints_of: Some(topic),
+            ..LinkQuery::default()
+        };
+        let link = self
+            .query(None, query)
+            .await?
+            .and_then(|mut report| report.links.pop());
+        let link = link.ok_or_else(|| failure("a broker lags; see `seedlog cluster status`"))?;
+        Ok(link.checkpoints.unwrap_or_default())
+    }
+
+    /// Returns `None` if the broker has not seen all that this session saw before.
+    async fn query(
+        &mut self,
+        broker: Option<NodeId>,
+        query: LinkQuery,
+    ) -> Result<Option<LinkReport>, CommandError> {
         let request = LinkQuery {
             name: self.name.map(str::to_owned),
-            only_led: false,
+            ..query
         }
         .to_request();
         let deadline = Instant::now() + LAG_TIMEOUT;
         while Instant::now() < deadline {
             let response = self
                 .session
-                .request(Some(broker), &request, |it| {
+                .request(broker, &request, |it| {
                     check(it.error_code, it.error_message.as_ref())
                 })
                 .await?;

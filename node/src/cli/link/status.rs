@@ -2,7 +2,7 @@
 
 use std::{collections::VecDeque, time::Duration};
 
-use seedlog_core::protocol::linking::{LinkStatus, MirrorState, MirrorStatus, NoteKind, Phase};
+use seedlog_core::protocol::linking::{LinkStatus, MirrorState, Phase};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
@@ -17,8 +17,6 @@ use crate::cli::{
     output::{cell, print, print_table},
 };
 
-/// A partition under load always lags a little.
-const CAUGHT_UP_MS: i64 = 5_000;
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 const RATE_SAMPLES: usize = 30;
 
@@ -72,7 +70,7 @@ pub(super) async fn run(args: &StatusArgs) -> Result<(), CommandError> {
     let mut session = LinkSession::of(&args.link)?;
     let mut status = session.status().await?;
     let mut samples = VecDeque::new();
-    while args.watch && !is_caught_up(&status) && !["failed", "paused"].contains(&state(&status)) {
+    while args.watch && !status.is_caught_up() && !["failed", "paused"].contains(&state(&status)) {
         print(progress(&status, &mut samples))?;
         sleep(WATCH_INTERVAL).await;
         status = session.status().await?;
@@ -85,14 +83,7 @@ pub(super) async fn run(args: &StatusArgs) -> Result<(), CommandError> {
     if args.check {
         require_topics(&status)?;
     }
-    if args.check
-        && (!is_caught_up(&status)
-            || status.is_paused
-            || status
-                .notes
-                .iter()
-                .any(|it| it.kind <= NoteKind::NotMirrored))
-    {
+    if args.check && !status.is_green() {
         return Err(failure("the link has not caught up, or needs attention"));
     }
     Ok(())
@@ -131,26 +122,13 @@ fn lag(link: &LinkStatus) -> Option<i64> {
     mirrors.try_fold(0_i64, |sum, it| Some(sum.saturating_add(it.lag()?)))
 }
 
-fn is_current(partition: &MirrorStatus) -> bool {
-    let is_recent = behind_ms(partition).is_some_and(|it| it <= CAUGHT_UP_MS);
-    partition.state == MirrorState::Stopped
-        || partition.lag().is_some_and(|lag| lag == 0 || is_recent)
-}
-
-fn behind_ms(partition: &MirrorStatus) -> Option<i64> {
-    partition.leader.as_ref()?.behind_ms
-}
-
-fn is_caught_up(link: &LinkStatus) -> bool {
-    let has_offsets = link
-        .sync
-        .is_some_and(|it| it.has_surveyed && it.offsets_age_ms.is_some());
-    link.phase.is_stopped() || has_offsets && link.partitions.iter().all(is_current)
-}
-
 /// The rate is that at which the lag shrinks, so the time left allows for new records.
 fn progress(link: &LinkStatus, samples: &mut VecDeque<(Instant, i64)>) -> String {
-    let current = link.partitions.iter().filter(|it| is_current(it)).count();
+    let current = link
+        .partitions
+        .iter()
+        .filter(|it| it.is_caught_up())
+        .count();
     let head = format!(
         "{current} of {} partitions caught up",
         link.partitions.len()
@@ -214,7 +192,7 @@ fn describe(link: &LinkStatus) -> Result<(), CommandError> {
             or_unknown(it.leader.as_ref().map(|it| it.end)),
             or_unknown(it.source_end),
             or_unknown(it.lag()),
-            cell(behind_ms(it).map(|it| format!("{}s", it / 1_000))),
+            cell(it.behind_ms().map(|it| format!("{}s", it / 1_000))),
             cell(it.cutover.map(|it| it.offset)),
         ]
     });
@@ -245,12 +223,19 @@ pub(super) fn print_findings(link: &LinkStatus) -> Result<(), CommandError> {
             Some(failure) => print(format_args!("Warning: {name} had failed: {failure}"))?,
             None => {}
         }
-        if let Some(it) = it.skipped {
+        if let Some(skipped) = it.skipped {
+            let remedy = match it.state {
+                MirrorState::Stopped => String::new(),
+                _ => format!(
+                    "; accept that with `seedlog link resume {} --accept-skipped`",
+                    link.name
+                ),
+            };
             print(format_args!(
-                "Warning: {name}: the source deleted {} offsets before they were mirrored, last {} to {}",
-                it.total,
-                it.from,
-                it.to - 1
+                "Warning: {name}: the source deleted {} offsets before they were mirrored, last {} to {}{remedy}",
+                skipped.total,
+                skipped.from,
+                skipped.to - 1
             ))?;
         }
         if let Some(error) = it.leader.as_ref().and_then(|it| it.error.as_ref()) {
@@ -276,7 +261,7 @@ fn document(link: &LinkStatus) -> Value {
             "end_offset": leader.map(|it| it.end),
             "source_end_offset": it.source_end,
             "lag": it.lag(),
-            "behind_ms": behind_ms(it),
+            "behind_ms": it.behind_ms(),
             "error": leader.and_then(|it| it.error.as_ref()),
             "cause": it.failure.map(|it| it.kind.name()),
             "failed_at_offset": it.failure.map(|it| it.offset),
