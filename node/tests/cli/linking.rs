@@ -30,13 +30,13 @@ use crate::{groups::column, running::wait_until};
 const SETTINGS: &str = "seedlog.link.sync.interval.ms=100\noffsets.topic.num.partitions=1\ntransaction.state.log.num.partitions=1\n\
     group.initial.rebalance.delay.ms=0\nseedlog.http.listener=127.0.0.1:0\n";
 
-struct Broker {
-    node: Node,
-    directory: TempDir,
+pub(super) struct Broker {
+    pub(super) node: Node,
+    pub(super) directory: TempDir,
 }
 
 impl Broker {
-    fn start(more: &str) -> (Self, Side) {
+    pub(super) fn start(more: &str) -> (Self, Side) {
         let directory = temp_dir();
         let site = Site::new(directory.path(), None, &format!("{SETTINGS}{more}"));
         let side = Side(vec![site.address()]);
@@ -54,7 +54,7 @@ impl Broker {
 
 #[test]
 fn book_moves_topics_and_groups_and_returns_them() {
-    let ((source, old), (target, new)) = (Broker::start(""), Broker::start(""));
+    let ((source, old), (_target, new)) = (Broker::start(""), Broker::start(""));
     old.ok("topic create t --config retention.ms=-1 --config flush.ms=5");
     let mut writer = Writer::new(&old, "t", Some("id"));
     writer.transact("a b c", true);
@@ -95,12 +95,10 @@ fn book_moves_topics_and_groups_and_returns_them() {
     assert_eq!([old.read("t"), old.read("t -g g")], ["a b c d e f", "e f"]);
     assert!(new.follow_book("Go back", &old).contains("g is ahead"));
     assert_eq!(old.read("t -g g"), "");
-    target.await_metric(r#"condition{kind="source_written"} 1"#);
     old.produce("t", "other");
     new.produce("t", "g");
     new.fails("link copy-back old", "other records in t-0 from offset 9");
     new.follow_book("Finish", &old);
-    target.await_metric(r#"condition{kind="source_written"} 0"#);
     source.await_metric("seedlog_connections 0\n");
     assert_eq!(new.read("t"), "a b c d e f g");
 }
@@ -355,7 +353,7 @@ fn changed_source_stops_the_partition_until_a_confirmed_resync() {
 }
 
 #[test]
-fn registry_waits_for_the_cutover_and_skips_ids_after_a_failover() {
+fn registry_reads_its_mirror_and_skips_ids_after_a_failover() {
     let addresses: [_; 2] = free_ports();
     let [(source, old), (_target, new)] =
         addresses.map(|it| Broker::start(&format!("seedlog.schema.registry.listener={it}")));
@@ -374,11 +372,22 @@ fn registry_waits_for_the_cutover_and_skips_ids_after_a_failover() {
         })
     };
     assert_eq!(register(0, "int"), Ok(1));
+    // A read creates `_schemas` here, and the mirror replaces it.
+    let list = format!("schema list --schema-registry http://{}", addresses[1]);
+    assert!(!new.ok(&list).contains("int"));
     new.follow_book("Mirror", &old);
+    assert!(new.ok(&list).contains("int"));
+    assert_eq!(register(0, "float"), Ok(2));
+    wait_until("the second schema", || new.ok(&list).contains("float"));
     assert!(register(1, "long").unwrap_err().contains("is a mirror"));
     new.follow_book("Fail over", &old);
     assert_eq!(register(1, "int"), Ok(1));
     assert!(register(1, "long").unwrap() > 100);
+
+    // A registry with schemas keeps its topic, and still takes more.
+    let back = old.ok(&format!("link create back --source {}", new.servers()));
+    assert!(back.contains("The registry here has schemas"), "{back}");
+    assert_eq!(register(0, "double"), Ok(3));
 }
 
 #[test]

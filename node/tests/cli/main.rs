@@ -14,6 +14,7 @@ mod groups;
 mod healing;
 mod inspection;
 mod kafka_tools;
+mod link_cutovers;
 mod linking;
 mod releases;
 mod running;

@@ -20,12 +20,12 @@ fn version_status_and_metrics_agree() {
     let side = Side(trio.addresses().to_vec());
     assert_eq!(
         side.ok("--version").trim(),
-        format!("seedlog {VERSION} (feature level 6)")
+        format!("seedlog {VERSION} (feature level 7)")
     );
     assert_eq!(side.ok("-V").trim(), format!("seedlog {VERSION}"));
 
     let expected =
-        format!("\nFeature level: 6\nRelease {VERSION} (feature level 6): nodes 1,2,3\n");
+        format!("\nFeature level: 7\nRelease {VERSION} (feature level 7): nodes 1,2,3\n");
     for (address, site) in side.0.iter().zip(trio.running()) {
         wait_until(&expected, || {
             Side(vec![*address])
@@ -33,7 +33,7 @@ fn version_status_and_metrics_agree() {
                 .contains(&expected)
         });
         for sample in [
-            "seedlog_feature_level 6",
+            "seedlog_feature_level 7",
             "seedlog_feature_level_supported 6",
             &format!("version=\"{VERSION}\""),
         ] {

@@ -6,7 +6,7 @@ use seedlog_test_support::{
     application::wait_until,
     broker::Site,
     data::now_ms,
-    linking::{Writer, assert_absent},
+    linking::{Side, Writer, assert_absent},
     raw::Output,
     security::PASSWORD,
 };
@@ -130,10 +130,22 @@ pub(super) fn each_cause(setting: &Setting) -> String {
         .write_all_at(b"z", size("flipped") - 2)
         .unwrap();
     new.ok("link resume old");
+    // Group offsets wait for a failed mirror, and deletions wait for them.
+    new.ok("link alter old --exclude-topics 'shorter|legacy|late'");
     new.ok("link resync old -t rewritten,recreated --accept-data-loss");
     for topic in ["trimmed", "flipped", "rewritten", "recreated"] {
         new.assert_mirrors(&old, topic, 0);
     }
+
+    old.ok("topic trim legacy -p 0 --before-offset 2");
+    let empty = Site::new(&setting.dir.join("empty"), None, "");
+    let _empty = empty.start();
+    let report = Side(vec![empty.address()]).ok(&format!(
+        "link create old --source {} --dry-run",
+        old.servers()
+    ));
+    assert_eq!(report.matches("in format v0 or v1").count(), 1, "{report}");
+    assert!(report.contains("topic legacy begins with"), "{report}");
 
     kafka.kill();
     let _other = Site::with(

@@ -66,10 +66,7 @@ pub(super) fn there_and_back(setting: &Setting) -> String {
     here.start("confluent-kafka", "produce", &[TOPIC])
         .feed(&values(1_000_300..1_000_600));
 
-    // Streams does not leave its group.
-    wait_until("the group to be empty", || {
-        new.ok("group describe words").contains("State: Empty")
-    });
+    await_empty_group(&new);
     new.follow_book("Go back", &old);
     new.follow_book("Go back", &old);
     new.follow_book("Finish", &old);
@@ -84,6 +81,13 @@ pub(super) fn there_and_back(setting: &Setting) -> String {
         "{GROUPS:?} read {} records once, and Streams counted exactly",
         sent + 600
     )
+}
+
+/// Streams does not leave its group.
+fn await_empty_group(side: &Side) {
+    wait_until("the group to be empty", || {
+        side.ok("group describe words").contains("State: Empty")
+    });
 }
 
 fn values(numbers: Range<usize>) -> Vec<String> {
@@ -103,7 +107,11 @@ fn consume(clients: &Applications, received: &mut [Vec<String>; 2], total: usize
 }
 
 /// Adds each of 20 words five times. An instance without local state must continue every count.
-fn count_words(setting: &Setting, (side, clients): (&Side, &Applications), round: usize) {
+pub(super) fn count_words(
+    setting: &Setting,
+    (side, clients): (&Side, &Applications),
+    round: usize,
+) {
     side.produce("words", &"$(seq 20) ".repeat(5));
     let state = setting.dir.join(format!("there/state-{round}"));
     let mut streams = clients.start(

@@ -4,6 +4,7 @@
 mod changes;
 mod migration;
 mod mirroring;
+mod mistakes;
 
 use std::{fs, net::SocketAddr, path::PathBuf};
 
@@ -20,11 +21,14 @@ use crate::{
     trio::Trio,
 };
 
-pub(crate) const ALL: [(&str, Scenario); 5] = [
+pub(crate) const ALL: [(&str, Scenario); 8] = [
     ("equal batches under kills", mirroring::under_kills),
     ("promotion and copy-back", migration::there_and_back),
     ("failover after a new password", changes::failover),
     ("changes at the source", changes::each_cause),
+    ("mistakes in a cutover", mistakes::from_three_brokers),
+    ("Streams fails over under lag", mistakes::streams_under_lag),
+    ("two gigabytes go back", mistakes::large_way_back),
     ("copy rate", mirroring::rate),
 ];
 

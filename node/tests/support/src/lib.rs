@@ -5,6 +5,7 @@
 pub mod application;
 pub mod broker;
 pub mod client;
+pub mod cutovers;
 pub mod data;
 pub mod features;
 pub mod issuer;

@@ -4,7 +4,7 @@ use std::{
     fs,
     net::SocketAddr,
     path::Path,
-    process::{Command, Output},
+    process::{Child, Command, Output, Stdio},
 };
 
 use seedlog_core::{
@@ -73,6 +73,29 @@ impl Side {
             .shell(&format!("echo x | seedlog {line}"))
             .expect_err(line);
         assert!(error.contains(part), "{line}: {error}");
+    }
+
+    /// Starts a command, whose arguments have no spaces.
+    pub fn spawn(&self, line: &str) -> Background {
+        let mut command = Command::new(paths::binary());
+        command
+            .args(line.split(' '))
+            .env("SEEDLOG_BOOTSTRAP_SERVER", self.servers())
+            .stdout(Stdio::null());
+        Background(command.spawn().expect("seedlog starts"))
+    }
+
+    /// Waits until both status checks pass, or both fail and name a problem.
+    pub fn await_checks(&self, problem: Option<&str>) {
+        for line in ["link status old --check", "cluster status --check"] {
+            eventually(&format!("{problem:?} in {line}"), || {
+                match (self.shell(&format!("seedlog {line}")), problem) {
+                    (Ok(_), None) => Some(()),
+                    (Err(text), Some(problem)) => text.contains(problem).then_some(()),
+                    _ => None,
+                }
+            });
+        }
     }
 
     /// Produces one record per word.
@@ -190,6 +213,26 @@ impl Side {
                     .filter(|it| error(it) == 0)
             })
         })
+    }
+}
+
+/// A command that is killed when this is dropped.
+#[derive(Debug)]
+pub struct Background(Child);
+
+impl Background {
+    /// Presses Ctrl-C, and waits for the end.
+    pub fn interrupt(mut self) {
+        let id = self.0.id().to_string();
+        let status = Command::new("kill").args(["-INT", &id]).status();
+        assert!(status.expect("kill starts").success());
+        self.0.wait().expect("the command was started");
+    }
+}
+
+impl Drop for Background {
+    fn drop(&mut self) {
+        let _ended = self.0.kill().and_then(|()| self.0.wait());
     }
 }
 
