@@ -139,11 +139,6 @@ drills! {
     fn b200_reused_schema_id_is_found: Single, Schemas, B200, 8;
     fn b221_producer_that_collides_with_a_mirrored_one_is_found: Single, Link, B221, 5;
     fn b226_link_that_rewinds_a_moved_group_is_found: Single, Link, B226, 25;
-    fn b235_purge_ahead_of_the_offsets_is_found: Single, Link, B235, 0;
-    fn b236_promotion_past_a_running_group_is_found: Single, Link, B236, 0;
-    fn b237_promotion_past_a_moved_group_is_found: Single, Link, B237, 0;
-    fn b238_promotion_after_its_deadline_is_found: Single, Link, B238, 0;
-    fn b239_green_status_with_old_offsets_is_found: Single, Link, B239, 0;
 }
 
 #[test]
@@ -174,8 +169,9 @@ fn look_in_profile(name: &str, bug: Planted) {
     assert!((0..MAX_SEEDS).any(finds));
 }
 
-/// One of the swarm's first seeds with a kind of lasting fault endures it, and fails an expected checker with the bug.
-fn look_under(kind: &str, family: Family, bug: Planted) {
+/// Returns the run without the bug of one of the swarm's first seeds that has a kind of fault, and that fails an expected checker
+/// with the bug.
+fn look_with(kind: &str, family: Family, bug: Planted) -> Report {
     let drill = known(family, bug);
     let has_kind = |seed: &u64| {
         let scenario = family.scenario(*seed, PlantedSet::NONE);
@@ -189,9 +185,40 @@ fn look_under(kind: &str, family: Family, bug: Planted) {
     let recorded = drill.recorded_seed(drill::RECORDED_SEEDS);
     let mut seeds = recorded.into_iter().chain(0..500).filter(has_kind);
     let seed = seeds.find(finds).expect("a seed finds the bug");
+    println!("{} is found by seed {seed:#x}", bug.id());
     let report = drill::run(family, seed, None);
     report.assert_ok();
+    report
+}
+
+fn look_under(lasting_kind: &str, family: Family, bug: Planted) {
+    let report = look_with(lasting_kind, family, bug);
     assert_eq!(report.tally.events.get("lasting-fault-endured"), Some(&1));
+}
+
+#[test]
+fn b235_purge_ahead_of_the_offsets_is_found() {
+    look_with("link-source", Family::Single, Planted::B235);
+}
+
+#[test]
+fn b236_promotion_past_a_running_group_is_found() {
+    look_with("link-source", Family::Single, Planted::B236);
+}
+
+#[test]
+fn b237_promotion_past_a_moved_group_is_found() {
+    look_with("link-source", Family::Single, Planted::B237);
+}
+
+#[test]
+fn b238_promotion_after_its_deadline_is_found() {
+    look_with("link-source", Family::Single, Planted::B238);
+}
+
+#[test]
+fn b239_green_status_with_old_offsets_is_found() {
+    look_with("link-source", Family::Single, Planted::B239);
 }
 
 #[test]

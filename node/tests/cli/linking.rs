@@ -98,7 +98,8 @@ fn book_moves_topics_and_groups_and_returns_them() {
     old.produce("t", "other");
     new.produce("t", "g");
     new.fails("link copy-back old", "other records in t-0 from offset 9");
-    new.follow_book("Finish", &old);
+    new.fails("link delete old", "written here since it went back");
+    new.ok("link delete old --force");
     source.await_metric("seedlog_connections 0\n");
     assert_eq!(new.read("t"), "a b c d e f g");
 }

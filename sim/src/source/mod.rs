@@ -142,6 +142,12 @@ impl Source {
         }
     }
 
+    /// Opens a transaction that never ends, and then commits the groups' offsets.
+    pub(crate) fn commit_behind_transaction(&mut self, now: SimTime) {
+        self.produce(now, TABLE, (SLOW_PRODUCER, BatchKind::Transactional));
+        self.commit(now);
+    }
+
     /// Stops the pipeline's member, which commits as it leaves.
     pub(crate) fn stop_pipeline(&mut self, now: SimTime) {
         if std::mem::take(&mut self.groups.is_pipeline_running) {

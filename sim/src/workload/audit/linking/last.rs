@@ -4,7 +4,7 @@ use seedlog_core::protocol::linking::{NoteKind, Phase};
 
 use super::{LinkClient, groups, operator, reading::read_all, writing::transact};
 use crate::{
-    linking::{INPUT, LinkObservation, MirrorEvent, SourceFault},
+    linking::{Cutover, INPUT, LinkObservation, MirrorEvent, OFFSETS_AGE_MS_MAX, SourceFault},
     workload::audit::script::{Step, Stop, require},
 };
 
@@ -36,7 +36,10 @@ pub(super) async fn run(mut client: LinkClient) {
         source.drain(now);
         source.inject(now, SourceFault::Trim(INPUT));
     }
-    until(client, CAUGHT_UP, catch_up).await;
+    let phase = until(client, CAUGHT_UP, catch_up).await;
+    if phase == Phase::Mirroring {
+        delay_cutover(client).await;
+    }
     let link = until(client, STOPPED, operator::cut_over).await;
     client.count(if link.phase == Phase::Promoted {
         "link-promoted"
@@ -86,13 +89,30 @@ async fn until<T>(
     }
 }
 
-async fn catch_up(client: &mut LinkClient) -> Step {
+/// Faults often end a promotion or replace the syncer, so these two mistakes also need a quiet cluster to show their harm.
+async fn delay_cutover(client: &mut LinkClient) {
+    match client.plan.cutover {
+        Cutover::Promote if client.stream.one_in(2) => operator::abandon_promotion(client).await,
+        Cutover::Promote => {}
+        Cutover::Failover => {
+            client
+                .plan
+                .source
+                .borrow_mut()
+                .commit_behind_transaction(client.io.now());
+            operator::watch(client, 2 * OFFSETS_AGE_MS_MAX).await;
+        }
+    }
+}
+
+/// Returns the link's phase.
+async fn catch_up(client: &mut LinkClient) -> Step<Phase> {
     let (link, ranges) = (
         operator::tend(client).await?,
         client.plan.source.borrow().ranges(),
     );
     if link.phase.is_stopped() {
-        return Ok(());
+        return Ok(link.phase);
     }
     let has_failed = link.partitions.iter().any(|it| it.failure.is_some());
     require(
@@ -119,7 +139,7 @@ async fn catch_up(client: &mut LinkClient) -> Step {
         read_all(client, index, false).await?;
         client.report(index, MirrorEvent::CaughtUp);
     }
-    Ok(())
+    Ok(link.phase)
 }
 
 async fn find_late_writes(client: &mut LinkClient) -> Step {

@@ -55,7 +55,7 @@ pub(super) async fn run(mut client: LinkClient, cutover_at: SimTime) {
 }
 
 /// The operator's command dies, and the source's clients pause only after its deadline.
-async fn abandon_promotion(client: &mut LinkClient) {
+pub(super) async fn abandon_promotion(client: &mut LinkClient) {
     let wait_ms = client.stream.within(0..=STILL_MS - 1_000);
     if promote(client, wait_ms).await.is_err() {
         return;
@@ -68,7 +68,12 @@ async fn abandon_promotion(client: &mut LinkClient) {
         source.stop_pipeline(now);
         source.delete_early_group();
     }
-    let until = client.io.now().plus_millis(2 * STILL_MS);
+    watch(client, 2 * STILL_MS).await;
+}
+
+/// Reads the status, and does nothing about it.
+pub(super) async fn watch(client: &mut LinkClient, for_ms: u64) {
+    let until = client.io.now().plus_millis(for_ms);
     while client.io.now() < until {
         let attempt = status(client).await;
         client.rest(attempt).await;
@@ -86,6 +91,7 @@ async fn promote(client: &mut LinkClient, wait_ms: u64) -> Step {
 /// The operator has forgotten both groups, and sees only to those that the status names.
 fn resolve_named_groups(client: &mut LinkClient, link: &LinkStatus) {
     if link.phase != Phase::Promoting {
+        client.decides_at = None;
         return;
     }
     let is_named = |group: &str, words: &str| {
@@ -96,9 +102,10 @@ fn resolve_named_groups(client: &mut LinkClient, link: &LinkStatus) {
     if is_named(PIPELINE, "still reads") {
         source.stop_pipeline(now);
         client.count("running-group-named");
+        client.decides_at = None;
     } else if is_named(EARLY_GROUP, "is in use here") {
         // Some think about the choice for longer than a promotion takes.
-        let thinks_ms = *client.stream.pick(&[0, 2 * STILL_MS]);
+        let thinks_ms = *client.stream.pick(&[0, 2 * STILL_MS, 2 * STILL_MS]);
         let decides_at = client
             .decides_at
             .get_or_insert_with(|| now.plus_millis(thinks_ms));
