@@ -306,7 +306,7 @@ pub const DRILLS: &[Drill] = &[
     single(Planted::B235, &["GroupSkips"]),
     single(Planted::B236, &["GroupRepeats"]),
     single(Planted::B237, &["GroupMoved"]),
-    single(Planted::B238, &["PromotionDeadline"]),
+    single(Planted::B238, &["PromotionDeadline", "MirrorReadOnly"]),
     single(Planted::B239, &["LinkStatus"]),
 ];
 

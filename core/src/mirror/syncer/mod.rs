@@ -66,10 +66,11 @@ impl Freshness {
         if now <= since.plus_millis(self.age_ms_max?) {
             return None;
         }
-        let seconds = now.since(since).as_secs();
+        // The text becomes a condition, which is logged whenever it changes, so it has the limit and not the age.
+        let seconds = self.age_ms_max? / 1_000;
         Some(match self.stored {
-            Some(_) => format!("the group offsets here are {seconds} s old"),
-            None => format!("no group offsets have been stored for {seconds} s"),
+            Some(_) => format!("the group offsets here are over {seconds} s old"),
+            None => format!("no group offsets have been stored for over {seconds} s"),
         })
     }
 }
@@ -348,7 +349,7 @@ mod tests {
         assert_eq!(stale_note(&syncer, at(130)), None);
         assert_eq!(
             stale_note(&syncer, at(131)).unwrap(),
-            "no group offsets have been stored for 31 s"
+            "no group offsets have been stored for over 30 s"
         );
 
         syncer.freshness.stored = Some(StoredReading {
@@ -361,7 +362,7 @@ mod tests {
         assert_eq!(stale_note(&syncer, at(150)), None);
         assert_eq!(
             stale_note(&syncer, at(160)).unwrap(),
-            "the group offsets here are 40 s old: t-0 waits"
+            "the group offsets here are over 30 s old: t-0 waits"
         );
     }
 
