@@ -34,7 +34,7 @@ fn version_status_and_metrics_agree() {
         });
         for sample in [
             "seedlog_feature_level 7",
-            "seedlog_feature_level_supported 6",
+            "seedlog_feature_level_supported 7",
             &format!("version=\"{VERSION}\""),
         ] {
             wait_until(sample, || http(site, "/metrics").contains(sample));
@@ -44,9 +44,9 @@ fn version_status_and_metrics_agree() {
     // The next controller never hears from node 3.
     trio.kill(&[1, 2, 3]);
     trio.start(&[1, 2]);
-    let known = |id| json!({ "id": id, "version": VERSION, "feature_level_supported": 6 });
+    let known = |id| json!({ "id": id, "version": VERSION, "feature_level_supported": 7 });
     let unknown = json!({ "id": 3, "version": null, "feature_level_supported": null });
-    let expected = json!({ "feature_level": 6, "nodes": [known(1), known(2), unknown] });
+    let expected = json!({ "feature_level": 7, "nodes": [known(1), known(2), unknown] });
     wait_until("a report without node 3", || {
         serde_json::from_str::<Value>(&side.ok("cluster status --json")).unwrap()["releases"]
             == expected
