@@ -67,6 +67,11 @@ impl History {
                 earlier_start: self.mirrors[INPUT].source_start(),
             }),
             LinkObservation::Green { asked, age_ms } => {
+                ensure!(
+                    age_ms <= OFFSETS_AGE_MS_MAX + AGE_SLACK_MS,
+                    "LinkStatus": "a link whose group offsets are older than their limit is not green",
+                    "it is green with offsets that are {age_ms} ms old"
+                );
                 let age_ms = age_ms.min(OFFSETS_AGE_MS_MAX) + AGE_SLACK_MS;
                 let is_older = |commit: &Commit| commit.at.plus_millis(age_ms) < asked;
                 self.promised = self.promised.max(self.commits.iter().rposition(is_older));
