@@ -79,7 +79,9 @@ pub(super) fn unsupported_settings<'a>(
     let fields = object.as_object().into_iter().flatten();
     fields.filter_map(|(name, value)| {
         let holds = match name.as_str() {
-            "validateFields" | "validateRules" | "propagateSchemaTags" => *value == false,
+            "validateFields" | "validateNewSchemas" | "validateRules" | "propagateSchemaTags" => {
+                *value == false
+            }
             "compatibilityPolicy" => *value == "STRICT",
             other => known.contains(&other),
         };

@@ -57,7 +57,11 @@ pub(super) async fn set_config(
             .map_err(|_| failure(422, "normalize must be true or false."))?,
     };
     if config == Config::default() {
-        return Err(invalid());
+        // Such a setting has passed the check above, so it already holds.
+        let holds = body["validateNewSchemas"].is_boolean();
+        return holds
+            .then(|| json!({ "validateNewSchemas": false }))
+            .ok_or_else(invalid);
     }
     request
         .link()

@@ -260,7 +260,7 @@ fn setting_is_honoured_or_rejected() {
         "'compatibilityGroup':'v'",
         "'compatibilityPolicy':'LENIENT'",
         "'validateFields':true",
-        "'validateNewSchemas':false",
+        "'validateNewSchemas':true",
         "'validateRules':true",
         "'normalise':true",
     ] {
@@ -270,7 +270,7 @@ fn setting_is_honoured_or_rejected() {
     }
     node.check(
         "GET /config => {'compatibilityLevel':'BACKWARD'}
-        PUT /config {'compatibilityLevel':'FULL','validateFields':false,'alias':null,'normalize':null} => {'compatibility':'FULL'}
+        PUT /config {'compatibilityLevel':'FULL','validateFields':false,'validateNewSchemas':false,'alias':null,'normalize':null} => {'compatibility':'FULL'}
         PUT /config {'normalize':true} => {'compatibility':'FULL','normalize':true}
         PUT /config {'compatibility':'NONE','normalize':null} => 42205
         PUT /mode {'mode':'READONLY','force':true} => 42205

@@ -146,7 +146,7 @@ fn malformed_schemas_are_rejected() {
 #[test]
 fn bad_names_and_defaults_fail_only_validation() {
     for (text, expected) in [
-        (record("a-b.R", ""), "'a-b'"),
+        (record("n.a-b", ""), "'a-b'"),
         (LIST.replace("next", "1st"), "'1st'"),
         (ENUM.replace('B', "é"), "'é'"),
         (ENUM.replace(']', "],'default':'C'"), "not a symbol"),

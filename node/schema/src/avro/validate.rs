@@ -17,7 +17,8 @@ pub(super) fn validate(types: &Types, with_defaults: bool) -> Result<(), Error> 
     for node in types.all.iter().filter(|node| node.is_named()) {
         let owner = &node.name;
         let check = |name: &str| check_name(name, owner);
-        owner.split('.').try_for_each(check)?;
+        // Avro before 1.12 did not check namespaces, and change-capture tools put hyphens there.
+        check(split(owner).1)?;
         node.attributes
             .aliases
             .iter()

@@ -118,3 +118,21 @@ fn of_concurrent_incompatible_registrations_on_three_nodes_one_succeeds() {
         }
     }
 }
+
+#[test]
+fn an_imported_subject_with_a_hyphen_in_its_namespace_evolves() {
+    let (_node, client) = start();
+    let row = |fields: &str| {
+        format!(r#"{{"type":"record","name":"Value","namespace":"db-1.shop","fields":[{fields}]}}"#)
+    };
+    let imported = serde_json::json!({ "schema": row(""), "id": 7, "version": 1 });
+    let grown =
+        serde_json::json!({ "schema": row(r#"{"name":"note","type":"string","default":""}"#) });
+    client.check(&format!(
+        r#"PUT /mode {{"mode":"IMPORT"}} => ok
+        POST /subjects/rows/versions {imported} => id 7
+        PUT /mode {{"mode":"READWRITE"}} => ok
+        POST /subjects/rows/versions {grown} => id 8
+        PUT /config/rows {{"validateNewSchemas":false}} => ok"#
+    ));
+}
