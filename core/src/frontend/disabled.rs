@@ -2,7 +2,11 @@
 //!
 //! Clients guess the broker's release from the APIs that it lists, so these cannot be left out.
 
+use std::net::IpAddr;
+
+use super::RequestContext;
 use crate::{
+    event::Event,
     forwarding::Principal,
     protocol::{
         ErrorCode, KafkaString, RequestBody, ResponseBody,
@@ -20,6 +24,28 @@ const NO_STREAMS_GROUPS: KafkaString =
     KafkaString::from_static("Streams groups are not supported; use group.protocol=classic.");
 const NO_TIMESTAMP: i64 = -1;
 const USER: KafkaString = KafkaString::from_static("User");
+
+/// Kafka Streams replaces the response's message with its own, so only the broker's log can name the remedy.
+pub(super) fn refusal(
+    body: &RequestBody,
+    context: &RequestContext,
+    client: IpAddr,
+) -> Option<Event> {
+    /// Anyone may send these names.
+    const CHARS_MAX: usize = 255;
+    let RequestBody::StreamsGroupHeartbeat(request) = body else {
+        return None;
+    };
+    let shortened = |name: &str| String::from_iter(name.chars().take(CHARS_MAX));
+    let client_id = shortened(&context.client_id.to_string());
+    Some(Event::GroupWarning {
+        group: shortened(request.group_id.as_str()),
+        message: format!(
+            "client {client_id:?} at {client} wants a streams group, which is not supported; set group.protocol=classic in \
+             that Kafka Streams application"
+        ),
+    })
+}
 
 pub(super) fn respond(requester: &Principal, version: i16, body: RequestBody) -> ResponseBody {
     let is_anonymous = *requester == Principal::anonymous();

@@ -12,6 +12,7 @@ use super::{
     produce, producer_ids, quorum, share, topic_partitions, verification,
 };
 use crate::{
+    boundary::Output,
     controller::{
         AnyRequest, ControllerRequest, PlacementRequest, VoterRequest,
         decide::credentials::describe_credentials,
@@ -86,6 +87,9 @@ impl Frontend {
             | RequestBody::StreamsGroupHeartbeat(_)
             | RequestBody::StreamsGroupTopologyDescriptionUpdate(_)
             | RequestBody::StreamsGroupDescribe(_) => {
+                let client = self.connections.peer(call.token.connection);
+                let refusal = disabled::refusal(&body, context, client);
+                services.outputs.extend(refusal.map(Output::Event));
                 let response = disabled::respond(&context.principal, call.version, body);
                 self.respond(services, call, response);
             }

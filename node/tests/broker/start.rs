@@ -202,3 +202,19 @@ fn tools_see_kafka_4_3() {
         35
     );
 }
+
+#[test]
+fn the_log_names_a_streams_application_that_needs_the_classic_protocol() {
+    let dir = temp_dir();
+    let site = Site::standalone(dir.path(), "");
+    let broker = site.start();
+    let request =
+        StreamsGroupHeartbeatRequestData::default().with_group_id("word\ncount".to_owned().into());
+    Connection::to(broker.address()).call(0, &request).unwrap();
+    seedlog_test_support::application::wait_until("the remedy in the log", || {
+        let parts = ["set group.protocol=classic", "ncount", "\" at 127.0.0.1"];
+        site.read_log()
+            .lines()
+            .any(|line| parts.iter().all(|it| line.contains(it)))
+    });
+}
