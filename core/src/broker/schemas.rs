@@ -62,7 +62,7 @@ impl<'a> Access<'a> {
     }
 
     pub fn cluster_id(&self) -> Option<&str> {
-        self.image.cluster_id()
+        self.image.reported_cluster_id()
     }
 
     pub fn password_check(&self, listener: usize, user: &str) -> PasswordCheck {

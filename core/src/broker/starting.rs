@@ -130,10 +130,9 @@ impl Broker {
     /// concurrently with the other bootstrap files.
     fn identify(&mut self) {
         // With other voters, the first leader chooses the cluster id and this node reads it from the metadata log.
-        let cluster_id = self
-            .config
-            .is_alone()
-            .then(|| random_id(&mut self.rng).to_string());
+        let cluster_id = self.config.is_alone().then(|| {
+            crate::logdir::cluster_id::generate(&self.config.properties, random_id(&mut self.rng))
+        });
         let meta = MetaProperties {
             cluster_id,
             node_id: self.config.node_id,

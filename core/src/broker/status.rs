@@ -212,7 +212,7 @@ fn snapshot(broker: &Broker) -> Option<Status> {
         .map(|(_, partition)| partition);
     Some(Status {
         node_id: broker.config.node_id,
-        cluster_id: image.cluster_id().map(str::to_owned),
+        cluster_id: image.reported_cluster_id().map(str::to_owned),
         is_ready: broker.is_ready(),
         quorum: RaftProbe {
             leader: raft.live_leader(),

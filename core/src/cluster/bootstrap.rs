@@ -9,7 +9,7 @@ use crate::{
         records::{EndpointV1, Record, ScramCredentialV1, VoterV1},
     },
     ids::Uuid,
-    logdir::names,
+    logdir::{cluster_id, names},
     raft::{Endpoint, PeerSettings, RaftConfig, Voter, VoterSet},
     security::initial_users,
 };
@@ -116,7 +116,8 @@ pub(super) fn voter_record(voter: &Voter) -> VoterV1 {
 pub(super) fn first_records(config: &ClusterConfig<'_>, bootstrap_id: Uuid) -> Vec<Record> {
     let image = MetadataImage::new();
     let known = config.meta.cluster_id.clone();
-    let cluster_id = known.unwrap_or_else(|| bootstrap_id.to_string());
+    let cluster_id =
+        known.unwrap_or_else(|| cluster_id::generate(&config.broker.properties, bootstrap_id));
     let voters = voters(config);
 
     let context = BootstrapContext {

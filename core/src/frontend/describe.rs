@@ -42,7 +42,7 @@ pub(super) fn api_versions(
     // As in Kafka, controllers do not check.
     if listener == Listener::Broker
         && let Some((cluster_id, node_id)) = cluster_id.zip(node_id)
-        && (Some(cluster_id.as_str()) != services.cluster.image().cluster_id()
+        && (Some(cluster_id.as_str()) != services.cluster.image().reported_cluster_id()
             || node_id != services.cluster.node_id().0)
     {
         response.error_code = ErrorCode::RebootstrapRequired.code();
@@ -121,7 +121,7 @@ fn described(
     let is_listed = |id: &NodeId| nodes.iter().any(|node| node.broker_id == id.0);
     DescribeClusterResponseData {
         endpoint_type: request.endpoint_type,
-        cluster_id: metadata::text(cluster.image().cluster_id().unwrap_or_default()),
+        cluster_id: metadata::text(cluster.image().reported_cluster_id().unwrap_or_default()),
         controller_id: controller.filter(is_listed).map_or(NO_NODE, |id| id.0),
         brokers: nodes,
         cluster_authorized_operations: if request.include_cluster_authorized_operations {

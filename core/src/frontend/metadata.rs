@@ -83,7 +83,7 @@ pub(super) fn respond(
     let cluster = &*services.cluster;
     let mut response = MetadataResponseData {
         brokers: brokers(cluster, &listener),
-        cluster_id: cluster.image().cluster_id().map(text),
+        cluster_id: cluster.image().reported_cluster_id().map(text),
         controller_id: cluster.controller_id().map_or(NO_NODE, |id| id.0),
         cluster_authorized_operations: if request.include_cluster_authorized_operations {
             CLUSTER_OPERATIONS

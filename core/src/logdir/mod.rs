@@ -2,6 +2,8 @@
 
 mod checkpoints;
 mod clean_marker;
+#[doc(hidden)]
+pub mod cluster_id;
 pub mod files;
 mod flushed_offsets;
 mod flusher;

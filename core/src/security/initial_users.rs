@@ -2,7 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use super::{Credential, ITERATIONS, Mechanism, Scram, generator, messages::decode, scram::nonce};
+use super::{
+    Credential, ITERATIONS, Mechanism, Scram, generator,
+    messages::{decode, encode},
+    scram::nonce,
+};
 use crate::config::OverrideMap;
 
 pub(super) const PROPERTY: &str = "seedlog.scram.initial.users";
@@ -21,6 +25,11 @@ pub(super) struct User<'a> {
 enum Password<'a> {
     Clear(&'a str),
     Salted(Vec<u8>),
+    /// What a server keeps. It does not suffice to log in.
+    Keys {
+        stored: Vec<u8>,
+        server: Vec<u8>,
+    },
 }
 
 /// Derives the configured credentials. A broker does not start with a malformed value.
@@ -28,29 +37,49 @@ pub(crate) fn initial_users(
     properties: &OverrideMap,
     seed: [u8; 32],
 ) -> Vec<(String, Scram, Credential)> {
-    let Some(Ok(users)) = properties.get(PROPERTY).map(|text| parse(text)) else {
-        return Vec::new();
-    };
-    let mut rng = generator(seed, "initial salts");
-    let derive = |User {
-                      name,
-                      scram,
-                      salt,
-                      iterations,
-                      password,
-                  }: User<'_>| {
-        let salt = salt.unwrap_or_else(|| nonce(&mut rng).into_bytes());
-        let salted = match password {
-            Password::Clear(password) => scram.salted_password(password, &salt, iterations),
-            Password::Salted(salted) => salted,
-        };
-        (
-            name.to_owned(),
-            scram,
-            scram.credential(&salted, &salt, iterations),
+    let users = properties.get(PROPERTY).map(|text| derive(text, seed));
+    users.and_then(Result::ok).unwrap_or_default()
+}
+
+/// Rewrites a value of the setting without its passwords, so that it may be stored.
+///
+/// # Errors
+/// If the value is malformed.
+#[doc(hidden)]
+pub fn without_passwords(text: &str, seed: [u8; 32]) -> Result<String, &'static str> {
+    let entries = derive(text, seed)?.into_iter().map(|(name, scram, it)| {
+        let quote = if name.contains('"') { "" } else { "\"" };
+        format!(
+            "{}=[name={quote}{name}{quote},iterations={},salt={},storedkey={},serverkey={}]",
+            Mechanism::Scram(scram).name(),
+            it.iterations,
+            encode(&it.salt),
+            encode(&it.stored_key),
+            encode(&it.server_key)
         )
+    });
+    Ok(Vec::from_iter(entries).join(","))
+}
+
+fn derive(text: &str, seed: [u8; 32]) -> Result<Vec<(String, Scram, Credential)>, &'static str> {
+    let mut rng = generator(seed, "initial salts");
+    let derive = |user: User<'_>| {
+        let (scram, iterations) = (user.scram, user.iterations);
+        let salt = user.salt.unwrap_or_else(|| nonce(&mut rng).into_bytes());
+        let of_salted = |salted: &[u8]| scram.credential(salted, &salt, iterations);
+        let credential = match user.password {
+            Password::Clear(text) => of_salted(&scram.salted_password(text, &salt, iterations)),
+            Password::Salted(salted) => of_salted(&salted),
+            Password::Keys { stored, server } => Credential {
+                salt,
+                stored_key: stored,
+                server_key: server,
+                iterations,
+            },
+        };
+        (user.name.to_owned(), scram, credential)
     };
-    users.into_iter().map(derive).collect()
+    Ok(parse(text)?.into_iter().map(derive).collect())
 }
 
 pub(super) fn parse(mut text: &str) -> Result<Vec<User<'_>>, &'static str> {
@@ -88,18 +117,26 @@ fn next_user<'a>(text: &mut &'a str) -> Option<User<'a>> {
         Some(salt) => Some(decode(salt)?),
         None => None,
     };
+    let key = |text: &str| decode(text).filter(|it| it.len() == scram.hash(&[]).len());
+    let password = if let Some(password) = fields.remove("password") {
+        Password::Clear(password)
+    } else if salt.is_none() {
+        return None;
+    } else if let Some(salted) = fields.remove("saltedpassword") {
+        Password::Salted(decode(salted)?)
+    } else {
+        Password::Keys {
+            stored: key(fields.remove("storedkey")?)?,
+            server: key(fields.remove("serverkey")?)?,
+        }
+    };
     let user = User {
         name: fields.remove("name")?,
         scram,
         iterations: fields
             .remove("iterations")
             .map_or(Some(*ITERATIONS.start()), |count| count.parse().ok())?,
-        password: match fields.remove("password") {
-            Some(password) => Password::Clear(password),
-            None => Password::Salted(decode(
-                fields.remove("saltedpassword").filter(|_| salt.is_some())?,
-            )?),
-        },
+        password,
         salt,
     };
     (fields.is_empty() && ITERATIONS.contains(&user.iterations)).then_some(user)

@@ -23,6 +23,7 @@ use seedlog_wire::security::{jaas, login, messages, protocol, scram};
 
 pub use self::{
     bearer::{Claims, TokenError, TokenVerifier, bearer_setting},
+    initial_users::without_passwords,
     password::PasswordCheck,
     settings::{check_settings, inter_broker_login, uses_bearer_tokens},
 };

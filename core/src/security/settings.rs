@@ -202,7 +202,7 @@ impl ListenerSecurity {
             if mechanism == Mechanism::Plain {
                 let Some(Jaas(options)) = jaas else {
                     return Err(format!(
-                        "{property} is missing: it lists the PLAIN users as user_NAME=\"PASSWORD\" (JAAS files are not read)"
+                        "{property} is missing: it lists the PLAIN users as user_NAME=\"PASSWORD\"; or name a JAAS file with a KafkaServer section in KAFKA_OPTS"
                     ));
                 };
                 let users = options.iter().filter_map(|(name, password)| {

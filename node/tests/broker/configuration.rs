@@ -123,7 +123,6 @@ fn variables_configure_a_node_unless_it_has_a_file() {
         ("KAFKA_BROKER_RACK", "\\u0041 "),
         ("KAFKA_A_B__C___D", "hunter2"),
         ("KAFKA_HEAP_OPTS", "-Xmx1g"),
-        ("CLUSTER_ID", "x"),
     ];
     assert_eq!(
         id_and_rack(&dir.start("start", &variables).unwrap()),
@@ -140,7 +139,6 @@ fn variables_configure_a_node_unless_it_has_a_file() {
         "unknown setting a.b_c-d",
         "the quotes are part of the value",
         "KAFKA_HEAP_OPTS has no effect",
-        "CLUSTER_ID has no effect",
         "KAFKA_LOG_DIRS, KAFKA_NODE_ID",
         "log.dirs is set more than once; line 3",
         "unknown setting forged\\nline",

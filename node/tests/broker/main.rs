@@ -17,6 +17,7 @@ mod embedded;
 mod embedded_faults;
 mod fencing;
 mod formats;
+mod formatting;
 mod io_threads;
 mod kills;
 mod lasting_faults;

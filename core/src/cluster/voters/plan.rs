@@ -100,8 +100,9 @@ impl Cluster {
     pub(super) fn validate_voter(&self, request: &VoterRequest) -> Result<Voter, Rejection> {
         let (cluster_id, voter) = parse(request);
         if let Some((given, own)) = cluster_id.zip(self.cluster_id.as_deref()) {
+            // Nodes send the stored id, and tools the one that they were told.
             require(
-                given.as_str() == own,
+                [own, crate::logdir::cluster_id::reported(own)].contains(&given.as_str()),
                 ErrorCode::InconsistentClusterId,
                 || format!("This is cluster {own}."),
             )?;

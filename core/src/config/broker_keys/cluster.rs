@@ -87,6 +87,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
     key("seedlog.clock.tolerance.ms", Long, Some("60000"), AtLeast(100), ReadOnly, "How far a wall clock may jump, or differ from the majority's, before it counts as wrong.").internal(),
     key("seedlog.disk.stall.timeout.ms", Int, Some("8000"), AtLeast(0), ClusterWide, "How long the disk may make no progress before the node gives up its leaderships; 0 for no limit.").internal(),
     key("seedlog.features.auto.upgrade.enable", Boolean, Some("false"), Any, ReadOnly, "Whether the active controller finalizes new feature levels as soon as every node supports them.").internal(),
+    key("seedlog.initial.cluster.id", String, None, Any, ReadOnly, "The id that a new cluster reports to clients; random when unset.").internal(),
     key("seedlog.initial.metadata.version", Int, None, AtLeast(4), ReadOnly, "The highest seedlog.metadata.version that a new cluster starts at.").internal(),
     key("seedlog.replica.stall.timeout.ms", Int, Some("1250"), AtLeast(0), ClusterWide, "How long one follower alone may hold writes back before it leaves the ISR; 0 leaves that to replica.lag.time.max.ms.").internal(),
     known("server.max.startup.time.ms", Long, Some("9223372036854775807"), AtLeast(0), ReadOnly).internal(),

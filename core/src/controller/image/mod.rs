@@ -337,6 +337,11 @@ impl MetadataImage {
         self.cluster_id.as_deref()
     }
 
+    /// Returns the id that clients are told. Nodes compare the whole one.
+    pub(crate) fn reported_cluster_id(&self) -> Option<&str> {
+        self.cluster_id().map(crate::logdir::cluster_id::reported)
+    }
+
     /// Returns a feature's finalized level, 0 if it has none.
     #[must_use]
     pub fn feature_level(&self, name: &str) -> u16 {

@@ -296,7 +296,7 @@ impl Survey {
             let is_overdue = reading.began.plus_millis(WAIT_MS) <= host.now();
             return is_overdue.then(|| give_up(reading, client.last_error().unwrap_or(SILENT)));
         }
-        if client.cluster_id() == host.image().cluster_id() {
+        if client.cluster_id() == host.image().reported_cluster_id() {
             return Some(give_up(reading, "it has this cluster's own id"));
         }
         if link.cluster_id.is_none() && self.inspection.is_none() {

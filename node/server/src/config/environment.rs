@@ -4,10 +4,14 @@ use std::{collections::BTreeMap, env, path::Path};
 
 use seedlog_core::config::{OverrideMap, parse_properties};
 
-use super::{NodeConfig, Problems, SettingsError, image::Image, items, misspelt, read_text};
+use super::{
+    NodeConfig, Problems, SettingsError,
+    formatting::{ARGUMENTS, ID_VARIABLES},
+    image::Image,
+    items, jaas_file, misspelt, read_text,
+};
 
 const PREFIX: &str = "KAFKA_";
-const NO_CLUSTER_ID: &str = "has no effect: a new cluster generates its own id";
 const SECRETS_DIR: &str = "/etc/kafka/secrets";
 
 /// Variables that name a file in [`SECRETS_DIR`], and the setting that gets its path or, for a password, its content.
@@ -82,7 +86,14 @@ impl NodeConfig {
 
 /// Names the variables, if any, for a command that does not read them.
 pub fn ignored_variables() -> Option<String> {
-    let names: Vec<String> = variables().into_keys().collect();
+    let mut names: Vec<String> = variables().into_keys().collect();
+    let unprefixed = [ID_VARIABLES[0], ARGUMENTS].into_iter();
+    names.extend(
+        unprefixed
+            .filter(|it| env::var_os(it).is_some())
+            .map(str::to_owned),
+    );
+    names.retain(|name| name != jaas_file::VARIABLE || !jaas_file::is_named());
     (!names.is_empty()).then(|| format!("ignoring {}: only `seedlog start` without --config reads settings from the environment", names.join(", ")))
 }
 
@@ -94,7 +105,12 @@ pub(super) fn read(
 ) -> OverrideMap {
     let (mut settings, mut secrets) = (OverrideMap::new(), OverrideMap::new());
     for (variable, value) in variables() {
-        if variable == "KAFKA_VERSION"
+        if ID_VARIABLES.contains(&variable.as_str()) {
+            continue;
+        }
+        if variable == jaas_file::VARIABLE && jaas_file::is_named() {
+            notes.push(format!("{variable} has no effect beyond its JAAS file"));
+        } else if variable == "KAFKA_VERSION"
             || variable.ends_with("_OPTS")
             || variable.contains("_LOG4J_")
             || variable.contains("_JMX_")
@@ -102,11 +118,6 @@ pub(super) fn read(
             notes.push(format!(
                 "{variable} has no effect: it configures Kafka's Java process"
             ));
-        } else if matches!(
-            variable.as_str(),
-            "KAFKA_CLUSTER_ID" | "KAFKA_KRAFT_CLUSTER_ID"
-        ) {
-            notes.push(format!("{variable} {NO_CLUSTER_ID}"));
         } else if let Some((_, name)) = SECRETS.iter().find(|(known, _)| *known == variable) {
             let path = Path::new(SECRETS_DIR).join(&value);
             let secret = if name.ends_with(".password") {
@@ -139,9 +150,6 @@ pub(super) fn read(
     }
     if let Some(listeners) = listeners {
         settings.entry("listeners".to_owned()).or_insert(listeners);
-    }
-    if env::var_os("CLUSTER_ID").is_some() {
-        notes.push(format!("CLUSTER_ID {NO_CLUSTER_ID}"));
     }
     settings
 }

@@ -26,8 +26,10 @@ use crate::{remote::ObjectStore, shard::Limits, tls::NodeSecurity};
 mod address;
 mod environment;
 mod file;
+mod formatting;
 mod http;
 mod image;
+mod jaas_file;
 mod lenient;
 mod listeners;
 mod misspelt;
@@ -42,6 +44,10 @@ mod unsupported;
 
 #[doc(hidden)]
 pub use environment::ignored_variables;
+#[doc(hidden)]
+pub use formatting::{Format, identity};
+#[doc(hidden)]
+pub use jaas_file::add_client_entry;
 #[doc(hidden)]
 pub use listeners::split_host_port;
 pub use listeners::{BindError, ListenerConfig};

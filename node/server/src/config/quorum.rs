@@ -169,7 +169,7 @@ impl NodeConfig {
 }
 
 /// A node writes `meta.properties` at its first start, and adds the cluster id once it has a cluster.
-fn has_joined(log_dirs: &[PathBuf]) -> bool {
+pub(super) fn has_joined(log_dirs: &[PathBuf]) -> bool {
     log_dirs
         .iter()
         .any(|dir| match fs::read(dir.join(META_PROPERTIES)) {
@@ -281,7 +281,7 @@ fn read_voters(settings: &StaticConfig, problems: &mut Problems) -> Vec<Voter> {
     voters
 }
 
-fn read_voter(text: &str) -> Option<Voter> {
+pub(super) fn read_voter(text: &str) -> Option<Voter> {
     let (id, address) = text.split_once('@')?;
     let (host, port) = split_host_port(address)?;
     let id: i32 = id.trim().parse().ok().filter(|id| *id >= 0)?;

@@ -5,7 +5,8 @@ use std::{env, path::Path};
 use seedlog_core::{config::OverrideMap, security::SecurityProtocol};
 
 use super::{
-    NodeConfig, Problems, SettingsError, environment, file, image::Image, providers, scripted,
+    Format, LOG_DIR, NodeConfig, Problems, SettingsError, environment, file, image::Image, items,
+    jaas_file, providers, scripted,
 };
 
 impl NodeConfig {
@@ -34,7 +35,7 @@ impl NodeConfig {
             }
             image.choose_log_dir(&mut settings, false, &mut problems, &mut notes);
         }
-        let mut config = Self::complete(settings, problems, notes)?;
+        let mut config = Self::complete(settings, Format::default(), problems, notes)?;
         if is_empty {
             let is_open = config.listeners.iter().any(|it| {
                 SecurityProtocol::of_listener(&config.properties, &it.name)
@@ -72,7 +73,8 @@ impl NodeConfig {
                 && !overrides.iter().any(|it| it.trim().starts_with("log.dirs"));
             image.choose_log_dir(&mut settings, was_ignored, &mut problems, &mut notes);
         }
-        let mut config = Self::complete(settings, problems, notes)?;
+        let format = Format::from_environment();
+        let mut config = Self::complete(settings, format, problems, notes)?;
         environment::add_bitnami_defaults(&mut config);
         let mut problems = Problems::default();
         scripted::check(&config, image, &mut problems);
@@ -83,14 +85,28 @@ impl NodeConfig {
     }
 
     fn complete(
-        settings: OverrideMap,
-        problems: Problems,
+        mut settings: OverrideMap,
+        format: Format,
+        mut problems: Problems,
         mut notes: Vec<String>,
     ) -> Result<Self, SettingsError> {
+        let dirs = log_dir(&settings);
+        let dir = Path::new(items(&dirs).next().unwrap_or(LOG_DIR));
+        format.apply(&mut settings, dir, &mut problems, &mut notes);
         if !problems.lines().is_empty() {
             return Err(SettingsError::Refused(problems));
         }
-        let mut config = Self::from_settings(settings)?;
+        // SCRAM for clients needs no entry, so a bad file stops only a node that lacks one.
+        let unusable = jaas_file::add_server_entries(&mut settings).err();
+        let mut config =
+            Self::from_settings(settings).map_err(|error| match (error, &unusable) {
+                (SettingsError::Refused(mut problems), Some(problem)) => {
+                    problems.add(problem);
+                    SettingsError::Refused(problems)
+                }
+                (error, _) => error,
+            })?;
+        notes.extend(unusable);
         config.notes.append(&mut notes);
         Ok(config)
     }

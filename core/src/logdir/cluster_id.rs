@@ -1,0 +1,48 @@
+//! The cluster id that nodes store, and the one that clients are told.
+//!
+//! Operators copy one `CLUSTER_ID` between deployments, and keep it when they wipe the controllers. With that id alone, a broker would
+//! follow the metadata of a cluster that is not its own, and two clusters would share their objects in a store. So the stored id
+//! always ends with a random part, and clients are told only the chosen part.
+
+use crate::{config::OverrideMap, ids::Uuid};
+
+/// The setting with the id that an operator has chosen.
+pub const CHOSEN: &str = "seedlog.initial.cluster.id";
+
+/// The length of a UUID as text.
+const RANDOM_BYTES: usize = 22;
+const SEPARATOR: char = '_';
+
+/// Returns the stored id of a new cluster.
+pub(crate) fn generate(properties: &OverrideMap, random: Uuid) -> String {
+    match properties.get(CHOSEN).map(|it| it.trim()) {
+        None | Some("") => random.to_string(),
+        Some(chosen) => format!("{chosen}{SEPARATOR}{random}"),
+    }
+}
+
+/// Returns the part of a stored id that clients are told.
+#[must_use]
+pub fn reported(stored: &str) -> &str {
+    let head = stored.get(..stored.len().saturating_sub(RANDOM_BYTES));
+    head.and_then(|it| it.strip_suffix(SEPARATOR))
+        .unwrap_or(stored)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn clients_are_told_the_chosen_id_or_else_the_random_one() {
+        // Its text is nearly all separators.
+        let random = Uuid([0xff; 16]);
+        let stored = generate(&OverrideMap::new(), random);
+        assert_eq!(reported(&stored), random.to_string());
+        for chosen in ["x", "a_b_", "MkU3OEVBNTcwNTJENDM2Qk"] {
+            let stored = generate(&[(CHOSEN.into(), chosen.into())].into(), random);
+            assert_ne!(stored, chosen);
+            assert_eq!(reported(&stored), chosen);
+        }
+    }
+}
