@@ -19,7 +19,13 @@ pub(super) fn print_note(line: impl Display) {
 
 /// Writes an escaped line to standard output.
 pub(super) fn print(line: impl Display) -> io::Result<()> {
-    match writeln!(io::stdout(), "{}", escaped(line)) {
+    print_fields(&[line])
+}
+
+/// Writes a line of escaped fields, with tabs between them, to standard output.
+pub(super) fn print_fields(fields: &[impl Display]) -> io::Result<()> {
+    let line = Vec::from_iter(fields.iter().map(escaped)).join("\t");
+    match writeln!(io::stdout(), "{line}") {
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
         written => written,
     }

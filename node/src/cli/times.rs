@@ -20,6 +20,11 @@ pub(super) fn parse_non_negative(text: &str) -> Result<i64, &'static str> {
         .ok_or("the time is before 1970")
 }
 
+pub(super) fn now_ms() -> i64 {
+    let now = OffsetDateTime::now_utc();
+    now.unix_timestamp() * 1_000 + i64::from(now.millisecond())
+}
+
 /// Returns the time in UTC, or the number if it is no time that ISO 8601 can show.
 pub(super) fn format(millis: i64) -> String {
     let time = OffsetDateTime::from_unix_timestamp_nanos(i128::from(millis) * 1_000_000).ok();

@@ -126,20 +126,28 @@ pub(super) async fn set_password(
     iterations: u16,
 ) -> Result<(), CommandError> {
     // A request may change only one credential of a user.
-    for mechanism in mechanisms.iter().map(|it| *it as i8) {
-        let salt: [u8; 32] = sys::random()?;
-        let salted = salted_password(mechanism, password, &salt, iterations.into());
-        let credential = ScramCredentialUpsertion::default()
-            .with_name(wire(name))
-            .with_mechanism(mechanism)
-            .with_iterations(iterations.into())
-            .with_salt(salt.to_vec().into())
-            .with_salted_password(salted.map_err(io::Error::other)?.into());
+    for mechanism in mechanisms {
+        let credential = upsertion((name, password), *mechanism, iterations)?;
         let request =
             AlterUserScramCredentialsRequestData::default().with_upsertions(vec![credential]);
         alter(session, &request).await?;
     }
     Ok(())
+}
+
+pub(super) fn upsertion(
+    (name, password): (&str, &str),
+    mechanism: Mechanism,
+    iterations: u16,
+) -> io::Result<ScramCredentialUpsertion> {
+    let salt: [u8; 32] = sys::random()?;
+    let salted = salted_password(mechanism as i8, password, &salt, iterations.into());
+    Ok(ScramCredentialUpsertion::default()
+        .with_name(wire(name))
+        .with_mechanism(mechanism as i8)
+        .with_iterations(iterations.into())
+        .with_salt(salt.to_vec().into())
+        .with_salted_password(salted.map_err(io::Error::other)?.into()))
 }
 
 fn read_password() -> io::Result<String> {
@@ -201,7 +209,7 @@ async fn alter(
 }
 
 /// Returns the user, the mechanism and the iterations of every credential.
-pub(super) async fn credentials(
+async fn credentials(
     session: &mut ExtendedSession<'_>,
 ) -> Result<Vec<(String, i8, i32)>, CommandError> {
     let request = DescribeUserScramCredentialsRequestData::default().with_users(None);

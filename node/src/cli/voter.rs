@@ -48,7 +48,7 @@ pub(super) struct Voter {
     bootstrap: Bootstrap,
 }
 
-fn listener(text: &str) -> Result<Listener, String> {
+pub(super) fn listener(text: &str) -> Result<Listener, String> {
     let (name, address) = text.split_once("://").ok_or("expected NAME://HOST:PORT")?;
     let Address { host, port } = address
         .parse::<Address>()

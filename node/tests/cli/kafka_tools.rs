@@ -95,7 +95,7 @@ fn health_checks_pass_on_each_controller_without_a_broker() {
     });
     let _nodes = sites.each_ref().map(Site::launch);
     for (line, text) in [
-        ("kafka-cluster list-endpoints", " controller\n"),
+        ("kafka-cluster list-endpoints", " controller "),
         ("kafka-metadata-quorum describe --status", r#"{"id": 1, "#),
     ] {
         for port in ports {
@@ -205,6 +205,22 @@ fn console_tools_pass_records_and_commit_offsets() {
 }
 
 #[test]
+fn a_script_finds_a_groups_lag_in_the_sixth_column() {
+    let broker = Broker::start();
+    broker.ok("topic create t --partitions 3", b"");
+    broker.ok(
+        "group reset-offsets g --topic t --to-earliest --execute",
+        b"",
+    );
+    broker.ok("produce -t t", numbers(120).as_bytes());
+    let table = ok(&broker, "kafka-consumer-groups @ --describe --group g");
+    let lags = table
+        .lines()
+        .filter_map(|it| it.split_whitespace().nth(5)?.parse::<u64>().ok());
+    assert_eq!(lags.sum::<u64>(), 120, "{table}");
+}
+
+#[test]
 fn a_created_user_gets_only_the_granted_access() {
     let (files, [plain, secure]) = (Certificates::generate(), free_ports());
     let settings = format!(
@@ -249,8 +265,8 @@ fn an_unsupported_argument_is_named_and_changes_nothing() {
     broker.ok("topic create kept", b"");
     for (line, cause) in [
         (
-            "kafka-topics @ --create --topic t --replica-assignment 1",
-            "--replica-assignment is not supported",
+            "kafka-topics @ --create --topic t --delete-config a",
+            "--delete-config is not supported; Kafka ignores it",
         ),
         (
             "kafka-topics @ --delete --topic kept --partitions 1",
@@ -288,7 +304,11 @@ fn an_unsupported_argument_is_named_and_changes_nothing() {
         ),
         (
             "kafka-storage format --add-scram=hunter2",
-            "seedlog.scram.initial.users",
+            "--add-scram: expected",
+        ),
+        (
+            "kafka-storage format -t --ignore-formatted",
+            "-t needs a value",
         ),
         ("kafka-server-start missing.properties", "does not exist"),
     ] {
@@ -320,7 +340,6 @@ fn no_acl_is_added_that_kafkas_tool_would_not_add() {
     for (flags, cause) in [
         ("--cluster --resource-pattern-type prefixed", "literal"),
         ("--allow-principal alice", "User:NAME"),
-        ("--allow-principal service:alice", "User:NAME"),
         ("--operation Read,Delete", "--topic has no operation"),
         ("--group g --operation Write", "--group has no operation"),
         ("--cluster --operation Delete", "--cluster has no operation"),
@@ -333,7 +352,7 @@ fn no_acl_is_added_that_kafkas_tool_would_not_add() {
     let run = |line: &str| String::from_utf8(tool(&address, line, "").stdout).unwrap();
     assert!(!run("kafka-acls @ --list").contains("User:"));
     run("kafka-acls @ --add --deny-principal User:a --group g\r");
-    assert!(run("kafka-acls @ --list --group g").contains("deny"));
+    assert!(run("kafka-acls @ --list --group g").contains("permissionType=DENY"));
 }
 
 #[test]

@@ -281,7 +281,7 @@ def test_custom_start_commands_start_a_broker_or_name_the_change(tmp_path):
         "/opt/bitnami/scripts/kafka/entrypoint.sh /opt/bitnami/scripts/kafka/run.sh",
     ):
         store_records(Image(tmp_path), command=["bash", "-c", script])
-    assert "seedlog.scram.initial.users" in Image(tmp_path).rejection(command=["bash", "-c", patch.format(f"{storage} --add-scram x")])
+    assert "--add-scram: expected" in Image(tmp_path).rejection(command=["bash", "-c", patch.format(f"{storage} --add-scram x")])
 
 
 @pytest.mark.parametrize(

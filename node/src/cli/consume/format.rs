@@ -1,6 +1,9 @@
 //! Formats records as Kafka's console consumer does.
 
-use std::io::{self, Write};
+use std::{
+    io::{self, Write},
+    mem,
+};
 
 use bytes::Bytes;
 use seedlog_core::{
@@ -12,14 +15,14 @@ use serde_json::Value;
 use crate::cli::{
     bootstrap::{Bootstrap, CommandError},
     json,
-    output::escaped,
+    output::{escaped, print_error},
     schema::{Decoder, RegistryArgs},
     times,
 };
 
 /// What is printed of a record beside its value.
 #[derive(Debug, clap::Args)]
-pub(super) struct FormatArgs {
+pub(in crate::cli) struct FormatArgs {
     /// Print timestamps
     #[arg(long)]
     print_timestamp: bool,
@@ -63,6 +66,25 @@ pub(super) struct FormatArgs {
     /// Print only errors on standard error
     #[arg(short, long)]
     quiet: bool,
+    #[arg(skip)]
+    pub(in crate::cli) console: ConsoleFormat,
+}
+
+/// Turns a key or a value into text, unless it has the wrong size.
+pub(in crate::cli) type Deserializer = fn(&[u8]) -> Option<String>;
+
+/// The options that only `kafka-console-consumer` has.
+#[derive(Clone, Debug, Default)]
+pub(in crate::cli) struct ConsoleFormat {
+    /// Fields that follow the offset.
+    pub(in crate::cli) constants: Vec<&'static str>,
+    pub(in crate::cli) hides_value: bool,
+    pub(in crate::cli) line_separator: Option<String>,
+    pub(in crate::cli) headers_separator: Option<String>,
+    pub(in crate::cli) key: Option<Deserializer>,
+    pub(in crate::cli) value: Option<Deserializer>,
+    /// Omits a record that cannot be deserialized, instead of failing.
+    pub(in crate::cli) skips_errors: bool,
 }
 
 impl FormatArgs {
@@ -80,6 +102,7 @@ impl FormatArgs {
             separator: self.key_separator.clone(),
             null: self.null_literal.clone(),
             decoder: client.transpose()?.map(Decoder::new),
+            console: self.console.clone(),
         })
     }
 
@@ -101,6 +124,7 @@ pub(super) struct Format {
     separator: String,
     null: String,
     decoder: Option<Decoder>,
+    console: ConsoleFormat,
 }
 
 impl Format {
@@ -135,37 +159,86 @@ impl Format {
             return writeln!(out, "{}", json::line(&document));
         }
         let [key, value] = [key, value].map(|it| it.map(|it| Bytes::from(json::line(&it))));
-        let separator = self.separator.as_bytes();
+        let printed_value = record
+            .value
+            .as_deref()
+            .filter(|_| !self.console.hides_value);
+        let deserialized = [
+            (self.console.key, printed_key),
+            (self.console.value, printed_value),
+        ]
+        .map(|(deserializer, field)| Some(deserializer?(field?)));
+        if deserialized.contains(&Some(None)) {
+            let problem = format!(
+                "cannot deserialize {} at offset {}",
+                batch.partition, record.offset
+            );
+            if !self.console.skips_errors {
+                return Err(io::Error::other(problem));
+            }
+            print_error(problem);
+            return Ok(());
+        }
+        let [own_key, own_value] = deserialized.map(|it| it.flatten().map(Bytes::from));
+        let key = key.or(own_key).or_else(|| record.key.clone());
+        let value = value.or(own_value).or_else(|| record.value.clone());
+        self.write_line(out, batch, record, [key.as_deref(), value.as_deref()])
+    }
+
+    fn write_line<W: Write>(
+        &self,
+        out: &mut W,
+        batch: &ConsumedBatch,
+        record: &ConsumedRecord,
+        [key, value]: [Option<&[u8]>; 2],
+    ) -> io::Result<()> {
+        let mut is_empty = true;
+        let mut begin_field = |out: &mut W| match mem::take(&mut is_empty) {
+            true => Ok(()),
+            false => out.write_all(self.separator.as_bytes()),
+        };
         if self.timestamp {
             let kind = match batch.timestamp_type {
                 TimestampType::CreateTime => "CreateTime",
                 TimestampType::LogAppendTime => "LogAppendTime",
             };
-            write!(out, "{kind}:{}", iso.unwrap_or_else(|| millis.to_string()))?;
-            out.write_all(separator)?;
+            let millis = record.timestamp.as_millis();
+            let time = if self.is_iso {
+                times::format(millis)
+            } else {
+                millis.to_string()
+            };
+            begin_field(out)?;
+            write!(out, "{kind}:{time}")?;
         }
         if self.topic {
+            begin_field(out)?;
             write!(out, "Topic:{}", escaped(&batch.partition.topic))?;
-            out.write_all(separator)?;
         }
         if self.partition {
+            begin_field(out)?;
             write!(out, "Partition:{}", batch.partition.partition)?;
-            out.write_all(separator)?;
         }
         if self.offset {
+            begin_field(out)?;
             write!(out, "Offset:{}", record.offset)?;
-            out.write_all(separator)?;
+        }
+        for text in &self.console.constants {
+            begin_field(out)?;
+            out.write_all(text.as_bytes())?;
         }
         if self.headers {
+            begin_field(out)?;
             self.write_headers(out, &record.headers)?;
-            out.write_all(separator)?;
         }
-        if self.key {
-            self.write_field(out, key.or_else(|| record.key.clone()).as_deref())?;
-            out.write_all(separator)?;
+        for (field, is_shown) in [(key, self.key), (value, !self.console.hides_value)] {
+            if is_shown {
+                begin_field(out)?;
+                self.write_field(out, field)?;
+            }
         }
-        self.write_field(out, value.or_else(|| record.value.clone()).as_deref())?;
-        out.write_all(b"\n")
+        let end = self.console.line_separator.as_deref().unwrap_or("\n");
+        out.write_all(if is_empty { b"" } else { end.as_bytes() })
     }
 
     fn decode(
@@ -194,7 +267,8 @@ impl Format {
         }
         for (at, header) in headers.iter().enumerate() {
             if at > 0 {
-                out.write_all(b",")?;
+                let separator = self.console.headers_separator.as_deref();
+                out.write_all(separator.unwrap_or(",").as_bytes())?;
             }
             out.write_all(&header.key)?;
             out.write_all(b":")?;

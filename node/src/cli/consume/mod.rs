@@ -26,6 +26,7 @@ use tokio::{
 };
 
 use self::format::Format;
+pub(super) use self::format::{ConsoleFormat, Deserializer};
 use super::{
     bootstrap::{Bootstrap, CommandError, block_on, retriable},
     connect_errors::ConnectErrors,
@@ -104,7 +105,7 @@ pub(super) struct ConsumeArgs {
     #[arg(short = 'e', long)]
     exit_at_end: bool,
     #[command(flatten)]
-    format: format::FormatArgs,
+    pub(super) format: format::FormatArgs,
     #[command(flatten)]
     pub(super) bootstrap: Bootstrap,
 }

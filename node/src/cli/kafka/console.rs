@@ -1,31 +1,50 @@
 //! `kafka-console-producer` and `kafka-console-consumer`.
 
-use std::path::PathBuf;
-
-use seedlog_core::config::{OverrideMap, parse_properties};
+use seedlog_core::{
+    config::OverrideMap,
+    protocol::messages::{MetadataRequestData, MetadataResponseData},
+};
 
 use super::{
     Flags, Tool, ToolError,
+    admin::{Admin, whole_match},
+    java::decimal,
     target::{Target, execute, parse},
     usage,
 };
-use crate::{
-    cli::{Cli, Command, output::print_note, topic::setting},
-    config::read_text,
+use crate::cli::{
+    Cli, Command,
+    consume::{ConsoleFormat, Deserializer},
+    output::{print, print_note},
+    topic::setting,
 };
 
 pub(super) const PRODUCER: Tool = Tool {
     name: "kafka-console-producer",
     operands: "",
     flags: "bootstrap-server|broker-list= topic= command-config|producer.config= command-property|producer-property= reader-config= \
-            reader-property|property= request-required-acks= compression-codec= batch-size= timeout=",
+            reader-property|property= request-required-acks= compression-codec? batch-size|max-partition-memory-bytes= timeout= \
+            max-block-ms=",
+    rejected: &[
+        ("--line-reader", "there are no Java classes"),
+        (
+            "--sync",
+            "records keep their order without it, and the exit status tells whether all were acknowledged",
+        ),
+        (
+            "--message-send-max-retries --retry-backoff-ms --request-timeout-ms --metadata-expiry-ms --max-memory-bytes --socket-buffer-size",
+            "it tunes Kafka's Java producer; this one retries a record for two minutes",
+        ),
+    ],
     run: produce,
 };
 pub(super) const CONSUMER: Tool = Tool {
     name: "kafka-console-consumer",
     operands: "",
-    flags: "bootstrap-server= topic= command-config|consumer.config= command-property|consumer-property= formatter-config= \
-            formatter-property|property= from-beginning max-messages= timeout-ms= group= partition= offset= isolation-level=",
+    flags: "bootstrap-server= topic= include|whitelist= command-config|consumer.config= command-property|consumer-property= formatter= \
+            formatter-config= formatter-property|property= key-deserializer= value-deserializer= skip-message-on-error from-beginning \
+            max-messages= timeout-ms= group= partition= offset= isolation-level= enable-systest-events",
+    rejected: &[],
     run: consume,
 };
 
@@ -39,12 +58,12 @@ fn produce(mut flags: Flags) -> Result<(), ToolError> {
         ("timeout", "linger.ms", "linger-ms"),
     ] {
         let fallback = client.remove(property);
-        words.extend(
-            flags
-                .value(flag)?
-                .or(fallback)
-                .map(|it| format!("--{own}={it}")),
-        );
+        // Only the codec may lack its value.
+        let given = flags
+            .take(&[flag])
+            .pop()
+            .map(|it| it.1.unwrap_or_else(|| "gzip".to_owned()));
+        words.extend(given.or(fallback).map(|it| format!("--{own}={it}")));
     }
     if switch(&mut client, "enable.idempotence") == Some(false) {
         words.push("--no-idempotence".to_owned());
@@ -65,16 +84,22 @@ fn produce(mut flags: Flags) -> Result<(), ToolError> {
     reject_remaining(&reader)?;
     let mut command = parse::<Cli>("produce --quiet", &words)?.command;
     if let Command::Produce(args) = &mut command {
-        args.bootstrap = connect(flags, client)?.bootstrap;
+        let timeout_ms = flags.value("max-block-ms")?;
+        args.bootstrap = Target::with(flags, client)?.bootstrap;
+        args.bootstrap.timeout_ms = timeout_ms.or(args.bootstrap.timeout_ms);
     }
     execute(command)
 }
 
 fn consume(mut flags: Flags) -> Result<(), ToolError> {
     let mut client = properties(&mut flags, "command")?;
-    let topic = flags.required("topic")?;
-    let mut words = flags.forward(&["max-messages", "partition", "offset"]);
-    words.push(format!("--topic={topic}"));
+    let topics = match flags.value("include")? {
+        Some(pattern) => Topics::Matching(pattern),
+        None => Topics::Named(flags.required("topic")?),
+    };
+    let mut words = flags.forward(&["partition", "offset"]);
+    let count = flags.value::<i64>("max-messages")?.filter(|it| *it != -1);
+    words.extend(count.map(|it| format!("--max-messages={it}")));
     for (flag, property) in [
         ("group", "group.id"),
         ("isolation-level", "isolation.level"),
@@ -101,23 +126,141 @@ fn consume(mut flags: Flags) -> Result<(), ToolError> {
     if flags.has("from-beginning") || is_earliest {
         words.push("--from-beginning".to_owned());
     }
-    words.extend(format_words(properties(&mut flags, "formatter")?)?);
-    let timeout_ms = flags.value("timeout-ms")?;
-    let mut command = parse::<Cli>("consume", &words)?.command;
-    let mut target = connect(flags, client)?;
+    let mut formatter = properties(&mut flags, "formatter")?;
+    let console = console_format(&mut flags, &mut formatter)?;
+    words.extend(format_words(formatter)?);
+    let (timeout_ms, reports_end) = (
+        flags.value("timeout-ms")?,
+        flags.has("enable-systest-events"),
+    );
+    let mut target = Target::with(flags, client)?;
+    // Mistakes in the flags must not wait for the topic.
+    parse::<Cli>("consume --topic=t", &words)?;
     target.bootstrap.timeout_ms = timeout_ms.or(target.bootstrap.timeout_ms);
-    if !target.await_topic(&topic, 0)? {
-        print_note(format_args!("waiting for topic {topic} to be created"));
-        if !target.await_topic(&topic, timeout_ms.unwrap_or(u64::MAX))? {
-            return Ok(());
+    let topics = topics.await_names(&mut Admin::new(&target)?, timeout_ms.unwrap_or(u64::MAX))?;
+    if !topics.is_empty() {
+        words.extend(topics.iter().map(|it| format!("--topic={it}")));
+        let mut command = parse::<Cli>("consume", &words)?.command;
+        if let Command::Consume(args) = &mut command {
+            args.bootstrap = target.bootstrap;
+            // Here it also ends an idle consumer.
+            args.bootstrap.timeout_ms = timeout_ms;
+            args.format.console = console;
+        }
+        execute(command)?;
+    }
+    Ok(reports_end
+        .then_some("shutdown_complete")
+        .map_or(Ok(()), print)?)
+}
+
+enum Topics {
+    Named(String),
+    Matching(String),
+}
+
+impl Topics {
+    /// Waits until there is a topic to read, and returns none if the time is up.
+    fn await_names(self, admin: &mut Admin<'_>, timeout_ms: u64) -> Result<Vec<String>, ToolError> {
+        match self {
+            Self::Named(topic) => {
+                if !admin.await_topic(&topic, 0)? {
+                    print_note(format_args!("waiting for topic {topic} to be created"));
+                }
+                Ok(Vec::from_iter(
+                    admin.await_topic(&topic, timeout_ms)?.then_some(topic),
+                ))
+            }
+            Self::Matching(pattern) => {
+                let regex = whole_match(&pattern)?;
+                let matching = |metadata: &MetadataResponseData| {
+                    let names = metadata
+                        .topics
+                        .iter()
+                        .filter(|it| !it.is_internal)
+                        .filter_map(|it| it.name.as_ref());
+                    Vec::from_iter(
+                        names
+                            .map(ToString::to_string)
+                            .filter(|it| regex.is_match(it)),
+                    )
+                };
+                print_note("--include reads only the topics that exist when the first one matches");
+                let request = MetadataRequestData::default().with_topics(None);
+                Ok(matching(&admin.poll(&request, timeout_ms, |it| {
+                    !matching(it).is_empty()
+                })?))
+            }
         }
     }
-    if let Command::Consume(args) = &mut command {
-        args.bootstrap = target.bootstrap;
-        // Here it also ends an idle consumer.
-        args.bootstrap.timeout_ms = timeout_ms;
+}
+
+/// Takes the options that `seedlog consume` has no flags for.
+fn console_format(
+    flags: &mut Flags,
+    formatter: &mut OverrideMap,
+) -> Result<ConsoleFormat, ToolError> {
+    let class = flags.value::<String>("formatter")?;
+    let is_silent = match class.as_deref().and_then(|it| it.rsplit('.').next()) {
+        None | Some("DefaultMessageFormatter") => false,
+        Some("NoOpMessageFormatter") => true,
+        Some(_) => {
+            return Err(usage(
+                "--formatter must be DefaultMessageFormatter or NoOpMessageFormatter; there are no Java classes",
+            ));
+        }
+    };
+    let mut deserializer = |field: &str| {
+        let fallback = flags.value::<String>(&format!("{field}-deserializer"))?;
+        let class = formatter
+            .remove(&format!("{field}.deserializer"))
+            .or(fallback);
+        class.map_or(Ok(None), |it| deserializer(it.trim()))
+    };
+    let (key, value) = (deserializer("key")?, deserializer("value")?);
+    if deserializer("headers")?.is_some() {
+        return Err(usage("headers.deserializer must be StringDeserializer"));
     }
-    execute(command)
+    if is_silent {
+        formatter.clear();
+    }
+    // Kafka's tool drops these values before it formats a record.
+    let fields = [
+        ("print.delivery", "Delivery:NOT_PRESENT"),
+        ("print.epoch", "Epoch:NOT_PRESENT"),
+    ];
+    let constants = fields
+        .into_iter()
+        .filter(|it| switch(formatter, it.0) == Some(true));
+    Ok(ConsoleFormat {
+        constants: constants.map(|it| it.1).collect(),
+        hides_value: switch(formatter, "print.value") == Some(false) || is_silent,
+        line_separator: formatter.remove("line.separator"),
+        headers_separator: formatter.remove("headers.separator"),
+        key,
+        value,
+        skips_errors: flags.has("skip-message-on-error"),
+    })
+}
+
+/// Returns `None` for text, which is printed as it is.
+fn deserializer(class: &str) -> Result<Option<Deserializer>, ToolError> {
+    let name = class
+        .strip_prefix("org.apache.kafka.common.serialization.")
+        .and_then(|it| it.strip_suffix("Deserializer"));
+    Ok(Some(match name {
+        Some("String" | "UUID") => return Ok(None),
+        Some("Short") => |bytes| Some(i16::from_be_bytes(bytes.try_into().ok()?).to_string()),
+        Some("Integer") => |bytes| Some(i32::from_be_bytes(bytes.try_into().ok()?).to_string()),
+        Some("Long") => |bytes| Some(i64::from_be_bytes(bytes.try_into().ok()?).to_string()),
+        Some("Float") => |bytes| Some(decimal(f32::from_be_bytes(bytes.try_into().ok()?))),
+        Some("Double") => |bytes| Some(decimal(f64::from_be_bytes(bytes.try_into().ok()?))),
+        _ => {
+            return Err(usage(format!(
+                "{class} is not supported; only Kafka's deserializers of strings, UUIDs and numbers are"
+            )));
+        }
+    }))
 }
 
 fn format_words(mut formatter: OverrideMap) -> Result<Vec<String>, ToolError> {
@@ -134,39 +277,18 @@ fn format_words(mut formatter: OverrideMap) -> Result<Vec<String>, ToolError> {
                 .map(|it| format!("--{}={it}", name.replace('.', "-"))),
         );
     }
-    // These ask for the default.
-    formatter.retain(|name, value| match name.as_str() {
-        "print.value" => value != "true",
-        "key.deserializer" | "value.deserializer" => {
-            value != "org.apache.kafka.common.serialization.StringDeserializer"
-        }
-        _ => true,
-    });
     reject_remaining(&formatter).map(|()| words)
 }
 
 /// Takes the file of `--KIND-config`, and the values of `--KIND-property`, which win.
 fn properties(flags: &mut Flags, kind: &str) -> Result<OverrideMap, ToolError> {
-    let mut properties = read_file(flags, &format!("{kind}-config"))?;
+    let mut properties = flags.properties(&format!("{kind}-config"))?;
     for text in flags.values(&format!("{kind}-property")) {
         properties.extend([
             setting(&text).map_err(|_| usage("a property must have the form NAME=VALUE"))?
         ]);
     }
     Ok(properties)
-}
-
-/// Reads the properties file that a flag names, if it is given.
-pub(super) fn read_file(flags: &mut Flags, name: &str) -> Result<OverrideMap, ToolError> {
-    let Some(path) = flags.value::<PathBuf>(name)? else {
-        return Ok(OverrideMap::new());
-    };
-    let text = read_text(&path)
-        .map_err(|error| usage(format!("cannot read {}: {error}", path.display())))?;
-    Ok(parse_properties(&text)
-        .into_iter()
-        .map(|it| (it.name, it.value))
-        .collect())
 }
 
 fn switch(properties: &mut OverrideMap, name: &str) -> Option<bool> {
@@ -178,12 +300,4 @@ fn reject_remaining(properties: &OverrideMap) -> Result<(), ToolError> {
         Some(name) => Err(usage(format!("--property {name} is not supported"))),
         None => Ok(()),
     }
-}
-
-fn connect(flags: Flags, client: OverrideMap) -> Result<Target, ToolError> {
-    let mut target = Target::new(flags)?;
-    if !client.is_empty() {
-        target.bootstrap.configure(client).map_err(usage)?;
-    }
-    Ok(target)
 }

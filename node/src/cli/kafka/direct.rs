@@ -13,7 +13,7 @@ use seedlog_core::{
 };
 use tokio::time;
 
-use super::target::POLL_INTERVAL;
+use super::admin::POLL_INTERVAL;
 use crate::{
     cli::{
         bootstrap::{Bootstrap, CommandError, retriable},

@@ -1,9 +1,11 @@
 //! Parses flags as Kafka's tools do: with one or two dashes.
 
-use std::{collections::VecDeque, str::FromStr};
+use std::{collections::VecDeque, path::PathBuf, str::FromStr};
+
+use seedlog_core::config::{OverrideMap, parse_properties};
 
 use super::{Tool, ToolError, usage};
-use crate::cli::output::print_error;
+use crate::{cli::output::print_error, config::read_text};
 
 /// The arguments that a tool has yet to take. [`Flags::finish`] rejects the flags that remain, so none is ignored.
 pub(super) struct Flags {
@@ -14,7 +16,7 @@ pub(super) struct Flags {
 impl Flags {
     pub(super) fn parse(tool: &Tool, words: Vec<String>) -> Result<Self, ToolError> {
         let (mut given, mut operands) = (Vec::new(), VecDeque::new());
-        let mut words = words.into_iter();
+        let mut words = words.into_iter().peekable();
         while let Some(word) = words.next() {
             if !word.starts_with('-') {
                 operands.extend((!word.trim().is_empty()).then_some(word));
@@ -25,11 +27,15 @@ impl Flags {
                 None => (word.as_str(), None),
             };
             let flag = find(tool, written.trim_start_matches('-'))
-                .ok_or_else(|| usage(format!("{written} is not supported; {}", remedy(written))))?;
+                .ok_or_else(|| unsupported(tool, written))?;
             let value = match (flag.ends_with('='), inline) {
+                (_, inline) if flag.ends_with('?') => {
+                    inline.or_else(|| words.next_if(|it| !it.starts_with('-')))
+                }
                 (true, None) => Some(
+                    // An empty shell variable must not make the next flag a cluster's id.
                     words
-                        .next()
+                        .next_if(|it| tool.operands.is_empty() || !is_flag(tool, it))
                         .ok_or_else(|| usage(format!("{written} needs a value")))?,
                 ),
                 (false, Some(_)) => return Err(usage(format!("{written} takes no value"))),
@@ -65,6 +71,34 @@ impl Flags {
                 .map_err(|_| usage(format!("invalid value '{text}' for --{name}"))),
             _ => Err(usage(format!("--{name} may be given only once"))),
         }
+    }
+
+    /// Takes a comma-separated list, which is empty if the flag is missing.
+    pub(super) fn list<T: FromStr>(&mut self, name: &str) -> Result<Vec<T>, ToolError> {
+        let text = self.values(name).join(",");
+        let items = text.split(',').map(str::trim).filter(|it| !it.is_empty());
+        let invalid = |item: &str| usage(format!("invalid value '{item}' for --{name}"));
+        items
+            .map(|it| it.parse().map_err(|_| invalid(it)))
+            .collect()
+    }
+
+    /// Takes a flag that names a file, and returns its text.
+    pub(super) fn file(&mut self, name: &str) -> Result<Option<String>, ToolError> {
+        let read = |path: PathBuf| {
+            read_text(&path)
+                .map_err(|error| usage(format!("cannot read {}: {error}", path.display())))
+        };
+        self.value(name)?.map(read).transpose()
+    }
+
+    /// Takes a flag that names a properties file.
+    pub(super) fn properties(&mut self, name: &str) -> Result<OverrideMap, ToolError> {
+        let properties = parse_properties(&self.file(name)?.unwrap_or_default());
+        Ok(properties
+            .into_iter()
+            .map(|it| (it.name, it.value))
+            .collect())
     }
 
     pub(super) fn required(&mut self, name: &str) -> Result<String, ToolError> {
@@ -110,7 +144,12 @@ impl Flags {
 }
 
 fn names(flag: &str) -> impl Iterator<Item = &str> {
-    flag.trim_end_matches('=').split('|')
+    flag.trim_end_matches(['=', '?']).split('|')
+}
+
+fn is_flag(tool: &Tool, word: &str) -> bool {
+    let name = word.split('=').next().and_then(|it| it.strip_prefix('-'));
+    name.is_some_and(|it| find(tool, it.trim_start_matches('-')).is_some())
 }
 
 fn find(tool: &Tool, written: &str) -> Option<&'static str> {
@@ -124,13 +163,13 @@ fn find(tool: &Tool, written: &str) -> Option<&'static str> {
     exact.or_else(|| longer.next().filter(|_| longer.next().is_none()))
 }
 
-fn remedy(flag: &str) -> &'static str {
-    match flag {
-        "--add-scram" | "-S" => {
-            "give its value to seedlog.scram.initial.users (KAFKA_SEEDLOG_SCRAM_INITIAL_USERS)"
-        }
-        "--initial-controllers" | "-I" => "list the voters in controller.quorum.voters",
-        "--zookeeper" | "--bootstrap-controller" => "name a broker with --bootstrap-server",
-        _ => "--help lists the flags that are",
-    }
+/// Returns the error for a flag or a subcommand that the tool lacks.
+pub(super) fn unsupported(tool: &Tool, written: &str) -> ToolError {
+    let mut rejected = tool.rejected.iter();
+    let reason = match rejected.find(|it| it.0.split(' ').any(|name| name == written)) {
+        Some((_, reason)) => reason,
+        None if written == "--zookeeper" => "name a broker with --bootstrap-server",
+        None => "--help lists what is",
+    };
+    usage(format!("{written} is not supported; {reason}"))
 }

@@ -1,19 +1,28 @@
 //! Kafka's command-line tools, for health checks and init containers. The binary acts as one if it is run under that name.
 //!
-//! A tool translates its flags into `seedlog` commands. It prints Kafka's format itself only where no command has it.
+//! Scripts parse their output, so each prints what the tool of Kafka 4.4 prints. `tests/kafka_tools` compares the two.
 
 mod acls;
+mod admin;
 mod cluster;
 mod configs;
 mod console;
 mod direct;
 mod flags;
 mod groups;
+mod java;
+mod log_dirs;
+mod offsets;
+mod partitions;
+mod quorum;
+mod reassign;
 mod server;
 mod target;
 mod topics;
 
 use std::{env, io, path::Path, process::ExitCode};
+
+use seedlog_core::client::{ApiError, RequestError};
 
 use self::flags::Flags;
 use super::{
@@ -21,16 +30,21 @@ use super::{
     output::{print, print_note},
 };
 
-const TOOLS: [Tool; 12] = [
+const TOOLS: [Tool; 17] = [
     acls::TOOL,
     cluster::API_VERSIONS,
     cluster::CLUSTER,
     cluster::CUB,
-    cluster::QUORUM,
     configs::TOOL,
     console::CONSUMER,
     console::PRODUCER,
     groups::TOOL,
+    log_dirs::TOOL,
+    offsets::TOOL,
+    partitions::DELETE_RECORDS,
+    partitions::LEADER_ELECTION,
+    quorum::TOOL,
+    reassign::TOOL,
     server::START,
     server::STORAGE,
     topics::TOOL,
@@ -40,8 +54,10 @@ struct Tool {
     name: &'static str,
     /// What the help shows before the flags.
     operands: &'static str,
-    /// Separated by blanks. `|` joins a flag's names, and a final `=` says that it takes a value.
+    /// Separated by blanks. `|` joins a flag's names. A final `=` says that it takes a value, and `?` that it may.
     flags: &'static str,
+    /// The other flags and subcommands of Kafka's tool, and why they are errors.
+    rejected: &'static [(&'static str, &'static str)],
     run: fn(Flags) -> Result<(), ToolError>,
 }
 
@@ -55,6 +71,22 @@ enum ToolError {
     Io(#[from] io::Error),
     #[error("the command has reported its failure")]
     Reported(ExitCode),
+}
+
+impl From<ApiError> for ToolError {
+    fn from(error: ApiError) -> Self {
+        Self::Command(RequestError::from(error).into())
+    }
+}
+
+impl ToolError {
+    /// Returns the error with which the cluster responded.
+    const fn rejection(&self) -> Option<&ApiError> {
+        match self {
+            Self::Command(CommandError::Request(RequestError::Rejected(error))) => Some(error),
+            _ => None,
+        }
+    }
 }
 
 fn usage(text: impl Into<Box<str>>) -> ToolError {
@@ -103,8 +135,13 @@ fn run_tool(tool: &Tool) -> Result<(), ToolError> {
     for flag in tool.flags.split(' ') {
         print(format_args!(
             "  --{}",
-            flag.replace('|', ", --").replace('=', " VALUE")
+            flag.replace('|', ", --")
+                .replace('=', " VALUE")
+                .replace('?', " [VALUE]")
         ))?;
+    }
+    for (names, reason) in tool.rejected {
+        print(format_args!("Not supported: {names}: {reason}"))?;
     }
     Ok(())
 }

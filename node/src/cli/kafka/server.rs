@@ -1,25 +1,41 @@
 //! `kafka-storage` and `kafka-server-start`, which custom start scripts call.
 
-use std::path::{Path, PathBuf};
+use std::{
+    path::{Path, PathBuf},
+    process::ExitCode,
+};
 
-use seedlog_core::ids::Uuid;
+use seedlog_core::{
+    ids::{NodeId, Uuid},
+    logdir::cluster_id,
+};
 
-use super::{Flags, Tool, ToolError, target::execute, usage};
+use super::{Flags, Tool, ToolError, flags::unsupported, target::execute, usage};
 use crate::{
-    cli::{Command, StartArgs, output::print, start},
+    cli::{
+        Command, StartArgs,
+        output::{print, print_error},
+        start,
+    },
+    config::{Format, identity},
     sys,
 };
 
 pub(super) const STORAGE: Tool = Tool {
     name: "kafka-storage",
-    operands: "random-uuid|format ",
-    flags: "config|c= cluster-id|t= ignore-formatted|g standalone|s no-initial-controllers|N",
+    operands: "random-uuid|format|info ",
+    flags: "config|c= cluster-id|t= add-scram|S= initial-controllers|I= ignore-formatted|g standalone|s no-initial-controllers|N",
+    rejected: &[(
+        "--release-version -r --feature -f version-mapping feature-dependencies",
+        "Seedlog has its own feature levels; see seedlog.initial.metadata.version and `seedlog cluster features`",
+    )],
     run: storage,
 };
 pub(super) const START: Tool = Tool {
     name: "kafka-server-start",
     operands: "FILE ",
     flags: "override=",
+    rejected: &[],
     run: server_start,
 };
 
@@ -33,6 +49,7 @@ const GENERATED: [&str; 3] = [
 fn storage(mut flags: Flags) -> Result<(), ToolError> {
     match flags.operand().as_deref() {
         Some("format") => format(flags),
+        Some("info") => info(flags),
         Some("random-uuid") => {
             flags.finish()?;
             loop {
@@ -43,28 +60,106 @@ fn storage(mut flags: Flags) -> Result<(), ToolError> {
                 }
             }
         }
-        _ => Err(usage("only random-uuid and format are supported")),
+        other => Err(unsupported(
+            &STORAGE,
+            other.unwrap_or("a missing subcommand"),
+        )),
     }
 }
 
-/// A node formats its own directory, so this only validates the settings.
-fn format(mut flags: Flags) -> Result<(), ToolError> {
+/// Takes the last flags, and validates the settings. Returns the log directory and the node id.
+fn node(mut flags: Flags) -> Result<(PathBuf, NodeId), ToolError> {
     let path = flags.required("config")?;
+    flags.finish()?;
     let is_generated = GENERATED.contains(&path.as_str()) && !Path::new(&path).exists();
     let config = (!is_generated).then(|| existing(&path)).transpose()?;
-    flags.take(&[
-        "cluster-id",
-        "ignore-formatted",
-        "standalone",
-        "no-initial-controllers",
-    ]);
-    flags.finish()?;
     let overrides = Vec::new();
-    start::load(&StartArgs { config, overrides })
+    let config = start::load(&StartArgs { config, overrides })
         .map_err(|error| ToolError::Reported(start::config_error(error)))?;
-    Ok(print(
-        "The settings are valid. Nothing is formatted: a new Seedlog cluster generates its id, and takes its voters from the settings.",
-    )?)
+    let dir = config
+        .log_dirs
+        .first()
+        .expect("valid settings have a log directory");
+    Ok((dir.clone(), config.node_id))
+}
+
+/// A node formats its own directory, so this only leaves it the flags.
+fn format(mut flags: Flags) -> Result<(), ToolError> {
+    let mut format = Format::default();
+    if let Some(id) = flags.value::<String>("cluster-id")? {
+        format.set_cluster_id(&id);
+    }
+    if let Some(list) = flags.value::<String>("initial-controllers")? {
+        format.set_controllers(&list).map_err(usage)?;
+    }
+    for entry in flags.values("add-scram") {
+        format.add_user(&entry).map_err(usage)?;
+    }
+    for (name, _) in flags.take(&["standalone", "no-initial-controllers"]) {
+        format.note_first_voter(&format!("--{name}"));
+    }
+    // Earlier releases accepted a formatted directory without it.
+    flags.has("ignore-formatted");
+    for note in format.notes() {
+        print_error(format_args!("warning: {note}"));
+    }
+    let (dir, _) = node(flags)?;
+    let is_new = format
+        .store(&dir)
+        .map_err(|error| super::failure(format!("cannot write to {}: {error}", dir.display())))?;
+    Ok(match is_new {
+        true => print(format_args!(
+            "Formatting metadata directory {}.",
+            dir.display()
+        )),
+        false => print("All of the log directories are already formatted."),
+    }?)
+}
+
+fn info(flags: Flags) -> Result<(), ToolError> {
+    let (dir, node_id) = node(flags)?;
+    let mut lines = Vec::new();
+    if dir.is_dir() {
+        lines.extend([
+            "Found log directory:".to_owned(),
+            format!("  {}", dir.display()),
+            String::new(),
+        ]);
+    }
+    let of_member = identity(&dir).and_then(|meta| {
+        let id = cluster_id::reported(meta.cluster_id.as_deref()?);
+        Some(format!(
+            "cluster.id={id}, directory.id={}, node.id={}",
+            meta.directory_id, meta.node_id
+        ))
+    });
+    // The directory id is generated at the first start.
+    let meta = of_member.or_else(|| {
+        Some(format!(
+            "cluster.id={}, node.id={node_id}",
+            Format::stored_cluster_id(&dir)?
+        ))
+    });
+    match &meta {
+        Some(fields) => lines.push(format!("Found metadata: {{{fields}, version=1}}")),
+        None => {
+            let problem = if dir.is_dir() {
+                "is not formatted."
+            } else {
+                "does not exist"
+            };
+            lines.extend([
+                "Found problem:".to_owned(),
+                format!("  {} {problem}", dir.display()),
+            ]);
+        }
+    }
+    lines
+        .iter()
+        .map(String::as_str)
+        .chain([""])
+        .try_for_each(print)?;
+    meta.map(drop).ok_or(ToolError::Reported(ExitCode::FAILURE))
 }
 
 fn server_start(mut flags: Flags) -> Result<(), ToolError> {

@@ -227,7 +227,7 @@ async fn create(args: &CreateArgs) -> Result<bool, CommandError> {
     Ok(all)
 }
 
-fn warn_without_effect(configs: &[(String, String)]) {
+pub(super) fn warn_without_effect(configs: &[(String, String)]) {
     for (name, _) in configs {
         if topic_key(name).is_some_and(|key| !key.is_honoured()) {
             print_error(format_args!(
