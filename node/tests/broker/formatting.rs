@@ -184,21 +184,12 @@ fn the_format_command_leaves_its_flags_to_the_start_without_a_password() {
             ok(&format!("seedlog cluster status -b {}", ports[2]))
                 .starts_with(&format!("Cluster {CLUSTER_ID}\n"))
         );
-        assert!(can_log_in(
-            dir.path(),
-            ports[4],
-            ["SCRAM-SHA-256", "a,b", PASSWORD]
-        ));
-        assert!(!can_log_in(
-            dir.path(),
-            ports[4],
-            ["SCRAM-SHA-256", "bob", PASSWORD]
-        ));
+        let accepts =
+            |user, password| can_log_in(dir.path(), ports[4], ["SCRAM-SHA-256", user, password]);
+        assert!(accepts("a,b", PASSWORD));
+        assert!(!accepts("bob", PASSWORD));
         // The stored flags do not bring a deleted user back.
-        assert_eq!(
-            can_log_in(dir.path(), ports[4], ["SCRAM-SHA-256", "bob", "other"]),
-            !again
-        );
+        assert_eq!(accepts("bob", "other"), !again);
         if !again {
             ok(&format!(
                 "kafka-configs --bootstrap-server {} --alter --user bob --delete-config SCRAM-SHA-256",

@@ -134,12 +134,8 @@ impl Run<'_> {
     fn prepare(&mut self, line: &str) -> bool {
         let (verb, rest) = line.split_once(' ').unwrap();
         let names = &NAMES[..if line.contains("$WHO") { 2 } else { 1 }];
-        for rest in names
-            .iter()
-            .filter(|_| !verb.starts_with(['k', '[']))
-            .map(|who| self.expand(rest, who))
-            .collect::<Vec<_>>()
-        {
+        for who in names.iter().filter(|_| !verb.starts_with(['k', '['])) {
+            let rest = self.expand(rest, who);
             match verb {
                 "do" => {
                     let (outcome, errors) = run_ours(&rest);

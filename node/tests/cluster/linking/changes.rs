@@ -137,15 +137,7 @@ pub(super) fn each_cause(setting: &Setting) -> String {
         new.assert_mirrors(&old, topic, 0);
     }
 
-    old.ok("topic trim legacy -p 0 --before-offset 2");
-    let empty = Site::new(&setting.dir.join("empty"), None, "");
-    let _empty = empty.start();
-    let report = Side(vec![empty.address()]).ok(&format!(
-        "link create old --source {} --dry-run",
-        old.servers()
-    ));
-    assert_eq!(report.matches("in format v0 or v1").count(), 1, "{report}");
-    assert!(report.contains("topic legacy begins with"), "{report}");
+    assert_dry_run_names_old_format(setting, &old);
 
     kafka.kill();
     let _other = Site::with(
@@ -158,6 +150,18 @@ pub(super) fn each_cause(setting: &Setting) -> String {
     new.await_status("trimmed", "cause", "cluster_changed");
     assert_eq!(new.read("trimmed"), "z");
     "each stops its partition with its cause, and the records stay".to_owned()
+}
+
+fn assert_dry_run_names_old_format(setting: &Setting, old: &Side) {
+    old.ok("topic trim legacy -p 0 --before-offset 2");
+    let empty = Site::new(&setting.dir.join("empty"), None, "");
+    let _empty = empty.start();
+    let report = Side(vec![empty.address()]).ok(&format!(
+        "link create old --source {} --dry-run",
+        old.servers()
+    ));
+    assert_eq!(report.matches("in format v0 or v1").count(), 1, "{report}");
+    assert!(report.contains("topic legacy begins with"), "{report}");
 }
 
 /// A message in format v1, which Kafka 4 no longer writes but still serves.

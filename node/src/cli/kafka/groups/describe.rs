@@ -128,69 +128,79 @@ fn print_offsets(
     // After the commits, so that no lag is negative.
     let ends = admin.log_offsets(&partitions, OffsetSpec::Latest)?;
     for ((id, group), offsets) in groups.iter().zip(commits) {
-        let mut members = Vec::from_iter(&group.members);
-        members.sort_by_key(|it| Reverse(it.partitions.len()));
-        let assigned = members
-            .iter()
-            .flat_map(|member| member.partitions.iter().map(|it| (it, Some(*member))));
-        let idle = offsets
-            .keys()
-            .filter(|it| members.iter().all(|member| !member.partitions.contains(it)));
-        let rows = Vec::from_iter(assigned.chain(idle.map(|it| (it, None))));
-        if rows.is_empty() {
-            continue;
-        }
-        let of_partition = |value: &dyn Fn(&TopicPartition) -> Option<i64>| {
-            Vec::from_iter(rows.iter().map(|it| cell(value(it.0))))
-        };
-        let of_member = |value: fn(&MemberDescription) -> &str| {
-            rows.iter().map(move |it| cell(it.1.map(value)))
-        };
-        let mut columns = vec![
-            Column::fitted("GROUP", NAME_WIDTH, rows.iter().map(|_| id.clone())),
-            Column::fitted(
-                "TOPIC",
-                NAME_WIDTH,
-                rows.iter().map(|it| it.0.topic.to_string()),
-            ),
-            Column::fixed(
-                "PARTITION",
-                10,
-                of_partition(&|it| Some(it.partition.into())),
-            ),
-            Column::fixed(
-                "CURRENT-OFFSET",
-                15,
-                of_partition(&|it| offsets.get(it).copied()),
-            ),
-            Column::fixed(
-                "LOG-END-OFFSET",
-                15,
-                of_partition(&|it| ends.get(it).copied()),
-            ),
-            Column::fixed(
-                "LAG",
-                15,
-                of_partition(&|it| ends.get(it)?.checked_sub(*offsets.get(it)?)),
-            ),
-            Column::fitted("CONSUMER-ID", NAME_WIDTH, of_member(|it| &it.member_id)),
-            Column::fitted("HOST", NAME_WIDTH, of_member(|it| &it.host)),
-            Column::fixed("CLIENT-ID", 0, of_member(|it| &it.client_id)),
-        ];
-        if is_verbose {
-            let epochs = leader_epochs(admin, id, group)?;
-            columns.insert(
-                3,
-                Column::fixed(
-                    "LEADER-EPOCH",
-                    15,
-                    of_partition(&|it| epochs.get(it).copied()),
-                ),
-            );
-        }
-        print_table(&columns)?;
+        print_group_offsets(admin, id, group, &offsets, &ends, is_verbose)?;
     }
     Ok(())
+}
+
+fn print_group_offsets(
+    admin: &mut Admin<'_>,
+    id: &str,
+    group: &GroupDescription,
+    offsets: &ByPartition<i64>,
+    ends: &ByPartition<i64>,
+    is_verbose: bool,
+) -> Result<(), ToolError> {
+    let mut members = Vec::from_iter(&group.members);
+    members.sort_by_key(|it| Reverse(it.partitions.len()));
+    let assigned = members
+        .iter()
+        .flat_map(|member| member.partitions.iter().map(|it| (it, Some(*member))));
+    let idle = offsets
+        .keys()
+        .filter(|it| members.iter().all(|member| !member.partitions.contains(it)));
+    let rows = Vec::from_iter(assigned.chain(idle.map(|it| (it, None))));
+    if rows.is_empty() {
+        return Ok(());
+    }
+    let of_partition = |value: &dyn Fn(&TopicPartition) -> Option<i64>| {
+        Vec::from_iter(rows.iter().map(|it| cell(value(it.0))))
+    };
+    let of_member =
+        |value: fn(&MemberDescription) -> &str| rows.iter().map(move |it| cell(it.1.map(value)));
+    let mut columns = vec![
+        Column::fitted("GROUP", NAME_WIDTH, rows.iter().map(|_| id.to_owned())),
+        Column::fitted(
+            "TOPIC",
+            NAME_WIDTH,
+            rows.iter().map(|it| it.0.topic.to_string()),
+        ),
+        Column::fixed(
+            "PARTITION",
+            10,
+            of_partition(&|it| Some(it.partition.into())),
+        ),
+        Column::fixed(
+            "CURRENT-OFFSET",
+            15,
+            of_partition(&|it| offsets.get(it).copied()),
+        ),
+        Column::fixed(
+            "LOG-END-OFFSET",
+            15,
+            of_partition(&|it| ends.get(it).copied()),
+        ),
+        Column::fixed(
+            "LAG",
+            15,
+            of_partition(&|it| ends.get(it)?.checked_sub(*offsets.get(it)?)),
+        ),
+        Column::fitted("CONSUMER-ID", NAME_WIDTH, of_member(|it| &it.member_id)),
+        Column::fitted("HOST", NAME_WIDTH, of_member(|it| &it.host)),
+        Column::fixed("CLIENT-ID", 0, of_member(|it| &it.client_id)),
+    ];
+    if is_verbose {
+        let epochs = leader_epochs(admin, id, group)?;
+        columns.insert(
+            3,
+            Column::fixed(
+                "LEADER-EPOCH",
+                15,
+                of_partition(&|it| epochs.get(it).copied()),
+            ),
+        );
+    }
+    print_table(&columns)
 }
 
 /// Returns the leader epochs that were committed with the offsets.
@@ -273,12 +283,17 @@ fn print_members(
         let ids = each(|it| it.instance_id.clone().unwrap_or_default());
         columns.insert(2, Column::fitted("GROUP-INSTANCE-ID", 17, ids));
     }
-    if !is_verbose {
+    if is_verbose {
+        columns.extend(assignment_columns(group, details(admin, id, group)?));
+    } else {
         // Kafka's lines end with a blank.
         columns.push(Column::fixed("", 0, []));
-        return print_table(&columns);
     }
-    let details = details(admin, id, group)?;
+    print_table(&columns)
+}
+
+/// Returns the columns that `--members --verbose` adds.
+fn assignment_columns(group: &GroupDescription, details: Option<DescribedGroup>) -> Vec<Column> {
     let members = Vec::from_iter(group.members.iter().map(|member| {
         let mut all = details.iter().flat_map(|it| &it.members);
         all.find(|it| it.member_id.as_str() == member.member_id)
@@ -296,7 +311,7 @@ fn print_members(
         assignment(&all.collect())
     });
     let target_epoch = cell(details.as_ref().map(|it| it.assignment_epoch));
-    columns.extend([
+    let mut columns = vec![
         Column::fixed(
             "CURRENT-EPOCH",
             15,
@@ -307,7 +322,7 @@ fn print_members(
         Column::fitted(
             "CURRENT-ASSIGNMENT",
             20,
-            each(|it| assignment(&it.partitions)),
+            group.members.iter().map(|it| assignment(&it.partitions)),
         ),
         Column::fixed(
             "TARGET-EPOCH",
@@ -315,7 +330,7 @@ fn print_members(
             members.iter().map(|_| target_epoch.clone()),
         ),
         Column::fitted("TARGET-ASSIGNMENT", 20, targets),
-    ]);
+    ];
     // 1 is a member with the new protocol, 0 a classic one, and -1 unknown.
     let upgraded = Vec::from_iter(members.iter().map(|member| {
         member
@@ -326,7 +341,7 @@ fn print_members(
     if upgraded.contains(&Some(true)) && upgraded.contains(&Some(false)) {
         columns.push(Column::fixed("UPGRADED", 0, upgraded.into_iter().map(cell)));
     }
-    print_table(&columns)
+    columns
 }
 
 /// Formats partitions as `a:0,1;b:0`.

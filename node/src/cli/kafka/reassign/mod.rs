@@ -108,13 +108,7 @@ fn execute(mut flags: Flags) -> Result<(), ToolError> {
     if let Some(id) = targets.values().flatten().find(|it| !live.contains(it)) {
         return Err(failure(format!("Unknown broker id {id}")));
     }
-    let (mut existing, mut current) = (admin.partitions()?, ByPartition::new());
-    for partition in targets.keys() {
-        let found = existing
-            .remove(partition)
-            .ok_or_else(|| failure(format!("Unable to find partition: {partition}")))?;
-        current.insert(partition.clone(), found.replica_nodes);
-    }
+    let current = current_replicas(&mut admin, &targets)?;
     let dirs = LogDirs::fetch(&mut admin)?;
     if let Some((id, _, dir)) = plan
         .named_dirs()
@@ -139,14 +133,10 @@ fn execute(mut flags: Flags) -> Result<(), ToolError> {
         )?;
         throttles::set(&mut admin, rate, &ongoing, &current, &targets)?;
     }
-    alter(
-        &mut admin,
-        targets
-            .iter()
-            .map(|(it, ids)| (it.clone(), Some(ids.clone())))
-            .collect(),
-        keeps_factor,
-    )?;
+    let changes = targets
+        .iter()
+        .map(|(it, ids)| (it.clone(), Some(ids.clone())));
+    alter(&mut admin, changes.collect(), keeps_factor)?;
     print(format_args!(
         "Successfully started partition reassignment{} for {}",
         plural(targets.len()),
@@ -158,6 +148,21 @@ fn execute(mut flags: Flags) -> Result<(), ToolError> {
         ))?;
     }
     Ok(())
+}
+
+/// Returns the replicas that the planned partitions have now.
+fn current_replicas(
+    admin: &mut Admin<'_>,
+    targets: &ByPartition<Vec<i32>>,
+) -> Result<ByPartition<Vec<i32>>, ToolError> {
+    let (mut existing, mut current) = (admin.partitions()?, ByPartition::new());
+    for partition in targets.keys() {
+        let found = existing
+            .remove(partition)
+            .ok_or_else(|| failure(format!("Unable to find partition: {partition}")))?;
+        current.insert(partition.clone(), found.replica_nodes);
+    }
+    Ok(current)
 }
 
 /// Starts reassignments, and cancels those without replicas.

@@ -125,14 +125,11 @@ pub(super) fn clear(
         plural(brokers.len()),
         joined(&brokers, ",")
     ))?;
-    let mut outcome = Ok(());
+    // A broker that is down must not keep the others throttled.
+    let mut outcomes = Vec::new();
     for id in brokers {
-        outcome = outcome.and(resources::alter(
-            admin,
-            BROKER,
-            &id.to_string(),
-            &deletion(RATES),
-        ));
+        let id = id.to_string();
+        outcomes.push(resources::alter(admin, BROKER, &id, &deletion(RATES)));
     }
     let topics = BTreeSet::from_iter(targets.keys().map(|it| it.topic.as_str()));
     print(format_args!(
@@ -141,7 +138,7 @@ pub(super) fn clear(
         joined(&topics, ",")
     ))?;
     for topic in topics {
-        outcome = outcome.and(resources::alter(admin, TOPIC, topic, &deletion(REPLICAS)));
+        outcomes.push(resources::alter(admin, TOPIC, topic, &deletion(REPLICAS)));
     }
-    outcome
+    outcomes.into_iter().collect()
 }
