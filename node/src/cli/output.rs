@@ -25,7 +25,16 @@ pub(super) fn print(line: impl Display) -> io::Result<()> {
 /// Writes a line of escaped fields, with tabs between them, to standard output.
 pub(super) fn print_fields(fields: &[impl Display]) -> io::Result<()> {
     let line = Vec::from_iter(fields.iter().map(escaped)).join("\t");
-    match writeln!(io::stdout(), "{line}") {
+    write_text(&(line + "\n"))
+}
+
+/// Writes text to standard output as it is. The caller escapes what comes from a user.
+pub(super) fn write_text(text: &str) -> io::Result<()> {
+    let mut stdout = io::stdout().lock();
+    match stdout
+        .write_all(text.as_bytes())
+        .and_then(|()| stdout.flush())
+    {
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
         written => written,
     }

@@ -22,7 +22,7 @@ use super::{
 };
 use crate::cli::{
     extended_session::{check, wire},
-    output::print,
+    output::{print, write_text},
 };
 
 pub(super) const TOOL: Tool = Tool {
@@ -275,9 +275,9 @@ fn cancel(mut flags: Flags) -> Result<(), ToolError> {
             joined(&ongoing, ",")
         ))?;
     }
+    // Kafka does not end that line.
     match keeps_throttles {
-        true => Ok(print(NO_MOVES)?),
-        // Kafka does not end that line.
+        true => Ok(write_text(NO_MOVES)?),
         false => throttles::clear(&mut admin, &targets, NO_MOVES),
     }
 }
