@@ -308,6 +308,7 @@ pub const DRILLS: &[Drill] = &[
     single(Planted::B237, &["GroupMoved"]),
     single(Planted::B238, &["PromotionDeadline", "MirrorReadOnly"]),
     single(Planted::B239, &["LinkStatus"]),
+    cluster(Planted::B240, &["audit-bystander"]),
 ];
 
 const fn single(bug: Planted, checkers: &'static [&'static str]) -> Drill {

@@ -222,6 +222,11 @@ fn b239_green_status_with_old_offsets_is_found() {
 }
 
 #[test]
+fn b240_large_write_that_waits_for_kept_requests_is_found() {
+    look_with("audit-bystander", Family::Cluster, Planted::B240);
+}
+
+#[test]
 fn b230_expiry_by_the_voters_clocks_is_found() {
     look_under("lasting-wrong-clocks", Family::Cluster, Planted::B230);
 }

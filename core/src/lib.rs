@@ -34,6 +34,8 @@
 //! messages, and [`broker`] routes between them.
 
 mod acl;
+#[doc(hidden)]
+pub mod admission;
 mod boundary;
 pub mod broker;
 mod cluster;

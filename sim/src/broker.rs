@@ -11,23 +11,49 @@ use seedlog_core::{
     time::{Instant, Now},
 };
 
-use crate::node::{AssignmentProbe, Node, PartitionProbe, Probe, QuorumProbe, Release};
+use crate::{
+    node::{AssignmentProbe, Node, PartitionProbe, Probe, QuorumProbe, Release},
+    sockets::Sockets,
+};
 
 /// The release built from this source tree.
 #[must_use]
 pub fn today() -> Release {
     Release::new("today", |seat, identity, now| {
         let validator = identity.seed[0].is_multiple_of(2).then(Validator::default);
-        Box::new(Today(
-            Broker::new(seat.config.clone(), identity, now),
+        Box::new(Today {
+            broker: Broker::new(seat.config.clone(), identity, now),
+            sockets: Sockets::new(&seat.config),
             validator,
-        ))
+            now,
+        })
     })
 }
 
-/// Half of the processes prevalidate Produce requests, as a node's I/O threads do. The network delays and reorders those inputs
-/// as it does all frames.
-struct Today(Broker, Option<Validator>);
+struct Today {
+    broker: Broker,
+    sockets: Sockets,
+    /// Half of the processes prevalidate Produce requests, as a node's I/O threads do. The network delays and reorders those
+    /// inputs as it does all frames.
+    validator: Option<Validator>,
+    /// The time of the last input.
+    now: Now,
+}
+
+impl Today {
+    fn feed(&mut self, input: Input) {
+        if let (Input::Frame { connection, bytes }, Some(validator)) = (&input, &mut self.validator)
+            && !connection.is_dialled()
+            && let Some(mut request) = CompressedProduce::decode(bytes, 0)
+        {
+            request.prevalidate(validator, usize::MAX);
+            return self
+                .broker
+                .handle_prevalidated(self.now, *connection, request);
+        }
+        self.broker.handle(self.now, input);
+    }
+}
 
 impl fmt::Debug for Today {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -37,38 +63,45 @@ impl fmt::Debug for Today {
 
 impl Node for Today {
     fn handle(&mut self, now: Now, input: Input) {
-        if let (Input::Frame { connection, bytes }, Some(validator)) = (&input, &mut self.1)
-            && !connection.is_dialled()
-            && let Some(mut request) = CompressedProduce::decode(bytes, 0)
-        {
-            request.prevalidate(validator, usize::MAX);
-            return self.0.handle_prevalidated(now, *connection, request);
+        self.now = now;
+        let produce_bytes = self.broker.pending_produce_bytes();
+        if let Some(input) = self.sockets.receive(input, produce_bytes) {
+            self.feed(input);
         }
-        self.0.handle(now, input);
     }
 
     fn poll_output(&mut self) -> Option<Output> {
-        self.0.poll_output()
+        loop {
+            if let Some(output) = self.broker.poll_output() {
+                self.sockets.on_output(&output);
+                return Some(output);
+            }
+            let input = self
+                .sockets
+                .poll_input(self.broker.pending_produce_bytes())?;
+            self.feed(input);
+        }
     }
 
     fn conditions(&self) -> Vec<Condition> {
-        self.0.conditions()
+        self.broker.conditions()
     }
 
     fn poll_store_request(&mut self) -> Option<StoreRequest> {
-        self.0.poll_store_request()
+        self.broker.poll_store_request()
     }
 
     fn on_store_result(&mut self, now: Now, id: u64, result: &StoreResult) {
-        self.0.on_store_result(now, id, result);
+        self.now = now;
+        self.broker.on_store_result(now, id, result);
     }
 
     fn deadline(&self) -> Option<Instant> {
-        self.0.deadline()
+        self.broker.deadline()
     }
 
     fn probe(&self, probe: &mut Probe) {
-        let seen = self.0.probe();
+        let seen = self.broker.probe();
         probe.committed_metadata = seen.quorum.committed;
         probe.quorum = quorum(&seen.quorum);
         probe.voter_ends = seen.voter_ends;
@@ -119,7 +152,7 @@ impl Node for Today {
     }
 
     fn state_hash(&self) -> u64 {
-        self.0.state_hash()
+        self.broker.state_hash()
     }
 }
 

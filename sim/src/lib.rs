@@ -92,6 +92,7 @@ pub mod run;
 pub mod scenario;
 mod schemas;
 mod share;
+mod sockets;
 mod source;
 #[cfg(test)]
 mod tests;

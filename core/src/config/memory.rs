@@ -29,13 +29,16 @@ impl MemoryBudget {
         self.bytes / 2
     }
 
-    /// Returns how much of a share for requests may stay with Produce requests that only wait for replicas. The core frees their
-    /// frames above this, so a driver must keep reading up to it.
+    /// Returns the limit of admission: `queued.max.request.bytes` if that is set, else the share for requests.
     #[doc(hidden)]
     #[must_use]
-    pub const fn waiting_produces(requests: usize) -> usize {
-        // Above the half at which the largest producers pause.
-        requests / 8 * 5
+    pub fn request_limit(settings: &StaticConfig) -> usize {
+        let none = OverrideMap::new();
+        let set = Layers::new(settings, &none, &none).broker_number("queued.max.request.bytes");
+        match set.and_then(|bytes| usize::try_from(bytes).ok()) {
+            Some(bytes) if bytes > 0 => bytes,
+            _ => Self::of(settings).requests(),
+        }
     }
 
     /// Returns the share for unsent responses and for pending requests other than Produce.

@@ -14,7 +14,6 @@ pub(crate) const WIDE_STRUCTS: &[(&str, usize)] = &[
     ("core/src/raft::RaftConfig", 19),
     ("core/src/replica_manager::LogManager", 20),
     ("core/src/replication::Effects", 16),
-    ("node::Connection", 16),
     ("node::Shard", 32),
     ("sim::Cluster", 27),
     ("sim::ReferenceModel", 18),

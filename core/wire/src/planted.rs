@@ -206,6 +206,7 @@ planted! {
     B237 PROMOTION_IGNORES_LOCAL_COMMITS "A promotion completes although a group has other offsets here than at the source.",
     B238 PROMOTION_OUTLIVES_DEADLINE "A promotion goes on after its deadline, unless its command cancels it.",
     B239 STALE_OFFSETS_ARE_GREEN "A link needs no attention, however old its group offsets are.",
+    B240 WAITS_FOR_KEPT_PRODUCES "A large request is not read until other Produce requests are freed, although the broker keeps those.",
 }
 
 /// The bugs switched on in one broker, and the cap on its internal limits.

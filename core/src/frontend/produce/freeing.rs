@@ -4,6 +4,7 @@
 
 use super::Pending;
 use crate::{
+    admission::produce_bytes_kept,
     config::{MemoryBudget, StaticConfig},
     frontend::{Frontend, Services},
     protocol::text,
@@ -24,11 +25,8 @@ pub(super) struct Freeing {
 
 impl Freeing {
     pub(super) fn new(fixed: &StaticConfig) -> Self {
-        let queued = fixed.text("queued.max.request.bytes");
-        let queued = queued.and_then(|it| it.trim().parse().ok().filter(|bytes| *bytes > 0));
-        let limit = queued.unwrap_or_else(|| MemoryBudget::of(fixed).requests());
         Self {
-            above_bytes: MemoryBudget::waiting_produces(limit),
+            above_bytes: produce_bytes_kept(MemoryBudget::request_limit(fixed)),
             due: None,
         }
     }

@@ -450,10 +450,7 @@ fn limits(settings: &StaticConfig) -> Limits {
             .connections_max_idle_ms
             .and_then(|millis| u64::try_from(millis).ok())
             .map(Duration::from_millis),
-        partial_bytes_max: match values.queued_max_request_bytes {
-            Some(bytes) if bytes > 0 => count(bytes),
-            _ => MemoryBudget::of(settings).requests(),
-        },
+        partial_bytes_max: MemoryBudget::request_limit(settings),
         listeners_of_nodes: Vec::new(),
         listeners_of_controllers: Vec::new(),
     }

@@ -9,7 +9,7 @@ use bytes::{Bytes, BytesMut};
 
 use super::mapped::{MappedFrame, Mappings};
 
-pub(crate) const READ_BYTES: usize = 64 * 1024;
+pub(crate) const READ_BYTES: usize = seedlog_core::admission::SMALL_FRAME_BYTES;
 
 /// Free buffers. One that still shares memory with a live frame is skipped until the frame is dropped.
 #[derive(Debug, Default)]

@@ -44,16 +44,13 @@ impl<M: Machine> Shard<M> {
             return false;
         };
         self.validation.remove(id);
-        self.memory.on_resized(id, connection.memory, 0);
+        self.admission.on_resized(id, connection.memory, 0);
+        self.admission.on_frame_ended(id);
         if !connection.is_dialled() {
             self.release_address(connection.peer());
         }
         if let Transport::Tls(tls) = &mut connection.transport {
             tls.close((*connection.write).as_ref());
-        }
-        self.end_overdraft(id);
-        if connection.memory > 0 {
-            self.wake_short_of_memory();
         }
         // The task then exits, and closes the socket by dropping the read half.
         connection.wake();

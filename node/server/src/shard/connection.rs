@@ -11,6 +11,7 @@ use std::{
 
 use bytes::Bytes;
 use seedlog_core::{
+    admission::{PartialFrame, Sender},
     broker::Input,
     ids::ConnectionId,
     protocol::{FrameLimits, FrameStage},
@@ -54,8 +55,6 @@ pub(super) struct Connection {
     dirty: bool,
     /// Its task yielded with work left, and must reschedule itself.
     pub(super) again: bool,
-    /// It waits for memory for a large frame.
-    pub(super) short_of_memory: bool,
     /// Its share of the request memory.
     pub(super) memory: usize,
     waker: Option<Waker>,
@@ -94,7 +93,6 @@ impl Connection {
             established: false,
             dirty: false,
             again: false,
-            short_of_memory: false,
             memory: 0,
             waker: None,
             active: now,
@@ -142,6 +140,16 @@ impl Connection {
             _ if self.established => Expected::Requests(limits, FrameStage::Established),
             _ => Expected::Requests(limits, FrameStage::First),
         }
+    }
+
+    /// Describes the frame that is arriving.
+    pub(super) fn partial_frame(&self, id: ConnectionId) -> PartialFrame {
+        let sender = match self.origin {
+            _ if self.login.is_some() => Sender::Unauthenticated,
+            Origin::ClientListener => Sender::Client,
+            Origin::NodeListener | Origin::Dialled(_) => Sender::Node,
+        };
+        self.inbound.partial_frame(id, sender)
     }
 
     pub(super) fn socket(&self) -> &TcpStream {
@@ -224,7 +232,7 @@ impl<M: Machine> Shard<M> {
                         connection.inbound.shrink(&mut self.buffers, false);
                         self.account(id);
                     }
-                    self.end_overdraft(id);
+                    self.admission.on_frame_ended(id);
                     if let Some(bytes) = self.validation.admit(id, bytes, may_produce) {
                         self.feed_frame(id, bytes);
                     }
@@ -293,7 +301,7 @@ impl<M: Machine> Shard<M> {
             .tls()
             .is_some_and(|tls| tls.has_input());
         if !has_input && read.as_ref().poll_read_ready(context).is_pending() {
-            let scarce = self.memory.is_scarce(&self.limits);
+            let scarce = self.admission.is_scarce();
             connection
                 .inbound
                 .shrink(&mut self.buffers, scarce || is_unauthenticated);
@@ -307,7 +315,7 @@ impl<M: Machine> Shard<M> {
             return Poll::Pending;
         };
         let trusted = id.is_dialled() && total <= TRUSTED_RESPONSE_BYTES
-            || connection.established && self.memory.may_preallocate(&self.limits, total);
+            || connection.established && self.admission.may_preallocate(total);
         let mut room = connection
             .inbound
             .make_room(&mut self.buffers, total, trusted);

@@ -2,6 +2,8 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 use seedlog_core::{
+    admission::{PartialFrame, Sender},
+    ids::ConnectionId,
     protocol::{ApiKey, FRAME_PREFIX_BYTES, FrameError, FrameLimits, FrameStage, frame_len},
     time::Instant,
 };
@@ -23,8 +25,6 @@ pub(super) struct Inbound {
     was_large: bool,
     /// Until then, reads are expected to be large.
     pub(super) busy_until: Instant,
-    /// The bytes received when the frame last made enough progress, and the sweeps since.
-    progress: (usize, u8),
 }
 
 /// The frames that a peer may send.
@@ -73,7 +73,6 @@ impl Inbound {
             return Next::More { total };
         }
         self.was_large = total > READ_BYTES;
-        self.progress = (0, 0);
         let frame = match self.mapped.take() {
             Some(frame) => {
                 self.lent = 0;
@@ -161,36 +160,18 @@ impl Inbound {
         }
     }
 
-    /// Returns whether more of a large frame fits the memory that it already holds.
-    pub(super) fn has_room(&self) -> bool {
-        self.lent > READ_BYTES && self.received().len() < self.lent
-    }
-
-    /// Counts one sweep in which the peer could send. Returns whether the last few brought less than a tenth of its large frame.
-    pub(super) fn is_slow(&mut self) -> bool {
-        let prefix = self.received().first_chunk().copied().unwrap_or_default();
-        let (total, held) = (
-            u32::from_be_bytes(prefix) as usize + FRAME_PREFIX_BYTES,
-            self.received().len(),
-        );
-        if total <= READ_BYTES || held >= self.progress.0 + total / 10 {
-            self.reset_progress();
+    pub(super) fn partial_frame(&self, connection: ConnectionId, sender: Sender) -> PartialFrame {
+        let received = self.received();
+        let (prefix, body) = received
+            .split_first_chunk()
+            .unwrap_or((&[0; FRAME_PREFIX_BYTES], &[]));
+        PartialFrame {
+            connection,
+            sender,
+            is_produce: body.starts_with(&ApiKey::Produce.key().to_be_bytes()),
+            size: u32::from_be_bytes(*prefix) as usize + FRAME_PREFIX_BYTES,
+            received: received.len(),
         }
-        self.progress.1 = self.progress.1.saturating_add(1);
-        self.progress.1 > SLOW_SWEEPS
-    }
-
-    pub(super) fn reset_progress(&mut self) {
-        self.progress = (self.received().len(), 0);
-    }
-
-    /// Returns whether the request that is arriving is a Produce.
-    pub(super) fn is_produce(&self) -> bool {
-        let body = self
-            .received()
-            .get(FRAME_PREFIX_BYTES..)
-            .unwrap_or_default();
-        body.starts_with(&ApiKey::Produce.key().to_be_bytes())
     }
 
     fn exchange(&mut self, buffers: &mut Buffers, bytes: usize) {
@@ -211,8 +192,6 @@ impl Inbound {
         self.mapped.as_ref().map_or(&self.buffer, AsRef::as_ref)
     }
 }
-
-const SLOW_SWEEPS: u8 = 3;
 
 /// Below this much room a buffer is exchanged for an empty one.
 const READ_BYTES_MIN: usize = 16 * 1024;

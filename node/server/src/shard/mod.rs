@@ -8,9 +8,11 @@ use std::{cell::RefCell, io, rc::Rc, task::Waker, time::Duration};
 
 use rustc_hash::FxHashMap;
 use seedlog_core::{
+    admission::Admission,
     broker::{Input, Output},
     event::Event,
     ids::ConnectionId,
+    planted::PlantedSet,
     storage::{Completion, FileOp, StorageOp},
     time::{Instant, Now},
 };
@@ -55,7 +57,6 @@ use deferred::DeferredOps;
 use dial::Dials;
 use io_threads::IoThreads;
 pub use limits::Limits;
-use memory::RequestMemory;
 pub use resources::ShardResources;
 pub use tasks::{Exit, Stop};
 use throttle::PeerLogs;
@@ -90,6 +91,7 @@ pub fn serve<M: Machine + 'static>(
     let (threads, validated) = IoThreads::new(ground.threads);
     let connections_room = ground.connections_room;
     let connections_max = limits.connections_max.min(connections_room);
+    let admission = Admission::new(limits.partial_bytes_max, PlantedSet::NONE);
     let shard = Shard {
         clock,
         now: clock.now(),
@@ -108,7 +110,7 @@ pub fn serve<M: Machine + 'static>(
         dials: Dials::default(),
         buffers: Buffers::default(),
         presync_read: Vec::new(),
-        memory: RequestMemory::default(),
+        admission,
         dirty: Vec::new(),
         current: None,
         last_active: (None, Instant::default()),
@@ -167,7 +169,7 @@ struct Shard<M> {
     buffers: Buffers,
     /// The buffer for the extra read before an inline fsync.
     presync_read: Vec<u8>,
-    memory: RequestMemory,
+    admission: Admission,
     /// Connections to flush in this turn.
     dirty: Vec<ConnectionId>,
     /// The connection whose task runs; it needs no waking.
@@ -202,7 +204,7 @@ impl<M: Machine> Shard<M> {
         self.files.set_single_client(self.is_single_client());
         let result = act(self);
         self.settle();
-        self.account_produces();
+        self.update_admission();
         self.queues.store.take_requests(&mut self.machine);
         self.queues.schemas.take_outcomes(&mut self.machine);
         self.wake_timer();

@@ -25,6 +25,8 @@ enum Neighbour {
     IsThrottled,
     StopsReading,
     Administers,
+    /// Its one request takes just over half of the memory for requests, so the broker keeps it while it waits for a replica.
+    WritesLargeBatches,
 }
 
 pub(super) async fn run(auditor: &mut Auditor) -> Step {
@@ -33,21 +35,27 @@ pub(super) async fn run(auditor: &mut Auditor) -> Step {
         Neighbour::IsThrottled,
         Neighbour::StopsReading,
         Neighbour::Administers,
+        Neighbour::WritesLargeBatches,
     ]);
     let name = auditor.name.clone();
     auditor.has_topic = true;
     let own = create(auditor, &name, PARTITIONS, 2).await?;
-    let other = create(auditor, &format!("{name}-neighbour"), 1, 3).await?;
+    let other = create(auditor, &format!("{name}-neighbour"), 2, 3).await?;
+    let batch_bytes = match neighbour {
+        // The request does not fit beside the neighbour's.
+        Neighbour::WritesLargeBatches => 33_000,
+        _ => 100,
+    };
     let connections = prepare(neighbour, &other).await?;
     // The first write creates the files.
-    use_once(&own).await?;
+    use_once(&own, batch_bytes).await?;
     for round in 0..ROUNDS {
         for connection in &connections {
             disturb(neighbour, &other, connection, round);
         }
         auditor.io.sleep(50).await;
         let began = auditor.io.now();
-        let result = use_once(&own).await;
+        let result = use_once(&own, batch_bytes).await;
         let took_ms = auditor.io.now().as_millis() - began.as_millis();
         check(
             took_ms <= BOUND_MS,
@@ -82,8 +90,8 @@ async fn create(auditor: &Auditor, name: &str, partitions: i32, follower: i32) -
     })
 }
 
-async fn use_once(log: &Partition) -> Step {
-    let request = write(&log.topic, PARTITIONS, 100);
+async fn use_once(log: &Partition, batch_bytes: usize) -> Step {
+    let request = write(&log.topic, PARTITIONS, batch_bytes);
     let topics = log.broker.call(9, &request).await?.responses;
     for partition in topics.iter().flat_map(|it| &it.partition_responses) {
         succeeded(partition.error_code)?;
@@ -104,7 +112,7 @@ async fn prepare(neighbour: Neighbour, log: &Partition) -> Step<Vec<Connection>>
             log.append(batch(300_000)).await?;
             12
         }
-        Neighbour::Administers => 1,
+        Neighbour::Administers | Neighbour::WritesLargeBatches => 1,
     };
     let (io, mut connections) = (&log.broker.io, Vec::new());
     for _ in 0..count {
@@ -121,6 +129,7 @@ fn disturb(neighbour: Neighbour, log: &Partition, connection: &Connection, round
     let names = || (0..50).map(|number| format!("{}-{number}", log.topic));
     match neighbour {
         Neighbour::Floods => connection.send(9, &write(&log.topic, 1, 100_000)),
+        Neighbour::WritesLargeBatches => connection.send(9, &write(&log.topic, 2, 575_000)),
         Neighbour::IsThrottled if round < 3 => {
             connection.send_as(&log.topic, 9, &write(&log.topic, 1, 100_000));
         }
