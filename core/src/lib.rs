@@ -44,6 +44,7 @@ pub mod config;
 #[doc(hidden)]
 pub mod controller;
 mod coordinator;
+mod deadline;
 mod deletion;
 pub mod event;
 mod fnv;
@@ -51,6 +52,7 @@ mod fnv;
 pub mod forwarding;
 #[doc(hidden)]
 pub mod frontend;
+mod index_set;
 #[doc(hidden)]
 pub mod log;
 #[doc(hidden)]

@@ -8,6 +8,7 @@ use crate::{
         BrokerCall, CallId, CoordinatorKind, CoordinatorRequest, GroupCoordinator,
         SchemaCoordinator, ShareCoordinator, TransactionCoordinator,
     },
+    deadline::earliest,
     frontend::Frontend,
     ids::ConnectionId,
     protocol::ResponseBody,
@@ -138,13 +139,12 @@ impl Coordinators {
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
-        self.groups
-            .deadline()
-            .into_iter()
-            .chain(self.transactions.deadline())
-            .chain(self.shares.deadline())
-            .chain(self.schemas.deadline())
-            .min()
+        earliest!(
+            self.groups.deadline(),
+            self.transactions.deadline(),
+            self.shares.deadline(),
+            self.schemas.deadline()
+        )
     }
 
     pub(super) fn stop(&mut self) {

@@ -81,7 +81,10 @@ impl DiskWatch {
     }
 
     pub(super) fn on_completed(&mut self, id: OpId) {
-        if let Ok(at) = self.pending.binary_search_by_key(&id.seq, |(seq, _)| *seq) {
+        // It is nearly always the oldest.
+        if let Some((_, is_sync)) = self.pending.pop_front_if(|(seq, _)| *seq == id.seq) {
+            self.has_fsynced |= is_sync;
+        } else if let Ok(at) = self.pending.binary_search_by_key(&id.seq, |(seq, _)| *seq) {
             self.has_fsynced |= self.pending.remove(at).is_some_and(|(_, is_sync)| is_sync);
         }
     }

@@ -81,6 +81,10 @@ impl LinkLogins {
         self.clients().find_map(SaslClient::poll)
     }
 
+    pub(super) const fn is_used(&self) -> bool {
+        !self.0.is_empty()
+    }
+
     fn clients(&mut self) -> impl Iterator<Item = &mut SaslClient> {
         self.0.iter_mut().map(|(_, client)| client)
     }

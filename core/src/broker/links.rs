@@ -8,6 +8,7 @@ use super::{Broker, Output, coordinator_links::CoordinatorLinks, link_logins::Li
 use crate::{
     client::Address,
     cluster::{ControllerRequestId, RaftApi, Source},
+    deadline::earliest,
     event::Event,
     ids::{ConnectionId, NodeId},
     mirror::Mirrors,
@@ -96,6 +97,11 @@ impl Links {
         }
     }
 
+    /// Returns whether [`Broker::settle_links`] may find work.
+    pub(super) fn has_work(&self) -> bool {
+        self.peers.has_work() || self.coordinators.peers.has_work() || self.logins.is_used()
+    }
+
     fn poll_output(&mut self) -> Option<PeerOutput> {
         self.peers
             .poll_output()
@@ -172,12 +178,11 @@ impl Links {
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
-        self.peers
-            .deadline()
-            .into_iter()
-            .chain(self.coordinators.peers.deadline())
-            .chain(self.mirrors.deadline())
-            .min()
+        earliest!(
+            self.peers.deadline(),
+            self.coordinators.peers.deadline(),
+            self.mirrors.deadline()
+        )
     }
 }
 
@@ -254,7 +259,7 @@ impl Broker {
             return false;
         }
         let mut busy = false;
-        loop {
+        while self.replicas.has_fetchers() {
             let (replicas, mut env) = self.replicas();
             let Some((leader, id, call)) = replicas.poll_leader_call(&mut env) else {
                 break;

@@ -58,6 +58,7 @@ pub use crate::share::ShareTotals;
 use crate::{
     cluster::{Cluster, Tracked, agreement},
     config::{BrokerSettings, Layers, MemoryBudget, OverrideMap, StaticConfig},
+    deadline::earliest,
     event::Event,
     frontend::{Authenticator, Frontend, Services, SessionIds},
     ids::ConnectionId,
@@ -220,17 +221,18 @@ impl Broker {
             Stage::Stopping(stopping) => stopping.deadline(),
             _ => None,
         };
-        let deadlines = [
+        earliest!(
             self.replicas.deadline(),
             self.coordinators.deadline(),
             self.frontend.deadline(),
-            self.cluster.as_ref().and_then(|cluster| cluster.deadline()),
+            self.cluster
+                .as_ref()
+                .and_then(|cluster| cluster.cached_deadline(Cluster::deadline)),
             self.links.deadline(),
             self.liveness.deadline(),
             self.disk.deadline(),
             stopping,
-        ];
-        deadlines.into_iter().flatten().min()
+        )
     }
 
     /// Returns the size of the pending Produce requests that are in memory. A driver counts it against

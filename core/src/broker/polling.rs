@@ -4,7 +4,10 @@
 //! failure detector and the coordinators) would add its cache misses to every Produce, so it is skipped until it gets work.
 
 use super::{Broker, Input, RAFT, Stage, links::Links};
-use crate::{cluster::Tracked, storage::Completion};
+use crate::{
+    cluster::{Cluster, Tracked},
+    storage::Completion,
+};
 
 /// Returns whether an input reaches the control plane only in the ways that [`Broker::has_control_work`] detects.
 pub(super) fn is_data_plane(input: &Input, links: &Links) -> bool {
@@ -36,7 +39,7 @@ impl Broker {
             && !was_busy
             && let Some(cluster) = &mut self.cluster
         {
-            cluster.mark_clean();
+            cluster.mark_clean(Cluster::deadline);
         }
         let (replicas, mut env) = self.replicas();
         replicas.end_turn(&mut env);
@@ -54,9 +57,9 @@ impl Broker {
             busy |= super::security::settle_stored_access(self);
             busy |= self.settle_liveness();
         }
-        busy |= self.settle_links();
+        busy |= self.links.has_work() && self.settle_links();
         busy |= self.settle_partitions();
-        busy |= self.settle_replica_actions();
+        busy |= self.replicas.has_actions() && self.settle_replica_actions();
         busy |= self.settle_repairs();
         // After the partitions, or a fetch would carry an outdated offset.
         busy |= self.settle_replication();

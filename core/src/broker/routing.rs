@@ -119,7 +119,7 @@ impl Broker {
     /// Routes the results and changes of partitions.
     pub(super) fn settle_partitions(&mut self) -> bool {
         let mut busy = false;
-        while !matches!(self.stage, Stage::Failed) {
+        while self.replicas.partitions().has_outcomes() && !matches!(self.stage, Stage::Failed) {
             let (replicas, mut env) = self.replicas();
             let Some(event) = replicas.poll_event(&mut env) else {
                 break;

@@ -12,6 +12,7 @@ use crate::{
     boundary::{self, Output},
     config::{MemoryBudget, StaticConfig},
     coordinator::{CoordinatorKind, CoordinatorRequest, VerificationGuard},
+    deadline::earliest,
     event::Event,
     forwarding::{self, ENVELOPE, Principal},
     ids::ConnectionId,
@@ -343,7 +344,7 @@ impl Frontend {
     }
 
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        let deadlines = [
+        earliest!(
             self.connections.mute_deadline(),
             self.produces.deadline(),
             self.markers.deadline(),
@@ -353,8 +354,7 @@ impl Frontend {
             self.shares.deadline(),
             self.deletes.deadline(),
             self.coordinators.deadline(),
-        ];
-        deadlines.into_iter().flatten().min()
+        )
     }
 
     /// Completes every long poll for a shutdown.

@@ -446,8 +446,9 @@ impl Durability {
     }
 
     pub(super) fn limit_checkpoint(&self, offset: Offset) -> Offset {
-        let limits = [self.checkpoint_limit, self.flushed.truncation_floor];
-        limits.into_iter().flatten().fold(offset, Offset::min)
+        offset
+            .min(self.checkpoint_limit.unwrap_or(offset))
+            .min(self.flushed.truncation_floor.unwrap_or(offset))
     }
 
     pub(super) const fn has_checkpoint_limit(&self) -> bool {

@@ -40,6 +40,7 @@ pub(crate) struct JournalEntry<'a> {
     pub(crate) position: u32,
     tail: &'a JournalTail,
     count: usize,
+    size: usize,
     truncations: u64,
 }
 
@@ -118,7 +119,8 @@ pub(crate) fn entry(log: &Log) -> Option<JournalEntry<'_>> {
     if !is_complete || flushed < active.base || is_sealing || !durability.lacks_only_records() {
         return None;
     }
-    let size: usize = tail.batches.range(..count).map(|it| it.data.len()).sum();
+    let unwritten = (count..tail.batches.len()).map(|at| tail.batches[at].data.len());
+    let size = tail.bytes - unwritten.sum::<usize>();
     let position = (active.written as usize).checked_sub(size);
     Some(JournalEntry {
         topic_id,
@@ -129,6 +131,7 @@ pub(crate) fn entry(log: &Log) -> Option<JournalEntry<'_>> {
             .expect("the batches end the written part of the active segment"),
         tail,
         count,
+        size,
         truncations: durability.truncations(),
     })
 }
@@ -156,14 +159,11 @@ impl JournalEntry<'_> {
     }
 
     pub(crate) fn batches(&self) -> impl Iterator<Item = &WriteData> {
-        self.tail
-            .batches
-            .range(..self.count)
-            .map(|batch| &batch.data)
+        (0..self.count).map(|at| &self.tail.batches[at].data)
     }
 
-    pub(crate) fn size(&self) -> usize {
-        self.batches().map(WriteData::len).sum()
+    pub(crate) const fn size(&self) -> usize {
+        self.size
     }
 
     pub(crate) fn pending(&self) -> PendingCommit {

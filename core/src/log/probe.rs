@@ -2,6 +2,7 @@
 
 use super::{Log, producers::ProducerTable};
 use crate::{
+    deadline::earliest,
     fnv::Fnv,
     ids::{Epoch, Offset, TopicPartition},
     time::Instant,
@@ -90,7 +91,7 @@ impl Log {
     #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
         let deletion = self.segments().deletion_deadline();
-        deletion.into_iter().chain(self.cleaner().deadline()).min()
+        earliest!(deletion, self.cleaner().deadline())
     }
 
     /// Returns the idempotent producers as of the log end.

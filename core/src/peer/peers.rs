@@ -175,6 +175,11 @@ impl Peers {
         self.outputs.pop_front()
     }
 
+    /// Returns whether an output or a completed call waits to be taken.
+    pub(crate) fn has_work(&self) -> bool {
+        !self.outputs.is_empty() || !self.results.is_empty()
+    }
+
     /// Returns the next completed call.
     pub fn poll_answer(&mut self) -> Option<CallResult> {
         self.results.pop_front()

@@ -149,6 +149,9 @@ pub(super) fn review_blocked(replicas: &mut ReplicaManager, env: &mut Env<'_>) {
 }
 
 pub(super) fn retry_waiting(replicas: &mut ReplicaManager, env: &mut Env<'_>) {
+    if replicas.collisions.waiting.is_empty() {
+        return;
+    }
     for log in take(&mut replicas.collisions.waiting) {
         replicas.add_partition(env, log.topic_id, log.partition, Provenance::Created);
     }

@@ -135,6 +135,10 @@ impl ReplicaManager {
         }
     }
 
+    pub(crate) fn has_fetchers(&self) -> bool {
+        !self.fetchers.is_empty()
+    }
+
     /// Takes the next AlterPartition request, with its number.
     pub(crate) fn poll_alter_partition(
         &mut self,

@@ -35,6 +35,7 @@ use crate::{
     cluster::{Cluster, agreement, remote_logs},
     config::MemoryBudget,
     controller::records::Record,
+    deadline::earliest,
     event::Event,
     ids::{Epoch, NodeId, Offset},
     log::{ReadId, ReadOutcome, ReadRequest},
@@ -209,7 +210,7 @@ impl ReplicaManager {
     }
 
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        let deadlines = [
+        earliest!(
             self.partitions.deadline(),
             self.logs.deadline(),
             self.repairs.deadline(),
@@ -217,8 +218,7 @@ impl ReplicaManager {
             self.throttle.deadline(),
             self.isr_proposals.deadline(),
             self.tiering.deadline(),
-        ];
-        deadlines.into_iter().flatten().min()
+        )
     }
 
     /// Handles the partitions' outcomes up to the next one that concerns the broker.
@@ -297,6 +297,11 @@ impl ReplicaManager {
                 .want_local_start(slot, tiered.assignment().epoch, start),
             None => self.logs.log_starts().want(slot, start),
         }
+    }
+
+    /// Returns whether [`Self::truncate_logs`] or [`Self::poll_action`] may find work.
+    pub(crate) fn has_actions(&self) -> bool {
+        self.partitions.has_actions() || self.logs.has_truncations()
     }
 
     /// Truncates the logs whose checkpoints allow it; returns whether there were any.

@@ -65,6 +65,12 @@ impl ParkedAcks {
             Acks::Leader => &mut self.leader,
             Acks::All => &mut self.all,
         };
+        if queue
+            .back()
+            .is_none_or(|(last, _)| last.last_offset <= accepted.last_offset)
+        {
+            return queue.push_back((accepted, token));
+        }
         // A duplicate waits for its original's offset, which may precede other waiters.
         let at = queue.partition_point(|(other, _)| other.last_offset <= accepted.last_offset);
         queue.insert(at, (accepted, token));

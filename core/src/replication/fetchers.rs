@@ -54,6 +54,10 @@ impl Fetchers {
         }
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.by_leader.is_empty()
+    }
+
     /// Returns the next request to any leader.
     pub fn poll(
         &mut self,

@@ -14,6 +14,10 @@ impl SlotId {
         u32::try_from(index).ok().map(Self)
     }
 
+    pub(super) const fn as_usize(self) -> usize {
+        self.0 as usize
+    }
+
     pub(super) fn index(self) -> Option<usize> {
         usize::try_from(self.0).ok()
     }

@@ -80,9 +80,8 @@ impl FilePath {
     /// Returns the last component, empty for the root.
     #[must_use]
     pub fn name(&self) -> &str {
-        self.path
-            .rsplit_once('/')
-            .map_or(&*self.path, |(_, name)| name)
+        let slash = self.path.bytes().rposition(|byte| byte == b'/');
+        &self.path[slash.map_or(0, |at| at + 1)..]
     }
 
     /// Returns the log directory.

@@ -102,8 +102,8 @@ impl Share {
     /// A sole holder stays, so that any one response can be delivered.
     fn victim(&self, limit: usize) -> Option<ConnectionId> {
         let is_over = self.bytes > limit && self.holders.len() > 1;
-        let oldest = self.holders.values().next().filter(|_| is_over);
-        oldest.map(|(connection, _)| *connection)
+        let (connection, _) = is_over.then(|| self.holders.values().next())??;
+        Some(*connection)
     }
 }
 

@@ -254,6 +254,9 @@ pub(super) fn on_partition_update(
     slot: SlotId,
     update: PartitionUpdate,
 ) {
+    if !frontend.fetches.has_readers() {
+        return;
+    }
     let keys = services.partitions.get(slot).map(Key::both);
     let keys = keys.as_ref().map_or(&[][..], |keys| &keys[..]);
     for key in keys {

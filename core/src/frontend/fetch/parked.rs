@@ -207,6 +207,11 @@ impl ParkedFetches {
         Some((id, self.take(id)?))
     }
 
+    /// Returns whether any request or session reads any partition.
+    pub(super) fn has_readers(&self) -> bool {
+        !self.by_slot.is_empty() || self.sessions.has_watchers()
+    }
+
     /// Returns the parked requests that read a partition, directly or by their sessions.
     pub(super) fn waiting_for(&self, slot: SlotId, keys: &[Key]) -> BTreeSet<u64> {
         let mut waiting = self.by_slot.get(&slot).cloned().unwrap_or_default();

@@ -82,14 +82,16 @@ impl Appending {
     ) -> bool {
         let (now, by_id) = (services.now.instant, self.call.version >= TOPIC_ID_SINCE);
         let mut appends = 0;
+        partial_response.reserve(self.request.topics.len());
         let topics = self.request.topics.iter().enumerate();
         for (topic_at, topic) in topics.skip(partial_response.topics.len().saturating_sub(1)) {
             if topic_at == partial_response.topics.len() {
                 partial_response.add_topic(topic);
             }
             let entries = &mut partial_response.entries[topic_at];
-            for partition in topic.partitions.iter().skip(entries.len()) {
-                let topic = TopicRef::new(&topic.name, &topic.topic_id, by_id);
+            let partitions = &topic.partitions[entries.len()..];
+            let topic = TopicRef::new(&topic.name, &topic.topic_id, by_id);
+            for partition in partitions {
                 let batch = BatchId::of(&topic, partition);
                 let target = Target {
                     topic,
@@ -151,6 +153,13 @@ impl Appending {
 }
 
 impl PartialResponse {
+    fn reserve(&mut self, topics: usize) {
+        if self.topics.is_empty() {
+            self.topics = Vec::with_capacity(topics);
+            self.entries = Vec::with_capacity(topics);
+        }
+    }
+
     fn add_topic(&mut self, topic: &ProduceTopic) {
         self.topics.push(ProduceTopicResponse {
             name: topic.name.clone(),

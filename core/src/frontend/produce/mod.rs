@@ -13,11 +13,12 @@ use super::{Call, Frontend, Services, TopicRef, verification::Verified};
 use crate::{
     batch::Validator,
     config::StaticConfig,
+    deadline::earliest,
     ids::{ConnectionId, Offset},
     planted::Planted,
     protocol::{
         ErrorCode, LeaderIdAndEpoch, NodeEndpoint, ProducePartitionResponse, ProduceRequest,
-        ProduceResponse, ProduceTopicResponse,
+        ProduceResponse, ProduceTopicResponse, SmallArray,
     },
     replication::{AckToken, Acknowledged, AppendFailure, SlotId},
     time::Instant,
@@ -86,7 +87,7 @@ impl PendingProduces {
 
     pub(super) fn deadline(&self) -> Option<Instant> {
         let timeout = self.deadlines.first().map(|(deadline, _)| *deadline);
-        let timeout = timeout.into_iter().chain(self.freeing.deadline()).min();
+        let timeout = earliest!(timeout, self.freeing.deadline());
         self.budget.deadline().or(timeout)
     }
 
@@ -234,21 +235,16 @@ impl PartialResponse {
         } else {
             Vec::new()
         };
-        let topics: Vec<_> = self
-            .topics
-            .into_iter()
-            .zip(self.entries)
-            .map(|(topic, entries)| ProduceTopicResponse {
-                partitions: entries
-                    .into_iter()
-                    .map(|entry| entry.response)
-                    .collect::<Vec<_>>()
-                    .into(),
-                ..topic
-            })
-            .collect();
+        for (topic, entries) in self.topics.iter_mut().zip(&mut self.entries) {
+            topic.partitions = match entries.pop() {
+                Some(only) if entries.is_empty() => SmallArray::one(only.response),
+                last => SmallArray::Many(Vec::from_iter(
+                    entries.drain(..).chain(last).map(|it| it.response),
+                )),
+            };
+        }
         let response = ProduceResponse {
-            topics: topics.into(),
+            topics: self.topics.into(),
             node_endpoints,
             ..ProduceResponse::default()
         };

@@ -128,9 +128,9 @@ impl Memory {
 
     /// Returns the oldest waiting fetch, if there is room for it.
     pub(super) fn next_admitted(&self) -> Option<u64> {
-        self.starved
-            .first()
-            .copied()
-            .filter(|_| self.read_room(false) > 0)
+        if self.starved.is_empty() || self.read_room(false) == 0 {
+            return None;
+        }
+        self.starved.first().copied()
     }
 }

@@ -207,6 +207,9 @@ impl Table {
     }
 
     pub(super) fn on_partition_change(&mut self, slot: SlotId) {
+        if self.by_slot.is_empty() {
+            return;
+        }
         let affected = self.by_slot.range((slot, 0)..=(slot, u64::MAX));
         self.changed.extend(affected.map(|(_, id)| *id));
     }

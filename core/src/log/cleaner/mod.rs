@@ -29,6 +29,7 @@ use super::{Log, LogContext, env::Pending, read::Next, segment::Segment, side_fi
 use crate::{
     batch::NO_LEADER_EPOCH,
     config,
+    deadline::earliest,
     ids::Offset,
     storage::{Completion, FileId, FileOp, FilePath, OpId},
     time::Instant,
@@ -78,9 +79,7 @@ impl Cleaner {
 
     pub(super) fn deadline(&self) -> Option<Instant> {
         let pass = self.pass.as_ref().and_then(|pass| pass.deadline());
-        pass.into_iter()
-            .chain(self.retired.front().map(|(due, _)| *due))
-            .min()
+        earliest!(pass, self.retired.front().map(|(due, _)| *due))
     }
 
     pub(super) fn cancel(&mut self) {

@@ -269,6 +269,9 @@ impl Segments {
     }
 
     pub(in crate::log) fn deletion_deadline(&self) -> Option<Instant> {
+        if self.deletions.is_empty() {
+            return None;
+        }
         self.deletions.values().filter_map(|it| it.due).min()
     }
 

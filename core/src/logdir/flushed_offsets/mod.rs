@@ -31,7 +31,9 @@ use self::line::{LINE_BYTES, LogId, decode, encode};
 pub(crate) use self::rewrite::FlushedOffsetsRewrite;
 use super::files::SYNCED_MARKS;
 use crate::{
+    deadline::earliest,
     ids::{Offset, Uuid},
+    index_set::IndexSet,
     storage::{
         Completion, FULL_DISK_PAUSE_MS, FaultKind, FileId, FileOp, FilePath, Generation, OpId,
         Owner, StorageFault, StorageQueue, SyncTarget, WriteData,
@@ -57,7 +59,7 @@ pub struct FlushedOffsets {
     line_indexes: BTreeMap<LogId, usize>,
     free: BTreeSet<usize>,
     /// Lines that the file does not have yet.
-    dirty: BTreeSet<usize>,
+    dirty: IndexSet,
     /// Writes in flight, each with its first and last line.
     writing: Vec<(OpId, usize, usize)>,
     retry_at: Option<Instant>,
@@ -97,7 +99,7 @@ impl FlushedOffsets {
             lines: Vec::new(),
             line_indexes: BTreeMap::new(),
             free: BTreeSet::new(),
-            dirty: BTreeSet::new(),
+            dirty: IndexSet::default(),
             writing: Vec::new(),
             retry_at: None,
             sync_at: None,
@@ -157,24 +159,26 @@ impl FlushedOffsets {
             .line_indexes
             .range((topic_id, i32::MIN)..=(topic_id, i32::MAX));
         let logs: Vec<(LogId, usize)> = logs.map(|(log, at)| (*log, *at)).collect();
+        let mut forgotten = BTreeSet::new();
         for (log, at) in logs {
             self.line_indexes.remove(&log);
             self.lines[at] = None;
             self.free.insert(at);
-            self.dirty.remove(&at);
             self.lowering.remove(&at);
+            forgotten.insert(at);
         }
+        self.dirty.retain(|at| !forgotten.contains(&at));
     }
 
     /// Notes that every record of a log below `synced` is durable.
     pub fn advance(&mut self, topic_id: Uuid, partition: i32, synced: Offset) {
         let log = (topic_id, partition);
-        if synced <= self.get(topic_id, partition) {
-            return;
-        }
-        let Some(at) = self.line_index(log) else {
+        let Some(at) = (synced > 0).then(|| self.line_index(log)).flatten() else {
             return;
         };
+        if self.lines[at].is_some_and(|(_, stored)| synced <= stored) {
+            return;
+        }
         // Until the lower offset is durable, a crash may restore the old one and the truncated records.
         if self.lowering.contains_key(&at) {
             return;
@@ -199,6 +203,10 @@ impl FlushedOffsets {
             // The file never had a higher offset.
             Some(_) | None => self.lowered.push(log),
         }
+    }
+
+    pub(crate) const fn has_lowered(&self) -> bool {
+        !self.lowered.is_empty()
     }
 
     /// Takes the logs, by topic id and partition, whose lowered offsets are durable.
@@ -263,7 +271,7 @@ impl FlushedOffsets {
             Handle::Opening(..) => return,
             Handle::Closed => return self.open(storage),
         };
-        for (first, last) in runs(&std::mem::take(&mut self.dirty)) {
+        for (first, last) in runs(&self.dirty.take()) {
             self.step_lowering(first..=last, Lowering::Wanted, Lowering::Writing);
             let content = Vec::from_iter(self.lines[first..=last].iter().map(encode));
             let write = FileOp::Write {
@@ -327,7 +335,7 @@ impl FlushedOffsets {
         {
             let (_, first, last) = self.writing.swap_remove(at);
             if fault.is_some() {
-                self.dirty.extend(first..=last);
+                (first..=last).for_each(|at| self.dirty.insert(at));
                 self.step_lowering(first..=last, Lowering::Writing, Lowering::Wanted);
             } else if self.step_lowering(first..=last, Lowering::Writing, Lowering::Written) {
                 // A truncation waits for this fsync.
@@ -350,7 +358,7 @@ impl FlushedOffsets {
     #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
         let sync_at = self.sync_at.filter(|_| self.syncing.is_none());
-        sync_at.into_iter().chain(self.retry_at).min()
+        earliest!(sync_at, self.retry_at)
     }
 
     /// Fsyncs the written offsets if that is due.
@@ -389,7 +397,7 @@ impl FlushedOffsets {
 }
 
 /// Merges nearby lines into inclusive ranges.
-fn runs(lines: &BTreeSet<usize>) -> Vec<(usize, usize)> {
+fn runs(lines: &[usize]) -> Vec<(usize, usize)> {
     let mut runs: Vec<(usize, usize)> = Vec::new();
     for at in lines {
         match runs.last_mut() {

@@ -175,17 +175,19 @@ impl<K: Ord + Copy> Journal<K> {
     }
 
     /// Adds an entry that [fits](Self::fits) to the next record. [`Self::commit`] must follow.
-    pub(crate) fn add(&mut self, log: K, entry: &JournalEntry<'_>) {
+    ///
+    /// Returns the log's new [`Self::first_held`].
+    pub(crate) fn add(&mut self, log: K, entry: &JournalEntry<'_>) -> Offset {
         if self.buffer.len() == 0 {
             (self.buffer.reserve(RECORD_HEADER_BYTES)).put_bytes(0, RECORD_HEADER_BYTES);
         }
         let bytes = format::entry_bytes(entry.directory, entry.size());
         format::put_entry(self.buffer.reserve(bytes), entry, &mut self.entries_crc);
         let offsets = entry.offsets();
-        self.logs
-            .entry(log)
-            .or_insert(offsets.start..offsets.start)
-            .end = offsets.end;
+        let held = self.logs.entry(log).or_insert(offsets.start..offsets.start);
+        held.end = offsets.end;
+        let retiring = self.checkpoint.as_ref().and_then(|it| it.logs.get(&log));
+        retiring.map_or(held.start, |it| it.start.min(held.start))
     }
 
     /// Writes the record, if it has entries.

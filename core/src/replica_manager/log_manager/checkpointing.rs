@@ -209,6 +209,13 @@ impl LogManager {
 
     /// Writes the flushed offsets right after the group commit that advanced them. No request waits for this.
     pub(super) fn write_flushed_offsets(&mut self, env: &mut Env<'_>, partitions: &mut Partitions) {
+        if partitions.has_synced() {
+            self.advance_flushed_offsets(partitions);
+        }
+        self.flushed_offsets.write(env.io.storage);
+    }
+
+    fn advance_flushed_offsets(&mut self, partitions: &mut Partitions) {
         for slot in partitions.take_synced() {
             let partition = partitions.get(slot);
             if let Some(partition) =
@@ -223,7 +230,6 @@ impl LogManager {
                 );
             }
         }
-        self.flushed_offsets.write(env.io.storage);
     }
 
     pub(super) fn on_flushed_offsets_completion(&mut self, env: &Env<'_>, completion: Completion) {

@@ -35,6 +35,7 @@ use self::{
 };
 use super::{Env, ReplicaEvent};
 use crate::{
+    deadline::earliest,
     ids::{Offset, TopicPartition, Uuid},
     logdir::{CheckpointKind, Checkpoints, FlushedOffsets, Found, IdentityBackup, LogStarts},
     planted::Planted,
@@ -188,7 +189,7 @@ impl LogManager {
     pub(super) fn deadline(&self) -> Option<Instant> {
         // A checkpoint is retried only after the write in progress has ended.
         let retry = |at: Option<Instant>, kind| at.filter(|_| !self.checkpoints.is_writing(kind));
-        let deadlines = [
+        earliest!(
             self.housekeeping.as_ref().map(Housekeeping::deadline),
             self.cleaner.as_ref().and_then(CleanerSchedule::deadline),
             self.scrub
@@ -206,8 +207,7 @@ impl LogManager {
             ),
             self.stale_names.deadline(),
             self.stray_directories.deadline(),
-        ];
-        deadlines.into_iter().flatten().min()
+        )
     }
 
     pub(super) fn end_turn(&mut self, env: &mut Env<'_>, partitions: &mut Partitions) {
@@ -266,6 +266,13 @@ impl LogManager {
     /// A truncation that was overtaken must not keep requesting checkpoints of the journal.
     pub(super) fn cancel_truncation(&mut self, slot: SlotId) {
         self.truncations.forget(slot);
+    }
+
+    /// Returns whether [`Self::truncate_logs`] has anything to look at.
+    pub(super) fn has_truncations(&self) -> bool {
+        self.flushed_offsets.has_lowered()
+            || self.removals.has_reset()
+            || !self.truncations.is_empty()
     }
 
     /// Truncates logs whose checkpoints are at or below the truncation offset, and that the journal does not hold.

@@ -36,6 +36,10 @@ impl Removals {
         }
     }
 
+    pub(super) fn has_reset(&self) -> bool {
+        !self.reset.is_empty()
+    }
+
     /// Takes a replica that the journal does not hold: a replay could not complete a directory that was set aside.
     ///
     /// A deletion also waits for current metadata, which may show that the other replicas have failed since.

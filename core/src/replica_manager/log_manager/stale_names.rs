@@ -147,13 +147,14 @@ impl StaleNames {
 
     /// Takes a new partition whose name is free now; forgets names that are free.
     pub(super) fn pop_free(&mut self) -> Option<(Uuid, i32)> {
-        loop {
+        while !self.free.is_empty() {
             let name = self.free.pop_first()?;
             if let Some(successor) = self.names.remove(&name)?.successor {
                 self.successors -= 1;
                 return Some(successor);
             }
         }
+        None
     }
 }
 

@@ -49,7 +49,8 @@ impl PendingTruncations {
     }
 
     pub(super) fn wants_checkpoint(&self, now: Instant) -> bool {
-        self.retry_at.is_none_or(|at| at <= now)
+        !self.is_empty()
+            && self.retry_at.is_none_or(|at| at <= now)
             && self
                 .truncations
                 .values()
@@ -85,6 +86,10 @@ impl PendingTruncations {
         for truncation in self.truncations.values_mut() {
             truncation.is_flushed_offset_lowered |= truncation.log == log;
         }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.truncations.is_empty()
     }
 
     /// Takes a log that may be truncated now. `is_held` is called for each log up to that one, so that its release can begin early.

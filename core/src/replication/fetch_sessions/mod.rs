@@ -231,6 +231,10 @@ impl<K: Ord + Clone, W: Clone + PartialEq> FetchSessions<K, W> {
         }
     }
 
+    pub(crate) fn has_watchers(&self) -> bool {
+        !self.watchers.is_empty()
+    }
+
     /// Returns the sessions that read a partition.
     pub fn watchers(&self, key: &K) -> impl Iterator<Item = i32> {
         self.watchers.get(key).into_iter().flatten().copied()

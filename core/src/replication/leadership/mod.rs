@@ -284,7 +284,7 @@ impl Leadership {
         high_watermark: Offset,
         view: &LeaderView,
     ) -> Option<IsrProposal> {
-        if !self.isr.may_propose(view.now) {
+        if self.followers.is_empty() || !self.isr.may_propose(view.now) {
             return None;
         }
         let start = if view.planted.has(Planted::ISR_EXPANDS_TOO_EARLY) {
@@ -357,7 +357,7 @@ impl Leadership {
 
     /// Returns when [`Leadership::maybe_shrink`] is next due; `None` while all members are caught up.
     pub(super) fn deadline(&self, lag_max_ms: u64) -> Option<Instant> {
-        if self.isr.is_in_flight() {
+        if self.followers.is_empty() || self.isr.is_in_flight() {
             return None;
         }
         let members = self.isr.committed().iter();

@@ -36,9 +36,10 @@ pub(crate) struct GroupCommit {
     owner: Owner,
     flusher: Flusher<SlotId, PendingFlush>,
     journal: Option<Journal<SlotId>>,
-    /// The logs for the next journal commit, oldest first, and the same as a set.
+    /// The logs for the next journal commit, oldest first.
     queue: VecDeque<SlotId>,
-    queued: BTreeSet<SlotId>,
+    /// Whether each slot is in the queue.
+    is_queued: Vec<bool>,
     /// Logs whose next batches can be journaled only after their fsync in flight.
     after_fsync: BTreeSet<SlotId>,
     committing: Vec<(SlotId, PendingCommit)>,
@@ -54,7 +55,7 @@ impl GroupCommit {
             flusher: Flusher::new(owner),
             journal: None,
             queue: VecDeque::new(),
-            queued: BTreeSet::new(),
+            is_queued: Vec::new(),
             after_fsync: BTreeSet::new(),
             committing: Vec::new(),
             unlinked: BTreeMap::new(),
@@ -83,13 +84,23 @@ impl GroupCommit {
     pub(crate) fn after_step(&mut self, slot: SlotId, partition: &Partition, is_dirty: bool) {
         if is_dirty && partition.log.journal_tail().bytes() == 0 {
             self.flusher.mark_dirty(slot);
-        } else if is_dirty && self.queued.insert(slot) {
-            self.queue.push_back(slot);
+        } else if is_dirty {
+            self.enqueue(slot);
         }
         if journaling::delays_compaction(&partition.log) {
             self.awaits_release(slot);
         }
         self.await_segments(slot, Some(partition));
+    }
+
+    fn enqueue(&mut self, slot: SlotId) {
+        let index = slot.as_usize();
+        if self.is_queued.len() <= index {
+            self.is_queued.resize(index + 1, false);
+        }
+        if !std::mem::replace(&mut self.is_queued[index], true) {
+            self.queue.push_back(slot);
+        }
     }
 
     /// Schedules the fsync that the checkpoint needs of a log, or notes that it needs none any more.
@@ -169,6 +180,7 @@ impl GroupCommit {
             return 0;
         }
         let mut released = 0;
+        self.committing.reserve(self.queue.len());
         while let Some(slot) = self.queue.pop_front() {
             let log = get(slots, slot).map(|partition| &mut partition.log);
             let entry = log.as_deref().and_then(journaling::entry);
@@ -179,12 +191,12 @@ impl GroupCommit {
                     self.flusher.mark_dirty(slot)
                 }
                 Some(entry) if journal.fits(entry.directory, entry.size()) => {
-                    journal.add(slot, &entry);
+                    let first_held = journal.add(slot, &entry);
                     released += entry.size();
                     let commit = entry.pending();
                     let tail = log.expect("it has an entry").journal_tail_mut();
                     tail.on_submitted(commit);
-                    tail.set_first_held(journal.first_held(slot));
+                    tail.set_first_held(Some(first_held));
                     self.committing.push((slot, commit));
                 }
                 Some(_) if !self.committing.is_empty() => {
@@ -199,7 +211,7 @@ impl GroupCommit {
                 None if self.flusher.is_busy(slot) => drop(self.after_fsync.insert(slot)),
                 None => self.flusher.mark_dirty(slot),
             }
-            self.queued.remove(&slot);
+            self.is_queued[slot.as_usize()] = false;
         }
         journal.commit(storage);
         released
@@ -221,8 +233,8 @@ impl GroupCommit {
             return Ok(Durable::Nothing);
         };
         for (slot, _) in &flushes {
-            if self.after_fsync.remove(slot) && self.queued.insert(*slot) {
-                self.queue.push_back(*slot);
+            if self.after_fsync.remove(slot) {
+                self.enqueue(*slot);
             }
             if result.is_err() && retries {
                 self.flusher.mark_dirty(*slot);

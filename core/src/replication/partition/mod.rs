@@ -357,8 +357,13 @@ impl Partition {
     fn settle(&mut self, log: &mut LogContext<'_>, effects: &mut Effects) {
         tiers::advance(self, log, effects);
         while !log.events.is_empty() {
-            for event in std::mem::take(log.events) {
+            let mut events = std::mem::take(log.events);
+            for event in events.drain(..) {
                 self.on_log_event(log, event, effects);
+            }
+            if log.events.is_empty() {
+                // Its memory serves the next step.
+                *log.events = events;
             }
             tiers::advance(self, log, effects);
         }

@@ -3,6 +3,7 @@
 use super::{FlushPolicy, FlushState, Partition, PartitionState, Role};
 use crate::{
     controller::LogReport,
+    deadline::earliest,
     ids::{Epoch, NodeId, Offset, TopicPartition, Uuid},
     log::{Log, pending_start},
     planted::{Planted, PlantedSet},
@@ -152,10 +153,7 @@ impl Partition {
             Role::Following(following) => following.retry_at,
         };
         let flush = self.flush.deadline(&self.settings);
-        [self.log.deadline(), own, flush]
-            .into_iter()
-            .flatten()
-            .min()
+        earliest!(self.log.deadline(), own, flush)
     }
 
     /// Returns the recovery point to checkpoint, capped at a pending truncation.

@@ -3,17 +3,18 @@
 mod opening;
 mod reading;
 mod remote;
+mod stepping;
 mod stragglers;
+mod timers;
 
 use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeMap, VecDeque},
     sync::Arc,
 };
 
 use super::{
-    AckToken, Acks, AppendRejection, Effects, FetchRejection, FollowerFetch, KnownBroker,
-    KnownBrokers, NewPartition, Outcome, Partition, PartitionAction, ReplicationConfig, SlotId,
-    Stragglers,
+    AckToken, Acks, AppendRejection, FetchRejection, FollowerFetch, KnownBroker, KnownBrokers,
+    NewPartition, Outcome, Partition, PartitionAction, ReplicationConfig, SlotId, Stragglers,
     partition::{
         group_commit::{Durable, GroupCommit},
         tail_caches::TailCaches,
@@ -22,8 +23,10 @@ use super::{
 use crate::{
     batch::Batch,
     config::MemoryBudget,
+    deadline::earliest,
     ids::{NodeId, TopicName, TopicPartition, Uuid},
-    log::{Log, LogContext, LogEvent},
+    index_set::IndexSet,
+    log::Log,
     planted::{Planted, PlantedSet},
     storage::{Completion, FilePath, OpId, Owner, StorageFault, StorageQueue},
     time::{Instant, Now},
@@ -55,10 +58,10 @@ pub struct Partitions {
     names: BTreeMap<Uuid, TopicName>,
     group_commit: GroupCommit,
     opening: opening::OpenQueue,
-    timers: BTreeSet<(Instant, SlotId)>,
-    armed: BTreeMap<SlotId, Instant>,
+    timers: timers::Timers,
+    step: stepping::StepOutput,
     outcomes: VecDeque<Outcome>,
-    synced: BTreeSet<SlotId>,
+    synced: IndexSet,
     actions: VecDeque<(SlotId, PartitionAction)>,
     brokers: KnownBrokers,
     stragglers: Stragglers,
@@ -77,10 +80,10 @@ impl Partitions {
             names: BTreeMap::new(),
             group_commit: GroupCommit::new(flush_owner),
             opening: opening::OpenQueue::default(),
-            timers: BTreeSet::new(),
-            armed: BTreeMap::new(),
+            timers: timers::Timers::default(),
+            step: stepping::StepOutput::default(),
             outcomes: VecDeque::new(),
-            synced: BTreeSet::new(),
+            synced: IndexSet::default(),
             actions: VecDeque::new(),
             brokers: KnownBrokers::default(),
             stragglers: Stragglers::default(),
@@ -236,110 +239,6 @@ impl Partitions {
         self.actions.pop_front()
     }
 
-    /// Runs a step of one partition and collects its effects.
-    pub fn with<R>(
-        &mut self,
-        context: &mut Context<'_>,
-        slot: SlotId,
-        step: impl FnOnce(&mut Partition, &mut LogContext<'_>, &mut Effects) -> R,
-    ) -> Option<R> {
-        let index = slot.index()?;
-        let partition = self.slots.get_mut(index)?.as_mut()?;
-        let mut effects = Effects::default();
-        let mut events: Vec<LogEvent> = Vec::new();
-        let mut log = LogContext {
-            now: context.now,
-            storage: context.storage,
-            events: &mut events,
-            planted: context.planted,
-        };
-        let cached = partition.log().tail_cache_bytes();
-        self.group_commit.before_step(partition);
-        let result = step(partition, &mut log, &mut effects);
-        self.tail_caches.update(partition, cached, effects.gone);
-        self.group_commit.after_step(slot, partition, effects.dirty);
-        let review_at = stragglers::review_at(&self.stragglers, partition);
-        let deadline = partition.deadline().into_iter().chain(review_at).min();
-        if effects.unlinked {
-            let free = self
-                .group_commit
-                .on_unlinked(slot, partition.name().clone());
-            self.outcomes.extend(free.map(Outcome::Unlinked));
-        }
-        if let Some(directory) = effects.foreign.take() {
-            let entry = self.topics.get_mut(&directory.name.topic);
-            let at = usize::try_from(directory.name.partition).ok();
-            if let Some(listed) = entry.and_then(|entry| entry.slots.get_mut(at?)) {
-                *listed = None;
-            }
-            self.outcomes.push_back(Outcome::Foreign(slot, directory));
-        }
-        if effects.gone {
-            self.slots[index] = None;
-        }
-        let has_opened = effects.opened;
-        effects
-            .lookups
-            .retain(|(id, found)| !self.on_local_lookup(context.now.instant, (slot, *id), *found));
-        self.absorb(slot, effects, deadline);
-        if has_opened {
-            self.on_recovery_ended(context, slot);
-        }
-        Some(result)
-    }
-
-    fn absorb(&mut self, slot: SlotId, effects: Effects, deadline: Option<Instant>) {
-        let outcomes = &mut self.outcomes;
-        // Nearly all of these are empty, and a loop skips that case in far less code than `extend`.
-        for event in effects.events {
-            outcomes.push_back(Outcome::Told(event));
-        }
-        for (token, ack) in effects.acknowledged {
-            outcomes.push_back(Outcome::Acknowledged(token, ack));
-        }
-        for (id, read) in effects.reads {
-            outcomes.push_back(Outcome::Read(id, read));
-        }
-        for (id, found) in effects.lookups {
-            outcomes.push_back(Outcome::Lookup(id, found));
-        }
-        for action in effects.actions {
-            self.actions.push_back((slot, action));
-        }
-        if effects.opened {
-            outcomes.push_back(Outcome::Opened(slot));
-        }
-        if effects.moved {
-            outcomes.push_back(Outcome::Moved(slot));
-        }
-        if effects.changed {
-            outcomes.push_back(Outcome::Changed(slot));
-        }
-        if let Some(start) = effects.retention {
-            outcomes.push_back(Outcome::RetentionDue(slot, start));
-        }
-        if effects.closed {
-            outcomes.push_back(Outcome::Closed(slot));
-        }
-        if let Some((path, fault)) = effects.sync_failed {
-            outcomes.push_back(Outcome::SyncFailed(path, fault));
-        }
-        if effects.synced {
-            self.synced.insert(slot);
-        }
-        let armed = self.armed.get(&slot).copied();
-        if armed != deadline {
-            if let Some(old) = armed {
-                self.timers.remove(&(old, slot));
-                self.armed.remove(&slot);
-            }
-            if let Some(new) = deadline.filter(|_| !effects.gone) {
-                self.timers.insert((new, slot));
-                self.armed.insert(slot, new);
-            }
-        }
-    }
-
     /// Routes a completion to the partition that owns it.
     pub fn on_completion(
         &mut self,
@@ -357,12 +256,7 @@ impl Partitions {
         self.group_commit.on_timeout(context.now.instant);
         self.retry_lookups(context.now.instant);
         self.end_probations(context);
-        while let Some((deadline, slot)) = self.timers.first().copied() {
-            if deadline > context.now.instant {
-                break;
-            }
-            self.timers.remove(&(deadline, slot));
-            self.armed.remove(&slot);
+        while let Some(slot) = self.timers.pop_due(context.now.instant) {
             self.review_straggler(context, slot);
             self.with(context, slot, |partition, log, effects| {
                 partition.on_timeout(log, effects)
@@ -426,8 +320,20 @@ impl Partitions {
     }
 
     /// Takes the partitions whose flushed offset has advanced since the last call.
-    pub fn take_synced(&mut self) -> BTreeSet<SlotId> {
-        std::mem::take(&mut self.synced)
+    pub fn take_synced(&mut self) -> impl Iterator<Item = SlotId> + use<> {
+        self.synced.take().into_iter().filter_map(SlotId::new)
+    }
+
+    pub(crate) const fn has_synced(&self) -> bool {
+        !self.synced.is_empty()
+    }
+
+    pub(crate) fn has_outcomes(&self) -> bool {
+        !self.outcomes.is_empty()
+    }
+
+    pub(crate) fn has_actions(&self) -> bool {
+        !self.actions.is_empty()
     }
 
     /// Takes the oldest outcome.
@@ -484,12 +390,11 @@ impl Partitions {
     /// Returns the earliest deadline of any partition.
     #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
-        let first = self.timers.first().map(|(deadline, _)| *deadline);
-        first
-            .into_iter()
-            .chain(self.group_commit.deadline())
-            .chain(self.remote.deadline())
-            .chain(self.stragglers.deadline())
-            .min()
+        earliest!(
+            self.timers.deadline(),
+            self.group_commit.deadline(),
+            self.remote.deadline(),
+            self.stragglers.deadline()
+        )
     }
 }

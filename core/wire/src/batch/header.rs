@@ -416,8 +416,7 @@ fn i32_at(b: &[u8; HEADER_SIZE], at: usize) -> i32 {
     i32::from_be_bytes([b[at], b[at + 1], b[at + 2], b[at + 3]])
 }
 
+#[inline]
 fn i64_at(header: &[u8; HEADER_SIZE], at: usize) -> i64 {
-    let mut field = [0; 8];
-    field.copy_from_slice(&header[at..at + 8]);
-    i64::from_be_bytes(field)
+    i64::from_be_bytes(*header[at..].first_chunk().expect("a field of the header"))
 }

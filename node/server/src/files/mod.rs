@@ -8,11 +8,7 @@
 //! The event loop itself blocks on fsyncs, saving two wake-ups each, when that delays no other client: during startup, and while a
 //! single active connection fsyncs one file repeatedly. All fsyncs due at the end of a turn run in parallel.
 
-use std::{
-    io::{self, IoSlice},
-    path::PathBuf,
-    sync::Arc,
-};
+use std::{io, path::PathBuf, sync::Arc};
 
 use prometheus_client::metrics::histogram::Histogram;
 use rustix::io::Errno;
@@ -365,8 +361,7 @@ impl Files {
         {
             return Ok(());
         }
-        let slices = &mut [IoSlice::new(data.head.as_slice()), IoSlice::new(&data.body)];
-        write_all(&handle, at, slices).1
+        write_all(&handle, at, &mut pending::slices(data)).1
     }
 
     fn truncate(&mut self, file: FileId, len: u64) -> io::Result<()> {

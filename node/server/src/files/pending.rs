@@ -73,15 +73,14 @@ impl PendingWrites {
     }
 
     fn write(&mut self, file: io::Result<&OpenFile>, completed: &mut Vec<Completion>) {
-        let mut slices = Vec::with_capacity(self.writes.len() * 2);
-        for (_, data) in &self.writes {
-            slices.push(IoSlice::new(data.head.as_slice()));
-            slices.push(IoSlice::new(&data.body));
-        }
         let at = self.at.saturating_add(to_u64(self.early));
-        let (written, result) = match file {
-            Ok(file) => write_all(file, at, &mut slices),
-            Err(error) => (0, Err(error)),
+        let (written, result) = match (file, &self.writes[..]) {
+            (Err(error), _) => (0, Err(error)),
+            (Ok(file), [(_, only)]) => write_all(file, at, &mut slices(only)),
+            (Ok(file), writes) => {
+                let mut all = Vec::from_iter(writes.iter().flat_map(|(_, data)| slices(data)));
+                write_all(file, at, &mut all)
+            }
         };
         let failed = result.err().map(|error| fault(&error));
         let mut end = 0;
@@ -94,6 +93,10 @@ impl PendingWrites {
             completed.push(Completion { id, result });
         }
     }
+}
+
+pub(super) fn slices(data: &WriteData) -> [IoSlice<'_>; 2] {
+    [IoSlice::new(data.head.as_slice()), IoSlice::new(&data.body)]
 }
 
 /// Writes all slices with vectored calls. Returns the bytes written, even after an error.

@@ -5,9 +5,10 @@
 
 use std::{
     collections::{HashMap, VecDeque},
-    hash::Hash,
+    hash::{BuildHasher, Hash},
 };
 
+use rustc_hash::FxHashMap;
 use seedlog_core::storage::{FileId, FileOp, FilePath, StorageOp};
 
 use crate::files::{Files, Ticket};
@@ -113,7 +114,7 @@ struct Queue {
     /// Each with the creation that it waits for.
     ops: VecDeque<(StorageOp, Option<Ticket>)>,
     /// The number of operations on each file.
-    files: HashMap<FileId, u32>,
+    files: FxHashMap<FileId, u32>,
 }
 
 impl Queue {
@@ -139,7 +140,7 @@ impl Queue {
     }
 }
 
-fn decrement<K: Eq + Hash>(counts: &mut HashMap<K, u32>, key: &K) {
+fn decrement<K: Eq + Hash>(counts: &mut HashMap<K, u32, impl BuildHasher>, key: &K) {
     let count = counts.get_mut(key).expect("it was counted when queued");
     *count -= 1;
     if *count == 0 {

@@ -329,7 +329,7 @@ fn a_failed_fsync_reports_its_cause() {
 fn enospc_is_distinguished_from_other_errors() {
     // A device that is always full.
     let full = File::options().write(true).open("/dev/full").unwrap();
-    let slices = &mut [IoSlice::new(b"head"), IoSlice::new(b"body")];
+    let slices = &mut [io::IoSlice::new(b"head"), io::IoSlice::new(b"body")];
     let (written, result) = write_all(&full, 0, slices);
     assert_eq!(written, 0);
     let error = result.unwrap_err();
