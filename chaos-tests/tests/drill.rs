@@ -223,7 +223,7 @@ fn b239_green_status_with_old_offsets_is_found() {
 
 #[test]
 fn b240_large_write_that_waits_for_kept_requests_is_found() {
-    look_with("audit-bystander", Family::Cluster, Planted::B240);
+    look_in_profile("bystander", Planted::B240);
 }
 
 #[test]
