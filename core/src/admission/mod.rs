@@ -8,7 +8,7 @@
 //!
 //! | a frame waits for | which ends because |
 //! | --- | --- |
-//! | Produce requests above [`produce_bytes_kept`] | the broker responds, or frees their frames after 100 ms |
+//! | Produce requests above `produce_bytes_kept()` | the broker responds, or frees their frames after 100 ms |
 //! | Produce requests below it | it does not wait: it takes the overdraft |
 //! | other partial frames | one of them has the overdraft, and passes it on when it is complete |
 //! | a sender that has stopped | [`Admission::sweep`] names it, and the driver closes it |
