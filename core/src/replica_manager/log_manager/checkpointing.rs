@@ -216,7 +216,7 @@ impl LogManager {
     }
 
     fn advance_flushed_offsets(&mut self, partitions: &mut Partitions) {
-        for slot in partitions.take_synced() {
+        for slot in partitions.drain_synced() {
             let partition = partitions.get(slot);
             if let Some(partition) =
                 partition.filter(|partition| partition.state() == PartitionState::Open)

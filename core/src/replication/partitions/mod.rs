@@ -8,7 +8,7 @@ mod stragglers;
 mod timers;
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     sync::Arc,
 };
 
@@ -320,7 +320,12 @@ impl Partitions {
     }
 
     /// Takes the partitions whose flushed offset has advanced since the last call.
-    pub fn take_synced(&mut self) -> impl Iterator<Item = SlotId> + use<> {
+    pub fn take_synced(&mut self) -> BTreeSet<SlotId> {
+        self.drain_synced().collect()
+    }
+
+    /// Like [`Self::take_synced`], without the cost of a set.
+    pub(crate) fn drain_synced(&mut self) -> impl Iterator<Item = SlotId> + use<> {
         self.synced.take().into_iter().filter_map(SlotId::new)
     }
 
