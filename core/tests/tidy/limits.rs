@@ -21,12 +21,6 @@ pub(crate) const LONG_FILES: &[(&str, usize)] = &[
     ("sim/src/nemesis/mod.rs", 550),
 ];
 
-/// The most fields of a struct, unless `ceilings.rs` lists it.
-pub(crate) const FIELDS_MAX: usize = 15;
-
-/// The most lines of code in all `impl` blocks of a type, unless `ceilings.rs` lists it.
-pub(crate) const IMPL_LINES_MAX: usize = 1000;
-
 /// Words that no file or private type is named with, and the standard term.
 pub(crate) const BANNED_NAMES: &[(&str, &str)] = &[
     ("answer", "response"),

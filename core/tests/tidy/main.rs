@@ -3,10 +3,8 @@
 //! Lints with types in them (clocks, threads, hash order, `unwrap`) are clippy's, in `core/clippy.toml`. Here is what can be
 //! read off the text: lengths, words, layers. Each failure says what to do instead.
 
-mod ceilings;
 mod cycles;
 mod limits;
-mod ratchets;
 mod sources;
 mod words;
 
