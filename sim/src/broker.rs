@@ -44,7 +44,7 @@ impl Today {
     fn feed(&mut self, input: Input) {
         if let (Input::Frame { connection, bytes }, Some(validator)) = (&input, &mut self.validator)
             && !connection.is_dialled()
-            && let Some(mut request) = CompressedProduce::decode(bytes, 0)
+            && let Some(mut request) = CompressedProduce::decode_all(bytes)
         {
             request.prevalidate(validator, usize::MAX);
             return self

@@ -52,7 +52,7 @@ pub use status::{LimitUsage, ReplicaStatus, ShareStatus, Status};
 use self::{coordinating::Coordinators, link_logins::LinkLogins, links::Links, stopping::Stopping};
 pub use crate::boundary::{BrokerConfig, Identity, Input, Listener, Output, Voter};
 pub use crate::coordinator::{GroupSummary, SharePartitionSummary};
-pub use crate::frontend::CompressedProduce;
+pub use crate::frontend::{CompressedProduce, Prevalidation};
 pub use crate::replica_manager::ScrubTotals;
 pub use crate::share::ShareTotals;
 use crate::{

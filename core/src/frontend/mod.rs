@@ -73,7 +73,7 @@ pub use crate::request::RequestToken;
 use crate::request::{Call, RequestContext};
 pub(crate) use authentication::Authenticator;
 pub use connection::{Budget, Connections};
-pub use produce::CompressedProduce;
+pub use produce::{CompressedProduce, Prevalidation};
 pub(crate) use services::{Services, TopicRef};
 pub(crate) use session_ids::SessionIds;
 

@@ -302,7 +302,7 @@ impl Decoder {
             4 => Call::Input(self.now()?, self.input()?),
             5 => {
                 let (now, connection, budget) = (self.now()?, self.connection()?, self.number()?);
-                let mut request = CompressedProduce::decode(&self.bytes()?, 0)?;
+                let mut request = CompressedProduce::decode_all(&self.bytes()?)?;
                 request.prevalidate(validator, budget);
                 Call::Prevalidated(now, connection, request)
             }

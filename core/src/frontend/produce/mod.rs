@@ -26,8 +26,8 @@ use crate::{
 use appending::Appending;
 use budget::WorkBudget;
 pub(super) use errors::ProduceError;
-pub use prevalidation::CompressedProduce;
 use prevalidation::Prevalidations;
+pub use prevalidation::{CompressedProduce, Prevalidation};
 use retries::{BatchId, ExpectedRetries};
 
 /// Applies to a request without a timeout, which Kafka does not fail either.

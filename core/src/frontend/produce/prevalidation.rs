@@ -9,14 +9,17 @@ use bytes::Bytes;
 use crate::{
     batch::{BatchHeader, CompressionType, Prevalidated, Validator},
     ids::ConnectionId,
-    protocol::{DecodeLimits, Listener, RequestBody, decode_request},
+    protocol::{ApiKey, DecodeLimits, Listener, RequestBody, decode_request},
 };
 
-/// A Produce request with compressed batches, on its way to [`Broker::handle_prevalidated`](crate::broker::Broker::handle_prevalidated).
+/// The memory budget does not count the result of a check, which must therefore be small beside its batch.
+const UNCOMPRESSED_BYTES_MIN: usize = 512;
+
+/// A Produce request with batches to check, usually compressed ones, on its way to [`Broker::handle_prevalidated`](crate::broker::Broker::handle_prevalidated).
 #[derive(Clone, Debug)]
 pub struct CompressedProduce {
     frame: Bytes,
-    /// The records of each partition with a compressed batch, in the order of the frame.
+    /// The records of each partition to check, in the order of the frame.
     batches: Vec<(Bytes, Option<Prevalidated>)>,
     budget: usize,
 }
@@ -25,26 +28,38 @@ impl CompressedProduce {
     /// Decodes a frame; `None` unless it is a Produce request with at least `bytes_min` of compressed batches.
     #[must_use]
     pub fn decode(frame: &Bytes, bytes_min: usize) -> Option<Self> {
-        if frame.len() < bytes_min || !frame.starts_with(&[0, 0]) {
+        let request = Self::select(frame, is_compressed)?;
+        let sizes = request.batches.iter().map(|(records, _)| records.len());
+        (sizes.sum::<usize>() >= bytes_min).then_some(request)
+    }
+
+    /// As [`Self::decode`], with all batches that are worth checking, compressed or not.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn decode_all(frame: &Bytes) -> Option<Self> {
+        Self::select(frame, |records| {
+            records.len() >= UNCOMPRESSED_BYTES_MIN || is_compressed(records)
+        })
+    }
+
+    fn select(frame: &Bytes, is_selected: fn(&[u8]) -> bool) -> Option<Self> {
+        if !frame.starts_with(&ApiKey::Produce.key().to_be_bytes()) {
             return None;
         }
         let request = decode_request(frame, &DecodeLimits::new(Listener::Broker)).ok()?;
         let RequestBody::Produce(request) = request.body else {
             return None;
         };
-        let is_compressed = |records: &&Bytes| {
-            let codec = BatchHeader::read(records).map(|header| header.attributes().codec());
-            codec.is_ok_and(|codec| codec != Some(CompressionType::None))
-        };
-        let partitions = request
-            .topics
-            .iter()
-            .flat_map(|topic| topic.partitions.iter());
-        let records =
-            partitions.filter_map(|partition| partition.records.as_ref().filter(is_compressed));
-        let batches: Vec<_> = records.map(|records| (records.clone(), None)).collect();
-        let bytes: usize = batches.iter().map(|(records, _)| records.len()).sum();
-        (bytes >= bytes_min.max(1)).then(|| Self {
+        let topics = request.topics.iter();
+        let partitions = topics.flat_map(|topic| topic.partitions.iter());
+        let mut batches = Vec::new();
+        for records in partitions.filter_map(|partition| partition.records.as_ref()) {
+            if is_selected(records) {
+                batches.push((records.clone(), None));
+            }
+        }
+        batches.shrink_to_fit();
+        (!batches.is_empty()).then(|| Self {
             frame: frame.clone(),
             batches,
             budget: 0,
@@ -52,10 +67,18 @@ impl CompressedProduce {
     }
 
     /// Checks batches until they have decompressed to `bytes_max`. The broker validates the rest, and any flawed one.
-    pub fn prevalidate(&mut self, validator: &mut Validator, mut bytes_max: usize) {
+    pub fn prevalidate(&mut self, validator: &mut Validator, bytes_max: usize) {
+        let mut steps = self.prevalidation(bytes_max);
+        while steps.check_next(validator).is_some() {}
+    }
+
+    /// As [`Self::prevalidate`], one batch at a time.
+    #[doc(hidden)]
+    pub fn prevalidation(&mut self, bytes_max: usize) -> Prevalidation<'_> {
         self.budget = bytes_max;
-        for (records, result) in &mut self.batches {
-            *result = validator.prevalidate(records, &mut bytes_max);
+        Prevalidation {
+            batches: self.batches.iter_mut(),
+            bytes_left: bytes_max,
         }
     }
 
@@ -77,6 +100,29 @@ impl CompressedProduce {
             .batches
             .binary_search_by_key(&address(records), |(it, _)| address(it));
         self.batches[found.ok()?].1.as_ref()
+    }
+}
+
+fn is_compressed(records: &[u8]) -> bool {
+    let codec = BatchHeader::read(records).map(|header| header.attributes().codec());
+    codec.is_ok_and(|codec| codec != Some(CompressionType::None))
+}
+
+/// The batches of a request that are still to be checked.
+#[derive(Debug)]
+#[doc(hidden)]
+pub struct Prevalidation<'a> {
+    batches: std::slice::IterMut<'a, (Bytes, Option<Prevalidated>)>,
+    bytes_left: usize,
+}
+
+impl Prevalidation<'_> {
+    /// Checks one batch, if one is left. Returns the bytes that it read and decompressed.
+    pub fn check_next(&mut self, validator: &mut Validator) -> Option<usize> {
+        let (records, result) = self.batches.next()?;
+        let before = self.bytes_left;
+        *result = validator.prevalidate(records, &mut self.bytes_left);
+        Some(records.len() + (before - self.bytes_left))
     }
 }
 
@@ -112,5 +158,42 @@ impl Prevalidations {
 
     pub(in crate::frontend) fn on_closed(&mut self, connection: ConnectionId) {
         self.waiting.remove(&connection);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::protocol::{
+        encode_request,
+        messages::wire::produce_request::{
+            PartitionProduceData, ProduceRequestData, TopicProduceData,
+        },
+    };
+
+    fn frame(sizes: &[usize]) -> Bytes {
+        let partition = |size: &usize| PartitionProduceData {
+            records: Some(vec![0; *size].into()),
+            ..Default::default()
+        };
+        let request = ProduceRequestData {
+            topic_data: vec![TopicProduceData {
+                partition_data: sizes.iter().map(partition).collect(),
+                ..Default::default()
+            }],
+            ..Default::default()
+        };
+        encode_request(9, 0, "test", &request).unwrap().slice(4..)
+    }
+
+    #[test]
+    fn small_entries_get_no_result_to_hold() {
+        assert!(CompressedProduce::decode_all(&frame(&[0; 1000])).is_none());
+        let mixed = frame(&[0, UNCOMPRESSED_BYTES_MIN, UNCOMPRESSED_BYTES_MIN - 1]);
+        assert_eq!(
+            CompressedProduce::decode_all(&mixed).unwrap().batches.len(),
+            1
+        );
+        assert!(CompressedProduce::decode(&mixed, 0).is_none());
     }
 }

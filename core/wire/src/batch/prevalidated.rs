@@ -13,7 +13,7 @@ use super::{
     validate::{check_envelope, check_header, is_out_of_range, only_batch},
 };
 
-/// A compressed batch that is well formed and needs no re-encoding.
+/// A batch that is well formed and needs no re-encoding.
 #[derive(Clone, Debug)]
 #[doc(hidden)]
 pub struct Prevalidated {
@@ -36,12 +36,15 @@ impl Validator {
         };
         let bytes = only_batch(records, &rules).ok()?;
         let codec = check_header(check_envelope(&bytes, &rules).ok()?).ok()?;
-        let batch = Batch::split(&bytes).filter(|_| codec != CompressionType::None)?;
+        let batch = Batch::split(&bytes)?;
+        if codec == CompressionType::None {
+            return summarize(batch, codec, None);
+        }
         let mut decompressed = 0;
         let framing = finish(self.decompress(&batch, codec, &rules, &mut decompressed));
         *budget = budget.saturating_sub(decompressed);
         let result = match framing {
-            Ok(Framing::Standard) => summarize(batch, codec, self.decompressor.output()),
+            Ok(Framing::Standard) => summarize(batch, codec, Some(self.decompressor.output())),
             _ => None,
         };
         self.decompressor.shrink();
@@ -49,7 +52,12 @@ impl Validator {
     }
 }
 
-fn summarize(batch: Batch, codec: CompressionType, data: &[u8]) -> Option<Prevalidated> {
+fn summarize(
+    batch: Batch,
+    codec: CompressionType,
+    decompressed: Option<&[u8]>,
+) -> Option<Prevalidated> {
+    let data = decompressed.unwrap_or_else(|| batch.body());
     let header = batch.header();
     let (mut timestamps, mut has_null_key) = (None, false);
     let records = Records::decompressed(header, Cow::Borrowed(data));
@@ -68,7 +76,7 @@ fn summarize(batch: Batch, codec: CompressionType, data: &[u8]) -> Option<Preval
     is_flawless.then_some(Prevalidated {
         batch,
         codec,
-        decompressed: data.len(),
+        decompressed: decompressed.map_or(0, <[u8]>::len),
         timestamps,
         has_null_key,
     })

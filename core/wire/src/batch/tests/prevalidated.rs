@@ -79,9 +79,8 @@ fn shortcut_accepts_only_what_validation_stores_identically() {
     for codec in CODECS {
         let good = fixture_builder(Compression::of(codec)).build().unwrap();
         let expected = match codec {
-            CompressionType::None => 0,
             CompressionType::Zstd => 2,
-            CompressionType::Snappy => 4,
+            CompressionType::None | CompressionType::Snappy => 4,
             CompressionType::Gzip | CompressionType::Lz4 => 3,
         };
         assert_eq!(compare(&mut validator, &good), expected, "{codec:?}");
