@@ -5,7 +5,7 @@
 
 use std::collections::VecDeque;
 
-use super::{Broker, Output};
+use super::Broker;
 use crate::{
     cluster::{Source, publishing},
     config::Layers,
@@ -157,13 +157,6 @@ impl Broker {
     pub(super) fn disconnect(&mut self, connection: ConnectionId) {
         self.coordinators.on_closed(connection);
         self.frontend.disconnect(connection, &mut self.outputs);
-    }
-
-    pub(super) fn hand_out_storage(&mut self) {
-        while let Some(op) = self.storage.pop() {
-            self.disk.on_submitted(self.now.instant, &op);
-            self.outputs.push_back(Output::Storage(op));
-        }
     }
 }
 

@@ -103,6 +103,26 @@ fn acknowledged_records_survive_a_crash_at_every_operation_while_the_ring_wraps(
 }
 
 #[test]
+fn large_and_small_batches_are_replayed_whoever_assembles_their_record() {
+    let generation = "x".repeat(5_000);
+    let [by_core, by_driver] = [false, true].map(|takes_records| {
+        let mut machine = Machine::start_with(Disk::new(), 1, u64::MAX, &[]);
+        machine.takes_records = takes_records;
+        machine.create();
+        assert_eq!(produce(&mut machine, &generation, 3), 3);
+        assert_eq!(produce(&mut machine, "small", 2), 2);
+        let mut disk = machine.disk.clone();
+        disk.crash(Keep::None);
+        let mut restarted = start(disk, 2, u64::MAX);
+        assert_eq!(restarted.read().1, 5);
+        assert!(restarted.content("orders-0") == machine.content("orders-0"));
+        assert!(matches!(replayed(&restarted), Some((10_000.., false))));
+        machine.disk.files(&FilePath::root(LogDirId(0)))["journal"].clone()
+    });
+    assert!(by_core == by_driver);
+}
+
+#[test]
 fn replay_survives_a_crash_at_every_operation() {
     let disk = with_journaled_records().lose_power(Keep::None);
     for budget in 0.. {

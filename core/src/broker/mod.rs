@@ -30,6 +30,7 @@ mod links;
 mod liveness;
 #[doc(hidden)]
 pub mod mirroring;
+mod outputs;
 mod polling;
 mod probe;
 mod repairing;
@@ -44,6 +45,7 @@ mod tiering;
 
 use std::collections::VecDeque;
 
+pub use outputs::take_record_write;
 pub use probe::{PROBE_VERSION, PartitionProbe, Probe, QuorumProbe};
 use rand_chacha::ChaCha12Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};
@@ -204,11 +206,6 @@ impl Broker {
         let bytes = request.frame().clone();
         self.frontend.on_prevalidated(connection, request);
         self.handle(now, Input::Frame { connection, bytes });
-    }
-
-    /// Takes the oldest output.
-    pub fn poll_output(&mut self) -> Option<Output> {
-        self.outputs.pop_front()
     }
 
     /// Returns when [`Input::Timeout`] is next due.

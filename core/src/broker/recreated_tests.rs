@@ -35,6 +35,8 @@ pub(super) struct Machine {
     pub(super) budget: u64,
     /// Whether only the metadata log gets through to the disk.
     is_stalled: bool,
+    /// Whether the driver assembles journal records, as a node does.
+    pub(super) takes_records: bool,
     next_call: i32,
 }
 
@@ -63,6 +65,7 @@ impl Machine {
             events: Vec::new(),
             budget,
             is_stalled: false,
+            takes_records: false,
             next_call: 0,
         };
         machine.run();
@@ -78,6 +81,12 @@ impl Machine {
 
     fn run(&mut self) {
         loop {
+            if self.takes_records
+                && let Some(write) = super::take_record_write(&mut self.broker)
+            {
+                let op = write.into_op(&mut Default::default());
+                self.waiting.push_back((self.disk.tick, op));
+            }
             while let Some(output) = self.broker.poll_output() {
                 match output {
                     Output::Storage(op) => self.waiting.push_back((self.disk.tick, op)),

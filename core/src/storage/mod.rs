@@ -21,6 +21,8 @@ mod atomic_file;
 pub mod contract;
 mod op;
 mod part;
+mod record_buffer;
+mod record_write;
 
 pub use atomic_file::{AtomicFile, ReadFile, ReadProgress};
 pub use op::{
@@ -28,6 +30,9 @@ pub use op::{
     SyncTarget,
 };
 pub use part::{FileRange, Frame, Head, Part, WriteData};
+pub use record_buffer::RecordBuffer;
+pub(crate) use record_write::RecordPieces;
+pub use record_write::RecordWrite;
 
 /// The backoff before a retry on a full disk.
 pub(crate) const FULL_DISK_PAUSE_MS: u64 = 1_000;
@@ -145,6 +150,8 @@ pub struct StorageQueue {
     ops: VecDeque<StorageOp>,
     next_file: u64,
     next_op: u64,
+    record: Option<RecordWrite>,
+    record_buffer: RecordBuffer,
 }
 
 impl StorageQueue {
@@ -167,7 +174,9 @@ impl StorageQueue {
 
     /// Takes the oldest operation that the driver has not seen yet.
     pub fn pop(&mut self) -> Option<StorageOp> {
-        self.ops.pop_front()
+        let mut op = self.pop_unassembled()?;
+        self.assemble(&mut op);
+        Some(op)
     }
 
     /// Returns whether the driver has taken all operations.

@@ -14,7 +14,7 @@
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use crate::{
-    batch::crc::{append_batch, shift},
+    batch::crc::shift,
     ids::{Offset, Uuid},
     log::JournalEntry,
     logdir::names,
@@ -69,37 +69,45 @@ pub(super) fn entry_bytes(directory: &str, batch_bytes: usize) -> usize {
     ENTRY_HEADER_BYTES + directory.len() + batch_bytes
 }
 
-/// Appends an entry to a record, which begins with [`RECORD_HEADER_BYTES`] of room. Continues the checksum of its entries.
-pub(super) fn put_entry(record: &mut BytesMut, entry: &JournalEntry<'_>, crc: &mut u32) {
-    let start = record.len();
-    record.put_slice(&entry.topic_id.0);
-    record.put_u16(u16::try_from(entry.directory.len()).expect("a file name is short"));
-    record.put_slice(entry.directory.as_bytes());
-    record.put_i64(entry.segment);
-    record.put_u32(entry.position);
-    record.put_u32(u32::try_from(entry.size()).expect("an entry fits into a record"));
-    *crc = crc32c::crc32c_append(*crc, &record[start..]);
-    for batch in entry.batches() {
-        record.put_slice(batch.head.as_slice());
-        record.put_slice(&batch.body);
-        *crc = append_batch(*crc, batch.head.as_slice(), &batch.body);
-    }
+/// Appends what precedes an entry's batches.
+pub(super) fn put_entry_header(record: &mut BytesMut, entry: &JournalEntry<'_>) {
+    let name_bytes = u16::try_from(entry.directory.len()).expect("a file name is short");
+    let size = u32::try_from(entry.size()).expect("an entry fits into a record");
+    record.extend_from_slice(&entry.topic_id.0);
+    record.extend_from_slice(&name_bytes.to_be_bytes());
+    record.extend_from_slice(entry.directory.as_bytes());
+    record.extend_from_slice(&entry.segment.to_be_bytes());
+    record.extend_from_slice(&entry.position.to_be_bytes());
+    record.extend_from_slice(&size.to_be_bytes());
 }
 
-pub(super) fn seal(record: &mut [u8], salt: u64, sequence: u64, entries_crc: u32) {
-    let size = u32::try_from(record.len()).expect("a record is bounded");
-    let (header, entries) = record.split_at_mut(RECORD_HEADER_BYTES);
-    debug_assert_eq!(
-        entries_crc,
-        crc32c::crc32c(entries),
-        "a batch was appended unverified"
+/// Fills in the header of a record of `size` bytes. Without `entries_crc`, `record` must hold all of them.
+pub(super) fn seal(
+    record: &mut [u8],
+    size: usize,
+    salt: u64,
+    sequence: u64,
+    entries_crc: Option<u32>,
+) {
+    record[4..8].copy_from_slice(
+        &u32::try_from(size)
+            .expect("a record is bounded")
+            .to_be_bytes(),
     );
-    let (mut crc, rest) = header.split_at_mut(4);
-    let mut fields = &mut *rest;
-    fields.put_u32(size);
-    fields.put_u64(salt);
-    fields.put_u64(sequence);
-    crc.put_u32(shift(crc32c::crc32c(rest), entries.len()) ^ entries_crc);
+    record[8..16].copy_from_slice(&salt.to_be_bytes());
+    record[16..RECORD_HEADER_BYTES].copy_from_slice(&sequence.to_be_bytes());
+    let crc = match entries_crc {
+        Some(entries_crc) => {
+            let header_crc = crc32c::crc32c(&record[4..RECORD_HEADER_BYTES]);
+            shift(header_crc, size - RECORD_HEADER_BYTES) ^ entries_crc
+        }
+        None => crc32c::crc32c(&record[4..size]),
+    };
+    record[..4].copy_from_slice(&crc.to_be_bytes());
+}
+
+pub(super) fn has_valid_crc(mut record: &[u8]) -> bool {
+    record.get_u32() == crc32c::crc32c(record)
 }
 
 /// Consecutive batches of one segment.
@@ -160,10 +168,10 @@ pub(super) fn parse(file: &Bytes) -> Contents {
 /// Returns the sequence number and the entries of the record at the start of `bytes`.
 fn live_record(bytes: Bytes, header: Header) -> Option<(u64, Bytes)> {
     let mut fields = bytes.get(..RECORD_HEADER_BYTES)?;
-    let (crc, size) = (fields.get_u32(), fields.get_u32() as usize);
+    let (_crc, size) = (fields.get_u32(), fields.get_u32() as usize);
     let (salt, sequence) = (fields.get_u64(), fields.get_u64());
     let is_live = salt == header.salt && sequence >= header.first && size >= RECORD_HEADER_BYTES;
-    (is_live && crc32c::crc32c(bytes.get(4..size)?) == crc)
+    (is_live && has_valid_crc(bytes.get(..size)?))
         .then(|| (sequence, bytes.slice(RECORD_HEADER_BYTES..size)))
 }
 

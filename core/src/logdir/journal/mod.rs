@@ -7,8 +7,8 @@
 //! those records in the header. Until then the journal *holds* their logs, and a held segment must not be truncated, replaced or
 //! created again: a replay would undo that.
 
-mod buffer;
 mod format;
+mod record;
 mod replay;
 mod ring;
 #[cfg(test)]
@@ -20,12 +20,10 @@ use std::{
     ops::Range,
 };
 
-use bytes::BufMut;
-
 pub use self::replay::{JournalReplay, Replayed};
 use self::{
-    buffer::RecordBuffer,
     format::{Header, RECORD_HEADER_BYTES},
+    record::{OpenRecord, SealedRecord},
     ring::Ring,
 };
 use super::files::JOURNAL;
@@ -40,7 +38,7 @@ use crate::{
     time::Instant,
 };
 
-/// Bounds the copying in one turn of the event loop.
+/// Bounds the copying for one commit.
 const RECORD_BYTES_MAX: usize = 4 << 20;
 /// A checkpoint fsyncs about this much at a time, because commits wait behind it in the device.
 const STEP_BYTES: usize = 1 << 20;
@@ -116,9 +114,7 @@ pub(crate) struct Journal<K> {
     has_gap: bool,
     /// Set during the backoff after a full disk.
     retry_at: Option<Instant>,
-    buffer: RecordBuffer,
-    /// The checksum of the entries in the buffer.
-    entries_crc: u32,
+    record: OpenRecord,
 }
 
 impl<K: Ord + Copy> Journal<K> {
@@ -135,8 +131,7 @@ impl<K: Ord + Copy> Journal<K> {
             is_checkpoint_wanted: false,
             has_gap: false,
             retry_at: None,
-            buffer: RecordBuffer::default(),
-            entries_crc: 0,
+            record: OpenRecord::default(),
             config,
         }
     }
@@ -166,7 +161,7 @@ impl<K: Ord + Copy> Journal<K> {
 
     /// Returns whether the next record has room for an entry.
     pub(crate) fn fits(&self, directory: &str, batch_bytes: usize) -> bool {
-        let size = self.buffer.len().max(RECORD_HEADER_BYTES)
+        let size = self.record.len().max(RECORD_HEADER_BYTES)
             + format::entry_bytes(directory, batch_bytes);
         self.state == State::Idle
             && !self.has_gap
@@ -178,11 +173,7 @@ impl<K: Ord + Copy> Journal<K> {
     ///
     /// Returns the log's new [`Self::first_held`].
     pub(crate) fn add(&mut self, log: K, entry: &JournalEntry<'_>) -> Offset {
-        if self.buffer.len() == 0 {
-            (self.buffer.reserve(RECORD_HEADER_BYTES)).put_bytes(0, RECORD_HEADER_BYTES);
-        }
-        let bytes = format::entry_bytes(entry.directory, entry.size());
-        format::put_entry(self.buffer.reserve(bytes), entry, &mut self.entries_crc);
+        self.record.add(entry);
         let offsets = entry.offsets();
         let held = self.logs.entry(log).or_insert(offsets.start..offsets.start);
         held.end = offsets.end;
@@ -192,22 +183,26 @@ impl<K: Ord + Copy> Journal<K> {
 
     /// Writes the record, if it has entries.
     pub(crate) fn commit(&mut self, storage: &mut StorageQueue) {
-        if self.buffer.len() == 0 {
+        if self.record.len() == 0 {
             return;
         }
-        format::seal(
-            self.buffer.record(),
-            self.config.salt,
-            self.next_sequence,
-            take(&mut self.entries_crc),
-        );
+        let extent = self.ring.push(self.record.len());
+        let (salt, leaves_reserve) = (self.config.salt, extent.grows_file);
+        match self.record.seal(salt, self.next_sequence, extent.len) {
+            SealedRecord::Whole(body) => {
+                let data = WriteData {
+                    leaves_reserve,
+                    ..WriteData::from_body(body)
+                };
+                self.write(storage, Round::Commit, extent.at, data);
+            }
+            SealedRecord::Pieces(pieces) => {
+                let (file, at) = (self.file.expect("the file is open"), extent.at as u64);
+                let id = storage.submit_record(self.owner, file, at, leaves_reserve, pieces);
+                self.state = State::Writing(id, Round::Commit);
+            }
+        }
         self.next_sequence += 1;
-        let extent = self.ring.push(self.buffer.len());
-        let data = WriteData {
-            leaves_reserve: extent.grows_file,
-            ..WriteData::from_body(self.buffer.finish(extent.len))
-        };
-        self.write(storage, Round::Commit, extent.at, data);
     }
 
     /// Returns the lowest offset of a log that a replay would write; `None` if the log is not held.
@@ -227,7 +222,7 @@ impl<K: Ord + Copy> Journal<K> {
 
     pub(crate) fn release_all(&mut self) {
         self.is_checkpoint_wanted |= !self.logs.is_empty();
-        self.buffer.free_spare();
+        self.record.free_spare();
     }
 
     /// Returns the next logs whose segments a checkpoint needs fsynced. Begins a checkpoint if one is due.
@@ -327,7 +322,7 @@ impl<K: Ord + Copy> Journal<K> {
                 return Ok(match round {
                     Round::FirstHeader => None,
                     Round::Commit => Some(JournalEvent::Committed),
-                    Round::Retirement => Some(self.on_retired()),
+                    Round::Retirement => Some(self.on_retired(storage)),
                 });
             }
             State::Closed | State::Idle => unreachable!("no operation is in flight"),
@@ -353,12 +348,13 @@ impl<K: Ord + Copy> Journal<K> {
         None
     }
 
-    fn on_retired(&mut self) -> JournalEvent<K> {
+    fn on_retired(&mut self, storage: &mut StorageQueue) -> JournalEvent<K> {
         let checkpoint = self.checkpoint.take().expect("a checkpoint wrote it");
         self.ring.retire(checkpoint.next.1);
         if self.logs.is_empty() {
             self.has_gap = false;
-            self.buffer.free_spare();
+            self.record.free_spare();
+            storage.free_record_buffer();
         }
         JournalEvent::Retired(checkpoint.logs.into_keys().collect())
     }

@@ -1,3 +1,5 @@
+use bytes::BufMut;
+
 use super::{
     format::{BLOCK, RING_START, parse, seal},
     *,
@@ -17,7 +19,8 @@ fn record(salt: u64, sequence: u64, directory: &str, batches: &[u8]) -> Vec<u8> 
     record.put_u32(batches.len() as u32);
     record.put_slice(batches);
     let crc = crc32c::crc32c(&record[RECORD_HEADER_BYTES..]);
-    seal(&mut record, salt, sequence, crc);
+    let size = record.len();
+    seal(&mut record, size, salt, sequence, Some(crc));
     record.resize(record.len().next_multiple_of(BLOCK), 0);
     record
 }

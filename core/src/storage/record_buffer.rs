@@ -1,13 +1,16 @@
-//! The memory in which a record is assembled. It is aligned to a block, so that a driver can hand it to the device uncopied.
+//! The memory in which a journal record is assembled. It is aligned to a block, so that a driver can hand it to the device uncopied.
 
 use std::mem::take;
 
 use bytes::{Bytes, BytesMut};
 
-use super::format::BLOCK;
+/// The alignment that direct I/O needs on all common devices.
+const BLOCK: usize = 4096;
 
+/// Holds one record at a time.
 #[derive(Debug, Default)]
-pub(super) struct RecordBuffer {
+#[doc(hidden)]
+pub struct RecordBuffer {
     bytes: BytesMut,
     /// The padding before the record. It depends on an address, so it must not affect any output.
     start: usize,
@@ -16,16 +19,16 @@ pub(super) struct RecordBuffer {
 }
 
 impl RecordBuffer {
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.bytes.len() - self.start
     }
 
-    pub(super) fn record(&mut self) -> &mut [u8] {
+    pub(crate) fn record(&mut self) -> &mut [u8] {
         &mut self.bytes[self.start..]
     }
 
     /// Returns the buffer, for appending at most `more` bytes.
-    pub(super) fn reserve(&mut self, more: usize) -> &mut BytesMut {
+    pub(crate) fn reserve(&mut self, more: usize) -> &mut BytesMut {
         if self.len() == 0 {
             self.bytes = take(&mut self.spare).try_into_mut().unwrap_or_default();
             self.bytes.clear();
@@ -44,7 +47,7 @@ impl RecordBuffer {
     }
 
     /// Takes the record, with zeros up to `len`.
-    pub(super) fn finish(&mut self, len: usize) -> Bytes {
+    pub(crate) fn finish(&mut self, len: usize) -> Bytes {
         self.reserve(len - self.len());
         self.bytes.resize(self.start + len, 0);
         self.spare = take(&mut self.bytes).freeze();
@@ -52,7 +55,7 @@ impl RecordBuffer {
     }
 
     /// Shrinks the buffer first: once glibc has freed a large block, it takes such blocks from the heap, where they stay resident.
-    pub(super) fn free_spare(&mut self) {
+    pub fn free_spare(&mut self) {
         let mut spare = Vec::from(take(&mut self.spare).try_into_mut().unwrap_or_default());
         spare.clear();
         spare.shrink_to(1);
