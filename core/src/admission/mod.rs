@@ -259,13 +259,7 @@ impl Admission {
         let mut slow = Vec::new();
         for frame in frames {
             let id = frame.connection;
-            if id.is_dialled() || self.waiting.contains(&id) {
-                continue;
-            }
-            if frame.size <= SMALL_FRAME_BYTES {
-                // A large frame that has not ended looks like this while another thread reads it.
-                self.progress
-                    .extend(earlier.get(&id).map(|last| (id, *last)));
+            if frame.size <= SMALL_FRAME_BYTES || id.is_dialled() || self.waiting.contains(&id) {
                 continue;
             }
             let mut progress = match earlier.get(&id) {

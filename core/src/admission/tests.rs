@@ -155,17 +155,6 @@ fn a_sender_is_not_slow_while_the_driver_does_not_read_it() {
 }
 
 #[test]
-fn a_sweep_that_cannot_see_a_frame_forgives_nothing() {
-    let (mut admission, frames) = full();
-    assert!(!admission.may_read(&produce(9, MIB)));
-    for _ in 0..SLOW_SWEEPS {
-        assert_eq!(admission.sweep(&frames[..1]), []);
-        assert_eq!(admission.sweep(&[produce(0, 4)]), []);
-    }
-    assert_eq!(admission.sweep(&frames[..1]), [frames[0].connection]);
-}
-
-#[test]
 fn the_largest_response_of_a_source_goes_on() {
     let mut admission = admission();
     for (number, mib) in [(1, 100), (2, 3), (3, 6), (4, 4), (5, 50)] {

@@ -7,6 +7,7 @@ use seedlog_core::{
     protocol::Listener,
     recording::Call,
     remote::StoreRequest,
+    storage::RecordWrite,
     time::{Instant, Now},
 };
 
@@ -43,6 +44,12 @@ pub trait Machine {
 
     /// Takes the oldest queued output.
     fn poll_output(&mut self) -> Option<Output>;
+
+    /// Takes the write of a journal record out of the queued outputs, so that another thread can assemble it.
+    #[doc(hidden)]
+    fn take_record_write(&mut self) -> Option<RecordWrite> {
+        None
+    }
 
     /// Takes the oldest request to the object store. Its result arrives through [`update`](Self::update).
     fn poll_store_request(&mut self) -> Option<StoreRequest> {
@@ -96,6 +103,11 @@ impl Machine for seedlog_core::broker::Broker {
 
     fn poll_output(&mut self) -> Option<Output> {
         Self::poll_output(self)
+    }
+
+    #[inline]
+    fn take_record_write(&mut self) -> Option<RecordWrite> {
+        seedlog_core::broker::take_record_write(self)
     }
 
     fn poll_store_request(&mut self) -> Option<StoreRequest> {

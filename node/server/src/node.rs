@@ -148,6 +148,7 @@ pub(crate) fn run_bound<M: Machine + 'static>(
         version = env!("CARGO_PKG_VERSION"),
         incarnation = %identity.incarnation,
         log_dirs = ?config.log_dirs,
+        io_threads = config.network_threads.io_threads(),
         "starting"
     );
     ground.monitor = Monitor::logging();

@@ -1,4 +1,4 @@
-//! Validation of Produce requests and TLS on I/O threads, off the event loop.
+//! Connections on I/O threads, and their moves to and from the event loop.
 
 use std::fs;
 
@@ -13,7 +13,7 @@ use seedlog_test_support::{
 
 const REQUESTS: u32 = 200;
 
-/// Every third batch is small and stays on the event loop; the others compress to about 40 KB.
+/// Every third batch is small, and the core validates it; the others compress to about 40 KB.
 fn batch(number: u32) -> Vec<u8> {
     let words = if number.is_multiple_of(3) { 1 } else { 10_000 };
     let noise = (0..words).flat_map(|at: u32| crc32c::crc32c(&at.to_be_bytes()).to_be_bytes());
@@ -48,20 +48,35 @@ fn assert_stored(client: &mut Connection, numbers: impl Iterator<Item = u32>) {
     );
 }
 
-fn io_threads(broker: &Process) -> usize {
+/// Returns the `status` file of each I/O thread.
+fn io_threads(broker: &Process) -> Vec<String> {
     let threads = fs::read_dir(format!("/proc/{}/task", broker.pid())).unwrap();
-    let names = threads.filter_map(|it| fs::read_to_string(it.unwrap().path().join("comm")).ok());
-    names.filter(|name| name.trim() == "seedlog-io").count()
+    let files = threads.filter_map(|it| fs::read_to_string(it.unwrap().path().join("status")).ok());
+    files
+        .filter(|it| it.starts_with("Name:\tseedlog-io\n"))
+        .collect()
+}
+
+/// Returns the number of I/O threads that `num.network.threads` allows on this machine.
+fn allowed(threads: usize) -> usize {
+    threads.min(std::thread::available_parallelism().unwrap().get()) - 1
+}
+
+/// Runs a test without and with an I/O thread.
+fn off_and_on(settings: &str, test: impl Fn(&Process, usize)) {
+    for threads in [1, 2] {
+        let (dir, settings) = (
+            temp_dir(),
+            format!("num.network.threads={threads}\n{settings}"),
+        );
+        test(&Site::standalone(dir.path(), &settings).start(), threads);
+    }
 }
 
 #[test]
 fn pipelined_requests_keep_their_order_and_their_errors() {
-    let cores = std::thread::available_parallelism().unwrap().get();
-    for threads in [1, 2] {
-        let dir = temp_dir();
-        let broker =
-            Site::standalone(dir.path(), &format!("num.network.threads={threads}\n")).start();
-        let mut client = connect(&broker);
+    off_and_on("", |broker, threads| {
+        let mut client = connect(broker);
         let is_corrupt = |number: &u32| number % 7 == 5;
         for number in 0..REQUESTS {
             let mut batch = batch(number);
@@ -73,47 +88,130 @@ fn pipelined_requests_keep_their_order_and_their_errors() {
             assert_eq!(error, if is_corrupt(&number) { 2 } else { 0 });
         }
         assert_stored(&mut client, (0..REQUESTS).filter(|it| !is_corrupt(it)));
-        assert_eq!(io_threads(&broker), threads.min(cores) - 1);
-    }
+        assert_eq!(io_threads(broker).len(), allowed(threads));
+    });
 }
 
 #[test]
 fn requests_with_acks_0_outlive_their_connection() {
-    let dir = temp_dir();
-    let broker = Site::standalone(dir.path(), "").start();
-    let mut producer = connect(&broker);
-    let batches: Vec<_> = (0..REQUESTS).map(|number| [(0, batch(number))]).collect();
-    for batch in &batches {
-        producer.send_produce("t", 0, batch).unwrap();
-    }
-    drop(producer);
-    let mut client = connect(&broker);
-    eventually("all records", || {
-        (client.offset_at("t", 0, -1).ok()?.2 == i64::from(REQUESTS)).then_some(())
+    off_and_on("", |broker, _| {
+        let mut producer = connect(broker);
+        let batches: Vec<_> = (0..REQUESTS).map(|number| [(0, batch(number))]).collect();
+        for batch in &batches {
+            producer.send_produce("t", 0, batch).unwrap();
+        }
+        drop(producer);
+        let mut client = connect(broker);
+        eventually("all records", || {
+            (client.offset_at("t", 0, -1).ok()?.2 == i64::from(REQUESTS)).then_some(())
+        });
+        assert_stored(&mut client, 0..REQUESTS);
     });
-    assert_stored(&mut client, 0..REQUESTS);
+}
+
+#[test]
+fn producer_with_acks_0_goes_on_after_it_has_waited_for_its_writes() {
+    off_and_on("num.partitions=10\n", |broker, _| {
+        let mut producer = connect(broker);
+        // One request alone exceeds the backlog at which a producer waits.
+        let batches: Vec<_> = (0..10)
+            .map(|it| (it, plain_batch(it, &vec![1; 900_000])))
+            .collect();
+        producer.produce("t", 1, &batches).unwrap();
+        for _ in 0..10 {
+            producer.send_produce("t", 0, &batches).unwrap();
+        }
+        let produced = producer.produce("t", 1, &batches).unwrap();
+        assert!(
+            produced
+                .iter()
+                .all(|it| (it.error, it.base_offset) == (0, 11))
+        );
+    });
 }
 
 #[test]
 fn client_that_ends_its_side_at_once_gets_a_response_that_needs_no_fsync() {
-    let dir = temp_dir();
-    let broker = Site::standalone(dir.path(), "log.flush.interval.messages=1000000\n").start();
-    let mut client = connect(&broker);
-    client.produce("t", 1, &[(0, batch(0))]).unwrap();
-    client.send_produce("t", 1, &[(0, batch(1))]).unwrap();
-    client.finish_sending();
-    assert_eq!(
-        raw::produced(&client.receive().unwrap().1)[0].base_offset,
-        1
-    );
+    off_and_on("log.flush.interval.messages=1000000\n", |broker, _| {
+        for round in 0..20 {
+            let mut client = connect(broker);
+            client.produce("t", 1, &[(0, batch(1))]).unwrap();
+            client.send_produce("t", 1, &[(0, batch(2))]).unwrap();
+            client.finish_sending();
+            let produced = raw::produced(&client.receive().unwrap().1);
+            assert_eq!(produced[0].base_offset, 2 * round + 1);
+            assert!(client.receive().is_err());
+        }
+    });
 }
 
 #[test]
-fn small_requests_start_no_thread() {
+fn node_that_may_start_no_thread_serves_on_its_event_loop() {
     let dir = temp_dir();
-    let broker = Site::standalone(dir.path(), "").start();
-    let produced = connect(&broker).produce("t", -1, &[(0, batch(0))]).unwrap();
-    assert_eq!((produced[0].error, io_threads(&broker)), (0, 0));
+    let mut site = Site::standalone(dir.path(), "num.network.threads=2\n");
+    // No thread gets a stack of this size, except those that name a size of their own.
+    site.set_environment(&[("RUST_MIN_STACK", (1_u64 << 60).to_string().into())]);
+    let broker = site.start();
+    let mut client = connect(&broker);
+    for number in [1, 2] {
+        client.produce("t", -1, &[(0, batch(number))]).unwrap();
+    }
+    assert_stored(&mut client, [1, 2].into_iter());
+    assert_eq!(io_threads(&broker).len(), 0);
+    let has_warned = site.read_log().contains("cannot start the I/O threads");
+    assert_eq!(has_warned, allowed(2) > 0);
+}
+
+#[test]
+fn invalid_frame_closes_its_connection_and_no_other() {
+    off_and_on("", |broker, _| {
+        let mut clients = [(); 2].map(|()| connect(broker));
+        for client in &mut clients {
+            client.produce("t", -1, &[(0, batch(1))]).unwrap();
+        }
+        // Only a request with records may be this large. The broker may close before it has been sent.
+        let _ = clients[0].send(18, 0, &vec![0; 20 << 20]);
+        assert!(clients[0].receive().is_err());
+        assert_stored(&mut clients[1], [1, 1].into_iter());
+    });
+}
+
+#[test]
+fn small_requests_start_no_thread_and_wake_none_once_their_connection_is_quiet() {
+    let dir = temp_dir();
+    let broker = Site::standalone(dir.path(), "num.network.threads=2\n").start();
+    let mut client = connect(&broker);
+    let mut produce = |number| {
+        let produced = client.produce("t", -1, &[(0, batch(number))]).unwrap();
+        assert_eq!(produced[0].error, 0);
+    };
+    produce(0);
+    assert_eq!(io_threads(&broker).len(), 0);
+    let sleeps = || -> Vec<String> {
+        let status = io_threads(&broker).concat();
+        let lines = status.lines().filter(|it| it.starts_with("voluntary_ctxt"));
+        lines.map(str::to_owned).collect()
+    };
+    for _ in 0..2 {
+        let before = sleeps();
+        eventually("work for the thread", || {
+            produce(1);
+            (sleeps() != before || allowed(2) == 0).then_some(())
+        });
+        eventually("small requests without the thread", || {
+            let before = sleeps();
+            (0..20).for_each(|_| produce(0));
+            (sleeps() == before).then_some(())
+        });
+    }
+}
+
+fn plain_batch(partition: i32, value: &[u8]) -> Vec<u8> {
+    let mut builder = BatchBuilder::new(Compression::None);
+    let key = partition.to_be_bytes();
+    let record = NewRecord::new(1_700_000_000_000, Some(&key), Some(value));
+    builder.append(&record).unwrap();
+    builder.build().unwrap().to_vec()
 }
 
 /// Pipelines uncompressed batches of many sizes, and reads them back.
@@ -124,15 +222,7 @@ fn round_trip(client: &mut Connection, partition: i32) {
                 number;
                 [10, 20_000, 60_000, 70_000, 300_000, 900_000][usize::from(number % 6)]
             ];
-            let mut builder = BatchBuilder::new(Compression::None);
-            let record = NewRecord {
-                timestamp: 1_700_000_000_000,
-                key: Some(&partition.to_be_bytes()),
-                value: Some(&value),
-                headers: &[],
-            };
-            builder.append(&record).unwrap();
-            builder.build().unwrap().to_vec()
+            plain_batch(partition, &value)
         })
         .collect();
     let start = client.offset_at("t", partition, -1).unwrap().2;
@@ -160,25 +250,19 @@ fn round_trip(client: &mut Connection, partition: i32) {
 }
 
 #[test]
-fn several_busy_tls_connections_use_an_io_thread_and_a_single_one_does_not() {
-    let cores = std::thread::available_parallelism().unwrap().get();
+fn busy_plaintext_and_tls_connections_share_the_threads() {
     let (dir, certificates, [plain, tls]) = (temp_dir(), Certificates::generate(), free_ports());
     let settings = format!(
-        "listeners=PLAINTEXT://{plain},SSL://{tls}\nnum.network.threads=2\nnum.partitions=4\n{}",
+        "listeners=PLAINTEXT://{plain},SSL://{tls}\nnum.network.threads=3\nnum.partitions=4\n{}",
         certificates.key_store("node")
     );
     let broker = Site::with(dir.path(), plain, &settings).start();
-    connect(&broker);
-    let mut clients =
-        [(); 4].map(|()| Connection::over_tls(certificates.connect(tls).unwrap()).unwrap());
-    round_trip(&mut clients[0], 0);
-    assert_eq!(io_threads(&broker), 0);
-    eventually("an I/O thread", || {
-        std::thread::scope(|scope| {
-            for (client, partition) in clients.iter_mut().zip(0..) {
-                scope.spawn(move || round_trip(client, partition));
-            }
-        });
-        (io_threads(&broker) == cores.min(2) - 1).then_some(())
+    let over_tls = || Connection::over_tls(certificates.connect(tls).unwrap()).unwrap();
+    let mut clients = [connect(&broker), connect(&broker), over_tls(), over_tls()];
+    std::thread::scope(|scope| {
+        for (client, partition) in clients.iter_mut().zip(0..) {
+            scope.spawn(move || round_trip(client, partition));
+        }
     });
+    assert_eq!(io_threads(&broker).len(), allowed(3));
 }

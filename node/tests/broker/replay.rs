@@ -22,7 +22,7 @@ use seedlog_core::{
     time::{Instant, Now},
 };
 use seedlog_test_support::{
-    broker::{Process, Site, free_ports},
+    broker::{EAGER_HANDOFF, Process, Site, free_ports},
     features::eventually,
     paths::{self, temp_dir},
     raw::Connection,
@@ -113,7 +113,7 @@ async fn three_nodes_with_tls_transactions_compaction_and_a_kill_replay_twice() 
     let settings = format!(
         "listener.security.protocol.map=PLAINTEXT:SSL,INSIDE:SSL,CONTROLLER:SSL\nssl.client.auth=required\n{}{}\
          seedlog.record.dir={}\nlog.cleaner.backoff.ms=50\ngroup.initial.rebalance.delay.ms=0\n\
-         offsets.topic.num.partitions=3\ntransaction.state.log.num.partitions=3\n",
+         offsets.topic.num.partitions=3\ntransaction.state.log.num.partitions=3\n{EAGER_HANDOFF}",
         files.key_store("node"),
         files.trust_store("ca"),
         records.display()

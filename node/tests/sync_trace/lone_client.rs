@@ -55,7 +55,9 @@ fn classify(call: &strace::Call) -> Option<Call> {
 /// Produces records one at a time and returns the calls after the warm-up, in order of completion.
 fn produce_traced(policy: FlushPolicy, records: usize) -> Vec<Call> {
     let dir = temp_dir();
-    let site = Site::standalone(dir.path(), policy.setting());
+    // A node that has I/O threads must not use them for this client.
+    let settings = format!("{}num.network.threads=3", policy.setting());
+    let site = Site::standalone(dir.path(), &settings);
     let output = dir.path().join("trace");
     let broker = strace::start(&site, FILTER, &output);
     let mut client = Connection::to(broker.address());

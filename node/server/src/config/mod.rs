@@ -21,7 +21,11 @@ use seedlog_core::{
     protocol::FrameLimits,
 };
 
-use crate::{remote::ObjectStore, shard::Limits, tls::NodeSecurity};
+use crate::{
+    remote::ObjectStore,
+    shard::{Limits, ThreadSettings},
+    tls::NodeSecurity,
+};
 
 mod address;
 mod environment;
@@ -80,7 +84,7 @@ pub struct NodeConfig {
     /// Messages about the settings, for the operator.
     pub notes: Vec<String>,
     pub(crate) security: NodeSecurity,
-    pub(crate) network_threads: usize,
+    pub(crate) network_threads: ThreadSettings,
     pub(crate) store: Option<ObjectStore>,
     registry: Option<crate::registry::Security>,
     rack: Option<String>,
@@ -425,10 +429,15 @@ fn listener_indexes(
     found.map(|(at, _)| at).collect()
 }
 
-fn network_threads(settings: &StaticConfig) -> usize {
+fn network_threads(settings: &StaticConfig) -> ThreadSettings {
     let none = OverrideMap::new();
-    let threads = Layers::new(settings, &none, &none).broker_number("num.network.threads");
-    threads.and_then(|it| it.try_into().ok()).unwrap_or(1)
+    let layers = Layers::new(settings, &none, &none);
+    let number = |name| layers.broker_number(name)?.try_into().ok();
+    let threads = "num.network.threads";
+    ThreadSettings {
+        threads: settings.text(threads).and_then(|_| number(threads)),
+        handoff_bytes_min: number("seedlog.network.handoff.min.bytes").unwrap_or(usize::MAX),
+    }
 }
 
 fn limits(settings: &StaticConfig) -> Limits {

@@ -1,20 +1,28 @@
 //! Writes the journal's records past the page cache: nothing reads them, and an fsync always follows.
 //!
 //! Such a write blocks. A worker therefore runs it together with the fsync, and the core's own fsync then completes at once, so a
-//! commit still takes one hand-off.
+//! commit still takes one hand-off. The same job copies large batches into the record.
 
 use std::{
     io::{self, IoSlice},
-    sync::Arc,
+    sync::{Arc, Mutex},
 };
 
 use bytes::Bytes;
 use seedlog_core::{
     logdir::files::JOURNAL,
-    storage::{Completion, FaultKind, FileId, FilePath, OpId, OpResult, StorageFault, WriteData},
+    storage::{
+        Completion, FaultKind, FileId, FilePath, OpId, OpResult, RecordBuffer, RecordWrite,
+        StorageFault, StorageOp, WriteData,
+    },
 };
 
-use super::{Done, Files, OpenFile, fault::fault, pending::write_all, workers::Job};
+use super::{
+    Done, Files, OpenFile,
+    fault::fault,
+    pending::write_all,
+    workers::{Job, locked},
+};
 use crate::sys;
 
 /// What direct I/O needs of an address, on all common devices.
@@ -26,19 +34,31 @@ pub(crate) struct Commit {
     id: OpId,
     file: FileId,
     target: Arc<OpenFile>,
-    at: u64,
-    record: Bytes,
+    record: Record,
+}
+
+#[derive(Debug)]
+enum Record {
+    Whole { at: u64, bytes: Bytes },
+    Pieces(RecordWrite),
 }
 
 impl Commit {
     /// Drops the record before the core hears of it, so that its memory can be reused.
-    pub(super) fn perform(self) -> Done {
+    pub(super) fn perform(self, buffer: &Mutex<RecordBuffer>) -> Done {
+        let (at, record) = match self.record {
+            Record::Whole { at, bytes } => (at, bytes),
+            Record::Pieces(write) => {
+                let (at, data) = write.assemble(&mut locked(buffer));
+                (at, data.body)
+            }
+        };
         // A full disk fails a write harmlessly, but no failure of an fsync may pass for that.
         let fatal = |error| StorageFault {
             kind: FaultKind::Io,
             ..fault(&error)
         };
-        let result = (self.write().map_err(|error| fault(&error)))
+        let result = (write(&self.target, at, &record).map_err(|error| fault(&error)))
             .and_then(|()| self.target.sync_data().map_err(fatal))
             .map(|()| OpResult::Done);
         Done::Storage(
@@ -49,13 +69,13 @@ impl Commit {
             Some(self.file),
         )
     }
+}
 
-    fn write(&self) -> io::Result<()> {
-        if sys::write_direct(&self.target, self.at, &self.record)? {
-            return Ok(());
-        }
-        write_all(&self.target, self.at, &mut [IoSlice::new(&self.record)]).1
+fn write(target: &OpenFile, at: u64, record: &[u8]) -> io::Result<()> {
+    if sys::write_direct(target, at, record)? {
+        return Ok(());
     }
+    write_all(target, at, &mut [IoSlice::new(record)]).1
 }
 
 impl Files {
@@ -70,24 +90,52 @@ impl Files {
                 .is_some_and(|it| !it.order.has_reads())
     }
 
-    pub(super) fn commit(
+    /// Returns `None` if the write completes later.
+    pub(super) fn write_record(
         &mut self,
         id: OpId,
         file: FileId,
         at: u64,
-        record: Bytes,
-    ) -> io::Result<()> {
-        let target = self.table.handle(file)?;
+        data: WriteData,
+    ) -> Option<io::Result<OpResult>> {
+        if self.hot.commits_inline(file, data.len()) {
+            self.waiting.push_write(id, file, at, data);
+            return None;
+        }
+        let bytes = data.body;
+        match self.table.handle_for_write(file) {
+            Ok(target) => self.commit(id, file, target, Record::Whole { at, bytes }),
+            Err(error) => return Some(Err(error)),
+        }
+        None
+    }
+
+    /// Leaves the copying of a record to the worker that writes it. Returns the ordinary operation in any unusual case.
+    pub(crate) fn submit_record(&mut self, write: RecordWrite) -> Option<StorageOp> {
+        let (id, file, size) = (write.id, write.file, write.size());
+        let table = &self.table;
+        let fits = !write.leaves_reserve
+            || (self.reserve).admits(size, table.dirs(), || table.log_dir(file));
+        if fits
+            && !self.hot.commits_inline(file, size)
+            && self.table.entry(file).is_some_and(|it| it.order.is_idle())
+            && let Ok(target) = self.table.handle_for_write(file)
+        {
+            self.hot.on_write(file, size);
+            self.commit(id, file, target, Record::Pieces(write));
+            return None;
+        }
+        Some(write.into_op(&mut self.workers.record_buffer()))
+    }
+
+    fn commit(&mut self, id: OpId, file: FileId, target: Arc<OpenFile>, record: Record) {
         let entry = self.table.entry(file).expect("it has a handle");
-        entry.written();
         entry.order.begin_commit();
         self.workers.submit([Job::Commit(Commit {
             id,
             file,
             target,
-            at,
             record,
         })]);
-        Ok(())
     }
 }

@@ -1,9 +1,9 @@
 //! Performs the core's file operations on a real file system.
 //!
 //! Non-blocking operations complete in the same event loop turn: open, buffered write, cached read, truncate, rename and list.
-//! Workers run fsyncs, journal commits, uncached reads and directory removals. Operations on a file keep their order: a change waits
-//! for a worker's read of the same bytes. An fsync is unordered: it covers the writes completed before its submission, and delays
-//! no later write.
+//! Workers run fsyncs, journal commits, uncached reads and directory removals, and a busy node's I/O threads take the large
+//! writes and cached reads. Operations on a file keep their order: a change waits for another thread's read of the same bytes. An
+//! fsync is unordered: it covers the writes completed before its submission, and delays no later write.
 //!
 //! The event loop itself blocks on fsyncs, saving two wake-ups each, when that delays no other client: during startup, and while a
 //! single active connection fsyncs one file repeatedly. All fsyncs due at the end of a turn run in parallel.
@@ -17,6 +17,7 @@ use seedlog_core::storage::{
 };
 use tokio::sync::mpsc::UnboundedSender;
 
+mod copying;
 mod creator;
 mod descriptors;
 mod directories;
@@ -37,13 +38,13 @@ mod syncing;
 mod table;
 mod tracked_paths;
 mod workers;
-mod writer;
 
 #[doc(hidden)]
 pub use fault::fault;
 pub use lock::LogDirError;
 pub(crate) use lock::{access_remedy, ignores_case};
 pub(crate) use {
+    copying::CopyThreads,
     creator::Ticket,
     descriptors::{OpenFile, descriptors_share},
     range::OpenRange,
@@ -70,8 +71,10 @@ pub struct Files {
     workers: Workers,
     /// `None` if its thread could not start; the event loop then creates files itself.
     creator: Option<creator::Creator>,
-    writer: writer::Writer,
+    copying: copying::Copying,
     pending: PendingWrites,
+    /// The size of the writes that wait for another thread's operation on their file.
+    waiting_write_bytes: usize,
     reserve: Reserve,
     above: UnsyncedAncestors,
     is_serving: bool,
@@ -124,9 +127,10 @@ impl Files {
             table: Table::new(dirs.to_vec(), open_max),
             tracked_paths: TrackedPaths::default(),
             workers,
-            writer: writer::Writer::new(done.clone()),
+            copying: copying::Copying::new(done.clone(), open_max),
             creator: creator::Creator::start(done).ok(),
             pending: PendingWrites::default(),
+            waiting_write_bytes: 0,
             reserve: Reserve::default(),
             above,
             is_serving: false,
@@ -139,9 +143,10 @@ impl Files {
         })
     }
 
-    /// Frees unused read buffers.
-    pub(crate) fn shrink(&mut self) {
+    /// Frees unused buffers.
+    pub(crate) fn shrink(&self) {
         self.buffers.shrink();
+        self.workers.record_buffer().free_spare();
     }
 
     /// Closes files that were not used for a minute. To be called every second.
@@ -192,6 +197,7 @@ impl Files {
         if let Some(entry) = file_of(&op.op).and_then(|file| self.table.entry(file))
             && entry.order.holds_back(&op.op)
         {
+            self.waiting_write_bytes += written(&op.op);
             entry.order.wait(op);
             return;
         }
@@ -199,86 +205,92 @@ impl Files {
     }
 
     fn start(&mut self, op: StorageOp, completed: &mut Vec<Completion>) {
-        let StorageOp { id, op } = op;
-        if op.file().is_some_and(|file| self.waiting.writes_to(file)) {
+        if op
+            .op
+            .file()
+            .is_some_and(|file| self.waiting.writes_to(file))
+        {
             self.write_waiting(completed);
         }
-        if let FileOp::Write { file, data, .. } = &op
-            && !self.is_background(*file)
-        {
-            self.hot.on_write(*file, data.len());
+        let (mut fits, mut is_record) = (true, false);
+        if let FileOp::Write { file, at, data } = &op.op {
+            if !self.is_background(*file) {
+                self.hot.on_write(*file, data.len());
+            }
+            fits = !data.leaves_reserve || self.has_room(*file, data);
+            is_record = self.is_journal_record(*file, *at, data);
+            let is_small = data.len() <= WAITING_BYTES_MAX;
+            if fits && !is_record && (is_small || self.copying.has_threads()) {
+                return self.add_pending(op, completed);
+            }
         }
-        match op {
-            FileOp::Write { file, ref data, .. }
-                if data.leaves_reserve && !self.has_room(file, data) =>
-            {
-                // Earlier writes to the file must complete first.
-                self.write_pending(completed);
-                self.finish_writes(file, completed);
-                let result = Err(fault(&Errno::NOSPC.into()));
-                completed.push(Completion { id, result });
-            }
-            FileOp::Write { file, at, data } if self.is_journal_record(file, at, &data) => {
-                self.write_pending(completed);
-                if self.hot.commits_inline(file, data.len()) {
-                    self.waiting.push_write(id, file, at, data);
-                } else if let Err(error) = self.commit(id, file, at, data.body) {
-                    let result = Err(fault(&error));
-                    completed.push(Completion { id, result });
-                }
-            }
-            FileOp::Write { file, at, data }
-                if data.len() <= WAITING_BYTES_MAX || self.writer.is_wanted() =>
-            {
-                if !self.pending.continues(file, at, &data) {
-                    self.write_pending(completed);
-                }
-                self.pending.push(id, file, at, data);
-            }
-            op => {
-                self.write_pending(completed);
-                if let Some(file) = file_of(&op) {
-                    self.finish_writes(file, completed);
-                }
-                if let Some(result) = self.perform(id, op) {
-                    let result = result.map_err(|error| fault(&error));
-                    completed.push(Completion { id, result });
-                }
-            }
+        self.write_pending(completed);
+        let Some(StorageOp { id, op }) = self.unless_behind_writes(op) else {
+            return;
+        };
+        let result = match op {
+            FileOp::Write { .. } if !fits => Some(Err(Errno::NOSPC.into())),
+            FileOp::Write { file, at, data } if is_record => self.write_record(id, file, at, data),
+            op => self.perform(id, op),
+        };
+        if let Some(result) = result {
+            let result = result.map_err(|error| fault(&error));
+            completed.push(Completion { id, result });
         }
     }
 
+    /// Adds a write to the pending ones, which end first if it does not continue them.
+    fn add_pending(&mut self, mut op: StorageOp, completed: &mut Vec<Completion>) {
+        if let FileOp::Write { file, at, data } = &op.op
+            && !self.pending.continues(*file, *at, data)
+        {
+            if self.copying.has_threads() && !self.is_job_full() {
+                self.stage_pending();
+            } else {
+                self.write_pending(completed);
+                let Some(free) = self.unless_behind_writes(op) else {
+                    return;
+                };
+                op = free;
+            }
+        }
+        let FileOp::Write { file, at, data } = op.op else {
+            unreachable!("the operation is a write");
+        };
+        self.pending.push(op.id, file, at, data);
+    }
+
+    /// Makes an operation wait if an I/O thread has just been given the earlier writes to its file.
+    #[inline]
+    fn unless_behind_writes(&mut self, op: StorageOp) -> Option<StorageOp> {
+        if self.is_copying()
+            && let Some(entry) = file_of(&op.op).and_then(|file| self.table.entry(file))
+            && entry.order.has_writes()
+        {
+            self.waiting_write_bytes += written(&op.op);
+            entry.order.wait_first(op);
+            return None;
+        }
+        Some(op)
+    }
+
+    /// Performs the pending writes, or gives them to an I/O thread.
     pub(crate) fn write_pending(&mut self, completed: &mut Vec<Completion>) {
-        self.offload_pending(completed);
-        self.with_pending(|pending, file| pending.perform(file, completed));
+        if self.copying.has_threads() {
+            self.stage_pending();
+            self.write_staged(completed);
+        } else if let Some(file) = self.pending.file() {
+            let handle = self.table.handle_for_write(file);
+            self.pending.perform(handle, completed);
+        }
     }
 
     /// Performs the pending writes, but holds their completions until [`write_pending`](Self::write_pending).
     pub(crate) fn write_early(&mut self) {
-        if self
-            .pending
-            .file()
-            .is_some_and(|file| !self.writer.has(file))
-        {
-            self.with_pending(PendingWrites::perform_early);
+        if let Some(file) = self.pending.file().filter(|_| !self.copying.has_threads()) {
+            let handle = self.table.handle_for_write(file);
+            self.pending.perform_early(handle);
         }
-    }
-
-    fn with_pending(&mut self, act: impl FnOnce(&mut PendingWrites, io::Result<&OpenFile>)) {
-        let Some(file) = self.pending.file() else {
-            return;
-        };
-        let handle = self.table.handle(file);
-        if let Some(entry) = self.table.entry(file) {
-            entry.written();
-        }
-        let handle = handle
-            .as_deref()
-            .map_err(|error| match error.raw_os_error() {
-                Some(code) => io::Error::from_raw_os_error(code),
-                None => error.kind().into(),
-            });
-        act(&mut self.pending, handle);
     }
 
     /// Appends a worker's completion, then runs the operations that waited for it.
@@ -299,12 +311,17 @@ impl Files {
                 entry.order.end_read();
             }
         }
+        self.start_waiting(file, completed);
+        self.write_pending(completed);
+    }
+
+    fn start_waiting(&mut self, file: FileId, completed: &mut Vec<Completion>) {
         while let Some(entry) = self.table.entry(file)
             && let Some(op) = entry.order.take_free()
         {
+            self.waiting_write_bytes -= written(&op.op);
             self.start(op, completed);
         }
-        self.write_pending(completed);
     }
 
     /// Returns `None` if the operation completes later.
@@ -352,10 +369,7 @@ impl Files {
     }
 
     fn write(&mut self, file: FileId, at: u64, data: &WriteData) -> io::Result<()> {
-        let handle = self.table.handle(file)?;
-        if let Some(entry) = self.table.entry(file) {
-            entry.written();
-        }
+        let handle = self.table.handle_for_write(file)?;
         if self.is_journal_record(file, at, data)
             && self.workers.write_direct(&handle, at, &data.body)?
         {
@@ -374,6 +388,14 @@ impl Files {
             entry.truncations.truncate(len);
         }
         handle.set_len(len)
+    }
+}
+
+/// Returns the size of a write, or 0.
+pub(crate) fn written(op: &FileOp) -> usize {
+    match op {
+        FileOp::Write { data, .. } => data.len(),
+        _ => 0,
     }
 }
 

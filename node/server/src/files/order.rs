@@ -1,19 +1,22 @@
-//! Orders the operations on one file while workers use it.
+//! Orders the operations on one file while other threads use it.
 //!
 //! Reads run concurrently with each other and with writes past their end, so an append never waits for a cold read. An operation
-//! that could change the bytes being read waits, and so do all later ones. Everything waits for a [commit](super::journal).
+//! that could change the bytes being read waits, and so do all later ones. Everything waits for a [commit](super::journal), and for
+//! the writes that an [I/O thread](super::copying) has.
 
 use std::collections::VecDeque;
 
 use seedlog_core::storage::{FileOp, StorageOp};
 
-/// The reads in flight on a file, and the operations that they block.
+/// The operations in flight on a file, and those that they block.
 #[derive(Debug, Default)]
 pub(super) struct Order {
     reads: usize,
     /// The highest end position of the reads in flight.
     reads_end: u64,
     is_committing: bool,
+    /// The writes in flight. They belong to one job, which performs them in order.
+    writes: usize,
     waiting: VecDeque<StorageOp>,
 }
 
@@ -24,6 +27,28 @@ impl Order {
 
     pub(super) fn wait(&mut self, op: StorageOp) {
         self.waiting.push_back(op);
+    }
+
+    /// Puts back an operation that was about to start.
+    pub(super) fn wait_first(&mut self, op: StorageOp) {
+        self.waiting.push_front(op);
+    }
+
+    pub(super) const fn has_writes(&self) -> bool {
+        self.writes > 0
+    }
+
+    pub(super) const fn begin_write(&mut self) {
+        self.writes += 1;
+    }
+
+    pub(super) const fn end_write(&mut self) {
+        self.writes -= 1;
+    }
+
+    /// Returns whether no operation is in flight or waits.
+    pub(super) fn is_idle(&self) -> bool {
+        self.reads == 0 && self.writes == 0 && !self.is_committing && self.waiting.is_empty()
     }
 
     pub(super) fn begin_read(&mut self, end: u64) {
@@ -37,7 +62,7 @@ impl Order {
 
     pub(super) const fn begin_commit(&mut self) {
         assert!(
-            self.reads == 0 && !self.is_committing,
+            self.reads == 0 && self.writes == 0 && !self.is_committing,
             "a commit runs alone"
         );
         self.is_committing = true;
@@ -66,7 +91,7 @@ impl Order {
 
     const fn conflicts(&self, op: &FileOp) -> bool {
         match op {
-            _ if self.is_committing => true,
+            _ if self.is_committing || self.writes > 0 => true,
             FileOp::Read { .. } => false,
             FileOp::Write { at, .. } => *at < self.reads_end,
             _ => self.reads > 0,

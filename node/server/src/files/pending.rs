@@ -5,6 +5,7 @@
 use std::{
     fs::File,
     io::{self, IoSlice},
+    sync::Arc,
 };
 
 use rustix::io::Errno;
@@ -56,7 +57,7 @@ impl PendingWrites {
     }
 
     /// Writes now but holds the completions, so that later writes complete together with these.
-    pub(super) fn perform_early(&mut self, file: io::Result<&OpenFile>) {
+    pub(super) fn perform_early(&mut self, file: io::Result<Arc<OpenFile>>) {
         let mut ended = std::mem::take(&mut self.ended);
         self.write(file, &mut ended);
         self.ended = ended;
@@ -64,7 +65,11 @@ impl PendingWrites {
     }
 
     /// Writes and appends the completions. After an error, the writes that were fully written still succeed.
-    pub(super) fn perform(&mut self, file: io::Result<&OpenFile>, completed: &mut Vec<Completion>) {
+    pub(super) fn perform(
+        &mut self,
+        file: io::Result<Arc<OpenFile>>,
+        completed: &mut Vec<Completion>,
+    ) {
         completed.append(&mut self.ended);
         self.write(file, completed);
         self.file = None;
@@ -72,14 +77,14 @@ impl PendingWrites {
         self.early = 0;
     }
 
-    fn write(&mut self, file: io::Result<&OpenFile>, completed: &mut Vec<Completion>) {
+    fn write(&mut self, file: io::Result<Arc<OpenFile>>, completed: &mut Vec<Completion>) {
         let at = self.at.saturating_add(to_u64(self.early));
         let (written, result) = match (file, &self.writes[..]) {
             (Err(error), _) => (0, Err(error)),
-            (Ok(file), [(_, only)]) => write_all(file, at, &mut slices(only)),
+            (Ok(file), [(_, only)]) => write_all(&file, at, &mut slices(only)),
             (Ok(file), writes) => {
                 let mut all = Vec::from_iter(writes.iter().flat_map(|(_, data)| slices(data)));
-                write_all(file, at, &mut all)
+                write_all(&file, at, &mut all)
             }
         };
         let failed = result.err().map(|error| fault(&error));

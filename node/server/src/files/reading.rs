@@ -1,11 +1,11 @@
-//! Reads files: on the event loop from the page cache, and otherwise on a worker.
+//! Reads files: on the event loop or an I/O thread from the page cache, and otherwise on a worker.
 
 use std::{fs::File, io, ops::Range, os::unix::fs::MetadataExt, time::Duration};
 
 use bytes::Bytes;
 use seedlog_core::storage::{FileId, FileRange, OpId, OpResult};
 
-use super::{Files, workers::Job};
+use super::{Files, copying::Read, workers::Job};
 use crate::sys::fill_cached;
 
 /// The event loop's read budget for the current turn.
@@ -20,6 +20,10 @@ pub(super) struct TurnReads {
 }
 
 impl TurnReads {
+    pub(super) fn on_cached(&mut self, file: FileId, at: u64, len: usize) {
+        self.cached.push((file, at..at + len as u64));
+    }
+
     pub(super) fn covers(&self, range: &FileRange) -> bool {
         let end = range.at.saturating_add(range.len.into());
         let mut reads = self.cached.iter();
@@ -63,7 +67,7 @@ impl Files {
         Ok(OpResult::Data(Bytes::copy_from_slice(&stamp.to_be_bytes())))
     }
 
-    /// Returns `None` if the read was submitted to a worker.
+    /// Returns `None` if the read was submitted to another thread.
     pub(super) fn read(
         &mut self,
         id: OpId,
@@ -93,11 +97,13 @@ impl Files {
         let held = usize::try_from(held).unwrap_or(usize::MAX);
         let is_shorter = held < len;
         len = len.min(held);
-        if reads_here && len <= INLINE_READ_BYTES_MAX && (is_shorter || !is_small) {
+        let is_for_thread = !is_small && len <= INLINE_READ_BYTES_MAX && self.copying.takes(len);
+        if reads_here && !is_for_thread && len <= INLINE_READ_BYTES_MAX && (is_shorter || !is_small)
+        {
             match self.read_cached(&source, at, len) {
                 Ok(None) => {}
                 Ok(Some(bytes)) if len > SMALL_READ_BYTES_MAX => {
-                    self.reads.cached.push((file, at..at + len as u64));
+                    self.reads.on_cached(file, at, len);
                     return Some(Ok(OpResult::Data(bytes)));
                 }
                 known => return known.transpose().map(|bytes| bytes.map(OpResult::Data)),
@@ -107,13 +113,18 @@ impl Files {
             let bytes = u64::try_from(len).unwrap_or(u64::MAX);
             entry.order.begin_read(at.saturating_add(bytes));
         }
-        self.workers.submit([Job::Read {
+        let read = Read {
             id,
             file,
             source,
             at,
             len,
-        }]);
+        };
+        if is_for_thread {
+            self.read_on_thread(read);
+        } else {
+            self.workers.submit([Job::Read(read)]);
+        }
         None
     }
 

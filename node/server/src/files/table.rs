@@ -184,6 +184,17 @@ impl Table {
         Ok(handle)
     }
 
+    /// As [`Self::handle`], and marks the file as written.
+    pub(super) fn handle_for_write(&mut self, id: FileId) -> io::Result<Arc<OpenFile>> {
+        let entry = self.entries.get_mut(&id).ok_or(io::ErrorKind::NotFound)?;
+        entry.written();
+        entry.used = true;
+        match &entry.handle {
+            Some(handle) => Ok(Arc::clone(handle)),
+            None => self.handle(id),
+        }
+    }
+
     /// Opens no descriptor, and pins none once too many are in use: an fsync may name more files than can be open at once.
     pub(super) fn begin_sync(&mut self, id: FileId) -> io::Result<Access> {
         let may_hold = self.open.load(Ordering::Relaxed) <= self.open_max;

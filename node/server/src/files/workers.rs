@@ -17,11 +17,12 @@ use bytes::Bytes;
 use prometheus_client::metrics::histogram::Histogram;
 use seedlog_core::{
     ids::ConnectionId,
-    storage::{Completion, FileId, OpId, OpResult, StorageFault},
+    storage::{Completion, FileId, OpId, OpResult, RecordBuffer, StorageFault},
 };
 use tokio::sync::mpsc::UnboundedSender;
 
 use super::{
+    copying::{Copied, Read},
     descriptors::OpenFile,
     fault::fault,
     journal::Commit,
@@ -40,13 +41,7 @@ pub(crate) enum Job {
     Commit(Commit),
     /// Write the dirty pages of the log directories in one pass, ahead of this many queued fsyncs.
     WriteBack(usize),
-    Read {
-        id: OpId,
-        file: FileId,
-        source: Arc<OpenFile>,
-        at: u64,
-        len: usize,
-    },
+    Read(Read),
     /// Bring bytes that a connection is about to send into the page cache.
     Warm {
         connection: ConnectionId,
@@ -72,7 +67,7 @@ impl Job {
         match self {
             Self::SyncFile(..) | Self::SyncPath(..) | Self::Commit(_) => Kind::Sync,
             Self::WriteBack(_) => Kind::WriteBack,
-            Self::Read { .. } | Self::Warm { .. } => Kind::Read,
+            Self::Read(_) | Self::Warm { .. } => Kind::Read,
             Self::RemoveDir { .. } | Self::CloseUnlinked(_) => Kind::Removal,
         }
     }
@@ -85,8 +80,8 @@ pub(crate) enum Done {
     Storage(Completion, Option<FileId>),
     /// The creator thread has finished an entry.
     Created,
-    /// The writer thread has results.
-    Written,
+    /// An I/O thread has finished a job.
+    Copied(Copied),
     /// Bytes are in the page cache, or cannot be read.
     Warmed(ConnectionId, Result<(), StorageFault>),
 }
@@ -108,6 +103,8 @@ struct Shared {
     direct_time: Mutex<Duration>,
     /// The lowest sequence number of the operations for which an fsync has ended lately, or `u64::MAX`.
     progressed: AtomicU64,
+    /// The memory for journal records, of which one is in flight at a time.
+    record_buffer: Mutex<RecordBuffer>,
     done: UnboundedSender<Done>,
 }
 
@@ -122,6 +119,7 @@ impl Workers {
                 fsyncs: OnceLock::new(),
                 direct_time: Mutex::default(),
                 progressed: AtomicU64::new(u64::MAX),
+                record_buffer: Mutex::default(),
                 done,
             }),
         }
@@ -139,6 +137,10 @@ impl Workers {
             *locked(&self.shared.direct_time) += start.elapsed();
         }
         result
+    }
+
+    pub(super) fn record_buffer(&self) -> MutexGuard<'_, RecordBuffer> {
+        locked(&self.shared.record_buffer)
     }
 
     /// Fsyncs one file on this thread.
@@ -296,7 +298,7 @@ impl Shared {
         let done = match job {
             Job::SyncFile(set, file) => self.end_fsync(&set, self.time_fsync(|| file.sync_data())),
             Job::SyncPath(set, tracked) => self.end_fsync(&set, self.time_fsync(|| tracked.sync())),
-            Job::Commit(commit) => Some(self.time_fsync(|| commit.perform())),
+            Job::Commit(commit) => Some(self.time_fsync(|| commit.perform(&self.record_buffer))),
             Job::WriteBack(fsyncs) => {
                 for dir in &self.log_dirs {
                     sys::write_back(
@@ -308,13 +310,13 @@ impl Shared {
                 }
                 None
             }
-            Job::Read {
+            Job::Read(Read {
                 id,
                 file,
                 source,
                 at,
                 len,
-            } => {
+            }) => {
                 let result = read_at_most(&source, at, len).map(OpResult::Data);
                 let result = result.map_err(|error| fault(&error));
                 Some(Done::Storage(Completion { id, result }, Some(file)))

@@ -16,6 +16,7 @@ use seedlog_core::{
     protocol::Listener,
     recording::{Call, Digest, Entry},
     remote::StoreRequest,
+    storage::RecordWrite,
     time::{Instant, Now},
 };
 
@@ -65,7 +66,7 @@ impl RecordedBroker {
         machine
     }
 
-    /// Every change of the broker goes through here.
+    /// Every change of a recorded broker goes through here.
     fn call(&mut self, call: Call) {
         self.recorder
             .take_if(|recorder| !recorder.append(|buffer| call.encode(buffer)));
@@ -115,7 +116,10 @@ pub fn apply(broker: &mut Broker, call: Call) {
 
 impl Machine for RecordedBroker {
     fn handle(&mut self, now: Now, input: Input) {
-        self.call(Call::Input(now, input));
+        match self.recorder {
+            Some(_) => self.call(Call::Input(now, input)),
+            None => self.broker.handle(now, input),
+        }
     }
 
     fn handle_prevalidated(
@@ -143,6 +147,12 @@ impl Machine for RecordedBroker {
         self.outputs
             .pop_front()
             .or_else(|| self.broker.poll_output())
+    }
+
+    /// While a recording runs, its digest has taken every output already.
+    #[inline]
+    fn take_record_write(&mut self) -> Option<RecordWrite> {
+        self.broker.take_record_write()
     }
 
     fn poll_store_request(&mut self) -> Option<StoreRequest> {

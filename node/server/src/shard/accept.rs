@@ -9,11 +9,11 @@ use tokio::net::{TcpListener, TcpStream};
 use super::{
     Shard,
     addresses::Addresses,
-    connection::{Connection, Origin},
+    connection::Connection,
     listener_limits::{ListenerLimits, Permit},
     logins::Login,
     security::handshake,
-    tls_offload::Transport,
+    socket::{Origin, Socket},
 };
 use crate::{machine::Machine, tls::Tls};
 
@@ -131,17 +131,17 @@ fn serve<M: Machine + 'static>(
     tls: Option<(Box<Tls>, String)>,
 ) {
     let (tls, principal) = tls.unzip();
-    let (mut read, write) = stream.into_split();
     let id = shard.borrow_mut().turn(|shard| {
         let id = ConnectionId(shard.next_connection);
         shard.next_connection += 1;
         let now = shard.now.instant;
-        let mut connection = Connection::new(write, peer, now);
         let login = Login::new(now, tls.is_some());
-        connection.transport = Transport::new(tls);
-        if shard.limits.listeners_of_nodes.contains(&listener) {
-            connection.origin = Origin::NodeListener;
-        }
+        let origin = match shard.limits.listeners_of_nodes.contains(&listener) {
+            true => Origin::NodeListener,
+            false => Origin::ClientListener,
+        };
+        let socket = Socket::new(stream, tls, shard.memory.open_account(id));
+        let mut connection = Connection::new(socket, peer, origin, now);
         connection.login = shard.security.uses_sasl(listener).then_some(login);
         shard.connections.insert(id, connection);
         shard.feed(Input::Connected {
@@ -156,7 +156,7 @@ fn serve<M: Machine + 'static>(
     });
     let shard = Rc::clone(shard);
     tokio::task::spawn_local(async move {
-        poll_fn(|context| shard.borrow_mut().poll_connection(id, &mut read, context)).await;
+        poll_fn(|context| shard.borrow_mut().poll_connection(id, context)).await;
         drop(permit);
     });
 }

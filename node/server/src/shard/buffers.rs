@@ -3,7 +3,10 @@
 //! One 64 KiB buffer serves all connections with small frames. It stays in the CPU cache, which measured better than fewer, larger
 //! reads. A larger frame gets a buffer of its own size.
 
-use std::io;
+use std::{
+    io,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
 
 use bytes::{Bytes, BytesMut};
 
@@ -11,21 +14,27 @@ use super::mapped::{MappedFrame, Mappings};
 
 pub(crate) const READ_BYTES: usize = seedlog_core::admission::SMALL_FRAME_BYTES;
 
-/// Free buffers. One that still shares memory with a live frame is skipped until the frame is dropped.
-#[derive(Debug, Default)]
+/// Free buffers, which its clones share. One that still shares memory with a live frame is skipped until the frame is dropped.
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Buffers {
+    spare: Arc<Mutex<Spare>>,
+    mappings: Mappings,
+}
+
+#[derive(Debug, Default)]
+struct Spare {
     ordinary: Vec<BytesMut>,
     large: Vec<BytesMut>,
-    mappings: Mappings,
 }
 
 impl Buffers {
     /// Lends an empty buffer with room for at least `bytes`.
-    pub(crate) fn take(&mut self, bytes: usize) -> BytesMut {
+    pub(crate) fn take(&self, bytes: usize) -> BytesMut {
+        let mut spare = self.lock();
         let spare = if bytes <= READ_BYTES {
-            &mut self.ordinary
+            &mut spare.ordinary
         } else {
-            &mut self.large
+            &mut spare.large
         };
         let bytes = bytes.max(READ_BYTES);
         // From the end: the buffer used last is the one most likely in the cache.
@@ -44,7 +53,7 @@ impl Buffers {
 
     /// Returns `len` bytes if `fill` has overwritten them all. A reused mapping needs no zeroing first.
     pub(crate) fn filled(
-        &mut self,
+        &self,
         len: usize,
         fill: impl FnOnce(&mut [u8]) -> io::Result<bool>,
     ) -> io::Result<Option<Bytes>> {
@@ -60,19 +69,23 @@ impl Buffers {
     }
 
     /// Returns a buffer to the pool, discarding its content.
-    pub(crate) fn give(&mut self, mut buffer: BytesMut, bytes: usize) {
+    pub(crate) fn give(&self, mut buffer: BytesMut, bytes: usize) {
         buffer.clear();
         if bytes <= READ_BYTES {
-            keep(&mut self.ordinary, buffer, ORDINARY_POOLED_MAX);
+            keep(&mut self.lock().ordinary, buffer, ORDINARY_POOLED_MAX);
         } else if bytes <= LARGE_BYTES_MAX {
-            keep(&mut self.large, buffer, LARGE_POOLED_MAX);
+            keep(&mut self.lock().large, buffer, LARGE_POOLED_MAX);
         }
     }
 
     /// Frees the large buffers. Called periodically.
-    pub(crate) fn shrink(&mut self) {
-        self.large.clear();
+    pub(crate) fn shrink(&self) {
+        self.lock().large.clear();
         self.mappings.clear();
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Spare> {
+        self.spare.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -99,7 +112,7 @@ mod tests {
 
     #[test]
     fn a_returned_buffer_is_lent_again() {
-        let mut buffers = Buffers::default();
+        let buffers = Buffers::default();
         let mut buffer = buffers.take(READ_BYTES);
         buffer.extend_from_slice(b"frame");
         let address = buffer.as_ptr();
@@ -110,7 +123,7 @@ mod tests {
 
     #[test]
     fn a_buffer_whose_frame_is_held_is_passed_over() {
-        let mut buffers = Buffers::default();
+        let buffers = Buffers::default();
         let mut buffer = buffers.take(READ_BYTES);
         buffer.extend_from_slice(b"frame");
         let held = buffer.split_to(5).freeze();
@@ -122,13 +135,13 @@ mod tests {
 
     #[test]
     fn spare_memory_is_bounded() {
-        let mut buffers = Buffers::default();
+        let buffers = Buffers::default();
         for _ in 0..100 {
             buffers.give(BytesMut::with_capacity(READ_BYTES), READ_BYTES);
             buffers.give(BytesMut::with_capacity(1 << 20), 1 << 20);
             buffers.give(BytesMut::with_capacity(1 << 24), 1 << 24);
         }
-        assert_eq!(buffers.ordinary.len(), ORDINARY_POOLED_MAX);
-        assert_eq!(buffers.large.len(), LARGE_POOLED_MAX);
+        assert_eq!(buffers.lock().ordinary.len(), ORDINARY_POOLED_MAX);
+        assert_eq!(buffers.lock().large.len(), LARGE_POOLED_MAX);
     }
 }

@@ -6,7 +6,7 @@ use seedlog_core::{
     storage::{FileId, StorageFault},
 };
 
-use super::{Shard, tls_offload::Transport};
+use super::{Shard, connection::Place};
 use crate::machine::Machine;
 
 impl<M: Machine> Shard<M> {
@@ -23,13 +23,8 @@ impl<M: Machine> Shard<M> {
 
     /// Closes a connection whose peer has disconnected or misbehaved.
     pub(super) fn drop_connection(&mut self, id: ConnectionId) {
-        // Requests with acks=0 outlive their connection.
-        let (connection, frames) = (id, self.validation.remove(id));
         if self.remove(id) {
-            for bytes in frames {
-                self.feed(Input::Frame { connection, bytes });
-            }
-            self.feed(Input::Closed { connection });
+            self.feed(Input::Closed { connection: id });
         }
     }
 
@@ -43,17 +38,16 @@ impl<M: Machine> Shard<M> {
         let Some(mut connection) = self.connections.remove(&id) else {
             return false;
         };
-        self.validation.remove(id);
-        self.admission.on_resized(id, connection.memory, 0);
-        self.admission.on_frame_ended(id);
         if !connection.is_dialled() {
             self.release_address(connection.peer());
         }
-        if let Transport::Tls(tls) = &mut connection.transport {
-            tls.close((*connection.write).as_ref());
-        }
-        // The task then exits, and closes the socket by dropping the read half.
+        // The task then exits.
         connection.wake();
+        match connection.place {
+            Place::Loop(socket) => socket.close(),
+            // The end of its commands makes the thread close the socket.
+            Place::Thread(_) => self.threads.on_left(),
+        }
         !connection.closing
     }
 }

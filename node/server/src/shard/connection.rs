@@ -1,74 +1,64 @@
-//! Reads and writes one connection, with fairness and backpressure.
+//! The event loop's state of a connection, and the turns of one whose socket it has, with fairness and backpressure.
 
 use std::{
-    future::Future,
     io,
     net::SocketAddr,
-    pin::pin,
-    sync::Arc,
     task::{Context, Poll, Waker},
 };
 
 use bytes::Bytes;
 use seedlog_core::{
-    admission::{PartialFrame, Sender},
-    broker::Input,
+    broker::{CompressedProduce, Input},
     ids::ConnectionId,
-    protocol::{FrameLimits, FrameStage},
+    protocol::{ApiKey, FrameStage},
     storage::Frame,
     time::Instant,
-};
-use tokio::{
-    io::AsyncReadExt,
-    net::{
-        TcpStream,
-        tcp::{OwnedReadHalf, OwnedWriteHalf},
-    },
 };
 
 use super::{
     READ_BYTES, Shard,
-    inbound::{Expected, Inbound, Next},
+    handoff::OnThread,
+    inbound::Next,
     logins::Login,
-    outbound::{Flushed, Outbound},
+    outbound::Flushed,
+    socket::{Origin, Received, SHARE_BYTES, Socket, Trust},
     tasks::wake_after_io,
-    tls_offload::Transport,
 };
 use crate::machine::Machine;
 
-/// The shard's state of a connection. Its task owns the socket's read half.
+/// The most frames fed per turn.
+const FRAMES_MAX: usize = 64;
+
 pub(super) struct Connection {
-    pub(super) write: Arc<OwnedWriteHalf>,
+    pub(super) place: Place,
     peer: SocketAddr,
-    pub(super) transport: Transport,
+    pub(super) origin: Origin,
     /// Set on a SASL listener until the machine has authenticated the peer.
     pub(super) login: Option<Login>,
-    pub(super) inbound: Inbound,
-    pub(super) outbound: Outbound,
     /// The machine's budget for it is used up.
     pub(super) paused: bool,
+    /// It is not read for now because of [writes on other threads](super::write_backlog).
+    pub(super) awaits_writes: bool,
     /// The machine closed it; queued responses are still sent.
     pub(super) closing: bool,
     /// The machine has sent a response, so the peer speaks the Kafka protocol.
     established: bool,
+    pub(super) has_produced: bool,
+    /// A large read or response has made it a candidate for an I/O thread.
+    pub(super) is_busy: bool,
     /// It is in the shard's list of connections to flush.
     dirty: bool,
     /// Its task yielded with work left, and must reschedule itself.
-    pub(super) again: bool,
-    /// Its share of the request memory.
-    pub(super) memory: usize,
+    again: bool,
     waker: Option<Waker>,
     /// The time of the last read or write.
     pub(super) active: Instant,
-    pub(super) origin: Origin,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Origin {
-    ClientListener,
-    NodeListener,
-    /// With the size of the largest response.
-    Dialled(usize),
+/// Who has a connection's socket.
+pub(super) enum Place {
+    Loop(Socket),
+    Thread(OnThread),
 }
 
 /// The next action of a connection's task.
@@ -80,37 +70,28 @@ enum Step {
 }
 
 impl Connection {
-    pub(super) fn new(write: OwnedWriteHalf, peer: SocketAddr, now: Instant) -> Self {
-        Self {
-            write: Arc::new(write),
-            peer,
-            transport: Transport::Plain,
-            login: None,
-            inbound: Inbound::default(),
-            outbound: Outbound::default(),
-            paused: false,
-            closing: false,
-            established: false,
-            dirty: false,
-            again: false,
-            memory: 0,
-            waker: None,
-            active: now,
-            origin: Origin::ClientListener,
-        }
-    }
-
-    /// Creates an outbound connection. The peer is trusted because the machine chose its address.
-    pub(super) fn dialled(
-        write: OwnedWriteHalf,
+    pub(super) const fn new(
+        socket: Socket,
         peer: SocketAddr,
+        origin: Origin,
         now: Instant,
-        response_bytes_max: usize,
     ) -> Self {
         Self {
-            established: true,
-            origin: Origin::Dialled(response_bytes_max),
-            ..Self::new(write, peer, now)
+            place: Place::Loop(socket),
+            peer,
+            origin,
+            login: None,
+            paused: false,
+            awaits_writes: false,
+            closing: false,
+            // The machine chose the address of a dialled peer.
+            established: matches!(origin, Origin::Dialled(_)),
+            has_produced: false,
+            is_busy: false,
+            dirty: false,
+            again: false,
+            waker: None,
+            active: now,
         }
     }
 
@@ -122,43 +103,47 @@ impl Connection {
         self.peer
     }
 
+    pub(super) const fn trust(&self) -> Trust {
+        let stage = match (&self.login, self.established) {
+            (Some(_), _) => FrameStage::Unauthenticated,
+            (None, false) => FrameStage::First,
+            (None, true) => FrameStage::Established,
+        };
+        let origin = self.origin;
+        Trust { origin, stage }
+    }
+
+    /// Returns the socket unless an I/O thread has it.
+    pub(super) const fn socket(&mut self) -> Option<&mut Socket> {
+        match &mut self.place {
+            Place::Loop(socket) => Some(socket),
+            Place::Thread(_) => None,
+        }
+    }
+
+    pub(super) const fn has_unsent(&self) -> bool {
+        match &self.place {
+            Place::Loop(socket) => !socket.outbound.is_empty(),
+            Place::Thread(thread) => thread.has_unsent(),
+        }
+    }
+
     pub(super) fn wake(&mut self) {
         if let Some(waker) = self.waker.take() {
             waker.wake();
         }
     }
 
-    /// Returns whether to read more requests. A peer that does not read its responses is muted.
-    fn may_read(&self) -> bool {
-        !self.paused && !self.closing && self.outbound.bytes() < UNSENT_BYTES_MAX
+    /// Returns whether the node has stopped reading for a reason of its own.
+    pub(super) const fn is_held_back(&self) -> bool {
+        self.paused || self.awaits_writes
     }
 
-    const fn expected<'a>(&self, limits: &'a FrameLimits) -> Expected<'a> {
-        match self.origin {
-            Origin::Dialled(bytes_max) => Expected::Responses { bytes_max },
-            _ if self.login.is_some() => Expected::Requests(limits, FrameStage::Unauthenticated),
-            _ if self.established => Expected::Requests(limits, FrameStage::Established),
-            _ => Expected::Requests(limits, FrameStage::First),
-        }
-    }
-
-    /// Describes the frame that is arriving.
-    pub(super) fn partial_frame(&self, id: ConnectionId) -> PartialFrame {
-        let sender = match self.origin {
-            _ if self.login.is_some() => Sender::Unauthenticated,
-            Origin::ClientListener => Sender::Client,
-            Origin::NodeListener | Origin::Dialled(_) => Sender::Node,
-        };
-        self.inbound.partial_frame(id, sender)
-    }
-
-    pub(super) fn socket(&self) -> &TcpStream {
-        (*self.write).as_ref()
-    }
-
-    /// Returns whether sending is blocked only by a full socket buffer.
-    pub(super) const fn waits_for_socket(&self) -> bool {
-        !self.transport.is_lent() && !self.outbound.is_empty() && !self.outbound.is_warming()
+    /// Returns whether the event loop may read more requests.
+    const fn may_read(&self) -> bool {
+        matches!(&self.place, Place::Loop(socket) if !socket.is_backed_up())
+            && !self.is_held_back()
+            && !self.closing
     }
 }
 
@@ -167,13 +152,14 @@ impl<M: Machine> Shard<M> {
     pub(super) fn poll_connection(
         &mut self,
         id: ConnectionId,
-        read: &mut OwnedReadHalf,
         context: &mut Context<'_>,
     ) -> Poll<()> {
         self.current = Some(id);
-        let step = self.turn(|shard| shard.step(id, read, context));
+        let step = self.turn(|shard| shard.step(id, context));
         self.current = None;
-        self.start_transfer();
+        if self.threads.is_enabled() {
+            self.hand_off_if_busy(id);
+        }
         let Some(connection) = self.connections.get_mut(&id) else {
             return Poll::Ready(());
         };
@@ -182,10 +168,8 @@ impl<M: Machine> Shard<M> {
             none => *none = Some(context.waker().clone()),
         }
         let mut again = std::mem::take(&mut connection.again);
-        if connection.waits_for_socket() {
-            // The socket may have become writable since the flush. The next turn writes, or detects the disconnect.
-            again |= connection.socket().poll_write_ready(context).is_ready();
-        }
+        // The socket may have become writable since the flush. The next turn writes, or detects the disconnect.
+        again |= (connection.socket()).is_some_and(|socket| socket.poll_writable(context));
         again |= step == Step::Again && connection.may_read();
         if again {
             wake_after_io(context);
@@ -194,48 +178,31 @@ impl<M: Machine> Shard<M> {
     }
 
     /// Flushes responses, then reads and feeds frames up to the turn's budget.
-    fn step(
-        &mut self,
-        id: ConnectionId,
-        read: &mut OwnedReadHalf,
-        context: &mut Context<'_>,
-    ) -> Step {
-        let waits = self.connections.get(&id);
-        if waits.is_some_and(Connection::waits_for_socket) {
-            self.flush(id);
+    fn step(&mut self, id: ConnectionId, context: &mut Context<'_>) -> Step {
+        if let Some(socket) = self.connections.get_mut(&id).and_then(Connection::socket) {
+            socket.on_polled();
+            if socket.waits_to_send() {
+                self.flush(id);
+            }
         }
-        let mut frames = 0;
-        let mut received = 0;
-        loop {
-            let Some(connection) = self.connections.get_mut(&id) else {
-                return Step::Wait;
-            };
+        let (mut frames, mut received) = (0, 0);
+        while let Some(connection) = self.connections.get_mut(&id) {
             if !connection.may_read() {
                 return Step::Again;
-            }
-            if self.validation.is_full(id) {
-                return Step::Wait;
             }
             connection
                 .login
                 .take_if(|_| self.machine.is_authenticated(id));
-            let expected = connection.expected(&self.limits.frames);
-            let total = match connection.inbound.next(&expected) {
+            let trust = connection.trust();
+            let socket = connection.socket().expect("the loop may read it");
+            let total = match socket.next_frame(trust, &self.limits.frames) {
                 Next::Frame(bytes) => {
-                    frames += 1;
+                    socket.end_frame(&bytes, trust, &self.buffers);
                     if let Some(login) = &mut connection.login {
                         login.on_request(self.now.instant);
                     }
-                    let may_produce = connection.login.is_none() && !id.is_dialled();
-                    if connection.inbound.memory() > READ_BYTES {
-                        // The next read, which would release the buffer, may be a long time away.
-                        connection.inbound.shrink(&mut self.buffers, false);
-                        self.account(id);
-                    }
-                    self.admission.on_frame_ended(id);
-                    if let Some(bytes) = self.validation.admit(id, bytes, may_produce) {
-                        self.feed_frame(id, bytes);
-                    }
+                    self.feed_own_frame(id, bytes);
+                    frames += 1;
                     if frames == FRAMES_MAX || self.is_long() {
                         return Step::Again;
                     }
@@ -243,13 +210,10 @@ impl<M: Machine> Shard<M> {
                 }
                 Next::Invalid(error) => {
                     if let Some(more) = self.peer_logs.rejections.admit(self.now.instant) {
-                        tracing::warn!(
-                            peer = %connection.peer, more,
-                            "closed connection: {error}"
-                        );
+                        tracing::warn!(peer = %connection.peer, more, "closed connection: {error}");
                     }
                     self.drop_connection(id);
-                    return Step::Wait;
+                    break;
                 }
                 Next::More { total } => total,
             };
@@ -259,19 +223,35 @@ impl<M: Machine> Shard<M> {
             if received > 0 && (is_enough || received >= SHARE_BYTES) {
                 return Step::Again;
             }
-            match self.receive(id, total, read, context) {
-                Poll::Pending if self.read_before_fsync(id, total) => {}
-                Poll::Pending => return Step::Wait,
-                Poll::Ready(Received::All) => received = 0,
-                Poll::Ready(Received::Some(count)) => received += count,
+            if total > READ_BYTES {
+                let requests = self.machine.pending_produce_bytes();
+                (self.memory).set_held_bytes(requests, self.files.write_backlog());
+            }
+            match socket.poll_receive(total, trust, &self.buffers, context) {
+                Poll::Pending => {
+                    if !self.read_before_fsync(id, total) {
+                        break;
+                    }
+                }
+                Poll::Ready(Ok(Received { bytes, is_drained })) if bytes > 0 => {
+                    received = if is_drained { 0 } else { received + bytes };
+                    connection.active = self.now.instant;
+                    connection.is_busy |= self.threads.is_large(bytes);
+                    self.note_activity(id);
+                }
+                Poll::Ready(end) => {
+                    self.end_input(id, end.err());
+                    break;
+                }
             }
         }
+        Step::Wait
     }
 
     /// A large frame needs no others to share a group commit. Its writes complete at once, which frees its buffer for the next read.
-    fn feed_frame(&mut self, connection: ConnectionId, bytes: Bytes) {
+    fn feed_own_frame(&mut self, id: ConnectionId, bytes: Bytes) {
         let is_large = bytes.len() >= READ_BYTES;
-        self.feed(Input::Frame { connection, bytes });
+        self.feed_frame(id, bytes, None);
         if is_large {
             self.files.write_pending(&mut self.completed);
             self.feed_completions();
@@ -279,102 +259,58 @@ impl<M: Machine> Shard<M> {
         }
     }
 
-    fn receive(
+    /// Feeds a frame, with its batches if an I/O thread has checked them.
+    pub(super) fn feed_frame(
         &mut self,
-        id: ConnectionId,
-        total: usize,
-        read: &mut OwnedReadHalf,
-        context: &mut Context<'_>,
-    ) -> Poll<Received> {
-        let Some(connection) = self
-            .connections
-            .get_mut(&id)
-            .filter(|it| !it.transport.is_lent())
-        else {
-            return Poll::Pending;
-        };
-        // An unauthenticated peer never keeps a whole read buffer.
-        let is_unauthenticated = connection.login.is_some();
-        // Check readiness first, so that an idle connection needs no buffer.
-        let has_input = connection
-            .transport
-            .tls()
-            .is_some_and(|tls| tls.has_input());
-        if !has_input && read.as_ref().poll_read_ready(context).is_pending() {
-            let scarce = self.admission.is_scarce();
-            connection
-                .inbound
-                .shrink(&mut self.buffers, scarce || is_unauthenticated);
-            self.account(id);
-            return Poll::Pending;
+        connection: ConnectionId,
+        bytes: Bytes,
+        checked: Option<CompressedProduce>,
+    ) {
+        let is_produce =
+            !connection.is_dialled() && bytes.starts_with(&ApiKey::Produce.key().to_be_bytes());
+        let input = Input::Frame { connection, bytes };
+        self.record(&input);
+        match checked {
+            Some(request) => (self.machine).handle_prevalidated(self.now, connection, request),
+            None => self.machine.handle(self.now, input),
         }
-        if !self.has_memory(id, total) {
-            return Poll::Pending;
+        self.process_outputs();
+        if is_produce && self.threads.is_enabled() {
+            self.on_produce_fed(connection);
         }
+    }
+
+    /// Handles the end of the peer's stream, or the error that ended it.
+    pub(super) fn end_input(&mut self, id: ConnectionId, error: Option<io::Error>) {
+        if let Some(error) = error {
+            let peer = self.connections[&id].peer;
+            self.log_tls_failure(None, &peer.to_string(), &error);
+            tracing::debug!(%error, connection = id.0, "connection failed");
+        } else if self.close_after_writes(id) {
+            return;
+        } else {
+            // A peer that half-closes after its request still gets a response that is ready.
+            self.flush(id);
+        }
+        self.drop_connection(id);
+    }
+
+    /// Makes a connection stop or resume reading, after [`Connection::is_held_back`] may have changed.
+    pub(super) fn update_reading(&mut self, id: ConnectionId) {
         let Some(connection) = self.connections.get_mut(&id) else {
-            return Poll::Pending;
+            return;
         };
-        let trusted = id.is_dialled() && total <= TRUSTED_RESPONSE_BYTES
-            || connection.established && self.admission.may_preallocate(total);
-        let mut room = connection
-            .inbound
-            .make_room(&mut self.buffers, total, trusted);
-        if !connection.transport.is_plain() {
-            room = room.min(SHARE_BYTES);
-            if !is_unauthenticated && self.plan_read(id, room) {
-                self.account(id);
-                return Poll::Pending;
-            }
-        }
-        let connection = self.connections.get_mut(&id).expect("it was just found");
-        let tls = connection.transport.tls();
-        let polled = connection.inbound.fill(room, |mut target| match tls {
-            Some(tls) => tls.poll_read(read.as_ref(), context, &mut target),
-            None => pin!(read.read_buf(target)).poll(context),
-        });
-        if polled.is_pending() {
-            connection
-                .inbound
-                .shrink(&mut self.buffers, is_unauthenticated);
-        }
-        self.account(id);
-        match self.on_received(id, std::task::ready!(polled)) {
-            None => Poll::Pending,
-            // A short read has emptied the socket, and the event loop knows it.
-            Some(count) if count < room => Poll::Ready(Received::All),
-            Some(count) => Poll::Ready(Received::Some(count)),
+        let is_held_back = connection.is_held_back();
+        match &mut connection.place {
+            Place::Thread(thread) => thread.set_held_back(is_held_back),
+            Place::Loop(_) if is_held_back => {}
+            // A running task may have checked already, and cannot be woken.
+            Place::Loop(_) if self.current == Some(id) => connection.again = true,
+            Place::Loop(_) => connection.wake(),
         }
     }
 
-    /// Returns the size of a read, unless the stream has ended.
-    pub(super) fn on_received(
-        &mut self,
-        id: ConnectionId,
-        result: io::Result<usize>,
-    ) -> Option<usize> {
-        match result {
-            // EOF is read again after the last frame has been fed.
-            Ok(0) if self.validation.has_frames(id) => {}
-            Ok(0) => {
-                // A peer that half-closes after its request still gets a response that is ready.
-                self.flush_inline(id);
-                self.drop_connection(id);
-            }
-            Ok(count) => {
-                self.on_read(id, count);
-                return Some(count);
-            }
-            Err(error) => {
-                let peer = self.connections.get(&id)?.peer;
-                self.log_tls_failure(None, &peer.to_string(), &error);
-                tracing::debug!(%error, connection = id.0, "connection failed");
-                self.drop_connection(id);
-            }
-        }
-        None
-    }
-
-    /// Queues a frame, to be sent at the end of the turn.
+    /// Queues a frame, to be sent at the end of the turn or by the connection's I/O thread.
     pub(super) fn on_send(&mut self, id: ConnectionId, frame: Frame) {
         if let Some(recorder) = &mut self.monitor.recorder {
             recorder.on_send(self.clock.instant(), id, &frame);
@@ -383,9 +319,27 @@ impl<M: Machine> Shard<M> {
             return;
         };
         connection.established = true;
-        match connection.outbound.push(frame, &mut self.files) {
-            Ok(()) => self.mark_dirty(id),
-            Err((file, fault)) => self.on_unreadable(id, file, fault),
+        let queued = match &mut connection.place {
+            Place::Thread(thread) => {
+                thread.on_frame(frame.len(), &self.threads, self.now.instant);
+                thread.send(frame, &mut self.files)
+            }
+            Place::Loop(socket) => {
+                let queued = socket.outbound.push(frame, &mut self.files);
+                if self.threads.is_large(socket.outbound.bytes()) {
+                    connection.is_busy = true;
+                    if self.current != Some(id) {
+                        connection.wake();
+                    }
+                }
+                if !std::mem::replace(&mut connection.dirty, true) {
+                    self.dirty.push(id);
+                }
+                queued
+            }
+        };
+        if let Err((file, fault)) = queued {
+            self.on_unreadable(id, file, fault);
         }
     }
 
@@ -397,7 +351,10 @@ impl<M: Machine> Shard<M> {
         if let Some(connection) = self.connections.get_mut(&id) {
             connection.closing = true;
             connection.active = self.now.instant;
-            self.mark_dirty(id);
+            match &connection.place {
+                Place::Loop(_) => self.mark_dirty(id),
+                Place::Thread(thread) => thread.recall(),
+            }
         }
     }
 
@@ -418,44 +375,36 @@ impl<M: Machine> Shard<M> {
         }
     }
 
-    fn flush(&mut self, id: ConnectionId) {
-        if !self.offload_flush(id) {
-            self.flush_inline(id);
-        }
-    }
-
-    fn flush_inline(&mut self, id: ConnectionId) {
-        let Some(connection) = self
-            .connections
-            .get_mut(&id)
-            .filter(|it| !it.transport.is_lent())
-        else {
+    pub(super) fn flush(&mut self, id: ConnectionId) {
+        let Some(connection) = self.connections.get_mut(&id) else {
             return;
         };
-        let before = connection.outbound.bytes();
         let was_held_up = !connection.may_read();
-        let flushed = connection
-            .outbound
-            .flush((*connection.write).as_ref(), connection.transport.tls());
-        let sent = before - connection.outbound.bytes();
+        let Some(socket) = connection.socket() else {
+            return;
+        };
+        let before = socket.outbound.bytes();
+        let flushed = socket.flush();
+        let has_sent = socket.outbound.bytes() < before;
         if was_held_up && connection.may_read() && self.current != Some(id) {
             connection.wake();
         }
-        self.on_traffic(id, sent);
+        if has_sent {
+            connection.active = self.now.instant;
+            self.note_activity(id);
+        }
         self.on_flushed(id, flushed);
     }
 
     pub(super) fn on_flushed(&mut self, id: ConnectionId, flushed: Flushed) {
-        let is_closing = self.connections[&id].closing;
+        let connection = self.connections.get_mut(&id).expect("it was flushed");
         match flushed {
-            Flushed::All if is_closing => self.remove_connection(id),
+            Flushed::All if connection.closing => self.remove_connection(id),
             Flushed::All => self.feed(Input::Sent { connection: id }),
             // The task must poll for write readiness itself.
             Flushed::Blocked => self.wake(id),
             Flushed::Share => {
-                if let Some(connection) = self.connections.get_mut(&id) {
-                    connection.again = true;
-                }
+                connection.again = true;
                 self.wake(id);
             }
             Flushed::Cold { source, at, len } => self.files.warm(id, source, at, len),
@@ -470,23 +419,3 @@ impl<M: Machine> Shard<M> {
         }
     }
 }
-
-#[derive(Clone, Copy, Debug)]
-enum Received {
-    /// The socket is drained.
-    All,
-    /// The buffer is full.
-    Some(usize),
-}
-
-/// Reading stops at this many unsent bytes.
-const UNSENT_BYTES_MAX: usize = 64 * 1024;
-
-/// A larger response gets its buffer as it arrives: its length may be the first bytes of another protocol.
-const TRUSTED_RESPONSE_BYTES: usize = 128 << 20;
-
-/// The most frames fed per turn.
-const FRAMES_MAX: usize = 64;
-
-/// The most bytes of a large frame read per turn.
-const SHARE_BYTES: usize = 1024 * 1024;

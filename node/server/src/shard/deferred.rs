@@ -6,12 +6,19 @@
 use std::{
     collections::{HashMap, VecDeque},
     hash::{BuildHasher, Hash},
+    time::Duration,
 };
 
 use rustc_hash::FxHashMap;
-use seedlog_core::storage::{FileId, FileOp, FilePath, StorageOp};
+use seedlog_core::{
+    storage::{FileId, FileOp, FilePath, StorageOp},
+    time::Instant,
+};
 
-use crate::files::{Files, Ticket};
+use crate::{
+    Clock,
+    files::{Files, Ticket, written},
+};
 
 /// With more write data queued outside the memory budget, the loop works it off before it reads a socket. Nothing else slows an
 /// `acks=0` producer.
@@ -19,6 +26,35 @@ const BYTES_MAX: usize = 32 << 20;
 
 /// The capacity that an empty queue keeps.
 const IDLE_CAPACITY: usize = 64;
+
+/// Writes are deferred once a turn is this long.
+const WRITES_SHARE: Duration = Duration::from_millis(10);
+
+/// Reading the clock costs a tenth of a small write, so this many share one reading.
+const WRITES_PER_CHECK: u32 = 4;
+
+/// The time that the writes of one turn have taken.
+#[derive(Debug, Default)]
+pub(super) struct WriteTime {
+    writes: u32,
+    is_used_up: bool,
+}
+
+impl WriteTime {
+    /// Counts a write, and returns whether to look at the clock.
+    pub(super) const fn is_check_due(&mut self) -> bool {
+        self.writes = self.writes.wrapping_add(1);
+        self.writes.is_multiple_of(WRITES_PER_CHECK)
+    }
+
+    /// Counts a write, and returns whether it must wait for a later turn.
+    pub(super) fn is_used_up(&mut self, clock: Clock, turn_start: Instant) -> bool {
+        if !self.is_used_up && self.is_check_due() {
+            self.is_used_up = clock.instant().since(turn_start) >= WRITES_SHARE;
+        }
+        self.is_used_up
+    }
+}
 
 #[derive(Debug, Default)]
 pub(super) struct DeferredOps {
@@ -155,13 +191,6 @@ fn used(op: &FileOp) -> impl Iterator<Item = FileId> {
         _ => &[],
     };
     targets.iter().map(|target| target.file).chain(op.file())
-}
-
-fn written(op: &FileOp) -> usize {
-    match op {
-        FileOp::Write { data, .. } => data.len(),
-        _ => 0,
-    }
 }
 
 fn unlinked(op: &FileOp) -> impl Iterator<Item = String> {

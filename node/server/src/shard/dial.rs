@@ -23,7 +23,11 @@ use tokio::{
     task::{AbortHandle, spawn_local},
 };
 
-use super::{Shard, connection::Connection, tls_offload::Transport};
+use super::{
+    Shard,
+    connection::Connection,
+    socket::{Origin, Socket},
+};
 use crate::{
     client::LinkFiles,
     machine::Machine,
@@ -64,24 +68,21 @@ async fn connect<M: Machine + 'static>(shard: Rc<RefCell<Shard<M>>>, request: Di
     let id = request.id;
     let connected = open(&request).await;
     let admitted = connected.and_then(|(stream, tls)| admit(&shard, stream, tls, &request));
-    let mut read = match admitted {
-        Ok(read) => read,
-        Err(error) => {
-            tracing::debug!(%error, host = request.host, port = request.port, "cannot connect to node");
-            let mut shard = shard.borrow_mut();
-            shard.log_tls_failure(None, &format!("{}:{}", request.host, request.port), &error);
-            if shard.dials.under_way.remove(&id).is_some() {
-                if request.link.is_some() {
-                    shard
-                        .machine
-                        .update(Call::DialFailed(id, error.to_string()));
-                }
-                shard.turn(|shard| shard.feed(Input::Closed { connection: id }));
+    if let Err(error) = admitted {
+        tracing::debug!(%error, host = request.host, port = request.port, "cannot connect to node");
+        let mut shard = shard.borrow_mut();
+        shard.log_tls_failure(None, &format!("{}:{}", request.host, request.port), &error);
+        if shard.dials.under_way.remove(&id).is_some() {
+            if request.link.is_some() {
+                shard
+                    .machine
+                    .update(Call::DialFailed(id, error.to_string()));
             }
-            return;
+            shard.turn(|shard| shard.feed(Input::Closed { connection: id }));
         }
-    };
-    poll_fn(|context| shard.borrow_mut().poll_connection(id, &mut read, context)).await;
+        return;
+    }
+    poll_fn(|context| shard.borrow_mut().poll_connection(id, context)).await;
 }
 
 async fn open(request: &DialRequest) -> io::Result<(TcpStream, Option<Box<Tls>>)> {
@@ -108,19 +109,19 @@ fn admit<M: Machine + 'static>(
     stream: TcpStream,
     tls: Option<Box<Tls>>,
     request: &DialRequest,
-) -> io::Result<tokio::net::tcp::OwnedReadHalf> {
+) -> io::Result<()> {
     let peer = stream.peer_addr()?;
-    let (read, write) = stream.into_split();
     let id = request.id;
     shard.borrow_mut().turn(|shard| {
         shard.dials.under_way.remove(&id);
         let now = shard.now.instant;
-        let mut connection = Connection::dialled(write, peer, now, request.frame_bytes_max);
-        connection.transport = Transport::new(tls);
+        let socket = Socket::new(stream, tls, shard.memory.open_account(id));
+        let connection =
+            Connection::new(socket, peer, Origin::Dialled(request.frame_bytes_max), now);
         shard.connections.insert(id, connection);
         shard.feed(Input::Dialled { connection: id });
     });
-    Ok(read)
+    Ok(())
 }
 
 impl Dials {

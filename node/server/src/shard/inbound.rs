@@ -5,7 +5,6 @@ use seedlog_core::{
     admission::{PartialFrame, Sender},
     ids::ConnectionId,
     protocol::{ApiKey, FRAME_PREFIX_BYTES, FrameError, FrameLimits, FrameStage, frame_len},
-    time::Instant,
 };
 
 use super::{
@@ -23,8 +22,6 @@ pub(super) struct Inbound {
     lent: usize,
     /// Whether the last frame needed a buffer of its own.
     was_large: bool,
-    /// Until then, reads are expected to be large.
-    pub(super) busy_until: Instant,
 }
 
 /// The frames that a peer may send.
@@ -87,12 +84,7 @@ impl Inbound {
     ///
     /// A frame larger than an ordinary buffer gets a dedicated one. Unless its length is `trusted`, that grows only as bytes
     /// arrive, so that a length prefix alone reserves no memory.
-    pub(super) fn make_room(
-        &mut self,
-        buffers: &mut Buffers,
-        total: usize,
-        trusted: bool,
-    ) -> usize {
+    pub(super) fn make_room(&mut self, buffers: &Buffers, total: usize, trusted: bool) -> usize {
         let held = self.received().len();
         if total <= READ_BYTES {
             let room = self.buffer.capacity() - held;
@@ -137,7 +129,7 @@ impl Inbound {
     }
 
     /// Releases an idle connection's buffer: entirely if it is empty, mostly if it holds few bytes.
-    pub(super) fn shrink(&mut self, buffers: &mut Buffers, scarce: bool) {
+    pub(super) fn shrink(&mut self, buffers: &Buffers, scarce: bool) {
         let held = self.received().len();
         if self.lent == 0
             || held
@@ -150,6 +142,10 @@ impl Inbound {
             return;
         }
         self.replace(buffers, BytesMut::from(self.received()), 0);
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.received().is_empty()
     }
 
     pub(super) fn memory(&self) -> usize {
@@ -174,13 +170,13 @@ impl Inbound {
         }
     }
 
-    fn exchange(&mut self, buffers: &mut Buffers, bytes: usize) {
+    fn exchange(&mut self, buffers: &Buffers, bytes: usize) {
         let mut fresh = buffers.take(bytes);
         fresh.extend_from_slice(&self.buffer);
         self.replace(buffers, fresh, bytes.max(READ_BYTES));
     }
 
-    fn replace(&mut self, buffers: &mut Buffers, buffer: BytesMut, lent: usize) {
+    fn replace(&mut self, buffers: &Buffers, buffer: BytesMut, lent: usize) {
         let old = std::mem::replace(&mut self.buffer, buffer);
         if self.mapped.take().is_none() && self.lent > 0 {
             buffers.give(old, self.lent);
@@ -223,7 +219,7 @@ mod tests {
         }
         let limits = FrameLimits::default();
         let expected = Expected::Requests(&limits, FrameStage::Established);
-        let (mut inbound, mut buffers) = (Inbound::default(), Buffers::default());
+        let (mut inbound, buffers) = (Inbound::default(), Buffers::default());
         let mut stream = &stream[..];
         for body in sent {
             let frame = loop {
@@ -231,16 +227,16 @@ mod tests {
                     Next::More { total } => total,
                     done => break done,
                 };
-                let room = inbound.make_room(&mut buffers, total, rng.random_ratio(9, 10));
+                let room = inbound.make_room(&buffers, total, rng.random_ratio(9, 10));
                 let count = room.min(stream.len()).min(1 << rng.random_range(0..20));
                 inbound.fill(room, |it| it.put_slice(stream.split_off(..count).unwrap()));
                 if rng.random() {
-                    inbound.shrink(&mut buffers, rng.random());
+                    inbound.shrink(&buffers, rng.random());
                 }
             };
             assert!(frame == Next::Frame(body.into()));
         }
-        inbound.shrink(&mut buffers, false);
+        inbound.shrink(&buffers, false);
         assert_eq!(inbound.memory(), 0);
     }
 }

@@ -1,197 +1,172 @@
-//! The extra I/O threads of `num.network.threads`, started on demand.
+//! The I/O threads of `num.network.threads`, which start when the first connection needs one.
+//!
+//! They are a runtime of their own. Its tasks are [connections](super::thread_task) and the copies of [`Files`](crate::files::Files).
 
-use std::{
-    collections::VecDeque,
-    num::NonZero,
-    panic::{AssertUnwindSafe, catch_unwind},
-    sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
-    thread,
+use std::{io, num::NonZero, thread};
+
+use tokio::{
+    runtime::{Builder, Handle, Runtime},
+    sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel},
 };
 
-use seedlog_core::{batch::Validator, broker::CompressedProduce, ids::ConnectionId};
-use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+use super::{Buffers, thread_task::Report};
+use crate::files::CopyThreads;
 
-use super::tls_offload::Transfer;
+/// More threads wait for the event loop, unless they decrypt or decompress.
+const DEFAULT_THREADS_MAX: usize = 8;
 
-/// A request is checked here before it is authorized, so it gets work only in proportion to its size.
-const COMPRESSION_RATIO_MAX: usize = 64;
-
-#[derive(Debug)]
-pub(super) struct Job {
-    pub(super) connection: ConnectionId,
-    pub(super) id: u64,
-    pub(super) request: CompressedProduce,
+/// How many threads serve connections, and which connections are worth a hand-off.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ThreadSettings {
+    /// `num.network.threads`, if it is set. It includes the event loop.
+    pub(crate) threads: Option<usize>,
+    /// `seedlog.network.handoff.min.bytes`.
+    pub(crate) handoff_bytes_min: usize,
 }
 
-impl Job {
-    pub(super) const fn new(connection: ConnectionId, id: u64, request: CompressedProduce) -> Self {
-        Self {
-            connection,
-            id,
-            request,
-        }
+impl ThreadSettings {
+    pub(super) const EVENT_LOOP_ONLY: Self = Self {
+        threads: Some(1),
+        handoff_bytes_min: 0,
+    };
+
+    /// Returns the number of threads beside the event loop, within the process's CPU affinity and its cgroup's quota.
+    pub(crate) fn io_threads(self) -> usize {
+        self.io_threads_on(thread::available_parallelism().map_or(1, NonZero::get))
     }
 
-    pub(super) fn run(mut self, validator: &mut Validator, bytes_max: usize) -> Self {
-        let share = self
-            .request
-            .frame()
-            .len()
-            .saturating_mul(COMPRESSION_RATIO_MAX);
-        let work = || self.request.prevalidate(validator, bytes_max.min(share));
-        // The connection must not wait for ever. The core validates the batch again, and panics where that is noticed.
-        if catch_unwind(AssertUnwindSafe(work)).is_err() {
-            *validator = Validator::default();
-        }
-        self
+    fn io_threads_on(self, cores: usize) -> usize {
+        // With two cores, the kernel's network and disk work needs the second.
+        let default = if cores <= 2 { 1 } else { cores / 2 + 1 };
+        let threads = (self.threads).unwrap_or_else(|| default.min(DEFAULT_THREADS_MAX));
+        threads.min(cores).saturating_sub(1)
     }
-}
-
-pub(super) enum Message {
-    Done(Job),
-    Transferred(Box<Transfer>),
-    /// More jobs wait than the threads will take next.
-    Backlog,
-}
-
-#[derive(Default)]
-struct Queue {
-    /// These run first.
-    transfers: VecDeque<Box<Transfer>>,
-    jobs: VecDeque<Job>,
-    started: usize,
-    idle: usize,
-    is_closed: bool,
-}
-
-#[derive(Default)]
-struct Shared {
-    queue: Mutex<Queue>,
-    wake: Condvar,
 }
 
 pub(super) struct IoThreads {
-    threads_max: usize,
-    shared: Arc<Shared>,
-    messages: UnboundedSender<Message>,
+    count: usize,
+    /// `usize::MAX` without threads.
+    handoff_bytes_min: usize,
+    runtime: Option<Runtime>,
+    /// The number of connections that the threads have.
+    connections: usize,
+    pub(super) buffers: Buffers,
+    pub(super) reports: UnboundedSender<Report>,
 }
 
 impl IoThreads {
-    /// `threads` includes the event loop.
-    pub(super) fn new(threads: usize) -> (Self, UnboundedReceiver<Message>) {
-        let cores = thread::available_parallelism().map_or(1, NonZero::get);
-        let (messages, receiver) = unbounded_channel();
+    pub(super) fn new(settings: ThreadSettings) -> (Self, UnboundedReceiver<Report>) {
+        let count = settings.io_threads();
+        let (reports, receiver) = unbounded_channel();
         let threads = Self {
-            threads_max: threads.min(cores).saturating_sub(1),
-            shared: Arc::default(),
-            messages,
+            count,
+            handoff_bytes_min: match count {
+                0 => usize::MAX,
+                _ => settings.handoff_bytes_min,
+            },
+            runtime: None,
+            connections: 0,
+            buffers: Buffers::default(),
+            reports,
         };
         (threads, receiver)
     }
 
     pub(super) const fn is_enabled(&self) -> bool {
-        self.threads_max > 0
+        self.count > 0
     }
 
-    pub(super) fn submit(&self, job: Job) {
-        let mut queue = self.shared.lock();
-        queue.jobs.push_back(job);
-        // Without any thread every job is a backlog, so it still gets done.
-        self.grow(&mut queue);
-        let (has_backlog, has_idle) = (queue.has_backlog(), queue.idle > 0);
-        drop(queue);
-        if has_idle {
-            self.shared.wake.notify_one();
-        }
-        if has_backlog {
-            // The receiver is gone only when the shard is.
-            let _ = self.messages.send(Message::Backlog);
-        }
+    /// Returns whether a read or a response of this size moves its connection to a thread.
+    pub(super) const fn is_large(&self, bytes: usize) -> bool {
+        bytes >= self.handoff_bytes_min
     }
 
-    pub(super) fn transfer(&self, transfer: Box<Transfer>) {
-        let mut queue = self.shared.lock();
-        queue.transfers.push_back(transfer);
-        self.grow(&mut queue);
-        let (has_thread, has_idle) = (queue.started > 0, queue.idle > 0);
-        let own = queue.transfers.pop_front_if(|_| !has_thread);
-        drop(queue);
-        if let Some(transfer) = own {
-            run_transfer(transfer, &self.messages);
-        } else if has_idle {
-            self.shared.wake.notify_one();
-        }
+    /// Returns the size of the frames that keep a connection on its thread. It is lower, so that a connection does not move back
+    /// and forth.
+    pub(super) const fn frame_bytes_min(&self) -> usize {
+        self.handoff_bytes_min / 4
     }
 
-    /// Returns whether every thread has its next transfer waiting.
-    pub(super) fn is_saturated(&self) -> bool {
-        self.shared.lock().transfers.len() >= self.threads_max
+    pub(super) const fn has_connections(&self) -> bool {
+        self.connections > 0
     }
 
-    fn grow(&self, queue: &mut Queue) {
-        if queue.jobs.len() + queue.transfers.len() > queue.idle && queue.started < self.threads_max
-        {
-            let (shared, messages) = (Arc::clone(&self.shared), self.messages.clone());
-            let thread = thread::Builder::new().name("seedlog-io".to_owned());
-            queue.started += usize::from(thread.spawn(move || shared.work(&messages)).is_ok());
-        }
+    pub(super) const fn on_taken(&mut self) {
+        self.connections += 1;
     }
 
-    /// Takes a job for the event loop, if that leaves one for each thread.
-    pub(super) fn steal(&self) -> Option<Job> {
-        let mut queue = self.shared.lock();
-        queue.has_backlog().then(|| queue.jobs.pop_front())?
+    pub(super) const fn on_left(&mut self) {
+        self.connections -= 1;
     }
 
-    pub(super) fn cancel(&self, connection: ConnectionId) {
-        let mut queue = self.shared.lock();
-        queue.jobs.retain(|job| job.connection != connection);
-    }
-}
-
-impl Drop for IoThreads {
-    fn drop(&mut self) {
-        self.shared.lock().is_closed = true;
-        self.shared.wake.notify_all();
-    }
-}
-
-impl Queue {
-    fn has_backlog(&self) -> bool {
-        self.jobs.len() > self.started
-    }
-}
-
-impl Shared {
-    fn lock(&self) -> MutexGuard<'_, Queue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Returns the threads for file copies while they have connections. An idle node's copies need no hand-off.
+    pub(super) fn for_copies(&self) -> Option<CopyThreads> {
+        let runtime = self.runtime.as_ref().filter(|_| self.has_connections())?;
+        Some(CopyThreads {
+            runtime: runtime.handle().clone(),
+            bytes_min: self.handoff_bytes_min,
+        })
     }
 
-    fn work(&self, messages: &UnboundedSender<Message>) {
-        let mut validator = Validator::default();
-        let mut queue = self.lock();
-        while !queue.is_closed {
-            if let Some(transfer) = queue.transfers.pop_front() {
-                drop(queue);
-                run_transfer(transfer, messages);
-                queue = self.lock();
-            } else if let Some(job) = queue.jobs.pop_front() {
-                drop(queue);
-                let _ = messages.send(Message::Done(job.run(&mut validator, usize::MAX)));
-                queue = self.lock();
-            } else {
-                queue.idle += 1;
-                queue = self
-                    .wake
-                    .wait(queue)
-                    .unwrap_or_else(PoisonError::into_inner);
-                queue.idle -= 1;
+    /// Starts the threads if they do not run. After a failure, the event loop serves every connection.
+    pub(super) fn start(&mut self) -> Option<Handle> {
+        if self.runtime.is_none() {
+            match build_runtime(self.count) {
+                Ok(runtime) => self.runtime = Some(runtime),
+                Err(error) => {
+                    tracing::warn!(%error, "cannot start the I/O threads of num.network.threads; the event loop serves all connections until a restart");
+                    (self.count, self.handoff_bytes_min) = (0, usize::MAX);
+                }
             }
         }
+        Some(self.runtime.as_ref()?.handle().clone())
+    }
+
+    /// Closes the threads' connections, and waits for the writes in progress: the log directory is unlocked next.
+    pub(super) fn stop(&mut self) {
+        self.runtime = None;
     }
 }
 
-fn run_transfer(mut transfer: Box<Transfer>, messages: &UnboundedSender<Message>) {
-    transfer.run();
-    let _ = messages.send(Message::Transferred(transfer));
+fn build_runtime(threads: usize) -> io::Result<Runtime> {
+    // tokio panics if the system refuses its first thread. The spare one covers a trial thread that has not quite exited.
+    try_threads(threads + 1)?;
+    let mut builder = Builder::new_multi_thread();
+    builder.worker_threads(threads).thread_name("seedlog-io");
+    builder.enable_io().build()
+}
+
+/// Checks that the process may have this many more threads at once.
+fn try_threads(count: usize) -> io::Result<()> {
+    if count == 0 {
+        return Ok(());
+    }
+    let trial = thread::Builder::new().spawn(move || try_threads(count - 1))?;
+    trial.join().expect("a trial does not panic")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn io_threads(threads: Option<usize>, cores: usize) -> usize {
+        let settings = ThreadSettings {
+            threads,
+            ..ThreadSettings::EVENT_LOOP_ONLY
+        };
+        settings.io_threads_on(cores)
+    }
+
+    #[test]
+    fn default_follows_the_cores_and_a_small_machine_gets_no_thread() {
+        let counts = [1, 2, 3, 4, 8, 14, 64].map(|cores| io_threads(None, cores));
+        assert_eq!(counts, [0, 0, 1, 2, 4, 7, 7]);
+    }
+
+    #[test]
+    fn setting_includes_the_event_loop_and_allows_one_thread_per_core() {
+        let cases = [(1, 64), (3, 1), (3, 2), (3, 64), (32, 64)];
+        let counts = cases.map(|(threads, cores)| io_threads(Some(threads), cores));
+        assert_eq!(counts, [0, 0, 1, 2, 31]);
+    }
 }

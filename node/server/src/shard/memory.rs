@@ -1,65 +1,268 @@
-//! Applies the core's [admission](seedlog_core::admission) to the sockets.
+//! Applies the core's [admission](seedlog_core::admission) to the sockets of all threads.
 
-use seedlog_core::{broker::mirroring::is_source, ids::ConnectionId};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, PoisonError},
+    task::Waker,
+};
 
-use super::{READ_BYTES, Shard};
+use seedlog_core::{
+    admission::{Admission, PartialFrame},
+    broker::mirroring::is_source,
+    ids::ConnectionId,
+    planted::PlantedSet,
+};
+
+use super::{READ_BYTES, Shard, write_backlog::UNBUDGETED_BYTES_MAX};
 use crate::machine::Machine;
 
-impl<M: Machine> Shard<M> {
-    /// Returns whether there is memory for a frame of `total` bytes; else the connection waits for some. It may wake others.
-    pub(super) fn has_memory(&mut self, id: ConnectionId, total: usize) -> bool {
-        if total <= READ_BYTES {
-            return true;
-        }
-        self.update_admission();
-        let connection = self.connections.get(&id);
-        connection.is_some_and(|connection| self.admission.may_read(&connection.partial_frame(id)))
-    }
+/// The memory for requests. Its clones share it, and lock it only for bookkeeping.
+#[derive(Clone, Debug)]
+pub(super) struct RequestMemory(Arc<Mutex<State>>);
 
-    /// Reports the size of a connection's buffer.
-    pub(super) fn account(&mut self, id: ConnectionId) {
-        if let Some(connection) = self.connections.get_mut(&id) {
-            let memory = connection.inbound.memory();
-            let before = std::mem::replace(&mut connection.memory, memory);
-            self.admission.on_resized(id, before, memory);
-        }
-    }
+#[derive(Debug)]
+struct State {
+    admission: Admission,
+    /// The Produce requests that the machine holds.
+    held_bytes: usize,
+    /// The unfinished writes beyond those, as of `acks=0` requests.
+    unbudgeted_bytes: usize,
+    /// The frames on their way from an I/O thread to the machine.
+    transit_bytes: usize,
+    /// The frames above [`READ_BYTES`] that are arriving, as of their last read.
+    large_frames: BTreeMap<ConnectionId, PartialFrame>,
+    /// The connections that were refused memory, each with its task's waker until it is woken. One stays here until its task has
+    /// run again, because that can take several sweeps on a busy thread, and its peer is not to blame.
+    refused: BTreeMap<ConnectionId, Option<Waker>>,
+}
 
-    /// Reports the size of the Produce requests, and wakes the connections for which there may be memory now.
-    pub(super) fn update_admission(&mut self) {
-        let bytes = self.machine.pending_produce_bytes() + self.validation.bytes();
+/// One connection's part of the memory, which is freed with it.
+#[derive(Debug)]
+pub(super) struct Account {
+    memory: RequestMemory,
+    connection: ConnectionId,
+    bytes: usize,
+    was_refused: bool,
+}
+
+/// Counts a frame until the machine has it.
+#[derive(Debug)]
+pub(super) struct InTransit {
+    memory: RequestMemory,
+    bytes: usize,
+    /// The event loop or the writes are so far behind that no frame of the connection may follow before this one is fed.
+    pub(super) is_crowded: bool,
+}
+
+impl State {
+    fn report_produce_bytes(&mut self) {
+        let bytes = self.held_bytes + self.unbudgeted_bytes + self.transit_bytes;
         self.admission.on_produce_bytes(bytes);
-        let Some(woken) = self.admission.take_woken() else {
-            return;
-        };
-        for id in woken {
-            if let Some(connection) = self.connections.get_mut(&id) {
-                // The current connection has already checked, and would miss the wake-up.
-                connection.again |= self.current == Some(id);
-                self.wake(id);
-            }
+    }
+
+    fn end_frame(&mut self, connection: ConnectionId) {
+        self.large_frames.remove(&connection);
+        self.refused.remove(&connection);
+        self.admission.on_frame_ended(connection);
+    }
+
+    fn wake(&mut self, connections: &[ConnectionId]) {
+        let wakers = connections
+            .iter()
+            .filter_map(|id| self.refused.get_mut(id)?.take());
+        wakers.for_each(Waker::wake);
+    }
+}
+
+impl RequestMemory {
+    pub(super) fn new(limit: usize) -> Self {
+        Self(Arc::new(Mutex::new(State {
+            admission: Admission::new(limit, PlantedSet::NONE),
+            held_bytes: 0,
+            unbudgeted_bytes: 0,
+            transit_bytes: 0,
+            large_frames: BTreeMap::new(),
+            refused: BTreeMap::new(),
+        })))
+    }
+
+    pub(super) fn open_account(&self, connection: ConnectionId) -> Account {
+        Account {
+            memory: self.clone(),
+            connection,
+            bytes: 0,
+            was_refused: false,
         }
+    }
+
+    /// Records the size of the Produce requests that the machine holds, and of the unfinished writes.
+    pub(super) fn set_held_bytes(&self, requests: usize, writes: usize) {
+        self.change(|state| {
+            state.held_bytes = requests;
+            state.unbudgeted_bytes = writes.saturating_sub(requests);
+            state.report_produce_bytes();
+        });
+    }
+
+    /// Makes a change, and wakes the connections for which there may be memory after it.
+    fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
+        let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let result = change(&mut state);
+        if let Some(woken) = state.admission.take_woken() {
+            state.wake(&woken);
+        }
+        result
+    }
+}
+
+impl Account {
+    pub(super) const fn connection(&self) -> ConnectionId {
+        self.connection
+    }
+
+    pub(super) fn is_scarce(&self) -> bool {
+        self.memory.change(|state| state.admission.is_scarce())
+    }
+
+    /// Returns whether a large frame may get its whole buffer at once; `None` if it must wait for `waker`.
+    pub(super) fn admit(&mut self, frame: &PartialFrame, waker: &Waker) -> Option<bool> {
+        self.memory.change(|state| {
+            if state.admission.may_read(frame) {
+                return Some(state.admission.may_preallocate(frame.size));
+            }
+            state.refused.insert(frame.connection, Some(waker.clone()));
+            self.was_refused = true;
+            None
+        })
+    }
+
+    /// Notes that the connection's task runs. It asks again if it still wants memory.
+    pub(super) fn on_polled(&mut self) {
+        if std::mem::take(&mut self.was_refused) {
+            (self.memory).change(|state| state.refused.remove(&self.connection));
+        }
+    }
+
+    /// Records the size of the connection's buffer, and the frame in it.
+    pub(super) fn update(&mut self, bytes: usize, frame: PartialFrame) {
+        let (before, is_large) = (self.bytes, frame.size > READ_BYTES);
+        if before == bytes && !is_large {
+            return;
+        }
+        self.bytes = bytes;
+        self.memory.change(|state| {
+            state.admission.on_resized(frame.connection, before, bytes);
+            if is_large {
+                state.large_frames.insert(frame.connection, frame);
+            }
+        });
+    }
+
+    pub(super) fn on_large_frame_ended(&self) {
+        self.memory.change(|state| state.end_frame(self.connection));
+    }
+
+    pub(super) fn begin_transit(&self, bytes: usize) -> InTransit {
+        let is_crowded = self.memory.change(|state| {
+            state.transit_bytes += bytes;
+            state.report_produce_bytes();
+            state.transit_bytes + state.unbudgeted_bytes > UNBUDGETED_BYTES_MAX
+        });
+        InTransit {
+            memory: self.memory.clone(),
+            bytes,
+            is_crowded,
+        }
+    }
+}
+
+impl Drop for Account {
+    fn drop(&mut self) {
+        self.memory.change(|state| {
+            state.admission.on_resized(self.connection, self.bytes, 0);
+            state.end_frame(self.connection);
+        });
+    }
+}
+
+impl Drop for InTransit {
+    fn drop(&mut self) {
+        self.memory.change(|state| {
+            state.transit_bytes -= self.bytes;
+            state.report_produce_bytes();
+        });
+    }
+}
+
+impl<M: Machine> Shard<M> {
+    pub(super) fn report_held_bytes(&self) {
+        let requests = self.machine.pending_produce_bytes();
+        (self.memory).set_held_bytes(requests, self.files.write_backlog());
     }
 
     /// Closes the connections that hold memory which others need. Runs once a second.
     pub(super) fn drop_slow_senders(&mut self) {
-        let is_read =
-            |id: ConnectionId, is_paused: bool| !is_paused && !self.validation.is_full(id);
-        let read = self
-            .connections
-            .iter()
-            .filter(|(id, connection)| is_read(**id, connection.paused));
-        let frames = Vec::from_iter(read.map(|(id, connection)| connection.partial_frame(*id)));
-        let mut slow = self.admission.sweep(&frames);
-        // The machine's inputs must not depend on hash order.
-        slow.sort_unstable();
+        let is_read = |frame: &PartialFrame| {
+            let connection = self.connections.get(&frame.connection);
+            connection.is_some_and(|connection| !connection.is_held_back())
+        };
+        let (mut slow, oversized) = self.memory.change(|state| {
+            let mut frames = Vec::from_iter(state.large_frames.values().copied().filter(is_read));
+            frames.retain(|frame| !state.refused.contains_key(&frame.connection));
+            let slow = state.admission.sweep(&frames);
+            (slow, state.admission.oversized_responses(is_source))
+        });
         if let Some(first) = slow.first() {
             let peer = self.connections[first].peer();
             tracing::warn!(%peer, more = slow.len() - 1, "closed connection: its request arrives too slowly while others wait for memory (queued.max.request.bytes)");
         }
-        slow.extend(self.admission.oversized_responses(is_source));
+        slow.extend(oversized);
         for id in slow {
             self.drop_connection(id);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use seedlog_core::admission::Sender;
+
+    use super::*;
+
+    const MIB: usize = 1 << 20;
+
+    fn is_refused(memory: &RequestMemory) -> bool {
+        memory.change(|state| !state.refused.is_empty())
+    }
+
+    #[test]
+    fn unfinished_writes_keep_a_producer_waiting_which_is_no_slow_sender_until_it_has_run_again() {
+        let (memory, connection) = (RequestMemory::new(8 * MIB), ConnectionId(1));
+        let mut account = memory.open_account(connection);
+        let frame = PartialFrame {
+            connection,
+            sender: Sender::Client,
+            is_produce: true,
+            size: MIB,
+            received: 8,
+        };
+        memory.set_held_bytes(0, 8 * MIB);
+        assert_eq!(account.admit(&frame, Waker::noop()), None);
+        memory.set_held_bytes(0, 0);
+        assert!(is_refused(&memory));
+        account.on_polled();
+        assert!(!is_refused(&memory));
+        assert_eq!(account.admit(&frame, Waker::noop()), Some(true));
+    }
+
+    #[test]
+    fn frames_in_transit_and_writes_beyond_the_pending_requests_crowd_the_next_frame() {
+        let memory = RequestMemory::new(100 * MIB);
+        let account = memory.open_account(ConnectionId(1));
+        memory.set_held_bytes(50 * MIB, 54 * MIB);
+        let first = account.begin_transit(4 * MIB);
+        assert!(!first.is_crowded && account.begin_transit(1).is_crowded);
+        drop(first);
+        assert!(!account.begin_transit(1).is_crowded);
     }
 }

@@ -1,18 +1,16 @@
-//! The event loop: one thread, called a shard, that owns a state machine and all its sockets.
+//! The event loop: one thread, called a shard, that owns a state machine and all sockets but the busy ones, which I/O threads take.
 //!
 //! A turn is one iteration: it reads a socket, feeds whole frames to the machine, performs non-blocking file operations and writes
 //! the responses. A small request never changes threads, because a wake-up costs more than handling it. Each connection is a local
 //! task that borrows the shard for one turn, never across an await.
 
-use std::{cell::RefCell, io, rc::Rc, task::Waker, time::Duration};
+use std::{cell::RefCell, io, panic::resume_unwind, rc::Rc, task::Waker, time::Duration};
 
 use rustc_hash::FxHashMap;
 use seedlog_core::{
-    admission::Admission,
     broker::{Input, Output},
     event::Event,
     ids::ConnectionId,
-    planted::PlantedSet,
     storage::{Completion, FileOp, StorageOp},
     time::{Instant, Now},
 };
@@ -32,6 +30,7 @@ mod closing;
 mod connection;
 mod deferred;
 mod dial;
+mod handoff;
 mod inbound;
 mod io_threads;
 mod limits;
@@ -45,23 +44,25 @@ mod presync_read;
 mod resources;
 mod schemas;
 mod security;
+mod socket;
 mod store;
 mod tasks;
+mod thread_task;
 mod throttle;
-mod tls_offload;
-mod validation;
+mod write_backlog;
 
 pub(crate) use buffers::{Buffers, READ_BYTES};
 use connection::Connection;
-use deferred::DeferredOps;
+use deferred::{DeferredOps, WriteTime};
 use dial::Dials;
 use io_threads::IoThreads;
+pub(crate) use io_threads::ThreadSettings;
 pub use limits::Limits;
+use memory::RequestMemory;
 pub use resources::ShardResources;
 pub use tasks::{Exit, Stop};
 use throttle::PeerLogs;
 pub(crate) use throttle::Throttle;
-use validation::Validation;
 
 // Released names.
 #[doc(hidden)]
@@ -88,10 +89,10 @@ pub fn serve<M: Machine + 'static>(
         .enable_time()
         .build()?;
 
-    let (threads, validated) = IoThreads::new(ground.threads);
+    let (threads, reports) = IoThreads::new(ground.threads);
     let connections_room = ground.connections_room;
     let connections_max = limits.connections_max.min(connections_room);
-    let admission = Admission::new(limits.partial_bytes_max, PlantedSet::NONE);
+    let memory = RequestMemory::new(limits.partial_bytes_max);
     let shard = Shard {
         clock,
         now: clock.now(),
@@ -110,14 +111,15 @@ pub fn serve<M: Machine + 'static>(
         dials: Dials::default(),
         buffers: Buffers::default(),
         presync_read: Vec::new(),
-        admission,
+        memory,
         dirty: Vec::new(),
         current: None,
         last_active: (None, Instant::default()),
-        validation: Validation::new(threads),
-        offload: tls_offload::TlsOffload::default(),
+        threads,
+        write_waits: write_backlog::WriteWaits::default(),
         completed: Vec::new(),
         deferred: DeferredOps::default(),
+        write_time: WriteTime::default(),
         later: None,
         observer,
         monitor: ground.monitor,
@@ -131,14 +133,21 @@ pub fn serve<M: Machine + 'static>(
     };
     let shard = Rc::new(RefCell::new(shard));
     let tasks = tokio::task::LocalSet::new();
-    tasks.spawn_local(validation::run(Rc::clone(&shard), validated));
+    tasks.spawn_local(handoff::feed_reports(Rc::clone(&shard), reports));
     store::start(&tasks, &shard, ground.store);
     if let Some(messages) = ground.schemas {
         tasks.spawn_local(schemas::run(Rc::clone(&shard), messages));
     }
-    let run = tasks::run(shard, ground.listeners, ground.done, stop);
+    let run = tasks::run(Rc::clone(&shard), ground.listeners, ground.done, stop);
+    // As a task, it is not polled at every wake-up of the thread.
+    let run = tasks.spawn_local(run);
+    let run = async {
+        run.await
+            .unwrap_or_else(|error| resume_unwind(error.into_panic()))
+    };
     let exit = tasks.block_on(&runtime, tasks::unless_killed(ground.kill, run));
-    drop(tasks);
+    shard.borrow_mut().threads.stop();
+    drop((tasks, shard));
     // Do not wait for DNS lookups or object store requests in progress.
     runtime.shutdown_background();
     exit
@@ -169,17 +178,18 @@ struct Shard<M> {
     buffers: Buffers,
     /// The buffer for the extra read before an inline fsync.
     presync_read: Vec<u8>,
-    admission: Admission,
+    memory: RequestMemory,
     /// Connections to flush in this turn.
     dirty: Vec<ConnectionId>,
     /// The connection whose task runs; it needs no waking.
     current: Option<ConnectionId>,
     /// The last connection to transfer bytes, and since when no other has.
     last_active: (Option<ConnectionId>, Instant),
-    validation: Validation,
-    offload: tls_offload::TlsOffload,
+    threads: IoThreads,
+    write_waits: write_backlog::WriteWaits,
     completed: Vec<Completion>,
     deferred: DeferredOps,
+    write_time: WriteTime,
     /// Wakes the task that runs deferred storage operations.
     later: Option<Waker>,
     observer: Observer,
@@ -200,11 +210,18 @@ impl<M: Machine> Shard<M> {
         self.now = self.clock.now();
         let begin = self.now.instant;
         self.files.begin_turn();
-        self.files.set_offloading(self.offload.is_reading(begin));
+        self.write_time = WriteTime::default();
+        if self.files.has_copy_threads() != self.threads.has_connections() {
+            self.files.set_copy_threads(self.threads.for_copies());
+        }
         self.files.set_single_client(self.is_single_client());
         let result = act(self);
         self.settle();
-        self.update_admission();
+        if !self.write_waits.is_empty() {
+            self.end_write_waits();
+            self.settle();
+        }
+        self.report_held_bytes();
         self.queues.store.take_requests(&mut self.machine);
         self.queues.schemas.take_outcomes(&mut self.machine);
         self.wake_timer();
@@ -238,7 +255,7 @@ impl<M: Machine> Shard<M> {
     /// connection.
     fn is_single_client(&self) -> bool {
         let unchanged = self.now.instant.since(self.last_active.1);
-        self.connections.len() <= 1 || unchanged >= IDLE_AFTER
+        !self.threads.has_connections() && (self.connections.len() <= 1 || unchanged >= IDLE_AFTER)
     }
 
     /// Performs the pending writes and inline fsyncs, and sends the resulting responses.
@@ -278,10 +295,12 @@ impl<M: Machine> Shard<M> {
                 return;
             }
             self.flush_dirty();
-            while !self.share_used()
-                && let Some(op) = self.deferred.next(&mut self.files)
-            {
+            while let Some(op) = self.deferred.next(&mut self.files) {
+                let is_write = matches!(op.op, FileOp::Write { .. });
                 self.submit(op);
+                if (!is_write || self.write_time.is_check_due()) && self.share_used() {
+                    break;
+                }
             }
         }
     }
@@ -295,11 +314,11 @@ impl<M: Machine> Shard<M> {
     }
 
     fn process_immediate_outputs(&mut self) {
-        while let Some(output) = self.machine.poll_output() {
+        while let Some(output) = self.poll_output() {
             match output {
                 Output::Send { connection, frame } => self.on_send(connection, frame),
                 Output::Storage(op) => {
-                    let is_long = || self.clock.instant().since(self.now.instant) >= WRITES_SHARE;
+                    let is_long = || self.write_time.is_used_up(self.clock, self.now.instant);
                     if let Some(op) = self.deferred.take(op, &mut self.files, is_long) {
                         self.submit(op);
                     }
@@ -311,17 +330,8 @@ impl<M: Machine> Shard<M> {
                     port,
                     frame_bytes_max,
                 } => self.on_dial(connection, host, port, frame_bytes_max),
-                Output::PauseReading { connection } => {
-                    if let Some(connection) = self.connections.get_mut(&connection) {
-                        connection.paused = true;
-                    }
-                }
-                Output::ResumeReading { connection: id } => {
-                    if let Some(connection) = self.connections.get_mut(&id) {
-                        connection.paused = false;
-                        self.wake(id);
-                    }
-                }
+                Output::PauseReading { connection } => self.set_paused(connection, true),
+                Output::ResumeReading { connection } => self.set_paused(connection, false),
                 Output::LimitConnections { all, per_address } => self.set_limits(all, per_address),
                 Output::Event(event) => self.on_event(&event),
                 Output::Stopped => {
@@ -331,6 +341,24 @@ impl<M: Machine> Shard<M> {
                     }
                 }
             }
+        }
+    }
+
+    /// Takes the machine's next output. A journal record goes to a worker unassembled, if it can.
+    #[inline]
+    fn poll_output(&mut self) -> Option<Output> {
+        if let Some(write) = self.machine.take_record_write()
+            && let Some(op) = self.files.submit_record(write)
+        {
+            return Some(Output::Storage(op));
+        }
+        self.machine.poll_output()
+    }
+
+    fn set_paused(&mut self, id: ConnectionId, is_paused: bool) {
+        if let Some(connection) = self.connections.get_mut(&id) {
+            connection.paused = is_paused;
+            self.update_reading(id);
         }
     }
 
@@ -373,19 +401,23 @@ impl<M: Machine> Shard<M> {
             }
             // The end of the turn wakes the task that runs the operation.
             Done::Created => {}
-            // The end of the turn feeds the completions together.
-            Done::Written => self.files.on_written(&mut self.completed),
+            Done::Copied(copied) => {
+                self.files.on_copied(copied, &mut self.completed);
+                self.feed_completions();
+                self.process_outputs();
+            }
             Done::Warmed(id, result) => {
-                let Some(connection) = self.connections.get_mut(&id) else {
+                let Some(socket) = self.connections.get_mut(&id).and_then(Connection::socket)
+                else {
                     return;
                 };
                 match result {
                     Ok(()) => {
-                        connection.outbound.on_warm();
+                        socket.outbound.on_warm();
                         self.mark_dirty(id);
                     }
                     Err(fault) => {
-                        if let Some(file) = connection.outbound.first_file() {
+                        if let Some(file) = socket.outbound.first_file() {
                             self.on_unreadable(id, file, fault);
                             self.process_outputs();
                         }
@@ -433,9 +465,6 @@ impl<M: Machine> Shard<M> {
 
 /// Directory operations yield once a turn is this long.
 const DIRECTORIES_SHARE: Duration = Duration::from_millis(1);
-
-/// Writes are deferred once a turn is this long.
-const WRITES_SHARE: Duration = Duration::from_millis(10);
 
 /// A connection without traffic for this long counts as idle.
 const IDLE_AFTER: Duration = Duration::from_secs(1);

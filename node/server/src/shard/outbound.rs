@@ -22,7 +22,6 @@ use crate::{
 pub(super) struct Outbound {
     pieces: VecDeque<Piece>,
     bytes: usize,
-    lent_bytes: usize,
     /// A worker brings the first range into the page cache.
     warming: bool,
 }
@@ -81,25 +80,10 @@ impl Outbound {
         self.bytes == 0
     }
 
-    /// Takes the queued pieces for an I/O thread. They count as unsent until [`Self::restore`].
-    pub(super) fn lend(&mut self) -> Self {
-        assert!(
-            !self.warming && self.lent_bytes == 0,
-            "one thread sends at a time"
-        );
-        self.lent_bytes = self.bytes;
-        Self {
-            pieces: std::mem::take(&mut self.pieces),
-            bytes: self.bytes,
-            ..Self::default()
-        }
-    }
-
-    /// Puts what the I/O thread has not sent before the pieces that were queued meanwhile.
-    pub(super) fn restore(&mut self, mut unsent: Self) {
-        unsent.pieces.append(&mut self.pieces);
-        unsent.bytes += self.bytes - self.lent_bytes;
-        *self = unsent;
+    /// Queues what another queue has not sent.
+    pub(super) fn append(&mut self, mut later: Self) {
+        self.pieces.append(&mut later.pieces);
+        self.bytes = self.bytes.saturating_add(later.bytes);
     }
 
     pub(super) const fn is_warming(&self) -> bool {
@@ -124,14 +108,18 @@ impl Outbound {
             if self.warming {
                 return Flushed::Blocked;
             }
-            self.copy_small_ranges();
-            let Some(first) = self.pieces.front() else {
+            if self.pieces.is_empty() {
                 return Flushed::All;
-            };
+            }
+            self.copy_small_ranges();
             if share == 0 {
                 return Flushed::Share;
             }
-            let sent = match first {
+            let sent = match &self.pieces[0] {
+                Piece::Bytes(only) if self.pieces.len() == 1 => {
+                    let sent = send(stream, tls.as_deref_mut(), &[IoSlice::new(only)], false);
+                    sent.inspect(|sent| self.advance(*sent))
+                }
                 Piece::Bytes(_) => self.send_bytes(stream, tls.as_deref_mut()),
                 Piece::Range(_) if tls.is_some() => match self.read_range() {
                     Ok(()) => continue,
@@ -195,10 +183,7 @@ impl Outbound {
                 }
             }
         }
-        let sent = stream.try_io(Interest::WRITABLE, || match tls {
-            Some(tls) => tls.write(stream, &slices[..count]),
-            None => sys::send(stream, &slices[..count], more),
-        })?;
+        let sent = send(stream, tls, &slices[..count], more)?;
         self.advance(sent);
         Ok(sent)
     }
@@ -345,6 +330,18 @@ impl Outbound {
             Err(error) => Err(Flushed::Unreadable(range.id, fault(&error))),
         }
     }
+}
+
+fn send(
+    stream: &TcpStream,
+    tls: Option<&mut Tls>,
+    slices: &[IoSlice<'_>],
+    more: bool,
+) -> io::Result<usize> {
+    stream.try_io(Interest::WRITABLE, || match tls {
+        Some(tls) => tls.write(stream, slices),
+        None => sys::send(stream, slices, more),
+    })
 }
 
 /// Estimates whether a range's next bytes are cached, by probing one byte per read-ahead window.

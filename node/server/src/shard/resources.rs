@@ -4,6 +4,7 @@ use std::{io, net::TcpListener, path::PathBuf, thread::JoinHandle};
 
 use tokio::sync::mpsc::{Receiver, UnboundedReceiver, unbounded_channel};
 
+use super::ThreadSettings;
 use crate::{
     files::{Done, Files, LogDirError, descriptors_share},
     monitor::Monitor,
@@ -26,8 +27,7 @@ pub struct ShardResources {
     pub(super) listeners: Vec<TcpListener>,
     /// The descriptor budget for connections.
     pub(super) connections_room: usize,
-    /// `num.network.threads`.
-    pub(crate) threads: usize,
+    pub(crate) threads: ThreadSettings,
     pub(crate) kill: Option<tokio::sync::oneshot::Receiver<()>>,
 }
 
@@ -59,9 +59,20 @@ impl ShardResources {
             done,
             listeners,
             connections_room: share,
-            threads: 1,
+            threads: ThreadSettings::EVENT_LOOP_ONLY,
             kill: None,
         })
+    }
+
+    /// Moves every connection to an I/O thread, for tests.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn with_eager_handoff(mut self) -> Self {
+        self.threads = ThreadSettings {
+            threads: Some(usize::MAX),
+            handoff_bytes_min: 0,
+        };
+        self
     }
 
     /// Serves the schema registry on a thread that ends with the event loop, with a part of the descriptor budget.

@@ -21,6 +21,7 @@ use tokio::{
 use super::{
     Shard,
     accept::accept,
+    connection::Connection,
     dial::dial,
     monitoring::serve_queries,
     security::{follow_issuers, reload_certificates},
@@ -152,7 +153,7 @@ async fn drain<M: Machine>(shard: &Shared<M>) {
     }
 }
 
-/// Returns the shutdown requests. Signals get their own task, because [`run`] is polled at every wake-up of the thread.
+/// Returns the shutdown requests. A task turns signals into such requests.
 fn shutdown_requests(stop: Stop) -> io::Result<UnboundedReceiver<()>> {
     let mut signals = match stop {
         Stop::Channel(requests) => return Ok(requests),
@@ -252,11 +253,13 @@ async fn sweep<M: Machine>(shard: Shared<M>) {
         let mut shard = shard.borrow_mut();
         if round.is_multiple_of(SHRINK_ROUNDS) {
             shard.buffers.shrink();
+            shard.threads.buffers.shrink();
             shard.files.shrink();
         }
         shard.files.recheck_free_space();
         shard.files.close_unused();
         shard.tick_monitoring();
+        shard.turn(Shard::recall_quiet_connections);
         shard.turn(Shard::drop_idle);
         shard.turn(Shard::drop_slow_senders);
         shard.turn(Shard::free_descriptors);
@@ -266,9 +269,7 @@ async fn sweep<M: Machine>(shard: Shared<M>) {
 
 impl<M: Machine> Shard<M> {
     fn is_drained(&self) -> bool {
-        self.connections
-            .values()
-            .all(|connection| connection.outbound.is_empty())
+        !self.connections.values().any(Connection::has_unsent)
     }
 
     fn drop_idle(&mut self) {

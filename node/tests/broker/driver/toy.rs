@@ -392,7 +392,10 @@ impl Server {
         let dirs: Vec<PathBuf> = vec![dir.to_owned()];
         let (ready, is_ready) = mpsc::channel();
         let thread = std::thread::spawn(move || {
-            let ground = ShardResources::prepare(&dirs, vec![listener]).unwrap();
+            let mut ground = ShardResources::prepare(&dirs, vec![listener]).unwrap();
+            if seedlog_test_support::broker::forces_io_threads() {
+                ground = ground.with_eager_handoff();
+            }
             let observer = Box::new(move |event: &Event| {
                 if *event == Event::Ready {
                     ready.send(()).unwrap();

@@ -18,6 +18,14 @@ use crate::{paths, raw::Connection};
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 const QUICK_JVM: &[&str] = &["-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"];
 
+/// The settings that move every connection, and every write beside one, to an I/O thread.
+pub const EAGER_HANDOFF: &str = "num.network.threads=3\nseedlog.network.handoff.min.bytes=0\n";
+
+/// Returns whether every broker gets [`EAGER_HANDOFF`] unless its test has other values, as in the stage `io-threads`.
+pub fn forces_io_threads() -> bool {
+    std::env::var_os("SEEDLOG_TEST_IO_THREADS").is_some()
+}
+
 /// A broker's default flush policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FlushPolicy {
@@ -78,7 +86,9 @@ impl Site {
         }
         fs::create_dir_all(dir.join("data")).expect("a directory below target/ can be created");
         let data = dir.join("data");
-        let settings = format!("{settings}\nlog.dirs={}\n", data.display());
+        let is_forced = forces_io_threads() && !settings.contains("num.network.threads");
+        let threads = if is_forced { EAGER_HANDOFF } else { "" };
+        let settings = format!("{settings}\nlog.dirs={}\n{threads}", data.display());
         fs::write(dir.join("server.properties"), settings)
             .expect("a file below target/ can be written");
         Self {

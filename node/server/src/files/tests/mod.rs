@@ -13,6 +13,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 use super::{reserve::Space, *};
 
+mod copying;
 mod journal;
 
 /// Real files, driven as the shard drives them.
@@ -49,7 +50,7 @@ impl Host for RealFiles {
                 Some(Done::Storage(completion, file)) => {
                     self.files.on_done(completion, file, &mut completed);
                 }
-                Some(Done::Written) => self.files.on_written(&mut completed),
+                Some(Done::Copied(copied)) => self.files.on_copied(copied, &mut completed),
                 other => panic!("unexpected worker result: {other:?}"),
             }
         }
@@ -528,49 +529,6 @@ fn writes_are_gathered_only_where_one_file_is_synced_for_one_connection() {
     assert_eq!(completed.len(), count);
     let on_disk = fs::metadata(dir.path().join("log")).unwrap();
     assert_eq!(on_disk.len(), 14 * (16 << 10));
-}
-
-#[test]
-fn offloaded_writes_keep_their_order_with_every_operation_on_their_file() {
-    use rand::{RngExt, SeedableRng};
-    let (dir, mut queue) = (tempfile::tempdir().unwrap(), StorageQueue::default());
-    let mut rng = rand_chacha::ChaCha8Rng::seed_from_u64(1);
-    let mut host = RealFiles::new(dir.path(), 10);
-    host.files.reserve.look = |_| None;
-    let file = make_files(&mut host, &mut queue, 0..1)[0];
-    let (mut expected, mut completed) = (b"file 0".to_vec(), Vec::new());
-    for number in 0..=255 {
-        let at = rng.random_range(expected.len() / 2..=expected.len());
-        let op = if rng.random_ratio(1, 8) {
-            expected.truncate(at);
-            FileOp::Truncate {
-                file,
-                len: at as u64,
-            }
-        } else {
-            let body = vec![number; 1 << rng.random_range(10..20)];
-            expected.resize(expected.len().max(at + body.len()), 0);
-            expected[at..][..body.len()].copy_from_slice(&body);
-            let data = WriteData {
-                leaves_reserve: true,
-                ..WriteData::from_body(body.into())
-            };
-            FileOp::Write {
-                file,
-                at: at as u64,
-                data,
-            }
-        };
-        queue.submit(Owner(1), op);
-        host.files.set_offloading(rng.random_ratio(7, 8));
-        host.files.submit(queue.pop().unwrap(), &mut completed);
-    }
-    queue.submit(Owner(1), FileOp::Close { file });
-    host.files.submit(queue.pop().unwrap(), &mut completed);
-    assert_eq!(completed.len(), 257);
-    assert!(completed.is_sorted_by_key(|it| it.id.seq));
-    assert!(fs::read(dir.path().join("0.log")).unwrap() == expected);
-    assert!(matches!(host.done.try_recv(), Ok(Done::Written)));
 }
 
 #[test]

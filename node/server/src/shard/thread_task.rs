@@ -1,0 +1,288 @@
+//! Serves one connection on an I/O thread: reads and frames its requests, checks their batches, and sends its responses.
+//!
+//! The task handles only the usual case. At an error, the end of the stream or a range that is not cached, it returns the socket
+//! to the event loop.
+
+use std::{
+    cell::RefCell,
+    future::poll_fn,
+    io,
+    task::{Context, Poll, ready},
+};
+
+use bytes::Bytes;
+use seedlog_core::{
+    batch::Validator, broker::CompressedProduce, ids::ConnectionId, protocol::FrameLimits,
+};
+use tokio::{
+    sync::mpsc::{UnboundedReceiver, UnboundedSender},
+    task::yield_now,
+};
+
+use super::{
+    Buffers,
+    inbound::Next,
+    memory::InTransit,
+    outbound::{Flushed, Outbound},
+    socket::{DetachedSocket, SHARE_BYTES, Socket, Trust},
+    tasks::wake_after_io,
+};
+
+/// The most frames that a connection passes on before the event loop has allowed more.
+pub(super) const FRAMES_IN_TRANSIT_MAX: usize = 8;
+
+/// A request is checked before it is authorized, so it gets work only in proportion to its size.
+const COMPRESSION_RATIO_MAX: usize = 64;
+
+thread_local! {
+    static VALIDATOR: RefCell<Validator> = RefCell::default();
+}
+
+/// From the event loop to a connection's task. Closing the channel closes the connection.
+#[derive(Debug)]
+pub(super) enum Command {
+    Send(Outbound),
+    /// The task may pass on this many more frames.
+    Allow(usize),
+    HoldBack(bool),
+    Return,
+}
+
+/// From a connection's task to the event loop, in order.
+pub(super) type Report = (ConnectionId, Outcome);
+
+pub(super) enum Outcome {
+    Frame(Frame),
+    /// The socket has taken the first this many responses, and no other waits.
+    Sent(u64),
+    Returned(Box<Returned>),
+    /// The socket is closed.
+    Lost(io::Error),
+}
+
+pub(super) struct Frame {
+    pub(super) bytes: Bytes,
+    /// The batches, if it is a Produce request that was worth checking here.
+    pub(super) checked: Option<CompressedProduce>,
+    pub(super) in_transit: InTransit,
+    /// How many of the allowed frames it has used up.
+    pub(super) cost: usize,
+}
+
+pub(super) struct Returned {
+    pub(super) socket: DetachedSocket,
+    /// It may still hold responses.
+    pub(super) commands: UnboundedReceiver<Command>,
+    pub(super) reason: Reason,
+}
+
+/// Why a task has stopped.
+#[derive(Debug)]
+pub(super) enum Reason {
+    /// The event loop can go on where the task left off.
+    Return,
+    ReadFailed(io::Error),
+    Flushed(Flushed),
+    /// The event loop has forgotten the connection.
+    Closed,
+}
+
+/// What a task needs beside its socket.
+pub(super) struct Task {
+    pub(super) reporter: Reporter,
+    pub(super) commands: UnboundedReceiver<Command>,
+    pub(super) trust: Trust,
+    pub(super) limits: FrameLimits,
+    pub(super) buffers: Buffers,
+    /// A smaller request is validated by the core.
+    pub(super) checked_bytes_min: usize,
+}
+
+/// Reports the loss of the connection if it is dropped before the task's last report.
+pub(super) struct Reporter {
+    connection: ConnectionId,
+    reports: UnboundedSender<Report>,
+    has_ended: bool,
+}
+
+impl Reporter {
+    pub(super) const fn new(connection: ConnectionId, reports: UnboundedSender<Report>) -> Self {
+        Self {
+            connection,
+            reports,
+            has_ended: false,
+        }
+    }
+
+    fn report(&self, outcome: Outcome) {
+        // Fails only if the shard was dropped.
+        let _ = self.reports.send((self.connection, outcome));
+    }
+
+    fn end(mut self, outcome: Option<Outcome>) {
+        self.has_ended = true;
+        if let Some(outcome) = outcome {
+            self.report(outcome);
+        }
+    }
+}
+
+impl Drop for Reporter {
+    fn drop(&mut self) {
+        if !self.has_ended {
+            self.report(Outcome::Lost(io::Error::other("its I/O task has failed")));
+        }
+    }
+}
+
+/// A running task.
+struct Serving<'a> {
+    task: &'a mut Task,
+    socket: &'a mut Socket,
+    allowed_frames: usize,
+    is_held_back: bool,
+    /// The number of [`Command::Send`] so far, and how many of them were reported as sent.
+    responses: u64,
+    reported_responses: u64,
+    /// The bytes read or checked since other tasks had their turn.
+    work: usize,
+}
+
+pub(super) async fn run(socket: DetachedSocket, mut task: Task) {
+    let mut socket = match socket.attach() {
+        Ok(socket) => socket,
+        Err(error) => return task.reporter.end(Some(Outcome::Lost(error))),
+    };
+    let mut serving = Serving {
+        task: &mut task,
+        socket: &mut socket,
+        allowed_frames: FRAMES_IN_TRANSIT_MAX,
+        is_held_back: false,
+        responses: 0,
+        reported_responses: 0,
+        work: 0,
+    };
+    let reason = serving.serve().await;
+    if matches!(reason, Reason::Closed) {
+        socket.close();
+        return task.reporter.end(None);
+    }
+    let outcome = match socket.detach() {
+        Ok(socket) => Outcome::Returned(Box::new(Returned {
+            socket,
+            commands: task.commands,
+            reason,
+        })),
+        Err(error) => Outcome::Lost(error),
+    };
+    task.reporter.end(Some(outcome));
+}
+
+impl Serving<'_> {
+    async fn serve(&mut self) -> Reason {
+        loop {
+            let bytes = match poll_fn(|context| self.poll_frame(context)).await {
+                Ok(bytes) => bytes,
+                Err(reason) => return reason,
+            };
+            // Before the buffer is given back, so that the frame always counts.
+            let in_transit = self.socket.begin_transit(&bytes);
+            (self.socket).end_frame(&bytes, self.task.trust, &self.task.buffers);
+            let checked = self.check(&bytes).await;
+            let cost = match in_transit.is_crowded {
+                true => self.allowed_frames,
+                false => 1,
+            };
+            self.allowed_frames -= cost;
+            self.task.reporter.report(Outcome::Frame(Frame {
+                bytes,
+                checked,
+                in_transit,
+                cost,
+            }));
+        }
+    }
+
+    /// Follows commands and sends responses until the next frame has arrived.
+    fn poll_frame(&mut self, context: &mut Context<'_>) -> Poll<Result<Bytes, Reason>> {
+        self.socket.on_polled();
+        self.take_commands(context)?;
+        self.flush(context)?;
+        let trust = self.task.trust;
+        while self.allowed_frames > 0 && !self.is_held_back && !self.socket.is_backed_up() {
+            let total = match self.socket.next_frame(trust, &self.task.limits) {
+                Next::Frame(bytes) => return Poll::Ready(Ok(bytes)),
+                // The event loop finds the same fault, and logs it.
+                Next::Invalid(_) => return Poll::Ready(Err(Reason::Return)),
+                Next::More { total } => total,
+            };
+            if self.has_used_share() {
+                wake_after_io(context);
+                break;
+            }
+            let buffers = &self.task.buffers;
+            match ready!(self.socket.poll_receive(total, trust, buffers, context)) {
+                Ok(received) if received.bytes > 0 => self.work += received.bytes,
+                // The event loop finds the end of the stream again, unless the frames before it have paused the connection.
+                Ok(_) => return Poll::Ready(Err(Reason::Return)),
+                Err(error) => return Poll::Ready(Err(Reason::ReadFailed(error))),
+            }
+        }
+        Poll::Pending
+    }
+
+    fn take_commands(&mut self, context: &mut Context<'_>) -> Result<(), Reason> {
+        while let Poll::Ready(command) = self.task.commands.poll_recv(context) {
+            match command.ok_or(Reason::Closed)? {
+                Command::Send(response) => {
+                    self.socket.outbound.append(response);
+                    self.responses += 1;
+                }
+                Command::Allow(frames) => self.allowed_frames += frames,
+                Command::HoldBack(is_held_back) => self.is_held_back = is_held_back,
+                Command::Return => return Err(Reason::Return),
+            }
+        }
+        Ok(())
+    }
+
+    fn flush(&mut self, context: &mut Context<'_>) -> Result<(), Reason> {
+        match self.socket.flush() {
+            Flushed::All if self.reported_responses == self.responses => {}
+            Flushed::All => {
+                self.reported_responses = self.responses;
+                self.task.reporter.report(Outcome::Sent(self.responses));
+            }
+            Flushed::Blocked if !self.socket.poll_writable(context) => {}
+            Flushed::Blocked | Flushed::Share => wake_after_io(context),
+            unusual => return Err(Reason::Flushed(unusual)),
+        }
+        Ok(())
+    }
+
+    /// Checks the batches of a Produce request. The core validates whatever this leaves out or finds flawed.
+    async fn check(&mut self, frame: &Bytes) -> Option<CompressedProduce> {
+        if frame.len() < self.task.checked_bytes_min || self.task.reporter.connection.is_dialled() {
+            return None;
+        }
+        let mut request = CompressedProduce::decode_all(frame)?;
+        let mut batches = request.prevalidation(frame.len().saturating_mul(COMPRESSION_RATIO_MAX));
+        while let Some(work) = VALIDATOR.with_borrow_mut(|validator| batches.check_next(validator))
+        {
+            self.work += work;
+            if self.has_used_share() {
+                yield_now().await;
+            }
+        }
+        Some(request)
+    }
+
+    /// Returns whether other tasks must have their turn now, and starts the next share if so.
+    const fn has_used_share(&mut self) -> bool {
+        let is_used = self.work >= SHARE_BYTES;
+        if is_used {
+            self.work = 0;
+        }
+        is_used
+    }
+}
