@@ -22,17 +22,22 @@ pub(crate) struct Request {
 impl Request {
     /// Makes a request of about `request_bytes` for one partition, in records of one kibibyte.
     pub(crate) fn new(request_bytes: usize, partition: usize, acks: i16) -> Self {
-        let batch = batch(request_bytes);
+        Self::for_partitions(&batch(request_bytes), &[partition], acks)
+    }
+
+    /// Makes a request with the same batch for each partition.
+    pub(crate) fn for_partitions(batch: &Bytes, partitions: &[usize], acks: i16) -> Self {
+        let data = |partition: &usize| PartitionProduceData {
+            index: i32::try_from(*partition).unwrap(),
+            records: Some(batch.clone()),
+            ..Default::default()
+        };
         let request = ProduceRequestData {
             acks,
             timeout_ms: 30_000,
             topic_data: vec![TopicProduceData {
                 name: KafkaString::from(TOPIC.to_owned()),
-                partition_data: vec![PartitionProduceData {
-                    index: i32::try_from(partition).unwrap(),
-                    records: Some(batch.clone()),
-                    ..Default::default()
-                }],
+                partition_data: partitions.iter().map(data).collect(),
                 ..Default::default()
             }],
             ..Default::default()

@@ -103,7 +103,7 @@ impl Client {
             .iter()
             .flat_map(|topic| &topic.partition_responses);
         let codes: Vec<i16> = partitions.map(|partition| partition.error_code).collect();
-        assert_eq!(codes, [0], "a batch was rejected");
+        assert!(codes.iter().all(|code| *code == 0), "rejected: {codes:?}");
     }
 
     /// Fetches the log repeatedly until `bytes` have arrived. Returns the request and byte counts.

@@ -23,11 +23,12 @@ pub(crate) struct Cluster {
 impl Cluster {
     /// Starts three brokers with default timeouts and waits until all are ready.
     pub(crate) fn start(dir: &Path) -> Self {
-        let mut nodes = Node::voters(
-            dir,
-            3,
-            "default.replication.factor=3\nmin.insync.replicas=2",
-        );
+        let settings = "default.replication.factor=3\nmin.insync.replicas=2";
+        Self::of(Node::voters(dir, 3, settings))
+    }
+
+    /// Starts these nodes and waits until all are ready.
+    pub(crate) fn of(mut nodes: Vec<Node>) -> Self {
         for node in &mut nodes {
             node.site
                 .set_environment(&[("SEEDLOG_LOG", "error".into())]);
@@ -49,6 +50,14 @@ impl Cluster {
     pub(crate) fn usage(&self) -> Usage {
         let each = self.running().map(|broker| Usage::of(broker.pid()));
         each.reduce(Usage::plus).unwrap()
+    }
+
+    /// Shuts the nodes down cleanly and starts them again.
+    pub(crate) fn restart(mut self) -> Self {
+        for node in &mut self.nodes {
+            assert!(node.stop().success());
+        }
+        Self::of(self.nodes)
     }
 
     pub(crate) fn connect(&self) -> Client {

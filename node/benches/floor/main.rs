@@ -4,12 +4,12 @@
 //! how often its threads slept. Ratios within one run hold on any machine; absolute figures do not.
 //!
 //! ```text
-//! cargo bench -p seedlog --bench floor [-- produce|durable|fetch|fsync|threads|tls|embedded|compaction|failover …]
+//! cargo bench -p seedlog --bench floor [-- produce|durable|fetch|fsync|loop|threads|tls|embedded|compaction|failover …]
 //!     [--rounds N] [--mebibytes N] [--request BYTES] [--partitions N] [--idle N]
 //!     [--gate RATIO]
 //! ```
 //!
-//! `tls` also measures the binary in `SEEDLOG_BENCH_BASELINE`. `SEEDLOG_BENCH_ROUNDS` is the default of `--rounds`.
+//! `loop` and `tls` also measure the binary in `SEEDLOG_BENCH_BASELINE`. `SEEDLOG_BENCH_ROUNDS` is the default of `--rounds`.
 
 #![expect(
     clippy::unwrap_used,
@@ -24,6 +24,7 @@ mod cluster;
 mod compaction;
 mod driver;
 mod embedded;
+mod event_loop;
 mod failover;
 mod floor;
 mod fsync;
@@ -51,6 +52,9 @@ fn main() -> ExitCode {
     }
     if plan.selects("fsync") {
         fsync::run(&scratch());
+    }
+    if plan.selects("loop") {
+        event_loop::run(&plan, &scratch());
     }
     if plan.selects("threads") {
         threads::run(&plan, &scratch());

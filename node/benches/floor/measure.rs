@@ -128,6 +128,8 @@ fn write_fetched(dir: &Path, request: &Request, bytes: u64) {
 
 pub(crate) struct Usage {
     pub(crate) cpu: Duration,
+    /// That of the main thread, which runs a broker's event loop.
+    pub(crate) loop_cpu: Duration,
     pub(crate) sleeps: u64,
     pub(crate) rss_kib: u64,
     threads: usize,
@@ -138,6 +140,7 @@ impl Usage {
     pub(crate) fn of(pid: u32) -> Self {
         let mut usage = Self {
             cpu: Duration::ZERO,
+            loop_cpu: Duration::ZERO,
             sleeps: 0,
             rss_kib: number(
                 &fs::read_to_string(format!("/proc/{pid}/status")).unwrap(),
@@ -149,7 +152,11 @@ impl Usage {
             let thread = thread.unwrap().path();
             let schedule = fs::read_to_string(thread.join("schedstat")).unwrap();
             let nanos = schedule.split_whitespace().next().unwrap();
-            usage.cpu += Duration::from_nanos(nanos.parse().unwrap());
+            let cpu = Duration::from_nanos(nanos.parse().unwrap());
+            usage.cpu += cpu;
+            if thread.ends_with(pid.to_string()) {
+                usage.loop_cpu = cpu;
+            }
             let status = fs::read_to_string(thread.join("status")).unwrap();
             usage.sleeps += number(&status, "voluntary_ctxt_switches:");
             usage.threads += 1;
@@ -162,6 +169,7 @@ impl Usage {
     pub(crate) fn plus(self, other: Self) -> Self {
         Self {
             cpu: self.cpu + other.cpu,
+            loop_cpu: self.loop_cpu + other.loop_cpu,
             sleeps: self.sleeps + other.sleeps,
             rss_kib: self.rss_kib + other.rss_kib,
             threads: self.threads + other.threads,

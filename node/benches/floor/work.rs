@@ -106,8 +106,8 @@ impl Plan {
                 "--gate" => plan.gate = Some(number()),
                 // Cargo passes this to every benchmark.
                 "--bench" => {}
-                "produce" | "durable" | "fetch" | "fsync" | "threads" | "tls" | "embedded"
-                | "compaction" | "failover" => plan.names.push(name),
+                "produce" | "durable" | "fetch" | "fsync" | "loop" | "threads" | "tls"
+                | "embedded" | "compaction" | "failover" => plan.names.push(name),
                 _ => panic!("unknown benchmark or option: {name}"),
             }
         }
