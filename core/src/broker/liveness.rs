@@ -55,7 +55,7 @@ impl Liveness {
 
     pub(super) fn deadline(&self) -> Option<Instant> {
         let suspicion = self.suspicion.as_ref().map(EarlyElection::deadline);
-        suspicion.into_iter().chain(self.detector.deadline()).min()
+        crate::deadline::earliest!(suspicion, self.detector.deadline())
     }
 }
 

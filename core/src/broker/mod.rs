@@ -190,9 +190,9 @@ impl Broker {
         if matches!(self.stage, Stage::Failed) {
             return;
         }
-        let is_data_plane = polling::is_data_plane(&input, &self.links);
+        let reach = polling::Reach::of(&input, &self.links);
         self.route(input);
-        self.settle(is_data_plane);
+        self.settle(reach);
         self.hand_out_storage();
     }
 

@@ -6,26 +6,43 @@
 use super::{Broker, Input, RAFT, Stage, links::Links};
 use crate::{
     cluster::{Cluster, Tracked},
+    protocol::Listener,
     storage::Completion,
 };
 
-/// Returns whether an input reaches the control plane only in the ways that [`Broker::has_control_work`] detects.
-pub(super) fn is_data_plane(input: &Input, links: &Links) -> bool {
-    let is_data = |completion: &Completion| completion.id.owner != RAFT;
-    match input {
-        Input::Frame { connection, .. } => {
-            !connection.is_dialled() || links.is_replication(*connection)
+/// The machines to which an input can give work.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Reach {
+    /// The frontend, and only by letting a request start.
+    Frontend,
+    /// The frontend and the partitions, and the control plane only in the ways that [`Broker::has_control_work`] detects.
+    DataPlane,
+    Everything,
+}
+
+impl Reach {
+    pub(super) fn of(input: &Input, links: &Links) -> Self {
+        let is_data = |completion: &Completion| completion.id.owner != RAFT;
+        match input {
+            Input::Sent { .. } => Self::Frontend,
+            Input::Frame { connection, .. }
+                if !connection.is_dialled() || links.is_replication(*connection) =>
+            {
+                Self::DataPlane
+            }
+            Input::Storage(completion) if is_data(completion) => Self::DataPlane,
+            Input::StorageMany(completions) if completions.iter().all(is_data) => Self::DataPlane,
+            _ => Self::Everything,
         }
-        Input::Sent { .. } => true,
-        Input::Storage(completion) => is_data(completion),
-        Input::StorageMany(completions) => completions.iter().all(is_data),
-        _ => false,
     }
 }
 
 impl Broker {
-    pub(super) fn settle(&mut self, is_data_plane: bool) {
-        let mut was_busy = false;
+    pub(super) fn settle(&mut self, reach: Reach) {
+        if reach == Reach::Frontend && !self.has_runnable_request() && !self.has_control_work() {
+            return;
+        }
+        let (is_data_plane, mut was_busy) = (reach != Reach::Everything, false);
         while self.poll_once(!is_data_plane || self.has_control_work())
             && !matches!(self.stage, Stage::Failed)
         {
@@ -70,6 +87,11 @@ impl Broker {
             busy |= self.settle_coordinator();
         }
         busy
+    }
+
+    fn has_runnable_request(&self) -> bool {
+        self.frontend.is_runnable(Listener::Broker)
+            || self.frontend.is_runnable(Listener::Controller)
     }
 
     fn has_control_work(&self) -> bool {

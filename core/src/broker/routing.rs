@@ -117,7 +117,13 @@ impl Broker {
     }
 
     /// Routes the results and changes of partitions.
+    #[inline]
     pub(super) fn settle_partitions(&mut self) -> bool {
+        self.replicas.partitions().has_outcomes() && self.route_outcomes()
+    }
+
+    #[inline(never)]
+    fn route_outcomes(&mut self) -> bool {
         let mut busy = false;
         while self.replicas.partitions().has_outcomes() && !matches!(self.stage, Stage::Failed) {
             let (replicas, mut env) = self.replicas();

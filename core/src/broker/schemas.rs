@@ -27,7 +27,7 @@ pub fn submit(broker: &mut Broker, now: Now, id: u64, command: Command) {
     coordinators
         .schemas
         .route(&env, Sender::Driver(id), command);
-    broker.settle(false);
+    broker.settle(super::polling::Reach::Everything);
     broker.hand_out_storage();
 }
 

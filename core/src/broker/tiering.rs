@@ -46,7 +46,7 @@ fn on_result(broker: &mut Broker, now: Now, id: u64, result: &StoreResult) {
     if broker.serves_partitions() {
         let (replicas, env) = broker.replicas();
         replicas.on_store_result(&env, id, result);
-        broker.settle(true);
+        broker.settle(super::polling::Reach::DataPlane);
         broker.hand_out_storage();
     }
 }

@@ -415,18 +415,17 @@ impl Frontend {
         if call.token.connection.is_dialled() {
             return self.respond_locally(services, call, body.into());
         }
-        let body = self.amend(services, call, body.into());
+        let mut body = body.into();
+        let has_request_quota = self.amend(services, call, &mut body);
         let written = match call.envelope {
             None => encode_response(call.version, call.correlation_id, body),
             Some(outer) => forwarding::answer(call.version, call.correlation_id, body)
                 .and_then(|inner| encode_response(ENVELOPE, outer, inner.into())),
         };
-        quotas::requests::charge_response(
-            self,
-            services,
-            call,
-            written.as_ref().map_or(0, Bytes::len),
-        );
+        if has_request_quota {
+            let bytes = written.as_ref().map_or(0, Bytes::len);
+            quotas::requests::charge_response(self, services, call, bytes);
+        }
         match written {
             Ok(bytes) => self.send(services.outputs, call.token, Some(Frame::Whole(bytes))),
             Err(error) => self.close(services.outputs, call.token, error.to_string()),

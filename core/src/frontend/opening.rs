@@ -108,8 +108,13 @@ fn named_slots(
         RequestBody::Produce(request) => {
             for topic in request.topics.iter() {
                 let name = TopicRef::new(&topic.name, &topic.topic_id, call.version >= 13);
+                let Some(slots) = services.topic_slots(&name).cloned() else {
+                    continue;
+                };
                 for partition in topic.partitions.iter() {
-                    visit(services, &name, partition.index);
+                    if let Some(slot) = slots.get(partition.index) {
+                        found(services, slot);
+                    }
                 }
             }
         }

@@ -6,12 +6,12 @@ use crate::{
     boundary::Output,
     cluster::{Cluster, Tracked},
     controller::image::{MetadataImage, TopicImage},
-    ids::{Epoch, NodeId, TopicName, Uuid},
+    ids::{Epoch, NodeId, Uuid},
     logdir::LogStarts,
     mirror::Mirrors,
     planted::PlantedSet,
     protocol::{ErrorCode, KafkaString, KafkaUuid, NodeEndpoint},
-    replication::{Context, Partition, PartitionState, Partitions, SlotId},
+    replication::{Context, Partition, PartitionState, Partitions, SlotId, TopicSlots},
     storage::StorageQueue,
     time::Now,
 };
@@ -43,21 +43,38 @@ impl Services<'_> {
 
     /// Finds the partition that a request names by topic name, or by topic id in versions that use ids.
     pub(crate) fn slot(&self, topic: &TopicRef<'_>, partition: i32) -> Result<SlotId, ErrorCode> {
-        let name = match *topic {
-            TopicRef::Name(name) => Some(name),
-            TopicRef::Id(id) => self.partitions.topic_name(id).map(TopicName::as_str),
-        };
-        if let Some(slot) = name.and_then(|name| self.partitions.slot(name, partition)) {
-            return Ok(slot);
-        }
-        Err(match (self.topic(topic), *topic) {
+        self.slot_in(self.topic_slots(topic), topic, partition)
+    }
+
+    /// Finds a topic's replicas on this broker, for [`Self::slot_in`].
+    pub(crate) fn topic_slots(&self, topic: &TopicRef<'_>) -> Option<&TopicSlots> {
+        self.partitions.topic_slots(match *topic {
+            TopicRef::Name(name) => name,
+            TopicRef::Id(id) => self.partitions.topic_name(id)?.as_str(),
+        })
+    }
+
+    /// As [`Self::slot`], without another lookup of the topic.
+    #[inline]
+    pub(crate) fn slot_in(
+        &self,
+        slots: Option<&TopicSlots>,
+        topic: &TopicRef<'_>,
+        partition: i32,
+    ) -> Result<SlotId, ErrorCode> {
+        let slot = slots.and_then(|slots| slots.get(partition));
+        slot.ok_or_else(|| self.why_missing(topic, partition))
+    }
+
+    fn why_missing(&self, topic: &TopicRef<'_>, partition: i32) -> ErrorCode {
+        match (self.topic(topic), *topic) {
             // The partition exists, but has no replica on this broker.
             (Some(found), _) if found.partition(partition).is_some() => {
                 ErrorCode::NotLeaderOrFollower
             }
             (None, TopicRef::Id(_)) => ErrorCode::UnknownTopicId,
             (Some(_), _) | (None, TopicRef::Name(_)) => ErrorCode::UnknownTopicOrPartition,
-        })
+        }
     }
 
     fn topic(&self, topic: &TopicRef<'_>) -> Option<&TopicImage> {

@@ -95,6 +95,7 @@ impl IsrProposals {
         self.poll_limited(now, local, broker_epoch, PlantedSet::NONE)
     }
 
+    #[inline]
     pub(crate) fn poll_limited(
         &mut self,
         now: Instant,
@@ -105,9 +106,17 @@ impl IsrProposals {
         if self.in_flight.is_some() || self.waiting.is_empty() {
             return None;
         }
-        if self.retry_at.is_some_and(|at| at > now) {
-            return None;
-        }
+        let is_due = self.retry_at.is_none_or(|at| at <= now);
+        is_due.then(|| self.begin_call(local, broker_epoch, planted))
+    }
+
+    #[inline(never)]
+    fn begin_call(
+        &mut self,
+        local: NodeId,
+        broker_epoch: i64,
+        planted: PlantedSet,
+    ) -> AlterPartitionCall {
         self.retry_at = None;
         self.number += 1;
         let mut alterations = Vec::new();
@@ -130,10 +139,10 @@ impl IsrProposals {
             });
         }
         self.in_flight = Some((self.number, sent));
-        Some(AlterPartitionCall {
+        AlterPartitionCall {
             number: self.number,
             alterations,
-        })
+        }
     }
 
     /// Handles a response: a top-level error or per-partition results. Unresolved proposals are retried.

@@ -73,6 +73,7 @@ pub use progress::{FollowerFetch, FollowerProgress};
 pub use read_replica::{ReadableReplica, preferred_read_replica};
 pub use settings::TopicSettings;
 pub use slot::SlotId;
+pub(crate) use slot::TopicSlots;
 pub(crate) use stragglers::{STALL_TIMEOUT, Stragglers};
 pub(crate) use throttle::{RateLimit, Throttle};
 

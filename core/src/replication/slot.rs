@@ -1,5 +1,7 @@
 //! Identifies a partition within this broker.
 
+use std::sync::Arc;
+
 use crate::storage::Owner;
 
 /// A partition's index in the table; never reused until the broker restarts.
@@ -18,10 +20,6 @@ impl SlotId {
         self.0 as usize
     }
 
-    pub(super) fn index(self) -> Option<usize> {
-        usize::try_from(self.0).ok()
-    }
-
     /// Returns the owner of the slot's storage operations.
     #[must_use]
     pub const fn owner(self) -> Owner {
@@ -35,5 +33,28 @@ impl SlotId {
             Some(slot) => Some(Self(slot)),
             None => None,
         }
+    }
+}
+
+/// The slots of one topic by partition. A clone is a cheap snapshot.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct TopicSlots(Arc<Vec<Option<SlotId>>>);
+
+impl TopicSlots {
+    #[inline]
+    pub(crate) fn get(&self, partition: i32) -> Option<SlotId> {
+        *self.0.get(usize::try_from(partition).ok()?)?
+    }
+
+    pub(super) fn set(&mut self, partition: usize, slot: Option<SlotId>) {
+        let slots = Arc::make_mut(&mut self.0);
+        if slots.len() <= partition {
+            slots.resize(partition + 1, None);
+        }
+        slots[partition] = slot;
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = SlotId> {
+        self.0.iter().flatten().copied()
     }
 }

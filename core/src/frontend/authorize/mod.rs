@@ -89,22 +89,29 @@ impl Frontend {
         }
     }
 
-    /// Applies ACLs and quotas to a handler's response.
+    /// Applies ACLs and quotas to a handler's response. Returns whether a request quota applies to it.
     pub(super) fn amend(
         &mut self,
         services: &mut Services<'_>,
         call: Call,
-        mut response: ResponseBody,
-    ) -> ResponseBody {
-        if let Some(amendments) = self.connections.amendments(call.token) {
-            if let Some(filter) = amendments.filter.take() {
-                filter.apply(services.cluster.image(), &mut response);
-            }
-            if let Some(mutations) = amendments.mutations.take() {
-                quotas::mutations::settle(self, services, call, *mutations, &mut response);
-            }
-            response.set_throttle_time(quotas::requests::throttle_time(self, services, call));
+        response: &mut ResponseBody,
+    ) -> bool {
+        let Some(amendments) = self.connections.amendments(call.token) else {
+            return false;
+        };
+        if let Some(filter) = amendments.filter.take() {
+            filter.apply(services.cluster.image(), response);
         }
-        response
+        let has_request_quota = amendments.request_quota.is_some();
+        let mut throttle_ms = amendments.throttle_ms;
+        let mutations = amendments.mutations.take();
+        if has_request_quota || mutations.is_some() {
+            if let Some(mutations) = mutations {
+                quotas::mutations::settle(self, services, call, *mutations, response);
+            }
+            throttle_ms = quotas::requests::throttle_time(self, services, call);
+        }
+        response.set_throttle_time(throttle_ms);
+        has_request_quota
     }
 }

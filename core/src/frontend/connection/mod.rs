@@ -60,7 +60,7 @@ const LARGE_BYTES: usize = 64 * 1024;
 
 /// Produce has API key 0.
 fn is_produce(frame: &Bytes) -> bool {
-    frame.starts_with(&[0, 0])
+    matches!(frame[..], [0, 0, ..])
 }
 
 /// All connections of a broker.

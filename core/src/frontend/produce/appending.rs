@@ -82,7 +82,6 @@ impl Appending {
     ) -> bool {
         let (now, by_id) = (services.now.instant, self.call.version >= TOPIC_ID_SINCE);
         let mut appends = 0;
-        partial_response.reserve(self.request.topics.len());
         let topics = self.request.topics.iter().enumerate();
         for (topic_at, topic) in topics.skip(partial_response.topics.len().saturating_sub(1)) {
             if topic_at == partial_response.topics.len() {
@@ -91,10 +90,11 @@ impl Appending {
             let entries = &mut partial_response.entries[topic_at];
             let partitions = &topic.partitions[entries.len()..];
             let topic = TopicRef::new(&topic.name, &topic.topic_id, by_id);
+            let slots = services.topic_slots(&topic).cloned();
             for partition in partitions {
                 let batch = BatchId::of(&topic, partition);
                 let target = Target {
-                    topic,
+                    slot: services.slot_in(slots.as_ref(), &topic, partition.index),
                     partition,
                     batch,
                     verified: self.verified.as_ref(),
@@ -153,21 +153,16 @@ impl Appending {
 }
 
 impl PartialResponse {
-    fn reserve(&mut self, topics: usize) {
-        if self.topics.is_empty() {
-            self.topics = Vec::with_capacity(topics);
-            self.entries = Vec::with_capacity(topics);
-        }
-    }
-
     fn add_topic(&mut self, topic: &ProduceTopic) {
         self.topics.push(ProduceTopicResponse {
             name: topic.name.clone(),
             topic_id: topic.topic_id,
             partitions: SmallArray::default(),
         });
-        self.entries
-            .push(Vec::with_capacity(topic.partitions.len()));
+        if self.entries.len() < self.topics.len() {
+            self.entries.push(Vec::new());
+        }
+        self.entries[self.topics.len() - 1].reserve_exact(topic.partitions.len());
     }
 }
 
@@ -224,7 +219,7 @@ impl Validation {
 
 /// One partition of a request.
 struct Target<'a> {
-    topic: TopicRef<'a>,
+    slot: Result<SlotId, ErrorCode>,
     partition: &'a ProducePartition,
     batch: Option<BatchId>,
     verified: Option<&'a Verified>,
@@ -237,8 +232,10 @@ impl Target<'_> {
         let sent = BatchHeader::read(records)
             .ok()
             .and_then(|header| header.attributes().codec());
-        let slot = services.slot(&self.topic, self.partition.index).ok();
-        let partition = slot.and_then(|slot| services.partitions.get(slot));
+        let partition = self
+            .slot
+            .ok()
+            .and_then(|slot| services.partitions.get(slot));
         let stored = partition.and_then(|partition| partition.settings().produce_rules.compression);
         sent.into_iter()
             .chain(stored.map(|to| to.codec()))
@@ -260,9 +257,7 @@ fn append(
             .batch
             .and_then(|batch| produces.retries.on_batch(batch, services.now.instant));
     }
-    let slot = services
-        .slot(&target.topic, target.partition.index)
-        .map_err(ProduceError::code)?;
+    let slot = target.slot.map_err(ProduceError::code)?;
     let acks = Acks::from_wire(acks).ok_or(ProduceError::code(ErrorCode::InvalidRequiredAcks))?;
     let verified = target
         .verified

@@ -2,6 +2,7 @@
 
 mod appending;
 mod budget;
+mod deadlines;
 mod errors;
 mod freeing;
 mod prevalidation;
@@ -35,6 +36,8 @@ const NO_TIMEOUT_MS: u64 = 30_000;
 /// From this version a response names the current leader (KIP-951).
 const LEADER_SINCE: i16 = 10;
 pub(super) const TOPIC_ID_SINCE: i16 = 13;
+/// Only the response to one topic with at most this many partitions is reused.
+const SPARE_ENTRIES_MAX: usize = 128;
 
 /// A Produce request with partitions that are not acknowledged yet.
 #[derive(Debug)]
@@ -50,6 +53,7 @@ struct Pending {
 #[derive(Debug, Default)]
 struct PartialResponse {
     topics: Vec<ProduceTopicResponse>,
+    /// By topic. A reused response starts with one that is empty.
     entries: Vec<Vec<PendingPartition>>,
     waiting: usize,
 }
@@ -66,7 +70,7 @@ struct PendingPartition {
 #[derive(Debug, Default)]
 pub(super) struct PendingProduces {
     pending: BTreeMap<u64, Pending>,
-    deadlines: BTreeSet<(Instant, u64)>,
+    deadlines: deadlines::Deadlines,
     next: u64,
     validator: Validator,
     pub(super) prevalidations: Prevalidations,
@@ -75,6 +79,8 @@ pub(super) struct PendingProduces {
     /// Requests that wait for the budget; at most one per connection.
     suspended: VecDeque<Appending>,
     freeing: freeing::Freeing,
+    /// The emptied lists of the last response, so that the next request allocates none.
+    spare: Option<PartialResponse>,
 }
 
 impl PendingProduces {
@@ -86,7 +92,7 @@ impl PendingProduces {
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
-        let timeout = self.deadlines.first().map(|(deadline, _)| *deadline);
+        let timeout = self.deadlines.first().map(|(deadline, _)| deadline);
         let timeout = earliest!(timeout, self.freeing.deadline());
         self.budget.deadline().or(timeout)
     }
@@ -126,7 +132,8 @@ pub(super) fn execute(
         frontend.produces.pending.insert(appending.id, pending);
         return frontend.produces.suspended.push_back(appending);
     }
-    advance(frontend, services, appending, PartialResponse::default());
+    let partial_response = frontend.produces.spare.take().unwrap_or_default();
+    advance(frontend, services, appending, partial_response);
 }
 
 /// Appends as much as the budget allows, then suspends the request, parks it or responds.
@@ -243,8 +250,16 @@ impl PartialResponse {
                 )),
             };
         }
+        let topics = match self.topics.pop() {
+            Some(only) if self.topics.is_empty() => SmallArray::one(only),
+            last => SmallArray::Many(Vec::from_iter(self.topics.drain(..).chain(last))),
+        };
+        if matches!(&self.entries[..], [only] if only.capacity() <= SPARE_ENTRIES_MAX) {
+            self.waiting = 0;
+            frontend.produces.spare = Some(self);
+        }
         let response = ProduceResponse {
-            topics: self.topics.into(),
+            topics,
             node_endpoints,
             ..ProduceResponse::default()
         };
@@ -292,7 +307,7 @@ pub(super) fn on_acknowledged(
         frontend
             .produces
             .deadlines
-            .remove(&(deadline, token.request));
+            .remove((deadline, token.request));
         done.partial_response.send(frontend, services, done.call);
     }
 }
@@ -301,11 +316,11 @@ pub(super) fn on_acknowledged(
 pub(super) fn on_timeout(frontend: &mut Frontend, services: &mut Services<'_>) {
     resume(frontend, services);
     freeing::on_timeout(frontend, services);
-    while let Some((deadline, id)) = frontend.produces.deadlines.first().copied() {
+    while let Some((deadline, id)) = frontend.produces.deadlines.first() {
         if deadline > services.now.instant {
             break;
         }
-        frontend.produces.deadlines.remove(&(deadline, id));
+        frontend.produces.deadlines.remove((deadline, id));
         let late = frontend.produces.pending.remove(&id);
         let mut late = late.expect("a request with a deadline is pending");
         for entry in late

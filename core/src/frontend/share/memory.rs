@@ -100,6 +100,10 @@ impl Memory {
         self.unsent_bytes += bytes;
     }
 
+    pub(super) fn has_queued(&self) -> bool {
+        !self.unsent.is_empty()
+    }
+
     /// Frees the unsent records of a connection. Returns their share partitions, each with its lock duration.
     pub(super) fn dequeue(&mut self, connection: ConnectionId) -> BTreeMap<u64, u64> {
         let Some(unsent) = self.unsent.remove(&connection) else {
@@ -127,6 +131,7 @@ impl Memory {
     }
 
     /// Returns the oldest waiting fetch, if there is room for it.
+    #[inline]
     pub(super) fn next_admitted(&self) -> Option<u64> {
         if self.starved.is_empty() || self.read_room(false) == 0 {
             return None;

@@ -134,6 +134,9 @@ impl ShareRequests {
     }
 
     pub(super) fn on_sent(&mut self, connection: ConnectionId, now: Instant) {
+        if !self.memory.has_queued() {
+            return;
+        }
         for (id, lock_ms) in self.memory.dequeue(connection) {
             if let Some(window) = self.table.get_mut(id).and_then(|it| it.window_mut()) {
                 window.on_sent(connection, now.plus_millis(lock_ms));

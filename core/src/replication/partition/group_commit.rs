@@ -303,5 +303,5 @@ impl GroupCommit {
 }
 
 fn get(slots: &mut Slots, slot: SlotId) -> Option<&mut Partition> {
-    slots.get_mut(slot.index()?)?.as_deref_mut()
+    slots.get_mut(slot.as_usize())?.as_deref_mut()
 }

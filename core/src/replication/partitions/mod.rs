@@ -15,6 +15,7 @@ use std::{
 use super::{
     AckToken, Acks, AppendRejection, FetchRejection, FollowerFetch, KnownBroker, KnownBrokers,
     NewPartition, Outcome, Partition, PartitionAction, ReplicationConfig, SlotId, Stragglers,
+    TopicSlots,
     partition::{
         group_commit::{Durable, GroupCommit},
         tail_caches::TailCaches,
@@ -47,7 +48,7 @@ pub struct Context<'a> {
 #[derive(Debug)]
 struct TopicEntry {
     id: Uuid,
-    slots: Vec<Option<SlotId>>,
+    slots: TopicSlots,
 }
 
 /// All partitions of this broker, indexed by slot and by name.
@@ -116,12 +117,9 @@ impl Partitions {
             .entry(topic.clone())
             .or_insert_with(|| TopicEntry {
                 id: new.topic_id,
-                slots: Vec::new(),
+                slots: TopicSlots::default(),
             });
-        if entry.slots.len() <= at {
-            entry.slots.resize(at + 1, None);
-        }
-        entry.slots[at] = Some(slot);
+        entry.slots.set(at, Some(slot));
         self.names.insert(new.topic_id, topic);
         let mut partition = Partition::new(
             new.name,
@@ -149,7 +147,7 @@ impl Partitions {
             return;
         };
         self.names.remove(&entry.id);
-        for slot in entry.slots.into_iter().flatten() {
+        for slot in entry.slots.iter() {
             self.with(context, slot, |partition, log, effects| {
                 partition.delete(log, effects)
             });
@@ -165,9 +163,8 @@ impl Partitions {
     ) -> Option<TopicPartition> {
         let name = self.get(slot)?.name().clone();
         let slots = &mut self.topics.get_mut(&name.topic)?.slots;
-        slots
-            .get_mut(usize::try_from(name.partition).ok()?)?
-            .take_if(|listed| *listed == slot)?;
+        slots.get(name.partition).filter(|listed| *listed == slot)?;
+        slots.set(usize::try_from(name.partition).ok()?, None);
         self.with(context, slot, |partition, log, effects| {
             partition.remove(log, to, effects)
         });
@@ -348,15 +345,20 @@ impl Partitions {
 
     /// Returns a partition.
     #[must_use]
+    #[inline]
     pub fn get(&self, slot: SlotId) -> Option<&Partition> {
-        self.slots.get(slot.index()?)?.as_deref()
+        self.slots.get(slot.as_usize())?.as_deref()
     }
 
     /// Finds a partition by name.
     #[must_use]
     pub fn slot(&self, topic: &str, partition: i32) -> Option<SlotId> {
-        let entry = self.topics.get(topic)?;
-        *entry.slots.get(usize::try_from(partition).ok()?)?
+        self.topic_slots(topic)?.get(partition)
+    }
+
+    /// Finds a topic, for a caller that looks up many of its partitions.
+    pub(crate) fn topic_slots(&self, topic: &str) -> Option<&TopicSlots> {
+        Some(&self.topics.get(topic)?.slots)
     }
 
     /// Finds a topic's name by its id.
@@ -373,10 +375,8 @@ impl Partitions {
     /// Iterates over the partitions of a topic.
     pub fn of_topic(&self, topic: &str) -> impl Iterator<Item = (SlotId, &Partition)> {
         let entry = self.topics.get(topic);
-        let slots = entry.into_iter().flat_map(|entry| &entry.slots);
-        slots
-            .flatten()
-            .filter_map(|slot| Some((*slot, self.get(*slot)?)))
+        let slots = entry.into_iter().flat_map(|entry| entry.slots.iter());
+        slots.filter_map(|slot| Some((slot, self.get(slot)?)))
     }
 
     /// Iterates over all partitions in the order of their slots.

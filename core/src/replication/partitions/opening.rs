@@ -45,7 +45,7 @@ impl Partitions {
     }
 
     fn get_mut(&mut self, slot: SlotId) -> Option<&mut Partition> {
-        self.slots.get_mut(slot.index()?)?.as_deref_mut()
+        self.slots.get_mut(slot.as_usize())?.as_deref_mut()
     }
 
     pub(super) fn on_recovery_ended(&mut self, context: &mut Context<'_>, slot: SlotId) {

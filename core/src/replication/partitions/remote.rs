@@ -139,7 +139,7 @@ impl Partitions {
 
     /// Returns the producer state that was uploaded with a partition's last segment.
     pub(crate) fn remote_producers(&mut self, now: Instant, slot: SlotId) -> Result<Bytes, Miss> {
-        let partition = slot.index().and_then(|at| self.slots.get(at)?.as_deref());
+        let partition = self.slots.get(slot.as_usize()).and_then(Option::as_deref);
         let tiers = Tiers::of(partition.ok_or(Miss::Unreadable)?);
         let last = tiers.manifest().last().ok_or(Miss::Unreadable)?;
         Ok(self
@@ -164,7 +164,7 @@ impl Partitions {
     ) -> Option<ReadOutcome> {
         let partition = self
             .slots
-            .get(slot.index()?)?
+            .get(slot.as_usize())?
             .as_deref()
             .filter(|it| Tiers::of(it).is_remote(request.offset))?;
         if request.offset >= Tiers::of(partition).manifest().end() {
@@ -264,7 +264,7 @@ impl Partitions {
     }
 
     fn continue_lookup(&mut self, now: Instant, key: (SlotId, ReadId)) {
-        let partition = key.0.index().and_then(|at| self.slots.get(at)?.as_deref());
+        let partition = self.slots.get(key.0.as_usize()).and_then(Option::as_deref);
         if let Some(result) = self.remote.search(now, key, partition) {
             self.remote.lookups.remove(&key);
             self.outcomes.push_back(Outcome::Lookup(key.1, result));

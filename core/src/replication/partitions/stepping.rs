@@ -88,8 +88,8 @@ impl Partitions {
             .expect("the caller has checked");
         let entry = self.topics.get_mut(&directory.name.topic);
         let at = usize::try_from(directory.name.partition).ok();
-        if let Some(listed) = entry.and_then(|entry| entry.slots.get_mut(at?)) {
-            *listed = None;
+        if let Some((entry, at)) = entry.zip(at) {
+            entry.slots.set(at, None);
         }
         self.outcomes.push_back(Outcome::Foreign(slot, directory));
     }

@@ -74,7 +74,7 @@ impl Partitions {
         while let Some((node, slots)) =
             self.stragglers
                 .pop_released(context.now.instant, |node, slot| {
-                    let partition = slot.index().and_then(|at| self.slots.get(at)?.as_deref());
+                    let partition = self.slots.get(slot.as_usize()).and_then(Option::as_deref);
                     is_barred(partition.and_then(Partition::leadership), node)
                 })
         {

@@ -12,14 +12,17 @@ pub(super) trait Sink {
     fn bytes(&mut self, bytes: &[u8]);
     fn gap(&mut self, records: FetchRecords);
 
+    #[inline]
     fn i16(&mut self, value: i16) {
         self.bytes(&value.to_be_bytes());
     }
 
+    #[inline]
     fn i32(&mut self, value: i32) {
         self.bytes(&value.to_be_bytes());
     }
 
+    #[inline]
     fn i64(&mut self, value: i64) {
         self.bytes(&value.to_be_bytes());
     }
@@ -157,9 +160,20 @@ impl Sink for Counter {
 #[derive(Debug)]
 pub(super) struct Head {
     flexible: bool,
+    /// It has its final length from the start, so a field needs no check of the capacity.
     pub(super) buffer: Vec<u8>,
+    written: usize,
     /// Each gap's buffer position and records.
     pub(super) gaps: Vec<(usize, FetchRecords)>,
+}
+
+impl Head {
+    #[inline]
+    fn fixed<const N: usize>(&mut self, bytes: [u8; N]) {
+        let field = self.buffer[self.written..].first_chunk_mut();
+        *field.expect("the first pass counted it") = bytes;
+        self.written += N;
+    }
 }
 
 impl Sink for Head {
@@ -168,12 +182,28 @@ impl Sink for Head {
     }
 
     #[inline]
+    fn i16(&mut self, value: i16) {
+        self.fixed(value.to_be_bytes());
+    }
+
+    #[inline]
+    fn i32(&mut self, value: i32) {
+        self.fixed(value.to_be_bytes());
+    }
+
+    #[inline]
+    fn i64(&mut self, value: i64) {
+        self.fixed(value.to_be_bytes());
+    }
+
+    #[inline]
     fn bytes(&mut self, bytes: &[u8]) {
-        self.buffer.extend_from_slice(bytes);
+        self.buffer[self.written..][..bytes.len()].copy_from_slice(bytes);
+        self.written += bytes.len();
     }
 
     fn gap(&mut self, records: FetchRecords) {
-        self.gaps.push((self.buffer.len(), records));
+        self.gaps.push((self.written, records));
     }
 }
 
@@ -197,16 +227,17 @@ pub(super) trait HotMessage {
         let mut head = Head {
             flexible,
             buffer: Vec::with_capacity(counter.head),
-            gaps: Vec::with_capacity(counter.gaps),
+            written: 0,
+            gaps: match counter.gaps {
+                0 => Vec::new(),
+                gaps => Vec::with_capacity(gaps),
+            },
         };
+        head.buffer.resize(counter.head, 0);
         head.i32(counter.frame_len()?);
         response_header(&mut head, api, version, correlation_id);
         self.write(&mut head, version)?;
-        debug_assert_eq!(
-            head.buffer.len(),
-            counter.head,
-            "both passes write the same"
-        );
+        assert_eq!(head.written, counter.head, "both passes write the same");
         Ok(head)
     }
 
