@@ -109,12 +109,12 @@ fn large_and_small_batches_are_replayed_whoever_assembles_their_record() {
         let mut machine = Machine::start_with(Disk::new(), 1, u64::MAX, &[]);
         machine.takes_records = takes_records;
         machine.create();
-        assert_eq!(produce(&mut machine, &generation, 3), 3);
+        assert_eq!(produce(&mut machine, &generation, 5), 5);
         assert_eq!(produce(&mut machine, "small", 2), 2);
         let mut disk = machine.disk.clone();
         disk.crash(Keep::None);
         let mut restarted = start(disk, 2, u64::MAX);
-        assert_eq!(restarted.read().1, 5);
+        assert_eq!(restarted.read().1, 7);
         assert!(restarted.content("orders-0") == machine.content("orders-0"));
         assert!(matches!(replayed(&restarted), Some((10_000.., false))));
         machine.disk.files(&FilePath::root(LogDirId(0)))["journal"].clone()
