@@ -32,25 +32,25 @@ const WORKLOADS: [Workload; 4] = [
         topic: "fsync",
         partitions: 1,
         requests: 1_000,
-        instructions_max: 72_000,
+        instructions_max: 52_200,
     },
     Workload {
         topic: "fsync",
         partitions: PARTITIONS,
         requests: 40,
-        instructions_max: 2_150_000,
+        instructions_max: 1_714_000,
     },
     Workload {
         topic: "no-fsync",
         partitions: 1,
         requests: 1_000,
-        instructions_max: 42_000,
+        instructions_max: 30_000,
     },
     Workload {
         topic: "no-fsync",
         partitions: PARTITIONS,
         requests: 40,
-        instructions_max: 1_520_000,
+        instructions_max: 1_142_000,
     },
 ];
 

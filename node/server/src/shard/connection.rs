@@ -286,10 +286,12 @@ impl<M: Machine> Shard<M> {
             let peer = self.connections[&id].peer;
             self.log_tls_failure(None, &peer.to_string(), &error);
             tracing::debug!(%error, connection = id.0, "connection failed");
-        } else if self.close_after_writes(id) {
-            return;
         } else {
-            // A peer that half-closes after its request still gets a response that is ready.
+            // A peer that half-closes after its request still gets a response that needs only this turn's writes.
+            self.settle();
+            if self.close_after_writes(id) {
+                return;
+            }
             self.flush(id);
         }
         self.drop_connection(id);

@@ -251,7 +251,7 @@ fn durable_appends_of_many_connections_are_all_acknowledged() {
 fn pipelined_appends_share_an_fsync() {
     const ROUNDS: u64 = 20;
     let dir = tempfile::tempdir().unwrap();
-    let server = Server::start(dir.path());
+    let server = Server::start_without_io_threads(dir.path());
     let mut client = server.connect();
     // A connection that has been idle for a while does not count as another client.
     let mut silent = server.connect();

@@ -386,6 +386,19 @@ impl Server {
     }
 
     pub(crate) fn start_with(dir: &Path, limits: Limits) -> Self {
+        Self::launch(
+            dir,
+            limits,
+            seedlog_test_support::broker::forces_io_threads(),
+        )
+    }
+
+    /// For what only the event loop's own reads do.
+    pub(crate) fn start_without_io_threads(dir: &Path) -> Self {
+        Self::launch(dir, Limits::default(), false)
+    }
+
+    fn launch(dir: &Path, limits: Limits, has_io_threads: bool) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
         let (stop, stop_receiver) = tokio::sync::mpsc::unbounded_channel();
@@ -393,7 +406,7 @@ impl Server {
         let (ready, is_ready) = mpsc::channel();
         let thread = std::thread::spawn(move || {
             let mut ground = ShardResources::prepare(&dirs, vec![listener]).unwrap();
-            if seedlog_test_support::broker::forces_io_threads() {
+            if has_io_threads {
                 ground = ground.with_eager_handoff();
             }
             let observer = Box::new(move |event: &Event| {
