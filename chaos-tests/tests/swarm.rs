@@ -46,6 +46,12 @@ fn swarm_holds_every_promise() {
     }
 }
 
+/// A new syncer listed the stored groups while their partition had no leader, and the source did not list the group either.
+#[test]
+fn link_is_not_green_while_its_stored_groups_cannot_be_listed() {
+    drill::run(Family::Single, 0xb10_0209, None).assert_ok();
+}
+
 /// Restoring the only replica exceeds the fault budget, and can leave it offline for the rest of the run, as in seed 0x11.
 fn is_idle_beyond_budget(report: &Report) -> bool {
     let offline = "partition without enough intact live replicas to elect a leader";

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use crate::{
-    ids::Uuid,
+    controller::{decide::OFFSETS_TOPIC, image::MetadataImage},
+    ids::{Epoch, NodeId, Uuid},
     mirror::Host,
     protocol::{
         RequestBody, ResponseBody,
@@ -16,11 +17,16 @@ use crate::{
 /// The first version with tagged fields.
 const LIST_GROUPS_VERSION: i16 = 3;
 
+/// The leader of each partition of the offsets topic, and its epoch.
+type Coordinators = Vec<(NodeId, Epoch)>;
+
 #[derive(Debug, Default)]
 pub(super) struct LocalCalls {
     listings: BTreeSet<u64>,
     /// The groups whose offsets the link has stored; `None` unless every broker was asked, and none has failed.
     groups: Option<Vec<String>>,
+    /// The coordinators when the brokers were asked.
+    coordinators: Option<Coordinators>,
     vacating: Option<u64>,
     registry_refusal: Option<String>,
 }
@@ -28,6 +34,7 @@ pub(super) struct LocalCalls {
 impl LocalCalls {
     pub(super) fn list_groups(&mut self, host: &mut Host<'_, '_>, link: Uuid) {
         self.groups = Some(Vec::new());
+        self.coordinators = coordinators(host.image());
         for broker in host.image().brokers().values() {
             if broker.is_active() {
                 let request = RequestBody::ListGroups(ListGroupsRequestData {
@@ -69,8 +76,10 @@ impl LocalCalls {
         }
     }
 
-    pub(super) const fn take_groups(&mut self) -> Option<Vec<String>> {
-        self.groups.take()
+    /// No broker lists the groups of a partition that has no leader, or that moves meanwhile, and none reports an error for it.
+    pub(super) fn take_groups(&mut self, image: &MetadataImage) -> Option<Vec<String>> {
+        let is_complete = self.coordinators.is_some() && self.coordinators == coordinators(image);
+        self.groups.take().filter(|_| is_complete)
     }
 
     pub(super) const fn take_registry_refusal(&mut self) -> Option<String> {
@@ -80,4 +89,21 @@ impl LocalCalls {
     pub(super) fn is_waiting(&self) -> bool {
         !self.listings.is_empty() || self.vacating.is_some()
     }
+}
+
+/// Returns `None` if a partition has no active leader.
+fn coordinators(image: &MetadataImage) -> Option<Coordinators> {
+    let mut coordinators = Vec::new();
+    let Some(topic) = image.topic(OFFSETS_TOPIC) else {
+        return Some(coordinators);
+    };
+    for index in 0..topic.partition_count() {
+        let partition = topic.partition(index)?;
+        image
+            .brokers()
+            .get(&partition.leader)
+            .filter(|leader| leader.is_active())?;
+        coordinators.push((partition.leader, partition.leader_epoch));
+    }
+    Some(coordinators)
 }

@@ -231,7 +231,8 @@ impl Survey {
             (Step::Connecting, _) => return self.connect(host, link, client),
             (_, None) => give_up(reading, client.error()),
             (Step::Groups, Some(any)) => {
-                self.groups.add_stored(self.local.take_groups(), reading);
+                self.groups
+                    .add_stored(self.local.take_groups(host.image()), reading);
                 self.groups
                     .queue_jobs(link, &self.exclusions, any, queue, reading);
                 Step::Offsets
