@@ -163,6 +163,23 @@ fn node_that_may_start_no_thread_serves_on_its_event_loop() {
 }
 
 #[test]
+fn by_default_two_cores_start_a_thread_only_for_compressed_batches() {
+    let (dir, cores) = (temp_dir(), allowed(usize::MAX) + 1);
+    let site = Site::standalone(dir.path(), "");
+    site.unset("num.network.threads");
+    site.unset("seedlog.network.handoff.min.bytes");
+    let broker = site.start();
+    let mut client = connect(&broker);
+    for (batch, cores_min) in [(plain_batch(0, &[1; 100_000]), 3), (batch(1), 2)] {
+        // The second response follows the move.
+        for _ in 0..2 {
+            client.produce("t", -1, &[(0, batch.clone())]).unwrap();
+        }
+        assert_eq!(!io_threads(&broker).is_empty(), cores >= cores_min);
+    }
+}
+
+#[test]
 fn invalid_frame_closes_its_connection_and_no_other() {
     off_and_on("", |broker, _| {
         let mut clients = [(); 2].map(|()| connect(broker));

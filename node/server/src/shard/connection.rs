@@ -44,7 +44,7 @@ pub(super) struct Connection {
     /// The machine has sent a response, so the peer speaks the Kafka protocol.
     established: bool,
     pub(super) has_produced: bool,
-    /// A large read or response has made it a candidate for an I/O thread.
+    /// A large read, a large response or a costly request has made it a candidate for an I/O thread.
     pub(super) is_busy: bool,
     /// It is in the shard's list of connections to flush.
     dirty: bool,
@@ -201,6 +201,8 @@ impl<M: Machine> Shard<M> {
                     if let Some(login) = &mut connection.login {
                         login.on_request(self.now.instant);
                     }
+                    connection.is_busy |=
+                        connection.login.is_none() && self.threads.is_costly(&bytes);
                     self.feed_own_frame(id, bytes);
                     frames += 1;
                     if frames == FRAMES_MAX || self.is_long() {

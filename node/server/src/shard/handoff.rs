@@ -156,6 +156,7 @@ impl<M: Machine> Shard<M> {
             limits: self.limits.frames,
             buffers: self.threads.buffers.clone(),
             checked_bytes_min: self.threads.frame_bytes_min(),
+            shares_decompression: self.threads.shares_decompression(),
         };
         // Otherwise the dropped task reports the loss.
         if let Ok(socket) = socket.detach() {

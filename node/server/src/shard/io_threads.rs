@@ -4,6 +4,8 @@
 
 use std::{io, num::NonZero, thread};
 
+use bytes::Bytes;
+use seedlog_core::broker::CompressedProduce;
 use tokio::{
     runtime::{Builder, Handle, Runtime},
     sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel},
@@ -32,20 +34,41 @@ impl ThreadSettings {
 
     /// Returns the number of threads beside the event loop, within the process's CPU affinity and its cgroup's quota.
     pub(crate) fn io_threads(self) -> usize {
-        self.io_threads_on(thread::available_parallelism().map_or(1, NonZero::get))
+        self.io_threads_on(cores())
     }
 
     fn io_threads_on(self, cores: usize) -> usize {
-        // With two cores, the kernel's network and disk work needs the second.
-        let default = if cores <= 2 { 1 } else { cores / 2 + 1 };
-        let threads = (self.threads).unwrap_or_else(|| default.min(DEFAULT_THREADS_MAX));
+        let default = (cores / 2 + 1).min(DEFAULT_THREADS_MAX);
+        let threads = self.threads.unwrap_or(default);
         threads.min(cores).saturating_sub(1)
     }
+
+    /// On two cores the kernel needs the second for the same bytes, so by default only decompression is worth a hand-off.
+    const fn policy_on(self, cores: usize) -> Policy {
+        match self.threads {
+            Some(1) => Policy::Never,
+            _ if cores == 1 => Policy::Never,
+            None if cores == 2 => Policy::ForDecompression,
+            _ => Policy::ForLargeTransfers,
+        }
+    }
+}
+
+fn cores() -> usize {
+    thread::available_parallelism().map_or(1, NonZero::get)
+}
+
+/// When a connection moves to an I/O thread.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Policy {
+    Never,
+    ForDecompression,
+    ForLargeTransfers,
 }
 
 pub(super) struct IoThreads {
     count: usize,
-    /// `usize::MAX` without threads.
+    policy: Policy,
     handoff_bytes_min: usize,
     runtime: Option<Runtime>,
     /// The number of connections that the threads have.
@@ -56,14 +79,11 @@ pub(super) struct IoThreads {
 
 impl IoThreads {
     pub(super) fn new(settings: ThreadSettings) -> (Self, UnboundedReceiver<Report>) {
-        let count = settings.io_threads();
-        let (reports, receiver) = unbounded_channel();
+        let (cores, (reports, receiver)) = (cores(), unbounded_channel());
         let threads = Self {
-            count,
-            handoff_bytes_min: match count {
-                0 => usize::MAX,
-                _ => settings.handoff_bytes_min,
-            },
+            count: settings.io_threads_on(cores),
+            policy: settings.policy_on(cores),
+            handoff_bytes_min: settings.handoff_bytes_min,
             runtime: None,
             connections: 0,
             buffers: Buffers::default(),
@@ -73,12 +93,25 @@ impl IoThreads {
     }
 
     pub(super) const fn is_enabled(&self) -> bool {
-        self.count > 0
+        !matches!(self.policy, Policy::Never)
     }
 
     /// Returns whether a read or a response of this size moves its connection to a thread.
     pub(super) const fn is_large(&self, bytes: usize) -> bool {
-        bytes >= self.handoff_bytes_min
+        bytes >= self.handoff_bytes_min && matches!(self.policy, Policy::ForLargeTransfers)
+    }
+
+    /// Returns whether a request moves its connection to a thread although its size alone does not.
+    pub(super) fn is_costly(&self, frame: &Bytes) -> bool {
+        let bytes_min = self.handoff_bytes_min / 2;
+        self.policy == Policy::ForDecompression
+            && frame.len() >= bytes_min
+            && CompressedProduce::decode(frame, bytes_min).is_some()
+    }
+
+    /// Returns whether the event loop decompresses too. It would otherwise be idle while a lone thread does all the work.
+    pub(super) const fn shares_decompression(&self) -> bool {
+        self.count == 1
     }
 
     /// Returns the size of the frames that keep a connection on its thread. It is lower, so that a connection does not move back
@@ -115,7 +148,7 @@ impl IoThreads {
                 Ok(runtime) => self.runtime = Some(runtime),
                 Err(error) => {
                     tracing::warn!(%error, "cannot start the I/O threads of num.network.threads; the event loop serves all connections until a restart");
-                    (self.count, self.handoff_bytes_min) = (0, usize::MAX);
+                    self.policy = Policy::Never;
                 }
             }
         }
@@ -158,9 +191,31 @@ mod tests {
     }
 
     #[test]
-    fn default_follows_the_cores_and_a_small_machine_gets_no_thread() {
+    fn default_follows_the_cores() {
         let counts = [1, 2, 3, 4, 8, 14, 64].map(|cores| io_threads(None, cores));
-        assert_eq!(counts, [0, 0, 1, 2, 4, 7, 7]);
+        assert_eq!(counts, [0, 1, 1, 2, 4, 7, 7]);
+    }
+
+    #[test]
+    fn two_cores_hand_off_only_decompression_unless_the_threads_are_set() {
+        let cases = [
+            (None, 1),
+            (Some(3), 1),
+            (Some(1), 8),
+            (None, 2),
+            (Some(2), 2),
+            (None, 3),
+        ];
+        let policies = cases.map(|(threads, cores)| {
+            ThreadSettings {
+                threads,
+                ..ThreadSettings::EVENT_LOOP_ONLY
+            }
+            .policy_on(cores)
+        });
+        assert_eq!(policies[..3], [Policy::Never; 3]);
+        assert_eq!(policies[3], Policy::ForDecompression);
+        assert_eq!(policies[4..], [Policy::ForLargeTransfers; 2]);
     }
 
     #[test]

@@ -7,6 +7,7 @@ use std::{
     cell::RefCell,
     future::poll_fn,
     io,
+    mem::take,
     task::{Context, Poll, ready},
 };
 
@@ -96,6 +97,8 @@ pub(super) struct Task {
     pub(super) buffers: Buffers,
     /// A smaller request is validated by the core.
     pub(super) checked_bytes_min: usize,
+    /// The request after one with compressed batches is left to the core.
+    pub(super) shares_decompression: bool,
 }
 
 /// Reports the loss of the connection if it is dropped before the task's last report.
@@ -146,6 +149,7 @@ struct Serving<'a> {
     reported_responses: u64,
     /// The bytes read or checked since other tasks had their turn.
     work: usize,
+    has_decompressed_last: bool,
 }
 
 pub(super) async fn run(socket: DetachedSocket, mut task: Task) {
@@ -161,6 +165,7 @@ pub(super) async fn run(socket: DetachedSocket, mut task: Task) {
         responses: 0,
         reported_responses: 0,
         work: 0,
+        has_decompressed_last: false,
     };
     let reason = serving.serve().await;
     if matches!(reason, Reason::Closed) {
@@ -265,15 +270,21 @@ impl Serving<'_> {
         if frame.len() < self.task.checked_bytes_min || self.task.reporter.connection.is_dialled() {
             return None;
         }
+        if self.task.shares_decompression && take(&mut self.has_decompressed_last) {
+            return None;
+        }
         let mut request = CompressedProduce::decode_all(frame)?;
+        let mut checked_bytes = 0;
         let mut batches = request.prevalidation(frame.len().saturating_mul(COMPRESSION_RATIO_MAX));
         while let Some(work) = VALIDATOR.with_borrow_mut(|validator| batches.check_next(validator))
         {
             self.work += work;
+            checked_bytes += work;
             if self.has_used_share() {
                 yield_now().await;
             }
         }
+        self.has_decompressed_last = checked_bytes > frame.len();
         Some(request)
     }
 
