@@ -150,14 +150,17 @@ impl Usage {
         };
         for thread in fs::read_dir(format!("/proc/{pid}/task")).unwrap() {
             let thread = thread.unwrap().path();
-            let schedule = fs::read_to_string(thread.join("schedstat")).unwrap();
+            let read = |name| fs::read_to_string(thread.join(name));
+            // A thread may have exited since the listing.
+            let (Ok(schedule), Ok(status)) = (read("schedstat"), read("status")) else {
+                continue;
+            };
             let nanos = schedule.split_whitespace().next().unwrap();
             let cpu = Duration::from_nanos(nanos.parse().unwrap());
             usage.cpu += cpu;
             if thread.ends_with(pid.to_string()) {
                 usage.loop_cpu = cpu;
             }
-            let status = fs::read_to_string(thread.join("status")).unwrap();
             usage.sleeps += number(&status, "voluntary_ctxt_switches:");
             usage.threads += 1;
         }
