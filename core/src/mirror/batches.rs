@@ -122,16 +122,23 @@ pub(super) fn continue_at(
     Ok(touching)
 }
 
-/// Returns whether [`bridge`] can span a gap that cuts off so many open transactions.
-pub(super) fn can_bridge(gap: &Range<Offset>, transactions: usize) -> bool {
+/// Checks that [`bridge`] can span a gap that cuts off so many open transactions.
+pub(super) fn check_bridge(gap: &Range<Offset>, transactions: usize) -> Result<(), FailureKind> {
     let length = gap.end - gap.start;
-    length <= GAP_MAX && usize::try_from(length).is_ok_and(|length| length >= transactions)
+    if length > GAP_MAX {
+        Err(FailureKind::Corrupt)
+    } else if length.unsigned_abs() < transactions as u64 {
+        // Nothing shows which of them ended in the gap, and a later marker would end those with the wrong outcome.
+        Err(FailureKind::Compacted)
+    } else {
+        Ok(())
+    }
 }
 
 /// Returns batches for offsets that the source has deleted: the given markers, and then fillers.
 pub(super) fn bridge(gap: &Range<Offset>, markers: &[Marker], now_ms: i64) -> Vec<Batch> {
     assert!(
-        can_bridge(gap, markers.len()),
+        check_bridge(gap, markers.len()).is_ok(),
         "each marker needs an offset"
     );
     let (mut batches, mut next) = (Vec::new(), gap.start);
@@ -271,7 +278,12 @@ mod tests {
         assert_eq!(next, 1 << 32);
         let producers = Vec::from_iter(batches.iter().map(|batch| batch.header().producer_id()));
         assert_eq!(producers, [7, 8, -1, -1]);
-        assert!(!can_bridge(&(10..11), 2));
+        assert_eq!(check_bridge(&(10..12), 2), Ok(()));
+        assert_eq!(check_bridge(&(10..11), 2), Err(FailureKind::Compacted));
+        assert_eq!(
+            check_bridge(&(0..GAP_MAX + 1), 0),
+            Err(FailureKind::Corrupt)
+        );
     }
 
     #[test]

@@ -354,6 +354,27 @@ fn changed_source_stops_the_partition_until_a_confirmed_resync() {
 }
 
 #[test]
+fn gap_that_is_too_short_for_its_aborts_deletes_nothing_until_a_resync() {
+    let ((_source, old), (_target, new)) = (Broker::start(""), Broker::start(""));
+    old.produce("t", "a");
+    for id in ["one", "two"] {
+        Writer::new(&old, "t", Some(id)).write("open");
+    }
+    new.ok(&format!("link create old --source {}", old.servers()));
+    new.assert_mirrors(&old, "t", 0);
+    new.ok("link pause old");
+    old.produce("t", "skipped");
+    old.ok("topic trim t --all");
+    old.produce("t", "b");
+    new.ok("link resume old");
+
+    new.await_status("t", "cause", "compacted");
+    assert_eq!(new.read("t"), "a");
+    new.ok("link resync old --accept-data-loss");
+    assert_eq!(new.assert_mirrors(&old, "t", 0), 1);
+}
+
+#[test]
 fn registry_reads_its_mirror_and_skips_ids_after_a_failover() {
     let addresses: [_; 2] = free_ports();
     let [(source, old), (_target, new)] =

@@ -3,11 +3,12 @@
 //! | the mirror | does |
 //! | --- | --- |
 //! | has never followed the source | restarts its log at the source's log start, and has skipped nothing |
-//! | is compacted, or the gap is too long or too short for a bridge | restarts its log there, and reports the gap |
+//! | is compacted, or has no records and cannot fill the gap | restarts its log there, and reports the gap |
+//! | has records, and the gap is too long, or too short to abort its open transactions | fails, and keeps its records |
 //! | any other | keeps its records, fills the gap with empty batches, and reports it |
 //!
-//! A restart deletes records that the groups here may still need after a failover; see [`super::log_start`]. A compacted log must
-//! restart all the same, since the gap may have held the tombstones of its records.
+//! A restart deletes records that the groups here may still need after a failover; see [`super::log_start`]. That is for the
+//! operator to decide. A compacted log must restart all the same, since the gap may have held the tombstones of its records.
 
 use std::ops::Range;
 
@@ -17,7 +18,8 @@ use crate::{
     controller::records::Completeness,
     ids::Offset,
     mirror::{Host, batches},
-    protocol::linking::Skipped,
+    protocol::linking::{FailureKind, Skipped},
+    replication::Tiers,
 };
 
 impl Feed {
@@ -28,25 +30,33 @@ impl Feed {
     }
 
     /// Takes the next step towards the offset at which the source's records begin.
-    pub(super) fn skip_to(&mut self, host: &mut Host<'_, '_>, to: Offset) {
+    pub(super) fn skip_to(
+        &mut self,
+        host: &mut Host<'_, '_>,
+        to: Offset,
+    ) -> Result<(), FailureKind> {
         let (log, record) = (self.partition(host).log(), self.record(host));
         let gap = log.end()..to;
         assert!(!gap.is_empty(), "the source begins beyond the log end");
         let (had_begun, markers) = (self.has_begun(host), self.abort_markers(host));
         let skipped = add_gap(record.skipped, &gap);
-        if !had_begun || log.config().compact || !batches::can_bridge(&gap, markers.len()) {
-            return self.propose(host, Urgency::Blocking, |record| {
+        let room = batches::check_bridge(&gap, markers.len());
+        let is_empty = Tiers::of(self.partition(host)).start() == gap.start;
+        if !had_begun || log.config().compact || is_empty && room.is_err() {
+            self.propose(host, Urgency::Blocking, |record| {
                 record.skipped = had_begun.then_some(skipped);
                 (record.start, record.epochs) = (to, Vec::new());
             });
+            return Ok(());
         }
+        room?;
         // The syncer must know of a gap before any end offset above it can be reported.
         let recorded = record
             .skipped
             .filter(|known| known.from <= gap.start && gap.start < known.to)
             .filter(|_| record.source_epoch_at(gap.start) == Some(batches::UNKNOWN_EPOCH))
             .map(|known| gap.start..known.to.min(to))
-            .filter(|recorded| batches::can_bridge(recorded, markers.len()));
+            .filter(|recorded| batches::check_bridge(recorded, markers.len()).is_ok());
         match recorded {
             Some(recorded) => {
                 let bridge = batches::bridge(&recorded, &markers, host.wall_ms());
@@ -57,6 +67,7 @@ impl Feed {
                 batches::list_unknown_epoch(&mut record.epochs, gap.start);
             }),
         }
+        Ok(())
     }
 
     /// The real markers of the open transactions may lie in the gap. No stored group offset depends on their records, since

@@ -194,8 +194,7 @@ impl Feed {
                 None => return Ok(()),
             };
             if first > end {
-                self.skip_to(host, first);
-                return Ok(());
+                return self.skip_to(host, first).map_err(at(end));
             }
         }
         self.copy(host, parsed, source_start).map_err(at(end))

@@ -86,7 +86,7 @@ impl FailureKind {
                 "repair or delete those records at the source, then run `seedlog link resume`"
             }
             Self::Compacted => {
-                "raise delete.retention.ms at the source, then run `seedlog link resync`"
+                "run `seedlog link resync`; if the topic is compacted, first raise delete.retention.ms at the source"
             }
         }
     }
@@ -111,7 +111,7 @@ impl fmt::Display for Failure {
             FailureKind::OldFormat => "the source has a batch in format v0 or v1",
             FailureKind::Corrupt => "the source keeps sending an invalid batch",
             FailureKind::Compacted => {
-                "the mirror fell more than delete.retention.ms behind a compacted source, so tombstones may be gone"
+                "the mirror fell so far behind that the source may have removed tombstones or transaction markers that it needs"
             }
         };
         write!(f, "{cause} (offset {})", self.offset)

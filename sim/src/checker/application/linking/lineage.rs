@@ -1,8 +1,8 @@
 //! One version of a source partition's history. A lost tail or a recreation starts another, and a mirror must never mix two.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use crate::linking::{Read, Record, SourceBatch};
+use crate::linking::{BatchKind, Read, Record, SourceBatch};
 
 /// What a cleaner on either side may remove.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,6 +30,21 @@ impl Lineage {
     /// Whether the mirror agrees with all that the source has not deleted.
     pub(super) fn is_mirrored(&self) -> bool {
         self.conflict < Some(self.start)
+    }
+
+    /// Whether the batches that a log start deletes after `end` have fewer offsets than there are open transactions at `end`.
+    pub(super) fn leaves_no_room_for_aborts(&self, end: i64, log_start: i64) -> bool {
+        let first_kept = self.batches.iter().find(|it| it.offsets.end > log_start);
+        let gap = end..first_kept.map_or(log_start, |it| it.offsets.start.min(log_start));
+        let mut open = BTreeSet::new();
+        for batch in self.batches.iter().take_while(|it| it.offsets.end <= end) {
+            if batch.is_marker() {
+                open.remove(&batch.producer);
+            } else if batch.kind == BatchKind::Transactional {
+                open.insert(batch.producer);
+            }
+        }
+        !gap.is_empty() && gap.end - gap.start < open.len() as i64
     }
 
     /// Returns the furthest position that a consumer can have with this leader epoch.

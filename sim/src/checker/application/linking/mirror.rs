@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, ops::Range};
 
-use seedlog_core::protocol::linking::{FailureKind, MirrorStatus};
+use seedlog_core::protocol::linking::{Failure, FailureKind, MirrorStatus};
 
 use super::lineage::{Cleaning, Lineage};
 use crate::{
@@ -24,6 +24,8 @@ pub(super) struct Mirror {
     lineages: Vec<Lineage>,
     cleaning: Cleaning,
     injected: Vec<FailureKind>,
+    /// Each log start that the source has had.
+    source_starts: Vec<i64>,
     /// The highest end that a read or a status has shown for mirrored records.
     shown_end: i64,
     has_caught_up: bool,
@@ -50,6 +52,7 @@ impl Mirror {
                 Cleaning::Nothing
             },
             injected: Vec::new(),
+            source_starts: Vec::new(),
             shown_end: 0,
             has_caught_up: false,
             fetched_end: 0,
@@ -72,6 +75,7 @@ impl Mirror {
             SourceEvent::Appended(ref batch) => current.batches.push(batch.clone()),
             SourceEvent::Trimmed { to, is_unfetched } => {
                 current.start = to;
+                self.source_starts.push(to);
                 self.skips_to = self.skips_to.or_else(|| {
                     (is_unfetched && (self.has_caught_up || self.shown_end > 0)).then_some(to)
                 });
@@ -200,9 +204,26 @@ impl Mirror {
         self.lineages.last().expect("there is one from the start")
     }
 
+    pub(super) fn see_failure(&mut self, failure: Failure) -> Check {
+        if self.injected.contains(&failure.kind) {
+            return Ok(());
+        }
+        let is_cut_short = |lineage: &Lineage| {
+            let mut starts = self.source_starts.iter();
+            starts.any(|start| lineage.leaves_no_room_for_aborts(failure.offset, *start))
+        };
+        ensure!(
+            failure.kind == FailureKind::Compacted && self.lineages.iter().any(is_cut_short),
+            "MirrorFailure": "a mirror fails only for an event at its source",
+            "{failure}"
+        );
+        self.injected.push(failure.kind);
+        Ok(())
+    }
+
     fn see_status(&mut self, status: &MirrorStatus) -> Check {
         if let Some(failure) = status.failure {
-            ensure!(self.injected.contains(&failure.kind), "MirrorFailure": "a mirror fails only for an event at its source", "{failure}");
+            self.see_failure(failure)?;
         }
         if let Some(leader) = status
             .leader

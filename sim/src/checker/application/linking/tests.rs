@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use seedlog_core::protocol::linking::FailureKind;
+use seedlog_core::protocol::linking::{Failure, FailureKind};
 
 use super::mirror::Mirror;
 use crate::linking::{BatchKind, MirrorEvent, Read, Record, SourceBatch, SourceEvent};
@@ -16,6 +16,10 @@ fn record(value: u64) -> Record {
 }
 
 fn append(mirror: &mut Mirror, kind: BatchKind, values: &[u64]) {
+    append_as(mirror, 0, kind, values);
+}
+
+fn append_as(mirror: &mut Mirror, producer: i64, kind: BatchKind, values: &[u64]) {
     let base = mirror.source_end();
     let offsets = base..base + values.len().max(1) as i64;
     let records = offsets
@@ -25,7 +29,7 @@ fn append(mirror: &mut Mirror, kind: BatchKind, values: &[u64]) {
     mirror.see_source(&SourceEvent::Appended(SourceBatch {
         offsets,
         epoch: 0,
-        producer: 0,
+        producer,
         kind,
         records,
     }));
@@ -84,6 +88,26 @@ fn transaction_is_visible_only_after_its_commit() {
             is_valid(mirror, 0..1, &[(0, 7)]),
             marker == Some(BatchKind::Commit)
         );
+    }
+}
+
+#[test]
+fn only_a_gap_that_is_too_short_for_its_aborts_explains_a_failure() {
+    for (log_start, is_explained) in [(2, false), (3, true), (4, false)] {
+        let mirror = &mut source(false, &[]);
+        append_as(mirror, 1, BatchKind::Transactional, &[7]);
+        append_as(mirror, 2, BatchKind::Transactional, &[8]);
+        append_as(mirror, 1, BatchKind::Commit, &[]);
+        append_as(mirror, 2, BatchKind::Commit, &[]);
+        mirror.see_source(&SourceEvent::Trimmed {
+            to: log_start,
+            is_unfetched: true,
+        });
+        let failure = Failure {
+            kind: FailureKind::Compacted,
+            offset: 2,
+        };
+        assert_eq!(mirror.see_failure(failure).is_ok(), is_explained);
     }
 }
 
