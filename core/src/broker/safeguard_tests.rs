@@ -75,6 +75,20 @@ fn broker_beyond_a_dynamic_staleness_limit_is_not_ready() {
 }
 
 #[test]
+fn partition_created_beside_a_dead_replica_needs_no_quorum_for_its_first_write() {
+    let mut net = with_orders(&[("min.insync.replicas", "1")], &[1]);
+    net.kill(1);
+    net.run(30_000, |_| false);
+    let mut topic = creatable_topic("late", -1, -1);
+    topic.assignments = vec![CreatableReplicaAssignment::default().with_broker_ids(vec![1, 2])];
+    net.round_trip(0, 7, &create_topics_request(vec![topic], 10_000));
+    net.run(1_000, |_| false);
+    net.kill(2);
+    let response = net.round_trip(0, 9, &produce_request("late", -1, &["first"]));
+    assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
+}
+
+#[test]
 fn lower_min_isr_completes_a_reassignment_that_waits_for_a_dead_broker() {
     let mut net = with_orders(&[("min.insync.replicas", "2")], &[1, 2]);
     net.kill(1);

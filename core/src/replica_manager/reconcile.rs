@@ -213,10 +213,12 @@ impl ReplicaManager {
         if let Some(holder) = holder {
             block(self, env, slot, holder);
         }
+        // By its first write, the leader may no longer reach a controller.
+        let must_confirm_isr = elections.is_isr_unconfirmed && partition.leader == self.node_id;
         if !is_assigned {
             // The others may have lost records while this broker was down.
             self.keep_as_stray(env, slot);
-        } else if needs_recovery || is_missing {
+        } else if needs_recovery || is_missing || must_confirm_isr {
             self.logs.open_later(slot);
         }
     }

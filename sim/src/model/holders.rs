@@ -61,9 +61,9 @@ impl Holders {
         self.possible.insert(leader);
     }
 
-    /// A new leader may commit with this ISR.
-    pub(super) fn create(&mut self, isr: Vec<usize>) {
-        self.possible.extend(isr);
+    /// These replicas of a new partition or leader lack no committed record.
+    pub(super) fn create(&mut self, replicas: Vec<usize>) {
+        self.possible.extend(replicas);
     }
 
     /// From now on, records may be committed by these nodes alone.

@@ -99,8 +99,8 @@ impl ReferenceModel {
             .partition(self.places.partition(place).partition)?
             .clone();
         let Some(before) = self.replica_sets.committed.insert(place, now.clone()) else {
-            let isr = self.nodes_of(&now.isr);
-            self.partitions[place.0].holders.create(isr);
+            let holders = self.nodes_of(&[&now.isr[..], &now.last_known_elr].concat());
+            self.partitions[place.0].holders.create(holders);
             return None;
         };
         let (replicas, leader) = (self.nodes_of(&now.replicas), self.node(now.leader));
