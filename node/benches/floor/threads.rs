@@ -1,4 +1,4 @@
-//! The throughput of pre-encoded zstd batches with `num.network.threads` of 1 and 2.
+//! The throughput of pre-encoded zstd batches with `num.network.threads` of 1, 2 and unset.
 
 use std::{
     fs,
@@ -25,26 +25,28 @@ const PARTITIONS: i32 = 6;
 const IN_FLIGHT: usize = 5;
 const RECORDS: usize = 64;
 const RECORD_BYTES: usize = 1000;
+const SETTINGS: [&str; 3] = [
+    "num.network.threads=1",
+    "num.network.threads=2",
+    "# default",
+];
 
 pub(crate) fn run(plan: &Plan, scratch: &Path) {
     let dir = scratch.join(format!("threads-{}", std::process::id()));
     let batches: Vec<(i32, Vec<u8>)> = (0..PARTITIONS).map(|it| (it, batch(it).to_vec())).collect();
-    let rounds: Vec<[(f64, f64); 2]> = (0..plan.rounds)
-        .map(|_| [1, 2].map(|threads| measure(&dir, threads, &batches)))
+    let rounds: Vec<[(f64, f64); 3]> = (0..plan.rounds)
+        .map(|_| SETTINGS.map(|setting| measure(&dir, setting, &batches)))
         .collect();
     println!(
         "\nzstd produce of pre-encoded batches: {} rounds of {ROUND:?}",
         plan.rounds
     );
-    for at in 0..2 {
+    for (at, setting) in SETTINGS.iter().enumerate() {
         let rate = median(&sorted(rounds.iter().map(|round| round[at].0)));
         let cost = median(&sorted(rounds.iter().map(|round| round[at].1)));
-        println!(
-            "num.network.threads={}: {rate:.0} MB/s, {cost:.2} CPU s/GB",
-            at + 1
-        );
+        println!("{setting}: {rate:.0} MB/s, {cost:.2} CPU s/GB");
     }
-    let ratios = sorted(rounds.iter().map(|[one, two]| two.0 / one.0));
+    let ratios = sorted(rounds.iter().map(|[one, two, _]| two.0 / one.0));
     let (least, most) = (ratios[0], ratios[ratios.len() - 1]);
     println!("two to one: {:.2} ({least:.2}–{most:.2})", median(&ratios));
 }
@@ -76,11 +78,8 @@ fn batch(seed: i32) -> Bytes {
 }
 
 /// Returns MB/s and CPU seconds per GB, of record values before compression.
-fn measure(dir: &Path, threads: usize, batches: &[(i32, Vec<u8>)]) -> (f64, f64) {
-    let settings = format!(
-        "num.network.threads={threads}\nlog.flush.interval.messages={}\n",
-        i64::MAX
-    );
+fn measure(dir: &Path, setting: &str, batches: &[(i32, Vec<u8>)]) -> (f64, f64) {
+    let settings = format!("{setting}\nlog.flush.interval.messages={}\n", i64::MAX);
     let broker = Site::standalone(dir, &settings).start();
     let mut client = Connection::to(broker.address());
     assert_eq!(client.create_topic("zstd", PARTITIONS, &[]).unwrap(), 0);

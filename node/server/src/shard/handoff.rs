@@ -101,8 +101,12 @@ pub(super) async fn feed_reports<M: Machine>(
     mut reports: UnboundedReceiver<Report>,
 ) {
     while let Some(first) = reports.recv().await {
-        let is_long = shard.borrow_mut().turn(|shard| {
+        let must_yield = shard.borrow_mut().turn(|shard| {
             shard.on_report(first);
+            if !shard.threads.takes_copies() {
+                // There is no job to share, and a response would wait while the core decompresses the next request.
+                return true;
+            }
             while let Ok(next) = reports.try_recv() {
                 shard.on_report(next);
                 if shard.is_long() {
@@ -111,7 +115,7 @@ pub(super) async fn feed_reports<M: Machine>(
             }
             false
         });
-        if is_long {
+        if must_yield {
             tokio::task::yield_now().await;
         }
     }

@@ -132,9 +132,13 @@ impl IoThreads {
         self.connections -= 1;
     }
 
-    /// Returns the threads for file copies while they have connections. An idle node's copies need no hand-off.
+    /// An idle node's file copies need no hand-off, and on a thread that only decompresses they would wait behind that work.
+    pub(super) const fn takes_copies(&self) -> bool {
+        self.has_connections() && matches!(self.policy, Policy::ForLargeTransfers)
+    }
+
     pub(super) fn for_copies(&self) -> Option<CopyThreads> {
-        let runtime = self.runtime.as_ref().filter(|_| self.has_connections())?;
+        let runtime = self.runtime.as_ref().filter(|_| self.takes_copies())?;
         Some(CopyThreads {
             runtime: runtime.handle().clone(),
             bytes_min: self.handoff_bytes_min,

@@ -211,7 +211,7 @@ impl<M: Machine> Shard<M> {
         let begin = self.now.instant;
         self.files.begin_turn();
         self.write_time = WriteTime::default();
-        if self.files.has_copy_threads() != self.threads.has_connections() {
+        if self.files.has_copy_threads() != self.threads.takes_copies() {
             self.files.set_copy_threads(self.threads.for_copies());
         }
         self.files.set_single_client(self.is_single_client());
