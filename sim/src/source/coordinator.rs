@@ -12,15 +12,31 @@ use seedlog_core::protocol::{
 };
 
 use super::responses::{Broker, text};
-use crate::linking::{EARLY_GROUP, INPUT, PARTITIONS, PIPELINE};
+use crate::{
+    group::OFFSETS_TOPIC,
+    linking::{EARLY_GROUP, INPUT, PARTITIONS, PIPELINE},
+};
 
 /// The first version of ListGroups with the groups' states.
 const STATES_SINCE: i16 = 4;
 
 impl Broker<'_> {
-    /// No broker lists a group whose coordinator is moving.
+    /// The offsets topic has one partition.
+    pub(super) fn offsets_topic(&self) -> m::MetadataResponseTopic {
+        let is_led = self.now >= self.source.outages.leaderless;
+        let leader_id = if is_led { self.source.coordinator } else { -1 };
+        message!(m::MetadataResponseTopic {
+            name: Some(text(OFFSETS_TOPIC)),
+            is_internal: true,
+            partitions: vec![message!(m::MetadataResponsePartition { leader_id })]
+        })
+    }
+
+    /// No broker lists a group without a coordinator, and only one that loads it has an error.
     pub(super) fn groups(&self, version: i16) -> ResponseBody {
-        let is_listed = |name: &&str| self.coordinator_error() == ErrorCode::None && self.has(name);
+        let error = self.coordinator_error();
+        let is_loading = error == ErrorCode::CoordinatorLoadInProgress;
+        let is_listed = |name: &&str| error == ErrorCode::None && self.has(name);
         let groups = [PIPELINE, EARLY_GROUP]
             .into_iter()
             .filter(is_listed)
@@ -36,6 +52,7 @@ impl Broker<'_> {
                 })
             });
         message!(m::ListGroupsResponseData {
+            error_code: if is_loading { error.code() } else { 0 },
             groups: groups.collect()
         })
         .into()
@@ -89,7 +106,7 @@ impl Broker<'_> {
     }
 
     fn coordinator_error(&self) -> ErrorCode {
-        if self.id != self.source.coordinator {
+        if self.id != self.source.coordinator || self.now < self.source.outages.leaderless {
             ErrorCode::NotCoordinator
         } else if self.now < self.source.outages.loading {
             ErrorCode::CoordinatorLoadInProgress

@@ -19,6 +19,8 @@ pub(super) struct Outages {
     pub(super) garbled: SimTime,
     pub(super) impostor: SimTime,
     pub(super) deleted: SimTime,
+    /// The groups' partition has no leader, which then loads them.
+    pub(super) leaderless: SimTime,
     pub(super) loading: SimTime,
     pub(super) slow_until: SimTime,
     /// The connections from before this time are broken.
@@ -83,7 +85,9 @@ impl Source {
             now.plus_millis(self.stream.magnitude(10..=7_000)),
         );
         self.coordinator = self.any_broker();
-        self.outages.loading = now.plus_millis(self.stream.magnitude(10..=3_000));
+        let moving_ms = self.stream.magnitude(10..=3_000);
+        self.outages.leaderless = now.plus_millis(moving_ms * 3 / 4);
+        self.outages.loading = now.plus_millis(moving_ms);
     }
 
     fn lose_tail(&mut self, now: SimTime, index: usize) -> bool {

@@ -14,6 +14,7 @@ use super::{
 };
 use crate::{
     batch::HEADER,
+    group::OFFSETS_TOPIC,
     linking::{BatchKind, OUTPUT, PARTITIONS, Record, SourceEvent, TABLE, index_of},
     time::SimTime,
 };
@@ -128,6 +129,9 @@ impl Broker<'_> {
                 .collect(),
         };
         let topics = names.into_iter().map(|name| {
+            if name.as_str() == OFFSETS_TOPIC {
+                return self.offsets_topic();
+            }
             let mut topic = message!(m::MetadataResponseTopic {
                 error_code: ErrorCode::UnknownTopicOrPartition.code()
             });

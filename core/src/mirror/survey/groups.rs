@@ -4,11 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     Job, Queue, Reading,
+    coordinators::Coordinators,
     reading::{GroupOffset, GroupOffsets, GroupTopics},
 };
 use crate::{
     client::source::{SourceClient, SourceResponse, coordinator, fetch_offsets},
     controller::{
+        decide::OFFSETS_TOPIC,
         image::MetadataImage,
         records::{LinkExclusionsV1, LinkV1},
     },
@@ -20,8 +22,8 @@ use crate::{
         linking::{NoteKind, Phase},
         messages::{
             ConsumerGroupDescribeRequestData, DescribeGroupsRequestData,
-            FindCoordinatorRequestData, ListGroupsRequestData, OffsetFetchRequestData,
-            list_groups_response::ListedGroup,
+            FindCoordinatorRequestData, ListGroupsRequestData, MetadataRequestData,
+            OffsetFetchRequestData, list_groups_response::ListedGroup,
         },
         text,
     },
@@ -56,6 +58,7 @@ impl KnownGroups {
 #[derive(Debug)]
 pub(super) enum GroupJob {
     List,
+    Coordinators,
     FindCoordinator(String),
     Offsets(String),
     ClassicMembers(String),
@@ -104,6 +107,7 @@ impl Listed {
 pub(super) struct Groups {
     known: KnownGroups,
     listed: BTreeMap<String, Listed>,
+    coordinators: Coordinators,
     is_promoting: bool,
     /// A topic is being promoted or has been cut over, so the source's consumers should have stopped.
     wants_members: bool,
@@ -122,6 +126,7 @@ impl Groups {
                 .sum(),
             known,
             listed: BTreeMap::new(),
+            coordinators: Coordinators::default(),
             is_promoting,
             wants_members: is_promoting || phases().any(Phase::is_stopped),
         }
@@ -155,6 +160,13 @@ impl Groups {
         let is_stopped = link.phase.is_stopped();
         if self.lacks_stored() && !is_stopped {
             let text = "a coordinator here cannot list its groups yet".to_owned();
+            reading.notes.add(NoteKind::Waiting, text);
+        }
+        if let Some(partition) = self.coordinators.first_unled() {
+            reading.lacks_groups = true;
+            let text = format!(
+                "the source cannot list all groups: {OFFSETS_TOPIC}-{partition} has no leader there"
+            );
             reading.notes.add(NoteKind::Waiting, text);
         }
         let unlisted = self.known.names.iter();
@@ -202,6 +214,7 @@ impl Groups {
             GroupJob::List => {
                 client.send(now, node, i16::MAX, |_| ListGroupsRequestData::default())
             }
+            GroupJob::Coordinators => client.send(now, node, i16::MAX, Coordinators::request),
             GroupJob::FindCoordinator(group) => {
                 let request = FindCoordinatorRequestData::default().with_key(text(group));
                 client.send(now, node, FIND_COORDINATOR_VERSION, |_| request)
@@ -231,6 +244,10 @@ impl Groups {
     ) -> Option<Option<(NodeId, GroupJob)>> {
         match job {
             GroupJob::List => self.on_listed(node, response, reading)?,
+            GroupJob::Coordinators => {
+                let response = response.decode::<MetadataRequestData>()?;
+                self.coordinators.on_response(node, &response);
+            }
             GroupJob::FindCoordinator(group) => {
                 match coordinator(&response.decode::<FindCoordinatorRequestData>()?) {
                     Ok((node, _)) => return Some(Some((node, GroupJob::Offsets(group.clone())))),

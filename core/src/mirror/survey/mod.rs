@@ -5,7 +5,7 @@
 //! | step | asks for | then |
 //! | --- | --- | --- |
 //! | connecting | the source's brokers and cluster id | groups; done if it is unusable, or its id must be pinned first |
-//! | groups | each broker's groups; once, those whose offsets are stored here | offsets |
+//! | groups | each broker's groups and [coordinators]; once, those whose offsets are stored here | offsets |
 //! | offsets | each group's offsets, and its members if they matter | topics |
 //! | topics | all topics | configs |
 //! | configs | their configs | vacating |
@@ -17,6 +17,7 @@
 //! A step ends when each of its requests has a response or is lost. A loss never ends the survey: the reading says what it lacks.
 
 mod configs;
+mod coordinators;
 mod groups;
 mod local;
 mod preview;
@@ -307,6 +308,9 @@ impl Survey {
         }
         for node in brokers.keys() {
             self.queue.push(*node, Job::Group(GroupJob::List));
+            if !link.phase.is_stopped() {
+                self.queue.push(*node, Job::Group(GroupJob::Coordinators));
+            }
         }
         if self.groups.lacks_stored() && !link.phase.is_stopped() {
             self.local.list_groups(host, link.id);
