@@ -8,6 +8,7 @@ pub mod capsule;
 mod coverage;
 pub mod drill;
 pub mod focused;
+mod pairs;
 pub mod regression;
 pub mod seeds;
 mod shell;

@@ -17,7 +17,7 @@ use seedlog_sim::{
     report::{ACTIVITIES, Report},
 };
 
-use crate::{coverage, swarm::Family};
+use crate::{coverage, pairs::Pairs, swarm::Family};
 
 /// The minimum activity of a run. A run below any of these thresholds is idle and proves little.
 pub const BUSY: Busy = Busy {
@@ -101,6 +101,7 @@ pub struct Sweep {
     kinds: BTreeMap<&'static str, FaultTally>,
     events: BTreeMap<&'static str, u64>,
     activity: BTreeMap<&'static str, u64>,
+    pairs: Pairs,
     /// Counted runs with idempotent producers or groups.
     with_applications: usize,
     allowed: BTreeMap<&'static str, u64>,
@@ -142,6 +143,7 @@ impl Sweep {
         }
         self.with_applications += usize::from(!report.activity.is_empty());
         self.add_coverage(report);
+        self.pairs.add(report);
         for (what, count) in &report.findings.allowed {
             *self.allowed.entry(what).or_default() += count;
         }
@@ -268,6 +270,9 @@ impl fmt::Display for Sweep {
         write!(f, "\napplications, in {} runs:", self.with_applications)?;
         for (name, count) in &self.activity {
             write!(f, " {name} {count}")?;
+        }
+        for (feature, others) in self.pairs.apart() {
+            write!(f, "\nnever together with {feature}: {}", others.join(", "))?;
         }
         for (what, count) in &self.allowed {
             write!(f, "\nallowed: {what}, {count} times")?;
