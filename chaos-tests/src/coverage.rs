@@ -40,6 +40,7 @@ const CLUSTER_JOBS: &[&str] = &[
     "leader-rebalance",
     "metadata-snapshot",
     "audit-tenant",
+    "audit-min-isr",
 ];
 
 /// These always fail and change no state, so no fault can affect them.

@@ -59,10 +59,12 @@ impl Family {
         if let Some(scenario) = crate::focused::scenario(seed) {
             return scenario.planted(planted);
         }
-        nemesis::with_lasting_faults(self.without_lasting_faults(seed, planted), seed)
+        let scenario = self.without_lasting_faults(seed, planted);
+        nemesis::with_setting_changes(nemesis::with_lasting_faults(scenario, seed), seed)
     }
 
-    /// Draws the scenario of a swarm seed without the last layer, which may displace faults that a regression test needs.
+    /// Draws the scenario of a swarm seed without lasting faults and setting changes, which may displace what a regression test
+    /// needs.
     #[must_use]
     pub fn without_lasting_faults(self, seed: u64, planted: PlantedSet) -> Scenario {
         let scenario = nemesis::with_schemas(self.without_schemas(seed, planted), seed);

@@ -1,13 +1,13 @@
 //! Fast failover and replica repair, with the default timeouts.
 
-use seedlog_chaos_tests::seeds::{check, effective, events, seeds};
+use seedlog_chaos_tests::seeds::{activity, check, effective, events, seeds};
 use seedlog_sim::{
     broker::today,
     cluster::Cluster,
     disk::{Damage, Survival},
     history::Acks,
     network::{Cut, Ends},
-    plan::{Aim, Fault, Glob, LinkFault, Order, PlannedDiskFault, Trigger},
+    plan::{Aim, Audit, Fault, Glob, LinkFault, Order, PlannedDiskFault, Trigger},
     random::Streams,
     run::Watch,
     scenario::{FlushPolicy, Producers, Scenario},
@@ -489,4 +489,18 @@ fn second_fault_hits_the_sender_of_a_report() {
             Fault::AfterSending("FetchSnapshot AlterPartition".to_owned(), 0, both.into()),
         );
     assert!(effective(&check(3, &scenario), "pause") > 0);
+}
+
+/// Whatever levels a setting has had, the most specific one that is left applies, also on a broker that was down meanwhile.
+#[test]
+fn settings_change_at_every_level_across_a_failover() {
+    let audit = |audit| Fault::Audit { audit, place: 0 };
+    let scenario = scenario("settings_change_at_every_level_across_a_failover", 3)
+        .fault_at(100, audit(Audit::MinIsr))
+        .fault_at(500, audit(Audit::Settings))
+        .fault_at(2_000, aimed(Aim::Controller, Fault::crash(0, 3_000)));
+    let reports = check(2, &scenario);
+    for audit in [Audit::MinIsr, Audit::Settings] {
+        assert!(activity(&reports, audit.name()) >= reports.len() as u64);
+    }
 }

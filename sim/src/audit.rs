@@ -65,6 +65,11 @@ pub enum Audit {
     /// Throttles the replication of the partition's topic and its own writes, for good. It belongs to
     /// [`LastingFault::Throttles`](crate::plan::LastingFault::Throttles), so [`Self::ALL`] omits it.
     Throttles,
+    /// Sets, changes and deletes some dynamic settings for a topic, a group, one broker and all brokers.
+    Settings,
+    /// Changes and deletes the min ISR of the partition's topic, and changes the cluster's default. Only the cluster swarm runs it,
+    /// so [`Self::ALL`] omits it.
+    MinIsr,
 }
 
 impl Audit {
@@ -89,6 +94,7 @@ impl Audit {
         Self::Reassignment,
         Self::Decommission,
         Self::Rebalance,
+        Self::Settings,
     ];
 
     /// Returns its name as a checker, and as an activity once it has completed.
@@ -108,6 +114,8 @@ impl Audit {
             Self::Takeover => "audit-takeover",
             Self::Tenant => "audit-tenant",
             Self::Throttles => "audit-throttles",
+            Self::Settings => "audit-settings",
+            Self::MinIsr => "audit-min-isr",
             Self::Topics => "audit-topics",
             Self::Groups => "audit-groups",
             Self::Access => "audit-access",

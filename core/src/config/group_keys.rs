@@ -34,6 +34,13 @@ pub(crate) const GROUP_KEYS: &[ConfigKey] = &[
     key("share.session.timeout.ms", Int, None, AtLeast(1), ClusterWide, "The time without a heartbeat after which a member of the share group is removed."),
 ];
 
+/// Returns every group config, sorted by name.
+#[doc(hidden)]
+#[must_use]
+pub const fn group_keys() -> &'static [ConfigKey] {
+    GROUP_KEYS
+}
+
 pub(crate) fn group_key(name: &str) -> Option<&'static ConfigKey> {
     find(GROUP_KEYS, name)
 }

@@ -27,6 +27,8 @@ mod validation;
 
 pub use seedlog_wire::properties::{OverrideMap, Property, parse_properties};
 
+#[doc(hidden)]
+pub use self::group_keys::group_keys;
 pub(crate) use self::log_config::millionths;
 pub use self::{
     broker_keys::{broker_key, broker_keys},

@@ -44,7 +44,7 @@ pub(super) fn may_corrupt(cluster: &Cluster, node: usize) -> bool {
         Fault::Ordered {
             order: Order::Configure { name, value, .. },
         } => name == "min.insync.replicas" && value == "1",
-        Fault::Audit { audit, .. } => *audit == Audit::Reassignment,
+        Fault::Audit { audit, .. } => matches!(audit, Audit::Reassignment | Audit::MinIsr),
         _ => false,
     });
     !(cluster.checkers.ghost().is_strict() && may_leave_one) && may_destroy(cluster, node)

@@ -4,7 +4,6 @@
 
 use seedlog_core::{
     batch::Records,
-    config::OverrideMap,
     controller::{
         image::{Change, ConfigResource, MetadataImage, PartitionImage, ResourceKind},
         records::Record,
@@ -66,7 +65,7 @@ enum CommittedChange {
         isr: Vec<NodeId>,
         is_unclean: bool,
     },
-    Configs(Uuid, OverrideMap),
+    Configs(Uuid),
     BrokerConfigs,
 }
 
@@ -119,11 +118,9 @@ impl Metadata {
                     is_unclean,
                 })
             }
-            Change::Config(resource) if resource.kind == ResourceKind::Topic => {
-                let topic = self.image.topic(&resource.name)?;
-                let configs = self.image.topic_configs(&resource.name).clone();
-                Some(CommittedChange::Configs(topic.id(), configs))
-            }
+            Change::Config(resource) if resource.kind == ResourceKind::Topic => Some(
+                CommittedChange::Configs(self.image.topic(&resource.name)?.id()),
+            ),
             Change::Config(_) => Some(CommittedChange::BrokerConfigs),
             _ => None,
         }
@@ -160,10 +157,10 @@ impl ReferenceModel {
                     }
                     self.see_in_sync(place, (partition_epoch, epoch), &isr);
                 }
-                Some(CommittedChange::Configs(topic_id, configs)) => {
+                Some(CommittedChange::Configs(topic_id)) => {
                     for place in self.places.all() {
                         if self.places.topic_id(place) == Some(topic_id) {
-                            self.partitions[place.0].configure(&configs, end);
+                            see_configs(self, place, topic_id, end);
                             see_retention(self, place, topic_id, end);
                         }
                     }
@@ -171,6 +168,7 @@ impl ReferenceModel {
                 Some(CommittedChange::BrokerConfigs) => {
                     for place in self.places.all() {
                         if let Some(topic_id) = self.places.topic_id(place) {
+                            see_configs(self, place, topic_id, end);
                             see_retention(self, place, topic_id, end);
                         }
                     }
@@ -242,6 +240,18 @@ impl ReferenceModel {
             );
         }
     }
+}
+
+/// A topic without a min ISR of its own has the cluster's.
+fn see_configs(model: &mut ReferenceModel, place: Place, topic_id: Uuid, end: i64) {
+    let image = &model.metadata.image;
+    let Some(topic) = image.topic_by_id(topic_id) else {
+        return;
+    };
+    let mut configs = image.configs(&ConfigResource::all_brokers()).clone();
+    configs.retain(|name, _| name == "min.insync.replicas");
+    configs.extend(image.topic_configs(topic.name().as_str()).clone());
+    model.partitions[place.0].configure(&configs, end);
 }
 
 fn see_retention(model: &mut ReferenceModel, place: Place, topic_id: Uuid, end: i64) {

@@ -39,6 +39,7 @@ mod recreation;
 mod schemas;
 mod second_faults;
 mod segments;
+mod settings;
 mod share;
 mod tiering;
 mod transactions;
@@ -60,6 +61,8 @@ pub use schemas::{has_schema_faults, with_schemas};
 #[doc(hidden)]
 pub use second_faults::{with_handovers, with_second_faults, with_unclean_elections};
 pub use segments::with_bad_segments;
+#[doc(hidden)]
+pub use settings::with_setting_changes;
 pub use share::with_share_group;
 pub use tiering::with_tiering;
 pub use transactions::with_transactions;

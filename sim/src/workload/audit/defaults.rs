@@ -87,13 +87,25 @@ pub(super) async fn take_over_store(auditor: &mut Auditor) -> Step {
 
 pub(super) async fn set(
     broker: &Connection,
-    (resource_type, name): Resource<'_>,
+    resource: Resource<'_>,
     key: &str,
     value: &str,
 ) -> Step<i16> {
+    alter(broker, resource, key, Some(value)).await
+}
+
+/// Sets a config, or deletes it.
+pub(super) async fn alter(
+    broker: &Connection,
+    (resource_type, name): Resource<'_>,
+    key: &str,
+    value: Option<&str>,
+) -> Step<i16> {
+    // Operation 0 sets and 1 deletes.
     let configs = vec![message!(m::AlterableConfig {
         name: text(key),
-        value: Some(text(value))
+        config_operation: value.is_none().into(),
+        value: value.map(text)
     })];
     let resources = vec![message!(m::AlterConfigsResource {
         resource_type,
@@ -104,11 +116,17 @@ pub(super) async fn set(
     Ok(only(broker.call(1, &request).await?.responses)?.error_code)
 }
 
-pub(super) async fn get(
+pub(super) async fn get(broker: &Connection, resource: Resource<'_>, key: &str) -> Step<String> {
+    let described = describe(broker, resource, key).await?;
+    Ok(only(described.into_iter().collect())?.0)
+}
+
+/// Returns the value and the source of a config. An internal one is listed only while it is set.
+pub(super) async fn describe(
     broker: &Connection,
     (resource_type, name): Resource<'_>,
     key: &str,
-) -> Step<String> {
+) -> Step<Option<(String, i8)>> {
     let resources = vec![message!(m::DescribeConfigsResource {
         resource_type,
         resource_name: text(name),
@@ -117,5 +135,10 @@ pub(super) async fn get(
     let request = message!(m::DescribeConfigsRequestData { resources });
     let result = only(broker.call(4, &request).await?.results)?;
     succeeded(result.error_code)?;
-    Ok(only(result.configs)?.value.unwrap_or_default().to_string())
+    if result.configs.is_empty() {
+        return Ok(None);
+    }
+    let config = only(result.configs)?;
+    let value = config.value.unwrap_or_default().to_string();
+    Ok(Some((value, config.config_source)))
 }

@@ -15,6 +15,7 @@ mod reads;
 pub(crate) mod schemas;
 mod script;
 mod sessions;
+mod settings;
 pub(crate) mod share;
 pub(crate) mod tenant;
 mod throttles;
@@ -138,6 +139,8 @@ impl Auditor {
             Audit::Bystander => bystander::run(self).await,
             Audit::Tenant => tenant::run(self).await,
             Audit::Throttles => throttles::run(self).await,
+            Audit::Settings => settings::run(self).await,
+            Audit::MinIsr => settings::min_isr(self).await,
             Audit::Topics => topics::run(self).await,
             Audit::Voters => voters::run(self).await,
             Audit::Groups => groups::run(self).await,

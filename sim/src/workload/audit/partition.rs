@@ -48,6 +48,14 @@ impl Partition {
         Ok(log)
     }
 
+    /// As [`Self::temporary`], with a follower if there is another broker.
+    pub(super) async fn replicated(auditor: &mut Auditor, configs: &[(&str, &str)]) -> Step<Self> {
+        let log = Self::missing(auditor).await?;
+        let replicas = auditor.plan.nodes.min(2);
+        log.create_with(auditor, replicas, configs).await?;
+        Ok(log)
+    }
+
     /// Names this attempt's topic without creating it.
     pub(super) async fn missing(auditor: &mut Auditor) -> Step<Self> {
         Ok(Self {
@@ -59,8 +67,18 @@ impl Partition {
     }
 
     pub(super) async fn create(&self, auditor: &mut Auditor, configs: &[(&str, &str)]) -> Step {
+        self.create_with(auditor, 1, configs).await
+    }
+
+    async fn create_with(
+        &self,
+        auditor: &mut Auditor,
+        replicas: usize,
+        configs: &[(&str, &str)],
+    ) -> Step {
         let mut request = topics::creation(&self.topic, -1, -1, configs);
-        let broker_ids = vec![self.broker.node as i32 + 1];
+        let nodes = (0..replicas).map(|step| (self.broker.node + step) % auditor.plan.nodes);
+        let broker_ids = nodes.map(|node| node as i32 + 1).collect();
         request.topics[0].assignments =
             vec![message!(m::CreatableReplicaAssignment { broker_ids })];
         auditor.has_topic = true;

@@ -19,8 +19,8 @@ use crate::{
 };
 
 /// More than the clock faults of a run add up to.
-const YEAR_MS: i64 = 365 * 86_400_000;
-const LAST_YEAR: i64 = WALL_START_MS - YEAR_MS;
+pub(super) const YEAR_MS: i64 = 365 * 86_400_000;
+pub(super) const LAST_YEAR: i64 = WALL_START_MS - YEAR_MS;
 const NO_RETENTION: (&str, &str) = ("retention.ms", "-1");
 pub(super) const CODECS: [Compression; 5] = [
     Compression::None,
