@@ -395,4 +395,15 @@ mod tests {
         let unstable: Vec<_> = (0..INDEX_READS_MAX).map(Some).collect();
         assert_eq!(verdict_after(&unstable), Some(Verdict::Unknown));
     }
+
+    #[test]
+    fn index_with_another_leader_epoch_proves_nothing() {
+        let index = crate::remote::tests::index(0..10, 2, 7);
+        let mut segment = index.segment;
+        segment.epoch.0 += 1;
+        let mut proof = Proof::new(&index.log, segment, Depth::Index);
+        proof.reading.insert(1, proof.unread.pop_front().unwrap());
+        proof.on_result(Instant::ORIGIN, 1, &Ok(index.encode()));
+        assert_eq!(proof.verdict(), None);
+    }
 }

@@ -184,4 +184,12 @@ mod tests {
         assert_eq!(cache.epoch_for(10), Some(Epoch(1)));
         assert_eq!(cache.epoch_for(25), Some(Epoch(4)));
     }
+
+    #[test]
+    fn unknown_epoch_or_offset_is_ignored_and_an_earlier_epoch_replaces_later_ones() {
+        let mut cache = cache(&[(0, 0), (2, 10)]);
+        assert!(!cache.assign(Epoch(-1), 20) && !cache.assign(Epoch(3), -1));
+        assert!(cache.assign(Epoch(1), 20));
+        assert_eq!(entries(&cache), [(0, 0), (1, 20)]);
+    }
 }

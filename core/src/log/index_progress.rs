@@ -74,7 +74,7 @@ impl Progress {
 
     /// Records that a truncation is durable, or that the file did not exist.
     pub(super) fn on_truncation_durable(&mut self, generation: Option<u32>) {
-        if generation.is_some() && self.truncation == generation {
+        if self.truncation == generation {
             self.truncation = None;
         }
     }
@@ -95,5 +95,24 @@ impl Progress {
     /// Returns whether the file durably contains exactly this many entries.
     pub(super) const fn is_durable(&self, entries: usize) -> bool {
         self.durable == entries && self.truncation.is_none()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_last_truncation_makes_the_file_durable() {
+        let mut progress = Progress::all(2);
+        progress.on_truncation_submitted(1);
+        progress.on_truncation_submitted(2);
+        progress.on_truncation_completed(1);
+        assert_eq!(progress.completed_truncation(), None);
+        progress.on_truncation_completed(2);
+        for (generation, is_durable) in [(None, false), (Some(1), false), (Some(2), true)] {
+            progress.on_truncation_durable(generation);
+            assert_eq!(progress.is_durable(2), is_durable, "{generation:?}");
+        }
     }
 }

@@ -96,3 +96,36 @@ pub(crate) fn end_source_producers(log: &mut Log, cx: &mut LogContext<'_>, epoch
         log.side_files(cx).producers.forget_mirrored(planted);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn batch_is_mirrored_if_it_precedes_the_cutover_or_aborts_a_transaction_of_the_source() {
+        let history = MirrorHistory {
+            first_epoch: Epoch(3),
+            cutover_epoch: Epoch(5),
+            cutover_offset: None,
+            start: 0,
+            source_epochs: Vec::new(),
+        };
+        for (epoch, coordinator_epoch, is_mirrored) in
+            [(4, 0, true), (5, 0, false), (5, CUTOVER_MARKER, true)]
+        {
+            let marker = Marker {
+                producer_id: 7,
+                producer_epoch: 0,
+                coordinator_epoch,
+                is_commit: false,
+            };
+            let mut batch = marker.to_batch(0);
+            assert!(batch.assign(0, Epoch(epoch)));
+            assert_eq!(
+                history.is_mirrored(batch.header(), Some(marker)),
+                is_mirrored,
+                "{marker:?} in {epoch}"
+            );
+        }
+    }
+}

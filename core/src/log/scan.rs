@@ -170,3 +170,23 @@ impl BatchOrder {
         true
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn batch_must_match_its_index_entry_and_not_go_back_in_epochs() {
+        let batch = |offset, epoch| BatchMetadata {
+            base: offset,
+            last: offset,
+            size: HEADER_LEN,
+            epoch: Epoch(epoch),
+            max_timestamp: 0,
+            log_append_time: false,
+        };
+        let mut order = BatchOrder::ending(5, false);
+        assert!(!order.accept(&batch(4, 3)) && order.accept(&batch(5, 3)));
+        assert!(!order.accept(&batch(6, 2)) && order.accept(&batch(6, 3)));
+    }
+}

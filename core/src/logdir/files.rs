@@ -186,6 +186,7 @@ mod tests {
             "{}",
             "{\"version\":0}",
             "{\"version\":1,\"brokerEpoch\":3}",
+            "{\"version\":0,\"brokerEpoch\":-1}",
             "xx",
         ] {
             assert_eq!(

@@ -327,4 +327,18 @@ mod tests {
             );
         }
     }
+
+    #[test]
+    fn batch_of_a_new_epoch_waits_for_its_entry_and_an_epoch_is_listed_once() {
+        let mut record = MirrorPartitionV1::default();
+        list_epochs(&mut record.epochs, 0, &[batch(0, 1, "a")]);
+        let next = [batch(2, 1, "b"), batch(4, 2, "c")];
+        assert_eq!(count_listed(&record, &next), 1);
+        list_epochs(&mut record.epochs, 2, &next);
+        let listed = record
+            .epochs
+            .iter()
+            .map(|entry| (entry.epoch.0, entry.from));
+        assert_eq!(Vec::from_iter(listed), [(1, 0), (2, 4)]);
+    }
 }

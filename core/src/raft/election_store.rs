@@ -198,4 +198,25 @@ mod tests {
         }
         assert!(election_store.holds(&vote));
     }
+
+    #[test]
+    fn vote_for_the_same_replica_in_an_earlier_epoch_does_not_count() {
+        let local = ReplicaKey {
+            id: NodeId(1),
+            directory: Uuid([1; 16]),
+        };
+        let vote_in = |epoch| ElectionState {
+            epoch: Epoch(epoch),
+            voted: Some(local),
+            ..ElectionState::default()
+        };
+        let election_store = ElectionStore {
+            durable: vote_in(7),
+            latest: vote_in(8),
+            ..ElectionStore::default()
+        };
+        assert!(!election_store.has_own_vote(local));
+        let held = [6, 7, 8].map(|epoch| election_store.holds(&vote_in(epoch)));
+        assert_eq!(held, [true, true, false]);
+    }
 }

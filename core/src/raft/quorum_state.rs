@@ -222,4 +222,19 @@ mod tests {
             Err(StateFault::Version { version: 2 })
         );
     }
+
+    #[test]
+    fn negative_epoch_and_directory_without_a_vote_are_out_of_range() {
+        let negative = ElectionState {
+            epoch: Epoch(-1),
+            ..voted()
+        };
+        let no_vote = voted().encode().replace("\"votedId\":1", "\"votedId\":-1");
+        for text in [negative.encode(), no_vote] {
+            assert_eq!(
+                ElectionState::decode(text.as_bytes()),
+                Err(StateFault::Value)
+            );
+        }
+    }
 }

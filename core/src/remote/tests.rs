@@ -123,6 +123,18 @@ fn chain_skips_deposed_leaders_and_incomplete_rivals() {
 }
 
 #[test]
+fn chain_skips_other_generations_and_keeps_an_incomplete_upload_without_a_rival() {
+    let (incomplete, deposed) = (index(0..10, 2, 1), index(0..20, 1, 2));
+    let mut of_other_generation = index(0..30, 3, 3).name();
+    of_other_generation.generation += 1;
+    let listed = [incomplete.name(), deposed.name(), of_other_generation];
+    let mut chain = Chain::new(incomplete.log, listed.into());
+    assert_eq!(chain.next_index(0), Some(incomplete.name()));
+    chain.on_index(Some(&incomplete));
+    assert!(chain.segments().eq([incomplete.segment]));
+}
+
+#[test]
 fn full_cache_evicts_only_what_was_read() {
     let (mut cache, mut store, now) = (Cache::new(300, 2 << 20), Store::default(), Instant::ORIGIN);
     store.enable(Keys::new("c"));

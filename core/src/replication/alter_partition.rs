@@ -225,3 +225,26 @@ fn conclude(altered: &PartitionAltered, id: ProposalId) -> Option<IsrResponse> {
         _ => return None,
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn success_in_another_leader_epoch_is_not_this_proposals() {
+        let id = ProposalId {
+            leader_epoch: Epoch(3),
+            number: 1,
+        };
+        let altered = PartitionAltered {
+            partition: TopicIdPartition {
+                topic_id: crate::ids::Uuid::ZERO,
+                partition: 0,
+            },
+            error: ErrorCode::None,
+            leader_epoch: Epoch(4),
+            partition_epoch: 9,
+        };
+        assert_eq!(conclude(&altered, id), Some(IsrResponse::AwaitMetadata));
+    }
+}

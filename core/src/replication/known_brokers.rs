@@ -93,6 +93,7 @@ mod tests {
             "our metadata may be behind"
         );
         assert!(!brokers.is_stale(NodeId(2), 1));
+        assert!(!brokers.is_stale(NodeId(1), -1), "old versions send none");
     }
 
     #[test]

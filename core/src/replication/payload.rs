@@ -226,4 +226,15 @@ mod tests {
         let payload = check(&batch(15, 3, 1).into(), &expected);
         assert_eq!((payload.batches.len(), payload.fault), (1, None));
     }
+
+    #[test]
+    fn first_batch_of_a_log_needs_an_epoch() {
+        let expected = Expected {
+            latest: None,
+            ..expected(10)
+        };
+        let (at, found) = (10, Epoch(-1));
+        let fault = check(&batch(at, found.0, 1).into(), &expected).fault;
+        assert_eq!(fault, Some(PayloadFault::Epoch { at, found }));
+    }
 }

@@ -109,3 +109,80 @@ fn last_holders_above_the_limit_are_dropped_oldest_first() {
     let kept = (0..100).filter_map(|id| Some(holders.get(&id.to_string(), (7, id))?.epoch));
     assert!(kept.eq((90..100).filter(|id| *id != 95)));
 }
+
+fn completed(mut txn: Transaction, is_commit: bool) -> Transaction {
+    txn.end_v2(txn.producer(), is_commit, 9, &mut vec![8])
+        .unwrap();
+    txn.complete();
+    txn
+}
+
+#[test]
+fn nobody_holds_an_uninitialized_id_or_the_epoch_of_the_last_marker() {
+    let unknown = Transaction::UNINITIALIZED;
+    let mapping = Err(ErrorCode::InvalidProducerIdMapping);
+    assert_eq!(unknown.check(unknown.producer()), mapping);
+    assert_eq!(
+        ongoing(i16::MAX).check((7, i16::MAX)),
+        Err(ErrorCode::ProducerFenced)
+    );
+}
+
+#[test]
+fn new_instance_never_gets_the_epoch_of_the_last_marker() {
+    let mut txn = completed(ongoing(LAST - 1), true);
+    assert_eq!(txn.producer(), (7, LAST));
+    txn.init(None, 256, true, &mut vec![8]).unwrap();
+    assert_eq!(txn.producer(), (8, 0));
+}
+
+#[test]
+fn only_the_epoch_before_a_completed_transaction_may_repeat_its_end() {
+    let mut txn = completed(ongoing(4), true);
+    let mut commit = |epoch| txn.end_v2((7, epoch), true, 9, &mut Vec::new());
+    assert_eq!(commit(4), Ok(()));
+    assert_eq!(commit(3), FENCED);
+    assert_eq!(
+        commit(5),
+        Err(ErrorCode::InvalidTxnState.into()),
+        "nothing is open"
+    );
+}
+
+#[test]
+fn end_with_the_previous_producer_id_is_a_retry_only_until_the_next_end() {
+    let mut txn = completed(ongoing(LAST), false);
+    assert_eq!(txn.end_v2((7, LAST), false, 9, &mut Vec::new()), Ok(()));
+    let mut txn = completed(txn, false);
+    let mapping = Err(ErrorCode::InvalidProducerIdMapping.into());
+    assert_eq!(txn.end_v2((7, LAST), false, 9, &mut Vec::new()), mapping);
+}
+
+#[test]
+fn producer_that_a_new_instance_has_fenced_cannot_recover() {
+    for (may_recover, result) in [(true, Ok(())), (false, FENCED)] {
+        let mut txn = ongoing(4);
+        txn.fence(true, may_recover);
+        txn.complete();
+        assert_eq!(txn.init(Some((7, 4)), 256, true, &mut Vec::new()), result);
+    }
+}
+
+#[test]
+fn old_clients_get_the_error_that_they_know_for_being_fenced() {
+    use crate::protocol::{RequestBody, ResponseBody};
+
+    let init = RequestBody::InitProducerId(Default::default());
+    let end = RequestBody::EndTxn(Default::default());
+    for (request, since) in [(init, 4), (end, 2)] {
+        let codes = [since - 1, since].map(|version| {
+            match super::requests::error_response(&request, version, ErrorCode::ProducerFenced) {
+                ResponseBody::InitProducerId(response) => response.error_code,
+                ResponseBody::EndTxn(response) => response.error_code,
+                other => panic!("{other:?}"),
+            }
+        });
+        let expected = [ErrorCode::InvalidProducerEpoch, ErrorCode::ProducerFenced];
+        assert_eq!(codes, expected.map(ErrorCode::code));
+    }
+}

@@ -179,3 +179,33 @@ fn corrupt_snapshots_are_detected() {
         assert_eq!(snapshot::decode(&file[..at], 7), None);
     }
 }
+
+#[test]
+fn marker_needs_a_real_producer_and_an_epoch_that_is_not_behind() {
+    use crate::{
+        log::mirroring::CUTOVER_MARKER,
+        protocol::{ErrorCode, messages::write_txn_markers_request::WritableTxnMarker},
+    };
+
+    let mut leader = Leader::default();
+    leader.produce(3, 0, 1).unwrap();
+    for (producer_id, producer_epoch, coordinator_epoch, result) in [
+        (7, 3, 0, Ok(())),
+        (7, 2, 0, Err(ErrorCode::InvalidProducerEpoch)),
+        (-1, 3, 0, Err(ErrorCode::InvalidRequest)),
+        (8, -1, 0, Err(ErrorCode::InvalidRequest)),
+        (8, 3, CUTOVER_MARKER, Err(ErrorCode::InvalidRequest)),
+    ] {
+        let marker = WritableTxnMarker {
+            producer_id,
+            producer_epoch,
+            coordinator_epoch,
+            ..Default::default()
+        };
+        assert_eq!(
+            leader.table.check_marker(&marker, PlantedSet::NONE),
+            result,
+            "{marker:?}"
+        );
+    }
+}

@@ -414,3 +414,16 @@ fn old_segment_rolls_by_time() {
     // The first batch's largest timestamp is 1001; the fourth is more than 50 ms later.
     assert_eq!(host.log.probe().segments.len(), 2);
 }
+
+#[test]
+fn truncation_below_the_start_restarts_the_log_there() {
+    let mut host = Host::new(small_config(), fresh());
+    host.open();
+    host.run();
+    host.with(|log, cx| log.truncate_fully_and_start_at(cx, 100));
+    host.flush_all();
+    host.append(&batch(0)).unwrap();
+    host.with(|log, cx| log.truncate_to(cx, 50));
+    host.flush_all();
+    assert_eq!((host.log.start(), host.log.end()), (50, 50));
+}

@@ -567,6 +567,53 @@ fn follower_distinguishes_gaps_from_lost_writes_and_truncates_into_them() {
     );
 }
 
+fn send(host: &mut Host, producer_id: i64, key: u8) {
+    let producer = ProducerState {
+        producer_id,
+        producer_epoch: 0,
+        base_sequence: 0,
+    };
+    let builder = BatchBuilder::new(Compression::None).producer(producer);
+    write_with(host, builder.transactional(true), &[(key, Some(1))]);
+}
+
+fn end(host: &mut Host, producer_id: i64, is_commit: bool) {
+    let marker = Marker {
+        producer_id,
+        producer_epoch: 0,
+        coordinator_epoch: 0,
+        is_commit,
+    };
+    append(host, &marker.to_batch(1000).to_bytes());
+}
+
+#[test]
+fn committed_record_within_the_aborted_transaction_of_another_producer_stays() {
+    let mut host = opened(compacted());
+    send(&mut host, 1, 7);
+    send(&mut host, 2, 8);
+    end(&mut host, 2, true);
+    end(&mut host, 1, false);
+    clean(&mut host);
+    assert_eq!(offsets(&mut host), [1, 2, 3]);
+}
+
+#[test]
+fn records_that_replace_a_truncated_clean_range_are_dirty() {
+    let mut host = opened(compacted());
+    for key in 0..6 {
+        write(&mut host, &[(key, Some(1))]);
+    }
+    clean(&mut host);
+    assert_eq!(host.log.first_dirty_offset(), 6);
+    host.with(|log, cx| log.truncate_to(cx, 3));
+    host.flush_all();
+    for value in 0..5 {
+        write(&mut host, &[(9, Some(value))]);
+    }
+    assert!(host.log.first_dirty_offset() <= 3);
+}
+
 #[test]
 fn aborted_records_are_removed_and_markers_outlive_their_records() {
     let config = LogConfig {
@@ -574,33 +621,6 @@ fn aborted_records_are_removed_and_markers_outlive_their_records() {
         ..compacted()
     };
     let mut host = opened(config.clone());
-    let send = |host: &mut Host, producer_id, key| {
-        let producer = ProducerState {
-            producer_id,
-            producer_epoch: 0,
-            base_sequence: 0,
-        };
-        write_with(
-            host,
-            BatchBuilder::new(Compression::None)
-                .producer(producer)
-                .transactional(true),
-            &[(key, Some(1))],
-        );
-    };
-    let end = |host: &mut Host, producer_id, is_commit| {
-        append(
-            host,
-            &Marker {
-                producer_id,
-                producer_epoch: 0,
-                coordinator_epoch: 0,
-                is_commit,
-            }
-            .to_batch(1000)
-            .to_bytes(),
-        );
-    };
     send(&mut host, 1, 7);
     end(&mut host, 1, true);
     send(&mut host, 2, 7);

@@ -3,6 +3,7 @@
 mod fetch_sessions;
 mod fetchers;
 mod flushing;
+mod following;
 mod leadership;
 mod model;
 mod node;

@@ -387,3 +387,51 @@ fn lost_directory_costs_a_broker_only_what_stands_in_it() {
     );
     assert!(again.unwrap().decision.records.is_empty(), "once is enough");
 }
+
+#[test]
+fn record_for_an_earlier_registration_unregisters_nobody() {
+    let mut fixture = Fixture::alone();
+    let (broker_id, broker_epoch) = (NodeId(1), 9);
+    let record = UnregisterBrokerV1 {
+        broker_id,
+        broker_epoch,
+    };
+    assert!(fixture.image.replay(&record.into()).is_err());
+    assert!(fixture.image.broker(broker_id).is_some());
+}
+
+#[test]
+fn fenced_broker_is_not_fenced_again() {
+    let mut fixture = Fixture::alone();
+    fixture.fence(1);
+    assert_eq!(fence_broker(&fixture.image, NodeId(1)), None);
+}
+
+#[test]
+fn session_belongs_to_one_unfenced_registration() {
+    use crate::{controller::sessions::Sessions, time::Instant};
+
+    let mut fixture = Fixture::with_brokers(&[(1, None), (2, None)]);
+    fixture.fence(2);
+    let (id, expires) = (NodeId(1), Instant::ORIGIN.plus_millis(100));
+    let mut sessions = Sessions::begin(&fixture.image, expires);
+    assert!(
+        !sessions
+            .of(&fixture.image, NodeId(2), Instant::ORIGIN)
+            .is_valid
+    );
+    sessions.shuts_down(id, 5);
+    let session = sessions.of(&fixture.image, id, Instant::ORIGIN);
+    assert!(session.is_valid && session.shutdown_seen);
+
+    let broker_epoch = 11;
+    fixture.replay(&[RegisterBrokerV1 {
+        broker_epoch,
+        ..broker(1, None, false)
+    }
+    .into()]);
+    assert!(!sessions.of(&fixture.image, id, Instant::ORIGIN).is_valid);
+    sessions.touch(id, broker_epoch, expires, 0);
+    let session = sessions.of(&fixture.image, id, Instant::ORIGIN);
+    assert!(session.is_valid && !session.shutdown_seen);
+}

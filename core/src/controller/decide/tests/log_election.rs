@@ -4,6 +4,7 @@ use crate::{
         image::{LOST_DIRECTORY, NO_LEADER, io_error_marker},
         log_report::{LogReport, tests::log},
         messages::{AlterPartitionRequestData, ElectLeadersRequestData, alter_partition_request},
+        records::{ClearElrV1, RemoveTopicV1},
     },
     protocol::balancing::tagged,
     protocol::messages::{
@@ -241,4 +242,51 @@ fn unclean_election_picks_the_best_live_log_and_survives_a_snapshot() {
         let _ = loaded.replay(&record).unwrap();
     }
     assert_eq!(&loaded, image);
+}
+
+#[test]
+fn only_a_current_report_of_a_leaderless_partitions_replica_is_kept() {
+    let is_kept = |outage: &Outage, id, epoch_lag, broker_epoch_lag| {
+        let leader_epoch = Epoch(partition(&outage.fixture).leader_epoch.0 - epoch_lag);
+        let report = LogReport {
+            leader_epoch,
+            ..log(&[(0, 0)], 10)
+        };
+        let mut request = outage.request(id, directory(id), Some(report));
+        request.broker_epoch -= broker_epoch_lag;
+        let mut reports = LogReports::default();
+        reports.add(&outage.fixture.image, &request);
+        reports.is_awaiting()
+    };
+    let mut outage = Outage::of_all("2", [1, 2, 3]);
+    outage.fixture.replay(&[broker(4, None, false).into()]);
+    assert!(is_kept(&outage, 1, 0, 0));
+    assert!(!is_kept(&outage, 1, 1, 0), "of an earlier leader epoch");
+    assert!(!is_kept(&outage, 1, 0, 1), "of an earlier process");
+    assert!(!is_kept(&outage, 4, 0, 0), "of no replica");
+    assert!(!is_kept(&Outage::new("2"), 1, 0, 0), "there is a leader");
+}
+
+#[test]
+fn reports_go_with_their_own_topic() {
+    let mut outage = Outage::of_all("2", [1, 2, 3]);
+    outage.report(1, 10, true);
+    for (topic_id, is_kept) in [(directory(98), true), (KEY.0, false)] {
+        outage.reports.observe(&RemoveTopicV1 { topic_id }.into());
+        assert_eq!(outage.reports.is_awaiting(), is_kept);
+    }
+}
+
+#[test]
+fn elr_is_cleared_only_in_the_named_topic() {
+    let mut fixture = Outage::new("2").fixture;
+    fixture.fence(2);
+    fixture.fence(3);
+    let (topic_id, name) = (directory(98), "other".into());
+    fixture.replay(&[TopicV1 { topic_id, name }.into()]);
+    for (name, is_cleared) in [("other", false), ("t", true)] {
+        let topic_name = Some(name.into());
+        fixture.replay(&[ClearElrV1 { topic_name }.into()]);
+        assert_eq!(partition(&fixture).elr.is_empty(), is_cleared, "{name}");
+    }
 }

@@ -6,6 +6,7 @@ mod configs;
 mod elections;
 mod features;
 mod log_election;
+mod mirrors;
 mod reassignments;
 mod replica_dirs;
 mod topics;

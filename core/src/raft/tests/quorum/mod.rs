@@ -1,6 +1,7 @@
 //! Simulates a quorum deterministically, for scripted crashes and partitions. The network delays and reorders messages.
 
 mod elections;
+mod fencing;
 mod membership;
 mod model;
 mod node;

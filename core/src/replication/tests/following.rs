@@ -1,0 +1,295 @@
+//! Tests what a follower does with stale responses, and which records it gives up for its leader.
+
+use super::{
+    model::{Assigned, Record},
+    node::{Broker, Checkpoints, Startup, now},
+};
+use crate::{
+    batch::{Batch, BatchBuilder, Compression, NewRecord},
+    event::Event,
+    ids::{Epoch, NodeId, Offset},
+    log::{LogContext, tests::disk::Disk},
+    planted::PlantedSet,
+    protocol::ErrorCode,
+    replication::{
+        Effects, Elections, EpochEnd, FetchClaim, FetchGrant, FetchPosition, FetchRejection,
+        FetchedPartition, LeaderOffset, LeaderOffsetQuery, Partition, Reader, Readiness,
+    },
+    storage::FileOp,
+};
+
+const LOCAL: NodeId = NodeId(1);
+const LEADER: NodeId = NodeId(2);
+const EPOCH: i32 = 5;
+
+fn assigned(epoch: i32, partition_epoch: i32) -> Record {
+    Record::Partition(Assigned {
+        leader: Some(LEADER),
+        epoch: Epoch(epoch),
+        partition_epoch,
+        isr: vec![LOCAL, LEADER],
+    })
+}
+
+/// Returns a response with one record in each of these epochs.
+fn records(from: Offset, epochs: &[i32], high_watermark: Offset) -> FetchedPartition {
+    let mut bytes = Vec::new();
+    for (offset, epoch) in (from..).zip(epochs) {
+        let mut builder = BatchBuilder::new(Compression::None);
+        let record = NewRecord::new(1_000, None, Some(b"value"));
+        builder.append(&record).unwrap();
+        let mut batch = Batch::split(&builder.build().unwrap()).unwrap();
+        assert!(batch.assign(offset, Epoch(*epoch)));
+        bytes.extend_from_slice(&batch.to_bytes());
+    }
+    FetchedPartition {
+        records: bytes.into(),
+        high_watermark,
+        ..FetchedPartition::default()
+    }
+}
+
+/// What a follower does about a divergence.
+#[derive(Debug, PartialEq, Eq)]
+enum Reaction {
+    None,
+    Rejects,
+    SavesTail,
+    TruncatesTo(Offset),
+}
+
+/// Its log has offsets 0 and 1 of epoch 1, and 2 and 3 of epoch 3.
+struct Follower {
+    broker: Broker,
+    disk: Disk,
+    position: FetchPosition,
+}
+
+impl Follower {
+    fn new(high_watermark: Offset) -> Self {
+        let startup = Startup {
+            id: LOCAL,
+            epoch: 1,
+            applied: 1,
+            checkpoints: Checkpoints::default(),
+        };
+        let (mut broker, mut disk) = (
+            Broker::new(&startup, &[assigned(EPOCH, 10)], &[LOCAL, LEADER]),
+            Disk::default(),
+        );
+        broker.open(0, &disk, 0);
+        let position = settle(&mut broker, &mut disk);
+        // The test takes the fetcher's place.
+        broker.fetchers.unfollow(broker.slot);
+        let mut follower = Self {
+            broker,
+            disk,
+            position,
+        };
+        for response in [
+            records(0, &[1, 1, 3, 3], 0),
+            records(4, &[], high_watermark),
+        ] {
+            follower.respond(follower.position, &response);
+            follower.position = settle(&mut follower.broker, &mut follower.disk);
+        }
+        assert_eq!(follower.partition().high_watermark(), high_watermark);
+        follower
+    }
+
+    fn after(mut self, elections: Elections) -> Self {
+        self.act(|partition, _, _| partition.set_elections(elections));
+        self
+    }
+
+    fn partition(&self) -> &Partition {
+        self.broker.partition()
+    }
+
+    fn act(
+        &mut self,
+        act: impl FnOnce(&mut Partition, &mut LogContext<'_>, &mut Effects),
+    ) -> Reaction {
+        self.broker.events.clear();
+        self.broker.step(0, |partitions, context, slot| {
+            partitions.with(context, slot, act)
+        });
+        self.broker.turn(0, &self.disk);
+        let mut operations = self.broker.waiting.iter();
+        let saves = operations.any(|(_, it)| matches!(it.op, FileOp::CreateDir { .. }));
+        let told = self.broker.events.iter().find_map(|event| match event {
+            Event::TruncationRejected { .. } => Some(Reaction::Rejects),
+            Event::LogDiverged { to, .. } => Some(Reaction::TruncatesTo(*to)),
+            _ => None,
+        });
+        told.unwrap_or(if saves {
+            Reaction::SavesTail
+        } else {
+            Reaction::None
+        })
+    }
+
+    fn respond(&mut self, sent: FetchPosition, response: &FetchedPartition) -> Reaction {
+        self.act(|partition, log, effects| partition.on_fetched(log, &sent, response, effects))
+    }
+
+    fn diverge(&mut self, epoch: i32, end_offset: Offset) -> Reaction {
+        let epoch = Epoch(epoch);
+        let response = FetchedPartition {
+            diverging: Some(EpochEnd { epoch, end_offset }),
+            ..FetchedPartition::default()
+        };
+        self.respond(self.position, &response)
+    }
+}
+
+/// Performs all file operations, and returns the position of the next fetch.
+fn settle(broker: &mut Broker, disk: &mut Disk) -> FetchPosition {
+    while !broker.waiting.is_empty() {
+        broker.storage_step(0, disk);
+    }
+    match broker
+        .partition()
+        .readiness(now(0).instant, PlantedSet::NONE)
+    {
+        Readiness::Fetch(position) => position,
+        other => panic!("it is not ready to fetch: {other:?}"),
+    }
+}
+
+fn elections(recovery_epoch: Option<i32>, unclean_epoch: i32) -> Elections {
+    Elections {
+        recovery_epoch: recovery_epoch.map(Epoch),
+        unclean_epoch: Some(Epoch(unclean_epoch)),
+        is_isr_unconfirmed: false,
+    }
+}
+
+#[test]
+fn response_to_a_fetch_of_another_epoch_or_another_log_is_dropped() {
+    let mut follower = Follower::new(0);
+    let current = follower.position;
+    let (leader_epoch, last_fetched_epoch) = (Epoch(EPOCH - 1), Some(Epoch(2)));
+    for (sent, end) in [
+        (
+            FetchPosition {
+                leader_epoch,
+                ..current
+            },
+            4,
+        ),
+        (
+            FetchPosition {
+                last_fetched_epoch,
+                ..current
+            },
+            4,
+        ),
+        (current, 5),
+    ] {
+        follower.respond(sent, &records(4, &[EPOCH], 0));
+        assert_eq!(follower.partition().log().end(), end, "{sent:?}");
+    }
+}
+
+#[test]
+fn follower_truncates_to_the_end_of_the_last_epoch_that_both_may_have() {
+    for (epoch, end_offset, reaction) in [
+        (1, 1, Reaction::TruncatesTo(1)),
+        (1, 3, Reaction::TruncatesTo(2)),
+        // The next exchange compares epoch 1.
+        (2, 1, Reaction::TruncatesTo(2)),
+        (-1, 1, Reaction::None),
+        (1, -1, Reaction::None),
+    ] {
+        let seen = Follower::new(0).diverge(epoch, end_offset);
+        assert_eq!(seen, reaction, "epoch {epoch} ends at {end_offset}");
+    }
+}
+
+#[test]
+fn committed_records_go_only_after_a_later_unclean_election_and_a_backup() {
+    let mut follower = Follower::new(4).after(elections(None, 3));
+    assert_eq!(follower.diverge(1, 2), Reaction::Rejects);
+    assert_eq!(
+        follower.diverge(1, 2),
+        Reaction::None,
+        "it is reported once"
+    );
+    assert!(follower.partition().may_have_lost_records());
+
+    let mut follower = Follower::new(4).after(elections(None, 4));
+    assert_eq!(follower.diverge(1, 2), Reaction::SavesTail);
+}
+
+#[test]
+fn uncommitted_records_are_saved_only_if_a_later_leader_came_from_outside_the_isr() {
+    for (recovery_epoch, reaction) in [(3, Reaction::TruncatesTo(2)), (4, Reaction::SavesTail)] {
+        let mut follower = Follower::new(2).after(elections(Some(recovery_epoch), 0));
+        assert_eq!(follower.diverge(1, 2), reaction);
+    }
+}
+
+#[test]
+fn only_the_awaited_offset_of_the_current_leader_truncates() {
+    let mut follower = Follower::new(0);
+    let out_of_range = FetchedPartition {
+        error: ErrorCode::OffsetOutOfRange,
+        ..FetchedPartition::default()
+    };
+    follower.respond(follower.position, &out_of_range);
+    let Readiness::Ask(awaited) = follower
+        .partition()
+        .readiness(now(0).instant, PlantedSet::NONE)
+    else {
+        panic!("it does not ask for the leader's end");
+    };
+    let (leader_epoch, which) = (Epoch(EPOCH - 1), LeaderOffset::Start);
+    for (query, offset, reaction) in [
+        (
+            LeaderOffsetQuery {
+                leader_epoch,
+                ..awaited
+            },
+            1,
+            Reaction::None,
+        ),
+        (LeaderOffsetQuery { which, ..awaited }, 9, Reaction::None),
+        (awaited, 1, Reaction::TruncatesTo(1)),
+    ] {
+        let seen = follower.act(|partition, log, effects| {
+            partition.on_leader_offset(log, query, Ok(offset), effects);
+        });
+        assert_eq!(seen, reaction, "{query:?}");
+    }
+}
+
+#[test]
+fn older_assignment_is_ignored() {
+    let mut follower = Follower::new(0);
+    let current = follower.partition().assignment().clone();
+    for older in [assigned(EPOCH - 1, 10), assigned(EPOCH, 9)] {
+        follower.broker.apply(0, &follower.disk, &older);
+        assert_eq!(*follower.partition().assignment(), current);
+    }
+}
+
+#[test]
+fn follower_serves_only_consumers_that_accept_one_and_shows_them_an_epoch_that_it_lacks() {
+    let follower = Follower::new(4);
+    let fetch = |leader_only| {
+        let claim = FetchClaim {
+            reader: Reader::Consumer { leader_only },
+            current_leader_epoch: None,
+            fetch_offset: 1,
+            last_fetched_epoch: Some(Epoch(2)),
+        };
+        follower.partition().check_fetch(&claim, PlantedSet::NONE)
+    };
+    assert_eq!(fetch(true), Err(FetchRejection::NotLeader));
+    let (epoch, end_offset) = (Epoch(1), 2);
+    assert_eq!(
+        fetch(false),
+        Ok(FetchGrant::Diverging(EpochEnd { epoch, end_offset }))
+    );
+}
