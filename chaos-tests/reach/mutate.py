@@ -73,8 +73,10 @@ def build(out: Path, *, with_simulator: bool) -> None:
     wrapper.chmod(0o755)
     targets = ["--test", UNIT, *(["--bin", CHAOS] if with_simulator else [])]
     command = ["cargo", "build", "--locked", *targets, "--message-format=json-render-diagnostics"]
-    messages = subprocess.check_output(command, env=os.environ | {"RUSTC_WORKSPACE_WRAPPER": str(wrapper)})
-    for message in map(json.loads, messages.splitlines()):
+    cargo = subprocess.run(command, env=os.environ | {"RUSTC_WORKSPACE_WRAPPER": str(wrapper)}, stdout=subprocess.PIPE)
+    if cargo.returncode:
+        sys.exit(f"the copy of the core in {out} does not build")
+    for message in map(json.loads, cargo.stdout.splitlines()):
         if message.get("executable"):
             shutil.copy(message["executable"], out / message["target"]["name"])
 
