@@ -206,7 +206,7 @@ fn replay(image: &mut MetadataImage, record: impl Into<Record>) {
     let _ = image.replay(&record.into()).unwrap();
 }
 
-fn image_with(brokers: &[&[(&str, &str)]]) -> MetadataImage {
+pub(super) fn image_with(brokers: &[&[(&str, &str)]]) -> MetadataImage {
     let mut image = MetadataImage::new();
     let name = METADATA_VERSION.into();
     replay(&mut image, FeatureLevelV1 { name, level: 6 });

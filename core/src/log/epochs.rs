@@ -387,3 +387,17 @@ impl Write {
         true
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn recovered_batch_of_an_earlier_epoch_removes_no_entry() {
+        let mut epochs = Epochs::default();
+        for (epoch, start) in [(3, 0), (2, 10), (4, 20)] {
+            epochs.on_recovered_batch(Epoch(epoch), start);
+        }
+        assert_eq!(epochs.entries(), [(Epoch(3), 0), (Epoch(4), 20)]);
+    }
+}

@@ -62,3 +62,22 @@ impl Notes {
         notes
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn long_text_of_a_source_is_cut_between_characters() {
+        let mut notes = Notes::default();
+        notes.add(
+            NoteKind::Waiting,
+            format!("a{}", "é".repeat(TEXT_BYTES_MAX)),
+        );
+        let len = notes.list()[0].text.len();
+        assert!(
+            (TEXT_BYTES_MAX - 1..=TEXT_BYTES_MAX).contains(&len),
+            "{len}"
+        );
+    }
+}

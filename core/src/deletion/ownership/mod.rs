@@ -414,3 +414,36 @@ fn delete_outdated_marks(standing: &Standing<'_>, store: &mut Store, survey: &Su
         store.submit(StoreOp::Delete { key });
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{deletion::tests::image_with, remote::keys::Keys};
+
+    #[test]
+    fn only_the_marker_of_a_registration_that_is_known_to_have_ended_is_deleted() {
+        // Broker 1 has epoch 7.
+        let (image, keys) = (image_with(&[&[]]), Keys::new("c"));
+        let standing = Standing {
+            now: Instant::ORIGIN,
+            node_id: NodeId(1),
+            broker_epoch: 7,
+            image: &image,
+            image_end: 10,
+            is_current: true,
+            takeover: None,
+            is_housekeeper: true,
+        };
+        let mut store = Store::default();
+        store.enable(keys.clone());
+        let mut survey = Survey::start(standing.now, Trigger::Tick, Listing::Marks, &mut store);
+        store.poll_request().expect("the survey lists the marks");
+        survey
+            .marks
+            .extend([5, 7, 10].map(|epoch| Mark::Broker(NodeId(1), epoch)));
+        delete_outdated_marks(&standing, &mut store, &survey);
+        let requests = std::iter::from_fn(|| store.poll_request());
+        let deleted: Vec<String> = requests.map(|it| it.op.describe().1.to_owned()).collect();
+        assert_eq!(deleted, [keys.mark(Mark::Broker(NodeId(1), 5))]);
+    }
+}

@@ -5,7 +5,9 @@ use bytes::Bytes;
 use super::{PRODUCERS_MAX, ProducerTable, SequenceError, Sequenced, snapshot, table::CachedBatch};
 use crate::{
     batch::{BatchBuilder, BatchHeader, Compression, NewRecord, ProducerState},
+    log::mirroring::CUTOVER_MARKER,
     planted::PlantedSet,
+    protocol::{ErrorCode, messages::write_txn_markers_request::WritableTxnMarker},
 };
 
 /// Builds a batch of `count` records with timestamp 1000.
@@ -182,11 +184,6 @@ fn corrupt_snapshots_are_detected() {
 
 #[test]
 fn marker_needs_a_real_producer_and_an_epoch_that_is_not_behind() {
-    use crate::{
-        log::mirroring::CUTOVER_MARKER,
-        protocol::{ErrorCode, messages::write_txn_markers_request::WritableTxnMarker},
-    };
-
     let mut leader = Leader::default();
     leader.produce(3, 0, 1).unwrap();
     for (producer_id, producer_epoch, coordinator_epoch, result) in [
@@ -207,5 +204,32 @@ fn marker_needs_a_real_producer_and_an_epoch_that_is_not_behind() {
             result,
             "{marker:?}"
         );
+    }
+}
+
+#[test]
+fn marker_in_the_highest_epoch_is_no_retry_because_it_cannot_bump_it() {
+    for (producer_epoch, result) in [
+        (3, Err(ErrorCode::InvalidProducerEpoch)),
+        (i16::MAX, Ok(())),
+    ] {
+        let producer = ProducerState {
+            producer_id: 7,
+            producer_epoch,
+            base_sequence: 0,
+        };
+        let mut builder = BatchBuilder::new(Compression::None)
+            .producer(producer)
+            .transactional(true);
+        builder.append(&NewRecord::new(1_000, None, None)).unwrap();
+        let (mut table, batch) = (ProducerTable::default(), builder.build().unwrap());
+        table.apply(BatchHeader::read(&batch).unwrap(), None, 0);
+        let marker = WritableTxnMarker {
+            producer_id: 7,
+            producer_epoch,
+            transaction_version: 2,
+            ..Default::default()
+        };
+        assert_eq!(table.check_marker(&marker, PlantedSet::NONE), result);
     }
 }

@@ -4,7 +4,7 @@ use super::{
     format::{BLOCK, RING_START, parse, seal},
     *,
 };
-use crate::log::tests::disk::Draw;
+use crate::{log::tests::disk::Draw, storage::LogDirId};
 
 const HEADER: Header = Header { salt: 7, first: 5 };
 
@@ -125,5 +125,38 @@ fn ring_never_overwrites_a_live_record_or_outgrows_its_size() {
                 checkpoint = Some((ring.head(), live.len()));
             }
         }
+    }
+}
+
+#[test]
+fn only_a_full_disk_is_survived_and_not_in_an_fsync() {
+    // The journal opens its file, writes the header and fsyncs it.
+    for (step, kind, is_fatal) in [
+        (1, FaultKind::NoSpace, false),
+        (1, FaultKind::NotFound, true),
+        (2, FaultKind::NoSpace, true),
+    ] {
+        let config = JournalConfig {
+            root: FilePath::root(LogDirId(0)),
+            bytes: 1 << 20,
+            append_bytes_max: 1_000,
+            logs_max: 10,
+            salt: 7,
+            planted: PlantedSet::NONE,
+        };
+        let (mut journal, mut storage) = (
+            Journal::<u8>::new(Owner(1), config),
+            StorageQueue::default(),
+        );
+        journal.open(&mut storage);
+        for _ in 0..step {
+            journal
+                .on_completion(&mut storage, Instant::ORIGIN, Ok(()))
+                .unwrap();
+        }
+        let result =
+            journal.on_completion(&mut storage, Instant::ORIGIN, Err(StorageFault::new(kind)));
+        assert_eq!(result.is_err(), is_fatal, "{kind:?} in step {step}");
+        assert_eq!(journal.deadline().is_some(), !is_fatal, "a retry is due");
     }
 }

@@ -124,3 +124,22 @@ impl LogManager {
         true
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::storage::{LogDirId, Owner};
+
+    #[test]
+    fn deletion_of_a_topic_ends_only_its_own_removals() {
+        let [deleted, other] = [1, 2].map(|id| (Uuid([id; 16]), 0));
+        let place = (SlotId::of(Owner(64)).unwrap(), FilePath::root(LogDirId(0)));
+        let mut removals = Removals {
+            resetting: [(deleted, place.clone()), (other, place)].into(),
+            reset: [deleted, other].into(),
+        };
+        removals.on_topic_deleted(deleted.0);
+        assert!(!removals.contains(deleted) && removals.contains(other));
+        assert_eq!(removals.reset, BTreeSet::from([other]));
+    }
+}

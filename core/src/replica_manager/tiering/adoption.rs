@@ -209,3 +209,30 @@ impl Adoption {
         None
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{controller::image::FORCED_EPOCH_SKIP, remote::tests::index};
+
+    #[test]
+    fn only_uploads_from_before_the_forced_quorum_are_adopted() {
+        let (earlier, own) = (index(0..10, 3, 1), index(10..20, FORCED_EPOCH_SKIP + 3, 2));
+        let mut adoption = Adoption {
+            header: earlier.log,
+            manifest: Manifest::EMPTY.clone(),
+            local_start: 20,
+            has_gap: true,
+            epoch: Epoch(FORCED_EPOCH_SKIP + 4),
+            step: Step::List(String::new(), BTreeSet::new()),
+            request: Some(1),
+        };
+        let keys = Keys::new("c");
+        let page = [earlier.name(), own.name()].map(|name| keys.object(name));
+        assert!(adoption.on_result(&keys, 1, &Ok(page.join("\n").into())));
+        let Step::List(_, names) = adoption.step else {
+            panic!("the listing goes on")
+        };
+        assert_eq!(names, BTreeSet::from([earlier.name()]));
+    }
+}

@@ -387,3 +387,21 @@ impl Check {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::storage::Owner;
+
+    #[test]
+    fn what_was_proven_in_one_leader_epoch_is_proven_again_in_the_next() {
+        let (mut checks, slot) = (Checks::default(), SlotId::of(Owner(64)).unwrap());
+        assert!(checks.want(slot, Epoch(1), 100));
+        checks.due.get_mut(&slot).unwrap().proven = 80;
+        assert!(!checks.want(slot, Epoch(1), 50) && checks.want(slot, Epoch(2), 50));
+        assert_eq!(
+            (checks.due[&slot].wanted, checks.due[&slot].proven),
+            (50, 0)
+        );
+    }
+}

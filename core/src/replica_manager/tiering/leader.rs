@@ -372,4 +372,17 @@ mod tests {
         assert!(extends(2048, 512 << 10) && extends(127, 100));
         assert!(!extends(128, 100) && !extends(BLOCKS_MAX, 256 << 10));
     }
+
+    #[test]
+    fn only_the_segment_of_the_last_upload_stops_its_extension() {
+        let upload = |attempt| crate::remote::tests::index(0..1, 0, attempt);
+        let mut leader = Leader {
+            uploaded: Some(upload(2)),
+            ..Leader::default()
+        };
+        for (attempt, is_extended) in [(1, true), (2, false)] {
+            leader.stop_extending(&upload(attempt).segment);
+            assert_eq!(leader.uploaded.is_some(), is_extended);
+        }
+    }
 }

@@ -1,8 +1,10 @@
 //! Tests what a follower does with stale responses, and which records it gives up for its leader.
 
+use std::sync::Arc;
+
 use super::{
     model::{Assigned, Record},
-    node::{Broker, Checkpoints, Startup, now},
+    node::{Broker, Checkpoints, Startup, now, settings},
 };
 use crate::{
     batch::{Batch, BatchBuilder, Compression, NewRecord},
@@ -13,7 +15,8 @@ use crate::{
     protocol::ErrorCode,
     replication::{
         Effects, Elections, EpochEnd, FetchClaim, FetchGrant, FetchPosition, FetchRejection,
-        FetchedPartition, LeaderOffset, LeaderOffsetQuery, Partition, Reader, Readiness,
+        FetchedPartition, FlushPolicy, LeaderOffset, LeaderOffsetQuery, Partition, Reader,
+        Readiness,
     },
     storage::FileOp,
 };
@@ -292,4 +295,46 @@ fn follower_serves_only_consumers_that_accept_one_and_shows_them_an_epoch_that_i
         fetch(false),
         Ok(FetchGrant::Diverging(EpochEnd { epoch, end_offset }))
     );
+}
+
+#[test]
+fn compacted_log_that_loses_committed_records_is_saved_and_fetched_again_from_its_start() {
+    for (compact, first_saved) in [(false, 2), (true, 0)] {
+        let mut follower = Follower::new(4).after(elections(None, 4));
+        let mut settings = (*settings(FlushPolicy::Durable)).clone();
+        Arc::make_mut(&mut settings.log).compact = compact;
+        follower.act(|partition, _, effects| partition.set_settings(settings.into(), effects));
+        assert_eq!(follower.diverge(1, 2), Reaction::SavesTail);
+        follower.broker.storage_step(0, &mut follower.disk);
+        let name = format!("truncated/{first_saved:020}.log");
+        let mut operations = follower.broker.waiting.iter();
+        assert!(operations.any(|(_, it)| matches!(&it.op, FileOp::Open { path, .. } if path.relative().ends_with(&name))), "{:?}", follower.broker.waiting);
+    }
+}
+
+#[test]
+fn divergence_that_removes_nothing_is_retried_after_a_pause() {
+    let mut follower = Follower::new(0);
+    follower.diverge(3, 4);
+    let readiness = |ms| {
+        follower
+            .partition()
+            .readiness(now(ms).instant, PlantedSet::NONE)
+    };
+    assert_eq!(readiness(0), Readiness::Later);
+    assert_eq!(readiness(1_000), Readiness::Fetch(follower.position));
+}
+
+#[test]
+fn follower_pauses_for_a_leader_that_has_not_heard_of_its_election() {
+    let mut follower = Follower::new(0);
+    let response = FetchedPartition {
+        error: ErrorCode::UnknownLeaderEpoch,
+        ..FetchedPartition::default()
+    };
+    follower.respond(follower.position, &response);
+    let readiness = follower
+        .partition()
+        .readiness(now(0).instant, PlantedSet::NONE);
+    assert!(!matches!(readiness, Readiness::Fetch(_)), "{readiness:?}");
 }
