@@ -1,6 +1,6 @@
 //! Which features have run together. A bug between two features needs a run that has both.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, fmt};
 
 use seedlog_sim::report::Report;
 
@@ -57,7 +57,7 @@ impl Pairs {
     }
 
     /// Returns each feature that ran, with the later ones that ran only without it.
-    pub(crate) fn apart(&self) -> Vec<(&'static str, Vec<&'static str>)> {
+    fn apart(&self) -> Vec<(&'static str, Vec<&'static str>)> {
         let names = FEATURES.iter().map(|(name, _)| *name);
         let ran: Vec<&str> = names.filter(|it| self.seen.contains(&(it, it))).collect();
         let apart = ran.iter().enumerate().map(|(at, one)| {
@@ -66,6 +66,16 @@ impl Pairs {
             (*one, others.collect::<Vec<_>>())
         });
         apart.filter(|(_, others)| !others.is_empty()).collect()
+    }
+}
+
+/// Starts a new line for each feature that some others never met.
+impl fmt::Display for Pairs {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (feature, others) in self.apart() {
+            write!(f, "\nnever together with {feature}: {}", others.join(", "))?;
+        }
+        Ok(())
     }
 }
 

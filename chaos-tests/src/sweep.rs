@@ -271,9 +271,7 @@ impl fmt::Display for Sweep {
         for (name, count) in &self.activity {
             write!(f, " {name} {count}")?;
         }
-        for (feature, others) in self.pairs.apart() {
-            write!(f, "\nnever together with {feature}: {}", others.join(", "))?;
-        }
+        write!(f, "{}", self.pairs)?;
         for (what, count) in &self.allowed {
             write!(f, "\nallowed: {what}, {count} times")?;
         }
