@@ -498,7 +498,16 @@ fn settings_change_at_every_level_across_a_failover() {
     let scenario = scenario("settings_change_at_every_level_across_a_failover", 3)
         .fault_at(100, audit(Audit::MinIsr))
         .fault_at(500, audit(Audit::Settings))
-        .fault_at(2_000, aimed(Aim::Controller, Fault::crash(0, 3_000)));
+        .fault_at(
+            2_000,
+            aimed(
+                Aim::Controller,
+                Fault::Crash {
+                    node: 0,
+                    down_ms: 3_000,
+                },
+            ),
+        );
     let reports = check(2, &scenario);
     for audit in [Audit::MinIsr, Audit::Settings] {
         assert!(activity(&reports, audit.name()) >= reports.len() as u64);
