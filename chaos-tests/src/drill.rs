@@ -293,7 +293,10 @@ pub const DRILLS: &[Drill] = &[
     single(Planted::B225, &["MirrorEpoch"]),
     single(Planted::B226, &["MovedGroup"]),
     single(Planted::B227, &["MirroredOffset"]),
-    single(Planted::B228, &["MirrorRead", "MirrorFailure"]),
+    single(
+        Planted::B228,
+        &["SourceRecord", "MirrorRead", "MirrorFailure"],
+    ),
     single(Planted::B229, &["CutoverCompletes", "MirrorRead"]),
     cluster(
         Planted::B230,
