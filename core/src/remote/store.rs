@@ -13,8 +13,11 @@ use super::{
 };
 use crate::{event::Event, time::Instant};
 
-/// A failure that does not recur is forgotten after this long.
-const FAILURE_MS: u64 = 120_000;
+/// A failure that does not recur is forgotten after this many rounds of tiered storage, each of which retries what has failed.
+const FAILURE_ROUNDS: u64 = 4;
+/// With short rounds, it stays at least for the pauses between retries, and for the timeout of a request that is in flight.
+const RETRIES_MS: u64 = 10_000;
+const REQUEST_MS: u64 = 120_000;
 /// Any store fails a request now and then, and each is retried. So many failures in a row show that the store is failing.
 const LASTING_FAILURES: u32 = 3;
 
@@ -198,9 +201,13 @@ impl Store {
         })
     }
 
-    /// This runs once per `interval_ms`, so that sporadic errors do not flood the log. Retries may be as far apart.
+    /// This runs once per `interval_ms`, so that sporadic errors do not flood the log.
     pub(crate) fn check_recovery(&mut self, now: Instant, interval_ms: u64) -> Option<Event> {
-        let memory_ms = FAILURE_MS.max(interval_ms.saturating_mul(2));
+        let least_ms = match self.pending.is_empty() {
+            true => RETRIES_MS,
+            false => REQUEST_MS,
+        };
+        let memory_ms = least_ms.max(interval_ms.saturating_mul(FAILURE_ROUNDS));
         self.failures
             .retain(|_, failure| now < failure.at.plus_millis(memory_ms));
         (self.failures.is_empty() && !std::mem::take(&mut self.reported).is_empty())
@@ -218,5 +225,34 @@ impl Store {
             error,
             ..self.totals
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the first second at which a failure at the origin is forgotten.
+    fn forgotten_at(interval_ms: u64, is_retrying: bool) -> Option<u64> {
+        let mut store = Store::default();
+        store.fail(Instant::ORIGIN, "read-back", "gone".to_owned());
+        assert!(store.poll_failure().is_some());
+        if is_retrying {
+            store.read_back("key".to_owned(), 0..1);
+        }
+        (0..1_000).find(|second| {
+            let now = Instant::ORIGIN.plus_millis(second * 1_000);
+            let has_recovered = store.check_recovery(now, interval_ms).is_some();
+            assert_eq!(store.status().is_none(), has_recovered);
+            has_recovered
+        })
+    }
+
+    /// Seed 0xb800202.
+    #[test]
+    fn failure_that_nothing_retries_is_forgotten_after_four_rounds() {
+        assert_eq!(forgotten_at(30_000, false), Some(120));
+        assert_eq!(forgotten_at(500, false), Some(10));
+        assert_eq!(forgotten_at(500, true), Some(120));
     }
 }
