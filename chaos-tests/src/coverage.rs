@@ -28,6 +28,9 @@ const JOBS: &[&str] = &[
     "transactional-id-expired",
     "completion-batch",
     "lasting-fault-endured",
+    "admin-on-plain-topic",
+    "admin-on-compacted-topic",
+    "admin-on-tiered-topic",
 ];
 
 /// Jobs that only the cluster swarm runs.

@@ -18,7 +18,7 @@ const FEATURES: &[(&str, &[&str])] = &[
     ("delete-records", &["audit-delete-records"]),
     ("offset-expiry", &["offset-expiry"]),
     ("producer-expiry", &["audit-producer-expiry"]),
-    ("recreation", &["recreation"]),
+    ("recreation", &["recreation", "audit-recreation"]),
     ("growth", &["join"]),
     ("reassignment", &["audit-reassignment"]),
     ("voter-changes", &["audit-voters"]),
@@ -26,6 +26,9 @@ const FEATURES: &[(&str, &[&str])] = &[
     ("acls", &["audit-tenant"]),
     ("settings", &["audit-settings"]),
     ("min-isr-changes", &["audit-min-isr"]),
+    ("flush-changes", &["audit-flush-policy"]),
+    ("retention-changes", &["audit-retention-time"]),
+    ("admin-operations", &["audit-admin"]),
     ("unclean-elections", &["leader-elected-uncleanly"]),
     ("lasting-faults", &["lasting-fault-endured"]),
 ];

@@ -60,10 +60,11 @@ impl Family {
             return scenario.planted(planted);
         }
         let scenario = self.without_lasting_faults(seed, planted);
-        nemesis::with_setting_changes(nemesis::with_lasting_faults(scenario, seed), seed)
+        let scenario = nemesis::with_lasting_faults(scenario, seed);
+        nemesis::with_setting_changes(nemesis::with_late_recreation(scenario, seed), seed)
     }
 
-    /// Draws the scenario of a swarm seed without lasting faults and setting changes, which may displace what a regression test
+    /// Draws the scenario of a swarm seed without lasting faults, late recreations and setting changes, which may displace what a regression test
     /// needs.
     #[must_use]
     pub fn without_lasting_faults(self, seed: u64, planted: PlantedSet) -> Scenario {

@@ -70,6 +70,15 @@ pub enum Audit {
     /// Changes and deletes the min ISR of the partition's topic, and changes the cluster's default. Only the cluster swarm runs it,
     /// so [`Self::ALL`] omits it.
     MinIsr,
+    /// Sets, changes and deletes `retention.ms` for the partition's topic, one broker and all brokers, with values that expire the
+    /// clients' records.
+    RetentionTime,
+    /// The same for `flush.messages`, with both flush policies.
+    FlushPolicy,
+    /// Applies every admin API that changes a topic to a plain, a compacted or a tiered one, and reads its records after each.
+    Admin,
+    /// Deletes and recreates such a topic under a producer, and under a transaction and groups if the scenario has them.
+    Recreation,
 }
 
 impl Audit {
@@ -95,6 +104,10 @@ impl Audit {
         Self::Decommission,
         Self::Rebalance,
         Self::Settings,
+        Self::RetentionTime,
+        Self::FlushPolicy,
+        Self::Admin,
+        Self::Recreation,
     ];
 
     /// Returns its name as a checker, and as an activity once it has completed.
@@ -116,6 +129,10 @@ impl Audit {
             Self::Throttles => "audit-throttles",
             Self::Settings => "audit-settings",
             Self::MinIsr => "audit-min-isr",
+            Self::RetentionTime => "audit-retention-time",
+            Self::FlushPolicy => "audit-flush-policy",
+            Self::Admin => "audit-admin",
+            Self::Recreation => "audit-recreation",
             Self::Topics => "audit-topics",
             Self::Groups => "audit-groups",
             Self::Access => "audit-access",
@@ -148,6 +165,6 @@ pub(crate) enum Basis {
     Log(Place),
 
     OffsetsTopic,
-    /// Compacted topics, which only the audit models.
-    Compacted,
+    /// Replicated topics that only the audit models.
+    Unmodelled,
 }

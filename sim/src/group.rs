@@ -153,6 +153,8 @@ pub(crate) const OFFSETS_RETENTION: &str = "offsets.retention.minutes";
 pub(crate) const SESSION_TIMEOUT_MS: u16 = 3_000;
 pub(crate) const REBALANCE_TIMEOUT_MS: u16 = 2_500;
 pub(crate) const HEARTBEAT_INTERVAL_MS: u16 = 400;
+/// The consumer group of a swarm scenario.
+pub(crate) const SWARM_GROUP: &str = "app";
 
 /// Broker properties of a scenario with groups, unless it sets them itself.
 pub(crate) const PROPERTIES: &[(&str, u32)] = &[

@@ -22,6 +22,8 @@ pub struct Places {
     gone: BTreeSet<usize>,
     /// Topics whose records the simulator's own clients neither write nor read.
     pub(crate) foreign: BTreeSet<String>,
+    /// The first partition of the first topic that the plan recreates.
+    pub(crate) first_recreated: Option<Place>,
 }
 
 #[derive(Clone, Debug)]
@@ -44,6 +46,7 @@ impl Places {
             partitions: partitions.into_iter().map(entry).collect(),
             gone: BTreeSet::new(),
             foreign: BTreeSet::new(),
+            first_recreated: None,
         }
     }
 
@@ -83,6 +86,13 @@ impl Places {
                     .iter()
                     .any(|(name, _)| self.partition(*place).topic.as_str() == *name)
             })
+    }
+
+    /// Returns those of [`Self::of_clients`] that idempotent producers and groups use. They name their topics, so they stop before
+    /// the first that is recreated.
+    pub(crate) fn of_applications(&self) -> impl Iterator<Item = Place> {
+        self.of_clients()
+            .take_while(|place| self.first_recreated.is_none_or(|first| *place < first))
     }
 
     /// Returns how many there are, those of deleted topics included.

@@ -213,10 +213,10 @@ pub(super) fn judge_mismatch(
         ),
 
         // These topics have min ISR 2, or one replica.
-        Basis::Compacted if model.has_exceeded_one_disk() => {
+        Basis::Unmodelled if model.has_exceeded_one_disk() => {
             verdict.allow("audit of a log that lost records meanwhile")
         }
-        Basis::Nothing | Basis::OffsetsTopic | Basis::Compacted => {
+        Basis::Nothing | Basis::OffsetsTopic | Basis::Unmodelled => {
             verdict.fail(mismatch.guarantee, &mismatch.seen)
         }
     }

@@ -7,6 +7,7 @@ use crate::{
     history::Place,
     plan::{Audit, Fault},
     random::Stream,
+    scenario::ENABLE_STORE,
     workload::AuditPlan,
     workload::{AdminCommand, Recreation, Target, TopicPlan},
 };
@@ -58,6 +59,8 @@ impl Cluster {
                 .faults
                 .iter()
                 .any(|fault| changes_voters(&fault.planned.what));
+        let places = self.checkers.ghost().places();
+        let name = |place| Target::new(places, place).topic;
         let plan = AuditPlan {
             audit,
             number,
@@ -68,6 +71,8 @@ impl Cluster {
             must_complete,
             first_epoch: self.hosts[0].seat.config.planted.first_epoch(),
             clock_spread_ms: super::clock_budget::spread_ms(self),
+            topics: places.all().map(name).collect(),
+            has_store: (self.hosts[0].seat.config.properties).contains_key(ENABLE_STORE),
         };
         let client = self.visitors.len();
         self.request_faults.late.never_copy(client);

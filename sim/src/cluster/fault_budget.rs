@@ -35,7 +35,20 @@ pub(super) fn may_destroy(cluster: &Cluster, node: usize) -> bool {
             .filter(|it| *it != node);
         model.promise(place).copies > 1 && others.any(|it| is_complete(it, place))
     };
-    !model.is_strict() || cluster.plan.lossy == 0 && model.places().all().all(survives)
+    !model.is_strict()
+        || cluster.plan.lossy == 0
+            && model.places().all().all(survives)
+            && !is_sole_holder(cluster, node)
+}
+
+/// The model does not follow the topics of audits, links and a compacted registry, so the metadata says who holds their records.
+fn is_sole_holder(cluster: &Cluster, node: usize) -> bool {
+    let id = cluster.hosts[node].seat.id;
+    let topics = cluster.checkers.ghost().committed_image().topics();
+    topics.flat_map(|topic| topic.partitions()).any(|state| {
+        let mut holders = (state.isr.iter().chain(&state.elr)).chain(&state.last_known_elr);
+        state.replicas.contains(&id) && holders.all(|holder| *holder == id)
+    })
 }
 
 /// Corruption may stay unnoticed, so no later request may leave its replica as the only one in sync.

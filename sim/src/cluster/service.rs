@@ -202,8 +202,6 @@ fn produce(cluster: &mut Cluster, number: u32, targets: &[Target], pause_ms: u64
 /// Writes a segment that takes many requests to upload and to read back.
 fn free_long_segment(cluster: &mut Cluster, target: &Target) -> Step {
     for (name, value) in [
-        // A topic that the run has recreated is not tiered yet.
-        ("remote.storage.enable", "true"),
         ("retention.ms", "-1"),
         ("retention.bytes", "-1"),
         ("local.retention.ms", "-2"),

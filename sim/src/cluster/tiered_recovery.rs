@@ -24,6 +24,7 @@ use crate::{
     disk::{Disk, Survival},
     history::Place,
     model::uploads::{self, Uploads},
+    partition_table::real,
     plan::{Fault, StoreFault, TieredRecovery},
     workload::{Target, configure_topic},
 };
@@ -128,7 +129,8 @@ fn restore(cluster: &mut Cluster) -> Outcome {
     };
     let model = cluster.checkers.ghost();
     let is_false = |gap: &&Gap| {
-        model.places().place(&gap.partition).is_some_and(|place| {
+        model.places().place(&gap.partition).is_some_and(|first| {
+            let place = model.places().newest(first);
             let offsets = gap.offsets.start.max(model.deletable(place))..gap.offsets.end;
             let is_lost = lost.as_ref().is_some_and(|(at, it)| {
                 *at == place && it.start <= offsets.start && offsets.end <= it.end
@@ -157,9 +159,8 @@ fn restore(cluster: &mut Cluster) -> Outcome {
 fn read(cluster: &mut Cluster, new: &mut Cluster, moment: &Moment, gaps: &[Gap]) {
     let places = moment.places(cluster);
     let required = places.iter().map(|place| {
-        let gaps = gaps
-            .iter()
-            .filter(|it| it.partition == *cluster.checkers.ghost().places().partition(*place));
+        let name = real(cluster.checkers.ghost().places().partition(*place));
+        let gaps = gaps.iter().filter(|it| it.partition == name);
         Required {
             place: *place,
             offsets: 0..moment.logs[place].0,
@@ -340,7 +341,7 @@ fn disable(cluster: &mut Cluster) -> Outcome {
     let (moment, model) = (Moment::of(cluster), cluster.checkers.ghost());
     let places = moment.places(cluster);
     let target = Target::new(model.places(), *places.first()?);
-    let is_disabled = |place: Place| model.places().partition(place).topic.as_str() == target.topic;
+    let is_disabled = |place: Place| Target::new(model.places(), place).topic == target.topic;
     let mut new = copy::of(cluster, moment.disks?, None)?;
     new.stores.right.objects = moment.objects;
     let configure = |new: &mut Cluster, name, value| {

@@ -4,6 +4,7 @@
 
 use seedlog_core::{
     batch::Records,
+    config::OverrideMap,
     controller::{
         image::{Change, ConfigResource, MetadataImage, PartitionImage, ResourceKind},
         records::Record,
@@ -242,16 +243,29 @@ impl ReferenceModel {
     }
 }
 
-/// A topic without a min ISR of its own has the cluster's.
 fn see_configs(model: &mut ReferenceModel, place: Place, topic_id: Uuid, end: i64) {
     let image = &model.metadata.image;
-    let Some(topic) = image.topic_by_id(topic_id) else {
-        return;
-    };
-    let mut configs = image.configs(&ConfigResource::all_brokers()).clone();
+    if let Some(topic) = image.topic_by_id(topic_id) {
+        let configs = promises(image, topic.name().as_str(), &model.nodes);
+        model.partitions[place.0].configure(&configs, end);
+    }
+}
+
+/// Returns a topic's configs, with the min ISR and the flush policy that it inherits. That policy is `durable` only if it is so on
+/// every broker.
+pub(super) fn promises(image: &MetadataImage, topic: &str, nodes: &[NodeId]) -> OverrideMap {
+    const FLUSH: &str = "log.flush.interval.messages";
+    let of_all = image.configs(&ConfigResource::all_brokers());
+    let mut configs = of_all.clone();
     configs.retain(|name, _| name == "min.insync.replicas");
-    configs.extend(image.topic_configs(topic.name().as_str()).clone());
-    model.partitions[place.0].configure(&configs, end);
+    let mut policies = nodes.iter().filter_map(|id| {
+        let of_one = image.configs(&ConfigResource::broker(*id));
+        of_one.get(FLUSH).or_else(|| of_all.get(FLUSH))
+    });
+    let weakest = policies.find(|it| *it != "1");
+    configs.extend(weakest.map(|it| ("flush.messages".to_owned(), it.clone())));
+    configs.extend(image.topic_configs(topic).clone());
+    configs
 }
 
 fn see_retention(model: &mut ReferenceModel, place: Place, topic_id: Uuid, end: i64) {

@@ -92,6 +92,12 @@ impl ReferenceModel {
             })
     }
 
+    /// Whether the committed offsets of a group without members may have outlived their retention.
+    pub(crate) fn may_have_expired_offsets(&self, now: SimTime) -> bool {
+        let retention_ms = self.health.offsets_retention_ms();
+        (self.health.clocks).may_expire(SimTime::START, now, retention_ms)
+    }
+
     /// Returns how many nodes there are.
     #[must_use]
     pub const fn nodes(&self) -> usize {

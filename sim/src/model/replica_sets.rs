@@ -109,7 +109,8 @@ impl ReferenceModel {
         let factor = now.replicas.len() - now.adding_replicas.len();
         if factor != before.replicas.len() - before.adding_replicas.len() {
             (state.guarantee.copies, state.settings.copies) = (factor, factor);
-            state.configure(image.topic_configs(topic.name().as_str()), end);
+            let configs = super::metadata::promises(image, topic.name().as_str(), &self.nodes);
+            state.configure(&configs, end);
         }
         if let Some(guarantee) = broken_by(self, place, &before, &now).filter(|_| !is_unclean) {
             let ends = self.copies(place).iter();

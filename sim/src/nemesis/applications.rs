@@ -3,7 +3,7 @@
 use super::cluster::aimed;
 use crate::{
     disk::Damage,
-    group::{Group, MemberFault, OFFSETS_RETENTION, Protocol},
+    group::{Group, MemberFault, OFFSETS_RETENTION, Protocol, SWARM_GROUP},
     history::Acks,
     model::clocks::TOLERANCE,
     plan::{Aim, ClockFault, Fault, Glob},
@@ -44,7 +44,7 @@ pub fn with_applications(mut scenario: Scenario, seed: u64) -> Scenario {
     if stream.one_in(4) {
         scenario = scenario.offsets_rule(FlushPolicy::Replicated);
     }
-    let (lasting_ms, coordinator) = (scenario.safety_ms, scenario.coordinator(GROUP));
+    let (lasting_ms, coordinator) = (scenario.safety_ms, scenario.coordinator(SWARM_GROUP));
     for _ in 0..stream.within(6..=16) {
         scenario = scenario.fault_at(stream.within(1..=lasting_ms), member_fault(stream));
     }
@@ -79,8 +79,6 @@ pub fn with_applications(mut scenario: Scenario, seed: u64) -> Scenario {
     )
 }
 
-const GROUP: &str = "app";
-
 fn group(stream: &mut Stream) -> Group {
     use Protocol::{Consumer, Cooperative, Eager, Shipped};
     let protocols: &[Protocol] = stream.pick::<&[Protocol]>(&[
@@ -95,7 +93,7 @@ fn group(stream: &mut Stream) -> Group {
     ]);
     let has_static = stream.one_in(2);
     let members = protocols.iter().cycle().take(2 + stream.index(3));
-    members.fold(Group::new(GROUP), |group, protocol| {
+    members.fold(Group::new(SWARM_GROUP), |group, protocol| {
         if has_static && *protocol != Shipped && stream.one_in(2) {
             group.static_members(1, *protocol)
         } else {

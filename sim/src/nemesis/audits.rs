@@ -13,10 +13,6 @@ use crate::{
 /// [`Fault::Audit`].
 #[must_use]
 pub fn with_audits(mut scenario: Scenario, seed: u64) -> Scenario {
-    // The balancer moves the replicas of a growing cluster, which audits do not expect.
-    if scenario.nodes() > scenario.brokers {
-        return scenario;
-    }
     let stream = &mut Streams::new(seed).stream("audits");
     if stream.one_in(2) {
         return super::moves::with_moves(scenario, seed);

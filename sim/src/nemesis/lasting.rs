@@ -18,12 +18,12 @@ const BEYOND_KAFKA: &[&str] = &[
 /// A cluster recovers from these by writing to the store.
 const NEED_PUTS: &[&str] = &["wrong-store", "lost-objects", "cluster-copy"];
 
-/// Adds each of the three to some strict scenarios whose nodes all start together. Call it last.
+/// Adds each of the three to some strict scenarios. Call it last.
 ///
 /// It draws from streams of its own and changes only the plan, so the other seeds run unchanged.
 #[must_use]
 pub fn with_lasting_faults(mut scenario: Scenario, seed: u64) -> Scenario {
-    if !scenario.is_strict() || scenario.nodes() > scenario.brokers {
+    if !scenario.is_strict() {
         return scenario;
     }
     let streams = Streams::new(seed);

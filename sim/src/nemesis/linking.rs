@@ -2,7 +2,6 @@
 
 use super::{cluster::aimed, crash, power_loss};
 use crate::{
-    group::OFFSETS_RETENTION,
     plan::{Aim, Cutover, Fault, Plan, SourceFault},
     random::{Stream, Streams},
     scenario::Scenario,
@@ -16,11 +15,8 @@ const COMMAND: &str = "AlterPartitionReassignments";
 /// It draws from a stream of its own. A scenario that changes always [`has_source_faults`].
 #[must_use]
 pub fn with_link(scenario: Scenario, seed: u64) -> Scenario {
-    // The link's checkers expect producers and offsets to outlive the run, and a replication factor that stays.
-    let has = |name: &str, value: &str| scenario.properties.get(name).is_some_and(|it| it == value);
-    let expires = has("producer.id.expiration.ms", "1000") || has(OFFSETS_RETENTION, "1");
     // These all have the current metadata level. One is tiered, and one has a schema registry.
-    if !matches!(seed % 16, 3 | 5 | 9 | 10 | 12) || expires || scenario.nodes() > scenario.brokers {
+    if !matches!(seed % 16, 3 | 5 | 9 | 10 | 12) {
         return scenario;
     }
     add_link(scenario, &mut Streams::new(seed).stream("link"))

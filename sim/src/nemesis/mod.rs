@@ -57,6 +57,8 @@ pub use lasting::with_lasting_faults;
 pub use linking::{add_link, has_source_faults, with_link};
 pub use operator_faults::{has_operator_faults, with_operator_faults};
 pub use rare_paths::with_rare_paths;
+#[doc(hidden)]
+pub use recreation::with_late_recreation;
 pub use schemas::{has_schema_faults, with_schemas};
 #[doc(hidden)]
 pub use second_faults::{with_handovers, with_second_faults, with_unclean_elections};

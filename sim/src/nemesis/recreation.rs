@@ -1,25 +1,65 @@
 //! Adds topic deletion and recreation to a cluster swarm, from a separate random stream.
 
+use std::ops::Range;
+
 use super::{crash, power_loss};
 use crate::{
     network::{Cut, Ends},
-    plan::{Fault, Plan, PlannedFault, Trigger},
+    plan::{Audit, Fault, Plan, PlannedFault, Trigger},
     random::{Stream, Streams},
+    scenario::Scenario,
 };
 
 /// Applies to one seed in four. Usually a broker is unreachable meanwhile.
 pub(super) fn add(seed: u64, nodes: usize, lasting_ms: u64, plan: &mut Plan) {
     let mut stream = Streams::new(seed).stream("recreation-nemesis");
-    if !stream.one_in(4) {
-        return;
+    if stream.one_in(4) {
+        recreate(0..4, (nodes, lasting_ms), &mut stream, plan);
     }
+}
+
+/// Recreates the last topic in half of the clusters that have another one for their applications and audits.
+///
+/// It draws from a stream of its own and changes only the plan, so the other seeds run unchanged.
+#[doc(hidden)]
+#[must_use]
+pub fn with_late_recreation(mut scenario: Scenario, seed: u64) -> Scenario {
+    let stream = &mut Streams::new(seed).stream("late-recreation");
+    let targets = scenario.targets();
+    let last = targets.last().map(|target| &target.topic);
+    let kept = targets.partition_point(|target| Some(&target.topic) != last);
+    if scenario.nodes() == 1 || scenario.plan.recreates() || kept == 0 || stream.one_in(2) {
+        return scenario;
+    }
+    let places = kept..targets.len();
+    for fault in &mut scenario.plan.faults {
+        // These name their topic, which is ambiguous once it is recreated.
+        if let Fault::Audit {
+            audit: Audit::Lookups | Audit::FetchSession | Audit::DeleteRecords | Audit::Tenant,
+            place,
+        } = &mut fault.what
+        {
+            *place %= kept;
+        }
+    }
+    let shape = (scenario.brokers, scenario.safety_ms);
+    recreate(places, shape, stream, &mut scenario.plan);
+    scenario
+}
+
+fn recreate(
+    places: Range<usize>,
+    (nodes, lasting_ms): (usize, u64),
+    stream: &mut Stream,
+    plan: &mut Plan,
+) {
     for _ in 0..stream.within(1..=3) {
         let at = stream.within(1..=lasting_ms);
-        let place = stream.index(4);
+        let place = places.start + stream.index(places.len());
         let mut ordered_at = at;
         if stream.permille(700) {
             let away_ms = stream.within(3_000..=20_000);
-            leave(stream.index(nodes), (at, away_ms), &mut stream, plan);
+            leave(stream.index(nodes), (at, away_ms), stream, plan);
             ordered_at += stream.magnitude(1..=2_000);
         }
         // A topic may be recreated more than once during the broker's absence.

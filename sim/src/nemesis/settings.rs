@@ -1,4 +1,4 @@
-//! An operator who changes dynamic settings, in a swarm.
+//! An operator who changes dynamic settings and topics, in a swarm.
 
 use super::audits::is_plain;
 use crate::{
@@ -7,7 +7,8 @@ use crate::{
     scenario::Scenario,
 };
 
-/// Adds changes of all kinds of settings to one seed in three, and of the min ISR to one cluster in six. Call it last.
+/// Adds changes of all kinds of settings and admin operations on all kinds of topics, each to one seed in three, and each change of
+/// the clients' guarantees to one in six. Call it last.
 ///
 /// It draws from a stream of its own and changes only the plan, so the other seeds run unchanged.
 #[doc(hidden)]
@@ -19,9 +20,22 @@ pub fn with_setting_changes(mut scenario: Scenario, seed: u64) -> Scenario {
         audits.extend([Audit::Settings; 4]);
     }
     // Mirrors get their min ISR from the static default, and the reference model does not follow them.
-    let has_static_min_isr = scenario.properties.contains_key("min.insync.replicas");
-    if stream.one_in(6) && scenario.brokers > 1 && !has_static_min_isr {
+    let has_link = super::has_source_faults(&scenario.plan);
+    if stream.one_in(6) && scenario.nodes() > 1 && !has_link {
         audits.extend([Audit::MinIsr; 3]);
+    }
+    let others = &mut Streams::new(seed).stream("admin-operations");
+    if others.one_in(3) {
+        audits.extend([Audit::Admin, Audit::Recreation].repeat(3));
+    }
+    if others.one_in(6) {
+        audits.extend([Audit::RetentionTime; 2]);
+    }
+    // The same holds for their flush policy, and for that of the internal topics that an audit has the brokers create.
+    let has_unmodelled_topics = has_link
+        || (scenario.plan.audits()).any(|(audit, _)| audit == Audit::CoordinatorCompaction);
+    if others.one_in(6) && !has_unmodelled_topics {
+        audits.extend([Audit::FlushPolicy; 2]);
     }
     let mut targets = scenario.targets();
     targets.retain(|target| is_plain(&target.topic));

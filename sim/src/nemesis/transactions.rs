@@ -2,14 +2,13 @@
 
 use super::{cluster::aimed, crash, power_loss};
 use crate::{
-    group::OFFSETS_RETENTION,
     plan::{Aim, Fault},
     random::Streams,
     scenario::Scenario,
     transaction::{Processor, TransactionStep},
 };
 
-/// Adds two loops to one in three swarm scenarios that neither recreate a topic nor expire offsets.
+/// Adds two loops to one in three swarm scenarios that recreate no topic yet.
 ///
 /// Everything is drawn from a stream of its own, so the other seeds run unchanged. A scenario that changes always gains a
 /// [`Fault::AtStep`].
@@ -17,10 +16,7 @@ use crate::{
 pub fn with_transactions(mut scenario: Scenario, seed: u64) -> Scenario {
     use Processor::{Shipped, V1, V2};
     let stream = &mut Streams::new(seed).stream("transactions");
-    if !stream.one_in(3)
-        || scenario.plan.recreates()
-        || scenario.properties.contains_key(OFFSETS_RETENTION)
-    {
+    if !stream.one_in(3) || scenario.plan.recreates() {
         return scenario;
     }
     for processor in *stream.pick(&[[V1, V2], [V1, V2], [V1, Shipped], [V2, Shipped]]) {

@@ -186,8 +186,9 @@ fn build(scenario: &Scenario, streams: Streams, release: &Release, watch: &Watch
     if scenario.is_strict() {
         fault_budget::enforce(&mut cluster, scenario.compares_clocks());
     }
-    let topics = scenario.topics.iter().map(|(topic, _)| topic.clone());
-    cluster.know_topics(topics.collect());
+    // As they are created, so that a tiered one is recreated as such.
+    let topics = scenario.all_topics().into_iter().map(|(topic, _)| topic);
+    cluster.know_topics(topics.take(scenario.topics.len()).collect());
     cluster
 }
 
@@ -264,7 +265,7 @@ fn work(cluster: &mut Cluster, scenario: &Scenario, streams: Streams, targets: &
         let operator = Operator::new(operator, scenario.nodes(), targets.to_vec(), stream);
         cluster.add_client(Box::new(operator));
     }
-    add_applications(cluster, scenario, streams, targets, number);
+    add_applications(cluster, scenario, streams, number);
     scenario.start_scripts(cluster, streams);
     let limit = cluster.now().plus_millis(scenario.safety_ms);
     cluster.run(limit, |_| false);
@@ -274,17 +275,12 @@ fn work(cluster: &mut Cluster, scenario: &Scenario, streams: Streams, targets: &
 }
 
 /// `number` is that of the last producer so far.
-fn add_applications(
-    cluster: &mut Cluster,
-    scenario: &Scenario,
-    streams: Streams,
-    targets: &[Target],
-    mut number: u32,
-) {
+fn add_applications(cluster: &mut Cluster, scenario: &Scenario, streams: Streams, mut number: u32) {
     let (applications, nodes) = (&scenario.applications, scenario.nodes());
+    let targets = &scenario.application_targets();
     assert!(
-        applications.is_empty() || !scenario.plan.recreates(),
-        "idempotent producers and groups cannot be combined with topic recreation"
+        applications.is_empty() || !scenario.plan.recreates() || !targets.is_empty(),
+        "idempotent producers and groups need a topic before the first that is recreated"
     );
     let mut next = || {
         number += 1;

@@ -16,7 +16,7 @@ use crate::{
     random::Streams,
     share::DEAD_LETTER_TOPIC,
     transaction::Processor,
-    workload::TopicPlan,
+    workload::{Target, TopicPlan},
 };
 
 #[derive(Clone, Debug, Default)]
@@ -88,7 +88,7 @@ impl Applications {
 impl Scenario {
     /// Adds idempotent producers that write to all partitions. `in_flight` counts per partition and is capped at five.
     ///
-    /// Idempotent producers and groups cannot be combined with [`Fault::Recreate`](crate::plan::Fault::Recreate).
+    /// With [`Fault::Recreate`](crate::plan::Fault::Recreate), they and the groups use only the topics before the recreated one.
     ///
     /// # Panics
     ///
@@ -145,6 +145,13 @@ impl Scenario {
         Aim::Leader {
             place: self.offsets_place(group).0,
         }
+    }
+
+    /// Returns the partitions that idempotent producers and groups use.
+    pub(crate) fn application_targets(&self) -> Vec<Target> {
+        let places = self.places();
+        let used = places.of_applications();
+        used.map(|place| Target::new(&places, place)).collect()
     }
 
     fn offsets_place(&self, group: &str) -> Place {

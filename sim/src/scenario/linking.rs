@@ -8,7 +8,7 @@ use crate::{
     group::{OFFSETS_PARTITIONS, OFFSETS_RETENTION},
     linking::{Cutover, OFFSETS_AGE_MS_MAX},
     random::Streams,
-    source::Source,
+    source::{SharedSource, Source},
     workload::linking::LinkPlan,
 };
 
@@ -19,13 +19,17 @@ impl Scenario {
     pub fn cluster_link(mut self, cutover: Cutover, at_ms: u64) -> Self {
         self.applications.link = Some((cutover, at_ms));
         let factor = self.brokers.min(3);
-        for (name, value) in [
+        let mut replication = vec![
             ("default.replication.factor", factor),
             ("min.insync.replicas", factor.min(2)),
-            ("offsets.topic.num.partitions", OFFSETS_PARTITIONS as usize),
             ("offsets.topic.replication.factor", factor),
-            ("transaction.state.log.num.partitions", 1),
             ("transaction.state.log.replication.factor", factor),
+        ];
+        // The defaults follow a cluster as it grows.
+        replication.retain(|_| self.nodes() == self.brokers);
+        let others = [
+            ("offsets.topic.num.partitions", OFFSETS_PARTITIONS as usize),
+            ("transaction.state.log.num.partitions", 1),
             ("seedlog.link.sync.interval.ms", 1_000),
             (
                 "seedlog.link.offsets.max.age.ms",
@@ -35,7 +39,8 @@ impl Scenario {
             // Clock faults exceed these two defaults.
             ("producer.id.expiration.ms", i32::MAX as usize),
             (OFFSETS_RETENTION, 525_600),
-        ] {
+        ];
+        for (name, value) in replication.into_iter().chain(others) {
             self.properties
                 .entry(name.to_owned())
                 .or_insert_with(|| value.to_string());
@@ -51,12 +56,7 @@ pub(super) fn start_clients(scenario: &Scenario, cluster: &mut Cluster, streams:
             streams.stream("source"),
         )));
         source_side::attach(cluster, &source);
-        let plan = LinkPlan {
-            nodes: scenario.nodes(),
-            is_tiered: scenario.is_tiered(),
-            cutover,
-            source,
-        };
+        let plan = plan(scenario, cutover, source);
         for client in plan.clients(cluster.now().plus_millis(at_ms), streams) {
             cluster.add_application(client);
         }
@@ -67,12 +67,22 @@ pub(super) fn start_last_client(scenario: &Scenario, cluster: &mut Cluster, stre
     if let Some(((cutover, _), source)) =
         scenario.applications.link.zip(source_side::source(cluster))
     {
-        let plan = LinkPlan {
-            nodes: scenario.nodes(),
-            is_tiered: scenario.is_tiered(),
-            cutover,
-            source,
-        };
+        let plan = plan(scenario, cutover, source);
         cluster.add_application(plan.last_client(streams));
+    }
+}
+
+fn plan(scenario: &Scenario, cutover: Cutover, source: SharedSource) -> LinkPlan {
+    let is_short = |name: &str, limit: u64| {
+        let value = scenario.properties.get(name);
+        value.is_some_and(|it| it.parse().is_ok_and(|value: u64| value < limit))
+    };
+    LinkPlan {
+        nodes: scenario.nodes(),
+        is_tiered: scenario.is_tiered(),
+        do_producers_expire: is_short("producer.id.expiration.ms", 3_600_000),
+        do_offsets_expire: is_short(OFFSETS_RETENTION, 60),
+        cutover,
+        source,
     }
 }

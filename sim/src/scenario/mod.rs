@@ -21,12 +21,12 @@ use seedlog_core::{
     security::SecurityProtocol,
 };
 
-pub(crate) use self::quorum::BOOTSTRAP_SERVERS;
+pub(crate) use self::{quorum::BOOTSTRAP_SERVERS, tiering::ENABLE_STORE};
 pub use crate::schemas::SchemasTopic;
 use crate::{
     budget::Budget,
     cluster::{Cluster, Surroundings},
-    history::{Acks, Places},
+    history::{Acks, Place, Places},
     model::Guarantee,
     node::{Release, Seat},
     plan::{Fault, Plan, PlannedFault, Trigger},
@@ -388,8 +388,18 @@ impl Scenario {
                 partition,
             })
         });
-        self.applications
-            .mark_foreign(Places::new(partitions.collect()))
+        let partitions: Vec<TopicPartition> = partitions.collect();
+        let recreated = self.plan.faults.iter().filter_map(|it| match it.what {
+            Fault::Recreate { place, .. } => {
+                let topic = &partitions[place.checked_rem(partitions.len())?].topic;
+                partitions.iter().position(|it| it.topic == *topic)
+            }
+            _ => None,
+        });
+        let first_recreated = recreated.min().map(Place);
+        let mut places = Places::new(partitions);
+        places.first_recreated = first_recreated;
+        self.applications.mark_foreign(places)
     }
 
     pub(crate) fn guarantees(&self) -> Vec<Guarantee> {

@@ -34,6 +34,11 @@ pub(super) fn fit_to_plan(scenario: &mut Scenario) {
             properties.retain(|name, _| !FAILURE_TIMEOUTS.contains(&name.as_str()));
         }
     }
+    if plan.audits().any(|(it, _)| it == Audit::RetentionTime) {
+        properties
+            .entry("log.retention.check.interval.ms".to_owned())
+            .or_insert_with(|| "1000".to_owned());
+    }
     if plan.audits().any(|(audit, _)| audit == Audit::Tenant) {
         let needed = tenant::PROPERTIES.map(|(name, value)| (name.to_owned(), value.to_owned()));
         properties.extend(needed);

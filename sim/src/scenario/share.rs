@@ -105,7 +105,7 @@ impl Scenario {
             state: targets(STATE_TOPIC).next()?,
             offsets: targets(OFFSETS_TOPIC).nth(offsets_partition(GROUP))?,
             data: self
-                .targets()
+                .application_targets()
                 .into_iter()
                 .chain(targets(OUTPUT_TOPIC))
                 .collect(),

@@ -62,7 +62,7 @@ impl Idempotence {
     }
 
     pub(super) fn judge(&self, context: &mut Context<'_>) {
-        for place in context.model.places().of_clients() {
+        for place in context.model.places().of_applications() {
             self.judge_log(context, place);
         }
     }

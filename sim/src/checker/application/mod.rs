@@ -222,7 +222,7 @@ impl GroupCheckers {
     /// A partition that corruption has left unavailable stops every consumer that it is assigned to.
     fn is_exempt(&self, model: &ReferenceModel) -> bool {
         !is_available(model, self.log)
-            || model.places().of_clients().any(|place| {
+            || model.places().of_applications().any(|place| {
                 model.is_corrupt_everywhere(place)
                     || model.is_damaged(place) && !is_available(model, place)
             })

@@ -190,7 +190,7 @@ impl Ownership {
                 self.served_at
             ));
         }
-        for place in model.places().of_clients() {
+        for place in model.places().of_applications() {
             let owners = self
                 .tenures
                 .values()

@@ -50,7 +50,7 @@ impl Progress {
     pub(super) fn check_complete(&self, model: &ReferenceModel) -> Result<(), Violation> {
         for place in model
             .places()
-            .of_clients()
+            .of_applications()
             .filter(|place| is_available(model, *place))
         {
             let next = self.next(model, place);

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use seedlog_core::protocol::{
-    ErrorCode, KafkaString,
+    ErrorCode, KafkaString, KafkaUuid,
     messages::{self as m, offset_commit_request as commit, offset_delete_request as delete},
 };
 
@@ -15,7 +15,7 @@ use crate::audit::Basis;
 
 const ABANDONED: &str = "-abandoned";
 
-struct Group {
+pub(super) struct Group {
     coordinator: Connection,
     id: KafkaString,
     topic: KafkaString,
@@ -108,18 +108,27 @@ impl Group {
         Self::named(auditor, id).await
     }
 
+    /// Returns this attempt's group as a consumer of this attempt's topic.
+    pub(super) async fn of_own_topic(auditor: &mut Auditor) -> Step<Self> {
+        let topic = text(&auditor.name);
+        let group = Self::find(auditor).await?;
+        Ok(Self { topic, ..group })
+    }
+
     async fn named(auditor: &mut Auditor, id: KafkaString) -> Step<Self> {
-        let request = message!(m::FindCoordinatorRequestData { key: id.clone() });
-        let found = auditor.any_broker().await?.call(3, &request).await?;
-        succeeded(found.error_code)?;
         Ok(Self {
-            coordinator: auditor.broker(found.node_id).await?,
+            coordinator: auditor.coordinator(&id, 0).await?,
             id,
             topic: text(&auditor.plan.target.topic),
         })
     }
 
-    async fn commit(&self, member: &str, generation: i32, committed_offset: i64) -> Step<i16> {
+    pub(super) async fn commit(
+        &self,
+        member: &str,
+        generation: i32,
+        committed_offset: i64,
+    ) -> Step<i16> {
         let partitions = vec![message!(commit::OffsetCommitRequestPartition {
             committed_offset,
             committed_leader_epoch: 3,
@@ -138,7 +147,7 @@ impl Group {
         Ok(only(only(self.coordinator.call(9, &request).await?.topics)?.partitions)?.error_code)
     }
 
-    async fn offsets(&self) -> Step<Vec<(i64, i32, Option<KafkaString>)>> {
+    pub(super) async fn offsets(&self) -> Step<Vec<(i64, i32, Option<KafkaString>)>> {
         let request = message!(m::OffsetFetchRequestData {
             group_id: self.id.clone(),
             topics: None
@@ -303,6 +312,24 @@ impl Group {
         join.server_assignor = Some(text("range"));
         let joined = self.coordinator.call(1, &join).await?;
         succeeded(joined.error_code).map(|()| joined)
+    }
+
+    /// Joins, which releases all partitions, until the member is assigned a topic. Returns its epoch.
+    pub(super) async fn await_assignment(&self, topic_id: KafkaUuid) -> Step<i32> {
+        let mut join = self.heartbeat().with_rebalance_timeout_ms(30_000);
+        join.subscribed_topic_names = Some(vec![self.topic.clone()]);
+        join.topic_partitions = Some(Vec::new());
+        let epoch = std::cell::Cell::new(0);
+        let is_assigned = async || {
+            let joined = self.coordinator.call(1, &join).await?;
+            succeeded(joined.error_code)?;
+            epoch.set(joined.member_epoch);
+            let mut topics = joined.assignment.iter().flat_map(|it| &it.topic_partitions);
+            Ok(topics.any(|it| it.topic_id == topic_id))
+        };
+        let otherwise = "a member is not assigned its topic";
+        self.coordinator.until(otherwise, is_assigned).await?;
+        Ok(epoch.get())
     }
 
     async fn consumer_member(&self) -> Step {

@@ -1,6 +1,7 @@
 //! The scripts of [`Audit`].
 
 mod access;
+mod admin;
 mod brokers;
 mod bystander;
 mod cluster;
@@ -24,9 +25,9 @@ pub(super) mod transactions;
 mod voters;
 mod writes;
 
-use std::ops::Range;
+use std::{collections::BTreeSet, ops::Range};
 
-use seedlog_core::protocol::KafkaString;
+use seedlog_core::protocol::{KafkaString, messages as m};
 
 use self::script::{Connection, Io, Script, Step, Stop};
 use super::Target;
@@ -55,9 +56,16 @@ pub(crate) struct AuditPlan {
     pub(crate) first_epoch: i32,
     /// How far a broker's timestamps may be ahead of the majority's time, by which state expires.
     pub(crate) clock_spread_ms: u64,
+    /// The scenario's topics, with the internal ones that its applications need.
+    pub(crate) topics: BTreeSet<String>,
+    pub(crate) has_store: bool,
 }
 
 impl AuditPlan {
+    fn has_topic(&self, name: &str) -> bool {
+        self.topics.contains(name)
+    }
+
     pub(crate) fn start(self, stream: Stream) -> Box<dyn Application> {
         let io = Io::default();
         let auditor = Auditor {
@@ -141,6 +149,10 @@ impl Auditor {
             Audit::Throttles => throttles::run(self).await,
             Audit::Settings => settings::run(self).await,
             Audit::MinIsr => settings::min_isr(self).await,
+            Audit::RetentionTime => settings::retention_time(self).await,
+            Audit::FlushPolicy => settings::flush_policy(self).await,
+            Audit::Admin => admin::run(self).await,
+            Audit::Recreation => admin::recreation(self).await,
             Audit::Topics => topics::run(self).await,
             Audit::Voters => voters::run(self).await,
             Audit::Groups => groups::run(self).await,
@@ -171,6 +183,16 @@ impl Auditor {
             id,
         )?;
         self.io.connect(node).await
+    }
+
+    async fn coordinator(&mut self, key: &KafkaString, key_type: i8) -> Step<Connection> {
+        let request = message!(m::FindCoordinatorRequestData {
+            key: key.clone(),
+            key_type
+        });
+        let found = self.any_broker().await?.call(3, &request).await?;
+        script::succeeded(found.error_code)?;
+        self.broker(found.node_id).await
     }
 
     /// Draws from `low..=high`.

@@ -29,14 +29,18 @@ impl Partition {
     pub(super) async fn target(auditor: &mut Auditor) -> Step<Self> {
         let target = auditor.plan.target.clone();
         auditor.basis = Basis::Log(target.place);
-        let mut found = topics::describe(&auditor.any_broker().await?, &target.topic).await?;
-        found.retain(|partition| partition.partition_index == target.partition);
+        Self::leader(auditor, &target.topic, target.partition).await
+    }
+
+    pub(super) async fn leader(auditor: &mut Auditor, topic: &str, index: i32) -> Step<Self> {
+        let mut found = topics::describe(&auditor.any_broker().await?, topic).await?;
+        found.retain(|partition| partition.partition_index == index);
         require(!found.is_empty(), "the partition is unknown")?;
         let found = only(found)?;
         Ok(Self {
             broker: auditor.broker(found.leader_id).await?,
-            topic: target.topic,
-            index: target.partition,
+            topic: topic.to_owned(),
+            index,
             epoch: found.leader_epoch,
         })
     }

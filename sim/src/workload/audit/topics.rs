@@ -112,7 +112,7 @@ pub(super) async fn delete(broker: &Connection, name: &str) -> Step<i16> {
     Ok(only(broker.call(5, &request).await?.responses)?.error_code)
 }
 
-async fn grow(broker: &Connection, name: &str, count: i32) -> Step<i16> {
+pub(super) async fn grow(broker: &Connection, name: &str, count: i32) -> Step<i16> {
     let topics = vec![message!(m::CreatePartitionsTopic {
         name: text(name),
         count,
@@ -130,6 +130,10 @@ pub(super) async fn describe(
     broker: &Connection,
     name: &str,
 ) -> Step<Vec<m::MetadataResponsePartition>> {
+    Ok(metadata(broker, name).await?.partitions)
+}
+
+pub(super) async fn metadata(broker: &Connection, name: &str) -> Step<m::MetadataResponseTopic> {
     let topics = Some(vec![message!(m::MetadataRequestTopic {
         name: Some(text(name))
     })]);
@@ -137,7 +141,7 @@ pub(super) async fn describe(
         topics,
         allow_auto_topic_creation: false
     });
-    Ok(only(broker.call(12, &request).await?.topics)?.partitions)
+    only(broker.call(12, &request).await?.topics)
 }
 
 pub(super) async fn await_partitions(broker: &Connection, name: &str, count: usize) -> Step {

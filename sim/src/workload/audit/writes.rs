@@ -228,7 +228,7 @@ pub(super) async fn retention(auditor: &mut Auditor) -> Step {
     log.read(4, 1).await.map(drop)
 }
 
-async fn producer_id(log: &Partition) -> Step<i64> {
+pub(super) async fn producer_id(log: &Partition) -> Step<i64> {
     let request = message!(m::InitProducerIdRequestData {
         transactional_id: None
     });

@@ -36,6 +36,8 @@ pub(super) struct History {
     /// The last commit that a green status has promised to be here.
     promised: Option<usize>,
     gate: Gate,
+    /// The pipeline has no member here, so its offset lasts only for the retention.
+    pub(super) may_have_expired: bool,
 }
 
 impl History {
@@ -50,6 +52,7 @@ impl History {
             has_early_commit: false,
             promised: None,
             gate: Gate::default(),
+            may_have_expired: false,
         }
     }
 
@@ -148,6 +151,9 @@ impl History {
     }
 
     fn check_offsets(&self) -> Check {
+        if self.may_have_expired && self.last_stored.is_none() {
+            return Ok(());
+        }
         let least = self.promoted.max(self.highest_stored);
         ensure!(
             self.last_stored >= least,

@@ -46,6 +46,7 @@ impl ClusterLink {
             LinkObservation::Final => self.awaited = None,
             _ => {}
         }
+        self.history.may_have_expired = context.model.may_have_expired_offsets(context.moment.at);
         if let Err(violation) = self.history.see(observation) {
             report(context, violation);
         }

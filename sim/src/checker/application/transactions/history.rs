@@ -29,6 +29,8 @@ pub(super) struct History {
     bounds: BTreeSet<(Place, i64, i64)>,
     /// Loops and the offsets that they got from a deposed coordinator, which serves reads in Kafka too.
     pub(super) stale_offsets: BTreeSet<(usize, i64)>,
+    /// A loop whose offset has outlived its retention starts again at 0.
+    pub(super) may_have_expired: bool,
     pub(super) waiting: String,
     pub(super) is_final: bool,
 }
@@ -171,17 +173,22 @@ impl History {
             guarantee: "a loop's committed transactions process each input record once, up to its committed offset",
             seen,
         };
+        let has_expired = |offset: i64| self.may_have_expired && offset == 0;
         let mut ends = vec![0; state.offsets.len()];
         for commit in committed.values() {
             let end = std::mem::replace(&mut ends[commit.index], commit.input.end);
             let start = commit.input.start;
-            if start != end && !self.stale_offsets.contains(&(commit.index, start)) {
+            if start != end
+                && !has_expired(start)
+                && !self.stale_offsets.contains(&(commit.index, start))
+            {
                 return Err(violation(format!(
                     "{commit:?} follows a transaction whose input ends at {end}"
                 )));
             }
         }
-        if ends != state.offsets {
+        let mut offsets = ends.iter().zip(&state.offsets);
+        if offsets.any(|(end, offset)| end != offset && !has_expired(*offset)) {
             return Err(violation(format!(
                 "the loops processed up to {ends:?}, and committed {:?}",
                 state.offsets

@@ -42,6 +42,7 @@ impl Transactions {
                 .verdict("ExactlyOnce")
                 .allow("loop resumed from a deposed coordinator's offset");
         }
+        self.history.may_have_expired = context.model.may_have_expired_offsets(context.moment.at);
         let mut observation = observation.clone();
         // A restarted replica reports its checkpointed high watermark, but may know that later markers were committed.
         if let TransactionObservation::Bounds {

@@ -10,31 +10,19 @@ use seedlog_core::{
 use super::{Writer, encode};
 use crate::workload::audit::{
     Auditor,
-    script::{Connection, Step, check, only, succeeded},
+    script::{Step, check, only, succeeded},
     text,
 };
 
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 
-async fn coordinator(auditor: &mut Auditor, key_type: i8) -> Step<Connection> {
-    let request = message!(m::FindCoordinatorRequestData {
-        key: text(&auditor.name),
-        key_type
-    });
-    let found = auditor.any_broker().await?.call(3, &request).await?;
-    succeeded(found.error_code)?;
-    auditor.broker(found.node_id).await
-}
-
 /// Ends a transaction that spans other writes, and so often segments. An interrupted one is fenced or times out.
 ///
 /// Most abort. A commit exposes the aborted records of a replica that lacks their marker.
 pub(super) async fn transact(writer: &mut Writer<'_>) -> Step {
-    let (coordinator, name) = (
-        coordinator(writer.auditor, TRANSACTION).await?,
-        text(&writer.auditor.name),
-    );
+    let name = text(&writer.auditor.name);
+    let coordinator = writer.auditor.coordinator(&name, TRANSACTION).await?;
     let request = message!(m::InitProducerIdRequestData {
         transactional_id: Some(name.clone()),
         transaction_timeout_ms: 3_000
@@ -105,7 +93,7 @@ pub(super) struct Offsets {
 impl Offsets {
     /// The commit shows that the coordinator is not a deposed one.
     pub(super) async fn commit_and_check(&mut self, auditor: &mut Auditor) -> Step {
-        let coordinator = coordinator(auditor, GROUP).await?;
+        let coordinator = auditor.coordinator(&text(&auditor.name), GROUP).await?;
         let group = format!("{}-{}", auditor.name, auditor.stream.magnitude(1..=5));
         self.last += 1;
         self.unacknowledged.insert(self.last, group.clone());

@@ -50,7 +50,7 @@ struct Writer<'a> {
 }
 
 pub(super) async fn run(auditor: &mut Auditor) -> Step {
-    auditor.basis = Basis::Compacted;
+    auditor.basis = Basis::Unmodelled;
     let uses_coordinators = auditor.plan.audit == Audit::CoordinatorCompaction;
     let must_complete = auditor.plan.must_complete;
     let model = Model {

@@ -21,7 +21,7 @@ pub(super) async fn run(mut client: LinkClient) {
         .plus_millis(client.stream.within(0..=25_000));
     loop {
         let mut attempt = watch_pipeline(&mut client).await;
-        if moves_at <= client.io.now() {
+        if moves_at <= client.io.now() && !client.plan.do_offsets_expire {
             attempt = attempt.and(commit_early(&mut client).await);
         }
         client.rest(attempt).await;

@@ -28,6 +28,10 @@ use crate::{
 pub(crate) struct LinkPlan {
     pub(crate) nodes: usize,
     pub(crate) is_tiered: bool,
+    /// Within the run. An expired producer may write duplicates, so no idempotent producer moves to this cluster.
+    pub(crate) do_producers_expire: bool,
+    /// Within the run. The link may replace an expired commit, so no group moves before the cutover.
+    pub(crate) do_offsets_expire: bool,
     pub(crate) cutover: Cutover,
     pub(crate) source: SharedSource,
 }
@@ -37,14 +41,17 @@ impl LinkPlan {
         &self,
         cutover_at: SimTime,
         streams: Streams,
-    ) -> [Box<dyn Application>; 5] {
-        [
+    ) -> Vec<Box<dyn Application>> {
+        let mut clients = vec![
             self.start(1, streams, |it| operator::run(it, cutover_at)),
             self.start(2, streams, reading::run),
-            self.start(3, streams, writing::run_idempotent),
-            self.start(4, streams, writing::run_transactional),
-            self.start(5, streams, groups::run),
-        ]
+        ];
+        if !self.do_producers_expire {
+            clients.push(self.start(3, streams, writing::run_idempotent));
+        }
+        clients.push(self.start(4, streams, writing::run_transactional));
+        clients.push(self.start(5, streams, groups::run));
+        clients
     }
 
     pub(crate) fn last_client(&self, streams: Streams) -> Box<dyn Application> {

@@ -8,7 +8,7 @@ type Values = &'static [&'static str];
 #[derive(Debug)]
 pub(super) struct Setting {
     pub(super) name: &'static str,
-    /// Values for the brokers and the clients' topics. They keep every promise that the scenario makes to its clients.
+    /// Values for the brokers and the clients' topics and groups. They keep every promise that the scenario makes to its clients.
     pub(super) shared: Values,
     /// Values that only the audit's own topic or group may have. If there are none, it gets the shared ones.
     pub(super) own: Values,
@@ -93,20 +93,20 @@ pub(super) const OTHERS: &[Setting] = &[
     shared("segment.ms", &["5000", "30000"]),
     both("unclean.leader.election.enable", &["false"], BOOLEANS),
     // Groups.
-    own("consumer.assignment.interval.ms", INTERVALS_MS),
-    own("consumer.heartbeat.interval.ms", HEARTBEATS_MS),
-    own("consumer.session.timeout.ms", SESSIONS_MS),
+    shared("consumer.assignment.interval.ms", INTERVALS_MS),
+    both("consumer.heartbeat.interval.ms", &["400", "600"], HEARTBEATS_MS),
+    both("consumer.session.timeout.ms", &["3000", "3200"], SESSIONS_MS),
     own("errors.deadletterqueue.copy.record.enable", BOOLEANS),
     own("errors.deadletterqueue.topic.name", &["dlq.first", "dlq.second"]),
-    own("share.assignment.interval.ms", INTERVALS_MS),
+    shared("share.assignment.interval.ms", INTERVALS_MS),
     own("share.auto.offset.reset", &["earliest", "by_duration:PT1H"]),
     own("share.delivery.count.limit", &["2", "10"]),
-    own("share.heartbeat.interval.ms", HEARTBEATS_MS),
+    both("share.heartbeat.interval.ms", &["1000", "1200"], HEARTBEATS_MS),
     own("share.isolation.level", &["read_committed", "read_uncommitted"]),
-    own("share.partition.max.record.locks", &["100", "4000"]),
+    shared("share.partition.max.record.locks", &["100", "4000"]),
     own("share.record.lock.duration.ms", &["15000", "60000"]),
     own("share.renew.acknowledge.enable", BOOLEANS),
-    own("share.session.timeout.ms", SESSIONS_MS),
+    both("share.session.timeout.ms", &["4000", "5000"], SESSIONS_MS),
     // Brokers.
     shared("errors.deadletterqueue.auto.create.topics.enable", BOOLEANS),
     shared("errors.deadletterqueue.topic.name.prefix", &["dlq", "dlq."]),
@@ -144,7 +144,9 @@ pub(super) const OTHERS: &[Setting] = &[
     shared("transaction.partition.verification.enable", &["true"]),
 ];
 
-/// It changes what the clients are promised, and the reference model follows it.
+// These change what the clients are promised, and the reference model follows them.
+pub(super) const RETENTION_TIME: Setting = shared("retention.ms", &["4000", "15000", "-1"]);
+pub(super) const FLUSH_POLICY: Setting = shared("flush.messages", &["1", "9223372036854775807"]);
 pub(super) const MIN_ISR: Setting = both("min.insync.replicas", &["2", "1"], &["1", "2", "3"]);
 
 #[cfg(test)]
@@ -165,7 +167,10 @@ mod tests {
     ];
 
     fn all() -> impl Iterator<Item = &'static Setting> {
-        OF_WRITES.iter().chain(OTHERS).chain([&MIN_ISR])
+        OF_WRITES
+            .iter()
+            .chain(OTHERS)
+            .chain([&RETENTION_TIME, &FLUSH_POLICY, &MIN_ISR])
     }
 
     /// The other dynamic settings describe listeners, which belong to the driver.

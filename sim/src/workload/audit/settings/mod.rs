@@ -10,12 +10,16 @@ use std::collections::BTreeMap;
 
 use seedlog_core::{config::topic_key, protocol::ErrorCode};
 
-use self::catalogue::{MIN_ISR, OF_WRITES, OTHERS, Setting};
+use self::catalogue::{FLUSH_POLICY, MIN_ISR, OF_WRITES, OTHERS, RETENTION_TIME, Setting};
 use super::{
     Auditor,
     defaults::{BROKER, GROUP, TOPIC, alter, describe},
     partition::Partition,
     script::{Connection, Step, Stop, expect_error, require, succeeded},
+};
+use crate::{
+    group::{OFFSETS_TOPIC, SWARM_GROUP},
+    share,
 };
 
 /// How many settings an attempt changes, beside one whose effect it checks.
@@ -61,8 +65,13 @@ pub(super) async fn run(auditor: &mut Auditor) -> Step {
         let setting = auditor.stream.pick(OTHERS);
         let shared = auditor.plan.target.topic.clone();
         let mut intent = Intent::new(setting, &log.broker, &shared);
-        // A topic keeps the configs that the scenario gave it.
-        if !setting.own.is_empty() || setting.is_of_topics() && intent.is_set(Level::Topic).await? {
+        if let Some(group) = live_group(auditor, setting) {
+            (intent.resource, intent.is_live_group) = (group, true);
+        } else if !setting.own.is_empty()
+            || setting.is_of_groups()
+            // A topic keeps the configs that the scenario gave it.
+            || setting.is_of_topics() && intent.is_set(Level::Topic).await?
+        {
             intent.resource = &log.topic;
         }
         for (level, value) in intent.prepare(auditor).await? {
@@ -72,7 +81,34 @@ pub(super) async fn run(auditor: &mut Auditor) -> Step {
     Ok(())
 }
 
-/// Changes the min ISR of the clients' topic and of the cluster, so that the topic has its own at times and inherits it at others.
+/// Returns the clients' group, if they have one and the setting has values for it.
+fn live_group(auditor: &Auditor, setting: &Setting) -> Option<&'static str> {
+    let (topic, group) = match setting.name.starts_with("share.") {
+        true => (share::STATE_TOPIC, share::GROUP),
+        false => (OFFSETS_TOPIC, SWARM_GROUP),
+    };
+    let has_values = setting.is_of_groups() && !setting.shared.is_empty();
+    (has_values && auditor.plan.has_topic(topic)).then_some(group)
+}
+
+pub(super) async fn retention_time(auditor: &mut Auditor) -> Step {
+    change_promise(auditor, &RETENTION_TIME).await
+}
+
+pub(super) async fn flush_policy(auditor: &mut Auditor) -> Step {
+    change_promise(auditor, &FLUSH_POLICY).await
+}
+
+/// Changes a setting of the clients' topic and its defaults, so that the topic has its own value at times and inherits one at others.
+async fn change_promise(auditor: &mut Auditor, setting: &'static Setting) -> Step {
+    let broker = auditor.any_broker().await?;
+    let topic = auditor.plan.target.topic.clone();
+    let mut intent = Intent::new(setting, &broker, &topic);
+    let steps = intent.prepare(auditor).await?;
+    intent.apply_slowly(auditor, steps).await
+}
+
+/// As [`change_promise`], for a setting whose default is the same on all brokers, and cannot be deleted.
 pub(super) async fn min_isr(auditor: &mut Auditor) -> Step {
     let (broker, topic) = (
         auditor.any_broker().await?,
@@ -88,17 +124,8 @@ pub(super) async fn min_isr(auditor: &mut Auditor) -> Step {
     let mut of_topic = intent.draw_values(auditor, Level::Topic);
     of_topic.push(Some("2"));
     let steps = vec![(Level::AllBrokers, of_cluster), (Level::Topic, of_topic)];
-    for (level, value) in interleave(auditor, steps) {
-        intent.apply(level, value).await?;
-        if !auditor.plan.must_complete {
-            // Leaves time for faults under this value.
-            auditor
-                .io
-                .sleep(auditor.stream.magnitude(100..=6_000))
-                .await;
-        }
-    }
-    Ok(())
+    let steps = interleave(auditor, steps);
+    intent.apply_slowly(auditor, steps).await
 }
 
 /// A value, or its deletion.
@@ -110,6 +137,7 @@ struct Intent<'a> {
     broker: &'a Connection,
     /// The name of the topic or the group.
     resource: &'a str,
+    is_live_group: bool,
     values: BTreeMap<Level, &'static str>,
     /// Whether the broker levels are known, because the operator has cleared them.
     knows_defaults: bool,
@@ -121,6 +149,7 @@ impl<'a> Intent<'a> {
             setting,
             broker,
             resource,
+            is_live_group: false,
             values: BTreeMap::new(),
             knows_defaults: false,
         }
@@ -133,7 +162,9 @@ impl<'a> Intent<'a> {
         if self.setting.is_of_groups() {
             levels.push(Level::Group);
             // A heartbeat interval must stay below the session timeout, which a scenario shortens.
-            if let Some(kind) = self.setting.name.strip_suffix("heartbeat.interval.ms") {
+            if let Some(kind) = self.setting.name.strip_suffix("heartbeat.interval.ms")
+                && !self.is_live_group
+            {
                 let (group, name) = ((GROUP, self.resource), format!("{kind}session.timeout.ms"));
                 succeeded(alter(self.broker, group, &name, Some("50000")).await?)?;
             }
@@ -156,12 +187,26 @@ impl<'a> Intent<'a> {
     /// Draws a value, another one and their deletion.
     fn draw_values(&self, auditor: &mut Auditor, level: Level) -> Vec<Change> {
         let values = match self.setting.own {
-            own if own.is_empty() || level.is_of_brokers() => self.setting.shared,
+            own if own.is_empty() || level.is_of_brokers() || self.is_live_group => {
+                self.setting.shared
+            }
             own => own,
         };
         let first = auditor.stream.index(values.len());
         let two = values.iter().copied().cycle().skip(first).take(2);
         two.map(Some).chain([None]).collect()
+    }
+
+    /// Leaves time for faults under each value.
+    async fn apply_slowly(&mut self, auditor: &mut Auditor, steps: Vec<(Level, Change)>) -> Step {
+        for (level, value) in steps {
+            self.apply(level, value).await?;
+            if !auditor.plan.must_complete {
+                let pause_ms = auditor.stream.magnitude(100..=6_000);
+                auditor.io.sleep(pause_ms).await;
+            }
+        }
+        Ok(())
     }
 
     /// Takes a step, and waits until the broker describes its result.
