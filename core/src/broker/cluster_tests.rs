@@ -51,7 +51,19 @@ struct Packet {
     input: Input,
 }
 
+/// A frame for a host outside the cluster, or for a connection that has ended.
+pub(super) struct Outgoing {
+    pub(super) node: usize,
+    pub(super) connection: ConnectionId,
+    pub(super) bytes: Bytes,
+}
+
 pub(super) struct Net {
+    /// With their indexes, the names of the nodes' hosts. Any other host accepts connections, and its frames are `outgoing`.
+    pub(super) host: &'static str,
+    pub(super) outgoing: Vec<Outgoing>,
+    /// Gives another cluster other ids.
+    pub(super) seed: u8,
     pub(super) nodes: Vec<TestNode>,
     parcels: Vec<Packet>,
     pub(super) now: Now,
@@ -63,6 +75,8 @@ pub(super) struct Net {
     pub(super) dedicated_controllers: usize,
 }
 
+/// The one host outside the cluster that accepts no connection.
+pub(super) const REFUSING_HOST: &str = "refusing";
 const DELAY_MS: u64 = 1;
 /// More turns than this at one instant mean a livelock.
 const TURNS_MAX: usize = 10_000;
@@ -102,6 +116,9 @@ impl Net {
         ];
         let own = |&(name, value): &(&str, &str)| (name.to_owned(), value.to_owned());
         Self {
+            host: "node",
+            outgoing: Vec::new(),
+            seed: 0,
             nodes: (0..count).map(|_| seated()).collect(),
             parcels: Vec::new(),
             now: Now {
@@ -118,13 +135,13 @@ impl Net {
     pub(super) fn start(&mut self, at: usize) {
         let listener = |name: &str, advertised_port, kind| Listener {
             name: name.into(),
-            advertised_host: format!("node-{at}"),
+            advertised_host: format!("{}-{at}", self.host),
             advertised_port,
             kind,
         };
         let voter = |at| Voter {
             node_id: node_id(at),
-            host: format!("node-{at}"),
+            host: format!("{}-{at}", self.host),
             port: 9093,
         };
         let mut config = BrokerConfig {
@@ -146,7 +163,7 @@ impl Net {
         let listeners = (0..).take(config.listeners.len());
         let node = &mut self.nodes[at];
         node.incarnation += 1;
-        let seed = u8::try_from(at).unwrap() * 16 + node.incarnation;
+        let seed = self.seed + u8::try_from(at).unwrap() * 16 + node.incarnation;
         let identity = Identity {
             incarnation: Uuid::from_random([seed; 16]),
             seed: [seed; 32],
@@ -241,9 +258,13 @@ impl Net {
     }
 
     fn dial(&mut self, from: usize, connection: ConnectionId, host: &str, port: u16) {
-        let to = (0..self.nodes.len())
-            .find(|at| format!("node-{at}") == host)
-            .unwrap();
+        let is_host = |at: &usize| format!("{}-{at}", self.host) == host;
+        let Some(to) = (0..self.nodes.len()).find(is_host) else {
+            return match host == REFUSING_HOST {
+                true => self.send(from, Input::Closed { connection }),
+                false => self.send(from, Input::Dialled { connection }),
+            };
+        };
         if self.nodes[to].broker.is_none() {
             return self.send(from, Input::Closed { connection });
         }
@@ -278,6 +299,13 @@ impl Net {
             let packet = self.parcels.last_mut().unwrap();
             packet.at =
                 (packet.at).plus_millis(self.nodes[at].delay_ms + self.nodes[other].delay_ms);
+        } else {
+            let node = at;
+            self.outgoing.push(Outgoing {
+                node,
+                connection,
+                bytes,
+            });
         }
     }
 

@@ -322,6 +322,8 @@ mod hostile_tests;
 #[cfg(test)]
 mod journal_tests;
 #[cfg(test)]
+mod link_tests;
+#[cfg(test)]
 mod listener_tests;
 #[cfg(test)]
 mod memory_tests;
@@ -337,6 +339,8 @@ mod quorum_tests;
 mod recover_tests;
 #[cfg(test)]
 mod recreated_tests;
+#[cfg(test)]
+mod repair_tests;
 #[cfg(test)]
 mod replica_tests;
 #[cfg(test)]

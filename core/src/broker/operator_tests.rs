@@ -7,7 +7,8 @@ use super::{
 };
 use crate::{
     event::Event,
-    protocol::{encode_request, health::ConditionKind},
+    ids::NodeId,
+    protocol::{balancing::BalanceCommand, encode_request, health::ConditionKind},
     test_requests::set_config_request,
 };
 
@@ -43,7 +44,7 @@ fn cluster(dedicated_controllers: usize) -> Net {
 }
 
 /// Runs until `nodes` have stopped, and closes the sockets of each as it does. Returns the time that took.
-fn await_exit(net: &mut Net, mut nodes: Vec<usize>) -> u128 {
+pub(super) fn await_exit(net: &mut Net, mut nodes: Vec<usize>) -> u128 {
     let since = net.now.instant;
     while !nodes.is_empty() {
         let stopped = |net: &Net| nodes.iter().position(|at| net.nodes[*at].broker.is_none());
@@ -54,7 +55,7 @@ fn await_exit(net: &mut Net, mut nodes: Vec<usize>) -> u128 {
     net.now.instant.since(since).as_millis()
 }
 
-fn is_clean(net: &Net, at: usize) -> bool {
+pub(super) fn is_clean(net: &Net, at: usize) -> bool {
     (net.nodes[at].events).contains(&Event::CleanShutdown { found: false })
 }
 
@@ -141,4 +142,22 @@ fn min_isr_that_only_the_brokers_have_is_a_condition_until_it_has_applied_once()
     net.run(20_000, |_| false);
     assert!(net.nodes[1].broker.as_ref().unwrap().is_ready());
     assert_eq!(messages(&net), [""; 0]);
+}
+
+#[test]
+fn decommissioned_broker_is_unregistered_once_it_has_stopped() {
+    let mut net = Net::unstarted(3, &[]);
+    net.dedicated_controllers = 1;
+    (0..3).for_each(|at| net.start(at));
+    net.await_ready();
+    let (broker, dry_run) = (NodeId(3), false);
+    let request = BalanceCommand::Decommission { broker, dry_run }.to_request();
+    assert_eq!(net.round_trip(1, 1, &request).error_code, 0);
+    let is_gone = |net: &Net| {
+        let cluster = net.nodes[1].broker.as_ref().unwrap().cluster.as_ref();
+        cluster.unwrap().image().broker(broker).is_none()
+    };
+    assert!(!net.run(20_000, is_gone));
+    net.kill(2);
+    assert!(net.run(30_000, is_gone));
 }

@@ -120,7 +120,7 @@ impl Pair {
     }
 }
 
-fn register(host: &mut Host) -> i64 {
+fn registration(host: &mut Host) -> BrokerRegistrationRequestData {
     let metadata = host.round_trip(12, &MetadataRequestData::default());
     let listener = BrokerListener {
         name: text("PLAINTEXT"),
@@ -143,7 +143,7 @@ fn register(host: &mut Host) -> i64 {
         ("transaction.version", 0, 2),
         (ELIGIBLE_LEADER_REPLICAS_VERSION, 0, 1),
     ];
-    let registration = BrokerRegistrationRequestData {
+    BrokerRegistrationRequestData {
         broker_id: 2,
         cluster_id: metadata.cluster_id.unwrap(),
         incarnation_id: Uuid([9; 16]).into(),
@@ -151,7 +151,11 @@ fn register(host: &mut Host) -> i64 {
         features: features.map(feature).to_vec(),
         log_dirs: vec![Uuid([8; 16]).into()],
         ..BrokerRegistrationRequestData::default()
-    };
+    }
+}
+
+fn register(host: &mut Host) -> i64 {
+    let registration = registration(host);
     let registered = host.round_trip_on(CONTROLLER, 4, &registration).unwrap();
     assert_eq!(registered.error_code, 0);
     let heartbeat = BrokerHeartbeatRequestData {
@@ -370,4 +374,36 @@ fn broker_is_in_sync_only_while_it_is_in_every_isr() {
     // Its follower takes over, and never lets it catch up.
     let host = Host::start(std::mem::take(&mut pair.host.disk), 2, &[]);
     assert!(host.broker.is_ready() && !host.broker.is_in_sync());
+}
+
+#[test]
+fn repeated_registration_leaves_its_broker_unfenced() {
+    let mut host = Pair::new().host;
+    let registration = registration(&mut host);
+    let response = host.round_trip_on(CONTROLLER, 4, &registration).unwrap();
+    assert_eq!(response.error_code, 0);
+    let metadata = host.round_trip(12, &MetadataRequestData::default());
+    assert_eq!(metadata.brokers.len(), 2);
+}
+
+#[test]
+fn broker_that_is_still_shutting_down_keeps_its_id() {
+    let Pair {
+        mut host, epoch, ..
+    } = Pair::new();
+    let heartbeat = BrokerHeartbeatRequestData {
+        broker_id: 2,
+        broker_epoch: epoch,
+        current_metadata_offset: epoch,
+        want_shut_down: true,
+        ..BrokerHeartbeatRequestData::default()
+    };
+    let response = host.round_trip_on(CONTROLLER, 1, &heartbeat).unwrap();
+    assert!(!response.is_fenced && !response.should_shut_down);
+    let other = registration(&mut host).with_incarnation_id(Uuid([10; 16]).into());
+    let response = host.round_trip_on(CONTROLLER, 4, &other).unwrap();
+    assert_eq!(
+        response.error_code,
+        ErrorCode::DuplicateBrokerRegistration.code()
+    );
 }

@@ -327,3 +327,40 @@ fn clock_that_jumps_while_the_log_directory_is_read_is_not_believed() {
     let clock = &host.broker.cluster.as_ref().unwrap().agreement.clock;
     assert_eq!(clock.expiry_time(host.now.instant), started);
 }
+
+#[test]
+fn controller_passes_on_no_condition_of_a_fenced_broker() {
+    use crate::protocol::{
+        health::{ConditionKind::DiskFull, HealthReport},
+        messages::{DescribeQuorumRequestData, describe_quorum_request::TopicData},
+        text,
+    };
+    let mut cluster = Cluster::new(&[]);
+    let raft = cluster.net.nodes[0].broker.as_ref().unwrap().probe().quorum;
+    let controller = usize::try_from(raft.leader.unwrap().0 - 1).unwrap();
+    let full = cluster
+        .followers
+        .into_iter()
+        .find(|it| *it != controller)
+        .unwrap();
+    let is_passed_on = |net: &mut Net| {
+        let topic = TopicData::default()
+            .with_topic_name(text("__cluster_metadata"))
+            .with_partitions(vec![Default::default()]);
+        let request = DescribeQuorumRequestData::default().with_topics(vec![topic]);
+        let report = HealthReport::from_response(&net.round_trip(controller, 2, &request));
+        report
+            .unwrap_or_default()
+            .conditions
+            .iter()
+            .any(|it| it.kind == DiskFull)
+    };
+    cluster.net.nodes[full].disk.full = Some("orders");
+    cluster.load(20_000, &[]);
+    // The last write is answered first.
+    cluster.net.run(1_000, |_| false);
+    assert!(is_passed_on(&mut cluster.net));
+    cluster.net.kill(full);
+    cluster.net.run(15_000, |_| false);
+    assert!(!is_passed_on(&mut cluster.net));
+}

@@ -325,4 +325,14 @@ mod tests {
             );
         }
     }
+
+    #[test]
+    fn automatic_creation_at_a_former_controller_is_recognised() {
+        let reply = ControllerReply::AutoCreateTopics(vec![AutoCreation {
+            name: "orders".to_owned(),
+            error: ErrorCode::NotController,
+            message: None,
+        }]);
+        assert!(is_not_controller(&reply));
+    }
 }

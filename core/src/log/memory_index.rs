@@ -458,4 +458,12 @@ mod tests {
         assert_eq!(index.max().timestamp, 2);
         assert_eq!(index.times().len(), 1);
     }
+
+    #[test]
+    fn index_is_not_durable_while_a_truncation_of_its_file_is_pending() {
+        let mut index = MemoryIndex::resume(0, Vec::new(), Vec::new(), 0);
+        assert!(index.is_durable());
+        index.on_truncation_submitted(FileKind::TimeIndex, 1);
+        assert!(!index.is_durable());
+    }
 }

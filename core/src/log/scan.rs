@@ -189,4 +189,16 @@ mod tests {
         assert!(!order.accept(&batch(4, 3)) && order.accept(&batch(5, 3)));
         assert!(!order.accept(&batch(6, 2)) && order.accept(&batch(6, 3)));
     }
+
+    #[test]
+    fn batch_with_the_producers_time_is_told_from_one_that_a_broker_stamped() {
+        let mut builder = crate::batch::BatchBuilder::new(crate::batch::Compression::None);
+        builder
+            .append(&crate::batch::NewRecord::new(5, None, None))
+            .unwrap();
+        let mut bytes = builder.build().unwrap().to_vec();
+        assert!(!BatchMetadata::read(&bytes).unwrap().log_append_time);
+        bytes[22] |= 1 << 3;
+        assert!(BatchMetadata::read(&bytes).unwrap().log_append_time);
+    }
 }

@@ -94,4 +94,14 @@ mod tests {
         assert_eq!(starts.finish(), BTreeMap::from([(1, 5)]));
         assert!(starts.is_due());
     }
+
+    #[test]
+    fn only_a_late_start_is_looked_at_and_it_is_reported_once() {
+        let mut starts = LogStarts::default();
+        assert!(!starts.take_late_if(1_u32, || panic!("it is not late")));
+        starts.mark_late(1);
+        assert!(!starts.take_late_if(1, || false));
+        assert!(starts.take_late_if(1, || true));
+        assert!(!starts.take_late_if(1, || true));
+    }
 }

@@ -103,7 +103,7 @@ impl Raft {
     }
 
     /// Returns whether the log contains the snapshot's end offset and epoch.
-    fn is_within_log(&self, id: SnapshotId) -> bool {
+    pub(super) fn is_within_log(&self, id: SnapshotId) -> bool {
         let same = LogPosition {
             epoch: id.epoch,
             end: id.end_offset,

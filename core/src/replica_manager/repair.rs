@@ -280,3 +280,44 @@ impl ReplicaManager {
         });
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    use crate::{
+        config::MemoryBudget,
+        ids::NodeId,
+        storage::{FilePath, LogDirId, Owner},
+    };
+
+    fn replicas() -> (ReplicaManager, SlotId) {
+        let (root, memory) = (
+            FilePath::root(LogDirId(0)),
+            MemoryBudget::of(&Default::default()),
+        );
+        let replicas = ReplicaManager::new(NodeId(1), root, memory);
+        (replicas, SlotId::of(Owner(64)).unwrap())
+    }
+
+    #[test]
+    fn logs_are_reported_again_only_to_a_new_controller() {
+        let (mut replicas, slot) = replicas();
+        replicas.on_quorum_epoch(Epoch(1));
+        replicas.repairs.reported_logs.insert(slot);
+        for (epoch, has_work) in [(1, false), (2, true)] {
+            replicas.on_quorum_epoch(Epoch(epoch));
+            assert_eq!(replicas.has_repair_work(), has_work);
+        }
+    }
+
+    #[test]
+    fn rejected_report_is_repeated_after_a_pause() {
+        let (mut replicas, slot) = replicas();
+        replicas.repairs.in_flight.push(slot);
+        replicas.on_reported(Instant::ORIGIN, false);
+        assert!(!replicas.has_repair_work());
+        (replicas.repairs).on_timeout(Instant::ORIGIN.plus_millis(RETRY_MS));
+        assert!(replicas.has_repair_work());
+    }
+}

@@ -247,4 +247,32 @@ mod tests {
         };
         assert_eq!(conclude(&altered, id), Some(IsrResponse::AwaitMetadata));
     }
+
+    #[test]
+    fn proposal_that_got_a_retriable_error_is_sent_again_after_a_pause() {
+        let id = ProposalId {
+            leader_epoch: Epoch(3),
+            number: 1,
+        };
+        let proposal = IsrProposal {
+            id,
+            partition_epoch: 1,
+            isr: Vec::new(),
+        };
+        let partition = TopicIdPartition {
+            topic_id: crate::ids::Uuid::ZERO,
+            partition: 0,
+        };
+        let (mut proposals, now) = (IsrProposals::default(), Instant::ORIGIN);
+        proposals.submit(
+            SlotId::of(crate::storage::Owner(64)).unwrap(),
+            partition,
+            proposal,
+        );
+        let call = proposals.poll(now, NodeId(1), 1).unwrap();
+        proposals.on_answer(now, call.number, Err(ErrorCode::NotController));
+        assert!(proposals.poll(now, NodeId(1), 1).is_none());
+        let later = now.plus_millis(RETRY_PAUSE_MS);
+        assert!(proposals.poll(later, NodeId(1), 1).is_some());
+    }
 }

@@ -38,7 +38,7 @@ mod throttle;
 pub mod wire;
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 pub use acks::{Accepted, AckToken, Acks, ParkedAcks};
 pub use alter_partition::{

@@ -286,4 +286,19 @@ mod tests {
         assert!(!follower.is_caught_up(0, 500, at(100_000)));
         assert_eq!(follower.lag_deadline(0, 500), Some(at(500)));
     }
+
+    #[test]
+    fn fetch_without_a_broker_epoch_is_not_taken_for_that_of_an_earlier_process() {
+        let mut follower = FollowerProgress::new(true, at(0));
+        follower.on_fetch(&fetch(10), 20, true, at(1));
+        // Nor for a reordered one: such a follower may have restarted with less.
+        for offset in [15, 5] {
+            let unnamed = FollowerFetch {
+                broker_epoch: -1,
+                ..fetch(offset)
+            };
+            follower.on_fetch(&unnamed, 20, true, at(2));
+            assert_eq!(follower.end, Some(offset));
+        }
+    }
 }

@@ -267,3 +267,18 @@ pub fn alter_answer(
     });
     Ok(altered.collect())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn half_a_diverging_epoch_is_passed_on_so_that_its_records_are_not_appended() {
+        for (epoch, end_offset) in [(3, -1), (-1, 3)] {
+            let mut partition = fetch_response::PartitionData::default();
+            let diverging = &mut partition.diverging_epoch;
+            (diverging.epoch, diverging.end_offset) = (epoch, end_offset);
+            assert!(fetched(partition).diverging.is_some());
+        }
+    }
+}

@@ -1,7 +1,15 @@
 //! A store that stays full, or keeps failing some requests.
 
 use super::*;
-use crate::protocol::health::ConditionKind;
+use crate::{
+    broker::{Input, cluster_tests::CLIENT},
+    event::Event,
+    protocol::{
+        decode_response, encode_request,
+        health::ConditionKind,
+        messages::{ListOffsetsPartition, ListOffsetsRequestData, ListOffsetsTopic},
+    },
+};
 
 impl Cluster {
     fn restart_all(&mut self) {
@@ -72,4 +80,68 @@ fn sporadic_failures_free_the_disks_and_are_no_condition() {
         cluster.run(1);
         assert_eq!(cluster.broker(0).conditions(), []);
     }
+}
+
+#[test]
+fn uploads_resume_within_seconds_after_a_short_or_a_long_outage() {
+    for seconds in [0, 60] {
+        let mut cluster = Cluster::tiered();
+        cluster.run(5);
+        cluster.denied_puts = Some("segments/");
+        cluster.net.produce(0, "orders", "first");
+        cluster.run(2 + seconds);
+        assert_eq!(cluster.segment_keys(), [""; 0]);
+        cluster.denied_puts = None;
+        cluster.run(4);
+        assert_eq!(cluster.manifest().end(), 1, "after {seconds} s");
+        let events = &cluster.net.nodes[0].events;
+        assert!(events.contains(&Event::RemoteStorageRecovered));
+    }
+}
+
+#[test]
+fn upload_that_waits_for_a_retry_ends_when_uploads_are_turned_off() {
+    let mut cluster = Cluster::new(&[STORE]);
+    assert_eq!(cluster.create("orders", &TIERED[..1]), 0);
+    cluster.run(5);
+    cluster.denied_puts = Some("segments/");
+    cluster.net.produce(0, "orders", "first");
+    let has_failed = |it: &Event| matches!(it, Event::RemoteStorageFailed { .. });
+    while !cluster.net.nodes[0].events.iter().any(has_failed) {
+        cluster.step(0);
+    }
+    cluster.denied_puts = None;
+    cluster.alter(&[("remote.log.copy.disable", "true")]);
+    assert_eq!(cluster.segment_keys(), [""; 0]);
+}
+
+#[test]
+fn lookup_by_time_outlasts_a_failed_download() {
+    let mut cluster = Cluster::tiered();
+    cluster.fill();
+    let mut topic = ListOffsetsTopic::default().with_name(text("orders"));
+    topic.partitions = vec![ListOffsetsPartition::default().with_timestamp(0)];
+    let request = ListOffsetsRequestData::default().with_replica_id(-1);
+    let frame = encode_request(7, 1, "test", &request.with_topics(vec![topic])).unwrap();
+    cluster.net.nodes[0].responses.clear();
+    cluster.is_store_down = true;
+    cluster.net.feed(0, Input::request(CLIENT, &frame));
+    cluster.run(1);
+    cluster.is_store_down = false;
+    cluster.run(2);
+    let response = cluster.net.nodes[0].responses.pop_front().unwrap();
+    let (_, response) = decode_response::<ListOffsetsRequestData>(7, &response).unwrap();
+    let found = &response.topics[0].partitions[0];
+    assert_eq!((found.error_code, found.offset), (0, 0));
+}
+
+#[test]
+fn marks_of_earlier_claims_leave_the_store() {
+    let mut cluster = Cluster::tiered();
+    cluster.fill();
+    let marks = cluster
+        .objects
+        .keys()
+        .filter(|it| it.starts_with("clusters/"));
+    assert!(marks.clone().count() < 12, "{:#?}", Vec::from_iter(marks));
 }

@@ -109,25 +109,31 @@ impl Cluster {
     }
 
     fn run(&mut self, seconds: usize) {
-        for at in (0..3).cycle().take(seconds * 100) {
-            while let Some(broker) = &mut self.net.nodes[at].broker
-                && let Some(request) = broker.poll_store_request()
-            {
-                self.store_requests += 1;
-                let is_denied = matches!((&request.op, self.denied_puts), (StoreOp::Put { key, .. }, Some(part)) if key.contains(part));
-                let is_unlucky = (self.failing_period)
-                    .is_some_and(|period| self.store_requests.is_multiple_of(period));
-                let result =
-                    if is_denied || is_unlucky || self.is_store_down || self.cut_off == Some(at) {
-                        Err(StoreError::Failed("down".to_owned()))
-                    } else {
-                        perform(&mut self.objects, request.op)
-                    };
-                broker.on_store_result(self.net.now, request.id, &result);
-                self.net.drain(at);
-            }
-            self.net.run(10, |_| false);
+        (0..3)
+            .cycle()
+            .take(seconds * 100)
+            .for_each(|at| self.step(at));
+    }
+
+    /// Serves one node, and lets 10 ms pass.
+    fn step(&mut self, at: usize) {
+        while let Some(broker) = &mut self.net.nodes[at].broker
+            && let Some(request) = broker.poll_store_request()
+        {
+            self.store_requests += 1;
+            let is_denied = matches!((&request.op, self.denied_puts), (StoreOp::Put { key, .. }, Some(part)) if key.contains(part));
+            let is_unlucky = (self.failing_period)
+                .is_some_and(|period| self.store_requests.is_multiple_of(period));
+            let result =
+                if is_denied || is_unlucky || self.is_store_down || self.cut_off == Some(at) {
+                    Err(StoreError::Failed("down".to_owned()))
+                } else {
+                    perform(&mut self.objects, request.op)
+                };
+            broker.on_store_result(self.net.now, request.id, &result);
+            self.net.drain(at);
         }
+        self.net.run(10, |_| false);
     }
 
     /// Node 0 leads and node 1 follows; each segment holds one batch. Returns the error code.
@@ -385,6 +391,7 @@ fn snapshot_preserves_manifests_and_tombstones() {
         let _ = rebuilt.replay(&record).unwrap();
     }
     assert!(rebuilt.remote.has_segments() && rebuilt.remote.is_deleted(gone));
+    assert!(!rebuilt.remote.is_deleted(cluster.key("other").0));
     assert_eq!(&rebuilt, cluster.image());
 }
 
@@ -476,4 +483,12 @@ fn ticks_visit_no_idle_partition() {
         crate::work::visits::take()
     });
     assert_eq!(visits[0], visits[1]);
+}
+
+#[test]
+fn follower_sends_a_consumer_of_remote_records_to_the_leader() {
+    let mut cluster = Cluster::tiered();
+    cluster.fill();
+    let code = cluster.fetch(1, &["orders"], 0)[0].error_code;
+    assert_eq!(code, ErrorCode::NotLeaderOrFollower.code());
 }

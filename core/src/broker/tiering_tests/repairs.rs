@@ -150,3 +150,19 @@ fn follower_keeps_its_records_until_it_has_read_them_back() {
     cluster.assert_readable(0, 0, 7);
     assert_eq!(cluster.conditions(0), []);
 }
+
+/// A PUT of the lost segment may still land, and its blocks may differ from those of the repair.
+#[test]
+fn segment_without_its_index_is_repaired_under_other_keys_and_that_is_logged() {
+    let mut cluster = Cluster::uploaded(&[]);
+    let is_index = |key: &String, _: &mut Bytes| key.ends_with(".index");
+    let lost = Vec::from_iter(cluster.objects.extract_if(.., is_index));
+    cluster.run(5);
+    assert!(
+        lost.iter()
+            .all(|(key, _)| !cluster.objects.contains_key(key))
+    );
+    let events = cluster.net.nodes[0].events.iter();
+    let repairs = events.filter(|it| matches!(it, crate::event::Event::RemoteSegmentRepaired(..)));
+    assert_eq!(repairs.count(), lost.len());
+}

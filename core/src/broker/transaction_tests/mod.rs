@@ -263,3 +263,27 @@ fn zero_values_start_a_new_producer_and_never_name_a_real_one() {
         host.wait(200_000);
     }
 }
+
+#[test]
+fn zero_values_do_not_take_an_id_that_is_in_use() {
+    let mut host = broker();
+    let (id, epoch) = (0, 0);
+    let unset = Producer {
+        id,
+        epoch,
+        ..host.init("a")
+    };
+    assert_eq!(host.recover(unset), Err(ErrorCode::ProducerFenced));
+}
+
+#[test]
+fn producer_of_an_id_that_nobody_remembers_is_fenced_with_a_warning() {
+    let mut host = broker();
+    let forgotten = Producer {
+        name: "b",
+        ..host.init("a")
+    };
+    assert_eq!(host.recover(forgotten), Err(ErrorCode::ProducerFenced));
+    let mut events = host.events.iter();
+    assert!(events.any(|it| matches!(it, crate::event::Event::TransactionRejected { .. })));
+}

@@ -181,3 +181,26 @@ impl MetadataImage {
         Some(self.brokers().values().find(|it| it.is_active())?.id)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn deleted_topic_takes_only_its_own_checkpoints() {
+        let mut links = ClusterLinks::default();
+        let topics = [Uuid([1; 16]), Uuid([2; 16])];
+        for topic_id in topics {
+            let _ = links.replay(&Record::LinkCheckpoint(LinkCheckpointV1 {
+                link_id: Uuid::ZERO,
+                topic_id,
+                partition_id: 0,
+                state: crate::protocol::linking::CopyState::Copying,
+                pairs: Vec::new(),
+            }));
+        }
+        links.forget(topics[0]);
+        let left = Vec::from_iter(links.checkpoints.keys().map(|key| key.topic_id));
+        assert_eq!(left, topics[1..]);
+    }
+}

@@ -47,6 +47,8 @@ fn records_have_kafkas_layout_and_truncated_ones_are_rejected() {
                   0000000000000006 0000000000000005 02 01 08 0000000000000008 02 02 0002";
     assert_eq!(hex, fields.replace(' ', ""));
     assert_eq!(records::decode_value(&value), Ok(txn));
+    let without_next_id = records::encode_value(&ongoing(4));
+    assert!(without_next_id.ends_with(&[5, 1, 2, 2, 0, 2]));
     assert!((0..value.len()).all(|len| records::decode_value(&value[..len]).is_err()));
 }
 

@@ -382,3 +382,25 @@ pub(in crate::log) fn search_batch(
         epoch,
     }))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    use crate::batch::{BatchBuilder, Compression, NewRecord};
+
+    #[test]
+    fn record_of_a_batch_without_a_leader_epoch_is_found_without_one() {
+        let mut builder = BatchBuilder::new(Compression::None);
+        builder.append(&NewRecord::new(5, None, None)).unwrap();
+        let batch = builder.build().unwrap();
+        for (epoch, found) in [(-1, None), (0, Some(Epoch(0)))] {
+            let facts = BatchMetadata {
+                epoch: Epoch(epoch),
+                ..BatchMetadata::read(&batch).unwrap()
+            };
+            let result = search_batch(&batch, &facts, Some(0), 0);
+            assert_eq!(result.unwrap().unwrap().epoch, found);
+        }
+    }
+}

@@ -650,3 +650,35 @@ fn aborted_records_are_removed_and_markers_outlive_their_records() {
     assert_eq!(host.log.aborted_transactions(0, 8).count(), 0);
     assert_eq!(replicate(&mut host, config).log.last_stable_offset(8), 8);
 }
+
+#[test]
+fn cleaner_checkpoint_of_records_from_another_epoch_is_ignored() {
+    let mut cleaned = opened(compacted());
+    (0..6).for_each(|key| write(&mut cleaned, &[(key, Some(1))]));
+    clean(&mut cleaned);
+    let checkpoint = cleaned.files().remove("cleaner-checkpoint").unwrap();
+    for (epoch, first_dirty) in [(1, 6), (2, 0)] {
+        let mut host = opened(compacted());
+        for at in 0..4 {
+            let batch = AppendBatch::split(&super::host::batch(at)).unwrap();
+            let appended = host.with(|log, cx| log.append(cx, batch, Epoch(epoch)));
+            appended.unwrap();
+        }
+        let (mut disk, hint) = host.stop();
+        disk.put("orders-0/cleaner-checkpoint", &checkpoint);
+        let host = Host::opened(disk, compacted(), hint);
+        assert_eq!(host.log.first_dirty_offset(), first_dirty);
+    }
+}
+
+#[test]
+fn compaction_rebuilds_an_empty_time_index() {
+    let mut host = opened(compacted());
+    fill(&mut host, 1, 20);
+    let expected = latest(&rows(&mut host));
+    let (mut disk, hint) = host.stop();
+    disk.tamper(&format!("orders-0/{:020}.timeindex", 0), Vec::clear);
+    let mut host = Host::opened(disk, compacted(), hint);
+    (0..3).for_each(|_| assert!(clean(&mut host)));
+    assert_eq!(rows(&mut host), expected);
+}

@@ -1,8 +1,8 @@
 //! After corruption of any byte, the log repairs itself or goes offline naming the file. It never serves wrong bytes.
 
 use crate::{
-    event::OfflineReason,
-    log::{LogConfig, LogEvent, OpenHint},
+    event::{Event, OfflineReason},
+    log::{LogConfig, LogEvent, LookupTarget, OpenHint},
     storage::{FaultKind, FileOp},
 };
 
@@ -163,9 +163,7 @@ fn missing_and_empty_indexes_are_rebuilt() {
         }
         let mut host = Host::opened(disk, small_config(), hint);
         assert_eq!(host.read_all().unwrap(), expected);
-        let found = host
-            .lookup(crate::log::LookupTarget::Timestamp(1000))
-            .unwrap();
+        let found = host.lookup(LookupTarget::Timestamp(1000)).unwrap();
         assert_eq!(found.map(|found| found.offset), Some(0));
         host.flush_all();
         super::layout::check_layout(&host, "rebuilt");
@@ -396,4 +394,58 @@ fn flushed_offset_distinguishes_corruption_from_a_torn_tail() {
         assert_eq!(offline, Some(expected));
         assert_eq!(host.files()[name], corrupt, "the file is not truncated");
     }
+}
+
+/// Opens a stopped log, and then changes one index of its first segment.
+fn with_wrong_index(extension: &str, change: fn(&mut Vec<u8>)) -> Host {
+    let (disk, hint, _) = stopped_log();
+    let mut host = Host::opened(disk, small_config(), hint);
+    let path = format!("orders-0/{:020}.{extension}", 0);
+    host.disk.tamper(&path, change);
+    host.budget = 10_000;
+    host
+}
+
+fn has_rebuilt_an_index(host: &Host) -> bool {
+    let mut events = host.events.iter();
+    events.any(|it| matches!(it, LogEvent::Notice(Event::IndexRebuilt { .. })))
+}
+
+#[test]
+fn index_of_a_sealed_segment_that_turns_out_wrong_is_rebuilt_by_a_read_or_a_lookup() {
+    let inside_batches: fn(&mut Vec<u8>) = |it| it.chunks_mut(8).for_each(|entry| entry[7] ^= 1);
+    let too_early: fn(&mut Vec<u8>) = |it| it.chunks_mut(12).for_each(|entry| entry[7] -= 3);
+    for change in [inside_batches, Vec::clear] {
+        let mut host = with_wrong_index("index", change);
+        let request = host.request(10);
+        assert_eq!(host.read(request).unwrap().base_offset, 10);
+        assert!(has_rebuilt_an_index(&host));
+    }
+    for (extension, change) in [("index", inside_batches), ("timeindex", too_early)] {
+        let mut host = with_wrong_index(extension, change);
+        let found = host.lookup(LookupTarget::Timestamp(1_006)).unwrap();
+        assert_eq!(found.unwrap().offset, 11, "{extension}");
+        assert!(has_rebuilt_an_index(&host), "{extension}");
+    }
+}
+
+#[test]
+fn retention_rebuilds_a_time_index_that_it_cannot_read() {
+    let mut host = with_wrong_index("timeindex", Vec::clear);
+    let (now, end) = (host.now.wall, host.log.end());
+    host.with(|log, cx| log.apply_retention(cx, now, end));
+    assert!(host.run() && has_rebuilt_an_index(&host));
+}
+
+#[test]
+fn recovery_reports_an_invalid_index() {
+    let (mut disk, hint, _) = stopped_log();
+    let names = disk.names(&dir());
+    let active = names.iter().rfind(|it| it.ends_with(".index")).unwrap();
+    disk.overwrite(&dir().join(active), Some(vec![0xff; 16]));
+    assert!(has_rebuilt_an_index(&Host::opened(
+        disk,
+        small_config(),
+        hint
+    )));
 }

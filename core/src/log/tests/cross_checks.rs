@@ -6,8 +6,9 @@ use super::{
 };
 use crate::{
     event::StartReason,
+    ids::Epoch,
     log::{
-        Integrity, OpenHint, Replicas,
+        AppendBatch, Integrity, OpenHint, Replicas,
         checkpoint::{parse_offsets, with_checksum},
     },
     storage::{FaultKind, FileOp},
@@ -230,4 +231,70 @@ fn crash_during_a_truncation_inside_a_batch_leaves_a_log_that_opens() {
             }
         }
     }
+}
+
+/// Returns a stopped log of several segments, each of whose `epochs` has an equal share of the offsets 0 to 79.
+fn with_epochs(epochs: i64, integrity: Integrity) -> (Disk, OpenHint) {
+    let mut host = open(Disk::new(), fresh(), integrity);
+    for at in 0..40 {
+        let (batch, epoch) = (
+            AppendBatch::split(&batch(at)).unwrap(),
+            1 + at * epochs / 40,
+        );
+        let appended = host.with(|log, cx| log.append(cx, batch, Epoch(epoch as i32)));
+        appended.unwrap();
+    }
+    let (disk, mut hint) = host.stop();
+    (hint.fresh, hint.shared_name) = (Some(TOPIC_ID), true);
+    (disk, hint)
+}
+
+#[test]
+fn epochs_come_from_the_batches_if_their_checkpoint_is_lost_or_wrong() {
+    let integrity = Integrity {
+        replicas: Some(Replicas::One),
+        ..Integrity::default()
+    };
+    let (disk, clean) = with_epochs(2, integrity);
+    let unclean = OpenHint {
+        clean: false,
+        recovery_point: 0,
+        ..clean
+    };
+    for (hint, content) in [
+        (clean, None),
+        (clean, Some("0\n2\n1 0\n2 20\n")),
+        (unclean, Some("0\n2\n1 0\n5 20\n")),
+    ] {
+        let mut disk = disk.clone();
+        let path = dir().join("leader-epoch-checkpoint");
+        disk.overwrite(&path, content.map(Vec::from));
+        let host = open(disk, hint, integrity);
+        let ends = [1, 2].map(|epoch| host.log.epoch_end(Epoch(epoch)));
+        assert_eq!(
+            ends,
+            [Some((Epoch(1), 40)), Some((Epoch(2), 80))],
+            "{content:?}"
+        );
+    }
+}
+
+#[test]
+fn epochs_with_a_checksum_cost_no_reads_at_a_start() {
+    let integrity = Integrity {
+        writes_checksums: true,
+        replicas: Some(Replicas::One),
+        ..Integrity::default()
+    };
+    let [few, many] = [1, 20].map(|epochs| {
+        let (disk, hint) = with_epochs(epochs, integrity);
+        open(disk, hint, integrity).reads
+    });
+    assert_eq!(few, many);
+}
+
+#[test]
+fn log_without_a_topic_id_does_not_create_its_missing_directory() {
+    let host = Host::opened(Disk::new(), small_config(), OpenHint::default());
+    assert_eq!(host.disk.names(&dir().parent()), [""; 0]);
 }

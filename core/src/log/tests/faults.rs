@@ -290,3 +290,18 @@ fn log_that_never_opened_keeps_its_recovery_point() {
     assert!(host.log.is_offline());
     assert_eq!(host.log.recovery_point(), hint.recovery_point, "offline");
 }
+
+/// After a failed fsync, the kernel may have marked their pages clean.
+#[test]
+fn recovery_writes_unflushed_batches_again() {
+    let mut host = Host::opened(super::disk::Disk::new(), small_config(), fresh());
+    host.append(&batch(0)).unwrap();
+    host.run();
+    host.disk.crash(Keep::All);
+    let mut host = Host::on(host.disk, small_config(), fresh());
+    let is_batch = |op: &FileOp| matches!(op, FileOp::Write { data, .. } if data.body.ends_with(&batch(0)[21..]));
+    host.fail = Some((is_batch, FaultKind::Io));
+    host.open();
+    host.run();
+    assert_eq!(host.failed, 1);
+}

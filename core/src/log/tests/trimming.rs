@@ -492,3 +492,24 @@ fn leader_epoch_is_checkpointed_with_its_first_batch() {
     host.run();
     assert!(host.log.epochs_recorded());
 }
+
+#[test]
+fn truncation_of_the_active_segment_shortens_its_index_durably_without_a_rebuild() {
+    let config = LogConfig {
+        segment_bytes: 1 << 20,
+        ..small_config()
+    };
+    let (disk, hint) = filled(config.clone(), 40).stop();
+    let mut host = Host::opened(disk, config, hint);
+    let path = format!("orders-0/{:020}.timeindex", 0);
+    let (len, read_bytes) = (host.disk.content(&path).unwrap().len(), host.read_bytes);
+    host.with(|log, cx| log.truncate_to(cx, 70));
+    host.flush_all();
+    assert!(
+        host.read_bytes - read_bytes < 1_500,
+        "{}",
+        host.read_bytes - read_bytes
+    );
+    let (disk, _) = host.stop();
+    assert!(disk.durable_content(&path).unwrap().len() < len);
+}

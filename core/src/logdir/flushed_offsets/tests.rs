@@ -322,3 +322,15 @@ fn failed_write_of_a_lowered_offset_is_retried() {
     perform(&mut checkpoint, &mut storage, &mut file);
     assert_eq!(checkpoint.take_lowered(), [(ORDERS, 0)]);
 }
+
+#[test]
+fn change_during_a_write_waits_for_the_next() {
+    let (mut checkpoint, mut storage) = checkpoint();
+    checkpoint.advance(ORDERS, 0, 1);
+    perform(&mut checkpoint, &mut storage, &mut Vec::new());
+    for offset in [2, 3, 4] {
+        checkpoint.advance(ORDERS, 0, offset);
+        checkpoint.write(&mut storage);
+    }
+    assert_eq!(std::iter::from_fn(|| storage.pop()).count(), 1);
+}

@@ -238,3 +238,47 @@ fn body(partition: &wire::fetch_response::PartitionData) -> Result<FetchLogReply
         news: outcome,
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    use crate::protocol::{DecodeLimits, Listener, RequestBody, decode_request, encode_request};
+
+    const OTHER: Uuid = Uuid([5; 16]);
+
+    #[test]
+    fn fetch_of_another_topic_is_not_for_raft() {
+        for (id, is_metadata) in [(Uuid::METADATA_TOPIC, true), (OTHER, false)] {
+            let topic = wire::fetch_request::FetchTopic::default().with_topic_id(id.into());
+            let request = FetchRequestData::default().with_topics(vec![topic]);
+            let frame = encode_request(17, 1, "test", &request).unwrap().slice(4..);
+            let decoded = decode_request(&frame, &DecodeLimits::new(Listener::Controller));
+            let RequestBody::Fetch(request) = decoded.unwrap().body else {
+                panic!("it is a Fetch");
+            };
+            assert_eq!(is_metadata_fetch(&request), is_metadata);
+        }
+    }
+
+    #[test]
+    fn response_counts_only_for_the_metadata_topic_and_names_a_snapshot_only_with_its_epoch() {
+        let read = |id: Uuid| {
+            let mut partition = wire::fetch_response::PartitionData::default();
+            (
+                partition.snapshot_id.end_offset,
+                partition.snapshot_id.epoch,
+            ) = (5, -1);
+            let topic = wire::fetch_response::FetchableTopicResponse::default()
+                .with_topic_id(id.into())
+                .with_partitions(vec![partition]);
+            let response = FetchResponseData::default().with_responses(vec![topic]);
+            read_fetch_response(&response).map(|reply| reply.body)
+        };
+        assert!(read(OTHER).is_err());
+        let Ok(ReplyBody::Fetch(reply)) = read(Uuid::METADATA_TOPIC) else {
+            panic!("the response is valid");
+        };
+        assert_eq!(reply.news, FetchOutcome::default());
+    }
+}

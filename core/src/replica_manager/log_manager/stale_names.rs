@@ -227,4 +227,19 @@ mod tests {
         assert_eq!(stale.pop_free(), Some(successor));
         assert!(!stale.hold(&name, successor));
     }
+
+    #[test]
+    fn checkpoint_that_found_the_disk_full_is_wanted_again_after_a_pause() {
+        let (name, kind) = (TopicPartition::new("orders", 0), CheckpointKind::LogStart);
+        let mut stale = StaleNames::default();
+        stale.add(name.clone());
+        assert!(!stale.is_wanted(&name));
+        stale.hold(&name, (Uuid::ZERO, 0));
+        assert!(stale.is_wanted(&name));
+        stale.writing(kind);
+        stale.failed(kind, Instant::ORIGIN);
+        assert!(!stale.wants(kind));
+        stale.on_timeout(stale.deadline().unwrap());
+        assert!(stale.wants(kind));
+    }
 }

@@ -302,3 +302,33 @@ impl LogManager {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    use crate::storage::LogDirId;
+
+    #[test]
+    fn rename_that_found_the_disk_full_is_repeated_after_a_pause() {
+        let (mut strays, storage) = (StrayDirectories::default(), &mut StorageQueue::default());
+        let root = FilePath::root(LogDirId(0));
+        let directory = Move {
+            name: TopicPartition::new("orders", 0),
+            from: root.join("orders-0"),
+            to: root.join("orders-0.stray"),
+            is_empty: false,
+        };
+        strays.begin(storage, Owner(1), directory);
+        let (id, result) = (
+            storage.pop().unwrap().id,
+            Err(StorageFault::new(FaultKind::NoSpace)),
+        );
+        let freed = strays.on_completion(storage, Instant::ORIGIN, Completion { id, result });
+        assert_eq!(freed.unwrap(), []);
+        for (millis, is_repeated) in [(0, false), (FULL_DISK_PAUSE_MS, true)] {
+            strays.on_timeout(storage, Owner(1), Instant::ORIGIN.plus_millis(millis));
+            assert_eq!(storage.pop().is_some(), is_repeated);
+        }
+    }
+}

@@ -213,7 +213,10 @@ impl Adoption {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{controller::image::FORCED_EPOCH_SKIP, remote::tests::index};
+    use crate::{
+        controller::{image::FORCED_EPOCH_SKIP, records::PartitionV1},
+        remote::{format::encode_fields, tests::index},
+    };
 
     #[test]
     fn only_uploads_from_before_the_forced_quorum_are_adopted() {
@@ -234,5 +237,55 @@ mod tests {
             panic!("the listing goes on")
         };
         assert_eq!(names, BTreeSet::from([earlier.name()]));
+    }
+
+    /// Its one segment, of the offsets 10 to 19, was written after a forced quorum.
+    fn after_a_forced_quorum() -> Adoption {
+        let mut upload = index(10..20, FORCED_EPOCH_SKIP + 3, 1);
+        upload.segment.epoch = upload.segment.upload_epoch;
+        let mut manifest = Manifest::EMPTY.clone();
+        manifest.apply(&upload.record());
+        Adoption {
+            header: upload.log,
+            manifest,
+            local_start: 20,
+            has_gap: false,
+            epoch: upload.segment.epoch,
+            step: Step::ListBackups(Vec::new()),
+            request: None,
+        }
+    }
+
+    #[test]
+    fn log_start_of_a_backup_applies_only_to_its_own_log_and_to_records_from_before_it() {
+        let adoption = after_a_forced_quorum();
+        let start_in = |leader_epoch, generation| {
+            let partition = PartitionV1 {
+                leader_epoch: Epoch(leader_epoch),
+                topic_id: adoption.header.topic_id,
+                partition_id: adoption.header.partition_id,
+                replicas: Vec::new(),
+                directories: Vec::new(),
+                isr: Vec::new(),
+                elr: Vec::new(),
+                last_known_elr: Vec::new(),
+                removing_replicas: Vec::new(),
+                adding_replicas: Vec::new(),
+                leader: crate::ids::NodeId(1),
+                leader_recovering: false,
+                partition_epoch: 0,
+            };
+            let log = RemoteLogV1 {
+                start: 15,
+                generation,
+                ..adoption.header
+            };
+            let records = [Record::Partition(partition), Record::RemoteLog(log)];
+            let fields = records.map(|record| record.encode().unwrap().into());
+            adoption.start_in(&encode_fields(&fields))
+        };
+        assert_eq!(start_in(FORCED_EPOCH_SKIP, 0), Some(15));
+        assert_eq!(start_in(2, 0), Some(10));
+        assert_eq!(start_in(2, 1), None);
     }
 }

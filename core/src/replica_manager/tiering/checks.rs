@@ -391,7 +391,11 @@ impl Check {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::storage::Owner;
+    use crate::{
+        replica_manager::tiering::without_metadata,
+        replication::tests::{Follower, segment},
+        storage::Owner,
+    };
 
     #[test]
     fn what_was_proven_in_one_leader_epoch_is_proven_again_in_the_next() {
@@ -403,5 +407,29 @@ mod tests {
             (checks.due[&slot].wanted, checks.due[&slot].proven),
             (50, 0)
         );
+    }
+
+    #[test]
+    fn only_the_last_segment_of_the_current_leader_may_be_growing() {
+        for (earlier, may_grow) in [(0, true), (1, false)] {
+            let mut segment = segment(2, 1);
+            segment.upload_epoch.0 -= earlier;
+            let follower = Follower::new(4).tiered(Some(segment));
+            assert_eq!(may_be_extended(follower.partition(), &segment), may_grow);
+        }
+    }
+
+    #[test]
+    fn local_start_that_an_earlier_leader_asked_for_is_dropped() {
+        let follower = Follower::new(4).tiered(Some(segment(2, 1)));
+        let (partition, slot) = (follower.partition(), follower.slot().1);
+        for (earlier, is_due) in [(0, true), (1, false)] {
+            let mut checks = Checks::default();
+            checks.want(slot, Epoch(partition.assignment().epoch.0 - earlier), 2);
+            without_metadata(|env| {
+                checks.review(env, (slot, partition), &mut LogStarts::default())
+            });
+            assert_eq!(checks.due.contains_key(&slot), is_due);
+        }
     }
 }

@@ -360,6 +360,10 @@ pub(super) fn planted_deletions(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::{
+        controller::image::FORCED_EPOCH_SKIP,
+        replication::tests::{Follower, segment},
+    };
 
     #[test]
     fn remote_segment_grows_to_a_default_local_one_unless_its_blocks_are_small() {
@@ -383,6 +387,50 @@ mod tests {
         for (attempt, is_extended) in [(1, true), (2, false)] {
             leader.stop_extending(&upload(attempt).segment);
             assert_eq!(leader.uploaded.is_some(), is_extended);
+        }
+    }
+
+    #[test]
+    fn leader_doubts_the_log_start_only_after_a_forced_quorum() {
+        for (epoch, doubts) in [(6, false), (FORCED_EPOCH_SKIP, true)] {
+            let replica = Follower::new(4).tiered(Some(segment(2, 1))).elected(epoch);
+            let partition = replica.partition();
+            let leader = Leader::new(partition, partition.leadership().unwrap(), PlantedSet::NONE);
+            assert_eq!(leader.doubts_start, doubts);
+        }
+    }
+
+    #[test]
+    fn upload_of_the_next_segment_is_no_extension_of_the_last() {
+        let last = segment(2, 1);
+        let replica = Follower::new(4).tiered(Some(last));
+        for (offsets, attempt, is_extension) in [(0..4, 1, true), (2..4, 2, false)] {
+            let mut upload = crate::remote::tests::index(offsets, last.upload_epoch.0, attempt);
+            upload.segment.epoch = last.epoch;
+            let leader = Leader {
+                uploaded: Some(upload),
+                ..Leader::default()
+            };
+            let tiers = Tiers::of(replica.partition());
+            assert_eq!(leader.has_proposed_extension(tiers, &last), is_extension);
+        }
+    }
+
+    #[test]
+    fn upload_for_another_generation_of_the_remote_log_is_dropped() {
+        let replica = Follower::new(4).tiered(None).elected(6);
+        let settings = Settings {
+            wait_ms: 1_000,
+            interval_ms: 100,
+            ..Settings::default()
+        };
+        for (generation, is_kept) in [(0, true), (1, false)] {
+            let mut upload = crate::remote::tests::index(0..2, 6, 1);
+            upload.log.generation = generation;
+            let mut leader = Leader::default();
+            leader.on_uploaded(upload);
+            super::super::without_metadata(|env| leader.review(env, replica.partition(), settings));
+            assert_eq!(leader.uploaded.is_some(), is_kept);
         }
     }
 }

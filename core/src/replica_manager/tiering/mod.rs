@@ -403,3 +403,23 @@ fn is_housekeeper(env: &Env<'_>) -> bool {
         .find(|it| it.is_active())
         .is_some_and(|it| it.id == cluster.node_id())
 }
+
+/// Runs a test's step on a broker that has no metadata.
+#[cfg(test)]
+fn without_metadata<T>(step: impl FnOnce(&Env<'_>) -> T) -> T {
+    let now = crate::time::Now {
+        instant: Instant::ORIGIN,
+        wall: Default::default(),
+    };
+    let io = crate::replication::Context {
+        now,
+        storage: &mut Default::default(),
+        planted: crate::planted::PlantedSet::NONE,
+    };
+    step(&Env {
+        io,
+        outputs: &mut Default::default(),
+        rng: &mut rand::SeedableRng::seed_from_u64(0),
+        cluster: None,
+    })
+}

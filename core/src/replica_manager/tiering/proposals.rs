@@ -62,3 +62,20 @@ impl Proposals {
         self.sent.front().map(|it| it.0)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    use crate::{replica_manager::tiering::without_metadata, storage::Owner};
+
+    #[test]
+    fn sent_proposal_is_looked_at_again_since_it_may_be_lost() {
+        let (mut proposals, slot) = (Proposals::default(), SlotId::of(Owner(64)).unwrap());
+        proposals.add(slot);
+        without_metadata(|env| proposals.take(env, &Partitions::new(Owner(2)), &BTreeMap::new()));
+        assert_eq!(proposals.pop_unconfirmed(Instant::ORIGIN), None);
+        let later = Instant::ORIGIN.plus_millis(RESEND_MS);
+        assert_eq!(proposals.pop_unconfirmed(later), Some(vec![slot]));
+    }
+}

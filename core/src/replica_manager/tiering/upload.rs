@@ -415,3 +415,29 @@ impl Upload {
         });
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn upload_extends_only_the_segment_of_its_own_attempt() {
+        let index = |attempt| crate::remote::tests::index(0..1, 0, attempt);
+        let slot = SlotId::of(crate::storage::Owner(64)).unwrap();
+        let upload = Upload::new(slot, Keys::new("c"), index(1), 2);
+        assert!(upload.extends(&index(1).segment) && !upload.extends(&index(2).segment));
+    }
+
+    #[test]
+    fn upload_ends_with_its_leader_epoch() {
+        let leader = crate::replication::tests::Follower::new(4)
+            .tiered(None)
+            .elected(7);
+        let (partitions, slot) = leader.slot();
+        for (epoch, is_wanted) in [(7, true), (6, false)] {
+            let index = crate::remote::tests::index(0..1, epoch, 1);
+            let upload = Upload::new(slot, Keys::new("c"), index, 2);
+            assert_eq!(upload.is_wanted(partitions), is_wanted);
+        }
+    }
+}

@@ -424,3 +424,20 @@ impl Partition {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    use crate::{ids::Epoch, replication::tests::Follower};
+
+    #[test]
+    fn follower_that_drops_an_empty_epoch_fetches_again_at_once() {
+        Follower::new(0).act(|partition, log, effects| {
+            partition.log.assign_epoch(log, Epoch(4));
+            partition.prepare_truncation(log, Truncation::anywhere(4), effects);
+            assert_eq!(partition.log.latest_epoch(), Some(Epoch(3)));
+            assert!(matches!(&partition.role, Role::Following(it) if it.retry_at.is_none()));
+        });
+    }
+}

@@ -120,3 +120,35 @@ pub(super) fn deadline(partition: &Partition) -> Option<Instant> {
         Some((_, requested_at)) => Some(requested_at.plus_millis(REJECTION_BACKOFF_MS)),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn replica_that_has_appended_since_its_handover_hands_over_again_at_once() {
+        for has_appended in [false, true] {
+            let mut handover = Handover {
+                offline: None,
+                disk: Disk::Resigned(Instant::ORIGIN),
+            };
+            if has_appended {
+                handover.on_written();
+            }
+            handover.on_leader_disk_full(Instant::ORIGIN);
+            assert_eq!(matches!(handover.disk, Disk::Full(_)), has_appended);
+        }
+    }
+
+    #[test]
+    fn only_a_replica_that_handed_over_waits_before_it_follows() {
+        let now = Instant::ORIGIN;
+        for (disk, waits) in [(Disk::Full(now), false), (Disk::Resigning(now), true)] {
+            crate::replication::tests::Follower::new(0).act(|partition, _, _| {
+                partition.handover.disk = disk;
+                partition.assignment.isr = [2, 3].map(crate::ids::NodeId).into();
+                assert_eq!(on_follow(partition, now).is_some(), waits);
+            });
+        }
+    }
+}

@@ -382,3 +382,22 @@ pub(crate) fn end_search(partition: &mut Partition) {
         state.searched_end = partition.log.start();
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    use crate::replication::tests::Follower;
+
+    #[test]
+    fn paused_restart_of_a_leader_is_not_repeated_before_its_time() {
+        Follower::new(0).act(|partition, log, effects| {
+            let mut following = Following::new(partition.assignment.local, Epoch(5));
+            let retry_at = Some(log.now.instant.plus_millis(100));
+            following.retry_at = retry_at;
+            partition.role = Role::Following(following);
+            advance(partition, log, effects);
+            assert!(matches!(&partition.role, Role::Following(it) if it.retry_at == retry_at));
+        });
+    }
+}

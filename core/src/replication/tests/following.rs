@@ -10,20 +10,20 @@ use crate::{
     batch::{Batch, BatchBuilder, Compression, NewRecord},
     event::Event,
     ids::{Epoch, NodeId, Offset},
-    log::{LogContext, tests::disk::Disk},
+    log::{LogContext, Removals, tests::disk::Disk},
     planted::PlantedSet,
     protocol::ErrorCode,
     replication::{
         Effects, Elections, EpochEnd, FetchClaim, FetchGrant, FetchPosition, FetchRejection,
-        FetchedPartition, FlushPolicy, LeaderOffset, LeaderOffsetQuery, Partition, Reader,
-        Readiness,
+        FetchedPartition, FlushPolicy, Freshness, LeaderOffset, LeaderOffsetQuery, Partition,
+        Reader, Readiness, following::Following,
     },
     storage::FileOp,
 };
 
-const LOCAL: NodeId = NodeId(1);
+pub(super) const LOCAL: NodeId = NodeId(1);
 const LEADER: NodeId = NodeId(2);
-const EPOCH: i32 = 5;
+pub(super) const EPOCH: i32 = 5;
 
 fn assigned(epoch: i32, partition_epoch: i32) -> Record {
     Record::Partition(Assigned {
@@ -54,7 +54,7 @@ fn records(from: Offset, epochs: &[i32], high_watermark: Offset) -> FetchedParti
 
 /// What a follower does about a divergence.
 #[derive(Debug, PartialEq, Eq)]
-enum Reaction {
+pub(crate) enum Reaction {
     None,
     Rejects,
     SavesTail,
@@ -62,14 +62,15 @@ enum Reaction {
 }
 
 /// Its log has offsets 0 and 1 of epoch 1, and 2 and 3 of epoch 3.
-struct Follower {
-    broker: Broker,
-    disk: Disk,
-    position: FetchPosition,
+pub(crate) struct Follower {
+    pub(super) broker: Broker,
+    pub(super) disk: Disk,
+    pub(super) position: FetchPosition,
 }
 
 impl Follower {
-    fn new(high_watermark: Offset) -> Self {
+    /// Its log is empty.
+    fn empty() -> Self {
         let startup = Startup {
             id: LOCAL,
             epoch: 1,
@@ -84,11 +85,15 @@ impl Follower {
         let position = settle(&mut broker, &mut disk);
         // The test takes the fetcher's place.
         broker.fetchers.unfollow(broker.slot);
-        let mut follower = Self {
+        Self {
             broker,
             disk,
             position,
-        };
+        }
+    }
+
+    pub(crate) fn new(high_watermark: Offset) -> Self {
+        let mut follower = Self::empty();
         for response in [
             records(0, &[1, 1, 3, 3], 0),
             records(4, &[], high_watermark),
@@ -105,11 +110,11 @@ impl Follower {
         self
     }
 
-    fn partition(&self) -> &Partition {
+    pub(crate) fn partition(&self) -> &Partition {
         self.broker.partition()
     }
 
-    fn act(
+    pub(crate) fn act(
         &mut self,
         act: impl FnOnce(&mut Partition, &mut LogContext<'_>, &mut Effects),
     ) -> Reaction {
@@ -132,7 +137,7 @@ impl Follower {
         })
     }
 
-    fn respond(&mut self, sent: FetchPosition, response: &FetchedPartition) -> Reaction {
+    pub(super) fn respond(&mut self, sent: FetchPosition, response: &FetchedPartition) -> Reaction {
         self.act(|partition, log, effects| partition.on_fetched(log, &sent, response, effects))
     }
 
@@ -337,4 +342,42 @@ fn follower_pauses_for_a_leader_that_has_not_heard_of_its_election() {
         .partition()
         .readiness(now(0).instant, PlantedSet::NONE);
     assert!(!matches!(readiness, Readiness::Fetch(_)), "{readiness:?}");
+}
+
+#[test]
+fn only_an_empty_follower_takes_a_removal_offset_and_it_appends_once_that_is_durable() {
+    let check = |follower: &mut Follower| {
+        let (sent, leader) = (follower.position, Removals { end: 9, swaps: 1 });
+        let mut freshness = None;
+        follower.act(|partition, log, effects| {
+            partition.enable_removal_offset();
+            freshness = Some(partition.check_freshness(log, &sent, leader, effects));
+        });
+        freshness.unwrap()
+    };
+    assert_eq!(check(&mut Follower::new(0)), Freshness::Stale);
+    assert_eq!(check(&mut Follower::empty()), Freshness::Retry);
+}
+
+#[test]
+fn truncation_gives_up_the_recovery_point_only_of_the_records_that_it_removes() {
+    let follower = Follower::new(0);
+    let (log, epoch) = (follower.partition().log(), Epoch(1));
+    let leader = EpochEnd {
+        epoch,
+        end_offset: 2,
+    };
+    let truncation = Following::on_diverging(log, leader, PlantedSet::NONE).unwrap();
+    assert_eq!(truncation.intact_end(log), 2);
+}
+
+#[test]
+fn deleted_replica_sends_its_clients_elsewhere() {
+    let mut follower = Follower::new(0);
+    let to = crate::storage::FilePath::root(crate::storage::LogDirId(0)).join("deleted");
+    (follower.broker).step(0, |partitions, context, slot| {
+        partitions.remove(context, slot, to)
+    });
+    let checked = follower.partition().check_epoch(None, false);
+    assert_eq!(checked, Err(FetchRejection::NotLeader));
 }

@@ -271,3 +271,13 @@ fn follower_that_lagged_joins_again_only_with_its_backlog() {
     assert!(fetched(&mut leader, &fetch(2, 11), true, 11, &late).is_none());
     assert!(fetched(&mut leader, &fetch(2, 12), true, 11, &late).is_some());
 }
+
+#[test]
+fn removal_of_one_member_sets_no_other_follower_back() {
+    let mut leader = leadership(&[1, 2, 3], &[1, 2]);
+    leader.on_end(20, at(1_000));
+    leader.on_fetch(&fetch(3, 20), true, at(30_000));
+    leader.maybe_shrink(&view(1, 31_000)).unwrap();
+    let mut followers = leader.followers();
+    assert!(followers.any(|(node, it)| node == NodeId(3) && it.may_join()));
+}

@@ -9,3 +9,6 @@ mod model;
 mod node;
 mod opening;
 mod serving;
+mod tiers;
+
+pub(crate) use self::{following::Follower, tiers::segment};

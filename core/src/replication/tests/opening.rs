@@ -1,14 +1,15 @@
 //! Tests of which logs open without a request.
 
-use super::node::{KEY, name, now, settings};
+use super::node::{KEY, now, settings};
 use crate::{
-    ids::{Epoch, NodeId},
-    log::OpenHint,
+    ids::{Epoch, NodeId, TopicPartition},
+    log::{OpenHint, tests::disk::Disk},
     planted::PlantedSet,
     replication::{
-        Context, FlushPolicy, LeaderAssignment, NewPartition, PartitionAction, Partitions, SlotId,
+        Context, FlushPolicy, LeaderAssignment, NewPartition, PartitionAction, PartitionState,
+        Partitions, SlotId,
     },
-    storage::{FilePath, LogDirId, Owner, StorageQueue},
+    storage::{Completion, FilePath, LogDirId, Owner, StorageQueue},
 };
 
 const LOCAL: NodeId = NodeId(1);
@@ -29,8 +30,13 @@ fn led_by(leader: Option<NodeId>, epoch: i32) -> LeaderAssignment {
 /// Creates a table with one partition, as after a clean shutdown.
 fn with_one(leader: Option<NodeId>) -> (Partitions, SlotId) {
     let mut partitions = Partitions::new(Owner(2));
+    let slot = add(&mut partitions, 0, leader);
+    (partitions, slot)
+}
+
+fn add(partitions: &mut Partitions, index: i32, leader: Option<NodeId>) -> SlotId {
     let new = NewPartition {
-        name: name(),
+        name: TopicPartition::new("orders", index),
         topic_id: KEY.topic_id,
         root: FilePath::root(LogDirId(0)),
         hint: OpenHint {
@@ -45,8 +51,7 @@ fn with_one(leader: Option<NodeId>) -> (Partitions, SlotId) {
         assignment: led_by(leader, 3),
         vouched: true,
     };
-    let slot = partitions.add(new).unwrap();
-    (partitions, slot)
+    partitions.add(new).unwrap()
 }
 
 fn assign(partitions: &mut Partitions, slot: SlotId, assignment: LeaderAssignment) {
@@ -87,4 +92,35 @@ fn leader_that_steps_down_before_anybody_used_its_log_opens_it() {
     assert!(!wants_open(&mut partitions, slot), "its first use opens it");
     assign(&mut partitions, slot, led_by(Some(OTHER), 4));
     assert!(wants_open(&mut partitions, slot));
+}
+
+#[test]
+fn at_most_128_logs_recover_at_once_and_the_others_follow() {
+    let (mut partitions, mut disk) = (Partitions::new(Owner(2)), Disk::default());
+    let slots = Vec::from_iter((0..200).map(|index| add(&mut partitions, index, None)));
+    let context = &mut Context {
+        now: now(0),
+        storage: &mut StorageQueue::default(),
+        planted: PlantedSet::NONE,
+    };
+    for slot in &slots[1..] {
+        partitions.open(context, *slot);
+    }
+    let mut operations = Vec::from_iter(std::iter::from_fn(|| context.storage.pop()));
+    assert_eq!(operations.len(), 128);
+    // A partition that is opened by itself does not queue.
+    partitions.with(context, slots[0], |it, log, effects| it.open(log, effects));
+    while let Some(op) = operations.pop().or_else(|| context.storage.pop()) {
+        let (id, result) = (op.id, disk.run(op.op));
+        if let Some(slot) = SlotId::of(id.owner) {
+            partitions.on_completion(context, slot, Completion { id, result });
+        }
+    }
+    for (_, partition) in partitions.iter() {
+        let state = partition.state();
+        assert!(!matches!(
+            state,
+            PartitionState::Closed | PartitionState::Opening
+        ));
+    }
 }

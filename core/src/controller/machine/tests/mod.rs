@@ -413,3 +413,11 @@ fn offset_prediction_holds_across_requests() {
     quorum.commit();
     assert_eq!(quorum.tickets(), (10..30).collect::<Vec<_>>());
 }
+
+#[test]
+fn describe_quorum_gets_a_reply_although_the_caller_should_serve_it() {
+    let mut bench = Quorum::ready();
+    bench.replies.clear();
+    bench.submit(7, ControllerRequest::DescribeQuorum(Default::default(), 2));
+    assert_eq!(bench.tickets(), [7]);
+}

@@ -18,7 +18,7 @@ use crate::{
     time::Timestamp,
 };
 
-const STRANGER: ReplicaKey = ReplicaKey {
+pub(super) const STRANGER: ReplicaKey = ReplicaKey {
     id: NodeId(9),
     directory: Uuid([9; 16]),
 };
@@ -28,29 +28,46 @@ const SNAPSHOT: SnapshotId = SnapshotId {
 };
 
 /// The one replica that still runs of a settled quorum of three.
-struct Subject {
-    quorum: Quorum,
-    id: usize,
-    epoch: Epoch,
-    leader: ReplicaKey,
+pub(super) struct Subject {
+    pub(super) quorum: Quorum,
+    pub(super) id: usize,
+    pub(super) epoch: Epoch,
+    pub(super) leader: ReplicaKey,
     /// A follower other than the subject.
-    third: ReplicaKey,
+    pub(super) third: ReplicaKey,
     /// Its request in flight.
-    call: Option<(NodeId, CallId)>,
+    pub(super) call: Option<(NodeId, CallId)>,
 }
 
 impl Subject {
-    fn leader() -> Self {
-        Self::new(0)
+    pub(super) fn leader() -> Self {
+        Self::new(|leader| leader)
     }
 
     /// It has a Fetch in flight.
-    fn follower() -> Self {
-        Self::new(1)
+    pub(super) fn follower() -> Self {
+        Self::new(|leader| leader % 3 + 1)
     }
 
-    fn new(after_leader: usize) -> Self {
-        let mut quorum = Quorum::bootstrapped(1, 3, 0);
+    pub(super) fn observer() -> Self {
+        Self::new(|_| 4)
+    }
+
+    /// Takes a replica that knows no leader.
+    pub(super) fn of(quorum: Quorum, id: usize) -> Self {
+        Self {
+            id,
+            epoch: quorum.epoch(),
+            leader: STRANGER,
+            third: STRANGER,
+            call: None,
+            quorum,
+        }
+    }
+
+    fn new(choose: fn(usize) -> usize) -> Self {
+        let observers = usize::from(choose(1) == 4);
+        let mut quorum = Quorum::bootstrapped(1, 3, observers);
         // The log gets entries of two epochs.
         quorum.assert_settles(20_000);
         let first = quorum.leader().unwrap();
@@ -58,14 +75,11 @@ impl Subject {
         quorum.start(first);
         quorum.assert_settles(20_000);
         let leader = quorum.leader().unwrap();
-        let [id, third] = [after_leader, 2].map(|step| (leader + step - 1) % 3 + 1);
+        let (id, third) = (choose(leader), (leader + 1) % 3 + 1);
         let mut subject = Self {
-            id,
-            epoch: quorum.epoch(),
             leader: quorum.at(leader).key,
             third: quorum.at(third).key,
-            call: None,
-            quorum,
+            ..Self::of(quorum, id)
         };
         if id != leader {
             assert!(matches!(subject.next_request(), PeerRequest::Fetch(_)));
@@ -77,11 +91,11 @@ impl Subject {
         subject
     }
 
-    fn raft(&self) -> &Raft {
+    pub(super) fn raft(&self) -> &Raft {
         &self.quorum.live(self.id).raft
     }
 
-    fn epoch_plus(&self, step: i32) -> Epoch {
+    pub(super) fn epoch_plus(&self, step: i32) -> Epoch {
         Epoch(self.epoch.0 + step)
     }
 
@@ -91,7 +105,7 @@ impl Subject {
         assert_eq!(state, (self.epoch, Some(self.leader.id)));
     }
 
-    fn ask(&mut self, request: PeerRequest) -> PeerReply {
+    pub(super) fn ask(&mut self, request: PeerRequest) -> PeerReply {
         let (ticket, mut reply) = (PeerTicket(u64::MAX), None);
         self.quorum.act(self.id, |node, moment| {
             node.call(moment, |raft, cx| {
@@ -102,7 +116,7 @@ impl Subject {
         reply.expect("it responds at once").1
     }
 
-    fn take_request(&mut self) -> Option<PeerRequest> {
+    pub(super) fn take_request(&mut self) -> Option<PeerRequest> {
         let own = self.quorum.at(self.id).key.id;
         let is_own = |_: &_, it: &mut _| matches!(it, Message::Request(from, ..) if *from == own);
         let (_, message) = self.quorum.messages.extract_if(.., is_own).next()?;
@@ -113,7 +127,7 @@ impl Subject {
         Some(request)
     }
 
-    fn next_request(&mut self) -> PeerRequest {
+    pub(super) fn next_request(&mut self) -> PeerRequest {
         let until_us = self.quorum.now_us + 20_000_000;
         loop {
             if let Some(request) = self.take_request() {
@@ -124,12 +138,17 @@ impl Subject {
     }
 
     /// Responds to the last request, as a peer in the subject's epoch.
-    fn respond(&mut self, error: ErrorCode, body: ReplyBody) {
+    pub(super) fn respond(&mut self, error: ErrorCode, body: ReplyBody) {
         let known = (self.raft().epoch(), self.raft().leader_id());
         self.respond_in(known, error, body);
     }
 
-    fn respond_in(&mut self, known: (Epoch, Option<NodeId>), error: ErrorCode, body: ReplyBody) {
+    pub(super) fn respond_in(
+        &mut self,
+        known: (Epoch, Option<NodeId>),
+        error: ErrorCode,
+        body: ReplyBody,
+    ) {
         let (peer, call) = self.call.take().expect("a request is in flight");
         let reply = PeerReply {
             error,
@@ -142,7 +161,7 @@ impl Subject {
             .deliver(Message::Reply(peer, own, call, Ok(reply)));
     }
 
-    fn fetched(&self, news: FetchOutcome) -> ReplyBody {
+    pub(super) fn fetched(&self, news: FetchOutcome) -> ReplyBody {
         ReplyBody::Fetch(FetchLogReply {
             high_watermark: Some(self.raft().high_watermark()),
             log_start: 0,
@@ -151,7 +170,7 @@ impl Subject {
     }
 
     /// Returns a Fetch response with an entry at the log's end.
-    fn entry_in(&self, epoch: Epoch) -> ReplyBody {
+    pub(super) fn entry_in(&self, epoch: Epoch) -> ReplyBody {
         let (end, now) = (self.raft().probe().log_end, Timestamp::from_millis(0));
         let content = Content::Data(vec![Bytes::from_static(b"record")]);
         let (_, batch) = Entry::build(end, epoch, now, content).unwrap();
@@ -159,7 +178,7 @@ impl Subject {
         self.fetched(FetchOutcome::Records(parts))
     }
 
-    fn begin(&mut self, epoch: Epoch, voter: Option<ReplicaKey>) -> ErrorCode {
+    pub(super) fn begin(&mut self, epoch: Epoch, voter: Option<ReplicaKey>) -> ErrorCode {
         let request = BeginQuorumEpochRequest {
             cluster_id: None,
             voter,
@@ -170,7 +189,7 @@ impl Subject {
         self.ask(PeerRequest::BeginQuorumEpoch(request)).error
     }
 
-    fn resign(&mut self, leader: NodeId, epoch: Epoch) -> ErrorCode {
+    pub(super) fn resign(&mut self, leader: NodeId, epoch: Epoch) -> ErrorCode {
         let request = EndQuorumEpochRequest {
             cluster_id: None,
             leader,
@@ -194,7 +213,7 @@ impl Subject {
     }
 
     /// Returns a pre-vote for the next epoch from a replica that is no voter.
-    fn pre_vote(&self) -> VoteRequest {
+    pub(super) fn pre_vote(&self) -> VoteRequest {
         let cluster_id = self.raft().config.cluster_id.clone();
         VoteRequest {
             cluster_id: Some(cluster_id.unwrap_or_default()),

@@ -7,6 +7,7 @@ mod model;
 mod node;
 mod replication;
 mod snapshots;
+mod transitions;
 
 use std::collections::{BTreeMap, BTreeSet};
 
