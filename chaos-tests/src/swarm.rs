@@ -61,10 +61,10 @@ impl Family {
         }
         let scenario = self.without_lasting_faults(seed, planted);
         let scenario = nemesis::with_lasting_faults(scenario, seed);
-        nemesis::with_setting_changes(nemesis::with_late_recreation(scenario, seed), seed)
+        nemesis::with_setting_changes(nemesis::with_meetings(scenario, seed), seed)
     }
 
-    /// Draws the scenario of a swarm seed without lasting faults, late recreations and setting changes, which may displace what a regression test
+    /// Draws the scenario of a swarm seed without lasting faults and the layers after them, which may displace what a regression test
     /// needs.
     #[must_use]
     pub fn without_lasting_faults(self, seed: u64, planted: PlantedSet) -> Scenario {

@@ -28,7 +28,7 @@ pub enum Audit {
     Retention,
     /// Sends duplicates, gaps and stale producer epochs to a temporary topic.
     Sequences,
-    /// Waits for a producer to expire. Needs a `producer.id.expiration.ms` and a check interval of at most 2,000.
+    /// Waits for a producer to expire. The scenario gets a `producer.id.expiration.ms` and a check interval of at most 2,000.
     ProducerExpiry,
     /// Creates, configures, grows, describes and deletes a topic.
     Topics,

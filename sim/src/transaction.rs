@@ -75,6 +75,8 @@ pub(crate) struct LoopPlan {
     pub(crate) offsets: Target,
     /// The input, then the outputs.
     pub(crate) data: Vec<Target>,
+    /// Within the run. A partition then forgets the coordinator epoch too, as on Kafka, and cannot fence a deposed coordinator.
+    pub(crate) do_producers_expire: bool,
 }
 
 impl LoopPlan {

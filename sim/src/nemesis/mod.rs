@@ -31,6 +31,7 @@ mod growth;
 mod journal;
 mod lasting;
 mod linking;
+mod meetings;
 mod moves;
 mod operator_faults;
 mod quorum;
@@ -55,10 +56,10 @@ pub use growth::with_growth;
 pub use journal::with_journal;
 pub use lasting::with_lasting_faults;
 pub use linking::{add_link, has_source_faults, with_link};
+#[doc(hidden)]
+pub use meetings::with_meetings;
 pub use operator_faults::{has_operator_faults, with_operator_faults};
 pub use rare_paths::with_rare_paths;
-#[doc(hidden)]
-pub use recreation::with_late_recreation;
 pub use schemas::{has_schema_faults, with_schemas};
 #[doc(hidden)]
 pub use second_faults::{with_handovers, with_second_faults, with_unclean_elections};

@@ -5,9 +5,8 @@ use std::ops::Range;
 use super::{crash, power_loss};
 use crate::{
     network::{Cut, Ends},
-    plan::{Audit, Fault, Plan, PlannedFault, Trigger},
+    plan::{Fault, Plan, PlannedFault, Trigger},
     random::{Stream, Streams},
-    scenario::Scenario,
 };
 
 /// Applies to one seed in four. Usually a broker is unreachable meanwhile.
@@ -18,36 +17,7 @@ pub(super) fn add(seed: u64, nodes: usize, lasting_ms: u64, plan: &mut Plan) {
     }
 }
 
-/// Recreates the last topic in half of the clusters that have another one for their applications and audits.
-///
-/// It draws from a stream of its own and changes only the plan, so the other seeds run unchanged.
-#[doc(hidden)]
-#[must_use]
-pub fn with_late_recreation(mut scenario: Scenario, seed: u64) -> Scenario {
-    let stream = &mut Streams::new(seed).stream("late-recreation");
-    let targets = scenario.targets();
-    let last = targets.last().map(|target| &target.topic);
-    let kept = targets.partition_point(|target| Some(&target.topic) != last);
-    if scenario.nodes() == 1 || scenario.plan.recreates() || kept == 0 || stream.one_in(2) {
-        return scenario;
-    }
-    let places = kept..targets.len();
-    for fault in &mut scenario.plan.faults {
-        // These name their topic, which is ambiguous once it is recreated.
-        if let Fault::Audit {
-            audit: Audit::Lookups | Audit::FetchSession | Audit::DeleteRecords | Audit::Tenant,
-            place,
-        } = &mut fault.what
-        {
-            *place %= kept;
-        }
-    }
-    let shape = (scenario.brokers, scenario.safety_ms);
-    recreate(places, shape, stream, &mut scenario.plan);
-    scenario
-}
-
-fn recreate(
+pub(super) fn recreate(
     places: Range<usize>,
     (nodes, lasting_ms): (usize, u64),
     stream: &mut Stream,

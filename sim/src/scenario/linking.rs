@@ -73,15 +73,11 @@ pub(super) fn start_last_client(scenario: &Scenario, cluster: &mut Cluster, stre
 }
 
 fn plan(scenario: &Scenario, cutover: Cutover, source: SharedSource) -> LinkPlan {
-    let is_short = |name: &str, limit: u64| {
-        let value = scenario.properties.get(name);
-        value.is_some_and(|it| it.parse().is_ok_and(|value: u64| value < limit))
-    };
     LinkPlan {
         nodes: scenario.nodes(),
         is_tiered: scenario.is_tiered(),
-        do_producers_expire: is_short("producer.id.expiration.ms", 3_600_000),
-        do_offsets_expire: is_short(OFFSETS_RETENTION, 60),
+        do_producers_expire: scenario.do_producers_expire(),
+        do_offsets_expire: scenario.do_offsets_expire(),
         cutover,
         source,
     }

@@ -81,6 +81,7 @@ impl Scenario {
                     .flat_map(|(name, _)| targets(name))
                     .collect(),
                 group,
+                do_producers_expire: self.do_producers_expire(),
             }
         };
         self.applications

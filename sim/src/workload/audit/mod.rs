@@ -37,6 +37,9 @@ use crate::{
     random::Stream,
 };
 
+/// Begins the names of the audits' topics, groups and transactional ids.
+const PREFIX: &str = "audit-";
+
 /// The parameters of one audit.
 #[derive(Debug)]
 pub(crate) struct AuditPlan {
@@ -99,7 +102,7 @@ impl Auditor {
             2
         };
         for attempt in 1..=attempts {
-            self.name = format!("audit-{}.{attempt}", self.plan.number);
+            self.name = format!("{PREFIX}{}.{attempt}", self.plan.number);
             self.basis = Basis::Nothing;
             let since = self.io.now();
             let (guarantee, seen) = match self.attempt().await {

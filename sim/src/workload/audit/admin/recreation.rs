@@ -5,7 +5,7 @@
 use seedlog_core::{
     batch::{BatchBuilder, Compression, ProducerState},
     protocol::{
-        ErrorCode, KafkaUuid,
+        KafkaString, KafkaUuid,
         messages::{self as m, alter_share_group_offsets_request as alter},
     },
 };
@@ -15,7 +15,7 @@ use crate::{
     group::OFFSETS_TOPIC,
     share, transaction,
     workload::audit::{
-        Auditor,
+        Auditor, PREFIX,
         groups::Group,
         partition::Partition,
         script::{Connection, Step, check, equal, only, require, succeeded},
@@ -66,7 +66,7 @@ pub(in crate::workload::audit) async fn run(auditor: &mut Auditor) -> Step {
         consumer.check(topic.auditor, new_id).await?;
     }
     if let Some(transaction) = transaction {
-        transaction.check().await?;
+        transaction.check(topic.auditor).await?;
     }
     match share_group {
         Some(group) => group.check().await,
@@ -149,19 +149,24 @@ impl Transaction {
         Ok(Some(Self { coordinator, end }))
     }
 
-    /// The transaction ends, on request or by its timeout.
-    async fn check(self) -> Step {
+    /// The transaction ends, on request or by its timeout. In the healed cluster, so have those of all earlier attempts.
+    async fn check(self, auditor: &Auditor) -> Step {
         self.coordinator.call(5, &self.end).await?;
-        let request = message!(m::DescribeTransactionsRequestData {
-            transactional_ids: vec![self.end.transactional_id.clone()]
-        });
-        let has_ended = async || {
-            let found = only(self.coordinator.call(0, &request).await?.transaction_states)?;
-            let has_expired = found.error_code == ErrorCode::TransactionalIdNotFound.code();
-            Ok(has_expired || found.transaction_state.as_str().starts_with("Complete"))
+        let state_filters = ["Ongoing", "PrepareCommit", "PrepareAbort"].map(text);
+        let request =
+            m::ListTransactionsRequestData::default().with_state_filters(state_filters.into());
+        let is_awaited = |id: &KafkaString| {
+            *id == self.end.transactional_id
+                || auditor.plan.must_complete && id.as_str().starts_with(PREFIX)
         };
-        let otherwise = "a transaction waits for the deleted topic";
-        self.coordinator.until(otherwise, has_ended).await
+        let have_ended = async || {
+            let listed = self.coordinator.call(1, &request).await?;
+            succeeded(listed.error_code)?;
+            let mut open = listed.transaction_states.iter();
+            Ok(!open.any(|it| is_awaited(&it.transactional_id)))
+        };
+        let otherwise = "a transaction waits for a deleted topic";
+        self.coordinator.until(otherwise, have_ended).await
     }
 }
 

@@ -12,6 +12,7 @@ use crate::{
     workload::{
         Target,
         audit::{
+            PREFIX,
             script::{Script, Step, Stop, equal, only, require, succeeded},
             text,
         },
@@ -61,10 +62,10 @@ async fn attempt(brokers: &mut Brokers, plans: &[LoopPlan]) -> Step<FinalState> 
         0,
         "ListTransactions knows Kafka's states",
     )?;
-    require(
-        listed.transaction_states.is_empty(),
-        "an open transaction is listed",
-    )?;
+    // An audit's transaction depends on its own topic, which a permanent fault may leave without a leader. The audit checks it.
+    let mut open = listed.transaction_states;
+    open.retain(|it| !it.transactional_id.as_str().starts_with(PREFIX));
+    require(open.is_empty(), &format!("it lists {open:?}"))?;
     for target in &plans[0].data {
         read_partition(brokers, target, &mut state).await?;
     }

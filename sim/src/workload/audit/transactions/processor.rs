@@ -208,7 +208,7 @@ impl Session<'_> {
                 previous.end(self.brokers, is_committed).await?;
                 self.brokers.count("txn-late-end");
             }
-            (5..=8, _, Some(epoch)) => {
+            (5..=8, _, Some(epoch)) if !self.plan.do_producers_expire => {
                 self.identity.write_marker(self.brokers, epoch - 1).await?;
                 self.brokers.count("txn-late-marker");
             }
