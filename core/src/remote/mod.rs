@@ -17,8 +17,8 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-pub(crate) use self::store::Store;
 pub use self::store::StoreStatus;
+pub(crate) use self::store::{PRODUCERS_LOST, Store};
 use crate::ids::Offset;
 
 /// An operation on the store. Keys are relative to its URL, and consist of ASCII letters, digits and `/._-`.

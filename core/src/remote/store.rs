@@ -15,9 +15,11 @@ use crate::{event::Event, time::Instant};
 
 /// A failure that does not recur is forgotten after this many rounds of tiered storage, each of which retries what has failed.
 const FAILURE_ROUNDS: u64 = 4;
-/// With short rounds, it stays at least for the pauses between retries, and for the timeout of a request that is in flight.
+/// With short rounds, it stays at least for the pauses between retries, and for the timeout of a request or an upload that runs.
 const RETRIES_MS: u64 = 10_000;
 const REQUEST_MS: u64 = 120_000;
+/// The kind of failure of a leader that goes on without its producers' state.
+pub(crate) const PRODUCERS_LOST: &str = "producers";
 /// Any store fails a request now and then, and each is retried. So many failures in a row show that the store is failing.
 const LASTING_FAILURES: u32 = 3;
 
@@ -202,14 +204,21 @@ impl Store {
     }
 
     /// This runs once per `interval_ms`, so that sporadic errors do not flood the log.
-    pub(crate) fn check_recovery(&mut self, now: Instant, interval_ms: u64) -> Option<Event> {
-        let least_ms = match self.pending.is_empty() {
-            true => RETRIES_MS,
-            false => REQUEST_MS,
-        };
-        let memory_ms = least_ms.max(interval_ms.saturating_mul(FAILURE_ROUNDS));
-        self.failures
-            .retain(|_, failure| now < failure.at.plus_millis(memory_ms));
+    pub(crate) fn check_recovery(
+        &mut self,
+        now: Instant,
+        interval_ms: u64,
+        is_uploading: bool,
+    ) -> Option<Event> {
+        let is_busy = is_uploading || !self.pending.is_empty();
+        self.failures.retain(|kind, failure| {
+            // Nothing repeats a loss of producer state, so it stays long enough to be seen.
+            let least_ms = match is_busy || *kind == PRODUCERS_LOST {
+                true => REQUEST_MS,
+                false => RETRIES_MS,
+            };
+            now < (failure.at).plus_millis(least_ms.max(interval_ms.saturating_mul(FAILURE_ROUNDS)))
+        });
         (self.failures.is_empty() && !std::mem::take(&mut self.reported).is_empty())
             .then_some(Event::RemoteStorageRecovered)
     }
@@ -233,16 +242,15 @@ mod tests {
     use super::*;
 
     /// Returns the first second at which a failure at the origin is forgotten.
-    fn forgotten_at(interval_ms: u64, is_retrying: bool) -> Option<u64> {
+    fn forgotten_at(interval_ms: u64, kind: &'static str, is_uploading: bool) -> Option<u64> {
         let mut store = Store::default();
-        store.fail(Instant::ORIGIN, "read-back", "gone".to_owned());
+        store.fail(Instant::ORIGIN, kind, "gone".to_owned());
         assert!(store.poll_failure().is_some());
-        if is_retrying {
-            store.read_back("key".to_owned(), 0..1);
-        }
         (0..1_000).find(|second| {
             let now = Instant::ORIGIN.plus_millis(second * 1_000);
-            let has_recovered = store.check_recovery(now, interval_ms).is_some();
+            let has_recovered = store
+                .check_recovery(now, interval_ms, is_uploading)
+                .is_some();
             assert_eq!(store.status().is_none(), has_recovered);
             has_recovered
         })
@@ -251,8 +259,9 @@ mod tests {
     /// Seed 0xb800202.
     #[test]
     fn failure_that_nothing_retries_is_forgotten_after_four_rounds() {
-        assert_eq!(forgotten_at(30_000, false), Some(120));
-        assert_eq!(forgotten_at(500, false), Some(10));
-        assert_eq!(forgotten_at(500, true), Some(120));
+        assert_eq!(forgotten_at(30_000, "read-back", false), Some(120));
+        assert_eq!(forgotten_at(500, "read-back", false), Some(10));
+        assert_eq!(forgotten_at(500, "read-back", true), Some(120));
+        assert_eq!(forgotten_at(500, PRODUCERS_LOST, false), Some(120));
     }
 }

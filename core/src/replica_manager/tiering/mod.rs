@@ -373,7 +373,12 @@ impl Tiering {
             }
             _ => {}
         }
-        if let Some(event) = partitions.store().check_recovery(now, settings.interval_ms) {
+        let is_uploading = !self.uploads.running.is_empty();
+        if let Some(event) =
+            partitions
+                .store()
+                .check_recovery(now, settings.interval_ms, is_uploading)
+        {
             env.emit(event);
         }
     }

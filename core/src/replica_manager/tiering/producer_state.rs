@@ -42,7 +42,7 @@ impl ProducerDownloads {
                 Err(Miss::Later) if now < *deadline => return true,
                 Err(_) => {
                     let message = format!("cannot read the producer state of {name}, so a retry of an uploaded batch may be stored twice");
-                    partitions.store().fail(now, "producers", message);
+                    partitions.store().fail(now, crate::remote::PRODUCERS_LOST, message);
                     Bytes::new()
                 }
             };
