@@ -468,6 +468,8 @@ impl ReferenceModel {
             Event::LogStartMoved {
                 partition, start, ..
             } => {
+                // A round of retention outlasts its timer, and takes up a config that has changed since.
+                self.see_timer(node, at);
                 if let Some(place) = self.places.place(partition) {
                     self.see_start(place, *start);
                 }

@@ -92,10 +92,10 @@ impl ReferenceModel {
             })
     }
 
-    /// Whether the committed offsets of a group without members may have outlived their retention.
-    pub(crate) fn may_have_expired_offsets(&self, now: SimTime) -> bool {
+    /// Whether an offset that was committed at `since` or later may have outlived its retention.
+    pub(crate) fn may_offset_expire(&self, since: SimTime, now: SimTime) -> bool {
         let retention_ms = self.health.offsets_retention_ms();
-        (self.health.clocks).may_expire(SimTime::START, now, retention_ms)
+        self.health.clocks.may_expire(since, now, retention_ms)
     }
 
     /// Returns how many nodes there are.

@@ -18,7 +18,7 @@ const BEYOND_KAFKA: &[&str] = &[
 /// A cluster recovers from these by writing to the store.
 const NEED_PUTS: &[&str] = &["wrong-store", "lost-objects", "cluster-copy"];
 
-/// Adds each of the three to some strict scenarios. Call it last.
+/// Adds each of the three to some strict scenarios. Call it after the faults are drawn.
 ///
 /// It draws from streams of its own and changes only the plan, so the other seeds run unchanged.
 #[must_use]

@@ -6,7 +6,7 @@ use crate::{
     scenario::Scenario,
 };
 
-/// For scenarios with no audit but that of compaction: a rebalance would move the other audits' topics.
+/// For the scenarios without the audits of `with_audits`, some of which expect their own topics to stay where they are.
 pub(super) fn with_moves(mut scenario: Scenario, seed: u64) -> Scenario {
     let stream = &mut Streams::new(seed).stream("moves");
     if stream.one_in(2) || scenario.plan.recreates() {

@@ -31,10 +31,8 @@ pub fn with_setting_changes(mut scenario: Scenario, seed: u64) -> Scenario {
     if others.one_in(6) {
         audits.extend([Audit::RetentionTime; 2]);
     }
-    // The same holds for their flush policy, and for that of the internal topics that an audit has the brokers create.
-    let has_unmodelled_topics = has_link
-        || (scenario.plan.audits()).any(|(audit, _)| audit == Audit::CoordinatorCompaction);
-    if others.one_in(6) && !has_unmodelled_topics {
+    // The same holds for their flush policy.
+    if others.one_in(6) && !has_link {
         audits.extend([Audit::FlushPolicy; 2]);
     }
     let mut targets = scenario.targets();

@@ -36,8 +36,7 @@ pub(super) struct History {
     /// The last commit that a green status has promised to be here.
     promised: Option<usize>,
     gate: Gate,
-    /// The pipeline has no member here, so its offset lasts only for the retention.
-    pub(super) may_have_expired: bool,
+    has_offset_expired: bool,
 }
 
 impl History {
@@ -52,7 +51,7 @@ impl History {
             has_early_commit: false,
             promised: None,
             gate: Gate::default(),
-            may_have_expired: false,
+            has_offset_expired: false,
         }
     }
 
@@ -150,8 +149,22 @@ impl History {
         self.check_input()
     }
 
+    /// Returns the time of the source's commit that the pipeline must have here, if it has none.
+    pub(super) fn missing_commit_at(&self) -> Option<SimTime> {
+        let due = self.promoted.max(self.highest_stored).max(self.promised);
+        Some(
+            self.commits
+                .get(due.filter(|_| self.last_stored.is_none())?)?
+                .at,
+        )
+    }
+
+    pub(super) const fn see_offset_expiry(&mut self) {
+        self.has_offset_expired = true;
+    }
+
     fn check_offsets(&self) -> Check {
-        if self.may_have_expired && self.last_stored.is_none() {
+        if self.has_offset_expired {
             return Ok(());
         }
         let least = self.promoted.max(self.highest_stored);

@@ -46,7 +46,14 @@ impl ClusterLink {
             LinkObservation::Final => self.awaited = None,
             _ => {}
         }
-        self.history.may_have_expired = context.model.may_have_expired_offsets(context.moment.at);
+        // The pipeline has no member here, so its offset lasts only for the retention.
+        if matches!(observation, LinkObservation::Final)
+            && let Some(since) = self.history.missing_commit_at()
+            && context.model.may_offset_expire(since, context.moment.at)
+        {
+            self.history.see_offset_expiry();
+            (context.verdict("MovedGroup")).allow("mirrored offset that outlived its retention");
+        }
         if let Err(violation) = self.history.see(observation) {
             report(context, violation);
         }

@@ -29,8 +29,10 @@ pub(super) struct History {
     bounds: BTreeSet<(Place, i64, i64)>,
     /// Loops and the offsets that they got from a deposed coordinator, which serves reads in Kafka too.
     pub(super) stale_offsets: BTreeSet<(usize, i64)>,
-    /// A loop whose offset has outlived its retention starts again at 0.
-    pub(super) may_have_expired: bool,
+    /// Transactions that began at 0 after their loop's offset may have expired.
+    pub(super) restarts: BTreeSet<TransactionId>,
+    /// The loops whose offsets may have expired by the final read.
+    pub(super) expired: BTreeSet<usize>,
     pub(super) waiting: String,
     pub(super) is_final: bool,
 }
@@ -173,13 +175,15 @@ impl History {
             guarantee: "a loop's committed transactions process each input record once, up to its committed offset",
             seen,
         };
-        let has_expired = |offset: i64| self.may_have_expired && offset == 0;
         let mut ends = vec![0; state.offsets.len()];
         for commit in committed.values() {
             let end = std::mem::replace(&mut ends[commit.index], commit.input.end);
             let start = commit.input.start;
+            let has_restarted = self
+                .restarts
+                .contains(&TransactionId::of(commit.writes[0].1));
             if start != end
-                && !has_expired(start)
+                && !has_restarted
                 && !self.stale_offsets.contains(&(commit.index, start))
             {
                 return Err(violation(format!(
@@ -187,8 +191,10 @@ impl History {
                 )));
             }
         }
-        let mut offsets = ends.iter().zip(&state.offsets);
-        if offsets.any(|(end, offset)| end != offset && !has_expired(*offset)) {
+        let is_right = |(index, offset): (usize, &i64)| {
+            *offset == ends[index] || *offset == 0 && self.expired.contains(&index)
+        };
+        if !state.offsets.iter().enumerate().all(is_right) {
             return Err(violation(format!(
                 "the loops processed up to {ends:?}, and committed {:?}",
                 state.offsets

@@ -4,6 +4,8 @@ mod history;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
+
 use self::history::History;
 use super::{Context, Violation, is_available, is_from_leader, may_have_lost_data};
 use crate::{
@@ -11,20 +13,27 @@ use crate::{
     history::Place,
     model::ReferenceModel,
     time::SimTime,
-    transaction::{LoopPlan, TransactionObservation},
+    transaction::{LoopPlan, TransactionId, TransactionObservation},
 };
+
+/// A transaction sends its offset at most this long before it asks to commit.
+const OFFSET_LEAD_MS: u64 = 10_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Transactions {
     plans: Vec<LoopPlan>,
     history: History,
+    /// The loop of each requested commit, and the time of that request.
+    commits: BTreeMap<TransactionId, (usize, SimTime)>,
+    /// That time for each loop's last acknowledged commit.
+    committed_at: BTreeMap<usize, SimTime>,
 }
 
 impl Transactions {
     pub(super) fn new(plans: Vec<LoopPlan>) -> Self {
         Self {
             plans,
-            history: History::default(),
+            ..Self::default()
         }
     }
 
@@ -42,7 +51,7 @@ impl Transactions {
                 .verdict("ExactlyOnce")
                 .allow("loop resumed from a deposed coordinator's offset");
         }
-        self.history.may_have_expired = context.model.may_have_expired_offsets(context.moment.at);
+        self.see_expiry(context, observation);
         let mut observation = observation.clone();
         // A restarted replica reports its checkpointed high watermark, but may know that later markers were committed.
         if let TransactionObservation::Bounds {
@@ -56,6 +65,43 @@ impl Transactions {
         }
         if let Err(violation) = self.history.observe(&observation) {
             self.report(context, violation);
+        }
+    }
+
+    /// A loop whose offset has outlived its retention starts again at 0.
+    fn see_expiry(&mut self, context: &mut Context<'_>, observation: &TransactionObservation) {
+        let now = context.moment.at;
+        let mut may_expire = |index: usize| {
+            let may_expire = self.committed_at.get(&index).is_some_and(|at| {
+                let sent = SimTime::from_millis(at.as_millis().saturating_sub(OFFSET_LEAD_MS));
+                context.model.may_offset_expire(sent, now)
+            });
+            if may_expire {
+                (context.verdict("ExactlyOnce")).allow("loop restarted after its offset expired");
+            }
+            may_expire
+        };
+        match observation {
+            TransactionObservation::Committing {
+                id, index, input, ..
+            } => {
+                if input.start == 0 && may_expire(*index) {
+                    self.history.restarts.insert(*id);
+                }
+                self.commits.insert(*id, (*index, now));
+            }
+            TransactionObservation::Ended {
+                id,
+                is_committed: true,
+            } => {
+                self.committed_at.extend(self.commits.remove(id));
+            }
+            TransactionObservation::Final(state) => {
+                let mut loops = Vec::from_iter(0..state.offsets.len());
+                loops.retain(|index| state.offsets[*index] == 0 && may_expire(*index));
+                self.history.expired.extend(loops);
+            }
+            _ => {}
         }
     }
 

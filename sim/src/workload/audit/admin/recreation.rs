@@ -12,6 +12,7 @@ use seedlog_core::{
 
 use super::{RECORDS, Topic, encode};
 use crate::{
+    batch::BatchHeader,
     group::OFFSETS_TOPIC,
     share, transaction,
     workload::audit::{
@@ -54,13 +55,23 @@ pub(in crate::workload::audit) async fn run(auditor: &mut Auditor) -> Step {
     };
     let new = topic.on_leader(is_new).await?;
 
-    // The only record before it may be the marker of a transaction that has timed out.
     let offset = new.append(batch).await?;
+    let guarantee = "a recreated topic has neither the old records nor their producers";
     check(
-        offset < RECORDS && offset < new.end().await?,
-        "a recreated topic has neither the old records nor their producers",
-        format_args!("a producer's first batch got offset {offset}"),
+        offset < new.end().await?,
+        guarantee,
+        "a producer's first batch was not stored",
     )?;
+    for earlier in 0..offset {
+        // The marker of a transaction that has timed out.
+        let header = BatchHeader::read(&new.read(earlier, 1).await?);
+        let is_marker = header.is_some_and(|it| it.is_control());
+        check(
+            is_marker,
+            guarantee,
+            format_args!("offset {earlier} has a record"),
+        )?;
+    }
     if let Some(consumer) = consumer {
         let new_id = topic_id(&new.broker, &new.topic).await?;
         consumer.check(topic.auditor, new_id).await?;
@@ -196,22 +207,26 @@ impl ShareGroup {
             topics
         });
         succeeded(coordinator.call(0, &request).await?.error_code)?;
-        Ok(Some(Self { coordinator, id }))
+        let group = Self { coordinator, id };
+        require(group.has_offset().await?, "the start offset was not stored")?;
+        Ok(Some(group))
     }
 
-    async fn check(self) -> Step {
+    async fn has_offset(&self) -> Step<bool> {
         use m::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
         let groups = vec![message!(DescribeShareGroupOffsetsRequestGroup {
             group_id: text(&self.id),
             topics: None
         })];
         let request = message!(m::DescribeShareGroupOffsetsRequestData { groups });
-        let has_forgotten = async || {
-            let group = only(self.coordinator.call(1, &request).await?.groups)?;
-            succeeded(group.error_code)?;
-            let mut partitions = group.topics.iter().flat_map(|topic| &topic.partitions);
-            Ok(partitions.all(|partition| partition.start_offset != RECORDS))
-        };
+        let group = only(self.coordinator.call(1, &request).await?.groups)?;
+        succeeded(group.error_code)?;
+        let mut partitions = group.topics.iter().flat_map(|topic| &topic.partitions);
+        Ok(partitions.any(|partition| partition.start_offset == RECORDS))
+    }
+
+    async fn check(self) -> Step {
+        let has_forgotten = async || Ok(!self.has_offset().await?);
         let otherwise = "a share group keeps its offset in the deleted topic";
         self.coordinator.until(otherwise, has_forgotten).await
     }

@@ -161,7 +161,7 @@ mod tests {
         ("log.index.size.max.bytes", "`Audit::Defaults` sets it, and expects nobody else to"),
         ("num.network.threads", "only the static value applies"),
         ("remote.storage.enable", "`Fault::Tiered` turns it off and on"),
-        ("seedlog.balance.auto.enable", "a growing cluster needs it on, and the audits of replicas need it off"),
+        ("seedlog.balance.auto.enable", "the checkers expect a cluster that grows to balance itself"),
         ("seedlog.remote.skip.offsets", "it gives up records, which no client of the simulator accepts"),
         ("seedlog.remote.storage.takeover", "`Audit::Takeover` sets it when the store needs it"),
     ];
