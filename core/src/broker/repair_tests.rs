@@ -257,6 +257,10 @@ fn delete_records_is_answered_once_a_second_checkpoint_has_the_start() {
     let partition = &response.topics[0].partitions[0];
     assert_eq!((partition.error_code, partition.low_watermark), (0, 1));
     assert!(net.now.instant < since.plus_millis(100));
+    let epochs = net.nodes[0]
+        .disk
+        .durable_content("orders-0/leader-epoch-checkpoint");
+    assert!(epochs.unwrap().ends_with(b" 1\n"), "{epochs:?}");
 }
 
 #[test]

@@ -5,12 +5,12 @@ use crate::{
         image::MetadataImage,
         records::{
             BrokerDefaultsV1, FeatureLevelV1, METADATA_VERSION, Record, RegisterBrokerV1,
-            StoreClaimV1, UnregisterBrokerV1,
+            StoreClaimV1, TopicV1, UnregisterBrokerV1,
         },
     },
     ids::Uuid,
     protocol::clock::ClockReading,
-    remote::keys::{Keys, Mark},
+    remote::keys::{Keys, Mark, ObjectName},
     time::{Instant, Now, Timestamp},
 };
 
@@ -390,4 +390,24 @@ fn keys_of_marks_are_frozen() {
         );
     }
     assert_eq!(keys.parse_mark("clusters/other/broker-2-31"), None);
+}
+
+#[test]
+fn object_of_a_generation_that_the_image_has_yet_to_see_is_no_garbage() {
+    let mut image = image_with(&[]);
+    let mut index = crate::remote::tests::index(0..10, 1, 1);
+    index.log.generation = 2;
+    let topic = TopicV1 {
+        name: "t".into(),
+        topic_id: index.log.topic_id,
+    };
+    replay(&mut image, topic);
+    replay(&mut image, index.log);
+    for (generation, expected) in [(1, true), (2, false), (3, false)] {
+        let name = ObjectName {
+            generation,
+            ..ObjectName::index(&index.log, &index.segment)
+        };
+        assert_eq!(is_garbage(&image, name), expected, "{generation}");
+    }
 }

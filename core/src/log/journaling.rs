@@ -173,3 +173,44 @@ impl JournalEntry<'_> {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        logdir::{Journal, JournalConfig},
+        planted::PlantedSet,
+        storage::{FilePath, LogDirId, Owner},
+    };
+
+    #[test]
+    fn checkpoint_awaits_the_last_entry_of_a_log() {
+        let config = JournalConfig {
+            root: FilePath::root(LogDirId(0)),
+            bytes: 1 << 20,
+            append_bytes_max: 100,
+            logs_max: 1,
+            salt: 7,
+            planted: PlantedSet::NONE,
+        };
+        let mut journal = Journal::new(Owner(0), config);
+        for offsets in [0..2, 2..5] {
+            let mut tail = JournalTail::default();
+            tail.set_limit(100);
+            tail.push(offsets, &WriteData::from_body(Bytes::from_static(b"batch")));
+            let entry = JournalEntry {
+                topic_id: Uuid([1; 16]),
+                directory: "t-0",
+                segment: 0,
+                position: 0,
+                tail: &tail,
+                count: 1,
+                size: tail.bytes,
+                truncations: 0,
+            };
+            journal.add("t-0", &entry);
+        }
+        assert_eq!(journal.poll_checkpoint(), ["t-0"]);
+        assert_eq!(journal.awaited_end("t-0"), Some(5));
+    }
+}

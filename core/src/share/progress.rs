@@ -169,3 +169,19 @@ impl Progress {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn truncation_inside_an_acknowledged_range_frees_the_offsets_behind_it() {
+        let acknowledged = |last| {
+            let batch = StateBatch::new(5, last, DeliveryState::Acknowledged as i8, 1);
+            Progress::new(0, Vec::from_iter(batch)).unwrap()
+        };
+        let mut progress = acknowledged(9);
+        progress.truncate(7);
+        assert_eq!(progress, acknowledged(6));
+    }
+}

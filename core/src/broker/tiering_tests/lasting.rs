@@ -107,9 +107,10 @@ fn upload_that_waits_for_a_retry_ends_when_uploads_are_turned_off() {
     cluster.denied_puts = Some("segments/");
     cluster.net.produce(0, "orders", "first");
     let has_failed = |it: &Event| matches!(it, Event::RemoteStorageFailed { .. });
-    while !cluster.net.nodes[0].events.iter().any(has_failed) {
+    assert!((0..1_000).any(|_| {
         cluster.step(0);
-    }
+        cluster.net.nodes[0].events.iter().any(has_failed)
+    }));
     cluster.denied_puts = None;
     cluster.alter(&[("remote.log.copy.disable", "true")]);
     assert_eq!(cluster.segment_keys(), [""; 0]);
@@ -143,5 +144,10 @@ fn marks_of_earlier_claims_leave_the_store() {
         .objects
         .keys()
         .filter(|it| it.starts_with("clusters/"));
-    assert!(marks.clone().count() < 12, "{:#?}", Vec::from_iter(marks));
+    // Three brokers and the last few of some seventy claims.
+    assert!(
+        (4..12).contains(&marks.clone().count()),
+        "{:#?}",
+        Vec::from_iter(marks)
+    );
 }

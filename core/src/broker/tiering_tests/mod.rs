@@ -141,7 +141,7 @@ impl Cluster {
         let common = [("internal.segment.bytes", "120"), ("retention.ms", "-1")];
         let mut topic = creatable_topic(name, -1, -1);
         topic.assignments = vec![CreatableReplicaAssignment::default().with_broker_ids(vec![1, 2])];
-        for &(name, value) in common.iter().chain(configs) {
+        for (name, value) in BTreeMap::from_iter(common.iter().chain(configs).copied()) {
             let config = CreatableTopicConfig::default().with_name(text(name));
             topic.configs.push(config.with_value(Some(text(value))));
         }

@@ -157,6 +157,7 @@ fn segment_without_its_index_is_repaired_under_other_keys_and_that_is_logged() {
     let mut cluster = Cluster::uploaded(&[]);
     let is_index = |key: &String, _: &mut Bytes| key.ends_with(".index");
     let lost = Vec::from_iter(cluster.objects.extract_if(.., is_index));
+    assert_eq!(lost.len(), 4);
     cluster.run(5);
     assert!(
         lost.iter()
@@ -165,4 +166,26 @@ fn segment_without_its_index_is_repaired_under_other_keys_and_that_is_logged() {
     let events = cluster.net.nodes[0].events.iter();
     let repairs = events.filter(|it| matches!(it, crate::event::Event::RemoteSegmentRepaired(..)));
     assert_eq!(repairs.count(), lost.len());
+}
+
+#[test]
+fn large_chunk_of_the_right_length_stays_lost_until_its_content_is_back() {
+    let mut cluster = Cluster::new(&[STORE]);
+    let configs = [TIERED, &[("internal.segment.bytes", "100000")]].concat();
+    assert_eq!(cluster.create("orders", &configs), 0);
+    for _ in 0..2 {
+        cluster.net.produce(0, "orders", &"x".repeat(70_000));
+    }
+    cluster.run(35);
+    let mut objects = cluster.objects.clone().into_iter();
+    let (key, chunk) = objects.find(|it| it.0.ends_with(".chunk")).unwrap();
+    for (bytes, is_lost) in [(vec![0; chunk.len()].into(), true), (chunk, false)] {
+        cluster.objects.insert(key.clone(), bytes);
+        for _ in 0..3 {
+            cluster.fetch(0, &["orders"], 0);
+            cluster.run(1);
+        }
+        cluster.run(5);
+        assert_eq!(!cluster.conditions(0).is_empty(), is_lost);
+    }
 }

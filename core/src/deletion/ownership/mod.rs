@@ -446,4 +446,21 @@ mod tests {
         let deleted: Vec<String> = requests.map(|it| it.op.describe().1.to_owned()).collect();
         assert_eq!(deleted, [keys.mark(Mark::Broker(NodeId(1), 5))]);
     }
+
+    #[test]
+    fn every_right_to_change_the_store_ends_with_the_lease() {
+        let valid_until = Instant::ORIGIN.plus_millis(1);
+        for (access, permission) in [
+            (Access::Granted, Permission::Upload),
+            (Access::Unwritable, Permission::Maintain),
+        ] {
+            let ownership = Ownership {
+                access,
+                valid_until,
+                ..Ownership::default()
+            };
+            assert_eq!(ownership.permission(Instant::ORIGIN), permission);
+            assert_eq!(ownership.permission(valid_until), Permission::Read);
+        }
+    }
 }

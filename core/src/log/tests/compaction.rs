@@ -338,6 +338,32 @@ fn pass_respects_high_watermark_minimum_lag_and_dirty_ratio() {
 }
 
 #[test]
+fn min_lag_of_records_without_timestamps_counts_from_the_last_write() {
+    let mut host = opened(compacted());
+    let write = |host: &mut Host| {
+        let mut batch = BatchBuilder::new(Compression::None);
+        batch
+            .append(&NewRecord::new(-1, Some(b"key"), Some(b"value")))
+            .unwrap();
+        host.append(&batch.build().unwrap()).unwrap();
+        host.flush_all();
+    };
+    write(&mut host);
+    wait(&mut host, 5_000);
+    while host.log.segments().len() == 1 {
+        write(&mut host);
+    }
+    let (end, size) = (host.log.end(), host.log.segments()[0].size);
+    let mut config = config::LogConfig::default();
+    config.min_compaction_lag_ms = 4_000;
+    clean_with(&mut host, &config, end);
+    assert_eq!(host.log.segments()[0].size, size);
+    wait(&mut host, 4_000);
+    clean_with(&mut host, &config, end);
+    assert!(host.log.segments()[0].size < size);
+}
+
+#[test]
 fn crash_at_every_operation_of_a_pass_and_of_its_recovery_changes_no_key() {
     let mut host = half_cleaned();
     let (before, end, epochs) = (rows(&mut host), host.log.end(), host.log.probe().epochs);

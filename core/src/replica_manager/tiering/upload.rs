@@ -419,6 +419,7 @@ impl Upload {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::batch::{BatchBuilder, Compression, NewRecord};
 
     #[test]
     fn upload_extends_only_the_segment_of_its_own_attempt() {
@@ -439,5 +440,18 @@ mod tests {
             let upload = Upload::new(slot, Keys::new("c"), index, 2);
             assert_eq!(upload.is_wanted(partitions), is_wanted);
         }
+    }
+
+    #[test]
+    fn block_of_late_records_does_not_age_its_segment() {
+        let follower = crate::replication::tests::Follower::new(4);
+        let index = crate::remote::tests::index(0..1, 0, 1);
+        let newest = index.segment.max_timestamp;
+        let mut upload = Upload::new(follower.slot().1, Keys::new("c"), index, 2);
+        let mut late = BatchBuilder::new(Compression::None);
+        late.append(&NewRecord::new(newest - 1, None, None))
+            .unwrap();
+        upload.add_block(follower.partition().log(), late.build().unwrap(), 2);
+        assert_eq!(upload.index.segment.max_timestamp, newest);
     }
 }

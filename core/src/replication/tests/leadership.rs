@@ -106,6 +106,14 @@ fn high_watermark_does_not_move_below_the_effective_min_isr() {
 }
 
 #[test]
+fn completed_reassignment_raises_the_effective_min_isr_in_the_same_epoch() {
+    let mut leader = leadership(&[1], &[1]);
+    assert!(leader.has_min_isr(2));
+    leader.on_metadata(&assignment(&[1, 2, 3], &[1], 6));
+    assert!(!leader.has_min_isr(2));
+}
+
+#[test]
 fn replicas_that_are_being_added_do_not_raise_the_effective_min_isr() {
     let mut assignment = assignment(&[1, 2], &[1], 5);
     assignment.adding = 1;

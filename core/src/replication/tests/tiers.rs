@@ -137,6 +137,14 @@ fn leader_that_lacks_uploaded_records_restarts_after_them_and_awaits_their_produ
 }
 
 #[test]
+fn leader_whose_records_differ_from_the_uploaded_ones_restarts_after_those() {
+    for (epoch, start) in [(1, 0), (2, 2)] {
+        let follower = Follower::new(0).tiered(Some(segment(2, epoch)));
+        assert_eq!(follower.elected(EPOCH + 1).partition().log().start(), start);
+    }
+}
+
+#[test]
 fn only_a_forced_quorum_can_have_lost_the_commits_of_uploads() {
     for (epoch, has_unlisted) in [(EPOCH + 1, false), (FORCED_EPOCH_SKIP, true)] {
         let mut follower = Follower::new(4);

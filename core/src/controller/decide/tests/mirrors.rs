@@ -119,10 +119,11 @@ fn topic_is_promoted_only_during_a_promotion_that_has_seen_all_its_partitions() 
 
 #[test]
 fn mirror_grows_only_with_its_source() {
-    for (partitions, grows) in [(1, false), (2, true)] {
+    let namesake = Uuid([61; 16]);
+    for (id, partitions, grows) in [(SOURCE, 1, false), (SOURCE, 2, true), (namesake, 2, false)] {
         let source = SourceTopic {
             name: "t".into(),
-            id: SOURCE,
+            id,
             epochs: vec![Epoch(0); partitions],
             configs: OverrideMap::new(),
             replaces: None,
