@@ -5,7 +5,11 @@ use std::{collections::BTreeSet, process::Command};
 use seedlog_chaos_tests::{seeds, swarm::Family, sweep};
 use seedlog_core::planted::PlantedSet;
 use seedlog_sim::{
-    broker::today, cluster::CONSEQUENCES, plan::Trigger, report::Report, run::Watch,
+    broker::today,
+    cluster::CONSEQUENCES,
+    plan::{Fault, Trigger},
+    report::Report,
+    run::Watch,
 };
 
 const CHILD: &str = "SEEDLOG_DIGEST_CHILD";
@@ -139,6 +143,11 @@ fn compare(family: Family) {
     }
 }
 
+/// Some kinds are planned only as the follow-up of another step.
+fn may_cause(fault: &Fault, kind: &str) -> bool {
+    fault.kind() == kind || matches!(fault, Fault::After(_, _, next) if next.kind() == kind)
+}
+
 /// Runs the first seeds, plus one for each kind of fault that they miss, to cover all of the swarm's faults.
 fn digests_of_all_kinds(family: Family) -> Vec<Digest> {
     let first = seeds::seeds(SEEDS);
@@ -156,7 +165,7 @@ fn digests_of_all_kinds(family: Family) -> Vec<Digest> {
             let is_standing = kind.starts_with("standing-");
             CONSEQUENCES.contains(&kind)
                 || faults.iter().any(|fault| {
-                    fault.what.kind() == kind || is_standing && fault.when == Trigger::Heal
+                    may_cause(&fault.what, kind) || is_standing && fault.when == Trigger::Heal
                 })
         };
         let mut others = (SEEDS..SEEDS_LOOKED_AT).filter(plans);
