@@ -140,7 +140,11 @@ impl Log {
             } else {
                 self.last_write_ms(count)
             };
-            if newest > now.max(cx.now.wall.as_millis()) {
+            let present = now.max(cx.now.wall.as_millis());
+            if segment.has_unverified_future(present) {
+                return self.expire_and_scan(cx, check, count);
+            }
+            if newest > present {
                 cx.events.push(LogEvent::Notice(Event::FutureTimestamp {
                     partition: self.partition().clone(),
                     offset: max.offset,
@@ -154,16 +158,21 @@ impl Log {
             }
             // The time index has no checksum, so the batches must confirm it before a deletion.
             if segment.found_max.is_none() {
-                let base = segment.base;
-                self.expire(cx, count, StartReason::RetentionTime);
-                return self.run_reader(cx, |reader, src| {
-                    reader.queue_retention(check);
-                    reader.scan_timestamps(src, base)
-                });
+                return self.expire_and_scan(cx, check, count);
             }
             count += 1;
         }
         self.expire(cx, count, StartReason::RetentionTime);
+    }
+
+    /// Expires the first `count` segments. The check resumes once the timestamps of the next are read from its batches.
+    fn expire_and_scan(&mut self, cx: &mut LogContext<'_>, check: RetentionCheck, count: usize) {
+        let base = self.segments()[count].base;
+        self.expire(cx, count, StartReason::RetentionTime);
+        self.run_reader(cx, |reader, src| {
+            reader.queue_retention(check);
+            reader.scan_timestamps(src, base)
+        });
     }
 
     /// Records at or above the high watermark stay, and so does an empty active segment.

@@ -191,6 +191,13 @@ impl Segment {
         }
     }
 
+    /// Returns whether only the time index file says that a record is from the future. A flipped bit says so too.
+    pub(super) fn has_unverified_future(&self, now_ms: i64) -> bool {
+        self.found_max.is_none()
+            && self.memory().is_none()
+            && self.max.is_some_and(|max| max.timestamp > now_ms)
+    }
+
     pub(super) fn memory(&self) -> Option<&MemoryIndex> {
         match &self.indexes {
             Indexes::Memory(index) => Some(index),

@@ -158,13 +158,17 @@ impl Log {
             .map(|at| (at, segments[at].base))
             .take(TIMESTAMP_READS_MAX)
             .collect();
+        let doubted = segments[first..]
+            .iter()
+            .find(|it| it.has_unverified_future(cx.now.wall.as_millis()))
+            .map(|it| it.base);
         self.run_reader(cx, |reader, src| {
             for (at, base) in unknown {
                 if !reader.load_max_timestamp(src, at) {
                     return reader.rebuild_index(src, base);
                 }
             }
-            Next::Nothing
+            doubted.map_or(Next::Nothing, |base| reader.scan_timestamps(src, base))
         });
     }
 

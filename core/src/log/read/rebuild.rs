@@ -121,7 +121,14 @@ impl Rebuild {
             .index_of(self.segment)
             .expect("the job checked its segment");
         if self.is_scan {
-            src.segments.at_mut(at).found_max = Some(self.index.max().timestamp);
+            let found = self.index.max();
+            let has_read_all = self.cursor.at >= src.segments[at].size
+                && !src.walker().ends_early(at, &self.cursor);
+            let segment = src.segments.at_mut(at);
+            segment.found_max = Some(found.timestamp);
+            if has_read_all && segment.max.is_some_and(|it| it.timestamp > found.timestamp) {
+                segment.max = Some(found);
+            }
             return Next::ResumeRetention;
         }
         if src.walker().ends_early(at, &self.cursor) {

@@ -708,3 +708,19 @@ fn compaction_rebuilds_an_empty_time_index() {
     (0..3).for_each(|_| assert!(clean(&mut host)));
     assert_eq!(rows(&mut host), expected);
 }
+
+#[test]
+fn flipped_bit_in_a_time_index_does_not_extend_the_min_lag() {
+    let mut host = opened(compacted());
+    fill(&mut host, 1, 20);
+    let (now, (mut disk, hint)) = (host.now, host.stop());
+    let path = format!("orders-0/{:020}.timeindex", 0);
+    disk.tamper(&path, |index| super::trimming::postdate_last_entry(index));
+    let mut host = Host::opened(disk, compacted(), hint);
+    host.now = now;
+    let mut config = config::LogConfig::default();
+    config.min_compaction_lag_ms = 1;
+    let end = host.log.end();
+    (0..3).for_each(|_| assert!(clean_with(&mut host, &config, end)));
+    assert!(host.log.first_dirty_offset() > 0);
+}

@@ -513,3 +513,47 @@ fn truncation_of_the_active_segment_shortens_its_index_durably_without_a_rebuild
     let (disk, _) = host.stop();
     assert!(disk.durable_content(&path).unwrap().len() < len);
 }
+
+/// Seed 0xc101211.
+#[test]
+fn flipped_bit_in_a_time_index_does_not_stop_retention() {
+    let config = LogConfig {
+        retention_ms: 10,
+        ..small_config()
+    };
+    let (mut disk, hint) = filled(config.clone(), 20).stop();
+    disk.tamper(&format!("orders-0/{:020}.timeindex", 0), |index| {
+        postdate_last_entry(index)
+    });
+    let mut host = Host::opened(disk, config, hint);
+    retain(&mut host, 1_000_000);
+    assert_eq!(host.log.start(), host.log.end());
+    let is_warning = |it: &LogEvent| matches!(it, LogEvent::Notice(Event::FutureTimestamp { .. }));
+    assert!(!host.events.iter().any(is_warning));
+}
+
+#[test]
+fn future_timestamp_of_an_unreadable_batch_still_blocks_retention() {
+    let config = LogConfig {
+        retention_ms: 10,
+        ..small_config()
+    };
+    let mut host = filled(config.clone(), 0);
+    host.append(&batch_of(&[9_000_000_000_000], 0, CompressionType::None))
+        .unwrap();
+    for at in 0..20 {
+        host.append(&batch(at)).unwrap();
+    }
+    host.flush_all();
+    let (mut disk, hint) = host.stop();
+    disk.tamper(&format!("orders-0/{:020}.log", 0), |log| log[62] ^= 1);
+    let mut host = Host::opened(disk, config, hint);
+    retain(&mut host, 1_000_000);
+    assert!(host.log.is_open() && host.log.start() == 0);
+}
+
+/// Sets a high bit of the last timestamp in a time index.
+pub(super) fn postdate_last_entry(index: &mut [u8]) {
+    let last = index.len() - 12;
+    index[last + 1] |= 0x80;
+}
