@@ -1,14 +1,18 @@
 //! Request builders that the tests of the broker and the controller share.
 
-use crate::protocol::{
-    KafkaString, KafkaUuid,
-    messages::{
-        AlterConfigsResource, AlterableConfig, CreatableTopic, CreateTopicsRequestData,
-        IncrementalAlterConfigsRequestData, MetadataRequestTopic,
-        alter_partition_request::{
-            AlterPartitionRequestData, BrokerState, PartitionData, TopicData,
+use crate::{
+    ids::{Epoch, Offset},
+    protocol::{
+        KafkaString, KafkaUuid,
+        messages::{
+            AlterConfigsResource, AlterableConfig, CreatableTopic, CreateTopicsRequestData,
+            IncrementalAlterConfigsRequestData, MetadataRequestTopic,
+            alter_partition_request::{
+                AlterPartitionRequestData, BrokerState, PartitionData, TopicData,
+            },
+            wire::fetch_request::{FetchPartition, FetchTopic},
         },
-        wire::fetch_request::{FetchPartition, FetchTopic},
+        private::LogReport,
     },
 };
 
@@ -92,4 +96,17 @@ pub(crate) fn set_config_request(
         .with_resource_name(text(topic))
         .with_configs(vec![config]);
     IncrementalAlterConfigsRequestData::default().with_resources(vec![resource])
+}
+
+/// Returns the report of a log with these leader epochs and start offsets.
+pub(crate) fn reported_log(epochs: &[(i32, Offset)], end: Offset) -> LogReport {
+    let start = epochs.first().map_or(end, |(_, start)| *start);
+    LogReport {
+        leader_epoch: Epoch(9),
+        start,
+        end,
+        high_watermark: start,
+        is_durable: true,
+        epochs: epochs.iter().map(|(id, at)| (Epoch(*id), *at)).collect(),
+    }
 }

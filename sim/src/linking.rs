@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, ops::Range};
 
-use seedlog_core::protocol::linking::{FailureKind, MirrorStatus, Phase};
+use seedlog_core::protocol::private::linking::{FailureKind, MirrorStatus, Phase};
 use serde::{Deserialize, Serialize};
 
 use crate::time::SimTime;

@@ -2,8 +2,8 @@
 
 use std::{collections::BTreeSet, net::IpAddr};
 
-use super::{ALLOW, Acl, Acls, LITERAL, Operation, Resource, WILDCARD};
-use crate::{config::StaticConfig, forwarding::Principal};
+use super::{ALLOW, Acl, Acls, CLUSTER, LITERAL, Operation, Resource, WILDCARD};
+use crate::{config::StaticConfig, forwarding::Principal, protocol::private::Permission};
 
 const ANY_PRINCIPAL: &str = "User:*";
 
@@ -78,6 +78,16 @@ impl Subject {
             }
         }
         self.is_loaded && (is_allowed || (!has_acls && self.allow_if_no_acl))
+    }
+
+    /// Returns whether a private payload's own permission admits this subject, regardless of Kafka's rule for the API.
+    pub(crate) fn holds(&self, acls: &Acls, permission: Permission) -> bool {
+        match permission {
+            Permission::Api(_) => false,
+            Permission::ClusterAction | Permission::ClusterActionOrApi(_) => {
+                self.may(acls, Operation::ClusterAction, Resource::Cluster, CLUSTER)
+            }
+        }
     }
 
     /// Returns whether the operation is allowed on some resource of a type, existing or not.

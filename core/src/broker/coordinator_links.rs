@@ -13,8 +13,9 @@ use crate::{
         ClientRequest, ErrorCode, ProducePartitionResponse, ProduceRequest, ProduceResponse,
         ProduceTopicResponse, RequestBody, ResponseBody, decode_body, encode_body,
         messages::produce_request::{PartitionProduceData, ProduceRequestData, TopicProduceData},
+        private::Hop,
     },
-    registry::{Hop, carried},
+    registry::carried,
     time::Instant,
 };
 

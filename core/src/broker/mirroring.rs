@@ -6,7 +6,7 @@ use crate::{
     client::ClientInput,
     cluster::{Source, mirrors},
     ids::{ConnectionId, Uuid},
-    protocol::linking::{LinkQuery, LinkStatus},
+    protocol::private::linking::{LinkQuery, LinkStatus},
     replica_manager::Env,
     replication::Context,
     time::Now,

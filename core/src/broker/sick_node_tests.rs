@@ -11,6 +11,7 @@ use crate::{
     protocol::{
         ErrorCode, decode_response, encode_request,
         messages::{CreatableReplicaAssignment, ProduceRequestData},
+        private::Carrier,
     },
     test_requests::{creatable_topic, create_topics_request, set_config_request},
     time::Timestamp,
@@ -348,7 +349,9 @@ fn controller_passes_on_no_condition_of_a_fenced_broker() {
             .with_topic_name(text("__cluster_metadata"))
             .with_partitions(vec![Default::default()]);
         let request = DescribeQuorumRequestData::default().with_topics(vec![topic]);
-        let report = HealthReport::from_response(&net.round_trip(controller, 2, &request));
+        let report = net
+            .round_trip(controller, 2, &request)
+            .payload::<HealthReport>();
         report
             .unwrap_or_default()
             .conditions

@@ -7,9 +7,8 @@ use crate::{
     ids::NodeId,
     planted::Planted,
     protocol::{
-        clock::MajorityTime,
-        health::{BrokerReport, relayed_defaults},
         messages::{BrokerHeartbeatRequestData, BrokerHeartbeatResponseData},
+        private::{BrokerHealth, BrokerReport, Carrier, LeaderTime, RelayedDefaults},
     },
     raft::{PeerRequest, wire::PeerCall},
     time::{Instant, Now, Timestamp},
@@ -58,9 +57,12 @@ pub(crate) fn on_request(
         let id = fetch.replica.id;
         let is_voter = || cluster.raft.voters().iter().any(|voter| voter.id == id);
         if !cluster.planted.has(Planted::VOTERS_REPLACE_CLOCK) || is_voter() {
-            cluster.agreement.clock.on_follower(now, id, call.clock);
+            cluster
+                .agreement
+                .clock
+                .on_follower(now, id, call.report.clock);
         }
-        cluster.controller.on_release(id, call.release);
+        cluster.controller.on_release(id, call.report.release);
     }
 }
 
@@ -69,12 +71,12 @@ pub(super) fn on_fetched(
     cluster: &mut Cluster,
     now: Instant,
     from: NodeId,
-    time: Option<Option<MajorityTime>>,
+    time: Option<LeaderTime>,
 ) {
     match time {
         _ if cluster.raft.leader_id() != Some(from) => {}
-        Some(Some(time)) => cluster.agreement.clock.on_leader(now, time),
-        Some(None) => {}
+        Some(LeaderTime(Some(time))) => cluster.agreement.clock.on_leader(now, time),
+        Some(LeaderTime(None)) => {}
         None => cluster.agreement.clock.on_older_leader(),
     }
 }
@@ -100,11 +102,15 @@ pub(super) fn report(cluster: &Cluster, request: &mut BrokerHeartbeatRequestData
         defaults: super::publishing::with_facts(cluster, cluster.agreement.defaults.own().clone()),
         conditions: cluster.conditions.local().collect(),
     };
-    report.attach(request);
+    let mut health: BrokerHealth = request.payload().unwrap_or_default();
+    health.report = Some(report);
+    request.set_payload(&health);
 }
 
 pub(super) fn on_heartbeat(cluster: &mut Cluster, response: &BrokerHeartbeatResponseData) {
-    if relayed_defaults(response).is_some_and(|it| cluster.agreement.defaults.on_relayed(it)) {
+    if let Some(RelayedDefaults(defaults)) = response.payload()
+        && cluster.agreement.defaults.on_relayed(defaults)
+    {
         resolve_defaults(cluster);
     }
 }

@@ -14,10 +14,10 @@ use crate::{
     ids::NodeId,
     peer::{self, CallError},
     planted::Planted,
-    protocol::registration::set_replaced_epoch,
     protocol::{
         ErrorCode, ResponseBody,
         messages::{AllocateProducerIdsRequestData, BrokerRegistrationResponseData},
+        private::{Carrier, ReplacedEpoch},
     },
     time::{Instant, Now},
 };
@@ -332,7 +332,7 @@ fn socket_timeout_ms(cluster: &Cluster) -> u64 {
 /// Within one process a registration cannot be late, which saves a single node the retry at its start.
 fn for_own_controller(mut request: AnyRequest) -> AnyRequest {
     if let AnyRequest::Public(ControllerRequest::RegisterBroker(data)) = &mut request {
-        set_replaced_epoch(data, None);
+        data.remove_payload::<ReplacedEpoch>();
     }
     request
 }

@@ -6,7 +6,7 @@ use crate::{
     protocol::{
         health::{Condition, ConditionKind, HealthReport},
         messages::{DescribeQuorumRequestData, DescribeQuorumResponseData},
-        release::ReleaseReport,
+        private::{Carrier, ReleaseQuery},
     },
     raft::wire,
     storage::StorageQueue,
@@ -51,9 +51,13 @@ impl Cluster {
         let mut response =
             wire::describe_quorum_response(description.as_ref(), self.raft.voters(), version);
         if description.is_some() {
-            health_report(self).attach(&mut response);
-            if ReleaseReport::is_requested(request) {
-                self.controller.releases().attach(&mut response);
+            let health = health_report(self);
+            // A healthy cluster responds as Kafka does.
+            if health != HealthReport::default() {
+                response.set_payload(&health);
+            }
+            if request.has_payload::<ReleaseQuery>() {
+                response.set_payload(&self.controller.releases());
             }
         }
         response

@@ -2,8 +2,14 @@
 
 use super::{Cluster, ClusterEvent, controller_requests::Purpose};
 use crate::{
-    controller::{AnyRequest, decide::mirrors::Proposal, records::Record},
-    protocol::{linking::attach, messages::AssignReplicasToDirsRequestData},
+    controller::{AnyRequest, records::Record},
+    protocol::{
+        messages::AssignReplicasToDirsRequestData,
+        private::{
+            Carrier,
+            linking::{MirrorProposals, Proposal},
+        },
+    },
     time::Instant,
 };
 
@@ -16,12 +22,13 @@ pub(crate) fn is_proposing(cluster: &Cluster) -> bool {
 }
 
 pub(crate) fn propose(cluster: &mut Cluster, now: Instant, proposals: &[Proposal]) {
-    let request = AnyRequest::AssignReplicasToDirs(AssignReplicasToDirsRequestData {
+    let request = AssignReplicasToDirsRequestData {
         broker_id: cluster.node_id.0,
         broker_epoch: cluster.broker_epoch().unwrap_or(-1),
-        _unknown_tagged_fields: attach(&proposals),
         ..Default::default()
-    });
+    }
+    .with_payload(&MirrorProposals(proposals.to_vec()));
+    let request = AnyRequest::AssignReplicasToDirs(request);
     cluster
         .controller_requests
         .add(now, request, Purpose::Mirrors, TIMEOUT_MS);

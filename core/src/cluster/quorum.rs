@@ -12,7 +12,6 @@ use crate::{
     ids::{NodeId, Offset},
     peer::{self, CallError},
     planted::Planted,
-    protocol::clock::MajorityTime,
     raft::{self, LinkLost, PeerReply, PeerRequest, PeerTicket, RaftEvent},
     storage::StorageQueue,
     time::Now,
@@ -71,9 +70,9 @@ impl Cluster {
     ) {
         let reply = outcome.map_err(|_| LinkLost).and_then(|body| {
             // A malformed response is treated as lost.
-            let (reply, address, fields) = quorum_wire::decode(kind, body).map_err(|_| LinkLost)?;
+            let (reply, address, time) = quorum_wire::decode(kind, body).map_err(|_| LinkLost)?;
             if kind == RaftApi::Fetch && !reply.error.is_error() {
-                agreement::on_fetched(self, now.instant, from, MajorityTime::decode(&fields));
+                agreement::on_fetched(self, now.instant, from, time);
             }
             if let (Some(epoch), Some(leader), Some(address)) = (reply.epoch, reply.leader, address)
             {

@@ -6,15 +6,12 @@ use crate::{
     client::Address,
     controller::records::METADATA_VERSION_MAX,
     protocol::{
-        ApiKey, ClientRequest, EncodeError, ResponseError,
-        balancing::RawTaggedField,
-        clock::ClockReading,
-        decode_body, encode_body,
+        ApiKey, ClientRequest, EncodeError, ResponseError, decode_body, encode_body,
         messages::{
             BeginQuorumEpochRequestData, EndQuorumEpochRequestData, FetchRequestData,
             FetchSnapshotRequestData, VoteRequestData,
         },
-        release::Release,
+        private::{Carrier, ClockReading, LeaderTime, NodeReport, Release},
     },
     raft::{PeerReply, PeerRequest, wire},
 };
@@ -68,9 +65,9 @@ pub(super) fn encode(
             &wire::end_request(request),
         ),
         PeerRequest::Fetch(request) => {
-            let clock = clock.map(ClockReading::to_rack_id).unwrap_or_default();
-            let rack_id = Release::own(METADATA_VERSION_MAX).appended_to(&clock);
-            let request = wire::fetch_request(request).with_rack_id(rack_id.into());
+            let release = Some(Release::own(METADATA_VERSION_MAX));
+            let mut request = wire::fetch_request(request);
+            NodeReport { clock, release }.write(&mut request);
             write(RaftApi::Fetch, wire::FETCH, &request)
         }
         PeerRequest::FetchSnapshot(request) => write(
@@ -81,21 +78,20 @@ pub(super) fn encode(
     }
 }
 
-/// Decodes a response, the leader's address if it has one, and its unknown tagged fields.
+/// Decodes a response, with the leader's address and time if it has them.
 pub(super) fn decode(
     kind: RaftApi,
     body: Bytes,
-) -> Result<(PeerReply, Option<Address>, Vec<RawTaggedField>), DecodeFault> {
+) -> Result<(PeerReply, Option<Address>, Option<LeaderTime>), DecodeFault> {
     macro_rules! read {
-        ($request:ty, $version:ident, $read:ident) => {{
+        ($request:ty, $version:ident, $read:ident) => {
+            read!($request, $version, $read, |_| None)
+        };
+        ($request:ty, $version:ident, $read:ident, $time:expr) => {{
             let response = decode_body::<$request>(wire::$version, body)?;
             let leader = response.node_endpoints.first();
             let address = leader.and_then(|at| address(at.host.as_str(), at.port));
-            (
-                wire::$read(&response)?,
-                address,
-                response._unknown_tagged_fields,
-            )
+            (wire::$read(&response)?, address, $time(&response))
         }};
     }
     Ok(match kind {
@@ -110,7 +106,12 @@ pub(super) fn decode(
             END_QUORUM_EPOCH,
             read_end_response
         ),
-        RaftApi::Fetch => read!(FetchRequestData, FETCH, read_fetch_response),
+        RaftApi::Fetch => read!(
+            FetchRequestData,
+            FETCH,
+            read_fetch_response,
+            Carrier::payload
+        ),
         RaftApi::FetchSnapshot => read!(
             FetchSnapshotRequestData,
             FETCH_SNAPSHOT,

@@ -13,9 +13,9 @@ use crate::{
     },
     ids::{NodeId, Uuid},
     protocol::{
-        ErrorCode, KafkaString, health,
+        ErrorCode, KafkaString,
         messages::registration::{Feature, Listener},
-        registration::set_replaced_epoch,
+        private::{BrokerHealth, Carrier, ReplacedEpoch},
     },
     security::SecurityProtocol,
     time::Instant,
@@ -121,7 +121,7 @@ impl Registration {
         }
         self.request.cluster_id = KafkaString::from(cluster_id.to_owned());
         let known = self.clean_epoch.max(self.previous.unwrap_or(-1));
-        set_replaced_epoch(&mut self.request, Some(known));
+        self.request.set_payload(&ReplacedEpoch(known));
         Some(self.request.clone())
     }
 
@@ -155,7 +155,8 @@ impl Registration {
                 Ok(false)
             }
             Some(ErrorCode::StaleBrokerEpoch) => {
-                set_replaced_epoch(&mut self.request, Some(response.broker_epoch));
+                self.request
+                    .set_payload(&ReplacedEpoch(response.broker_epoch));
                 Ok(true)
             }
             Some(ErrorCode::DuplicateBrokerRegistration) => {
@@ -225,7 +226,8 @@ impl Registration {
             ..BrokerHeartbeatRequestData::default()
         };
         if self.is_disk_stalled {
-            health::report_stalled_disk(&mut request);
+            request.want_fence = true;
+            request.set_payload(&BrokerHealth::STALLED_DISK);
         }
         Some(request)
     }

@@ -13,7 +13,6 @@ mod batch_size;
 pub mod decide;
 pub(crate) mod features;
 pub mod image;
-mod log_report;
 mod machine;
 pub mod messages;
 mod placement_request;
@@ -27,7 +26,6 @@ pub(crate) use self::{
     any_request::{AnyReply, AnyRequest},
     balancer::internal_partitions_to_grow,
     features::Capability,
-    log_report::LogReport,
     placement_request::PlacementRequest,
     voter_request::VoterRequest,
 };

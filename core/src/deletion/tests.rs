@@ -9,7 +9,7 @@ use crate::{
         },
     },
     ids::Uuid,
-    protocol::clock::ClockReading,
+    protocol::private::ClockReading,
     remote::keys::{Keys, Mark, ObjectName},
     time::{Instant, Now, Timestamp},
 };

@@ -18,7 +18,13 @@ use crate::{
         decide::credentials::describe_credentials,
     },
     coordinator::CoordinatorKind,
-    protocol::{RequestBody, linking::is_attached},
+    protocol::{
+        RequestBody,
+        private::{
+            Carrier,
+            linking::{LinkCommand, LinkQuery},
+        },
+    },
     registry,
 };
 
@@ -212,12 +218,12 @@ impl Frontend {
                 to_controller!(ControllerRequest::AlterConfigs(request))
             }
             RequestBody::AlterPartitionReassignments(request)
-                if is_broker && is_attached(&request._unknown_tagged_fields) =>
+                if is_broker && request.has_payload::<LinkCommand>() =>
             {
                 links::command(self, services, call, context, request)
             }
             RequestBody::ListPartitionReassignments(request)
-                if is_attached(&request._unknown_tagged_fields) =>
+                if request.has_payload::<LinkQuery>() =>
             {
                 links::query(self, services, call, &request)
             }

@@ -9,10 +9,13 @@ use crate::{
     mirror,
     protocol::{
         ErrorCode,
-        linking::{LinkAction, LinkCommand, LinkReport, attach, attached},
         messages::{
             AlterPartitionReassignmentsRequestData, AlterPartitionReassignmentsResponseData,
             ListPartitionReassignmentsRequestData, ListPartitionReassignmentsResponseData,
+        },
+        private::{
+            Carrier,
+            linking::{LinkAction, LinkCommand, LinkReport},
         },
         text,
     },
@@ -26,7 +29,7 @@ pub(super) fn query(
     request: &ListPartitionReassignmentsRequestData,
 ) {
     let mut response = ListPartitionReassignmentsResponseData::default();
-    match attached(&request._unknown_tagged_fields) {
+    match request.payload() {
         Some(query) => {
             let report = services.mirrors.report(
                 services.now,
@@ -34,7 +37,7 @@ pub(super) fn query(
                 services.partitions,
                 &query,
             );
-            response._unknown_tagged_fields = attach(&report);
+            response.set_payload(&report);
         }
         None => response.error_code = ErrorCode::InvalidRequest.code(),
     }
@@ -49,7 +52,7 @@ pub(super) fn command(
     request: AlterPartitionReassignmentsRequestData,
 ) {
     let mut response = AlterPartitionReassignmentsResponseData::default();
-    match attached(&request._unknown_tagged_fields).map_or(Ok(None), |it| serve(services, it)) {
+    match request.payload().map_or(Ok(None), |it| serve(services, it)) {
         Ok(None) => {
             return admin::execute(
                 frontend,
@@ -59,7 +62,7 @@ pub(super) fn command(
                 AnyRequest::Placement(PlacementRequest::Alter(request)),
             );
         }
-        Ok(Some(report)) => response._unknown_tagged_fields = attach(&report),
+        Ok(Some(report)) => response.set_payload(&report),
         Err(error) => {
             response.error_code = error.code.code();
             response.error_message = error.message.map(|it| text(&format!("{it:.1000}")));

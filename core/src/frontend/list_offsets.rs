@@ -4,17 +4,16 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::{Call, Frontend, Services, TopicRef};
 use crate::{
-    acl::{CLUSTER, Operation, Resource},
     ids::{Epoch, NodeId},
     log::{FoundOffset, LookupOutcome, LookupTarget, ReadError, ReadId, transfer},
     planted::PlantedSet,
     protocol::{
         ErrorCode,
-        balancing::tagged,
         messages::{
             ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsRequestData,
             ListOffsetsResponseData, ListOffsetsTopic, ListOffsetsTopicResponse,
         },
+        private::{CarriedBy, Carrier, ProducerState},
     },
     replication::{FetchRejection, Partition, SlotId, Tiers},
     request::RequestContext,
@@ -416,15 +415,13 @@ fn attach_producers(
         && let Some(partition) = services.partitions.get(slot)
         && Tiers::of(partition).is_tiered()
         && partition.leads_for(NodeId(request.replica_id))
-        && context.subject.as_ref().is_none_or(|it| {
-            it.may(
+        && context.subject.as_ref().is_none_or(|subject| {
+            subject.holds(
                 services.cluster.image().acls(),
-                Operation::ClusterAction,
-                Resource::Cluster,
-                CLUSTER,
+                ProducerState::permission(response),
             )
         })
     {
-        response._unknown_tagged_fields = tagged(transfer::export(partition.log()).into());
+        response.set_payload(&ProducerState(transfer::export(partition.log())));
     }
 }

@@ -4,11 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Call, Frontend, Services, metadata::text};
 use crate::{
-    protocol::messages::{
-        DescribeLogDirsRequestData, DescribeLogDirsResponseData,
-        describe_log_dirs_response::{
-            DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
+    protocol::{
+        messages::{
+            DescribeLogDirsRequestData, DescribeLogDirsResponseData,
+            describe_log_dirs_response::{
+                DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
+            },
         },
+        private::Carrier,
     },
     replication::{Partitions, SlotId, Tiers},
 };
@@ -49,7 +52,7 @@ pub(super) fn execute(
             .with_offset_lag((replica.high_watermark() - log.end()).max(0));
         // Earlier versions have no tagged fields.
         if let Some(remote) = Tiers::of(replica).status().filter(|_| call.version >= 2) {
-            partition._unknown_tagged_fields = remote.to_tagged_fields();
+            partition.set_payload(&remote);
         }
         topics
             .entry(name.topic.as_str())

@@ -393,7 +393,7 @@ impl Frontend {
         ticket: PeerTicket,
         reply: &PeerReply,
         leader_at: &[Endpoint],
-        time: Option<crate::protocol::clock::MajorityTime>,
+        time: Option<crate::protocol::private::MajorityTime>,
     ) {
         quorum::on_reply(self, outputs, ticket, (reply, leader_at), time);
     }

@@ -10,10 +10,10 @@ use crate::{
     ids::ConnectionId,
     protocol::{
         EncodeError, ErrorCode, Request, RequestBody,
-        clock::MajorityTime,
         messages::{
             EnvelopeRequestData, UnregisterControllerRequestData, UnregisterControllerResponseData,
         },
+        private::MajorityTime,
     },
     raft::{Endpoint, PeerReply, PeerRequest, PeerTicket, wire::PeerCall},
     storage::Frame,

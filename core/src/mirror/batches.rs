@@ -6,10 +6,10 @@ use bytes::Bytes;
 
 use crate::{
     batch::{Batch, BatchHeader, BatchIter, Marker, ScanFaultKind},
-    controller::records::{MirrorPartitionV1, SourceEpochV1},
+    controller::records::MirrorPartitionV1,
     ids::{Epoch, Offset},
     planted::{Planted, PlantedSet},
-    protocol::linking::FailureKind,
+    protocol::private::linking::{FailureKind, SourceEpochV1},
 };
 
 /// Leaves room for the records after a cutover.

@@ -9,7 +9,7 @@ use crate::{
     },
     protocol::{
         health::{Condition, ConditionKind},
-        linking::NoteKind,
+        private::linking::NoteKind,
     },
     time::Instant,
 };

@@ -15,11 +15,14 @@ use super::{
 };
 use crate::{
     client::source::{Reach, SourceClient, SourceResponse},
-    controller::{decide::mirrors::Proposal, records::LinkV1},
+    controller::records::LinkV1,
     ids::{NodeId, Uuid},
     protocol::{
         ApiKey, RequestBody, ResponseBody,
-        linking::{LinkQuery, LinkReport},
+        private::{
+            Carrier,
+            linking::{LinkQuery, LinkReport, Proposal},
+        },
         source_fetch::{SourceFetch, TOPIC_ID_SINCE},
     },
     replication::SlotId,
@@ -155,7 +158,7 @@ impl Fetcher {
             return false;
         }
         if let Some(ResponseBody::ListPartitionReassignments(response)) = response
-            && let Some(report) = LinkReport::from_fields(&response._unknown_tagged_fields)
+            && let Some(report) = response.payload::<LinkReport>()
             && let Some(sync) = report.links.first().and_then(|status| status.sync)
             && let Some(age_ms) = sync.offsets_age_ms
             // A reading from before a command may lack a partition that has resumed since.

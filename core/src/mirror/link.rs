@@ -16,13 +16,15 @@ use crate::{
     boundary::Output,
     client::{Address, ClientConfig, ClientInput, ClientOutput, source::SourceClient},
     controller::{
-        decide::mirrors::Proposal,
         image::MetadataImage,
         records::{LinkExclusionsV1, LinkV1},
     },
     ids::ConnectionId,
     log::{FetchSlice, ReadId},
-    protocol::{ResponseBody, linking::Preview},
+    protocol::{
+        ResponseBody,
+        private::linking::{Preview, Proposal},
+    },
     replication::SlotId,
     storage::Frame,
     time::Instant,

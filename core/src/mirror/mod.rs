@@ -37,7 +37,6 @@ use self::{
 use crate::{
     client::source::SourceClient,
     controller::{
-        decide::mirrors::Proposal,
         image::MetadataImage,
         records::{LinkExclusionsV1, LinkV1},
     },
@@ -45,7 +44,7 @@ use crate::{
     ids::{ConnectionId, Uuid},
     protocol::{
         ResponseBody,
-        linking::{LinkSpec, Preview},
+        private::linking::{LinkSpec, Preview, Proposal},
     },
     replica_manager::{Completed, Env, ReplicaManager},
     replication::SlotId,

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::PartitionKey;
 use crate::{
     controller::image::MetadataImage,
-    protocol::linking::{Note, NoteKind},
+    protocol::private::linking::{Note, NoteKind},
 };
 
 /// A source chooses the names in the notes, so both their number and their length have a limit.

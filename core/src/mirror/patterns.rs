@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::{client::Address, coordinator::Matcher, protocol::linking::LinkSpec};
+use crate::{client::Address, coordinator::Matcher, protocol::private::linking::LinkSpec};
 
 /// Checks the syntax of a link's settings.
 pub(crate) fn check_spec(spec: &LinkSpec) -> Result<(), String> {

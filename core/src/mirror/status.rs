@@ -9,7 +9,7 @@ use crate::{
         records::{LinkV1, MirrorTopicV1},
     },
     ids::Uuid,
-    protocol::linking::{
+    protocol::private::linking::{
         Checkpoint, LeaderStatus, LinkQuery, LinkReport, LinkStatus, MirrorState, MirrorStatus,
         OpenTransaction, Phase,
     },

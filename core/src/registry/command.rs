@@ -1,6 +1,6 @@
 //! Commands to the leader of `_schemas`, and its replies.
 //!
-//! Kafka has no such API, so they travel as a tagged field of an empty ReadShareGroupState request, which only brokers may send.
+//! They travel in a [`RegistryRequest`] and a [`RegistryResponse`].
 //! The encoding is JSON, so a later release may add variants and optional fields, but may rename nothing.
 
 use bytes::Bytes;
@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 use super::{Code, Config, Content, Digest, Error, Guid, Mode, Subject, Version};
 use crate::protocol::{
     RequestBody, ResponseBody,
-    balancing::{tagged, untagged},
     messages::{ReadShareGroupStateRequestData, ReadShareGroupStateResponseData},
+    private::{Carrier, Hop, RegistryRequest, RegistryResponse},
 };
 
 const COMMAND_BYTES_MAX: usize = 16 << 20;
@@ -111,15 +111,6 @@ pub enum Reply {
 
 pub type Outcome = Result<Reply, Error>;
 
-/// What the receiver of a command does with it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Hop {
-    Forward = 0,
-    Execute = 1,
-    /// Responds at once: with a committed schema or version, or else with [`Reply::Stale`].
-    Peek = 2,
-}
-
 impl Command {
     /// Returns a request of version 0 for any broker.
     pub fn to_request(&self) -> ReadShareGroupStateRequestData {
@@ -128,7 +119,8 @@ impl Command {
 
     /// Returns `None` if the outcome is unknown.
     pub fn outcome(response: &ReadShareGroupStateResponseData) -> Option<Outcome> {
-        serde_json::from_slice(&untagged(&response._unknown_tagged_fields)?).ok()
+        let RegistryResponse(outcome) = response.payload()?;
+        serde_json::from_slice(&outcome).ok()
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
@@ -162,10 +154,8 @@ pub(crate) fn unknown_command() -> Error {
 }
 
 pub(crate) fn carry(hop: Hop, command: &Command) -> ReadShareGroupStateRequestData {
-    ReadShareGroupStateRequestData {
-        _unknown_tagged_fields: tagged([&[hop as u8], &command.encode()[..]].concat()),
-        ..Default::default()
-    }
+    let command = command.encode().into();
+    ReadShareGroupStateRequestData::default().with_payload(&RegistryRequest { hop, command })
 }
 
 /// Returns the encoded command of a request that carries one.
@@ -173,19 +163,92 @@ pub(crate) fn carried(request: &RequestBody) -> Option<(Hop, Bytes)> {
     let RequestBody::ReadShareGroupState(request) = request else {
         return None;
     };
-    let data = untagged(&request._unknown_tagged_fields).filter(|_| request.topics.is_empty())?;
-    let hop = *[Hop::Forward, Hop::Execute, Hop::Peek].get(usize::from(*data.first()?))?;
-    Some((hop, data.slice(1..)))
+    let RegistryRequest { hop, command } = request.payload()?;
+    request.topics.is_empty().then_some((hop, command))
 }
 
 pub(crate) fn to_response(outcome: Option<&Outcome>) -> ResponseBody {
-    ReadShareGroupStateResponseData {
-        _unknown_tagged_fields: outcome.map(|it| tagged(encode(it))).unwrap_or_default(),
-        ..Default::default()
-    }
-    .into()
+    let payload = outcome.map(|outcome| RegistryResponse(encode(outcome).into()));
+    ReadShareGroupStateResponseData::default()
+        .with_optional_payload(payload.as_ref())
+        .into()
 }
 
 pub(super) fn encode(value: &impl Serialize) -> Vec<u8> {
     serde_json::to_vec(value).expect("no type has a map")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Fills in the parts that several cases share.
+    fn expanded(json: &str) -> String {
+        let parts = [
+            (
+                "SUBJECT",
+                r#"{"name":"s","versions":[VERSION],"own":SETTINGS,"global":SETTINGS}"#,
+            ),
+            ("SETTINGS", r#"{"config":CONFIG,"mode":"IMPORT"}"#),
+            ("CONFIG", r#"{"compatibility":"FULL","normalize":true}"#),
+            (
+                "VERSION",
+                r#"{"number":1,"id":2,"is_deleted":false,"digest":DIGEST}"#,
+            ),
+            ("DIGEST", &format!("[{}]", ["1"; 32].join(","))),
+            (
+                "CONTENT",
+                r#"{"schema_type":"AVRO","text":"x","references":[REFERENCE],"annotations":[["a","b"]]}"#,
+            ),
+            ("REFERENCE", r#"{"name":"n","subject":"s","version":1}"#),
+        ];
+        parts.iter().fold(json.to_owned(), |json, (name, part)| {
+            json.replace(name, part)
+        })
+    }
+
+    #[test]
+    fn commands_keep_their_json() {
+        let cases = [
+            r#"{"Subject":"s"}"#,
+            r#"{"Subjects":{"prefix":"p","after":"a"}}"#,
+            r#"{"Schema":1}"#,
+            r#"{"Uses":1}"#,
+            r#"{"Referrers":{"subject":"s","version":1}}"#,
+            r#"{"Register":{"subject":"s","content":CONTENT,"stamp":DIGEST,"reference_ids":[1],"id":2,"version":3}}"#,
+            r#"{"Delete":{"subject":"s","version":1,"is_permanent":true}}"#,
+            r#"{"SetConfig":{"subject":"s","config":CONFIG}}"#,
+            r#"{"SetMode":{"subject":"s","mode":"READONLY","force":true}}"#,
+            r#"{"Lookup":{"id":1,"subject":"s"}}"#,
+            r#"{"Ids":[1,1,1,1,1,1,1,1,1,1,1,1,1,1,1,1]}"#,
+            r#"{"Version":{"subject":"s","version":1}}"#,
+            r#"{"Page":{"prefix":"p","after":"a","limit":1}}"#,
+            r#"{"AllReferrers":{"subject":"s","version":1}}"#,
+            r#"{"Vacate":{"is_dry_run":true}}"#,
+        ];
+        for json in cases.map(expanded) {
+            let command = Command::decode(json.as_bytes()).expect(&json);
+            assert_eq!(String::from_utf8(command.encode()).unwrap(), json);
+        }
+    }
+
+    #[test]
+    fn outcomes_keep_their_json() {
+        let cases = [
+            r#"{"Ok":{"Subject":SUBJECT}}"#,
+            r#"{"Ok":{"Subjects":[SUBJECT]}}"#,
+            r#"{"Ok":{"Schema":{"content":CONTENT,"subjects":["s"],"max_id":1}}}"#,
+            r#"{"Ok":{"Uses":[["s",VERSION]]}}"#,
+            r#"{"Ok":{"Numbers":[1]}}"#,
+            r#"{"Ok":{"Registered":{"id":1,"version":2}}}"#,
+            r#"{"Ok":"Stale"}"#,
+            r#"{"Ok":{"Found":{"content":CONTENT,"uses":[["s",VERSION]],"max_id":1}}}"#,
+            r#"{"Ok":{"Version":VERSION}}"#,
+            r#"{"Err":{"code":40401,"message":"x"}}"#,
+        ];
+        for json in cases.map(expanded) {
+            let outcome: Outcome = serde_json::from_str(&json).expect(&json);
+            assert_eq!(String::from_utf8(encode(&outcome)).unwrap(), json);
+        }
+    }
 }

@@ -34,7 +34,7 @@ pub use self::{
     model::{Compatibility, Config, Content, Digest, Mode, Reference, Settings, Subject, Version},
 };
 pub(crate) use self::{
-    command::{Hop, carried, carry, to_response, unknown_command},
+    command::{carried, carry, to_response, unknown_command},
     decide::decide,
     records::Record,
     store::Store,

@@ -8,7 +8,6 @@ pub(crate) mod cache;
 pub(crate) mod chain;
 pub(crate) mod format;
 pub(crate) mod keys;
-mod status;
 mod store;
 #[cfg(test)]
 pub(crate) mod tests;
@@ -19,7 +18,8 @@ use bytes::Bytes;
 
 pub use self::store::StoreStatus;
 pub(crate) use self::store::{PRODUCERS_LOST, Store};
-use crate::ids::Offset;
+#[doc(inline)]
+pub use crate::protocol::private::RemoteLogStatus;
 
 /// An operation on the store. Keys are relative to its URL, and consist of ASCII letters, digits and `/._-`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -95,17 +95,3 @@ pub enum StoreError {
 
 /// The bytes of a `Get` or a `List`, which are empty for other operations.
 pub type StoreResult = Result<Bytes, StoreError>;
-
-/// The remote tier of a partition, as one replica sees it.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct RemoteLogStatus {
-    /// The first offset on the replica's disk.
-    pub local_start: Offset,
-    /// The size of the uploaded batches.
-    pub bytes: u64,
-    /// The committed records that await their upload.
-    pub lag_records: u64,
-    /// The size of the batches that await their upload. It may be too low by one segment.
-    pub lag_bytes: u64,
-}

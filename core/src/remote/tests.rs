@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     controller::{image::Manifest, records::RemoteSegmentV1},
-    ids::{Epoch, Uuid},
+    ids::{Epoch, Offset, Uuid},
     log::AbortedTxn,
     time::Instant,
 };

@@ -8,13 +8,12 @@ use crate::{
     ids::{NodeId, Offset},
     peer::Call,
     protocol::{
-        ApiKey, ErrorCode,
-        balancing::untagged,
-        decode_body, encode_body,
+        ApiKey, ErrorCode, decode_body, encode_body,
         messages::{
             AlterPartitionRequestData, AlterPartitionResponseData, FetchRequestData,
             ListOffsetsRequestData,
         },
+        private::{Carrier, ProducerState},
     },
     replication::{
         FetcherRequest, LeaderOffset, LeaderOffsetRequest, Readiness, ReplicaFetchRequest, tiers,
@@ -198,10 +197,8 @@ fn listed_offset(body: Option<Bytes>) -> Result<(Offset, Bytes), ErrorCode> {
     body.and_then(|body| decode_body::<ListOffsetsRequestData>(wire::LIST_OFFSETS, body).ok())
         .ok_or(ErrorCode::NetworkException)
         .and_then(|response| {
-            Ok((
-                wire::offset_answer(&response)?,
-                untagged(&response._unknown_tagged_fields).unwrap_or_default(),
-            ))
+            let ProducerState(producers) = response.payload().unwrap_or_default();
+            Ok((wire::offset_answer(&response)?, producers))
         })
 }
 

@@ -13,7 +13,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{Env, ReplicaManager};
 use crate::{
     controller::{
-        LogReport,
         features::Capability,
         image::{LOST_DIRECTORY, NO_LEADER, PartitionImage, io_error_marker, is_offline_in},
     },
@@ -21,10 +20,12 @@ use crate::{
     ids::{Epoch, Uuid},
     logdir::files::is_restored,
     planted::Planted,
-    protocol::balancing::tagged,
-    protocol::messages::{
-        AssignReplicasToDirsRequestData,
-        assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData},
+    protocol::{
+        messages::{
+            AssignReplicasToDirsRequestData,
+            assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData},
+        },
+        private::{Carrier, LogReport},
     },
     replication::{PartitionState, SlotId},
     time::Instant,
@@ -124,12 +125,8 @@ impl ReplicaManager {
                         .or_default()
                         .entry(topic_id)
                         .or_default();
-                    partitions.push(PartitionData {
-                        partition_index: index,
-                        _unknown_tagged_fields: log
-                            .map(|log| tagged(log.encode()))
-                            .unwrap_or_default(),
-                    });
+                    let entry = PartitionData::default().with_partition_index(index);
+                    partitions.push(entry.with_optional_payload(log.as_ref()));
                     self.repairs.in_flight.push(slot);
                 }
                 Some(Step::Open) => self.logs.open_later(slot),

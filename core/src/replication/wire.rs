@@ -17,6 +17,7 @@ use crate::{
             ListOffsetsResponseData, ListOffsetsTopic, alter_partition_request,
             wire::{fetch_request, fetch_response},
         },
+        private::RemovalOffset,
     },
 };
 
@@ -121,24 +122,17 @@ pub fn fetch_answer(response: FetchResponseData) -> ReplicaFetchResponse {
 }
 
 /// Reads the removal offsets of the partitions that were fetched from below them.
-///
-/// They travel in the tagged field `SnapshotId`, which Kafka uses only for the metadata log and earlier releases ignore.
 pub(crate) fn removals(response: &FetchResponseData) -> BTreeMap<TopicIdPartition, Removals> {
     let mut removals = BTreeMap::new();
     for topic in &response.responses {
-        for partition in topic
-            .partitions
-            .iter()
-            .filter(|it| it.snapshot_id.end_offset > 0)
-        {
+        for partition in &topic.partitions {
+            let Some(RemovalOffset { end, swaps }) = RemovalOffset::read(partition) else {
+                continue;
+            };
             let key = TopicIdPartition {
                 topic_id: Uuid::from(topic.topic_id),
                 partition: partition.partition_index,
             };
-            let (end, swaps) = (
-                partition.snapshot_id.end_offset,
-                partition.snapshot_id.epoch,
-            );
             removals.insert(key, Removals { end, swaps });
         }
     }

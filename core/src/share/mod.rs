@@ -11,7 +11,6 @@
 
 mod acknowledgement;
 mod claim;
-mod position;
 mod progress;
 mod settings;
 mod span;
@@ -26,12 +25,14 @@ pub use self::totals::ShareTotals;
 pub(crate) use self::{
     acknowledgement::Acknowledgement,
     claim::{Acquired, Claim, Isolation},
-    position::JobPosition,
     progress::{DeliveryState, Progress, StateBatch, UNSET},
     settings::{ShareDefaults, ShareSettings},
     window::{Undeliverable, Window},
 };
-use crate::ids::{Epoch, Offset, Uuid};
+use crate::{
+    ids::{Epoch, Offset, Uuid},
+    protocol::private::JobPosition,
+};
 
 /// The start offset with which [`StateOp::Initialize`] replaces a state by one without a start offset.
 pub(crate) const RESET: Offset = -2;

@@ -5,6 +5,7 @@
 
 mod cycles;
 mod limits;
+mod private_protocol;
 mod sources;
 mod words;
 

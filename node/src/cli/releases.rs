@@ -10,7 +10,7 @@ use seedlog_core::{
     client::{BrokersStatus, QuorumStatus},
     controller::records::METADATA_VERSION_MAX,
     ids::NodeId,
-    protocol::release::{Release, ReleaseReport},
+    protocol::private::{Release, ReleaseReport},
 };
 use serde_json::{Value, json};
 

@@ -2,9 +2,12 @@
 
 use std::{env, fs, process::Command};
 
-use seedlog_core::protocol::linking::{
-    Checkpoint, CheckpointUpdate, CopyState, LinkAction, LinkCommand, LinkQuery, LinkReport,
-    OffsetPair,
+use seedlog_core::protocol::private::{
+    Carrier,
+    linking::{
+        Checkpoint, CheckpointUpdate, CopyState, LinkAction, LinkCommand, LinkQuery, LinkReport,
+        OffsetPair,
+    },
 };
 use seedlog_test_support::{
     cutovers,
@@ -207,7 +210,7 @@ fn copies_of_a_killed_run_are_never_taken_for_late_records() {
         new.produce("t", "a b");
         new.ok("link copy-back old --live");
         let response = new.call(0, &LinkQuery::default().to_request(), |it| it.error_code);
-        let report = LinkReport::from_fields(&response._unknown_tagged_fields).unwrap();
+        let report = response.payload::<LinkReport>().unwrap();
         let killed = Checkpoint {
             topic_id: report.links[0].partitions[0].topic_id,
             partition: 0,
@@ -385,9 +388,7 @@ fn stored_link_keeps_its_exclusions_and_checkpoints() {
             ..LinkQuery::default()
         };
         let response = new.call(0, &query.to_request(), |it| it.error_code);
-        LinkReport::from_fields(&response._unknown_tagged_fields)?
-            .links
-            .pop()
+        response.payload::<LinkReport>()?.links.pop()
     };
     wait_until("the link", || query(None).is_some());
     let link = query(None).unwrap();

@@ -8,8 +8,8 @@ use std::{
 use seedlog_core::{
     protocol::{
         ErrorCode,
-        linking::LinkQuery,
         messages::{OffsetCommitRequestData, offset_commit_request::OffsetCommitRequestTopic},
+        private::{Carrier, linking::SyncStamp},
     },
     recording::Reader,
 };
@@ -504,9 +504,9 @@ fn commands_need_valid_input_and_cluster_rights() {
                 .with_name(text("t"))
                 .with_partitions(vec![Default::default()]),
         ],
-        _unknown_tagged_fields: LinkQuery::default().to_request()._unknown_tagged_fields,
         ..Default::default()
-    };
+    }
+    .with_payload(&SyncStamp::default());
     let response = Connection::to(new.0[0]).call(9, &as_link).unwrap();
     assert_eq!(
         response.topics[0].partitions[0].error_code,

@@ -1,6 +1,6 @@
 //! Applies a [`SourceFault`].
 
-use seedlog_core::protocol::linking::FailureKind;
+use seedlog_core::protocol::private::linking::FailureKind;
 
 use super::{Era, SLOW_PRODUCER, Source};
 use crate::{

@@ -11,7 +11,7 @@ mod server;
 
 use std::{cell::RefCell, ops::Range, rc::Rc};
 
-use seedlog_core::{ids::Uuid, protocol::linking::FailureKind};
+use seedlog_core::{ids::Uuid, protocol::private::linking::FailureKind};
 
 pub(crate) use self::server::{Server, bootstrap_servers, broker_at};
 use self::{faults::Outages, log::SourceLog};

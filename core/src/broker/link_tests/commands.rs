@@ -3,15 +3,17 @@
 use super::*;
 use crate::{
     broker::{cluster_tests::REPLICA, producer_tests},
-    controller::decide::mirrors::Proposal,
     ids::NodeId,
     protocol::{
         ErrorCode,
-        linking::{Failure, attach},
         messages::{
             AddPartitionsToTxnRequestData, AssignReplicasToDirsRequestData,
             FindCoordinatorRequestData, InitProducerIdRequestData,
             add_partitions_to_txn_request::AddPartitionsToTxnTopic,
+        },
+        private::{
+            Carrier,
+            linking::{Failure, MirrorProposals, Proposal},
         },
         text,
     },
@@ -74,9 +76,9 @@ fn controller_ignores_the_proposal_of_an_earlier_broker_process() {
         let request = AssignReplicasToDirsRequestData {
             broker_id: 1,
             broker_epoch,
-            _unknown_tagged_fields: attach(&proposals),
             ..Default::default()
-        };
+        }
+        .with_payload(&MirrorProposals(proposals.clone()));
         link.mirror.round_trip_on(REPLICA, 0, 0, &request);
         link.run(100);
         assert_eq!(link.state(), (3, failure));

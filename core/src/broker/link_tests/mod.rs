@@ -15,12 +15,15 @@ use crate::{
     ids::ConnectionId,
     protocol::{
         ClientRequest, decode_response,
-        linking::{
-            FailureKind, LinkAction, LinkCommand, LinkQuery, LinkReport, LinkSpec, MirrorStatus,
-        },
         messages::{
             FetchRequestData, ListOffsetsRequestData, MetadataRequestData,
             OffsetForLeaderEpochRequestData, wire::fetch_response::PartitionData,
+        },
+        private::{
+            Carrier,
+            linking::{
+                FailureKind, LinkAction, LinkCommand, LinkQuery, LinkReport, LinkSpec, MirrorStatus,
+            },
         },
     },
     test_requests::{creatable_topic, create_topics_request},
@@ -126,7 +129,7 @@ impl Link {
     fn status(&mut self) -> MirrorStatus {
         let leader = self.mirror.leader(0, "orders").unwrap();
         let response = (self.mirror).round_trip(leader, 0, &LinkQuery::default().to_request());
-        let mut report = LinkReport::from_fields(&response._unknown_tagged_fields).unwrap();
+        let mut report = response.payload::<LinkReport>().unwrap();
         report.links.remove(0).partitions.remove(0)
     }
 

@@ -8,16 +8,15 @@ use crate::{
     ids::Epoch,
     protocol::{
         ErrorCode, KafkaString, KafkaUuid,
-        balancing::tagged,
         messages::{
             delete_share_group_state_request as delete,
             initialize_share_group_state_request as initialize,
             share_fetch_request::{AcknowledgementBatch, FetchPartition, FetchTopic},
             write_share_group_state_request as write, *,
         },
+        private::{Carrier, JobPosition},
         text,
     },
-    share::JobPosition,
 };
 
 const ACCEPT: i8 = 1;
@@ -239,17 +238,14 @@ fn delayed_requests_of_a_deleted_group_leave_its_successor_alone() {
         Epoch(log.partitions[0].leader_epoch),
         host.end_offset("__consumer_offsets"),
     );
-    let fields = tagged(JobPosition::new((log.topic_id.into(), 0), epoch, end).encode());
+    let position = JobPosition::new((log.topic_id.into(), 0), epoch, end);
 
     member = Member::join(&mut host, member.id);
     assert_eq!(member.fetch(&mut host, None), []);
     host.produce("orders", -1, &["7", "8"]);
 
     let fenced = ErrorCode::FencedStateEpoch.code();
-    let partition = delete::PartitionData {
-        partition: 0,
-        _unknown_tagged_fields: fields.clone(),
-    };
+    let partition = delete::PartitionData::default().with_payload(&position);
     let topic = delete::DeleteStateData::default()
         .with_topic_id(member.topic)
         .with_partitions(vec![partition]);
@@ -257,13 +253,14 @@ fn delayed_requests_of_a_deleted_group_leave_its_successor_alone() {
         .with_group_id(text("jobs"))
         .with_topics(vec![topic]);
     // A request without a position changes nothing here, and must not lift the fence.
-    for (start_offset, fields, code) in [(-1, Vec::new(), 0), (9, fields, fenced)] {
+    for (start_offset, position, code) in [(-1, None, 0), (9, Some(&position), fenced)] {
         let partition = initialize::PartitionData {
             partition: 0,
             state_epoch: 100,
             start_offset,
-            _unknown_tagged_fields: fields,
-        };
+            ..Default::default()
+        }
+        .with_optional_payload(position);
         let topic = initialize::InitializeStateData::default()
             .with_topic_id(member.topic)
             .with_partitions(vec![partition]);

@@ -26,7 +26,7 @@ use crate::{
     ids::Uuid,
     protocol::{
         ErrorCode,
-        linking::{Checkpoint, Failure, FailureKind, LinkAction, LinkSpec, Phase},
+        private::linking::{Checkpoint, Failure, FailureKind, LinkAction, LinkSpec, Phase},
     },
 };
 

@@ -15,13 +15,15 @@ use super::election::Proposal;
 use crate::{
     controller::{
         image::{BrokerImage, CutoverPoint, MetadataImage, NO_LEADER},
-        log_report::LogReport,
         messages::from_wire_uuid,
         records::Record,
     },
     ids::{Epoch, NodeId, Uuid},
     planted::Planted,
-    protocol::{balancing::untagged, messages::AssignReplicasToDirsRequestData},
+    protocol::{
+        messages::AssignReplicasToDirsRequestData,
+        private::{Carrier, LogReport},
+    },
 };
 
 /// One more than the number of disks that may be rolled back or lying.
@@ -49,8 +51,7 @@ impl LogReports {
             for entry in &topic.partitions {
                 let key = (from_wire_uuid(topic.topic_id), entry.partition_index);
                 if let Some(partition) = image.partition_at(key)
-                    && let Some(data) = untagged(&entry._unknown_tagged_fields)
-                    && let Some(report) = LogReport::decode(&data)
+                    && let Some(report) = entry.payload::<LogReport>()
                     && partition.leader == NO_LEADER
                     && partition.leader_epoch == report.leader_epoch
                     && partition.replicas.contains(&id)
@@ -194,7 +195,7 @@ fn best(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::controller::log_report::tests::log;
+    use crate::test_requests::reported_log;
 
     fn winner(logs: &[LogReport], holders: &[i32], unclean_epoch: i32) -> (i32, bool) {
         let reports: Vec<_> = (1..).map(NodeId).zip(logs).collect();
@@ -210,7 +211,7 @@ mod tests {
 
     #[test]
     fn log_that_contains_two_durable_holders_is_proven() {
-        let logs = [log(&[(1, 0)], 100), log(&[(1, 0)], 200)];
+        let logs = [reported_log(&[(1, 0)], 100), reported_log(&[(1, 0)], 200)];
         assert_eq!(winner(&logs, &[1, 2, 3], -1), (2, true));
         assert_eq!(winner(&logs, &[1, 3], -1), (2, false));
         let mut unflushed = logs.clone();
@@ -222,22 +223,22 @@ mod tests {
 
     #[test]
     fn revived_tail_of_a_later_epoch_does_not_outrank_committed_records() {
-        let revived = log(&[(1, 0), (2, 50)], 60);
-        let intact = log(&[(1, 0)], 100);
+        let revived = reported_log(&[(1, 0), (2, 50)], 60);
+        let intact = reported_log(&[(1, 0)], 100);
         let two = [revived.clone(), intact.clone()];
         assert!(!winner(&two, &[1, 2, 3], -1).1, "the third must report");
         let three = [revived.clone(), intact.clone(), intact.clone()];
         assert_eq!(winner(&three, &[1, 2, 3], -1), (2, true));
         let known = [revived.clone(), committed(intact, 70)];
         assert_eq!(winner(&known, &[1, 2], -1).0, 2);
-        let led = [revived, log(&[(1, 0), (3, 100)], 100)];
+        let led = [revived, reported_log(&[(1, 0), (3, 100)], 100)];
         assert_eq!(winner(&led, &[1, 2], -1).0, 2);
     }
 
     #[test]
     fn holders_that_went_on_after_a_loss_outrank_the_replica_that_kept_the_records() {
-        let retained = committed(log(&[(1, 0)], 365), 365);
-        let holder = log(&[(1, 0), (4, 42)], 2_255);
+        let retained = committed(reported_log(&[(1, 0)], 365), 365);
+        let holder = reported_log(&[(1, 0), (4, 42)], 2_255);
         assert_eq!(winner(&[retained, holder], &[2], -1).0, 2);
     }
 
@@ -247,13 +248,13 @@ mod tests {
             epoch: Epoch(2),
             offset: 50,
         };
-        let holder = log(&[(1, 0)], 50);
+        let holder = reported_log(&[(1, 0)], 50);
         for (other, expected) in [
-            (log(&[(1, 0)], 90), 1),
-            (committed(log(&[(1, 0)], 90), 90), 2),
-            (log(&[(1, 0), (2, 50)], 90), 2),
+            (reported_log(&[(1, 0)], 90), 1),
+            (committed(reported_log(&[(1, 0)], 90), 90), 2),
+            (reported_log(&[(1, 0), (2, 50)], 90), 2),
             // Retention has passed the cutover.
-            (log(&[(2, 60)], 90), 2),
+            (reported_log(&[(2, 60)], 90), 2),
         ] {
             let reports = [(NodeId(1), &holder), (NodeId(2), &other)];
             let (replica, _) = best(&reports, &[NodeId(1)], Epoch(-1), Some(cutover)).unwrap();
@@ -263,10 +264,13 @@ mod tests {
 
     #[test]
     fn replica_outside_the_holders_wins_only_with_records_that_they_lost() {
-        let holder = log(&[(1, 0)], 50);
-        let diverged = log(&[(1, 0), (2, 40)], 90);
+        let holder = reported_log(&[(1, 0)], 50);
+        let diverged = reported_log(&[(1, 0), (2, 40)], 90);
         assert_eq!(winner(&[holder.clone(), diverged.clone()], &[1], -1).0, 1);
-        assert_eq!(winner(&[holder.clone(), log(&[(1, 0)], 90)], &[1], -1).0, 2);
+        assert_eq!(
+            winner(&[holder.clone(), reported_log(&[(1, 0)], 90)], &[1], -1).0,
+            2
+        );
         let logs = [holder, committed(diverged, 90)];
         assert_eq!(winner(&logs, &[1], -1).0, 2);
         assert_eq!(winner(&logs, &[1], 3).0, 1, "given up in epoch 3");

@@ -1,18 +1,17 @@
 //! Commits the changes of mirror topics that brokers propose.
 //!
-//! They travel like those of [remote logs](super::remote_logs), and the proposer learns the result from the metadata log.
+//! The proposer learns the result from the metadata log.
 
 use std::borrow::Cow;
 
 use rand::Rng;
-use serde::{Deserialize, Serialize};
 
 use super::{
     ApiError, DecisionContext, creatable, create_partitions::add_partitions, create_topics,
     is_internal_topic, links::invalid,
 };
 use crate::{
-    config::{OverrideMap, validate_topic_overrides},
+    config::validate_topic_overrides,
     controller::{
         image::{MetadataImage, NO_LEADER, ResourceKind},
         records::{
@@ -23,8 +22,8 @@ use crate::{
     ids::{Epoch, NodeId, Uuid},
     protocol::{
         ErrorCode,
-        linking::Phase,
         messages::{CreatableTopicConfig, CreatePartitionsTopic, CreateTopicsRequestData},
+        private::linking::{LinkChange, Phase, Proposal, SourceTopic},
         text,
     },
     registry,
@@ -59,38 +58,6 @@ const TOPIC_PARTITIONS_MAX: usize = 9_000;
 /// A link's status must fit one response.
 const LINK_PARTITIONS_MAX: usize = 20_000;
 const CLUSTER_ID_BYTES_MAX: usize = 1_024;
-
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) enum Proposal {
-    /// From the syncing broker, for a link by its id and version.
-    Link(Uuid, u32, LinkChange),
-    /// From the leader of this epoch.
-    Partition(Epoch, MirrorPartitionV1),
-}
-
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) enum LinkChange {
-    Pin(String),
-    Topic(SourceTopic),
-    /// A topic with this many partitions is drained.
-    Promote(Uuid, usize),
-    /// A promotion goes on without this topic, which the link excludes. Sent only from feature level 7 on.
-    Abandon(Uuid),
-    /// All topics are promoted.
-    Finish,
-}
-
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct SourceTopic {
-    pub(crate) name: String,
-    pub(crate) id: Uuid,
-    /// The leader epoch of each partition.
-    pub(crate) epochs: Vec<Epoch>,
-    pub(crate) configs: OverrideMap,
-    /// The id of an unused topic here that the mirror may replace.
-    #[serde(default)]
-    pub(crate) replaces: Option<Uuid>,
-}
 
 /// Returns `None` for a stale or invalid proposal. The caller has checked the broker epoch.
 pub(crate) fn commit(

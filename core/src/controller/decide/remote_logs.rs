@@ -1,11 +1,8 @@
 //! Commits the changes of remote logs that partition leaders propose, and the claims to the store.
 //!
-//! Kafka has no such API. They travel as a tagged field of an `AssignReplicasToDirs` request without directories, which is
-//! authorized and fenced as they need. A leader learns the result from the metadata log.
+//! A leader learns the result from the metadata log.
 
 use std::collections::BTreeSet;
-
-use bytes::{Buf, BufMut, Bytes};
 
 use super::{ApiError, is_internal_topic};
 use crate::{
@@ -22,8 +19,8 @@ use crate::{
     ids::{Epoch, NodeId},
     protocol::{
         ErrorCode,
-        balancing::{tagged, untagged},
         messages::AssignReplicasToDirsRequestData,
+        private::{Carrier, RemoteLogChange, RemoteLogChanges},
     },
 };
 
@@ -35,19 +32,20 @@ pub(crate) fn commit_request(
     broker_epoch: i64,
     changes: &[(Epoch, Record)],
 ) -> AssignReplicasToDirsRequestData {
-    let mut data = Vec::new();
+    let mut payload = RemoteLogChanges::default();
     for (epoch, change) in changes {
         let record = change.encode().expect("the record is small");
-        data.put_i32(epoch.0);
-        data.put_u16(u16::try_from(record.len()).expect("the record is small"));
-        data.extend(record);
+        payload.push(RemoteLogChange {
+            leader_epoch: *epoch,
+            record: &record,
+        });
     }
     AssignReplicasToDirsRequestData {
         broker_id: broker.0,
         broker_epoch,
-        _unknown_tagged_fields: tagged(data),
         ..Default::default()
     }
+    .with_payload(&payload)
 }
 
 /// Returns the records of the valid changes. The caller has checked the broker epoch.
@@ -55,11 +53,14 @@ pub(super) fn commit(
     image: &MetadataImage,
     request: &AssignReplicasToDirsRequestData,
 ) -> Vec<Record> {
-    let mut data = untagged(&request._unknown_tagged_fields)
+    let changes = request
+        .payload::<RemoteLogChanges>()
         .filter(|_| image.supports(Capability::TieredStorage))
         .unwrap_or_default();
     let (mut seen, mut has_claim) = (BTreeSet::new(), false);
-    std::iter::from_fn(|| next_change(&mut data))
+    changes
+        .iter()
+        .map_while(|change| Some((change.leader_epoch, Record::decode(change.record).ok()?)))
         .filter(|(epoch, record)| match record {
             Record::RemoteLog(change) => {
                 is_valid(image, (NodeId(request.broker_id), *epoch), change)
@@ -74,16 +75,6 @@ pub(super) fn commit(
         })
         .map(|(_, record)| record)
         .collect()
-}
-
-fn next_change(data: &mut Bytes) -> Option<(Epoch, Record)> {
-    let (epoch, len) = (
-        Epoch(data.try_get_i32().ok()?),
-        data.try_get_u16().ok()?.into(),
-    );
-    let record = Record::decode(data.get(..len)?).ok()?;
-    data.advance(len);
-    Some((epoch, record))
 }
 
 fn is_valid(image: &MetadataImage, leader: (NodeId, Epoch), change: &RemoteLogV1) -> bool {

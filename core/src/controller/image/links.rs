@@ -8,7 +8,7 @@ use crate::{
         LinkCheckpointV1, LinkExclusionsV1, LinkV1, MirrorPartitionV1, MirrorTopicV1, Record,
     },
     ids::{Epoch, NodeId, Offset, Uuid},
-    protocol::linking::{LinkSpec, Phase},
+    protocol::private::linking::{LinkSpec, Phase},
 };
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -195,7 +195,7 @@ mod tests {
                 link_id: Uuid::ZERO,
                 topic_id,
                 partition_id: 0,
-                state: crate::protocol::linking::CopyState::Copying,
+                state: crate::protocol::private::linking::CopyState::Copying,
                 pairs: Vec::new(),
             }));
         }

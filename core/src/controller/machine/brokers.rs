@@ -16,7 +16,10 @@ use crate::{
         request::{ControllerReply, Ticket},
     },
     ids::NodeId,
-    protocol::{ErrorCode, health::reports_stalled_disk, registration::replaced_epoch},
+    protocol::{
+        ErrorCode,
+        private::{BrokerHealth, Carrier, ReplacedEpoch},
+    },
     time::Instant,
 };
 
@@ -123,7 +126,9 @@ impl Controller {
     ) {
         let id = NodeId(request.broker_id);
         let expires = self.session_end(now);
-        let is_stalled = reports_stalled_disk(request);
+        let is_stalled = request
+            .payload::<BrokerHealth>()
+            .is_some_and(|health| health.is_disk_stalled);
         let retained = (is_stalled && self.keeps_stalled_broker(id))
             .then(|| request.clone().with_want_fence(false));
         let request = retained.as_ref().unwrap_or(request);
@@ -182,8 +187,9 @@ fn reject_if_late(
     known: &BrokerImage,
     request: &BrokerRegistrationRequestData,
 ) -> Option<ControllerReply> {
-    let is_late = replaced_epoch(request)? != known.epoch
-        && from_wire_uuid(request.incarnation_id) != known.incarnation_id;
+    let ReplacedEpoch(replaced) = request.payload()?;
+    let is_late =
+        replaced != known.epoch && from_wire_uuid(request.incarnation_id) != known.incarnation_id;
     is_late.then(|| {
         ControllerReply::RegisterBroker(BrokerRegistrationResponseData {
             error_code: ErrorCode::StaleBrokerEpoch.code(),

@@ -15,7 +15,10 @@ use crate::{
         sessions::Sessions,
     },
     ids::{Epoch, NodeId, Offset},
-    protocol::{ResponseBody, health::BrokerReport, release::Release},
+    protocol::{
+        ResponseBody,
+        private::{BrokerReport, Release},
+    },
     time::Instant,
 };
 

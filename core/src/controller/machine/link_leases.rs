@@ -11,7 +11,7 @@ use crate::{
         image::MetadataImage,
     },
     ids::Uuid,
-    protocol::linking::CheckpointUpdate,
+    protocol::private::linking::CheckpointUpdate,
     time::Instant,
 };
 

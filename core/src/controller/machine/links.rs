@@ -4,18 +4,18 @@ use super::Controller;
 use crate::{
     controller::{
         AnyReply,
-        decide::{
-            ApiError, Decision, DecisionContext, links,
-            mirrors::{self, Proposal},
-        },
+        decide::{ApiError, Decision, DecisionContext, links, mirrors},
     },
     ids::NodeId,
     planted::Planted,
     protocol::{
-        linking::{LinkAction, LinkCommand, LinkReport, attach, attached},
         messages::{
             AlterPartitionReassignmentsRequestData, AlterPartitionReassignmentsResponseData,
             AssignReplicasToDirsRequestData,
+        },
+        private::{
+            Carrier,
+            linking::{LinkAction, LinkCommand, LinkReport, MirrorProposals},
         },
     },
     time::Instant,
@@ -42,7 +42,8 @@ impl Controller {
             name,
             action,
             wait_ms,
-        } = attached(&request._unknown_tagged_fields)
+        } = request
+            .payload()
             .filter(|_| request.topics.is_empty())
             .ok_or_else(|| links::invalid("Unknown or malformed link command."))?;
         let image = &leading.speculative;
@@ -69,10 +70,7 @@ impl Controller {
             ..Default::default()
         };
         Ok(Decision::answer(AnyReply::response(
-            AlterPartitionReassignmentsResponseData {
-                _unknown_tagged_fields: attach(&report),
-                ..Default::default()
-            },
+            AlterPartitionReassignmentsResponseData::default().with_payload(&report),
         )))
     }
 
@@ -98,7 +96,7 @@ impl Controller {
         };
         let broker = NodeId(request.broker_id);
         if let Some(leading) = &mut self.leading
-            && let Some(proposals) = attached::<Vec<Proposal>>(&request._unknown_tagged_fields)
+            && let Some(MirrorProposals(proposals)) = request.payload()
             && leading
                 .speculative
                 .broker(broker)

@@ -12,8 +12,10 @@ use crate::{
     },
     ids::NodeId,
     protocol::{
-        ErrorCode, balancing::BalanceCommand, linking::is_attached,
+        ErrorCode,
+        balancing::BalanceCommand,
         messages::UnregisterBrokerResponseData,
+        private::{Carrier, linking::LinkCommand},
     },
     time::Instant,
 };
@@ -56,7 +58,7 @@ impl Controller {
                     reply: AnyReply::response(UnregisterBrokerResponseData::default()),
                 })
             }
-            PlacementRequest::Alter(data) if is_attached(&data._unknown_tagged_fields) => {
+            PlacementRequest::Alter(data) if data.has_payload::<LinkCommand>() => {
                 self.command_link(now, data)
             }
             PlacementRequest::Alter(data) => {

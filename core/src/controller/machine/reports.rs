@@ -11,8 +11,8 @@ use crate::{
     },
     ids::NodeId,
     protocol::{
-        health::{BrokerReport, Condition, relay_defaults},
-        release::{Release, ReleaseReport},
+        health::Condition,
+        private::{BrokerHealth, Carrier, RelayedDefaults, Release, ReleaseReport},
     },
 };
 
@@ -50,7 +50,10 @@ impl Controller {
         };
         let image = &leading.speculative;
         (leading.reports).retain(|id, _| *id != broker_id && image.broker(*id).is_some());
-        let Some(report) = BrokerReport::from_request(request) else {
+        let Some(report) = request
+            .payload::<BrokerHealth>()
+            .and_then(|health| health.report)
+        else {
             return;
         };
         let mut published = report.defaults.clone();
@@ -64,7 +67,9 @@ impl Controller {
         let values = is_new.then(|| published.into_iter().collect());
         leading.reports.insert(broker_id, report);
         if !image.supports(Capability::BrokerDefaults) {
-            relay_defaults(response, &leading.reports);
+            let reports = leading.reports.iter();
+            let defaults = reports.map(|(broker, report)| (*broker, report.defaults.clone()));
+            response.set_payload(&RelayedDefaults(defaults.collect()));
         } else if let Some(values) = values {
             let record = BrokerDefaultsV1 { broker_id, values };
             leading.append(vec![record.into()], &mut self.outputs);

@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    ids::{Epoch, Offset, Uuid},
-    protocol::linking::{CopyState, Cutover, Failure, LinkSpec, OffsetPair, Phase, Skipped},
+    ids::{Epoch, Uuid},
+    protocol::private::linking::{CopyState, LinkSpec, OffsetPair, Phase},
 };
 
 /// A link's full state. It holds no secret.
@@ -57,7 +57,7 @@ impl LinkExclusionsV1 {
     }
 }
 
-/// The stored form of a [`Checkpoint`](crate::protocol::linking::Checkpoint). Its topic need not have been a mirror.
+/// The stored form of a [`Checkpoint`](crate::protocol::private::linking::Checkpoint). Its topic need not have been a mirror.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LinkCheckpointV1 {
     pub(crate) link_id: Uuid,
@@ -92,60 +92,4 @@ impl MirrorTopicV1 {
             .zip(&self.first_epochs)
             .map(|(index, _)| (self.topic_id, index))
     }
-}
-
-/// What the leaders of a mirror partition pass on to their successors.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MirrorPartitionV1 {
-    pub(crate) topic_id: Uuid,
-    pub(crate) partition_id: i32,
-    /// A proposal must have the next version.
-    pub(crate) version: u32,
-    /// The latest source epochs. An entry is committed before its first batch is appended.
-    pub(crate) epochs: Vec<SourceEpochV1>,
-    /// A leader whose log ends below this offset restarts the log here.
-    pub(crate) start: Offset,
-    pub(crate) skipped: Option<Skipped>,
-    /// The default until a leader has followed the source.
-    pub(crate) complete: Completeness,
-    pub(crate) failure: Option<Failure>,
-    pub(crate) cutover: Option<Cutover>,
-}
-
-impl MirrorPartitionV1 {
-    pub(crate) const EPOCHS_MAX: usize = 64;
-
-    pub(crate) fn source_epoch_at(&self, offset: Offset) -> Option<Epoch> {
-        Some(self.epochs.iter().rfind(|it| it.from <= offset)?.epoch)
-    }
-}
-
-/// A log that reaches `offset` needs no tombstone or marker that the source had before `time_ms`.
-///
-/// Proposals carry it as a JSON array, so it is encoded as a pair.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(from = "(Offset, i64)", into = "(Offset, i64)")]
-pub(crate) struct Completeness {
-    pub(crate) offset: Offset,
-    pub(crate) time_ms: i64,
-}
-
-impl From<(Offset, i64)> for Completeness {
-    fn from((offset, time_ms): (Offset, i64)) -> Self {
-        Self { offset, time_ms }
-    }
-}
-
-impl From<Completeness> for (Offset, i64) {
-    fn from(complete: Completeness) -> Self {
-        (complete.offset, complete.time_ms)
-    }
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct SourceEpochV1 {
-    pub(crate) epoch: Epoch,
-    /// The epoch began between `from`, where the previous batch ends, and `base`. They differ if compaction left a gap.
-    pub(crate) from: Offset,
-    pub(crate) base: Offset,
 }

@@ -13,7 +13,6 @@ mod links;
 mod remote;
 mod topics;
 
-pub(crate) use self::links::{Completeness, SourceEpochV1};
 pub use self::{
     access::{AclV1, ClientQuotaV1, RateQuotaV1},
     balancing::{BalancingV1, ManualAssignmentV1},
@@ -23,14 +22,13 @@ pub use self::{
         UnregisterBrokerV1, VoterV1, VotersV1,
     },
     credentials::{RemoveScramCredentialV1, ScramCredentialV1},
-    links::{
-        LinkCheckpointV1, LinkExclusionsV1, LinkV1, MirrorPartitionV1, MirrorTopicV1, RemoveLinkV1,
-    },
+    links::{LinkCheckpointV1, LinkExclusionsV1, LinkV1, MirrorTopicV1, RemoveLinkV1},
     remote::{RemoteLogV1, RemoteSegmentV1, RemoteSegmentsV1, RemoteTombstoneV1, StoreClaimV1},
     topics::{
         ClearElrV1, LeaderRecoveryV1, PartitionChangeV1, PartitionV1, RemoveTopicV1, TopicV1,
     },
 };
+pub use crate::protocol::private::linking::MirrorPartitionV1;
 
 use self::codec::{Frame, decode_body, encode_body, frame_size};
 

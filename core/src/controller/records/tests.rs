@@ -1,5 +1,8 @@
 use super::*;
-use crate::ids::{Epoch, NodeId, Uuid};
+use crate::{
+    ids::{Epoch, NodeId, Uuid},
+    protocol::private::linking::SourceEpochV1,
+};
 
 /// One record per line: type, version and bytes in hexadecimal. Released builds have written these encodings to disk.
 const GOLDEN: &str = include_str!("golden.txt");
@@ -27,7 +30,9 @@ fn samples() -> Vec<Record> {
 }
 
 fn link_samples() -> Vec<Record> {
-    use crate::protocol::linking::{Cutover, Failure, FailureKind, LinkSpec, Phase, Skipped};
+    use crate::protocol::private::linking::{
+        Cutover, Failure, FailureKind, LinkSpec, Phase, Skipped,
+    };
     let (id, topic_id) = (Uuid([0xbb; 16]), Uuid([0xaa; 16]));
     let spec = LinkSpec {
         source: "s".into(),
@@ -85,7 +90,7 @@ fn link_samples() -> Vec<Record> {
 }
 
 fn link_copy_samples() -> Vec<Record> {
-    use crate::protocol::linking::{CopyState, OffsetPair};
+    use crate::protocol::private::linking::{CopyState, OffsetPair};
     let (id, topic_id) = (Uuid([0xbb; 16]), Uuid([0xaa; 16]));
     let exclusions = LinkExclusionsV1 {
         link_id: id,

@@ -12,11 +12,9 @@ use super::{
 use crate::{
     controller::image::MetadataImage,
     coordinator::shard::{ReplyToken, ShardContext},
-    ids::Uuid,
     protocol::{
         ErrorCode, KafkaString,
         consumer::PROTOCOL_TYPE,
-        linking::{attach, attached},
         messages::{
             ConsumerGroupDescribeRequestData, ConsumerGroupDescribeResponseData,
             DeleteGroupsRequestData, DeleteGroupsResponseData, DescribeGroupsRequestData,
@@ -28,6 +26,7 @@ use crate::{
             list_groups_response::ListedGroup,
             share_group_describe_response::DescribedGroup as DescribedShareGroup,
         },
+        private::{Carrier, linking::GroupsOfLink},
     },
 };
 
@@ -40,12 +39,9 @@ pub(super) fn list(
     image: &MetadataImage,
     request: &ListGroupsRequestData,
 ) -> ListGroupsResponseData {
-    let mut response = ListGroupsResponseData::default();
-    let link: Option<Uuid> = attached(&request._unknown_tagged_fields);
-    // Release 0.2.0 ignores the field, so the link must see that this list is filtered.
-    response
-        ._unknown_tagged_fields
-        .extend(link.iter().flat_map(attach));
+    let of_link: Option<GroupsOfLink> = request.payload();
+    let mut response = ListGroupsResponseData::default().with_optional_payload(of_link.as_ref());
+    let link = of_link.map(|GroupsOfLink(id)| id);
     if shard.groups.is_empty() {
         return response;
     }

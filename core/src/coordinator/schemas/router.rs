@@ -6,8 +6,8 @@ use crate::{
     controller::image::{MetadataImage, NO_LEADER},
     coordinator::{BrokerCall, CoordinatorKind},
     ids::{ConnectionId, NodeId},
-    protocol::{RequestBody, ResponseBody},
-    registry::{Code, Command, Hop, Outcome, Reply, TOPIC, carry, to_response},
+    protocol::{RequestBody, ResponseBody, private::Hop},
+    registry::{Code, Command, Outcome, Reply, TOPIC, carry, to_response},
     request::Call,
     time::Instant,
 };

@@ -17,10 +17,13 @@ use crate::{
     ids::Offset,
     logdir::files::is_restored,
     planted::{Planted, PlantedSet},
-    protocol::{ApiKey, ErrorCode, RequestBody, ResponseBody, linking::Phase},
+    protocol::{
+        ApiKey, ErrorCode, RequestBody, ResponseBody,
+        private::{Hop, linking::Phase},
+    },
     registry::{
-        Code, Command, Error, Hop, Outcome, Record, Reply, STATE_LIMIT, Store, TOPIC, carried,
-        decide, to_response, unknown_command,
+        Code, Command, Error, Outcome, Record, Reply, STATE_LIMIT, Store, TOPIC, carried, decide,
+        to_response, unknown_command,
     },
     time::Instant,
 };

@@ -35,9 +35,9 @@ use crate::{
         image::MetadataImage,
     },
     ids::{Offset, TopicPartition},
-    protocol::ResponseBody,
+    protocol::{ResponseBody, private::JobPosition},
     replica_manager::{Env, Origin, ReplicaManager},
-    share::{JobPosition, PartitionId, ShareKey, StateOp, UNSET},
+    share::{PartitionId, ShareKey, StateOp, UNSET},
     time::Instant,
 };
 

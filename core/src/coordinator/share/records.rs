@@ -12,7 +12,8 @@ use crate::{
         shard::CorruptRecord,
     },
     ids::{Epoch, Uuid},
-    share::{JobPosition, Progress, ShareKey, StateBatch},
+    protocol::private::{JobPosition, Payload},
+    share::{Progress, ShareKey, StateBatch},
 };
 
 const SNAPSHOT: i16 = 0;
@@ -78,7 +79,7 @@ impl Snapshot {
             epochs.extend(epoch.0.to_be_bytes().into_iter().chain(start.to_be_bytes()));
         }
         let count = complete.to_be_bytes();
-        let position = self.position.map_or_else(Vec::new, |it| it.encode());
+        let position = self.position.map(|it| it.encode()).unwrap_or_default();
         let mut tags = vec![
             (COMPLETE_COUNT, &count[..]),
             (EPOCHS, &epochs[..]),
@@ -106,7 +107,7 @@ impl Snapshot {
         let (mut epochs, mut position) = (Vec::new(), None);
         reader.end_with_tags(|tag, field| {
             if tag == POSITION {
-                position = JobPosition::decode(&field.fixed::<32>()?);
+                position = JobPosition::decode(field.fixed::<32>()?.to_vec().into());
             }
             while let Some(epoch) = field.i32().ok().filter(|_| tag == EPOCHS) {
                 epochs.push((Epoch(epoch), field.i64()?));

@@ -20,8 +20,8 @@ use crate::{
     event::Event,
     ids::Uuid,
     planted::{Planted, PlantedSet},
-    protocol::{ApiKey, ErrorCode, RequestBody, ResponseBody},
-    share::{JobPosition, PartitionId, Progress, ShareKey, StateOp, StateResult, UNSET},
+    protocol::{ApiKey, ErrorCode, RequestBody, ResponseBody, private::JobPosition},
+    share::{PartitionId, Progress, ShareKey, StateOp, StateResult, UNSET},
     time::Instant,
     work::LargeMap,
 };

@@ -6,7 +6,8 @@ use super::{
 };
 use crate::{
     ids::{Epoch, Uuid},
-    share::{JobPosition, Progress, ShareKey, StateBatch},
+    protocol::private::JobPosition,
+    share::{Progress, ShareKey, StateBatch},
 };
 
 const KEY: &[u8] =

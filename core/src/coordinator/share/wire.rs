@@ -5,11 +5,9 @@ use std::sync::Arc;
 use crate::{
     ids::{Epoch, Uuid},
     protocol::{
-        ApiKey, ErrorCode, KafkaString, RequestBody, ResponseBody,
-        balancing::{RawTaggedField, tagged, untagged},
-        leader_epochs,
+        ApiKey, ErrorCode, KafkaString, RequestBody, ResponseBody, messages as m,
         messages::{
-            self as m, delete_share_group_state_request as delete,
+            delete_share_group_state_request as delete,
             delete_share_group_state_response as deleted,
             initialize_share_group_state_request as initialize,
             initialize_share_group_state_response as initialized,
@@ -18,8 +16,9 @@ use crate::{
             read_share_group_state_summary_response as summary,
             write_share_group_state_request as write, write_share_group_state_response as written,
         },
+        private::{Carrier, LeaderEpochs},
     },
-    share::{JobPosition, PartitionId, Progress, StateBatch, StateOp, StateResult},
+    share::{PartitionId, Progress, StateBatch, StateOp, StateResult},
 };
 
 pub(crate) type Outcome = Result<StateResult, ErrorCode>;
@@ -116,12 +115,11 @@ fn read_entry(partition: i32, op: &StateOp) -> read::PartitionData {
     else {
         unreachable!("one API per request")
     };
-    let mut data = with!(read::PartitionData {
+    with!(read::PartitionData {
         partition,
         leader_epoch: leader_epoch.0
-    });
-    leader_epochs::attach(&mut data, epochs);
-    data
+    })
+    .with_payload(&LeaderEpochs(epochs.clone()))
 }
 
 fn write_entry(partition: i32, op: &StateOp) -> write::PartitionData {
@@ -147,18 +145,7 @@ fn delete_entry(partition: i32, op: &StateOp) -> delete::PartitionData {
     let StateOp::Delete(position) = op else {
         unreachable!("one API per request")
     };
-    delete::PartitionData {
-        partition,
-        _unknown_tagged_fields: position_field(*position),
-    }
-}
-
-fn position_field(position: Option<JobPosition>) -> Vec<RawTaggedField> {
-    position.map_or_else(Vec::new, |position| tagged(position.encode()))
-}
-
-fn position_of(fields: &[RawTaggedField]) -> Option<JobPosition> {
-    JobPosition::decode(&untagged(fields)?)
+    with!(delete::PartitionData { partition }).with_optional_payload(position.as_ref())
 }
 
 /// Builds the request for operations of one API.
@@ -182,8 +169,9 @@ pub(super) fn request(group: &str, ops: &[(PartitionId, &StateOp)]) -> RequestBo
                         partition,
                         state_epoch,
                         start_offset: start,
-                        _unknown_tagged_fields: position_field(position),
+                        ..Default::default()
                     }
+                    .with_optional_payload(position.as_ref())
                 }
             );
             RequestBody::InitializeShareGroupState(with!(m::InitializeShareGroupStateRequestData {
@@ -232,14 +220,14 @@ pub(super) fn operations(request: &RequestBody) -> (Arc<str>, Vec<(PartitionId, 
             flatten!(request.topics, |it| Some(StateOp::Initialize {
                 state_epoch: it.state_epoch,
                 start: it.start_offset,
-                position: position_of(&it._unknown_tagged_fields)
+                position: it.payload()
             })),
         ),
         RequestBody::ReadShareGroupState(request) => (
             &request.group_id,
             flatten!(request.topics, |it| Some(StateOp::Read {
                 leader_epoch: Epoch(it.leader_epoch),
-                epochs: leader_epochs::of(it)
+                epochs: it.payload::<LeaderEpochs>().unwrap_or_default().0
             })),
         ),
         RequestBody::WriteShareGroupState(request) => (
@@ -254,9 +242,7 @@ pub(super) fn operations(request: &RequestBody) -> (Arc<str>, Vec<(PartitionId, 
         ),
         RequestBody::DeleteShareGroupState(request) => (
             &request.group_id,
-            flatten!(request.topics, |it| Some(StateOp::Delete(position_of(
-                &it._unknown_tagged_fields
-            )))),
+            flatten!(request.topics, |it| Some(StateOp::Delete(it.payload()))),
         ),
         RequestBody::ReadShareGroupStateSummary(request) => (
             &request.group_id,

@@ -12,7 +12,6 @@ use crate::{
     planted::{Planted, PlantedSet},
     protocol::{
         ErrorCode, KafkaString, RequestBody, ResponseBody,
-        linking::Phase,
         messages::{
             AddOffsetsToTxnResponseData, AddPartitionsToTxnRequestData,
             AddPartitionsToTxnResponseData, EndTxnResponseData, InitProducerIdResponseData,
@@ -22,6 +21,7 @@ use crate::{
                 AddPartitionsToTxnTopicResult,
             },
         },
+        private::linking::Phase,
     },
 };
 

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
     ids::NodeId,
-    protocol::clock::{ClockReading, MajorityTime},
+    protocol::private::{ClockReading, MajorityTime},
     time::Instant,
 };
 

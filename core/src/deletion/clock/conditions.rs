@@ -4,8 +4,8 @@ use super::{Clock, comparison::Turnout};
 use crate::{
     ids::NodeId,
     protocol::{
-        clock::{ClockReading, MajorityTime},
         health::{Condition, ConditionKind},
+        private::{ClockReading, MajorityTime},
     },
 };
 

@@ -25,7 +25,7 @@ use self::{
 use crate::{
     config::Layers,
     ids::NodeId,
-    protocol::clock::{ClockReading, MajorityTime},
+    protocol::private::{ClockReading, MajorityTime},
     time::{Instant, Now, Timestamp},
 };
 

@@ -4,7 +4,7 @@
 
 use super::{Limits, millis};
 use crate::{
-    protocol::clock::ClockReading,
+    protocol::private::ClockReading,
     time::{Instant, Now},
 };
 

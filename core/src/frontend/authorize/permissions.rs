@@ -20,8 +20,9 @@ use crate::{
         ErrorCode, FetchRequest, KafkaString, KafkaUuid, Listener, ProduceRequest, ProduceTopic,
         RequestBody as Body,
         extended::{HasTopicId, TXN_OFFSETS_BY_ID},
-        linking::is_attached,
-        messages::{self as m, offset_fetch_request::OffsetFetchRequestTopics},
+        messages as m,
+        messages::offset_fetch_request::OffsetFetchRequestTopics,
+        private::{Permission, request_permission},
     },
 };
 
@@ -43,12 +44,23 @@ macro_rules! each {
 }
 
 impl Check<'_> {
+    /// Applies the permission of the request's private payload, or else Kafka's rule.
+    pub(super) fn request(&mut self, body: &mut Body) -> Outcome {
+        match request_permission(body) {
+            Some(Permission::ClusterAction) => self.cluster(ClusterAction),
+            Some(Permission::ClusterActionOrApi(_)) if self.has_cluster(ClusterAction) => Ok(()),
+            Some(Permission::ClusterActionOrApi(_) | Permission::Api(_)) | None => {
+                self.kafka_rule(body)
+            }
+        }
+    }
+
     #[expect(clippy::too_many_lines, reason = "one arm per API")]
     #[deny(
         clippy::wildcard_enum_match_arm,
         clippy::match_wildcard_for_single_variants
     )]
-    pub(super) fn request(&mut self, body: &mut Body) -> Outcome {
+    fn kafka_rule(&mut self, body: &mut Body) -> Outcome {
         let is_controller = self.listener == Listener::Controller;
         match body {
             Body::ApiVersions(_) | Body::SaslHandshake(_) | Body::SaslAuthenticate(_) => Ok(()),
@@ -143,15 +155,6 @@ impl Check<'_> {
                     .iter()
                     .flatten()
                     .try_for_each(|name| self.topic(Describe, name))
-            }
-            // The broker that syncs a cluster link sends these two.
-            Body::OffsetCommit(it) if is_attached(&it._unknown_tagged_fields) => {
-                self.cluster(ClusterAction)
-            }
-            Body::ListPartitionReassignments(it)
-                if is_attached(&it._unknown_tagged_fields) && self.has_cluster(ClusterAction) =>
-            {
-                Ok(())
             }
             Body::OffsetCommit(request) => {
                 self.group(Read, &request.group_id)?;

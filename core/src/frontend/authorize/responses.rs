@@ -12,13 +12,13 @@ use crate::{
     controller::image::MetadataImage,
     frontend::TopicRef,
     protocol::{
-        ApiKey, ErrorCode, KafkaString, ResponseBody as Body,
-        linking::is_attached,
+        ApiKey, ErrorCode, KafkaString, ResponseBody as Body, messages as m,
         messages::{
-            self as m, consumer_group_describe_response::DescribedGroup,
+            consumer_group_describe_response::DescribedGroup,
             offset_fetch_response::OffsetFetchResponseTopics,
             share_group_describe_response::DescribedGroup as DescribedShareGroup,
         },
+        private::{CarriedBy, Carrier, linking::GroupsOfLink},
     },
 };
 
@@ -76,12 +76,9 @@ impl ResponseFilter {
                 self.restrict_cluster(acls, &mut body.cluster_authorized_operations)
             }
             Body::CreateTopics(body) => self.hide_configs(acls, body),
-            // The broker that syncs a cluster link may have no other right.
             Body::ListGroups(body)
-                if is_attached(&body._unknown_tagged_fields)
-                    && self
-                        .subject
-                        .may(acls, Operation::ClusterAction, Cluster, CLUSTER) => {}
+                if body.has_payload::<GroupsOfLink>()
+                    && self.subject.holds(acls, GroupsOfLink::permission(body)) => {}
             Body::ListGroups(body) if !sees(Cluster, CLUSTER) => {
                 body.groups.retain(|it| sees(Group, it.group_id.as_str()))
             }

@@ -7,7 +7,7 @@ use super::{PartitionFetch, fetching::Sender};
 use crate::{
     frontend::Services,
     ids::Offset,
-    protocol::{EpochEndOffset, ErrorCode},
+    protocol::{EpochEndOffset, ErrorCode, private::HighWatermarkBound},
     replication::Partition,
 };
 
@@ -31,7 +31,7 @@ pub(super) fn mark_if_stale(services: &Services<'_>, sender: &Sender, entry: &mu
     }
     if entry.wanted.fetch_offset < entry.limit {
         // For Seedlog's client, which also finds the end in a response with records. Other consumers ignore this field.
-        response.snapshot_id.end_offset = bound;
+        HighWatermarkBound(bound).write(response);
     } else {
         // Unlike OFFSET_NOT_AVAILABLE, clients of every Fetch version retry this.
         entry.reject(ErrorCode::NotLeaderOrFollower);

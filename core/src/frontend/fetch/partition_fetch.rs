@@ -6,7 +6,7 @@ use crate::{
     ids::Epoch,
     protocol::{
         AbortedTransaction, EpochEndOffset, ErrorCode, FetchPartition, FetchPartitionResponse,
-        SnapshotId,
+        private::RemovalOffset,
     },
     replication::{
         EpochEnd, FetchClaim, FetchGrant, Partition, ReadPartition, Reader, SlotId, Tiers,
@@ -129,14 +129,13 @@ impl PartitionFetch {
     /// Gives the removal offset to a follower that fetches from below it; returns whether that changes the response.
     pub(super) fn set_removals(&mut self, partition: &Partition, reader: Reader) -> bool {
         let removals = partition.log().removals();
-        let field = match reader {
-            Reader::Follower(_) if self.wanted.fetch_offset < removals.end => SnapshotId {
-                end_offset: removals.end,
-                epoch: removals.swaps,
-            },
-            Reader::Follower(_) | Reader::Consumer { .. } => SnapshotId::default(),
-        };
-        std::mem::replace(&mut self.response.snapshot_id, field) != field
+        let is_needed =
+            matches!(reader, Reader::Follower(_)) && self.wanted.fetch_offset < removals.end;
+        let removal = is_needed.then_some(RemovalOffset {
+            end: removals.end,
+            swaps: removals.swaps,
+        });
+        RemovalOffset::write(removal, &mut self.response)
     }
 
     /// Sets the diverging epoch, from which the reader's log differs from this one.

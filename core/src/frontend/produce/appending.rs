@@ -20,7 +20,7 @@ use crate::{
     planted::Planted,
     protocol::{
         ErrorCode, ProducePartition, ProducePartitionResponse, ProduceRequest, ProduceTopic,
-        ProduceTopicResponse, SmallArray, linking::Phase,
+        ProduceTopicResponse, SmallArray, private::linking::Phase,
     },
     replication::{AckToken, Acks, SlotId, Tiers, mirroring},
     time::Now,

@@ -15,10 +15,9 @@ use std::ops::Range;
 use super::{Feed, Urgency};
 use crate::{
     batch::Marker,
-    controller::records::Completeness,
     ids::Offset,
     mirror::{Host, batches},
-    protocol::linking::{FailureKind, Skipped},
+    protocol::private::linking::{Completeness, FailureKind, Skipped},
     replication::Tiers,
 };
 

@@ -28,13 +28,13 @@ use super::{Host, PartitionKey};
 use crate::{
     batch::HEADER_SIZE,
     client::source::SourceClient,
-    controller::{decide::mirrors::Proposal, image::MetadataImage, records::MirrorPartitionV1},
+    controller::{image::MetadataImage, records::MirrorPartitionV1},
     ids::{ConnectionId, Epoch, NodeId, Offset, TopicPartition, Uuid},
     log::{self, FetchSlice, ReadId, ReadOutcome, ReadRequest},
     planted::Planted,
     protocol::{
         ErrorCode,
-        linking::{Cutover, Failure, FailureKind},
+        private::linking::{Cutover, Failure, FailureKind, Proposal},
     },
     replica_manager::Origin,
     replication::{Partition, SlotId, mirroring},

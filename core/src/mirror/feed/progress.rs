@@ -3,8 +3,8 @@
 use std::ops::Range;
 
 use crate::{
-    controller::records::Completeness,
     ids::{Epoch, Offset},
+    protocol::private::linking::Completeness,
     time::Instant,
 };
 

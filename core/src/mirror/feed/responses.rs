@@ -6,13 +6,12 @@ use super::{
 };
 use crate::{
     batch::{Batch, BatchHeader},
-    controller::records::Completeness,
     ids::{NodeId, Offset},
     mirror::{Host, batches},
     planted::Planted,
     protocol::{
         ErrorCode,
-        linking::{Failure, FailureKind},
+        private::linking::{Completeness, Failure, FailureKind},
         source_fetch::SourceRecords,
     },
     replication::mirroring,

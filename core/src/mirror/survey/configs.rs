@@ -8,8 +8,8 @@ use crate::{
     },
     mirror::{Host, notes::Notes},
     protocol::{
-        linking::{NoteKind, shell_word},
         messages::{DescribeConfigsRequestData, DescribeConfigsResource, DescribeConfigsResult},
+        private::linking::{NoteKind, shell_word},
         text,
     },
 };

@@ -19,12 +19,12 @@ use crate::{
     protocol::{
         ErrorCode, KafkaString,
         consumer::{PROTOCOL_TYPE, decode_subscribed_topics},
-        linking::{NoteKind, Phase},
         messages::{
             ConsumerGroupDescribeRequestData, DescribeGroupsRequestData,
             FindCoordinatorRequestData, ListGroupsRequestData, MetadataRequestData,
             OffsetFetchRequestData, list_groups_response::ListedGroup,
         },
+        private::linking::{NoteKind, Phase},
         text,
     },
     time::Instant,

@@ -8,8 +8,8 @@ use crate::{
     mirror::Host,
     protocol::{
         RequestBody, ResponseBody,
-        linking::{attach, is_attached},
         messages::ListGroupsRequestData,
+        private::{Carrier, linking::GroupsOfLink},
     },
     registry::Command,
 };
@@ -37,10 +37,9 @@ impl LocalCalls {
         self.coordinators = coordinators(host.image());
         for broker in host.image().brokers().values() {
             if broker.is_active() {
-                let request = RequestBody::ListGroups(ListGroupsRequestData {
-                    _unknown_tagged_fields: attach(&link),
-                    ..Default::default()
-                });
+                let request = RequestBody::ListGroups(
+                    ListGroupsRequestData::default().with_payload(&GroupsOfLink(link)),
+                );
                 let call = host.shared.call(broker.id, LIST_GROUPS_VERSION, request);
                 self.listings.insert(call);
             }
@@ -58,7 +57,7 @@ impl LocalCalls {
             match (response, &mut self.groups) {
                 (Some(ResponseBody::ListGroups(body)), Some(groups)) if body.error_code == 0 => {
                     // A broker of release 0.2.0 lists all its groups, which says nothing.
-                    if is_attached(&body._unknown_tagged_fields) {
+                    if body.has_payload::<GroupsOfLink>() {
                         groups.extend(body.groups.iter().map(|group| group.group_id.to_string()));
                     }
                 }

@@ -40,15 +40,12 @@ use super::{Host, requests};
 use crate::{
     client::source::{Reach, SourceClient, SourceResponse},
     cluster::remote_logs::committed_end,
-    controller::{
-        decide::mirrors::LinkChange,
-        records::{LinkExclusionsV1, LinkV1},
-    },
+    controller::records::{LinkExclusionsV1, LinkV1},
     ids::{Epoch, NodeId, TopicPartition, Uuid},
     protocol::{
         ResponseBody,
-        linking::{NoteKind, Preview, SyncStamp},
         messages::MetadataRequestData,
+        private::linking::{LinkChange, NoteKind, Preview, SyncStamp},
     },
     time::Instant,
 };

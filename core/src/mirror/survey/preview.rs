@@ -15,10 +15,10 @@ use crate::{
         requests::{self, EARLIEST, LATEST},
     },
     protocol::{
-        linking::{FailureKind, NoteKind, TopicSize},
         messages::{
             DescribeConfigsRequestData, DescribeConfigsResource, DescribeLogDirsRequestData,
         },
+        private::linking::{FailureKind, NoteKind, TopicSize},
         source_fetch::{SourceFetch, TOPIC_ID_SINCE},
         text,
     },

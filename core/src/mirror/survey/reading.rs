@@ -6,7 +6,7 @@ use crate::{
     controller::{image::MetadataImage, records::MirrorTopicV1},
     ids::{Epoch, Offset, TopicPartition, Uuid},
     mirror::{PartitionKey, notes::Notes},
-    protocol::linking::{Skipped, SyncStamp},
+    protocol::private::linking::{Skipped, SyncStamp},
     time::Instant,
 };
 

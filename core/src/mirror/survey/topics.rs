@@ -10,7 +10,7 @@ use crate::{
         Capability,
         decide::{
             DecisionContext, OFFSETS_TOPIC, invalid_topic_name, is_internal_topic,
-            mirrors::{LinkChange, SourceTopic, sync_topic},
+            mirrors::sync_topic,
         },
         image::MetadataImage,
         records::{LinkExclusionsV1, LinkV1, MirrorTopicV1, Record},
@@ -19,8 +19,8 @@ use crate::{
     mirror::{Host, patterns},
     protocol::{
         ErrorCode,
-        linking::{NoteKind, Phase},
         messages::{DescribeConfigsRequestData, MetadataRequestData, MetadataResponseTopic},
+        private::linking::{LinkChange, NoteKind, Phase, SourceTopic},
     },
     registry,
 };

@@ -13,7 +13,7 @@ use crate::{
         notes::Notes,
         survey::{GroupTopics, Reading},
     },
-    protocol::linking::{CopyState, NoteKind},
+    protocol::private::linking::{CopyState, NoteKind},
 };
 
 /// Notes late records and running groups. Returns the source's ends of the stopped partitions.

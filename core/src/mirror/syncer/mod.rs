@@ -26,12 +26,12 @@ use super::{
 };
 use crate::{
     client::source::SourceClient,
-    controller::{decide::mirrors::LinkChange, image::MetadataImage, records::LinkV1},
+    controller::{image::MetadataImage, records::LinkV1},
     ids::Offset,
     planted::Planted,
     protocol::{
         ResponseBody,
-        linking::{FailureKind, Note, NoteKind, SyncStatus},
+        private::linking::{FailureKind, LinkChange, Note, NoteKind, SyncStatus},
     },
     time::Instant,
 };

@@ -22,13 +22,16 @@ use crate::{
     planted::Planted,
     protocol::{
         ErrorCode, RequestBody, ResponseBody,
-        linking::{
-            LinkQuery, LinkReport, MirrorState, MirrorStatus, NoteKind, OffsetConflict,
-            OpenTransaction, Phase, attach, attached, exclusion_command, shell_word,
-        },
         messages::{
             FindCoordinatorRequestData, OffsetCommitRequestData, OffsetCommitResponseData,
             offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic},
+        },
+        private::{
+            Carrier,
+            linking::{
+                LinkQuery, LinkReport, MirrorState, MirrorStatus, NoteKind, OffsetConflict,
+                OffsetConflicts, OpenTransaction, Phase, exclusion_command, shell_word,
+            },
         },
         text,
     },
@@ -133,8 +136,7 @@ impl PendingOffsets {
     pub(super) fn on_response(&mut self, call: u64, response: Option<&ResponseBody>) {
         match (self.calls.remove(&call), response) {
             (Some(Call::Poll), Some(ResponseBody::ListPartitionReassignments(body))) => {
-                let report =
-                    LinkReport::from_fields(&body._unknown_tagged_fields).unwrap_or_default();
+                let report = body.payload::<LinkReport>().unwrap_or_default();
                 self.leaders_metadata = self.leaders_metadata.max(report.metadata_offset);
                 for status in report.links.iter().flat_map(|link| &link.partitions) {
                     self.on_status(status);
@@ -298,9 +300,9 @@ impl PendingOffsets {
         OffsetCommitRequestData {
             group_id: text(group),
             topics: topics.collect(),
-            _unknown_tagged_fields: attach(&self.reading.stamp),
             ..Default::default()
         }
+        .with_payload(&self.reading.stamp)
     }
 
     fn on_committed(&mut self, group: String, response: &OffsetCommitResponseData) {
@@ -313,8 +315,8 @@ impl PendingOffsets {
         };
         let code = ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError);
         // A coordinator of release 0.2.0 does not say whether the offsets differ.
-        match attached::<Vec<OffsetConflict>>(&response._unknown_tagged_fields) {
-            Some(conflicts) if code == ErrorCode::NonEmptyGroup => {
+        match response.payload() {
+            Some(OffsetConflicts(conflicts)) if code == ErrorCode::NonEmptyGroup => {
                 self.conflicts.entry(group).or_default().extend(conflicts)
             }
             _ => self.on_failed_commit(&group, code),
@@ -372,10 +374,10 @@ mod tests {
         ids::Epoch,
         mirror::survey::SourceEnd,
         protocol::{
-            linking::LeaderStatus,
             messages::offset_commit_response::{
                 OffsetCommitResponsePartition, OffsetCommitResponseTopic,
             },
+            private::linking::LeaderStatus,
         },
     };
 
@@ -441,17 +443,17 @@ mod tests {
 
     #[test]
     fn group_in_use_here_agrees_only_if_its_coordinator_says_so() {
-        for (fields, expected) in [
-            (attach(&[0; 0]), Agreement::Equal),
-            (Vec::new(), Agreement::Differs),
+        for (conflicts, expected) in [
+            (Some(OffsetConflicts(Vec::new())), Agreement::Equal),
+            (None, Agreement::Differs),
         ] {
             let row = OffsetCommitResponsePartition::default()
                 .with_error_code(ErrorCode::NonEmptyGroup.code());
             let response = OffsetCommitResponseData {
                 topics: vec![OffsetCommitResponseTopic::default().with_partitions(vec![row])],
-                _unknown_tagged_fields: fields,
                 ..Default::default()
-            };
+            }
+            .with_optional_payload(conflicts.as_ref());
             let mut pending = PendingOffsets::new(reading(0));
             pending.on_committed("g".to_owned(), &response);
             assert_eq!(pending.finish().1, expected);

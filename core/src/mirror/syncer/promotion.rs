@@ -16,7 +16,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{cadence::Cadences, offsets::Agreement};
 use crate::{
     controller::{
-        decide::mirrors::LinkChange,
         image::MetadataImage,
         records::{LinkV1, MirrorTopicV1},
     },
@@ -27,7 +26,7 @@ use crate::{
         survey::{GroupTopics, Reading, SourceEnd},
     },
     planted::Planted,
-    protocol::linking::{NoteKind, Phase, SyncStamp, exclusion_command},
+    protocol::private::linking::{LinkChange, NoteKind, Phase, SyncStamp, exclusion_command},
     time::Instant,
 };
 

@@ -2,14 +2,15 @@
 
 use crate::{
     protocol::{
-        ApiKey, EncodeError, ErrorCode, FetchFrame, FramePart, RequestBody,
-        clock::{ClockReading, MajorityTime},
-        encode_response,
-        fetch_response::encode_tagged,
-        release::Release,
+        ApiKey, EncodeError, ErrorCode, FetchFrame, FramePart, RequestBody, encode_response,
+        fetch_response::encode_with_time,
+        private::{LeaderTime, MajorityTime, NodeReport},
     },
-    raft::messages::{FetchLogReply, PeerReply, PeerRequest, ReplyBody, SnapshotPiece},
-    raft::{snapshot::SnapshotId, voters::Endpoint},
+    raft::{
+        messages::{FetchLogReply, PeerReply, PeerRequest, ReplyBody, SnapshotPiece},
+        snapshot::SnapshotId,
+        voters::Endpoint,
+    },
     storage::{Frame, Part},
 };
 
@@ -25,8 +26,7 @@ pub struct PeerCall {
     api: ApiKey,
     version: i16,
     correlation_id: i32,
-    pub(crate) clock: Option<ClockReading>,
-    pub(crate) release: Option<Release>,
+    pub(crate) report: NodeReport,
 }
 
 impl PeerCall {
@@ -53,16 +53,15 @@ impl PeerCall {
             }
             _ => return None,
         };
-        let rack_id = match body {
-            RequestBody::Fetch(data) => data.rack_id.as_str(),
-            _ => "",
+        let report = match body {
+            RequestBody::Fetch(data) => NodeReport::read(data),
+            _ => NodeReport::default(),
         };
         let call = Self {
             api: body.api(),
             version,
             correlation_id,
-            clock: ClockReading::from_rack_id(rack_id),
-            release: Release::from_rack_id(rack_id),
+            report,
         };
         Some((call, request))
     }
@@ -98,13 +97,8 @@ impl PeerCall {
             // `read` accepts no other API.
             _ => {
                 let (response, parts) = fetch_response(reply, leader);
-                let field = self.clock.map(|_| MajorityTime::encode(time));
-                let frame = encode_tagged(
-                    self.version,
-                    self.correlation_id,
-                    &response,
-                    field.as_deref(),
-                )?;
+                let time = self.report.clock.map(|_| LeaderTime(time));
+                let frame = encode_with_time(self.version, self.correlation_id, &response, time)?;
                 return Ok(filled(frame, parts));
             }
         };

@@ -254,12 +254,15 @@ impl<'a> Tiers<'a> {
     }
 
     pub(crate) fn status(self) -> Option<RemoteLogStatus> {
-        self.is_tiered().then(|| RemoteLogStatus {
-            local_start: self.0.log.start(),
-            bytes: self.manifest().bytes(),
-            lag_records: u64::try_from(self.0.high_watermark - self.pending_start()).unwrap_or(0)
-                * u64::from(self.uploads()),
-            lag_bytes: self.pending_bytes() * u64::from(self.uploads()),
+        self.is_tiered().then(|| {
+            let pending_records =
+                u64::try_from(self.0.high_watermark - self.pending_start()).unwrap_or(0);
+            let mut status = RemoteLogStatus::default();
+            status.local_start = self.0.log.start();
+            status.bytes = self.manifest().bytes();
+            status.lag_records = pending_records * u64::from(self.uploads());
+            status.lag_bytes = self.pending_bytes() * u64::from(self.uploads());
+            status
         })
     }
 }

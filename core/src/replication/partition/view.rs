@@ -2,11 +2,11 @@
 
 use super::{FlushPolicy, FlushState, Partition, PartitionState, Role};
 use crate::{
-    controller::LogReport,
     deadline::earliest,
     ids::{Epoch, NodeId, Offset, TopicPartition, Uuid},
     log::{Log, pending_start},
     planted::{Planted, PlantedSet},
+    protocol::private::LogReport,
     replication::{LeaderAssignment, Leadership, TopicSettings},
     time::Instant,
 };

@@ -7,6 +7,8 @@ use kacrab_protocol::{KafkaString, KafkaUuid};
 
 use super::{
     ApiKey, EncodeError, ErrorCode, FRAME_PREFIX_BYTES, LeaderIdAndEpoch, NodeEndpoint, SmallArray,
+    messages::FetchResponseData,
+    private::{CarriedBy, LeaderTime, Payload},
     sink::{HotMessage, Sink},
 };
 
@@ -164,18 +166,18 @@ pub fn encode_fetch_response(
     correlation_id: i32,
     response: &FetchResponse,
 ) -> Result<FetchFrame, EncodeError> {
-    encode_tagged(version, correlation_id, response, None)
+    encode_with_time(version, correlation_id, response, None)
 }
 
-/// Like [`encode_fetch_response`], with Seedlog's own tagged field.
+/// Like [`encode_fetch_response`], with the quorum leader's time.
 #[doc(hidden)]
-pub fn encode_tagged(
+pub fn encode_with_time(
     version: i16,
     correlation_id: i32,
     response: &FetchResponse,
-    field: Option<&[u8]>,
+    time: Option<LeaderTime>,
 ) -> Result<FetchFrame, EncodeError> {
-    let head = Tagged(response, field).frame(version, correlation_id)?;
+    let head = WithTime(response, time).frame(version, correlation_id)?;
     let buffer = Bytes::from(head.buffer);
     let mut len = buffer.len();
     let mut parts = Vec::with_capacity(head.gaps.len() * 2 + 1);
@@ -194,13 +196,13 @@ pub fn encode_tagged(
     Ok(FetchFrame { parts, len })
 }
 
-struct Tagged<'a>(&'a FetchResponse, Option<&'a [u8]>);
+struct WithTime<'a>(&'a FetchResponse, Option<LeaderTime>);
 
-impl HotMessage for Tagged<'_> {
+impl HotMessage for WithTime<'_> {
     const API: ApiKey = ApiKey::Fetch;
 
     fn write<S: Sink>(&self, sink: &mut S, version: i16) -> Result<(), EncodeError> {
-        let Self(response, field) = *self;
+        let Self(response, time) = *self;
         sink.i32(response.throttle_time_ms);
         if version >= 7 {
             sink.i16(response.error_code.code());
@@ -223,15 +225,15 @@ impl HotMessage for Tagged<'_> {
             return Ok(());
         }
         let has_endpoints = version >= 16 && !response.node_endpoints.is_empty();
-        sink.varint(u32::from(has_endpoints) + u32::from(field.is_some()));
+        sink.varint(u32::from(has_endpoints) + u32::from(time.is_some()));
         if has_endpoints {
             sink.tag(0, |sink| {
                 NodeEndpoint::write_all(&response.node_endpoints, sink)
             })?;
         }
-        field.map_or(Ok(()), |field| {
-            sink.tag(super::balancing::TAG, |sink| {
-                sink.bytes(field);
+        time.map_or(Ok(()), |time| {
+            sink.tag(<LeaderTime as CarriedBy<FetchResponseData>>::TAG, |sink| {
+                sink.bytes(&time.encode());
                 Ok(())
             })
         })

@@ -25,8 +25,6 @@ pub mod balancing;
 mod call;
 mod canonical;
 mod client;
-#[doc(hidden)]
-pub mod clock;
 pub mod consumer;
 mod endpoint;
 mod error_code;
@@ -40,19 +38,13 @@ mod frame;
 mod gate;
 mod header;
 pub mod health;
-#[doc(hidden)]
-pub mod leader_epochs;
-#[doc(hidden)]
-pub mod linking;
 pub mod messages;
 mod predicates;
+#[doc(hidden)]
+pub mod private;
 mod produce_request;
 mod produce_response;
 mod reader;
-#[doc(hidden)]
-pub mod registration;
-#[doc(hidden)]
-pub mod release;
 mod request;
 mod response;
 mod small_array;

@@ -18,8 +18,7 @@ use seedlog_core::{
     broker::{LimitUsage, Status},
     event::Event,
     ids::ConnectionId,
-    protocol::health::Condition,
-    protocol::linking::LinkStatus,
+    protocol::{health::Condition, private::linking::LinkStatus},
     remote::StoreStatus,
     time::Instant,
 };

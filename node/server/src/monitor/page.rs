@@ -10,8 +10,10 @@ use seedlog_core::{
     client::Address,
     controller::{decide::is_internal_topic, image::NO_LEADER},
     ids::NodeId,
-    protocol::health::{Condition, ConditionKind},
-    protocol::linking::{LinkStatus, MirrorState},
+    protocol::{
+        health::{Condition, ConditionKind},
+        private::linking::{LinkStatus, MirrorState},
+    },
     remote::StoreStatus,
 };
 

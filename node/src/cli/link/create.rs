@@ -1,6 +1,6 @@
 //! `seedlog link create`, and its dry run.
 
-use seedlog_core::protocol::linking::{LinkAction, LinkSpec, NoteKind, Preview};
+use seedlog_core::protocol::private::linking::{LinkAction, LinkSpec, NoteKind, Preview};
 use tokio::time::{Instant, sleep};
 
 use super::{

@@ -8,7 +8,7 @@ use std::{collections::BTreeSet, ops::Range};
 
 use seedlog_core::{
     ids::Offset,
-    protocol::linking::{Checkpoint, OffsetPair},
+    protocol::private::linking::{Checkpoint, OffsetPair},
 };
 
 #[derive(Clone, Debug)]

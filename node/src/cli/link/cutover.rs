@@ -2,7 +2,9 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use seedlog_core::protocol::linking::{LinkAction, LinkStatus, MirrorState, NoteKind, Phase};
+use seedlog_core::protocol::private::linking::{
+    LinkAction, LinkStatus, MirrorState, NoteKind, Phase,
+};
 use tokio::{
     signal::unix::{SignalKind, signal},
     time::{Instant, sleep},

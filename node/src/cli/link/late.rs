@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use seedlog_core::{
     ids::TopicName,
-    protocol::linking::{CopyState, LinkAction, LinkStatus, NoteKind, OffsetPair},
+    protocol::private::linking::{CopyState, LinkAction, LinkStatus, NoteKind, OffsetPair},
 };
 
 use super::{

@@ -12,7 +12,7 @@ use std::{
 use seedlog_core::{
     client::RequestError,
     ids::Uuid,
-    protocol::linking::{Checkpoint, CheckpointUpdate, LinkAction, LinkStatus},
+    protocol::private::linking::{Checkpoint, CheckpointUpdate, LinkAction, LinkStatus},
 };
 use tokio::{
     signal::unix::{Signal, SignalKind, signal},

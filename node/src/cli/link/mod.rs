@@ -14,7 +14,7 @@ mod status;
 
 use std::time::Duration;
 
-use seedlog_core::protocol::linking::{
+use seedlog_core::protocol::private::linking::{
     LinkAction, LinkSpec, MirrorState, MirrorStatus, Note, NoteKind,
 };
 

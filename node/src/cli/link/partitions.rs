@@ -9,7 +9,7 @@ use std::{
 use seedlog_core::{
     client::{AdminCall, AdminResult, Cluster, ConfigEntry, ConfigResource, OffsetSpec},
     ids::{Offset, TopicName, TopicPartition, Uuid},
-    protocol::linking::{Checkpoint, CopyState, FailureKind, LinkStatus, OffsetPair},
+    protocol::private::linking::{Checkpoint, CopyState, FailureKind, LinkStatus, OffsetPair},
 };
 use tokio::time::{Instant, sleep};
 

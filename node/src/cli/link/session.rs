@@ -6,10 +6,14 @@ use seedlog_core::{
     client::RequestError,
     ids::{NodeId, Offset, Uuid},
     protocol::{
-        linking::{
-            Checkpoint, LinkAction, LinkCommand, LinkQuery, LinkReport, LinkStatus, MirrorStatus,
-        },
         messages::MetadataRequestData,
+        private::{
+            Carrier,
+            linking::{
+                Checkpoint, LinkAction, LinkCommand, LinkQuery, LinkReport, LinkStatus,
+                MirrorStatus,
+            },
+        },
     },
 };
 use tokio::time::{Instant, sleep};
@@ -79,8 +83,7 @@ impl<'a> LinkSession<'a> {
                 check(it.error_code, it.error_message.as_ref())
             })
             .await?;
-        let report =
-            LinkReport::from_fields(&response._unknown_tagged_fields).ok_or_else(unsupported)?;
+        let report = response.payload::<LinkReport>().ok_or_else(unsupported)?;
         self.metadata_offset = self.metadata_offset.max(report.metadata_offset);
         Ok(report)
     }
@@ -148,8 +151,7 @@ impl<'a> LinkSession<'a> {
                     check(it.error_code, it.error_message.as_ref())
                 })
                 .await?;
-            let report = LinkReport::from_fields(&response._unknown_tagged_fields)
-                .ok_or_else(unsupported)?;
+            let report = response.payload::<LinkReport>().ok_or_else(unsupported)?;
             if report.metadata_offset >= self.metadata_offset {
                 return Ok(Some(report));
             }

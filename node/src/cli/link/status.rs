@@ -2,7 +2,7 @@
 
 use std::{collections::VecDeque, time::Duration};
 
-use seedlog_core::protocol::linking::{LinkStatus, MirrorState, Phase};
+use seedlog_core::protocol::private::linking::{LinkStatus, MirrorState, Phase};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 

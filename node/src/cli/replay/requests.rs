@@ -4,7 +4,7 @@ use std::fmt::{self, Write as _};
 
 use seedlog_core::{
     ids::ConnectionId,
-    protocol::{ApiKey, RequestHeader, decode_any_response},
+    protocol::{ApiKey, RequestHeader, decode_any_response, private::DEBUG_FIELD_NAME},
 };
 
 use super::exchanges::{Content, Message};
@@ -71,7 +71,7 @@ fn body(api: ApiKey, body: &dyn fmt::Debug) -> String {
         "{}{ellipsis}",
         fields
             .trim_end_matches(')')
-            .replace(", _unknown_tagged_fields: []", "")
+            .replace(&format!(", {DEBUG_FIELD_NAME}: []"), "")
     )
 }
 

@@ -2,15 +2,17 @@ use super::*;
 use crate::{
     controller::{
         image::{LOST_DIRECTORY, NO_LEADER, io_error_marker},
-        log_report::{LogReport, tests::log},
         messages::{AlterPartitionRequestData, ElectLeadersRequestData, alter_partition_request},
         records::{ClearElrV1, RemoveTopicV1},
     },
-    protocol::balancing::tagged,
-    protocol::messages::{
-        AssignReplicasToDirsRequestData,
-        assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData},
+    protocol::{
+        messages::{
+            AssignReplicasToDirsRequestData,
+            assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData},
+        },
+        private::{Carrier, LogReport},
     },
+    test_requests::reported_log,
 };
 
 const KEY: (Uuid, i32) = (Uuid([99; 16]), 0);
@@ -57,10 +59,7 @@ impl Outage {
         to: Uuid,
         log: Option<LogReport>,
     ) -> AssignReplicasToDirsRequestData {
-        let entry = PartitionData {
-            partition_index: 0,
-            _unknown_tagged_fields: log.map(|log| tagged(log.encode())).unwrap_or_default(),
-        };
+        let entry = PartitionData::default().with_optional_payload(log.as_ref());
         let topic = TopicData::default()
             .with_topic_id(wire_uuid(KEY.0))
             .with_partitions(vec![entry]);
@@ -78,7 +77,7 @@ impl Outage {
         let report = LogReport {
             leader_epoch: partition(&self.fixture).leader_epoch,
             is_durable,
-            ..log(&[(0, 0)], end)
+            ..reported_log(&[(0, 0)], end)
         };
         let request = self.request(id, directory(id), Some(report));
         self.reports.add(&self.fixture.image, &request);
@@ -250,7 +249,7 @@ fn only_a_current_report_of_a_leaderless_partitions_replica_is_kept() {
         let leader_epoch = Epoch(partition(&outage.fixture).leader_epoch.0 - epoch_lag);
         let report = LogReport {
             leader_epoch,
-            ..log(&[(0, 0)], 10)
+            ..reported_log(&[(0, 0)], 10)
         };
         let mut request = outage.request(id, directory(id), Some(report));
         request.broker_epoch -= broker_epoch_lag;

@@ -2,10 +2,10 @@ use super::*;
 use crate::{
     config::OverrideMap,
     controller::{
-        decide::mirrors::{LinkChange, Proposal, SourceTopic, commit},
-        records::{LinkV1, MirrorPartitionV1, MirrorTopicV1, SourceEpochV1},
+        decide::mirrors::commit,
+        records::{LinkV1, MirrorPartitionV1, MirrorTopicV1},
     },
-    protocol::linking::Phase,
+    protocol::private::linking::{LinkChange, Phase, Proposal, SourceEpochV1, SourceTopic},
 };
 
 const LINK: Uuid = Uuid([50; 16]);

@@ -1,20 +1,17 @@
 use super::*;
-use crate::controller::{
-    Evidence,
-    image::NO_LEADER,
-    log_report::{LogReport, tests::log},
-    messages::alter_partition_request as wire_request,
-    records::NoOpV1,
-};
-use crate::protocol::{
-    balancing::tagged,
-    messages::{
-        AssignReplicasToDirsRequestData,
-        assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData},
-    },
-    registration::set_replaced_epoch,
+use crate::protocol::messages::{
+    AssignReplicasToDirsRequestData,
+    assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData},
 };
 use crate::test_requests::{alter_partition_of, isr_member};
+use crate::{
+    controller::{
+        Evidence, image::NO_LEADER, messages::alter_partition_request as wire_request,
+        records::NoOpV1,
+    },
+    protocol::private::{BrokerHealth, Carrier, LogReport, ReplacedEpoch},
+    test_requests::reported_log,
+};
 
 /// Three brokers and topic "t" with so many partitions on all of them, led by broker 2.
 pub(super) fn three(partitions: i32) -> (Quorum, [i64; 3]) {
@@ -99,11 +96,11 @@ fn late_registration_of_a_dead_incarnation_replaces_nobody() {
     quorum.now = quorum.now.plus_millis(10_000);
     for (id, epoch) in [(1, epochs[0]), (2, epochs[1])] {
         let mut request = registration_of(id, 7);
-        set_replaced_epoch(&mut request, Some(epoch - 1));
+        request.set_payload(&ReplacedEpoch(epoch - 1));
         let reply = quorum.register(&request);
         assert_eq!((reply.error_code, reply.broker_epoch), (77, epoch));
         assert_eq!(broker(&quorum, id).epoch, epoch);
-        set_replaced_epoch(&mut request, Some(epoch));
+        request.set_payload(&ReplacedEpoch(epoch));
         assert!(quorum.register(&request).broker_epoch > epoch);
     }
 }
@@ -358,7 +355,8 @@ fn stalled_broker_is_fenced_only_if_another_can_take_over() {
     let beat = |quorum: &mut Quorum, id: usize, is_stalled: bool| {
         let mut request = heartbeat_of(id.try_into().unwrap(), epochs[id - 1], epochs[2]);
         if is_stalled {
-            crate::protocol::health::report_stalled_disk(&mut request);
+            request.want_fence = true;
+            request.set_payload(&BrokerHealth::STALLED_DISK);
         }
         quorum.beat(&request).is_fenced
     };
@@ -383,7 +381,8 @@ fn stalled_sole_isr_member_is_fenced_once_a_former_member_is_back() {
         let mut request = heartbeat_of(id.try_into().unwrap(), epochs[id - 1], epochs[2]);
         request.want_fence = want_fence;
         if is_stalled {
-            crate::protocol::health::report_stalled_disk(&mut request);
+            request.want_fence = true;
+            request.set_payload(&BrokerHealth::STALLED_DISK);
         }
         quorum.beat(&request).is_fenced
     };
@@ -415,7 +414,8 @@ fn stalled_sole_isr_member_is_fenced_if_an_election_waits_for_its_log() {
     assert_eq!(quorum.partition(0).leader, NO_LEADER);
 
     let mut request = heartbeat_of(3, epochs[2], quorum.end());
-    crate::protocol::health::report_stalled_disk(&mut request);
+    request.want_fence = true;
+    request.set_payload(&BrokerHealth::STALLED_DISK);
     assert!(quorum.beat(&request).is_fenced);
 }
 
@@ -434,12 +434,9 @@ fn election_stops_waiting_for_a_replica_that_registers_again() {
     let epochs = [1, 2, 3].map(|id| quorum.join(id, 20));
     let report = LogReport {
         leader_epoch: quorum.partition(0).leader_epoch,
-        ..log(&[(0, 0)], 10)
+        ..reported_log(&[(0, 0)], 10)
     };
-    let entry = PartitionData {
-        partition_index: 0,
-        _unknown_tagged_fields: tagged(report.encode()),
-    };
+    let entry = PartitionData::default().with_payload(&report);
     let topic_id = quorum.controller.committed().topic("t").unwrap().id();
     let topic = TopicData::default()
         .with_topic_id(wire_uuid(topic_id))

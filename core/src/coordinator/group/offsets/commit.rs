@@ -13,12 +13,12 @@ use crate::{
     planted::Planted,
     protocol::{
         ErrorCode, KafkaString,
-        linking::{SyncStamp, attached, is_attached},
         messages::{
             OffsetCommitRequestData, OffsetCommitResponseData,
             offset_commit_request::OffsetCommitRequestPartition,
             offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic},
         },
+        private::{Carrier, linking::SyncStamp},
     },
 };
 
@@ -31,8 +31,8 @@ pub(in crate::coordinator::group) fn commit(
     version: i16,
     request: &OffsetCommitRequestData,
 ) -> OffsetCommitResponseData {
-    if is_attached(&request._unknown_tagged_fields) {
-        return match attached(&request._unknown_tagged_fields) {
+    if request.has_payload::<SyncStamp>() {
+        return match request.payload() {
             Some(stamp) => super::mirrored::commit(group, step, stamp, request),
             None => commit_error(request, ErrorCode::InvalidRequest),
         };

@@ -11,8 +11,11 @@ use crate::{
     planted::Planted,
     protocol::{
         ErrorCode,
-        linking::{OffsetConflict, SyncStamp, attach},
         messages::{OffsetCommitRequestData, OffsetCommitResponseData},
+        private::{
+            Carrier,
+            linking::{OffsetConflict, OffsetConflicts, SyncStamp},
+        },
     },
 };
 
@@ -64,10 +67,7 @@ pub(super) fn commit(
         }
     }
     let stored = store(group, step, (-1, Some(stamp)), &entries);
-    OffsetCommitResponseData {
-        _unknown_tagged_fields: attach(&conflicts),
-        ..commit_error(request, stored.err().unwrap_or(code))
-    }
+    commit_error(request, stored.err().unwrap_or(code)).with_payload(&OffsetConflicts(conflicts))
 }
 
 impl Offsets {

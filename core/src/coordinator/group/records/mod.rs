@@ -21,7 +21,7 @@ use crate::coordinator::{
     inspect::Fields,
 };
 use crate::ids::Uuid;
-use crate::protocol::linking::SyncStamp;
+use crate::protocol::private::linking::SyncStamp;
 
 /// A record key without its first field, the group id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -13,7 +13,7 @@ use crate::{
                 describe_quorum_request as wire_request, describe_quorum_response as wire_response,
             },
         },
-        release::ReleaseReport,
+        private::{Carrier, ReleaseQuery},
     },
     time::Timestamp,
 };
@@ -118,7 +118,7 @@ pub(super) fn quorum_request() -> DescribeQuorumRequestData {
         .with_topic_name(KafkaString::from(METADATA_TOPIC.to_owned()))
         .with_partitions(vec![partition]);
     let mut request = DescribeQuorumRequestData::default().with_topics(vec![topic]);
-    ReleaseReport::request(&mut request);
+    request.set_payload(&ReleaseQuery);
     request
 }
 

@@ -13,7 +13,6 @@ use crate::{
     ids::{NodeId, TopicName, TopicPartition, Uuid},
     protocol::{
         ApiKey, ErrorCode,
-        health::HealthReport,
         messages::{
             CreatePartitionsRequestData, CreatePartitionsResponseData, CreateTopicsRequestData,
             CreateTopicsResponseData, DeleteRecordsRequestData, DeleteRecordsResponseData,
@@ -23,7 +22,7 @@ use crate::{
             IncrementalAlterConfigsResponseData, ListOffsetsRequestData, ListOffsetsResponseData,
             MetadataRequestData, MetadataResponseData,
         },
-        release::ReleaseReport,
+        private::Carrier,
     },
 };
 
@@ -75,8 +74,8 @@ impl Admin {
             }
             ApiKey::DescribeCluster => decode!(DescribeClusterRequestData, cluster),
             ApiKey::DescribeQuorum => decode!(DescribeQuorumRequestData, |response| {
-                self.health = HealthReport::from_response(&response).unwrap_or_default();
-                self.health.releases = ReleaseReport::from_response(&response);
+                self.health = response.payload().unwrap_or_default();
+                self.health.releases = response.payload();
                 describe::quorum(response)
             }),
             ApiKey::Metadata => decode!(MetadataRequestData, metadata),

@@ -21,6 +21,7 @@ use crate::{
                 fetch_response::PartitionData,
             },
         },
+        private::HighWatermarkBound,
     },
     time::Instant,
 };
@@ -207,6 +208,7 @@ impl Consumer {
     }
 
     fn on_partition(&mut self, requested: InFlightFetch, response: PartitionData) {
+        let bound = HighWatermarkBound::read(&response);
         let error =
             ErrorCode::from_code(response.error_code).unwrap_or(ErrorCode::UnknownServerError);
         let records = response.records.unwrap_or_default();
@@ -246,8 +248,7 @@ impl Consumer {
                 (response.last_stable_offset, response.aborted_transactions)
             }
         };
-        // A replica whose high watermark may be stale gives an upper bound of the end in this field.
-        let end = end.max(response.snapshot_id.end_offset);
+        let end = bound.map_or(end, |bound| end.max(bound.0));
         let fetched = Fetched {
             end,
             aborted: AbortedFilter::new(aborted.unwrap_or_default()),

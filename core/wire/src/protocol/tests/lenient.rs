@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::{Dice, decode, hex, schema_requests};
 use crate::protocol::{
     ApiKey, DecodeError, DecodeLimits, Fault, FetchRequest, Listener, ProduceRequest, RequestBody,
-    canonical, reader::Reader, request::SCHEMAS,
+    canonical, private::DEBUG_FIELD_NAME, reader::Reader, request::SCHEMAS,
 };
 
 const LIMITS: DecodeLimits = DecodeLimits::new(Listener::Broker);
@@ -68,7 +68,8 @@ fn text_that_outgrows_a_string_when_repaired_is_rejected() {
 /// Prints a body without its unknown tags.
 fn known_fields(body: &RequestBody) -> String {
     let text = format!("{body:?}");
-    let parts = text.split("_unknown_tagged_fields: [").enumerate();
+    let opening = format!("{DEBUG_FIELD_NAME}: [");
+    let parts = text.split(&opening).enumerate();
     parts
         .map(|(index, part)| match part.strip_prefix(']') {
             _ if index == 0 => part,

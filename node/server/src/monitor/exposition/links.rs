@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use seedlog_core::protocol::linking::{LinkStatus, MirrorStatus};
+use seedlog_core::protocol::private::linking::{LinkStatus, MirrorStatus};
 
 use super::Writer;
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use seedlog_core::{
     ids::{Offset, TopicPartition},
-    protocol::linking::OffsetPair,
+    protocol::private::linking::OffsetPair,
 };
 
 use crate::cli::{

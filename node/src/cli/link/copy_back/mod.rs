@@ -18,7 +18,7 @@ use std::{collections::BTreeSet, time::Duration};
 use seedlog_core::{
     client::Cluster,
     ids::TopicName,
-    protocol::linking::{CopyState, LinkStatus, OffsetPair},
+    protocol::private::linking::{CopyState, LinkStatus, OffsetPair},
 };
 use tokio::time::Instant;
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use seedlog_core::{
     client::{AdminCall, AdminResult, ApiError, Cluster, NewTopic},
     ids::TopicName,
-    protocol::linking::LinkStatus,
+    protocol::private::linking::LinkStatus,
 };
 
 use super::{CopyBackArgs, Plan};

@@ -4,7 +4,7 @@ use std::{cell::RefCell, collections::BTreeMap};
 
 use seedlog_core::{
     ids::TopicPartition,
-    protocol::linking::{CopyState, OffsetPair},
+    protocol::private::linking::{CopyState, OffsetPair},
 };
 
 use super::Plan;

@@ -1,6 +1,6 @@
 //! What the source's clients and the operator had done by the time that a promotion completed.
 
-use seedlog_core::protocol::linking::Phase;
+use seedlog_core::protocol::private::linking::Phase;
 
 use crate::{
     checker::Check,

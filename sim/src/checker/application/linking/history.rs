@@ -1,6 +1,6 @@
 //! The history of a link's partitions and groups.
 
-use seedlog_core::protocol::linking::Phase;
+use seedlog_core::protocol::private::linking::Phase;
 
 use super::{gate::Gate, mirror::Mirror};
 use crate::{

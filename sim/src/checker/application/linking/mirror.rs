@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, ops::Range};
 
-use seedlog_core::protocol::linking::{Failure, FailureKind, MirrorStatus};
+use seedlog_core::protocol::private::linking::{Failure, FailureKind, MirrorStatus};
 
 use super::lineage::{Cleaning, Lineage};
 use crate::{

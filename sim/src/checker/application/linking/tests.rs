@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use seedlog_core::protocol::linking::{Failure, FailureKind};
+use seedlog_core::protocol::private::linking::{Failure, FailureKind};
 
 use super::mirror::Mirror;
 use crate::linking::{BatchKind, MirrorEvent, Read, Record, SourceBatch, SourceEvent};

@@ -1,6 +1,6 @@
 //! Completes the move in the healed cluster. A step that never succeeds fails the run with its guarantee.
 
-use seedlog_core::protocol::linking::{NoteKind, Phase};
+use seedlog_core::protocol::private::linking::{NoteKind, Phase};
 
 use super::{LinkClient, groups, operator, reading::read_all, writing::transact};
 use crate::{

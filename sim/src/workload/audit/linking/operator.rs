@@ -1,8 +1,11 @@
 //! Creates the link, watches it, and cuts over. Each command follows from the status, since an earlier one may apply late.
 
-use seedlog_core::protocol::linking::{
-    FailureKind, LinkAction, LinkCommand, LinkQuery, LinkReport, LinkSpec, LinkStatus,
-    MirrorStatus, Phase,
+use seedlog_core::protocol::private::{
+    Carrier,
+    linking::{
+        FailureKind, LinkAction, LinkCommand, LinkQuery, LinkReport, LinkSpec, LinkStatus,
+        MirrorStatus, Phase,
+    },
 };
 
 use super::{LinkClient, present};
@@ -215,7 +218,7 @@ async fn status(client: &LinkClient) -> Step<Option<LinkStatus>> {
         if let Ok(broker) = client.io.connect(node).await
             && let Ok(response) = broker.call(0, &LinkQuery::default().to_request()).await
         {
-            reports.extend(LinkReport::from_fields(&response._unknown_tagged_fields));
+            reports.extend(response.payload::<LinkReport>());
         }
     }
     let link = present(

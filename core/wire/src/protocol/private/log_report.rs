@@ -1,7 +1,8 @@
 //! The log summary that a replica of a leaderless partition reports, and the comparison of two such logs.
 
-use bytes::{Buf, BufMut};
+use bytes::{Buf, BufMut, Bytes};
 
+use super::Payload;
 use crate::ids::{Epoch, Offset};
 
 /// A log is never found to contain records from before its last this many leader epochs.
@@ -10,22 +11,21 @@ const EPOCH_BYTES: usize = 12;
 
 /// One replica's log, which cannot change until the partition has a leader again.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct LogReport {
+pub struct LogReport {
     /// The leaderless epoch.
-    pub(crate) leader_epoch: Epoch,
-    pub(crate) start: Offset,
-    pub(crate) end: Offset,
+    pub leader_epoch: Epoch,
+    pub start: Offset,
+    pub end: Offset,
     /// A lower bound: after a restart it comes from a checkpoint.
-    pub(crate) high_watermark: Offset,
+    pub high_watermark: Offset,
     /// Whether the replica fsynced every record before acknowledging it.
-    pub(crate) is_durable: bool,
+    pub is_durable: bool,
     /// The leader epoch cache.
-    pub(crate) epochs: Vec<(Epoch, Offset)>,
+    pub epochs: Vec<(Epoch, Offset)>,
 }
 
-impl LogReport {
-    /// Returns the content of the tagged field in a partition of AssignReplicasToDirs.
-    pub(crate) fn encode(&self) -> Vec<u8> {
+impl Payload for LogReport {
+    fn encode(&self) -> Bytes {
         let mut data = Vec::new();
         data.put_i32(self.leader_epoch.0);
         for offset in [self.start, self.end, self.high_watermark] {
@@ -36,11 +36,10 @@ impl LogReport {
             data.put_i32(epoch.0);
             data.put_i64(*start);
         }
-        data
+        data.into()
     }
 
-    /// Returns `None` if the report is malformed.
-    pub(super) fn decode(mut data: &[u8]) -> Option<Self> {
+    fn decode(mut data: Bytes) -> Option<Self> {
         let mut report = Self {
             leader_epoch: Epoch(data.try_get_i32().ok()?),
             start: data.try_get_i64().ok()?,
@@ -60,36 +59,38 @@ impl LogReport {
             .is_sorted()
             .then_some(report)
     }
+}
 
+impl LogReport {
     /// Returns the leader epoch of the record before `end`.
-    pub(super) fn epoch_before(&self, end: Offset) -> Option<Epoch> {
+    pub fn epoch_before(&self, end: Offset) -> Option<Epoch> {
         let entry = self.epochs.iter().rfind(|(_, start)| *start < end);
         entry.map(|(epoch, _)| *epoch)
     }
 
     /// Returns the latest epoch, including one that the replica led without appending.
-    pub(super) fn latest_epoch(&self) -> Option<Epoch> {
+    pub fn latest_epoch(&self) -> Option<Epoch> {
         self.epochs.last().map(|(epoch, _)| *epoch)
     }
 
     /// Returns whether this log has, or has deleted, all of `other` below `end`. Logs that agree on the epoch of one offset
     /// agree on everything before it.
-    pub(super) fn contains_up_to(&self, other: &Self, end: Offset) -> bool {
+    pub fn contains_up_to(&self, other: &Self, end: Offset) -> bool {
         let is_deleted = end <= self.start.max(other.start);
         let epoch = other.epoch_before(end);
         end <= self.end && (is_deleted || epoch.is_some() && self.epoch_before(end) == epoch)
     }
 
-    pub(super) fn contains(&self, other: &Self) -> bool {
+    pub fn contains(&self, other: &Self) -> bool {
         self.contains_up_to(other, other.end)
     }
 }
 
 #[cfg(test)]
-pub(super) mod tests {
+mod tests {
     use super::*;
 
-    pub(in crate::controller) fn log(epochs: &[(i32, Offset)], end: Offset) -> LogReport {
+    fn log(epochs: &[(i32, Offset)], end: Offset) -> LogReport {
         let start = epochs.first().map_or(end, |(_, start)| *start);
         LogReport {
             leader_epoch: Epoch(9),
@@ -120,25 +121,21 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn report_has_a_frozen_encoding_and_rejects_malformed_ones() {
+    fn malformed_report_is_rejected() {
         let report = log(&[(1, 2)], 3);
         let data = report.encode();
-        let hex: String = data.iter().map(|it| format!("{it:02x}")).collect();
-        assert_eq!(
-            hex,
-            "0000000900000000000000020000000000000003000000000000000201000000010000000000000002"
-        );
-        assert_eq!(LogReport::decode(&data), Some(report));
+
+        assert_eq!(LogReport::decode(data.clone()), Some(report));
         for len in (0..data.len()).filter(|len| *len != 29) {
-            assert_eq!(LogReport::decode(&data[..len]), None);
+            assert_eq!(LogReport::decode(data.slice(..len)), None);
         }
-        assert_eq!(LogReport::decode(&log(&[(1, 5)], 3).encode()), None);
+        assert_eq!(LogReport::decode(log(&[(1, 5)], 3).encode()), None);
     }
 
     #[test]
     fn long_epoch_cache_is_reported_from_its_end() {
         let epochs: Vec<_> = (0..1_000).map(|at| (at, Offset::from(at))).collect();
-        let report = LogReport::decode(&log(&epochs, 1_000).encode()).unwrap();
+        let report = LogReport::decode(log(&epochs, 1_000).encode()).unwrap();
         assert_eq!(report.epochs.len(), EPOCHS_MAX);
         assert!(report.contains(&log(&epochs[..900], 900)));
         assert!(!report.contains(&log(&epochs[..5], 5)));

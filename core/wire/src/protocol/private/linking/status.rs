@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, fmt};
 
 use serde::{Deserialize, Serialize};
 
-use super::{Checkpoint, LinkSpec, Note, RawTaggedField};
+use super::{Checkpoint, LinkSpec, Note, json_payload};
 use crate::ids::{Epoch, Offset, Uuid};
 
 /// A partition under load always lags a little.
@@ -347,13 +347,9 @@ pub struct LinkReport {
     pub preview: Option<Preview>,
 }
 
-impl LinkReport {
-    /// Reads the tagged fields of a response. Returns `None` if they have no report, as Kafka's do not.
-    #[must_use]
-    pub fn from_fields(fields: &[RawTaggedField]) -> Option<Self> {
-        super::attached(fields)
-    }
+json_payload!(LinkReport);
 
+impl LinkReport {
     /// Combines the reports of two brokers: the later metadata, and what either knows besides.
     #[must_use]
     pub fn merge(mut self, other: Self) -> Self {

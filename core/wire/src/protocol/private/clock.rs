@@ -1,10 +1,8 @@
-//! Wall clocks on the fetches of the metadata log. Older releases ignore both fields, and a later one may append to them.
-//!
-//! A follower's clock travels in `RackId`, which that log does not use. The leader's result is a tagged field of the response.
+//! Wall clocks on the fetches of the metadata log. A follower's is part of its [`NodeReport`](super::NodeReport).
 
-use bytes::{Buf, BufMut};
+use bytes::{Buf, BufMut, Bytes};
 
-use super::balancing::{RawTaggedField, untagged};
+use super::Payload;
 
 /// One node's wall clock, in milliseconds since the Unix epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,18 +22,6 @@ impl ClockReading {
             wall: self.wall.saturating_add(millis),
             steady: self.steady.saturating_add(millis),
         }
-    }
-
-    pub fn to_rack_id(self) -> String {
-        format!("clock {} {}", self.wall, self.steady)
-    }
-
-    pub fn from_rack_id(text: &str) -> Option<Self> {
-        let mut numbers = text.strip_prefix("clock ")?.split(' ');
-        Some(Self {
-            wall: numbers.next()?.parse().ok()?,
-            steady: numbers.next()?.parse().ok()?,
-        })
     }
 }
 
@@ -57,27 +43,33 @@ impl MajorityTime {
             high: self.high.saturating_add(millis),
         }
     }
+}
 
-    /// The field is empty while the leader has not heard from a majority.
-    pub fn encode(time: Option<Self>) -> Vec<u8> {
+/// The quorum leader's response to a clock; `None` while it has not heard from a majority. A later release may append fields.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LeaderTime(pub Option<MajorityTime>);
+
+impl Payload for LeaderTime {
+    fn encode(&self) -> Bytes {
         let mut data = Vec::new();
-        for number in time.iter().flat_map(|it| [it.reached, it.low, it.high]) {
-            data.put_i64(number);
+        if let Some(time) = self.0 {
+            data.put_i64(time.reached);
+            data.put_i64(time.low);
+            data.put_i64(time.high);
         }
-        data
+        data.into()
     }
 
-    /// Returns `None` for a response of an older release.
-    pub fn decode(fields: &[RawTaggedField]) -> Option<Option<Self>> {
-        let mut data = untagged(fields)?;
+    /// Never fails: a missing payload would mean that the leader is of an older release.
+    fn decode(mut data: Bytes) -> Option<Self> {
         let mut read = || {
-            let time = Self {
+            let time = MajorityTime {
                 reached: data.try_get_i64().ok()?,
                 low: data.try_get_i64().ok()?,
                 high: data.try_get_i64().ok()?,
             };
             (time.low <= time.high).then_some(time)
         };
-        Some(read())
+        Some(Self(read()))
     }
 }

@@ -1,31 +1,34 @@
-//! The admin messages of cluster links.
+//! The payloads of cluster links.
 //!
-//! Kafka has no such API. A command is a tagged field of `AlterPartitionReassignments`, which needs Alter on the cluster, and a
-//! query one of `ListPartitionReassignments`, which needs Describe. The field holds JSON, so a later release may add members.
+//! They are JSON, so a later release may add members.
 //! A response must never have a new enum variant, since a released command could not read it.
 
 mod checkpoint;
 mod notes;
+mod proposals;
 mod status;
 
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde::{Deserialize, Serialize};
 
 pub use self::{
     checkpoint::{Checkpoint, CheckpointUpdate, CopyState, OffsetPair},
     notes::{Note, NoteKind, exclusion_command, shell_word},
+    proposals::{
+        Completeness, LinkChange, MirrorPartitionV1, MirrorProposals, Proposal, SourceEpochV1,
+        SourceTopic,
+    },
     status::{
         Cutover, Failure, FailureKind, LeaderStatus, LinkReport, LinkStatus, MirrorState,
         MirrorStatus, OpenTransaction, Phase, Preview, Skipped, SyncStatus, TopicSize,
     },
 };
-use super::{
-    balancing::{self, RawTaggedField},
-    messages::{AlterPartitionReassignmentsRequestData, ListPartitionReassignmentsRequestData},
+use super::{Carrier, encoding::json_payload};
+use crate::{
+    ids::{Offset, Uuid},
+    protocol::messages::{
+        AlterPartitionReassignmentsRequestData, ListPartitionReassignmentsRequestData,
+    },
 };
-use crate::ids::{Offset, Uuid};
-
-const TAG: u32 = balancing::TAG + 1;
-const FIELD_BYTES_MAX: usize = 16 << 20;
 
 /// The settings of a link.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -83,14 +86,13 @@ pub struct LinkCommand {
     pub wait_ms: Option<u64>,
 }
 
+json_payload!(LinkCommand);
+
 impl LinkCommand {
     /// Returns the request that carries the command. A successful response has a [`LinkReport`].
     #[must_use]
     pub fn to_request(&self) -> AlterPartitionReassignmentsRequestData {
-        AlterPartitionReassignmentsRequestData {
-            _unknown_tagged_fields: attach(self),
-            ..Default::default()
-        }
+        AlterPartitionReassignmentsRequestData::default().with_payload(self)
     }
 }
 
@@ -109,15 +111,15 @@ pub struct LinkQuery {
     pub checkpoints_of: Option<Uuid>,
 }
 
+json_payload!(LinkQuery);
+
 impl LinkQuery {
     /// Returns the request that carries the query.
     #[must_use]
     pub fn to_request(&self) -> ListPartitionReassignmentsRequestData {
-        ListPartitionReassignmentsRequestData {
-            topics: Some(Vec::new()),
-            _unknown_tagged_fields: attach(self),
-            ..Default::default()
-        }
+        ListPartitionReassignmentsRequestData::default()
+            .with_topics(Some(Vec::new()))
+            .with_payload(self)
     }
 }
 
@@ -129,6 +131,8 @@ pub struct SyncStamp {
     pub round: i64,
 }
 
+json_payload!(SyncStamp);
+
 /// A partition whose offset a link's commit could not store, because the group is in use here and has another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OffsetConflict {
@@ -139,22 +143,16 @@ pub struct OffsetConflict {
     pub source: Offset,
 }
 
-pub fn attach(message: &impl Serialize) -> Vec<RawTaggedField> {
-    let data = serde_json::to_vec(message).expect("every map has text keys");
-    vec![RawTaggedField {
-        tag: TAG,
-        data: data.into(),
-    }]
-}
+/// The conflicts of a link's commit. A coordinator of release 0.2.0 sends no list.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OffsetConflicts(pub Vec<OffsetConflict>);
 
-pub fn is_attached(fields: &[RawTaggedField]) -> bool {
-    fields.iter().any(|field| field.tag == TAG)
-}
+json_payload!(OffsetConflicts);
 
-/// Returns `None` if the message is missing or malformed.
-pub fn attached<T: DeserializeOwned>(fields: &[RawTaggedField]) -> Option<T> {
-    let field = fields
-        .iter()
-        .find(|it| it.tag == TAG && it.data.len() <= FIELD_BYTES_MAX)?;
-    serde_json::from_slice(&field.data).ok()
-}
+/// Limits ListGroups to the groups whose offsets the link with this id has stored.
+///
+/// Release 0.2.0 ignores it, so a response repeats it to show that its list is limited.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GroupsOfLink(pub Uuid);
+
+json_payload!(GroupsOfLink);
