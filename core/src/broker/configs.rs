@@ -16,6 +16,13 @@ use crate::{
     time::Instant,
 };
 
+/// The topic whose configs changed last, and those of them that have no effect.
+#[derive(Debug, Default)]
+pub(super) struct IgnoredConfigs {
+    topic: String,
+    names: Vec<&'static str>,
+}
+
 impl Broker {
     /// Warns of topic configs that have no effect, except during startup.
     fn warn_of_ignored_configs(&mut self, resource: &ConfigResource) {
@@ -37,15 +44,18 @@ impl Broker {
             }
         }
         // Each config of a new topic is a change of its own.
-        let (reported_topic, reported) = &self.ignored_configs;
+        let reported = &self.ignored_configs;
         for name in &idle {
-            if reported_topic != topic || !reported.contains(name) {
+            if reported.topic != *topic || !reported.names.contains(name) {
                 let topic = topic.clone();
                 let event = Event::ConfigWithoutEffect { topic, name };
                 self.outputs.push_back(Output::Event(event));
             }
         }
-        self.ignored_configs = (topic.clone(), idle);
+        self.ignored_configs = IgnoredConfigs {
+            topic: topic.clone(),
+            names: idle,
+        };
     }
 
     /// Names the static settings that dynamic configs override, and reports metadata changes from now on.

@@ -186,7 +186,7 @@ impl Broker {
             busy = true;
             self.with_frontend(|frontend, services| frontend.respond(services, call, response));
         }
-        busy |= settle_broker_calls(self);
+        busy |= self.settle_broker_calls();
         while let Some(connection) = self.frontend.poll_evicted() {
             self.coordinators.on_closed(connection);
         }
@@ -220,6 +220,49 @@ impl Broker {
             frontend.on_metadata(services);
         });
     }
+
+    /// Carries the requests of coordinators to their brokers, and the results back.
+    fn settle_broker_calls(&mut self) -> bool {
+        let mut busy = false;
+        while let Some(verification) = self.frontend.poll_verification() {
+            let (coordinators, _, env) = self.coordinator();
+            coordinators.transactions.verify(&env, verification);
+        }
+        while let (coordinators, _, env) = self.coordinator()
+            && let Some(call) = coordinators
+                .poll_call(&env)
+                .or_else(|| self.frontend.shares.dead_letters.poll_call())
+                .or_else(|| self.links.mirrors.poll_call())
+        {
+            busy = true;
+            if call.node == self.config.node_id {
+                self.with_frontend(|frontend, services| frontend.call_locally(services, call));
+            } else {
+                let address = self.broker_address(call.node);
+                self.links
+                    .coordinators
+                    .call(self.now.instant, address, &call);
+            }
+        }
+        while let Some((call, response)) =
+            poll_broker_response(&mut self.frontend, &mut self.links.coordinators)
+        {
+            busy = true;
+            if let (crate::mirror::CALLER, number) = call {
+                self.links.mirrors.on_response(number, response.as_ref());
+                continue;
+            }
+            let (coordinators, replicas, env) = self.coordinator();
+            coordinators.on_response(replicas, &env, call, response);
+        }
+        while let Some((ticket, errors)) = self.coordinators.transactions.poll_verified() {
+            busy = true;
+            self.with_frontend(|frontend, services| {
+                frontend.on_verified(services, ticket, &errors)
+            });
+        }
+        busy
+    }
 }
 
 /// Returns the next response for a coordinator. Those for dead letters go to the frontend.
@@ -238,46 +281,4 @@ fn poll_broker_response(
         }
         letters.on_response(call, response.as_ref());
     }
-}
-
-/// Carries the requests of coordinators to their brokers, and the results back.
-fn settle_broker_calls(broker: &mut Broker) -> bool {
-    let mut busy = false;
-    while let Some(verification) = broker.frontend.poll_verification() {
-        let (coordinators, _, env) = broker.coordinator();
-        coordinators.transactions.verify(&env, verification);
-    }
-    while let (coordinators, _, env) = broker.coordinator()
-        && let Some(call) = coordinators
-            .poll_call(&env)
-            .or_else(|| broker.frontend.shares.dead_letters.poll_call())
-            .or_else(|| broker.links.mirrors.poll_call())
-    {
-        busy = true;
-        if call.node == broker.config.node_id {
-            broker.with_frontend(|frontend, services| frontend.call_locally(services, call));
-        } else {
-            let address = broker.broker_address(call.node);
-            broker
-                .links
-                .coordinators
-                .call(broker.now.instant, address, &call);
-        }
-    }
-    while let Some((call, response)) =
-        poll_broker_response(&mut broker.frontend, &mut broker.links.coordinators)
-    {
-        busy = true;
-        if let (crate::mirror::CALLER, number) = call {
-            broker.links.mirrors.on_response(number, response.as_ref());
-            continue;
-        }
-        let (coordinators, replicas, env) = broker.coordinator();
-        coordinators.on_response(replicas, &env, call, response);
-    }
-    while let Some((ticket, errors)) = broker.coordinators.transactions.poll_verified() {
-        busy = true;
-        broker.with_frontend(|frontend, services| frontend.on_verified(services, ticket, &errors));
-    }
-    busy
 }

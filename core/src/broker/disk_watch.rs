@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 
 use super::Broker;
 use crate::{
-    cluster::{Source, publishing},
+    cluster::Source,
     config::Layers,
     event::Event,
     ids::ConnectionId,
@@ -158,20 +158,20 @@ impl Broker {
         self.coordinators.on_closed(connection);
         self.frontend.disconnect(connection, &mut self.outputs);
     }
-}
 
-/// Passes on a full disk and colliding directory names, if either has changed.
-pub(super) fn report_log_dir(broker: &mut Broker) {
-    let (now, Some(cluster)) = (broker.now.instant, &mut broker.cluster) else {
-        return;
-    };
-    if let Some(space) = broker.replicas.full_disk.take_change(now) {
-        let conditions = space.condition(cluster).into_iter().collect();
-        cluster.conditions.set(Source::FullDisk, conditions);
-        publishing::set_follower_disk_full(cluster, now, space == DiskSpace::FullForFollower);
-    }
-    if let Some(conditions) = collisions::take_conditions(&mut broker.replicas) {
-        cluster.conditions.set(Source::Names, conditions);
+    /// Passes on a full disk and colliding directory names, if either has changed.
+    pub(super) fn report_log_dir(&mut self) {
+        let (now, Some(cluster)) = (self.now.instant, &mut self.cluster) else {
+            return;
+        };
+        if let Some(space) = self.replicas.full_disk.take_change(now) {
+            let conditions = space.condition(cluster).into_iter().collect();
+            cluster.conditions.set(Source::FullDisk, conditions);
+            cluster.set_follower_disk_full(now, space == DiskSpace::FullForFollower);
+        }
+        if let Some(conditions) = collisions::take_conditions(&mut self.replicas) {
+            cluster.conditions.set(Source::Names, conditions);
+        }
     }
 }
 

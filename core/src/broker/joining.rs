@@ -2,7 +2,7 @@
 
 use rand_chacha::rand_core::Rng;
 
-use super::{Broker, RAFT, Stage, links::Caller, repairing};
+use super::{Broker, RAFT, Stage, links::Caller};
 use crate::{
     cluster::{Cluster, ClusterConfig, ClusterEvent, Tracked},
     controller::image::Change,
@@ -71,11 +71,11 @@ impl Broker {
                 // Before the broker is registered there are no partitions to keep up to date.
                 ClusterEvent::Changed(change) if self.serves_partitions() => self.apply(&change),
                 ClusterEvent::Changed(_) => {}
-                ClusterEvent::Bootstrapping => repairing::write_first_identity(self),
+                ClusterEvent::Bootstrapping => self.write_first_identity(),
                 ClusterEvent::Reloaded if self.serves_partitions() => self.reload(),
                 ClusterEvent::Reloaded => {}
-                ClusterEvent::RemoteLog(id, index) => super::tiering::on_committed(self, id, index),
-                ClusterEvent::Mirror(id, index) => super::mirroring::on_committed(self, id, index),
+                ClusterEvent::RemoteLog(id, index) => self.on_remote_logs_committed(id, index),
+                ClusterEvent::Mirror(id, index) => self.on_mirrors_committed(id, index),
                 ClusterEvent::Bootstrapped(cluster_id) => {
                     self.replicas
                         .logs()
@@ -112,7 +112,7 @@ impl Broker {
                 ClusterEvent::Closed => self.on_metadata_closed(),
                 ClusterEvent::Emit(event) => self.emit(event),
                 ClusterEvent::Fatal(message) => {
-                    repairing::on_metadata_failure(self, message);
+                    self.on_metadata_failure(message);
                     return false;
                 }
             }
@@ -160,7 +160,7 @@ impl Broker {
             self.stage = Stage::Running;
             self.start_reporting();
             self.emit(Event::Ready);
-            repairing::back_up_identity(self);
+            self.back_up_identity();
         }
     }
 
@@ -170,7 +170,7 @@ impl Broker {
         self.address_brokers();
         let (replicas, mut env) = self.replicas();
         replicas.reload(&mut env);
-        repairing::back_up_identity(self);
+        self.back_up_identity();
         self.notify_metadata(None);
     }
 
@@ -179,7 +179,7 @@ impl Broker {
             self.apply_config(resource);
         }
         if let Change::FeatureLevel(_) = change {
-            repairing::back_up_identity(self);
+            self.back_up_identity();
         }
         if let Change::Broker(node) = change {
             self.address_broker(*node);

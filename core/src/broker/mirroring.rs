@@ -4,7 +4,7 @@ use super::{Broker, Input};
 pub use crate::client::source::is_source;
 use crate::{
     client::ClientInput,
-    cluster::{Source, mirrors},
+    cluster::Source,
     ids::{ConnectionId, Uuid},
     protocol::private::linking::{LinkQuery, LinkStatus},
     replica_manager::Env,
@@ -56,51 +56,53 @@ pub fn status(broker: &Broker, now: Now) -> Vec<LinkStatus> {
     })
 }
 
-pub(super) fn route(broker: &mut Broker, connection: ConnectionId, input: Input) {
-    if let Some(client) = broker.links.mirrors.client_of(connection) {
-        let input = match input {
-            Input::Dialled { .. } => ClientInput::Connected { connection },
-            Input::Frame { bytes, .. } => ClientInput::Frame { connection, bytes },
-            _ => ClientInput::Disconnected { connection },
+impl Broker {
+    pub(super) fn route_to_mirrors(&mut self, connection: ConnectionId, input: Input) {
+        if let Some(client) = self.links.mirrors.client_of(connection) {
+            let input = match input {
+                Input::Dialled { .. } => ClientInput::Connected { connection },
+                Input::Frame { bytes, .. } => ClientInput::Frame { connection, bytes },
+                _ => ClientInput::Disconnected { connection },
+            };
+            client.handle(self.now.instant, input);
+        }
+    }
+
+    pub(super) fn on_mirrors_committed(&mut self, topic_id: Uuid, index: Option<i32>) {
+        if self.serves_partitions() {
+            let (replicas, mut env) = self.replicas();
+            replicas.on_mirror(&mut env, topic_id, index);
+        }
+    }
+
+    pub(super) fn settle_mirrors(&mut self) -> bool {
+        if !self.links.mirrors.is_active() {
+            return false;
+        }
+        let (is_serving, now) = (self.is_serving() && self.config.is_broker(), self.now);
+        let (Some(cluster), links) = (&mut self.cluster, &mut self.links.mirrors) else {
+            return false;
         };
-        client.handle(broker.now.instant, input);
+        let mut env = Env {
+            io: Context {
+                now,
+                storage: &mut self.storage,
+                planted: self.config.planted,
+            },
+            outputs: &mut self.outputs,
+            rng: &mut self.rng,
+            cluster: Some(cluster),
+        };
+        let mut busy = links.run(&mut self.replicas, &mut env, is_serving);
+        if !cluster.is_proposing_mirrors()
+            && let Some(proposals) = links.take_proposals(now.instant)
+        {
+            cluster.propose_mirrors(now.instant, &proposals);
+            busy = true;
+        }
+        if let Some(conditions) = links.take_conditions(now.instant, cluster) {
+            cluster.conditions.set(Source::Links, conditions);
+        }
+        busy
     }
-}
-
-pub(super) fn on_committed(broker: &mut Broker, topic_id: Uuid, index: Option<i32>) {
-    if broker.serves_partitions() {
-        let (replicas, mut env) = broker.replicas();
-        replicas.on_mirror(&mut env, topic_id, index);
-    }
-}
-
-pub(super) fn settle(broker: &mut Broker) -> bool {
-    if !broker.links.mirrors.is_active() {
-        return false;
-    }
-    let (is_serving, now) = (broker.is_serving() && broker.config.is_broker(), broker.now);
-    let (Some(cluster), links) = (&mut broker.cluster, &mut broker.links.mirrors) else {
-        return false;
-    };
-    let mut env = Env {
-        io: Context {
-            now,
-            storage: &mut broker.storage,
-            planted: broker.config.planted,
-        },
-        outputs: &mut broker.outputs,
-        rng: &mut broker.rng,
-        cluster: Some(cluster),
-    };
-    let mut busy = links.run(&mut broker.replicas, &mut env, is_serving);
-    if !mirrors::is_proposing(cluster)
-        && let Some(proposals) = links.take_proposals(now.instant)
-    {
-        mirrors::propose(cluster, now.instant, &proposals);
-        busy = true;
-    }
-    if let Some(conditions) = links.take_conditions(now.instant, cluster) {
-        cluster.conditions.set(Source::Links, conditions);
-    }
-    busy
 }

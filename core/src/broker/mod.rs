@@ -98,8 +98,7 @@ pub struct Broker {
     reads_near: bool,
     /// The limits last sent to the driver.
     connection_limits: Option<crate::config::ConnectionLimits>,
-    /// The topic whose configs changed last, and those of them that have no effect.
-    ignored_configs: (String, Vec<&'static str>),
+    ignored_configs: configs::IgnoredConfigs,
 }
 
 #[derive(Debug)]

@@ -60,7 +60,7 @@ impl Broker {
         }
         let (replicas, mut env) = self.replicas();
         replicas.end_turn(&mut env);
-        super::disk_watch::report_log_dir(self);
+        self.report_log_dir();
         self.step_stopping();
     }
 
@@ -71,7 +71,7 @@ impl Broker {
         busy |= self.settle_partitions();
         if polls_control || (busy && self.has_control_work()) {
             busy |= self.settle_cluster();
-            busy |= super::security::settle_stored_access(self);
+            busy |= self.settle_stored_access();
             busy |= self.settle_liveness();
         }
         busy |= self.links.has_work() && self.settle_links();
@@ -81,8 +81,8 @@ impl Broker {
         // After the partitions, or a fetch would carry an outdated offset.
         busy |= self.settle_replication();
         busy |= self.run_requests();
-        busy |= super::tiering::settle(self);
-        busy |= super::mirroring::settle(self);
+        busy |= self.settle_tiering();
+        busy |= self.settle_mirrors();
         if polls_control || (busy && self.has_control_work()) {
             busy |= self.settle_coordinator();
         }

@@ -2,7 +2,6 @@
 
 use super::{Broker, Input, LOG_DIR, RAFT, Stage, mirroring};
 use crate::{
-    cluster::agreement,
     event::Event,
     protocol::Listener,
     replica_manager::{Origin, PartitionChange, ReplicaEvent},
@@ -24,7 +23,7 @@ impl Broker {
             | Input::Closed { connection }
                 if mirroring::is_source(connection) =>
             {
-                mirroring::route(self, connection, input)
+                self.route_to_mirrors(connection, input)
             }
             Input::Frame { connection, bytes } if connection.is_dialled() => {
                 self.links.on_frame(self.now.instant, connection, &bytes);
@@ -110,7 +109,7 @@ impl Broker {
         self.with_frontend(|frontend, services| frontend.on_timeout(services));
         self.coordinators.on_timeout(self.now.instant);
         self.links.on_timeout(self.now.instant);
-        super::status::report_state_limits(self);
+        self.report_state_limits();
         self.on_raft_timeout();
         let (replicas, mut env) = self.replicas();
         replicas.run_housekeeping(&mut env);
@@ -199,7 +198,7 @@ impl Broker {
         let mut busy = false;
         while let Some((ticket, request, call)) = self.frontend.poll_peer_request() {
             busy = true;
-            agreement::on_request(cluster, self.now.instant, &request, call);
+            cluster.on_node_report(self.now.instant, &request, call);
             cluster.on_peer_request(self.now, &mut self.storage, ticket, request);
         }
         while let Some((ticket, reply)) = cluster.poll_peer_reply() {

@@ -81,18 +81,15 @@ impl Broker {
         }
         busy
     }
-}
 
-/// Tracks how recent the stored credentials and ACLs are. Call this once all committed metadata is applied.
-pub(super) fn settle_stored_access(broker: &mut Broker) -> bool {
-    let (stored, now) = (
-        &mut broker.frontend.authenticator.stored,
-        broker.now.instant,
-    );
-    let cluster = broker.cluster.as_ref();
-    let has_logins = cluster.is_some_and(|cluster| stored.observe(cluster.raft(), now));
-    if has_logins {
-        broker.with_frontend(|frontend, services| frontend.confirm_logins(services));
+    /// Tracks how recent the stored credentials and ACLs are. Call this once all committed metadata is applied.
+    pub(super) fn settle_stored_access(&mut self) -> bool {
+        let (stored, now) = (&mut self.frontend.authenticator.stored, self.now.instant);
+        let cluster = self.cluster.as_ref();
+        let has_logins = cluster.is_some_and(|cluster| stored.observe(cluster.raft(), now));
+        if has_logins {
+            self.with_frontend(|frontend, services| frontend.confirm_logins(services));
+        }
+        has_logins
     }
-    has_logins
 }

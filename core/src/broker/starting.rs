@@ -45,8 +45,8 @@ impl Broker {
                 Ok(Some(found)) => {
                     let partition = startup.partition().map(str::to_owned);
                     let backup = startup.backup().cloned();
-                    if let Some(found) = repairing::check_identity(self, found, backup) {
-                        rewrite_flushed_offsets(self, found, partition);
+                    if let Some(found) = self.check_identity(found, backup) {
+                        self.rewrite_flushed_offsets(found, partition);
                     }
                 }
                 Err(error) => self.fail(unusable(error.to_string())),
@@ -55,7 +55,7 @@ impl Broker {
                 Ok(false) => {}
                 Ok(true) => {
                     let (found, partition) = (take(&mut it.found), it.partition.take());
-                    replay_journal(self, found, partition);
+                    self.replay_journal(found, partition);
                 }
                 Err(error) => self.fail(unusable(error.to_string())),
             },
@@ -70,7 +70,7 @@ impl Broker {
             },
             Stage::Repairing(repair) => match repair.on_completion(&mut self.storage, completion) {
                 Ok(false) => {}
-                Ok(true) => repairing::start_over(self),
+                Ok(true) => self.start_over(),
                 Err(error) => self.fail(unusable(error.to_string())),
             },
             Stage::Unmarking {
@@ -162,6 +162,24 @@ impl Broker {
             (_, None) => {}
         }
     }
+
+    fn rewrite_flushed_offsets(&mut self, found: Found, partition: Option<String>) {
+        let content = found.synced_marks.clone().filter(|it| !it.is_empty());
+        let Some(content) = content.filter(|_| is_own(&found, self.config.node_id)) else {
+            return self.replay_journal(found, partition);
+        };
+        let root = FilePath::root(LogDirId(0));
+        let rewrite = FlushedOffsetsRewrite::start(&mut self.storage, LOG_DIR, &root, content);
+        self.stage = Stage::Rewriting(Pending::new(rewrite, found, partition));
+    }
+
+    fn replay_journal(&mut self, found: Found, partition: Option<String>) {
+        if !needs_replay(&found, self.config.node_id) {
+            return self.on_found(found, partition);
+        }
+        let replay = JournalReplay::start(&mut self.storage, LOG_DIR, FilePath::root(LogDirId(0)));
+        self.stage = Stage::Replaying(Pending::new(replay, found, partition));
+    }
 }
 
 /// Another node's directory is left untouched.
@@ -189,24 +207,6 @@ fn is_only_identity(found: &Found) -> bool {
         entry.name == files::META_PROPERTIES && entry.kind == EntryKind::File { len }
     };
     !later_files.iter().any(|name| found.has(name)) && found.entries.iter().any(is_own)
-}
-
-fn rewrite_flushed_offsets(broker: &mut Broker, found: Found, partition: Option<String>) {
-    let content = found.synced_marks.clone().filter(|it| !it.is_empty());
-    let Some(content) = content.filter(|_| is_own(&found, broker.config.node_id)) else {
-        return replay_journal(broker, found, partition);
-    };
-    let root = FilePath::root(LogDirId(0));
-    let rewrite = FlushedOffsetsRewrite::start(&mut broker.storage, LOG_DIR, &root, content);
-    broker.stage = Stage::Rewriting(Pending::new(rewrite, found, partition));
-}
-
-fn replay_journal(broker: &mut Broker, found: Found, partition: Option<String>) {
-    if !needs_replay(&found, broker.config.node_id) {
-        return broker.on_found(found, partition);
-    }
-    let replay = JournalReplay::start(&mut broker.storage, LOG_DIR, FilePath::root(LogDirId(0)));
-    broker.stage = Stage::Replaying(Pending::new(replay, found, partition));
 }
 
 fn identity_missing(name: &str) -> String {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::{Broker, Stage, coordinating::Coordinators};
 use crate::{
-    cluster::Source,
+    cluster::{Cluster, Source},
     controller::{
         image::{BrokerImage, NO_LEADER, TopicImage},
         internal_partitions_to_grow,
@@ -14,6 +14,7 @@ use crate::{
         GROUP_STATE_LIMIT, GroupSummary, SharePartitionSummary, TRANSACTION_STATE_LIMIT,
         state_limit,
     },
+    frontend::VolumeSize,
     ids::{NodeId, Offset, TopicPartition},
     protocol::health::{Condition, ConditionKind},
     raft::RaftProbe,
@@ -111,7 +112,42 @@ impl Broker {
     /// Returns the memory use of the coordinators.
     #[must_use]
     pub fn limit_usage(&self) -> Vec<LimitUsage> {
-        limit_usage(self)
+        let Some(layers) = self.cluster.as_ref().map(|it| it.layers()) else {
+            return Vec::new();
+        };
+        let Coordinators {
+            groups,
+            transactions,
+            shares,
+            schemas,
+        } = &self.coordinators;
+        let usage = |resource, setting, used| LimitUsage {
+            resource,
+            setting,
+            used,
+            limit: state_limit(&layers, setting),
+        };
+        let mut all = vec![
+            usage("group_state_bytes", GROUP_STATE_LIMIT, groups.state_bytes()),
+            usage(
+                "share_state_bytes",
+                GROUP_STATE_LIMIT,
+                shares.shards.state_bytes(),
+            ),
+            usage(
+                "transaction_state_bytes",
+                TRANSACTION_STATE_LIMIT,
+                transactions.shards.state_bytes(),
+            ),
+        ];
+        all.extend(schemas.state().map(|(it, _)| {
+            usage(
+                "schema_state_bytes",
+                crate::registry::STATE_LIMIT,
+                it.bytes(),
+            )
+        }));
+        all
     }
 
     /// Returns the finalized `seedlog.metadata.version`; 0 until the node has read it.
@@ -123,7 +159,7 @@ impl Broker {
     /// Returns the conditions that this node knows of.
     #[must_use]
     pub fn conditions(&self) -> Vec<Condition> {
-        (self.cluster.as_deref()).map_or_else(Vec::new, crate::cluster::own_conditions)
+        (self.cluster.as_deref()).map_or_else(Vec::new, Cluster::own_conditions)
     }
 
     /// Returns the followers that this broker leaves out of ISRs because they are much slower than the others.
@@ -137,7 +173,25 @@ impl Broker {
     /// Offline replicas, partitions without a leader and replicas that a reassignment is adding do not count.
     #[must_use]
     pub fn is_in_sync(&self) -> bool {
-        is_in_sync(self)
+        let Some(cluster) = self.cluster.as_ref().filter(|_| self.is_ready()) else {
+            return false;
+        };
+        let (node, local) = (&self.config.node_id, self.replicas.partitions());
+        let is_offline = |topic: &TopicImage, index| {
+            let replica = local
+                .slot(topic.name().as_str(), index)
+                .and_then(|slot| local.get(slot));
+            replica.is_some_and(|it| matches!(it.state(), PartitionState::Offline(_)))
+        };
+        cluster.image().topics().all(|topic| {
+            (0..).zip(topic.partitions()).all(|(index, it)| {
+                it.isr.contains(node)
+                    || !it.replicas.contains(node)
+                    || it.adding_replicas.contains(node)
+                    || it.leader == NO_LEADER
+                    || is_offline(topic, index)
+            })
+        })
     }
 
     /// Returns whether a broker is running and unfenced, or a controller-only node knows the quorum leader.
@@ -162,13 +216,93 @@ impl Broker {
 
     /// Sets the total and usable size of the log directory's volume, for DescribeLogDirs.
     pub const fn set_volume(&mut self, total_bytes: u64, usable_bytes: u64) {
-        self.frontend.volume = Some((total_bytes, usable_bytes));
+        self.frontend.volume = Some(VolumeSize {
+            total_bytes,
+            usable_bytes,
+        });
     }
 
     /// Takes a snapshot; `None` until the log directory has been read.
     #[must_use]
     pub fn status(&self) -> Option<Status> {
-        snapshot(self)
+        let cluster = self.cluster.as_deref()?;
+        let (image, raft) = (cluster.image(), cluster.raft());
+        let ends = raft.counted_ends();
+        let end_of = |id: NodeId| {
+            ends.iter()
+                .find(|(voter, _)| *voter == id)
+                .map(|(_, end)| *end)
+        };
+        let default_min_isr =
+            usize::try_from(cluster.layers().log_defaults().min_insync_replicas).unwrap_or(1);
+        let topics = image.topics().map(|topic| {
+            let own = image
+                .topic_configs(topic.name().as_str())
+                .get("min.insync.replicas");
+            let min_isr = own.and_then(|text| text.trim().parse().ok());
+            (Arc::clone(topic), min_isr.unwrap_or(default_min_isr))
+        });
+        let (groups, groups_omitted) = self.coordinators.groups.summaries(GROUP_BYTES_MAX);
+        let partitions = self
+            .replicas
+            .partitions()
+            .iter()
+            .map(|(_, partition)| partition);
+        Some(Status {
+            node_id: self.config.node_id,
+            cluster_id: image.reported_cluster_id().map(str::to_owned),
+            is_ready: self.is_ready(),
+            quorum: RaftProbe {
+                leader: raft.live_leader(),
+                ..raft.probe()
+            },
+            voters: raft
+                .voters()
+                .iter()
+                .map(|voter| (voter.id, end_of(voter.id)))
+                .collect(),
+            brokers: image.brokers().values().cloned().collect(),
+            inter_broker_listener: self
+                .config
+                .is_broker()
+                .then(|| self.config.inter_broker_listener().to_owned()),
+            topics: topics.collect(),
+            replicas: partitions
+                .filter(|partition| partition.state() != PartitionState::Deleted)
+                .map(replica)
+                .collect(),
+            groups,
+            groups_omitted,
+            is_disk_stalled: self.disk.is_stalled(),
+            internal_partitions_to_grow: internal_partitions_to_grow(image, &cluster.layers()),
+            scrub: self.replicas.scrub_totals(),
+            shares: ShareStatus {
+                partitions: self.coordinators.shares.summaries(image, GROUP_BYTES_MAX),
+                totals: self.frontend.shares.totals(),
+            },
+        })
+    }
+
+    /// Reports the limits that reject clients. Transactional ids are evicted at theirs, which is no failure.
+    pub(super) fn report_state_limits(&mut self) {
+        let node = self.config.node_id;
+        // A request is rejected if it does not fit, so the use stays somewhat below the limit.
+        let is_full = |usage: &LimitUsage| {
+            usage.setting != TRANSACTION_STATE_LIMIT && usage.used >= usage.limit - usage.limit / 20
+        };
+        let describe = |LimitUsage {
+                            resource, setting, ..
+                        }| {
+            let message = format!(
+                "{resource} on broker {node} is at 95 % of its limit or more, and new state is rejected at the limit; delete unused \
+                 groups or schemas, or raise {setting}"
+            );
+            Condition::new(ConditionKind::StateLimit, message)
+        };
+        let full = self.limit_usage().into_iter().filter(is_full);
+        if let Some(cluster) = &mut self.cluster {
+            (cluster.conditions).set(Source::StateLimits, full.map(describe).collect());
+        }
     }
 }
 
@@ -184,146 +318,4 @@ fn replica(partition: &Partition) -> ReplicaStatus {
         high_watermark: partition.high_watermark(),
         bytes: log.size_bytes(),
     }
-}
-
-fn snapshot(broker: &Broker) -> Option<Status> {
-    let cluster = broker.cluster.as_deref()?;
-    let (image, raft) = (cluster.image(), cluster.raft());
-    let ends = raft.counted_ends();
-    let end_of = |id: NodeId| {
-        ends.iter()
-            .find(|(voter, _)| *voter == id)
-            .map(|(_, end)| *end)
-    };
-    let default_min_isr =
-        usize::try_from(cluster.layers().log_defaults().min_insync_replicas).unwrap_or(1);
-    let topics = image.topics().map(|topic| {
-        let own = image
-            .topic_configs(topic.name().as_str())
-            .get("min.insync.replicas");
-        let min_isr = own.and_then(|text| text.trim().parse().ok());
-        (Arc::clone(topic), min_isr.unwrap_or(default_min_isr))
-    });
-    let (groups, groups_omitted) = broker.coordinators.groups.summaries(GROUP_BYTES_MAX);
-    let partitions = broker
-        .replicas
-        .partitions()
-        .iter()
-        .map(|(_, partition)| partition);
-    Some(Status {
-        node_id: broker.config.node_id,
-        cluster_id: image.reported_cluster_id().map(str::to_owned),
-        is_ready: broker.is_ready(),
-        quorum: RaftProbe {
-            leader: raft.live_leader(),
-            ..raft.probe()
-        },
-        voters: raft
-            .voters()
-            .iter()
-            .map(|voter| (voter.id, end_of(voter.id)))
-            .collect(),
-        brokers: image.brokers().values().cloned().collect(),
-        inter_broker_listener: broker
-            .config
-            .is_broker()
-            .then(|| broker.config.inter_broker_listener().to_owned()),
-        topics: topics.collect(),
-        replicas: partitions
-            .filter(|partition| partition.state() != PartitionState::Deleted)
-            .map(replica)
-            .collect(),
-        groups,
-        groups_omitted,
-        is_disk_stalled: broker.disk.is_stalled(),
-        internal_partitions_to_grow: internal_partitions_to_grow(image, &cluster.layers()),
-        scrub: broker.replicas.scrub_totals(),
-        shares: ShareStatus {
-            partitions: broker.coordinators.shares.summaries(image, GROUP_BYTES_MAX),
-            totals: broker.frontend.shares.totals(),
-        },
-    })
-}
-
-fn is_in_sync(broker: &Broker) -> bool {
-    let Some(cluster) = broker.cluster.as_ref().filter(|_| broker.is_ready()) else {
-        return false;
-    };
-    let (node, local) = (&broker.config.node_id, broker.replicas.partitions());
-    let is_offline = |topic: &TopicImage, index| {
-        let replica = local
-            .slot(topic.name().as_str(), index)
-            .and_then(|slot| local.get(slot));
-        replica.is_some_and(|it| matches!(it.state(), PartitionState::Offline(_)))
-    };
-    cluster.image().topics().all(|topic| {
-        (0..).zip(topic.partitions()).all(|(index, it)| {
-            it.isr.contains(node)
-                || !it.replicas.contains(node)
-                || it.adding_replicas.contains(node)
-                || it.leader == NO_LEADER
-                || is_offline(topic, index)
-        })
-    })
-}
-
-/// Reports the limits that reject clients. Transactional ids are evicted at theirs, which is no failure.
-pub(super) fn report_state_limits(broker: &mut Broker) {
-    let node = broker.config.node_id;
-    // A request is rejected if it does not fit, so the use stays somewhat below the limit.
-    let is_full = |usage: &LimitUsage| {
-        usage.setting != TRANSACTION_STATE_LIMIT && usage.used >= usage.limit - usage.limit / 20
-    };
-    let describe = |LimitUsage {
-                        resource, setting, ..
-                    }| {
-        let message = format!(
-            "{resource} on broker {node} is at 95 % of its limit or more, and new state is rejected at the limit; delete unused \
-             groups or schemas, or raise {setting}"
-        );
-        Condition::new(ConditionKind::StateLimit, message)
-    };
-    let full = limit_usage(broker).into_iter().filter(is_full);
-    if let Some(cluster) = &mut broker.cluster {
-        (cluster.conditions).set(Source::StateLimits, full.map(describe).collect());
-    }
-}
-
-fn limit_usage(broker: &Broker) -> Vec<LimitUsage> {
-    let Some(layers) = broker.cluster.as_ref().map(|it| it.layers()) else {
-        return Vec::new();
-    };
-    let Coordinators {
-        groups,
-        transactions,
-        shares,
-        schemas,
-    } = &broker.coordinators;
-    let usage = |resource, setting, used| LimitUsage {
-        resource,
-        setting,
-        used,
-        limit: state_limit(&layers, setting),
-    };
-    let mut all = vec![
-        usage("group_state_bytes", GROUP_STATE_LIMIT, groups.state_bytes()),
-        usage(
-            "share_state_bytes",
-            GROUP_STATE_LIMIT,
-            shares.shards.state_bytes(),
-        ),
-        usage(
-            "transaction_state_bytes",
-            TRANSACTION_STATE_LIMIT,
-            transactions.shards.state_bytes(),
-        ),
-    ];
-    all.extend(schemas.state().map(|(it, _)| {
-        usage(
-            "schema_state_bytes",
-            crate::registry::STATE_LIMIT,
-            it.bytes(),
-        )
-    }));
-    all
 }

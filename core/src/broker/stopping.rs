@@ -127,7 +127,7 @@ impl Broker {
                 self.finish_stop();
             }
             Stopping::MovingLeaderships { since, until } => {
-                if *until <= now || is_handover_in_vain(self, *since) {
+                if *until <= now || self.is_handover_in_vain(*since) {
                     self.begin_draining(ABANDONED_DRAIN_MS_MAX);
                     self.step_stopping();
                 }
@@ -278,16 +278,16 @@ impl Broker {
         self.stage = Stage::Stopping(Stopping::Done);
         self.outputs.push_back(Output::Stopped);
     }
-}
 
-/// Returns whether a handover that began at `since` has no broker to go to, or no controller to decide it.
-fn is_handover_in_vain(broker: &Broker, since: Instant) -> bool {
-    let Some(cluster) = broker.cluster.as_deref() else {
-        return true;
-    };
-    // A host that has vanished refuses no connection. Elections wake this node often enough to notice.
-    let is_leaderless = cluster
-        .leaderless_since()
-        .is_some_and(|lost| lost.max(since).plus_millis(LEADERLESS_MS_MAX) <= broker.now.instant);
-    !cluster.has_other_brokers() || broker.liveness.is_quorum_down(cluster) || is_leaderless
+    /// Returns whether a handover that began at `since` has no broker to go to, or no controller to decide it.
+    fn is_handover_in_vain(&self, since: Instant) -> bool {
+        let Some(cluster) = self.cluster.as_deref() else {
+            return true;
+        };
+        // A host that has vanished refuses no connection. Elections wake this node often enough to notice.
+        let is_leaderless = cluster
+            .leaderless_since()
+            .is_some_and(|lost| lost.max(since).plus_millis(LEADERLESS_MS_MAX) <= self.now.instant);
+        !cluster.has_other_brokers() || self.liveness.is_quorum_down(cluster) || is_leaderless
+    }
 }

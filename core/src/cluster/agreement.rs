@@ -27,113 +27,98 @@ pub(crate) fn corrected(cluster: Option<&mut Tracked<Cluster>>, before: Now, now
     }
 }
 
-/// Returns the time by which state expires. `has_own_limit` says whether its limit is independent of the brokers' defaults.
-pub(crate) fn expiry_time(
-    cluster: &Cluster,
-    now: Now,
-    has_own_limit: impl FnOnce() -> bool,
-) -> Timestamp {
-    if cluster.planted.has(Planted::OWN_CLOCK_DELETES) {
-        return now.wall;
-    }
-    if cluster.agreement.awaits_defaults(now.instant) && !has_own_limit() {
-        return Timestamp::NONE;
-    }
-    if cluster.planted.has(Planted::VOTERS_REPLACE_CLOCK) {
-        return cluster.agreement.clock.reached_time(now.instant);
-    }
-    cluster.agreement.clock.expiry_time(now.instant)
-}
-
-pub(crate) fn on_request(
-    cluster: &mut Cluster,
-    now: Instant,
-    request: &PeerRequest,
-    call: PeerCall,
-) {
-    if let PeerRequest::Fetch(fetch) = request
-        && (fetch.cluster_id.is_none() || fetch.cluster_id == cluster.cluster_id)
-    {
-        let id = fetch.replica.id;
-        let is_voter = || cluster.raft.voters().iter().any(|voter| voter.id == id);
-        if !cluster.planted.has(Planted::VOTERS_REPLACE_CLOCK) || is_voter() {
-            cluster
-                .agreement
-                .clock
-                .on_follower(now, id, call.report.clock);
+impl Cluster {
+    /// Returns the time by which state expires. `has_own_limit` says whether its limit is independent of the brokers' defaults.
+    pub(crate) fn expiry_time(&self, now: Now, has_own_limit: impl FnOnce() -> bool) -> Timestamp {
+        if self.planted.has(Planted::OWN_CLOCK_DELETES) {
+            return now.wall;
         }
-        cluster.controller.on_release(id, call.report.release);
+        if self.agreement.awaits_defaults(now.instant) && !has_own_limit() {
+            return Timestamp::NONE;
+        }
+        if self.planted.has(Planted::VOTERS_REPLACE_CLOCK) {
+            return self.agreement.clock.reached_time(now.instant);
+        }
+        self.agreement.clock.expiry_time(now.instant)
     }
-}
 
-/// Takes the time in a successful Fetch response.
-pub(super) fn on_fetched(
-    cluster: &mut Cluster,
-    now: Instant,
-    from: NodeId,
-    time: Option<LeaderTime>,
-) {
-    match time {
-        _ if cluster.raft.leader_id() != Some(from) => {}
-        Some(LeaderTime(Some(time))) => cluster.agreement.clock.on_leader(now, time),
-        Some(LeaderTime(None)) => {}
-        None => cluster.agreement.clock.on_older_leader(),
+    pub(crate) fn on_node_report(&mut self, now: Instant, request: &PeerRequest, call: PeerCall) {
+        if let PeerRequest::Fetch(fetch) = request
+            && (fetch.cluster_id.is_none() || fetch.cluster_id == self.cluster_id)
+        {
+            let id = fetch.replica.id;
+            let is_voter = || self.raft.voters().iter().any(|voter| voter.id == id);
+            if !self.planted.has(Planted::VOTERS_REPLACE_CLOCK) || is_voter() {
+                self.agreement.clock.on_follower(now, id, call.report.clock);
+            }
+            self.controller.on_release(id, call.report.release);
+        }
     }
-}
 
-/// Updates the members and logs the conditions. Timeouts and changes of leadership call this often enough.
-pub(super) fn review(cluster: &mut Cluster, now: Instant) {
-    let members = cluster.controller.leading_epoch().map(|_| {
-        let voters = cluster.raft.voters().iter().map(|voter| voter.id);
-        let brokers = cluster.image().brokers().keys().copied();
-        let counts_brokers = !cluster.planted.has(Planted::VOTERS_REPLACE_CLOCK);
-        voters.chain(brokers.filter(|_| counts_brokers)).collect()
-    });
-    cluster.agreement.clock.set_members(now, members);
-    // The history that a node replays at startup is not logged.
-    if cluster.has_caught_up {
-        let events = (cluster.conditions).take_events(cluster.agreement.conditions());
-        (cluster.events).extend(events.into_iter().map(ClusterEvent::Emit));
+    /// Takes the time in a successful Fetch response.
+    pub(super) fn on_leader_time(&mut self, now: Instant, from: NodeId, time: Option<LeaderTime>) {
+        match time {
+            _ if self.raft.leader_id() != Some(from) => {}
+            Some(LeaderTime(Some(time))) => self.agreement.clock.on_leader(now, time),
+            Some(LeaderTime(None)) => {}
+            None => self.agreement.clock.on_older_leader(),
+        }
     }
-}
 
-pub(super) fn report(cluster: &Cluster, request: &mut BrokerHeartbeatRequestData) {
-    let report = BrokerReport {
-        defaults: super::publishing::with_facts(cluster, cluster.agreement.defaults.own().clone()),
-        conditions: cluster.conditions.local().collect(),
-    };
-    let mut health: BrokerHealth = request.payload().unwrap_or_default();
-    health.report = Some(report);
-    request.set_payload(&health);
-}
-
-pub(super) fn on_heartbeat(cluster: &mut Cluster, response: &BrokerHeartbeatResponseData) {
-    if let Some(RelayedDefaults(defaults)) = response.payload()
-        && cluster.agreement.defaults.on_relayed(defaults)
-    {
-        resolve_defaults(cluster);
+    /// Updates the members and logs the conditions. Timeouts and changes of leadership call this often enough.
+    pub(super) fn review_agreement(&mut self, now: Instant) {
+        let members = self.controller.leading_epoch().map(|_| {
+            let voters = self.raft.voters().iter().map(|voter| voter.id);
+            let brokers = self.image().brokers().keys().copied();
+            let counts_brokers = !self.planted.has(Planted::VOTERS_REPLACE_CLOCK);
+            voters.chain(brokers.filter(|_| counts_brokers)).collect()
+        });
+        self.agreement.clock.set_members(now, members);
+        // The history that a node replays at startup is not logged.
+        if self.has_caught_up {
+            let events = (self.conditions).take_events(self.agreement.conditions());
+            (self.events).extend(events.into_iter().map(ClusterEvent::Emit));
+        }
     }
-}
 
-pub(super) fn on_changes(cluster: &mut Cluster, changes: &[Change]) {
-    let affects_defaults = |change: &Change| match change {
-        Change::Config(resource) => resource.kind != ResourceKind::Topic,
-        change => matches!(change, Change::Broker(_)),
-    };
-    if changes.iter().any(affects_defaults) {
-        resolve_defaults(cluster);
+    pub(super) fn add_broker_report(&self, request: &mut BrokerHeartbeatRequestData) {
+        let report = BrokerReport {
+            defaults: self.with_facts(self.agreement.defaults.own().clone()),
+            conditions: self.conditions.local().collect(),
+        };
+        let mut health: BrokerHealth = request.payload().unwrap_or_default();
+        health.report = Some(report);
+        request.set_payload(&health);
     }
-}
 
-/// Applies the broker configs. A change of the agreed defaults takes effect as that of a cluster-wide default does.
-pub(super) fn resolve_defaults(cluster: &mut Cluster) {
-    let layers = (cluster.controller.committed()).layers(&cluster.fixed, cluster.node_id);
-    cluster.agreement.clock.configure(&layers);
-    let agreed = (cluster.agreement.defaults).resolve(cluster.controller.committed());
-    if agreed != *cluster.fixed.agreed() && !cluster.planted.has(Planted::OWN_DEFAULT_DELETES) {
-        cluster.fixed.set_agreed(agreed.clone());
-        cluster.controller.set_agreed(agreed);
-        let change = Change::Config(ConfigResource::all_brokers());
-        cluster.events.push_back(ClusterEvent::Changed(change));
+    pub(super) fn take_relayed_defaults(&mut self, response: &BrokerHeartbeatResponseData) {
+        if let Some(RelayedDefaults(defaults)) = response.payload()
+            && self.agreement.defaults.on_relayed(defaults)
+        {
+            self.resolve_defaults();
+        }
+    }
+
+    pub(super) fn update_defaults(&mut self, changes: &[Change]) {
+        let affects_defaults = |change: &Change| match change {
+            Change::Config(resource) => resource.kind != ResourceKind::Topic,
+            change => matches!(change, Change::Broker(_)),
+        };
+        if changes.iter().any(affects_defaults) {
+            self.resolve_defaults();
+        }
+    }
+
+    /// Applies the broker configs. A change of the agreed defaults takes effect as that of a cluster-wide default does.
+    pub(super) fn resolve_defaults(&mut self) {
+        let layers = (self.controller.committed()).layers(&self.fixed, self.node_id);
+        self.agreement.clock.configure(&layers);
+        let agreed = (self.agreement.defaults).resolve(self.controller.committed());
+        if agreed != *self.fixed.agreed() && !self.planted.has(Planted::OWN_DEFAULT_DELETES) {
+            self.fixed.set_agreed(agreed.clone());
+            self.controller.set_agreed(agreed);
+            let change = Change::Config(ConfigResource::all_brokers());
+            self.events.push_back(ClusterEvent::Changed(change));
+        }
     }
 }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::{
     Cluster, ClusterEvent, ControllerRequestId, Purpose, REQUEST_TIMEOUT_MS, ReplyTo, Requester,
-    agreement, controller_wire, envelopes,
+    controller_wire, envelopes,
 };
 use crate::{
     controller::{AnyReply, AnyRequest, ControllerReply, ControllerRequest, Ticket, rejection},
@@ -65,8 +65,8 @@ impl Cluster {
         let due = now.instant.plus_millis(interval);
         let registration = self.registration.as_mut();
         if let Some(mut request) = registration.and_then(|known| known.heartbeat(due, read)) {
-            super::publishing::review_min_isr(self);
-            agreement::report(self, &mut request);
+            self.review_min_isr();
+            self.add_broker_report(&mut request);
             let request = ControllerRequest::BrokerHeartbeat(request);
             self.controller_requests
                 .add(now.instant, request, Purpose::Heartbeat, interval);
@@ -157,7 +157,7 @@ impl Cluster {
                 api_key: api.key(),
                 version,
                 body,
-                timeout_ms: millis_left(now, until).min(socket_timeout_ms(self)),
+                timeout_ms: millis_left(now, until).min(self.socket_timeout_ms()),
                 answer_bytes_max: RESPONSE_BYTES_MAX,
             };
             let event = ClusterEvent::CallController(node, id, call);
@@ -217,12 +217,12 @@ impl Cluster {
                 };
                 match registration.on_response(now.instant, &reply) {
                     Ok(false) => {}
-                    Ok(true) => register_again(self, now, backs_off(&reply)),
+                    Ok(true) => self.register_again(now, backs_off(&reply)),
                     Err(message) => self.events.push_back(ClusterEvent::Fatal(message)),
                 }
             }
             (Purpose::Heartbeat, AnyReply::Public(ControllerReply::BrokerHeartbeat(reply))) => {
-                agreement::on_heartbeat(self, &reply);
+                self.take_relayed_defaults(&reply);
                 let registration = self.registration.as_mut();
                 if registration.is_some_and(|known| known.on_heartbeat(now.instant, &reply)) {
                     self.events.push_back(ClusterEvent::MayStop);
@@ -265,7 +265,7 @@ impl Cluster {
                 let reply = request.rejected(ErrorCode::RequestTimedOut, None);
                 self.events.push_back(ClusterEvent::Reply(to, reply));
             }
-            Purpose::Registration => register_again(self, now, true),
+            Purpose::Registration => self.register_again(now, true),
             Purpose::OwnVoter | Purpose::Heartbeat | Purpose::RemoteLogs | Purpose::Mirrors => {}
             Purpose::ReplicaReport => self.events.push_back(ClusterEvent::ReplicasReported(false)),
             Purpose::ProducerIds => self
@@ -300,6 +300,29 @@ impl Cluster {
             None => {}
         }
     }
+
+    /// Returns `controller.socket.timeout.ms`. Kafka accepts any value, so one that is not positive means the default.
+    fn socket_timeout_ms(&self) -> u64 {
+        let layers = self.image().layers(&self.fixed, self.node_id);
+        let millis = layers.broker_number("controller.socket.timeout.ms");
+        millis
+            .filter(|millis| *millis > 0)
+            .map_or(REQUEST_TIMEOUT_MS, i64::unsigned_abs)
+    }
+
+    fn register_again(&mut self, now: Now, backs_off: bool) {
+        let Some(registration) = &self.registration else {
+            return;
+        };
+        let request = ControllerRequest::RegisterBroker(registration.request());
+        let timeout = self.registration_timeout_ms();
+        let at = self
+            .controller_requests
+            .add(now.instant, request, Purpose::Registration, timeout);
+        if backs_off {
+            self.controller_requests.back_off(now.instant, at);
+        }
+    }
 }
 
 fn allocated_block(reply: &AnyReply) -> Result<Range<i64>, ErrorCode> {
@@ -320,15 +343,6 @@ fn millis_left(now: Now, until: Instant) -> u64 {
     u64::try_from(left).unwrap_or(u64::MAX).max(1)
 }
 
-/// Returns `controller.socket.timeout.ms`. Kafka accepts any value, so one that is not positive means the default.
-fn socket_timeout_ms(cluster: &Cluster) -> u64 {
-    let layers = cluster.image().layers(&cluster.fixed, cluster.node_id);
-    let millis = layers.broker_number("controller.socket.timeout.ms");
-    millis
-        .filter(|millis| *millis > 0)
-        .map_or(REQUEST_TIMEOUT_MS, i64::unsigned_abs)
-}
-
 /// Within one process a registration cannot be late, which saves a single node the retry at its start.
 fn for_own_controller(mut request: AnyRequest) -> AnyRequest {
     if let AnyRequest::Public(ControllerRequest::RegisterBroker(data)) = &mut request {
@@ -340,18 +354,4 @@ fn for_own_controller(mut request: AnyRequest) -> AnyRequest {
 /// A retry with the epoch that the controller has named needs no backoff.
 const fn backs_off(reply: &BrokerRegistrationResponseData) -> bool {
     reply.error_code != ErrorCode::StaleBrokerEpoch.code()
-}
-
-fn register_again(cluster: &mut Cluster, now: Now, backs_off: bool) {
-    let Some(registration) = &cluster.registration else {
-        return;
-    };
-    let request = ControllerRequest::RegisterBroker(registration.request());
-    let timeout = cluster.registration_timeout_ms();
-    let at = cluster
-        .controller_requests
-        .add(now.instant, request, Purpose::Registration, timeout);
-    if backs_off {
-        cluster.controller_requests.back_off(now.instant, at);
-    }
 }

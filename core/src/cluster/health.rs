@@ -51,7 +51,7 @@ impl Cluster {
         let mut response =
             wire::describe_quorum_response(description.as_ref(), self.raft.voters(), version);
         if description.is_some() {
-            let health = health_report(self);
+            let health = self.health_report();
             // A healthy cluster responds as Kafka does.
             if health != HealthReport::default() {
                 response.set_payload(&health);
@@ -62,33 +62,34 @@ impl Cluster {
         }
         response
     }
-}
 
-pub(crate) fn own_conditions(cluster: &Cluster) -> Vec<Condition> {
-    let mut conditions = cluster.agreement.conditions();
-    conditions.extend(cluster.conditions.local());
-    conditions.extend(cluster.joining.condition());
-    if cluster.raft.live_leader().is_none() {
-        conditions.extend(cluster.watch.condition(cluster.node_id));
-    }
-    conditions
-}
-
-fn health_report(cluster: &Cluster) -> HealthReport {
-    let mut conditions = own_conditions(cluster);
-    for condition in cluster.controller.reported_conditions() {
-        // Every broker reports that one, each with the claim that it saw last.
-        let is_known = |it: &Condition| {
-            it == condition || it.kind == condition.kind && it.kind == ConditionKind::StoreNotOwned
-        };
-        if !conditions.iter().any(is_known) {
-            conditions.push(condition.clone());
+    pub(crate) fn own_conditions(&self) -> Vec<Condition> {
+        let mut conditions = self.agreement.conditions();
+        conditions.extend(self.conditions.local());
+        conditions.extend(self.joining.condition());
+        if self.raft.live_leader().is_none() {
+            conditions.extend(self.watch.condition(self.node_id));
         }
+        conditions
     }
-    let mut report = HealthReport::default();
-    report.stalled_disks = cluster.controller.stalled_disks();
-    report.internal_partitions_to_grow =
-        internal_partitions_to_grow(cluster.image(), &cluster.layers());
-    report.conditions = conditions;
-    report
+
+    fn health_report(&self) -> HealthReport {
+        let mut conditions = self.own_conditions();
+        for condition in self.controller.reported_conditions() {
+            // Every broker reports that one, each with the claim that it saw last.
+            let is_known = |it: &Condition| {
+                it == condition
+                    || it.kind == condition.kind && it.kind == ConditionKind::StoreNotOwned
+            };
+            if !conditions.iter().any(is_known) {
+                conditions.push(condition.clone());
+            }
+        }
+        let mut report = HealthReport::default();
+        report.stalled_disks = self.controller.stalled_disks();
+        report.internal_partitions_to_grow =
+            internal_partitions_to_grow(self.image(), &self.layers());
+        report.conditions = conditions;
+        report
+    }
 }

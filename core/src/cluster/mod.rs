@@ -43,7 +43,6 @@ pub(crate) use self::{
     boundary::{ClusterConfig, ClusterEvent},
     conditions::Source,
     controller_requests::ControllerRequestId,
-    health::own_conditions,
     quorum::RaftApi,
     request::ReplyTo,
     throttles::lists_throttled_replicas,
@@ -199,7 +198,7 @@ impl Cluster {
         let mut context = raft_context(self.planted, now, storage);
         self.raft.on_timeout(&mut context);
         self.watch_quorum(now.instant);
-        agreement::review(self, now.instant);
+        self.review_agreement(now.instant);
         // Heartbeat first: a node that was paused must not fence itself when it resumes.
         self.maybe_heartbeat(now);
         self.controller.on_timeout(now.instant);

@@ -13,53 +13,55 @@ use crate::{
 
 const MIN_ISR: &str = "min.insync.replicas";
 
-/// Returns whether the log directory's file system ignores case.
-pub(crate) fn ignores_case(cluster: &Cluster) -> bool {
-    cluster.layers().broker_value(IGNORES_CASE).text.as_deref() == Some("true")
-}
-
-/// Tells the leaders at once, before they take this broker for a slow follower.
-pub(crate) fn set_follower_disk_full(cluster: &mut Cluster, now: Instant, is_full: bool) {
-    if std::mem::replace(&mut cluster.conditions.is_follower_disk_full, is_full) != is_full
-        && let Some(registration) = &mut cluster.registration
-    {
-        registration.heartbeat_at(now);
+impl Cluster {
+    /// Returns whether the log directory's file system ignores case.
+    pub(crate) fn ignores_case(&self) -> bool {
+        self.layers().broker_value(IGNORES_CASE).text.as_deref() == Some("true")
     }
-}
 
-/// Adds this broker's facts to the `defaults` of a heartbeat.
-pub(super) fn with_facts(cluster: &Cluster, mut defaults: OverrideMap) -> OverrideMap {
-    for (name, is_true) in [
-        (IGNORES_CASE, ignores_case(cluster)),
-        (FOLLOWER_DISK_FULL, cluster.conditions.is_follower_disk_full),
-    ] {
-        if is_true {
-            defaults.insert(name.to_owned(), "true".to_owned());
+    /// Tells the leaders at once, before they take this broker for a slow follower.
+    pub(crate) fn set_follower_disk_full(&mut self, now: Instant, is_full: bool) {
+        if std::mem::replace(&mut self.conditions.is_follower_disk_full, is_full) != is_full
+            && let Some(registration) = &mut self.registration
+        {
+            registration.heartbeat_at(now);
         }
     }
-    defaults
-}
 
-/// Reports a `min.insync.replicas` in this broker's file that has never applied: the bootstrap took the controller's.
-///
-/// A value that applied once was lowered by an operator, which is no mistake. Raising it unasked could stop writes.
-pub(super) fn review_min_isr(cluster: &mut Cluster) {
-    let is_registered = (cluster.registration.as_ref()).is_some_and(|own| own.is_read());
-    if !is_registered || !cluster.image().supports(Capability::BrokerDefaults) {
-        return;
+    /// Adds this broker's facts to the `defaults` of a heartbeat.
+    pub(super) fn with_facts(&self, mut defaults: OverrideMap) -> OverrideMap {
+        for (name, is_true) in [
+            (IGNORES_CASE, self.ignores_case()),
+            (FOLLOWER_DISK_FULL, self.conditions.is_follower_disk_full),
+        ] {
+            if is_true {
+                defaults.insert(name.to_owned(), "true".to_owned());
+            }
+        }
+        defaults
     }
-    let applied = cluster.layers().broker_number(MIN_ISR).unwrap_or(1);
-    let in_file = cluster.fixed.text(MIN_ISR);
-    let unapplied = in_file
-        .and_then(|text| text.trim().parse::<i64>().ok())
-        .filter(|wanted| *wanted > highest_min_isr(cluster.image(), applied));
-    // It names no broker, so that status shows one line for all of them.
-    let condition = unapplied.map(|wanted| {
-        let message = format!(
-            "{MIN_ISR} is {wanted} in a broker's file, but {applied} applies, because that setting is cluster-wide and only \
-             the first controller's file was read; run `seedlog config set {MIN_ISR}={wanted}`, or remove it from the brokers' files"
-        );
-        Condition::new(ConditionKind::DefaultsDiffer, message)
-    });
-    (cluster.conditions).set(Source::MinIsr, condition.into_iter().collect());
+
+    /// Reports a `min.insync.replicas` in this broker's file that has never applied: the bootstrap took the controller's.
+    ///
+    /// A value that applied once was lowered by an operator, which is no mistake. Raising it unasked could stop writes.
+    pub(super) fn review_min_isr(&mut self) {
+        let is_registered = (self.registration.as_ref()).is_some_and(|own| own.is_read());
+        if !is_registered || !self.image().supports(Capability::BrokerDefaults) {
+            return;
+        }
+        let applied = self.layers().broker_number(MIN_ISR).unwrap_or(1);
+        let in_file = self.fixed.text(MIN_ISR);
+        let unapplied = in_file
+            .and_then(|text| text.trim().parse::<i64>().ok())
+            .filter(|wanted| *wanted > highest_min_isr(self.image(), applied));
+        // It names no broker, so that status shows one line for all of them.
+        let condition = unapplied.map(|wanted| {
+            let message = format!(
+                "{MIN_ISR} is {wanted} in a broker's file, but {applied} applies, because that setting is cluster-wide and only \
+                 the first controller's file was read; run `seedlog config set {MIN_ISR}={wanted}`, or remove it from the brokers' files"
+            );
+            Condition::new(ConditionKind::DefaultsDiffer, message)
+        });
+        (self.conditions).set(Source::MinIsr, condition.into_iter().collect());
+    }
 }

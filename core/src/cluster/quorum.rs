@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::{
-    Cluster, ClusterEvent, Purpose, agreement, decode, encode, quorum_wire, raft_context,
+    Cluster, ClusterEvent, Purpose, decode, encode, quorum_wire, raft_context,
     registration::RegistrationChange,
 };
 use crate::{
@@ -72,7 +72,7 @@ impl Cluster {
             // A malformed response is treated as lost.
             let (reply, address, time) = quorum_wire::decode(kind, body).map_err(|_| LinkLost)?;
             if kind == RaftApi::Fetch && !reply.error.is_error() {
-                agreement::on_fetched(self, now.instant, from, time);
+                self.on_leader_time(now.instant, from, time);
             }
             if let (Some(epoch), Some(leader), Some(address)) = (reply.epoch, reply.leader, address)
             {
@@ -130,7 +130,7 @@ impl Cluster {
                 }
                 let loaded = self.controller.load_snapshot(end_offset, &records);
                 loaded.map_err(|error| format!("cannot load the metadata snapshot: {error}"))?;
-                agreement::resolve_defaults(self);
+                self.resolve_defaults();
                 self.refresh_settings();
                 self.events.push_back(ClusterEvent::Reloaded);
                 self.on_image_changed()?;
@@ -152,20 +152,20 @@ impl Cluster {
                 let notice = Event::BecameController { epoch };
                 self.events.push_back(ClusterEvent::Emit(notice));
                 self.controller_requests.wake(now.instant, self.node_id);
-                agreement::review(self, now.instant);
-                on_leader_known(self);
+                self.review_agreement(now.instant);
+                self.on_leader_known();
             }
             RaftEvent::SnapshotNeeded { at } => {
-                write_snapshot(self, now, storage, at)?;
+                self.write_snapshot(now, storage, at)?;
             }
             RaftEvent::LostLeadership { .. } => {
                 self.controller.resign();
-                agreement::review(self, now.instant);
+                self.review_agreement(now.instant);
             }
             RaftEvent::LeaderChanged { leader, .. } => {
                 if let Some(leader) = leader {
                     self.controller_requests.wake(now.instant, leader);
-                    on_leader_known(self);
+                    self.on_leader_known();
                 }
             }
             RaftEvent::Warning { message } => {
@@ -191,11 +191,11 @@ impl Cluster {
         };
         let changes =
             changes.map_err(|error| format!("cannot replay the metadata log: {error}"))?;
-        agreement::on_changes(self, &changes);
+        self.update_defaults(&changes);
         self.events
             .extend(changes.into_iter().map(ClusterEvent::Changed));
-        super::remote_logs::report(self, &records);
-        super::mirrors::report(self, &records);
+        self.report_remote_logs(&records);
+        self.report_mirrors(&records);
         self.on_image_changed()
     }
 
@@ -242,26 +242,26 @@ impl Cluster {
         self.controller_requests
             .has(|purpose| matches!(purpose, Purpose::Heartbeat))
     }
-}
 
-/// A controller-only node is ready as soon as it knows the leader.
-fn on_leader_known(cluster: &mut Cluster) {
-    if cluster.registration.is_none() {
-        cluster.events.push_back(ClusterEvent::Unfenced);
+    /// A controller-only node is ready as soon as it knows the leader.
+    fn on_leader_known(&mut self) {
+        if self.registration.is_none() {
+            self.events.push_back(ClusterEvent::Unfenced);
+        }
     }
-}
 
-fn write_snapshot(
-    cluster: &mut Cluster,
-    now: Now,
-    storage: &mut StorageQueue,
-    at: Offset,
-) -> Result<(), String> {
-    if cluster.image().supports(Capability::Checksums) {
-        cluster.raft.store_snapshot_offsets();
+    fn write_snapshot(
+        &mut self,
+        now: Now,
+        storage: &mut StorageQueue,
+        at: Offset,
+    ) -> Result<(), String> {
+        if self.image().supports(Capability::Checksums) {
+            self.raft.store_snapshot_offsets();
+        }
+        let records = encode(&self.controller.committed().to_snapshot_records())?;
+        let mut context = raft_context(self.planted, now, storage);
+        self.raft.write_snapshot(&mut context, at, records);
+        Ok(())
     }
-    let records = encode(&cluster.controller.committed().to_snapshot_records())?;
-    let mut context = raft_context(cluster.planted, now, storage);
-    cluster.raft.write_snapshot(&mut context, at, records);
-    Ok(())
 }

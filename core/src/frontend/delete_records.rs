@@ -14,7 +14,7 @@ use crate::{
             DeleteRecordsTopicResult,
         },
     },
-    replication::{Partition, SlotId, Tiers, mirroring},
+    replication::{Partition, SlotId, Tiers},
     time::Instant,
 };
 
@@ -166,7 +166,7 @@ fn check(
     if partition.leader_epoch().is_none() {
         return Err(super::unavailable(partition));
     }
-    if !partition.settings().log.delete || mirroring::is_mirror(partition) {
+    if !partition.settings().log.delete || partition.is_mirror() {
         return Err(ErrorCode::PolicyViolation);
     }
     let high_watermark = partition.high_watermark();

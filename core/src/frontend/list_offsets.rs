@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use super::{Call, Frontend, Services, TopicRef};
 use crate::{
     ids::{Epoch, NodeId},
-    log::{FoundOffset, LookupOutcome, LookupTarget, ReadError, ReadId, transfer},
+    log::{FoundOffset, LookupOutcome, LookupTarget, ReadError, ReadId},
     planted::PlantedSet,
     protocol::{
         ErrorCode,
@@ -422,6 +422,6 @@ fn attach_producers(
             )
         })
     {
-        response.set_payload(&ProducerState(transfer::export(partition.log())));
+        response.set_payload(&ProducerState(partition.log().export_producers()));
     }
 }

@@ -67,9 +67,9 @@ pub(super) fn execute(
     let mut result = DescribeLogDirsResult::default()
         .with_log_dir(path(services).into())
         .with_topics(topics.collect());
-    if let Some((total, usable)) = frontend.volume.filter(|_| call.version >= 4) {
-        result.total_bytes = i64::try_from(total).unwrap_or(i64::MAX);
-        result.usable_bytes = i64::try_from(usable).unwrap_or(i64::MAX);
+    if let Some(volume) = frontend.volume.filter(|_| call.version >= 4) {
+        result.total_bytes = i64::try_from(volume.total_bytes).unwrap_or(i64::MAX);
+        result.usable_bytes = i64::try_from(volume.usable_bytes).unwrap_or(i64::MAX);
     }
     frontend.respond(
         services,

@@ -97,8 +97,8 @@ pub(crate) struct Frontend {
     fetches: fetch::ParkedFetches,
     pub(crate) shares: share::ShareRequests,
     session_ids: SessionIds,
-    /// The total and usable bytes of the log directory's volume, if the driver reports them.
-    pub(crate) volume: Option<(u64, u64)>,
+    /// The log directory's volume, if the driver reports it.
+    pub(crate) volume: Option<VolumeSize>,
     lookups: list_offsets::PendingLookups,
     deletes: delete_records::PendingDeletes,
     peers: quorum::PeerRequests,
@@ -108,6 +108,12 @@ pub(crate) struct Frontend {
     verifications: verification::Verifications,
     markers: markers::PendingMarkers,
     local: local::LocalCalls,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct VolumeSize {
+    pub(crate) total_bytes: u64,
+    pub(crate) usable_bytes: u64,
 }
 
 impl Frontend {

@@ -14,7 +14,6 @@ use super::{
     durability::Durability,
     env::{Env, Pending, overwrite},
     epoch_cache::EpochCache,
-    retention::apply_recorded_start,
     side_files::Failure,
 };
 use crate::{
@@ -26,7 +25,7 @@ use crate::{
 pub(crate) const EPOCH_FILE: &str = "leader-epoch-checkpoint";
 const TEMPORARY_FILE: &str = "leader-epoch-checkpoint.tmp";
 
-/// Dereferences to the cache. Outside recovery and [`start_leader_epoch`], every change to it schedules a checkpoint.
+/// Dereferences to the cache. Outside recovery and [`Log::start_leader_epoch`], every change to it schedules a checkpoint.
 #[derive(Debug, Default)]
 pub(super) struct Epochs {
     cache: EpochCache,
@@ -330,36 +329,36 @@ impl Log {
     pub(crate) fn epoch_entries(&self) -> &[(Epoch, Offset)] {
         self.epochs().entries()
     }
-}
 
-/// As [`Log::assign_epoch`], but the checkpoint waits for the epoch's first batch, so an election writes nothing to idle logs.
-/// A replica that forgets an empty epoch has the same log as one that never led in it.
-pub(crate) fn start_leader_epoch(log: &mut Log, cx: &mut LogContext<'_>, epoch: Epoch) {
-    let end = log.end();
-    if log.is_open() && log.start() < end && log.latest_epoch() < Some(epoch) {
-        let epochs = log.writer(cx).epochs;
-        epochs.is_deferred |= epochs.cache.assign(epoch, end);
-    } else {
-        log.assign_epoch(cx, epoch);
+    /// As [`Log::assign_epoch`], but the checkpoint waits for the epoch's first batch, so an election writes nothing to idle logs.
+    /// A replica that forgets an empty epoch has the same log as one that never led in it.
+    pub(crate) fn start_leader_epoch(&mut self, cx: &mut LogContext<'_>, epoch: Epoch) {
+        let end = self.end();
+        if self.is_open() && self.start() < end && self.latest_epoch() < Some(epoch) {
+            let epochs = self.writer(cx).epochs;
+            epochs.is_deferred |= epochs.cache.assign(epoch, end);
+        } else {
+            self.assign_epoch(cx, epoch);
+        }
     }
-}
 
-/// Returns the log start offset that waits for this checkpoint.
-pub(crate) fn pending_start(log: &Log) -> Option<Offset> {
-    log.epochs().pending_start()
-}
-
-pub(super) fn on_write_step(
-    log: &mut Log,
-    cx: &mut LogContext<'_>,
-    result: Result<OpResult, StorageFault>,
-) -> Result<(), Failure> {
-    let mut w = log.writer(cx);
-    if w.epochs.on_completion(&mut w.env, w.durability, result)? {
-        apply_recorded_start(log, cx);
-        log.poll_close(cx);
+    /// Returns the log start offset that waits for this checkpoint.
+    pub(crate) fn pending_start(&self) -> Option<Offset> {
+        self.epochs().pending_start()
     }
-    Ok(())
+
+    pub(super) fn on_epoch_write_step(
+        &mut self,
+        cx: &mut LogContext<'_>,
+        result: Result<OpResult, StorageFault>,
+    ) -> Result<(), Failure> {
+        let mut w = self.writer(cx);
+        if w.epochs.on_completion(&mut w.env, w.durability, result)? {
+            self.apply_recorded_start(cx);
+            self.poll_close(cx);
+        }
+        Ok(())
+    }
 }
 
 impl Write {

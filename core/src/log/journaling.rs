@@ -104,53 +104,59 @@ impl JournalTail {
     }
 }
 
-/// Returns the entry that makes every written record durable; `None` if that takes an fsync in place.
-pub(crate) fn entry(log: &Log) -> Option<JournalEntry<'_>> {
-    let (topic_id, directory) = (log.topic_id().filter(|_| log.is_open())?, log.dir().name());
-    let (tail, segments, durability) = (log.journal_tail(), log.segments(), log.durability());
-    let (active, sealed) = segments.split_last()?;
-    let (flushed, written) = (durability.flushed_end(), durability.written_end());
-    let count = tail.batches.partition_point(|it| it.offsets.end <= written);
-    let is_complete = count > 0
-        && tail.batches[0].offsets.start == flushed
-        && tail.batches[count - 1].offsets.end == written;
-    // The indexes of a sealed segment become durable, and leave memory, only through fsyncs in place.
-    let is_sealing = sealed.last().is_some_and(|it| it.memory().is_some());
-    if !is_complete || flushed < active.base || is_sealing || !durability.lacks_only_records() {
-        return None;
+impl Log {
+    /// Returns the entry that makes every written record durable; `None` if that takes an fsync in place.
+    pub(crate) fn journal_entry(&self) -> Option<JournalEntry<'_>> {
+        let (topic_id, directory) = (
+            self.topic_id().filter(|_| self.is_open())?,
+            self.dir().name(),
+        );
+        let (tail, segments, durability) =
+            (self.journal_tail(), self.segments(), self.durability());
+        let (active, sealed) = segments.split_last()?;
+        let (flushed, written) = (durability.flushed_end(), durability.written_end());
+        let count = tail.batches.partition_point(|it| it.offsets.end <= written);
+        let is_complete = count > 0
+            && tail.batches[0].offsets.start == flushed
+            && tail.batches[count - 1].offsets.end == written;
+        // The indexes of a sealed segment become durable, and leave memory, only through fsyncs in place.
+        let is_sealing = sealed.last().is_some_and(|it| it.memory().is_some());
+        if !is_complete || flushed < active.base || is_sealing || !durability.lacks_only_records() {
+            return None;
+        }
+        let unwritten = (count..tail.batches.len()).map(|at| tail.batches[at].data.len());
+        let size = tail.bytes - unwritten.sum::<usize>();
+        let position = (active.written as usize).checked_sub(size);
+        Some(JournalEntry {
+            topic_id,
+            directory,
+            segment: active.base,
+            position: position
+                .and_then(|position| position.try_into().ok())
+                .expect("the batches end the written part of the active segment"),
+            tail,
+            count,
+            size,
+            truncations: durability.truncations(),
+        })
     }
-    let unwritten = (count..tail.batches.len()).map(|at| tail.batches[at].data.len());
-    let size = tail.bytes - unwritten.sum::<usize>();
-    let position = (active.written as usize).checked_sub(size);
-    Some(JournalEntry {
-        topic_id,
-        directory,
-        segment: active.base,
-        position: position
-            .and_then(|position| position.try_into().ok())
-            .expect("the batches end the written part of the active segment"),
-        tail,
-        count,
-        size,
-        truncations: durability.truncations(),
-    })
-}
 
-pub(crate) fn on_committed(log: &mut Log, cx: &mut LogContext<'_>, commit: PendingCommit) {
-    if log.is_open() {
-        log.writer(cx).durability.on_journaled(commit);
+    pub(crate) fn on_journal_committed(&mut self, cx: &mut LogContext<'_>, commit: PendingCommit) {
+        if self.is_open() {
+            self.writer(cx).durability.on_journaled(commit);
+        }
     }
-}
 
-/// Returns whether the records below `offset` are durable without the journal.
-pub(crate) fn is_synced_below(log: &Log, offset: Offset) -> bool {
-    log.durability().synced_end() >= offset.min(log.written_end())
-}
+    /// Returns whether the records below `offset` are durable without the journal.
+    pub(crate) fn is_synced_below(&self, offset: Offset) -> bool {
+        self.durability().synced_end() >= offset.min(self.written_end())
+    }
 
-/// Returns whether the journal holds a sealed segment of a compacted log, which keeps the cleaner from it.
-pub(crate) fn delays_compaction(log: &Log) -> bool {
-    let held = log.journal_tail().first_held().zip(log.segments().last());
-    log.config().compact && held.is_some_and(|(offset, active)| offset < active.base)
+    /// Returns whether the journal holds a sealed segment of a compacted log, which keeps the cleaner from it.
+    pub(crate) fn journal_delays_compaction(&self) -> bool {
+        let held = self.journal_tail().first_held().zip(self.segments().last());
+        self.config().compact && held.is_some_and(|(offset, active)| offset < active.base)
+    }
 }
 
 impl JournalEntry<'_> {

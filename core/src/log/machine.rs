@@ -170,7 +170,7 @@ impl Log {
             Pending::Orphan(path, remover) => remover.remove(&mut w.env, path),
             Pending::Removal(path) => w.durability.on_removed(path, result)?,
             Pending::Job(id) => self.run_reader(cx, |reader, src| reader.on_read(src, id, result)),
-            Pending::Epochs => super::epochs::on_write_step(self, cx, result)?,
+            Pending::Epochs => self.on_epoch_write_step(cx, result)?,
             Pending::Deletion(id) => {
                 w.segments
                     .on_deletion_step(&mut w.env, w.durability, w.producers, id, result)?;

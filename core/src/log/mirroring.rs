@@ -34,66 +34,72 @@ impl MirrorHistory {
     }
 }
 
-pub(crate) fn history(log: &Log) -> Option<&MirrorHistory> {
-    log.producer_state().mirror.as_deref()
-}
+impl Log {
+    pub(crate) fn mirror_history(&self) -> Option<&MirrorHistory> {
+        self.producer_state().mirror.as_deref()
+    }
 
-pub(crate) fn set_history(log: &mut Log, cx: &mut LogContext<'_>, history: MirrorHistory) {
-    log.side_files(cx).producers.mirror = Some(Box::new(history));
-}
+    pub(crate) fn set_mirror_history(&mut self, cx: &mut LogContext<'_>, history: MirrorHistory) {
+        self.side_files(cx).producers.mirror = Some(Box::new(history));
+    }
 
-/// Returns the offset after the last mirrored record.
-pub(crate) fn mirrored_end(log: &Log, history: &MirrorHistory) -> Offset {
-    match log
-        .epoch_entries()
-        .iter()
-        .find(|(epoch, _)| *epoch >= history.cutover_epoch)
-    {
-        // The epoch cache forgets deleted records.
-        Some(&(_, start)) if start <= log.start() => {
-            history.cutover_offset.map_or(start, |it| it.min(start))
+    /// Returns the offset after the last mirrored record.
+    pub(crate) fn mirrored_end(&self, history: &MirrorHistory) -> Offset {
+        match self
+            .epoch_entries()
+            .iter()
+            .find(|(epoch, _)| *epoch >= history.cutover_epoch)
+        {
+            // The epoch cache forgets deleted records.
+            Some(&(_, start)) if start <= self.start() => {
+                history.cutover_offset.map_or(start, |it| it.min(start))
+            }
+            Some(&(_, start)) => start,
+            None => self.end(),
         }
-        Some(&(_, start)) => start,
-        None => log.end(),
     }
-}
 
-/// Serves OffsetForLeaderEpoch for an epoch that a consumer brings from the source; `None` for any other.
-pub(crate) fn source_epoch_end(log: &Log, epoch: Epoch) -> Option<(Epoch, Offset)> {
-    let history = history(log).filter(|it| {
-        (Epoch(0)..it.first_epoch).contains(&epoch)
-            && !log.planted().has(Planted::SOURCE_EPOCHS_FORGOTTEN)
-    })?;
-    let epochs = || history.source_epochs.iter();
-    let floor = epochs()
-        .rfind(|it| (Epoch(0)..=epoch).contains(&it.0))
-        .map_or(epoch, |it| it.0);
-    let next = epochs()
-        .find(|it| it.0 > epoch)
-        .map_or(Offset::MAX, |it| it.1);
-    Some((floor, next.min(mirrored_end(log, history))))
-}
-
-/// Aborts the source's open transactions and forgets its producers, if `epoch` is past the cutover. A failed write undoes both.
-pub(crate) fn end_source_producers(log: &mut Log, cx: &mut LogContext<'_>, epoch: Epoch) {
-    if !log.producers().is_mirrored || history(log).is_some_and(|it| epoch < it.cutover_epoch) {
-        return;
+    /// Serves OffsetForLeaderEpoch for an epoch that a consumer brings from the source; `None` for any other.
+    pub(crate) fn source_epoch_end(&self, epoch: Epoch) -> Option<(Epoch, Offset)> {
+        let history = self.mirror_history().filter(|it| {
+            (Epoch(0)..it.first_epoch).contains(&epoch)
+                && !self.planted().has(Planted::SOURCE_EPOCHS_FORGOTTEN)
+        })?;
+        let epochs = || history.source_epochs.iter();
+        let floor = epochs()
+            .rfind(|it| (Epoch(0)..=epoch).contains(&it.0))
+            .map_or(epoch, |it| it.0);
+        let next = epochs()
+            .find(|it| it.0 > epoch)
+            .map_or(Offset::MAX, |it| it.1);
+        Some((floor, next.min(self.mirrored_end(history))))
     }
-    let open = log.producers().iter().filter(|(_, it)| {
-        it.transaction_start.is_some() && !cx.planted.has(Planted::FAILOVER_LEAVES_TRANSACTIONS)
-    });
-    let markers = Vec::from_iter(open.map(|(producer_id, it)| Marker {
-        producer_id,
-        producer_epoch: it.epoch,
-        coordinator_epoch: CUTOVER_MARKER,
-        is_commit: false,
-    }));
-    let (now_ms, planted) = (cx.now.wall.as_millis(), cx.planted);
-    if markers
-        .into_iter()
-        .all(|it| log.append(cx, it.to_batch(now_ms).into(), epoch).is_ok())
-    {
-        log.side_files(cx).producers.forget_mirrored(planted);
+
+    /// Aborts the source's open transactions and forgets its producers, if `epoch` is past the cutover. A failed write undoes both.
+    pub(crate) fn end_source_producers(&mut self, cx: &mut LogContext<'_>, epoch: Epoch) {
+        if !self.producers().is_mirrored
+            || self
+                .mirror_history()
+                .is_some_and(|it| epoch < it.cutover_epoch)
+        {
+            return;
+        }
+        let open = self.producers().iter().filter(|(_, it)| {
+            it.transaction_start.is_some() && !cx.planted.has(Planted::FAILOVER_LEAVES_TRANSACTIONS)
+        });
+        let markers = Vec::from_iter(open.map(|(producer_id, it)| Marker {
+            producer_id,
+            producer_epoch: it.epoch,
+            coordinator_epoch: CUTOVER_MARKER,
+            is_commit: false,
+        }));
+        let (now_ms, planted) = (cx.now.wall.as_millis(), cx.planted);
+        if markers
+            .into_iter()
+            .all(|it| self.append(cx, it.to_batch(now_ms).into(), epoch).is_ok())
+        {
+            self.side_files(cx).producers.forget_mirrored(planted);
+        }
     }
 }
 

@@ -75,7 +75,7 @@ pub(crate) mod tests;
 
 pub(crate) use cleaner::{PassBudget, Removals};
 pub use config::{LogConfig, OpenHint};
-pub(crate) use epochs::{EPOCH_FILE, pending_start, start_leader_epoch};
+pub(crate) use epochs::EPOCH_FILE;
 pub use event::{
     AppendBatch, AppendError, Appended, FetchSlice, FoundOffset, LogContext, LogEvent,
     LookupOutcome, LookupTarget, ReadError, ReadId, ReadOutcome, ReadRequest,
@@ -87,7 +87,7 @@ pub use machine::Log;
 pub use probe::{LogProbe, LogState};
 #[cfg(test)]
 pub(crate) use producers::tests::sequenced_batch;
-pub(crate) use producers::{AbortedTxn, SequenceError, Sequenced, transfer};
+pub(crate) use producers::{AbortedTxn, SequenceError, Sequenced};
 pub(crate) use read::{RECORDS_BYTES_MAX, ScrubStep, unpin_request};
 pub use scan::HEADER_BYTES;
 pub(crate) use segment::{is_log_file, segment_base, segment_name};

@@ -30,10 +30,10 @@ impl Log {
         let retained = offset..w.durability.end();
         if w.env.integrity.needs_start_witness() {
             w.epochs.record_start(&mut w.env, retained, reason);
-            apply_recorded_start(self, cx);
+            self.apply_recorded_start(cx);
         } else {
             w.epochs.truncate_from_start(&mut w.env, retained);
-            advance_start(self, cx, offset, reason);
+            self.advance_start(cx, offset, reason);
         }
     }
 
@@ -222,30 +222,30 @@ impl Log {
         let mut side = self.side_files(cx);
         side.write_times.save(&mut side.io, times);
     }
-}
 
-pub(super) fn apply_recorded_start(log: &mut Log, cx: &mut LogContext<'_>) {
-    if log.is_open()
-        && let Some((start, reason)) = log.writer(cx).epochs.take_recorded_start()
-        && start > log.start()
-    {
-        advance_start(log, cx, start, reason);
+    pub(super) fn apply_recorded_start(&mut self, cx: &mut LogContext<'_>) {
+        if self.is_open()
+            && let Some((start, reason)) = self.writer(cx).epochs.take_recorded_start()
+            && start > self.start()
+        {
+            self.advance_start(cx, start, reason);
+        }
     }
-}
 
-fn advance_start(log: &mut Log, cx: &mut LogContext<'_>, start: Offset, reason: StartReason) {
-    debug_assert!(
-        start <= log.written_end(),
-        "a truncation cancels a pending log start offset"
-    );
-    let mut w = log.writer(cx);
-    w.segments.advance_start(start);
-    w.env.events.push(LogEvent::StartMoved { start, reason });
-    let partition = w.env.partition.clone();
-    w.env.emit(Event::LogStartMoved {
-        partition,
-        start,
-        reason,
-    });
-    log.delete_below_start(cx);
+    fn advance_start(&mut self, cx: &mut LogContext<'_>, start: Offset, reason: StartReason) {
+        debug_assert!(
+            start <= self.written_end(),
+            "a truncation cancels a pending log start offset"
+        );
+        let mut w = self.writer(cx);
+        w.segments.advance_start(start);
+        w.env.events.push(LogEvent::StartMoved { start, reason });
+        let partition = w.env.partition.clone();
+        w.env.emit(Event::LogStartMoved {
+            partition,
+            start,
+            reason,
+        });
+        self.delete_below_start(cx);
+    }
 }

@@ -13,17 +13,26 @@ use crate::{
     storage::Part,
 };
 
-/// Iterates over the base offsets and sizes of the segments, from the one that holds `offset`.
-pub(crate) fn segments_from(log: &Log, offset: Offset) -> impl Iterator<Item = (Offset, u64)> {
-    let segments = log.segments();
-    segments[segments.floor(offset).unwrap_or(0)..]
-        .iter()
-        .map(|it| (it.base, it.size.into()))
-}
+impl Log {
+    /// Iterates over the base offsets and sizes of the segments, from the one that holds `offset`.
+    pub(crate) fn segments_from(&self, offset: Offset) -> impl Iterator<Item = (Offset, u64)> {
+        let segments = self.segments();
+        segments[segments.floor(offset).unwrap_or(0)..]
+            .iter()
+            .map(|it| (it.base, it.size.into()))
+    }
 
-/// Returns the leader epoch of a record, and the offset at which that epoch ends.
-pub(crate) fn epoch_at(log: &Log, offset: Offset) -> Option<(Epoch, Offset)> {
-    log.epoch_end(log.epochs().epoch_for(offset)?)
+    /// Returns the leader epoch of a record, and the offset at which that epoch ends.
+    pub(crate) fn epoch_at(&self, offset: Offset) -> Option<(Epoch, Offset)> {
+        self.epoch_end(self.epochs().epoch_for(offset)?)
+    }
+
+    pub(crate) fn largest_timestamp(&self) -> i64 {
+        self.segments()
+            .iter()
+            .filter_map(|it| it.max_timestamp())
+            .fold(0, |largest, it| largest.max(it.timestamp))
+    }
 }
 
 fn batches(bytes: &[u8]) -> impl Iterator<Item = (BatchMetadata, &[u8])> {
@@ -80,13 +89,6 @@ pub(crate) fn max_timestamp(bytes: &[u8]) -> i64 {
     batches(bytes)
         .map(|(facts, _)| facts.max_timestamp)
         .fold(-1, i64::max)
-}
-
-pub(crate) fn largest_timestamp(log: &Log) -> i64 {
-    log.segments()
-        .iter()
-        .filter_map(|it| it.max_timestamp())
-        .fold(0, |largest, it| largest.max(it.timestamp))
 }
 
 /// Returns the offset after batches that have valid checksums, and no gap from `start` on.

@@ -2,7 +2,7 @@
 
 use super::{Mirrors, feed::Feed, link::RunningLink};
 use crate::{
-    cluster::{Cluster, remote_logs::committed_end},
+    cluster::Cluster,
     controller::{
         Capability,
         image::MetadataImage,
@@ -48,7 +48,7 @@ impl Mirrors {
         }));
         links.sort_by(|one, other| one.name.cmp(&other.name));
         LinkReport {
-            metadata_offset: committed_end(cluster),
+            metadata_offset: cluster.committed_end(),
             links,
             preview: None,
         }

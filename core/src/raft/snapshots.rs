@@ -50,8 +50,14 @@ pub(super) struct Snapshots {
     reads: Vec<ChunkRead>,
     /// Whether a chunk was read since the last retention check.
     was_read: bool,
-    /// Since and until when retention waits for downloads.
-    hold: Option<(Instant, Instant)>,
+    hold: Option<Hold>,
+}
+
+/// The time for which retention waits for downloads.
+#[derive(Clone, Copy, Debug)]
+struct Hold {
+    since: Instant,
+    until: Instant,
 }
 
 /// The installation of a fully fetched snapshot.
@@ -391,13 +397,13 @@ impl Snapshots {
         log_bytes: u64,
     ) -> Option<Offset> {
         if std::mem::take(&mut self.was_read) {
-            let since = self.hold.map_or(now, |(since, _)| since);
+            let since = self.hold.map_or(now, |hold| hold.since);
             let until = now.plus_millis(HOLD_MS).min(since.plus_millis(HOLD_MS_MAX));
-            self.hold = Some((since, until));
+            self.hold = Some(Hold { since, until });
         }
-        self.hold.take_if(|(_, until)| *until <= now);
-        if let Some((_, until)) = self.hold {
-            self.clean_at = until;
+        self.hold.take_if(|hold| hold.until <= now);
+        if let Some(hold) = self.hold {
+            self.clean_at = hold.until;
             return None;
         }
         self.clean_at = now.plus_millis(CLEAN_INTERVAL_MS);

@@ -366,7 +366,7 @@ impl Raft {
         if is_empty {
             self.check_may_be_empty()?;
         } else {
-            check_state(self, state, log_epoch)?;
+            self.check_state(state, log_epoch)?;
         }
         self.check_identity(state.and_then(|state| state.voted))?;
         self.begin(cx, state.unwrap_or_default())
@@ -387,6 +387,25 @@ impl Raft {
             .persist(cx.storage, self.local.owner, path);
         Ok(())
     }
+
+    fn check_state(&self, state: Option<ElectionState>, log: Epoch) -> Result<(), RaftError> {
+        let path = self.state_path();
+        let Some(state) = state else {
+            return Err(RaftError::StateMissing { path });
+        };
+        if state.epoch < log {
+            return Err(RaftError::StateBehind {
+                path,
+                state: state.epoch,
+                segment: self.log.last_segment(),
+                log,
+            });
+        }
+        if !self.membership.has_voters() {
+            return Err(RaftError::NoVoters);
+        }
+        Ok(())
+    }
 }
 
 const SEGMENT: &str = ".log";
@@ -404,23 +423,4 @@ fn snapshots_among(entries: &[DirEntry]) -> Vec<(SnapshotId, u64)> {
         .collect();
     found.sort_unstable();
     found
-}
-
-fn check_state(raft: &Raft, state: Option<ElectionState>, log: Epoch) -> Result<(), RaftError> {
-    let path = raft.state_path();
-    let Some(state) = state else {
-        return Err(RaftError::StateMissing { path });
-    };
-    if state.epoch < log {
-        return Err(RaftError::StateBehind {
-            path,
-            state: state.epoch,
-            segment: raft.log.last_segment(),
-            log,
-        });
-    }
-    if !raft.membership.has_voters() {
-        return Err(RaftError::NoVoters);
-    }
-    Ok(())
 }

@@ -16,7 +16,6 @@ use std::{
 
 use super::{Env, Provenance, ReplicaManager, log_manager::metadata_log};
 use crate::{
-    cluster::publishing::ignores_case,
     ids::{TopicName, TopicPartition, Uuid},
     protocol::health::{Condition, ConditionKind},
     replication::{ForeignDirectory, Partition, SlotId, TopicIdPartition},
@@ -58,7 +57,7 @@ pub(super) fn owners_first(
     env: &Env<'_>,
     partitions: impl Iterator<Item = (Uuid, i32)>,
 ) -> Vec<(Uuid, i32)> {
-    replicas.collisions.ignores_case = ignores_case(env.cluster());
+    replicas.collisions.ignores_case = env.cluster().ignores_case();
     let mut partitions: Vec<_> = partitions.collect();
     if replicas.collisions.ignores_case {
         partitions.sort_by_cached_key(|&(topic_id, index)| {

@@ -16,7 +16,7 @@ use crate::{
         private::{Carrier, ProducerState},
     },
     replication::{
-        FetcherRequest, LeaderOffset, LeaderOffsetRequest, Readiness, ReplicaFetchRequest, tiers,
+        FetcherRequest, LeaderOffset, LeaderOffsetRequest, Readiness, ReplicaFetchRequest,
         wire::{self, Follower},
     },
 };
@@ -119,8 +119,7 @@ impl ReplicaManager {
                             if let (Ok((start, producers)), LeaderOffset::Start) =
                                 (&listed, query.which)
                             {
-                                tiers::on_producers(
-                                    partition,
+                                partition.on_leader_producers(
                                     log,
                                     query,
                                     (*start, producers),

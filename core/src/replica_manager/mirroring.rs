@@ -5,7 +5,6 @@ use crate::{
     controller::image::{ConfigResource, MetadataImage},
     ids::{Epoch, Uuid},
     log::mirroring::MirrorHistory,
-    replication::mirroring,
 };
 
 impl ReplicaManager {
@@ -48,7 +47,7 @@ pub(super) fn update_mirror(replicas: &mut ReplicaManager, env: &mut Env<'_>, ke
         replicas
             .partitions
             .with(&mut env.io, slot, |partition, log, _| {
-                mirroring::set_history(partition, log, history)
+                partition.set_mirror_history(log, history)
             });
     }
 }

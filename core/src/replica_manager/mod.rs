@@ -32,7 +32,7 @@ pub(crate) use self::{
 use crate::{
     batch::Batch,
     boundary::Output,
-    cluster::{Cluster, agreement, remote_logs},
+    cluster::Cluster,
     config::MemoryBudget,
     controller::records::Record,
     deadline::earliest,
@@ -70,7 +70,7 @@ impl<'a> Env<'a> {
 
     /// Returns the time by which state expires under a broker's setting.
     pub(crate) fn expiry_time(&self) -> Timestamp {
-        agreement::expiry_time(self.cluster(), self.io.now, || false)
+        self.cluster().expiry_time(self.io.now, || false)
     }
 
     /// Returns the time by which a topic's records expire, or with `is_uploaded` only leave the disk.
@@ -82,7 +82,7 @@ impl<'a> Env<'a> {
                 || configs().contains_key("retention.ms")
                 || (self.cluster().layers().cluster_default()).contains_key("log.retention.ms")
         };
-        agreement::expiry_time(self.cluster(), self.io.now, has_own_limit)
+        self.cluster().expiry_time(self.io.now, has_own_limit)
     }
 
     pub(crate) const fn cluster(&self) -> &'a Cluster {
@@ -406,7 +406,7 @@ impl ReplicaManager {
         let busy = self
             .tiering
             .run(env, (&mut self.partitions, self.logs.log_starts()), state);
-        if !self.tiering.has_proposals() || remote_logs::is_proposing(env.cluster()) {
+        if !self.tiering.has_proposals() || env.cluster().is_proposing_remote_logs() {
             return (busy, None);
         }
         let changes = self.tiering.take_proposals(env, &self.partitions);

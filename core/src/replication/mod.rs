@@ -62,12 +62,11 @@ pub use known_brokers::{KnownBroker, KnownBrokers};
 pub use leadership::{LeaderAssignment, Leadership};
 pub use new_partition::NewPartition;
 pub use outcome::Outcome;
-pub(crate) use partition::tail_caches::drop_tail_cache;
 pub use partition::{
     Acknowledged, AppendFailure, AppendRejection, FlushPolicy, Partition, PartitionAction,
     PartitionState,
 };
-pub(crate) use partition::{Elections, Freshness, Tiers, mirroring, tiers};
+pub(crate) use partition::{Elections, Freshness, Tiers};
 pub use partitions::{Context, Partitions};
 pub use progress::{FollowerFetch, FollowerProgress};
 pub use read_replica::{ReadableReplica, preferred_read_replica};

@@ -19,18 +19,28 @@ pub(crate) struct RateLimit {
 /// One direction of a broker's throttled replication: a token bucket per budget.
 #[derive(Debug)]
 pub(crate) struct Throttle {
-    /// The credit in billionths of a byte, negative after an overdraft, and when it was computed.
-    buckets: [(i128, Instant); 2],
+    buckets: [Bucket; 2],
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Bucket {
+    /// In billionths of a byte; negative after an overdraft.
+    credit: i128,
+    /// When the credit was computed.
+    at: Instant,
 }
 
 impl Throttle {
     pub(crate) const NEW: Self = Self {
-        buckets: [(0, Instant::ORIGIN); 2],
+        buckets: [Bucket {
+            credit: 0,
+            at: Instant::ORIGIN,
+        }; 2],
     };
 
     /// Returns the bytes available now, or when to try again.
     pub(crate) fn credit(&mut self, now: Instant, limit: RateLimit) -> Result<u32, Instant> {
-        let (credit, at) = &mut self.buckets[usize::from(limit.is_balancer)];
+        let Bucket { credit, at } = &mut self.buckets[usize::from(limit.is_balancer)];
         let rate = i128::from(limit.bytes_per_second);
         let most = if at.plus_millis(CREDIT_MS) < now {
             0
@@ -50,7 +60,7 @@ impl Throttle {
 
     pub(crate) fn charge(&mut self, now: Instant, limit: RateLimit, bytes: usize) {
         let _ = self.credit(now, limit);
-        self.buckets[usize::from(limit.is_balancer)].0 -=
+        self.buckets[usize::from(limit.is_balancer)].credit -=
             i128::from(u32::try_from(bytes).unwrap_or(u32::MAX)) * NANOS_PER_SECOND;
     }
 }

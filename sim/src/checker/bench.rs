@@ -186,11 +186,11 @@ impl<C: Checker> Bench<C> {
     }
 
     pub(super) fn upload(&mut self, stored: i64, committed: i64) {
-        model::uploads::set_ends(&mut self.model, stored, committed);
+        self.model.set_remote_ends(stored, committed);
     }
 
     pub(super) fn drop_uploaded(&mut self, local_start: i64) {
-        model::uploads::set_local_start(&mut self.model, local_start);
+        self.model.set_local_start(local_start);
     }
 
     /// A client deletes the first batch of the present node's log.

@@ -8,7 +8,7 @@ use super::{Cause, Checker, NodeChange, Seen, Verdict};
 use crate::{
     disk::{Disk, StoredBatch},
     history::{Acked, Acks, Note, Outcome, Place, WriteId},
-    model::{ReferenceModel, Write, safe_ends, uploads::local_start},
+    model::{ReferenceModel, Write, safe_ends},
     node::PartitionProbe,
     partition_table,
 };
@@ -129,7 +129,7 @@ fn acknowledged(
     let place = write.place;
     if write.acks == Acks::None
         || model.is_corrupt_on(cause.node, place)
-        || acked.base < local_start(model, place)
+        || acked.base < model.local_start(place)
     {
         return;
     }

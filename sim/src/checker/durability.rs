@@ -20,10 +20,7 @@ use crate::{
         oracle::{intact_prefix, recoverable},
     },
     history::{Acks, Note, Outcome, Place, WriteId},
-    model::{
-        ReferenceModel, marks_from,
-        uploads::{local_deletable, local_start},
-    },
+    model::{ReferenceModel, marks_from},
     time::SimTime,
 };
 
@@ -92,7 +89,7 @@ impl Checker for Durability {
         self.partitions
             .retain(|place, _| !model.places().is_gone(*place));
         for (&place, partition) in &mut self.partitions {
-            let (deleted, deletable) = (local_start(model, place), local_deletable(model, place));
+            let (deleted, deletable) = (model.local_start(place), model.local_deletable(place));
             partition.batches.retain(|_, batch| batch.last >= deletable);
             let replicas = Replicas {
                 model,

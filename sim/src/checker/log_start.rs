@@ -1,7 +1,7 @@
 //! LogStart: no replica deletes more than retention or a DeleteRecords request allows.
 
 use super::{Checker, Seen, Verdict};
-use crate::model::{ReferenceModel, uploads::local_deletable};
+use crate::model::ReferenceModel;
 
 #[derive(Debug)]
 pub(super) struct LogStart;
@@ -21,7 +21,7 @@ impl Checker for LogStart {
         };
         for replica in probe.partitions.iter().filter(|replica| !replica.offline) {
             if let Some(place) = replica.place
-                && replica.start > local_deletable(model, place)
+                && replica.start > model.local_deletable(place)
                 && !model.is_beyond_any()
             {
                 verdict.fail(
@@ -31,7 +31,7 @@ impl Checker for LogStart {
                         replica.partition,
                         replica.start,
                         node + 1,
-                        local_deletable(model, place)
+                        model.local_deletable(place)
                     ),
                 );
             }

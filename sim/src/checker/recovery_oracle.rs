@@ -11,7 +11,7 @@ use super::{Checker, NodeChange, Seen, Verdict, lost_write::past_checkpoint};
 use crate::{
     disk::{Disk, StoredBatch},
     history::Place,
-    model::{self, LogView, ReferenceModel, uploads::local_start},
+    model::{self, LogView, ReferenceModel},
 };
 
 #[derive(Debug, Default)]
@@ -150,7 +150,7 @@ impl RecoveryOracle {
         };
         let name = model.places().partition(place);
         // Unsynced records after a corruption are not guaranteed.
-        let (only_synced, dropped) = (by_power || is_corrupt, local_start(model, place));
+        let (only_synced, dropped) = (by_power || is_corrupt, model.local_start(place));
         let prefix = contiguous_prefix(left, dropped, only_synced);
         let mut now = model::view(model.places(), disk)
             .remove(&place)

@@ -10,7 +10,7 @@ use super::{Check, Checker, NodeChange, Seen, Verdict};
 use crate::{
     disk::{Disk, StoredBatch},
     history::Place,
-    model::{ReferenceModel, marks_from, uploads::local_start},
+    model::{ReferenceModel, marks_from},
     node::PartitionProbe,
 };
 
@@ -202,7 +202,7 @@ impl Replica<'_> {
             held.min(model.committed_under(place, probe.leader_epoch)),
             probe.end,
         );
-        ensure!(held <= end.max(local_start(model, place)), "TruncBelowHW": "a replica never truncates committed records",
+        ensure!(held <= end.max(model.local_start(place)), "TruncBelowHW": "a replica never truncates committed records",
             "the log ends at {end} now, and held committed records up to {held}");
         Ok(())
     }
@@ -215,7 +215,7 @@ impl Replica<'_> {
             return Ok(());
         }
         for batch in self
-            .batches(from.max(local_start(model, place)))
+            .batches(from.max(model.local_start(place)))
             .iter()
             .take_while(|it| it.last < until)
         {
@@ -238,7 +238,7 @@ impl Replica<'_> {
             probe,
             ..
         } = *self;
-        let (start, committed) = (local_start(model, place), model.committed_end(place));
+        let (start, committed) = (model.local_start(place), model.committed_end(place));
         let isr = model
             .agreed_epoch(place)
             .and_then(|epoch| model.isr_under(place, epoch));

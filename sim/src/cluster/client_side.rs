@@ -128,7 +128,7 @@ impl Cluster {
 
     pub(super) fn visit(&mut self, client: usize, link: LinkId, packet: Packet) {
         if let Packet::Knock(listener) = packet {
-            return super::source_side::accept(self, client, link, listener);
+            return self.accept_at_source(client, link, listener);
         }
         let Some((_, own)) = self.links_of_clients.get(&link).copied() else {
             return;
@@ -271,12 +271,12 @@ impl Cluster {
                 .schedule(at, ClusterEvent::ClientTimer { client });
         }
     }
+
+    /// Returns whether the dialling end of a link takes what it is sent.
+    pub(super) fn is_read(&self, link: LinkId) -> bool {
+        let client = self.links_of_clients.get(&link);
+        client.is_none_or(|(_, own)| own.0 & ClientLink::UNREAD == 0)
+    }
 }
 
 const CLIENT_TAG: u64 = 1 << 40;
-
-/// Returns whether the dialling end of a link takes what it is sent.
-pub(super) fn is_read(cluster: &Cluster, link: LinkId) -> bool {
-    let client = cluster.links_of_clients.get(&link);
-    client.is_none_or(|(_, own)| own.0 & ClientLink::UNREAD == 0)
-}

@@ -1,11 +1,11 @@
 //! Corrupts a node's file, and notifies the checkers of the data at risk.
 
-use super::{Cluster, fault_budget::may_corrupt};
+use super::Cluster;
 use crate::{
     checker::{NodeChange, is_rebuilt},
     disk::{CorruptionSite, Damage, Disk},
     glob::Glob,
-    model::{ReferenceModel, uploads::local_start},
+    model::ReferenceModel,
 };
 
 fn is_metadata_log(file: &Glob) -> bool {
@@ -37,7 +37,7 @@ fn has_identity_backup(disk: &Disk) -> bool {
 /// the budget.
 fn snapshots_of_remote_records(model: &ReferenceModel, disk: &Disk) -> Vec<String> {
     let places = model.places();
-    let tiered = (places.all()).filter(|place| local_start(model, *place) > model.start(*place));
+    let tiered = (places.all()).filter(|place| model.local_start(*place) > model.start(*place));
     let oldest = |place| {
         let directory = places.folder(place);
         let names = disk.names_in(&directory);
@@ -49,49 +49,50 @@ fn snapshots_of_remote_records(model: &ReferenceModel, disk: &Disk) -> Vec<Strin
 
 const METADATA: &str = "__cluster_metadata-0";
 
-/// Returns false if no file matches, or if the fault would exceed the budget.
-pub(super) fn corrupt(cluster: &mut Cluster, node: usize, damage: Damage, file: &Glob) -> bool {
-    if !is_rebuilt(&file.to_string()) && !may_corrupt(cluster, node) {
-        return false;
-    }
-    let model = cluster.checkers.ghost();
-    let disk = &mut cluster.hosts[node].device.disk;
-    let is_field = damage == Damage::FlipField;
-    // The node gives up its directory id with its metadata log, so this counts as the loss of a voter's disk.
-    let resets_voter = is_field && is_metadata_log(file);
-    let is_replaceable = model.is_voter(node)
-        && model.has_quorum_without(node)
-        && !model.expects_voter_removals()
-        && !model.starts_with_one_voter();
-    if resets_voter && !(is_replaceable && is_read_in_full(disk))
-        || is_field && !has_identity_backup(disk) && !file.matches("t0-0/0.log")
-    {
-        return false;
-    }
-    let journaled = disk.journaled();
-    let spared = snapshots_of_remote_records(model, disk);
-    let Some(done) = disk.corrupt_except(damage, file, &spared, &mut cluster.chance) else {
-        return false;
-    };
-    cluster.plan.lossy += usize::from(is_field || done.path.ends_with(".log"));
-    if done.path == "journal" {
-        disk.on_journal_written(0);
-        for (path, _) in &journaled - &disk.journaled() {
-            cluster.node_changed(node, NodeChange::Damaged(&CorruptionSite { path, at: 0 }));
+impl Cluster {
+    /// Returns false if no file matches, or if the fault would exceed the budget.
+    pub(super) fn corrupt_file(&mut self, node: usize, damage: Damage, file: &Glob) -> bool {
+        if !is_rebuilt(&file.to_string()) && !self.may_corrupt(node) {
+            return false;
         }
+        let model = self.checkers.ghost();
+        let disk = &mut self.hosts[node].device.disk;
+        let is_field = damage == Damage::FlipField;
+        // The node gives up its directory id with its metadata log, so this counts as the loss of a voter's disk.
+        let resets_voter = is_field && is_metadata_log(file);
+        let is_replaceable = model.is_voter(node)
+            && model.has_quorum_without(node)
+            && !model.expects_voter_removals()
+            && !model.starts_with_one_voter();
+        if resets_voter && !(is_replaceable && is_read_in_full(disk))
+            || is_field && !has_identity_backup(disk) && !file.matches("t0-0/0.log")
+        {
+            return false;
+        }
+        let journaled = disk.journaled();
+        let spared = snapshots_of_remote_records(model, disk);
+        let Some(done) = disk.corrupt_except(damage, file, &spared, &mut self.chance) else {
+            return false;
+        };
+        self.plan.lossy += usize::from(is_field || done.path.ends_with(".log"));
+        if done.path == "journal" {
+            disk.on_journal_written(0);
+            for (path, _) in &journaled - &disk.journaled() {
+                self.node_changed(node, NodeChange::Damaged(&CorruptionSite { path, at: 0 }));
+            }
+        }
+        if resets_voter {
+            self.disasters.drop_snapshot(node);
+            let path = METADATA.to_owned();
+            self.node_changed(node, NodeChange::Damaged(&CorruptionSite { path, at: 0 }));
+        }
+        self.node_changed(node, NodeChange::Damaged(&done));
+        if resets_voter || is_field && !done.path.contains('/') {
+            self.checkers
+                .model_mut()
+                .health
+                .expect_repair(node, &done.path);
+        }
+        true
     }
-    if resets_voter {
-        cluster.disasters.drop_snapshot(node);
-        let path = METADATA.to_owned();
-        cluster.node_changed(node, NodeChange::Damaged(&CorruptionSite { path, at: 0 }));
-    }
-    cluster.node_changed(node, NodeChange::Damaged(&done));
-    if resets_voter || is_field && !done.path.contains('/') {
-        cluster
-            .checkers
-            .model_mut()
-            .health
-            .expect_repair(node, &done.path);
-    }
-    true
 }

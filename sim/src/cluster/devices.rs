@@ -144,13 +144,13 @@ impl Cluster {
         }
         Effect::Now
     }
-}
 
-pub(super) fn notice_lies(cluster: &mut Cluster, node: usize) {
-    let tally = cluster.hosts[node].device.tally();
-    let lies = tally.lies + tally.lost_writes;
-    if lies > cluster.hosts[node].lies_seen {
-        cluster.hosts[node].lies_seen = lies;
-        cluster.node_changed(node, NodeChange::Lied);
+    pub(super) fn notice_lies(&mut self, node: usize) {
+        let tally = self.hosts[node].device.tally();
+        let lies = tally.lies + tally.lost_writes;
+        if lies > self.hosts[node].lies_seen {
+            self.hosts[node].lies_seen = lies;
+            self.node_changed(node, NodeChange::Lied);
+        }
     }
 }

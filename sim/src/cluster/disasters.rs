@@ -6,7 +6,6 @@ use seedlog_core::ids::Epoch;
 
 use super::{
     Cluster, Status,
-    fault_budget::may_destroy,
     inject::{Effect, millis},
 };
 use crate::{
@@ -64,7 +63,7 @@ impl Cluster {
     ) -> Effect {
         let is_safe = directory.is_some() || self.checkers.ghost().has_quorum_without(node);
         if !is_safe
-            || !may_destroy(self, node)
+            || !self.may_destroy(node)
             || self.hosts[node].is_left_behind
             || !self.disasters.snapshots.contains_key(&node)
         {

@@ -7,33 +7,34 @@ use super::{Cluster, copy::replace_file};
 use crate::{
     disk::{Disk, Survival},
     history::Place,
-    model::deletion,
     node::AssignmentProbe,
     partition_table,
 };
 
-/// Restarts all nodes with the clients' partitions moved to `offset`. Nothing may have been written to them.
-pub(crate) fn start_logs_at(cluster: &mut Cluster, offset: i64) {
-    let places: Vec<Place> = cluster.checkers.ghost().places().of_clients().collect();
-    for node in 0..cluster.hosts.len() {
-        let (mut replicas, table) = (
-            cluster.probe_of(node).unwrap_or_default().assigned,
-            cluster.checkers.ghost().places(),
-        );
-        replicas.retain(|it| {
-            places
-                .iter()
-                .any(|place| *table.partition(*place) == it.partition)
-        });
-        if !replicas.is_empty() {
-            cluster.crash(node, 0);
-            let disk = &mut cluster.hosts[node].device.disk;
-            write_logs(disk, &replicas, offset).expect("the disk has had no fault yet");
-            disk.lose_power(Survival::Everything, &mut cluster.chance);
+impl Cluster {
+    /// Restarts all nodes with the clients' partitions moved to `offset`. Nothing may have been written to them.
+    pub(crate) fn start_logs_at(&mut self, offset: i64) {
+        let places: Vec<Place> = self.checkers.ghost().places().of_clients().collect();
+        for node in 0..self.hosts.len() {
+            let (mut replicas, table) = (
+                self.probe_of(node).unwrap_or_default().assigned,
+                self.checkers.ghost().places(),
+            );
+            replicas.retain(|it| {
+                places
+                    .iter()
+                    .any(|place| *table.partition(*place) == it.partition)
+            });
+            if !replicas.is_empty() {
+                self.crash(node, 0);
+                let disk = &mut self.hosts[node].device.disk;
+                write_logs(disk, &replicas, offset).expect("the disk has had no fault yet");
+                disk.lose_power(Survival::Everything, &mut self.chance);
+            }
         }
-    }
-    for place in places {
-        deletion::start_at(cluster.checkers.model_mut(), place, offset);
+        for place in places {
+            self.checkers.model_mut().start_at(place, offset);
+        }
     }
 }
 

@@ -3,13 +3,11 @@
 use super::{
     Cluster, ClusterEvent, Status,
     applications::Awaited,
-    corruption::corrupt,
-    fault_budget::{age_recent_writes, may_destroy},
     forced_quorum,
     host::{ConnectionGate, PendingRestart},
     lasting_faults, late_requests, operator_faults, permanent_faults,
     plan_runner::ends_process,
-    rare::{Operation, arm},
+    rare::Operation,
     tally::{CRASH_AT_OPERATION, ENTRY_LOST, UNSYNCED_LOSS},
 };
 use crate::{
@@ -166,22 +164,26 @@ impl Cluster {
             Fault::PowerLossAll { down_ms, survival } => {
                 self.lose_power_everywhere(millis(*down_ms), *survival)
             }
-            Fault::Pause { node, for_ms } => pause(self, *node, millis(*for_ms)),
+            Fault::Pause { node, for_ms } => self.pause(*node, millis(*for_ms)),
             Fault::Limit { .. } => Effect::None,
             Fault::SmallLimits { .. } | Fault::StartHigh { .. } => Effect::Later,
             Fault::LateRequests { for_ms } => late_requests::start(self, *for_ms),
             Fault::Tiered(step) => super::tiered_recovery::inject(self, *step),
             Fault::ForceQuorum { node } => forced_quorum::inject(self, *node),
-            Fault::Together(faults) => inject_all(self, faults),
-            Fault::AfterSending(api, us, it) => arm(self, Operation::Sent(api.clone()), *us, it),
+            Fault::Together(faults) => self.inject_all(faults),
+            Fault::AfterSending(api, us, it) => {
+                self.arm_rare_fault(Operation::Sent(api.clone()), *us, it)
+            }
             Fault::BatchCompletions { within_us } => self.batch_completions(*within_us),
             Fault::FailRequests { node, for_ms } => self.fail_requests(*node, *for_ms),
             Fault::AtRare {
                 seen_max,
                 after_us,
                 fault,
-            } => arm(self, Operation::Rare(*seen_max), *after_us, fault),
-            Fault::After(name, us, fault) => arm(self, Operation::Named(name.clone()), *us, fault),
+            } => self.arm_rare_fault(Operation::Rare(*seen_max), *after_us, fault),
+            Fault::After(name, us, fault) => {
+                self.arm_rare_fault(Operation::Named(name.clone()), *us, fault)
+            }
             Fault::Join { node } => self.join(*node),
             Fault::Starve {
                 node,
@@ -215,8 +217,8 @@ impl Cluster {
                 self.audit(*audit, *place, false);
                 Effect::Later
             }
-            Fault::Source(fault) => super::source_side::inject(self, *fault),
-            Fault::Store(fault, for_ms) => super::store_side::inject(self, *fault, *for_ms),
+            Fault::Source(fault) => self.inject_source_fault(*fault),
+            Fault::Store(fault, for_ms) => self.inject_store_fault(*fault, *for_ms),
             Fault::Operator(fault) => operator_faults::inject(self, fault),
             Fault::Lasting(fault) => lasting_faults::inject(self, fault),
             Fault::DedicatedControllers => Effect::Now,
@@ -320,7 +322,7 @@ impl Cluster {
         let model = self.checkers.ghost();
         let has_budget = self.plan.budget.is_some_and(|budget| !budget.beyond);
         if has_budget && model.majority() > 1 && !model.has_quorum_without(node)
-            || !may_destroy(self, node)
+            || !self.may_destroy(node)
         {
             return Effect::None;
         }
@@ -401,38 +403,37 @@ impl Cluster {
     }
 
     fn corrupt(&mut self, node: usize, damage: Damage, file: &Glob) -> Effect {
-        if corrupt(self, node, damage, file) {
-            age_recent_writes(self, node);
+        if self.corrupt_file(node, damage, file) {
+            self.age_recent_writes(node);
             Effect::Now
         } else {
             Effect::None
         }
     }
-}
 
-pub(super) fn pause(cluster: &mut Cluster, node: usize, nanos: u64) -> Effect {
-    let now = cluster.engine.now();
-    let host = &mut cluster.hosts[node];
-    if !host.is_running() || host.paused_until.is_some_and(|until| until > now) {
-        return Effect::None;
+    pub(super) fn pause(&mut self, node: usize, nanos: u64) -> Effect {
+        let now = self.engine.now();
+        let host = &mut self.hosts[node];
+        if !host.is_running() || host.paused_until.is_some_and(|until| until > now) {
+            return Effect::None;
+        }
+        host.paused_until = Some(now.plus_nanos(nanos));
+        self.engine
+            .schedule_in(nanos, ClusterEvent::Resume { node });
+        Effect::Now
     }
-    host.paused_until = Some(now.plus_nanos(nanos));
-    cluster
-        .engine
-        .schedule_in(nanos, ClusterEvent::Resume { node });
-    Effect::Now
-}
 
-fn inject_all(cluster: &mut Cluster, faults: &[Fault]) -> Effect {
-    for fault in faults {
-        let index = cluster.plan.push(fault.clone());
-        cluster.plan.faults[index].planned.when = match cluster.phase {
-            Phase::Safety => Trigger::At(0),
-            _ => Trigger::End,
-        };
-        cluster.fire(index);
+    fn inject_all(&mut self, faults: &[Fault]) -> Effect {
+        for fault in faults {
+            let index = self.plan.push(fault.clone());
+            self.plan.faults[index].planned.when = match self.phase {
+                Phase::Safety => Trigger::At(0),
+                _ => Trigger::End,
+            };
+            self.fire(index);
+        }
+        Effect::Now
     }
-    Effect::Now
 }
 
 /// Whether a fault changed something.

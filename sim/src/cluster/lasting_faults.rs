@@ -66,7 +66,7 @@ pub(super) fn inject(cluster: &mut Cluster, fault: &LastingFault) -> Effect {
 
 /// The model does not learn of these pauses: they are within the slack of every progress bound, which therefore still applies.
 pub(super) fn pause(cluster: &mut Cluster, turn: Turn) {
-    super::inject::pause(cluster, turn.node, super::inject::millis(turn.for_ms));
+    cluster.pause(turn.node, super::inject::millis(turn.for_ms));
     let node = (turn.node + 1) % cluster.hosts.len();
     let at = cluster.now().plus_millis(turn.next_in_ms);
     cluster

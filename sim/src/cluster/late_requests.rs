@@ -19,7 +19,7 @@ use seedlog_core::{
 use super::{
     Cluster, ClusterEvent,
     inject::{Effect, millis},
-    store_side::{self, StoreEvent},
+    store_side::StoreEvent,
     taps::short,
 };
 use crate::{
@@ -283,7 +283,7 @@ pub(super) fn happen(cluster: &mut Cluster, event: LateEvent) {
                 .events
                 .entry("late-store-request")
                 .or_default() += 1;
-            store_side::happen(cluster, StoreEvent::Lands(op, Endpoint::Right, None));
+            cluster.handle_store_event(StoreEvent::Lands(op, Endpoint::Right, None));
         }
         LateEvent::Arrives((name, listener, _), node, Payload::Frame(bytes), sent) => {
             let host = &cluster.hosts[node];

@@ -7,67 +7,69 @@ use super::{Cluster, inject::Effect};
 use crate::{
     disk::oracle::intact_end,
     history::Place,
-    model::uploads::{self, Uploads, local_start, shared_part},
+    model::uploads::{self, Uploads, shared_part},
     plan::LostObjects,
 };
 
-pub(super) fn inject(cluster: &mut Cluster, objects: LostObjects) -> Effect {
-    let model = cluster.checkers.ghost();
-    let mut segments = Vec::new();
-    for place in model
-        .places()
-        .all()
-        .filter(|it| !model.places().is_gone(*it))
-    {
-        let committed = Uploads::of(model, place).segments();
-        segments.extend(
-            committed
-                .filter(|it| may_lose(cluster, place, it))
-                .map(|it| shared_part(it.attempt)),
-        );
-    }
-    if segments.is_empty() {
-        return Effect::None;
-    }
-    if objects == LostObjects::Index {
-        segments = vec![*cluster.chance.pick(&segments)];
-    }
-    let is_lost = |key: &String, _: &mut _| match uploads::attempt_of(key) {
-        None => objects == LostObjects::Everything,
-        Some(attempt) => {
-            segments.contains(&attempt)
-                && match objects {
-                    LostObjects::Chunks => key.ends_with(".chunk"),
-                    LostObjects::Index => key.ends_with(".index"),
-                    LostObjects::Everything => true,
-                }
+impl Cluster {
+    pub(super) fn inject_object_loss(&mut self, objects: LostObjects) -> Effect {
+        let model = self.checkers.ghost();
+        let mut segments = Vec::new();
+        for place in model
+            .places()
+            .all()
+            .filter(|it| !model.places().is_gone(*it))
+        {
+            let committed = Uploads::of(model, place).segments();
+            segments.extend(
+                committed
+                    .filter(|it| self.may_lose_object(place, it))
+                    .map(|it| shared_part(it.attempt)),
+            );
         }
-    };
-    let stored = &mut cluster.stores.right.objects;
-    let lost: Vec<_> = stored.extract_if(.., is_lost).collect();
-    for (key, content) in &lost {
-        cluster.stores.has_lost = true;
-        uploads::see_loss(cluster.checkers.model_mut(), key, content);
+        if segments.is_empty() {
+            return Effect::None;
+        }
+        if objects == LostObjects::Index {
+            segments = vec![*self.chance.pick(&segments)];
+        }
+        let is_lost = |key: &String, _: &mut _| match uploads::attempt_of(key) {
+            None => objects == LostObjects::Everything,
+            Some(attempt) => {
+                segments.contains(&attempt)
+                    && match objects {
+                        LostObjects::Chunks => key.ends_with(".chunk"),
+                        LostObjects::Index => key.ends_with(".index"),
+                        LostObjects::Everything => true,
+                    }
+            }
+        };
+        let stored = &mut self.stores.right.objects;
+        let lost: Vec<_> = stored.extract_if(.., is_lost).collect();
+        for (key, content) in &lost {
+            self.stores.has_lost = true;
+            self.checkers.model_mut().see_object_loss(key, content);
+        }
+        if lost.is_empty() {
+            Effect::None
+        } else {
+            Effect::Now
+        }
     }
-    if lost.is_empty() {
-        Effect::None
-    } else {
-        Effect::Now
-    }
-}
 
-fn may_lose(cluster: &Cluster, place: Place, segment: &RemoteSegmentV1) -> bool {
-    let model = cluster.checkers.ghost();
-    let (directory, start) = (model.places().folder(place), local_start(model, place));
-    let has_records =
-        |node: &usize| intact_end(cluster.disk(*node), &directory, start, false) >= segment.end;
-    let holders: Vec<usize> = match cluster.hosts.len() {
-        1 => vec![0],
-        _ => model.in_sync_at_last_commit(place).into_iter().collect(),
-    };
-    segment.base >= start
-        && !holders.is_empty()
-        && holders.iter().all(has_records)
-        // The store cannot tell a proof from another read.
-        && !cluster.stores.read_attempts.contains(&shared_part(segment.attempt))
+    fn may_lose_object(&self, place: Place, segment: &RemoteSegmentV1) -> bool {
+        let model = self.checkers.ghost();
+        let (directory, start) = (model.places().folder(place), model.local_start(place));
+        let has_records =
+            |node: &usize| intact_end(self.disk(*node), &directory, start, false) >= segment.end;
+        let holders: Vec<usize> = match self.hosts.len() {
+            1 => vec![0],
+            _ => model.in_sync_at_last_commit(place).into_iter().collect(),
+        };
+        segment.base >= start
+            && !holders.is_empty()
+            && holders.iter().all(has_records)
+            // The store cannot tell a proof from another read.
+            && !self.stores.read_attempts.contains(&shared_part(segment.attempt))
+    }
 }

@@ -396,7 +396,7 @@ impl Cluster {
                 connection,
             } => self.unreachable(node, incarnation, connection),
             ClusterEvent::Completions { node } => self.feed_completions(node),
-            ClusterEvent::Store(event) => store_side::happen(self, *event),
+            ClusterEvent::Store(event) => self.handle_store_event(*event),
             ClusterEvent::Late(event) => late_requests::happen(self, *event),
             ClusterEvent::Copy => copy::run_slice(self),
             ClusterEvent::Pause(turn) => lasting_faults::pause(self, turn),

@@ -12,8 +12,6 @@ use seedlog_core::{
 
 use super::{
     Cluster, ClusterEvent, Status,
-    corruption::corrupt,
-    devices::notice_lies,
     naming::{decisive_of, fold_input, fold_op, name_of},
     plan_runner::Strike,
 };
@@ -148,7 +146,7 @@ impl Cluster {
             self.fire(index);
             return;
         }
-        notice_lies(self, node);
+        self.notice_lies(node);
         match event {
             DeviceEvent::Complete(completion) => self.complete(node, completion),
             DeviceEvent::Later(at) => self
@@ -185,7 +183,7 @@ impl Cluster {
         if until > self.engine.now() {
             // More data was queued since, and is not yet transmitted.
             self.expect_sent(node, connection, until);
-        } else if self.network.is_open(link, side) && super::client_side::is_read(self, link) {
+        } else if self.network.is_open(link, side) && self.is_read(link) {
             self.feed(node, Input::Sent { connection });
         }
     }
@@ -372,7 +370,7 @@ impl Cluster {
         if needs_check {
             self.look(node);
         }
-        super::store_side::submit_all(self, node);
+        self.submit_store_requests(node);
         self.arm(node);
     }
 
@@ -443,7 +441,7 @@ impl Cluster {
         if !self.network.is_open(link, side) {
             return;
         }
-        let bytes = match assemble(self, node, frame) {
+        let bytes = match self.assemble(node, frame) {
             Ok(bytes) => bytes,
             Err((file, fault)) => {
                 self.hang_up(node, connection);
@@ -591,7 +589,7 @@ impl Cluster {
         let nanos = match back {
             Some(back) => {
                 if let Some((damage, file)) = back.damage
-                    && corrupt(self, node, damage, &file)
+                    && self.corrupt_file(node, damage, &file)
                 {
                     self.tally.fault(damage.kind()).effective += 1;
                 }
@@ -610,6 +608,31 @@ impl Cluster {
         let disk = &self.hosts[node].device.disk;
         model::view(self.checkers.ghost().places(), disk)
     }
+
+    /// Assembles a frame from the current contents of its file ranges.
+    fn assemble(&self, node: usize, frame: Frame) -> Result<Bytes, (FileId, StorageFault)> {
+        let parts = match frame {
+            Frame::Whole(bytes) => return Ok(bytes),
+            Frame::Parts(parts) => parts,
+        };
+        let mut whole = BytesMut::with_capacity(parts.iter().map(Part::len).sum());
+        for part in parts {
+            match part {
+                Part::Bytes(bytes) => whole.extend_from_slice(&bytes),
+                Part::File(range) => {
+                    let disk = &self.hosts[node].device.disk;
+                    let read = disk.read(range.file, range.at, range.len);
+                    let bytes = read.map_err(|fault| (range.file, fault))?;
+                    if bytes.len() != range.len as usize {
+                        let fault = StorageFault::new(seedlog_core::storage::FaultKind::Io);
+                        return Err((range.file, fault));
+                    }
+                    whole.extend_from_slice(&bytes);
+                }
+            }
+        }
+        Ok(whole.freeze())
+    }
 }
 
 /// Bytes of a frame's length prefix.
@@ -617,28 +640,3 @@ const PREFIX: usize = 4;
 /// How often the pause before a restart doubles.
 const BACKOFF_DOUBLINGS_MAX: u32 = 3;
 const SPINS_MAX: u32 = 10_000;
-
-/// Assembles a frame from the current contents of its file ranges.
-fn assemble(cluster: &Cluster, node: usize, frame: Frame) -> Result<Bytes, (FileId, StorageFault)> {
-    let parts = match frame {
-        Frame::Whole(bytes) => return Ok(bytes),
-        Frame::Parts(parts) => parts,
-    };
-    let mut whole = BytesMut::with_capacity(parts.iter().map(Part::len).sum());
-    for part in parts {
-        match part {
-            Part::Bytes(bytes) => whole.extend_from_slice(&bytes),
-            Part::File(range) => {
-                let disk = &cluster.hosts[node].device.disk;
-                let read = disk.read(range.file, range.at, range.len);
-                let bytes = read.map_err(|fault| (range.file, fault))?;
-                if bytes.len() != range.len as usize {
-                    let fault = StorageFault::new(seedlog_core::storage::FaultKind::Io);
-                    return Err((range.file, fault));
-                }
-                whole.extend_from_slice(&bytes);
-            }
-        }
-    }
-    Ok(whole.freeze())
-}

@@ -6,7 +6,6 @@ use super::{
     Cluster, Status, clock_budget,
     copy::{self, ClusterCopy},
     inject::{Effect, intact_after},
-    lost_objects,
 };
 use crate::{
     plan::{Endpoint, OperatorFault},
@@ -62,7 +61,7 @@ pub(super) fn inject(cluster: &mut Cluster, fault: &OperatorFault) -> Effect {
             restart(cluster, node);
         }
         OperatorFault::MisrouteStore(for_ms) => mistakes.misrouted_until = now.plus_millis(for_ms),
-        OperatorFault::LoseObjects(objects) => return lost_objects::inject(cluster, objects),
+        OperatorFault::LoseObjects(objects) => return cluster.inject_object_loss(objects),
         OperatorFault::BackUp => return copy::back_up(cluster),
         OperatorFault::StartCopy { forced, for_ms } => return copy::start(cluster, forced, for_ms),
     }

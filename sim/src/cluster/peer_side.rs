@@ -19,7 +19,7 @@ impl Cluster {
         frame_bytes_max: usize,
     ) {
         let now = self.engine.now();
-        let Some((to, listener)) = who_listens(self, host, port) else {
+        let Some((to, listener)) = self.who_listens(host, port) else {
             let delay = self.chance.magnitude(50_000..=2_000_000);
             let incarnation = self.hosts[node].incarnation;
             let unreachable = ClusterEvent::Unreachable {
@@ -100,6 +100,20 @@ impl Cluster {
             self.links_of_nodes.remove(&link);
         }
     }
+
+    fn who_listens(&self, host: &str, port: u16) -> Option<(End, u16)> {
+        let node = self.hosts.iter().enumerate().find_map(|(node, seated)| {
+            let mut listeners = seated.seat.config.listeners.iter();
+            let number = listeners.position(|listener| {
+                listener.advertised_host == host && listener.advertised_port == port
+            })?;
+            Some((
+                End::Node(node),
+                u16::try_from(number).ok()? + first_listener(&seated.seat),
+            ))
+        });
+        node.or_else(|| self.source_listener(host, port))
+    }
 }
 
 /// Returns the network's number for a node's first listener. A partition of the control plane must hit a dedicated controller too.
@@ -109,20 +123,6 @@ pub(super) fn first_listener(seat: &Seat) -> u16 {
     } else {
         CONTROL_PLANE
     }
-}
-
-fn who_listens(cluster: &Cluster, host: &str, port: u16) -> Option<(End, u16)> {
-    let node = cluster.hosts.iter().enumerate().find_map(|(node, seated)| {
-        let mut listeners = seated.seat.config.listeners.iter();
-        let number = listeners.position(|listener| {
-            listener.advertised_host == host && listener.advertised_port == port
-        })?;
-        Some((
-            End::Node(node),
-            u16::try_from(number).ok()? + first_listener(&seated.seat),
-        ))
-    });
-    node.or_else(|| super::source_side::listener(cluster, host, port))
 }
 
 #[cfg(test)]

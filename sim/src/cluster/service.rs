@@ -293,7 +293,7 @@ fn in_store(cluster: &Cluster, prefix: Prefix) -> Option<String> {
     let model = cluster.checkers.ghost();
     let mut objects = cluster.stores.right.objects.iter();
     let (key, _) = objects.find(|(key, content)| {
-        uploads::place_of(model, key) == Some(prefix.place)
+        model.place_of_object(key) == Some(prefix.place)
             && uploads::offsets_of(key, content).is_some_and(|offsets| offsets.end <= prefix.end)
     })?;
     Some(format!("{key} still exists"))

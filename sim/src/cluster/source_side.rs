@@ -8,43 +8,44 @@ use crate::{
     source::{Server, SharedSource, broker_at},
 };
 
-pub(crate) fn attach(cluster: &mut Cluster, source: &SharedSource) {
-    cluster.applications.source = Some((cluster.visitors.len(), source.clone()));
-    cluster.add_application(Box::new(Server::new(source.clone())));
-}
-
-pub(crate) fn source(cluster: &Cluster) -> Option<SharedSource> {
-    Some(cluster.applications.source.as_ref()?.1.clone())
-}
-
-/// Returns the source's end and listener, if it has this address.
-pub(super) fn listener(cluster: &Cluster, host: &str, port: u16) -> Option<(End, u16)> {
-    Some((
-        End::Client(cluster.applications.source.as_ref()?.0),
-        broker_at(host, port)?,
-    ))
-}
-
-pub(super) fn accept(cluster: &mut Cluster, client: usize, link: LinkId, listener: u16) {
-    let own = ClientLink::accepted(link, listener);
-    cluster.links_of_clients.insert(link, (client, own));
-    cluster.visitors[client].links.insert(own, link);
-    if let Some((_, Some((at, arrival)))) =
-        cluster
-            .network
-            .send(cluster.now(), link, Side::Dialer, Packet::Opened)
-    {
-        cluster.schedule_arrival(at, arrival);
+impl Cluster {
+    pub(crate) fn attach_source(&mut self, source: &SharedSource) {
+        self.applications.source = Some((self.visitors.len(), source.clone()));
+        self.add_application(Box::new(Server::new(source.clone())));
     }
-    cluster.feed_client(client, ClientInput::Opened(own));
-}
 
-pub(super) fn inject(cluster: &mut Cluster, fault: SourceFault) -> Effect {
-    match cluster.applications.source.clone() {
-        Some((client, source)) if source.borrow_mut().inject(cluster.now(), fault) => {
-            cluster.feed_client(client, ClientInput::Timeout);
-            Effect::Now
+    pub(crate) fn source(&self) -> Option<SharedSource> {
+        Some(self.applications.source.as_ref()?.1.clone())
+    }
+
+    /// Returns the source's end and listener, if it has this address.
+    pub(super) fn source_listener(&self, host: &str, port: u16) -> Option<(End, u16)> {
+        Some((
+            End::Client(self.applications.source.as_ref()?.0),
+            broker_at(host, port)?,
+        ))
+    }
+
+    pub(super) fn accept_at_source(&mut self, client: usize, link: LinkId, listener: u16) {
+        let own = ClientLink::accepted(link, listener);
+        self.links_of_clients.insert(link, (client, own));
+        self.visitors[client].links.insert(own, link);
+        if let Some((_, Some((at, arrival)))) =
+            self.network
+                .send(self.now(), link, Side::Dialer, Packet::Opened)
+        {
+            self.schedule_arrival(at, arrival);
         }
-        _ => Effect::None,
+        self.feed_client(client, ClientInput::Opened(own));
+    }
+
+    pub(super) fn inject_source_fault(&mut self, fault: SourceFault) -> Effect {
+        match self.applications.source.clone() {
+            Some((client, source)) if source.borrow_mut().inject(self.now(), fault) => {
+                self.feed_client(client, ClientInput::Timeout);
+                Effect::Now
+            }
+            _ => Effect::None,
+        }
     }
 }

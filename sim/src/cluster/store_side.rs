@@ -70,147 +70,141 @@ pub(super) enum StoreEvent {
     Completes(StoreResult, Caller),
 }
 
-pub(super) const fn inject(cluster: &mut Cluster, fault: StoreFault, for_ms: u64) -> Effect {
-    cluster
-        .stores
-        .right
-        .set_fault(Some((fault, cluster.now().plus_millis(for_ms))));
-    Effect::Now
-}
+impl Cluster {
+    pub(super) const fn inject_store_fault(&mut self, fault: StoreFault, for_ms: u64) -> Effect {
+        self.stores
+            .right
+            .set_fault(Some((fault, self.now().plus_millis(for_ms))));
+        Effect::Now
+    }
 
-pub(super) fn submit_all(cluster: &mut Cluster, node: usize) {
-    while let Some(request) = cluster.hosts[node]
-        .machine
-        .as_mut()
-        .and_then(|it| it.poll_store_request())
-    {
-        let caller = Caller {
-            node,
-            incarnation: cluster.hosts[node].incarnation,
-            id: request.id,
-        };
-        let (name, key) = request.op.describe();
-        cluster.engine.fold_bytes(key.as_bytes());
-        if key.ends_with(".chunk") {
-            cluster.count_on(
+    pub(super) fn submit_store_requests(&mut self, node: usize) {
+        while let Some(request) = self.hosts[node]
+            .machine
+            .as_mut()
+            .and_then(|it| it.poll_store_request())
+        {
+            let caller = Caller {
                 node,
-                match name {
-                    "PUT" => "remote-upload",
-                    "GET" => "remote-read",
-                    _ => "remote-deletion",
-                },
+                incarnation: self.hosts[node].incarnation,
+                id: request.id,
+            };
+            let (name, key) = request.op.describe();
+            self.engine.fold_bytes(key.as_bytes());
+            if key.ends_with(".chunk") {
+                self.count_on(
+                    node,
+                    match name {
+                        "PUT" => "remote-upload",
+                        "GET" => "remote-read",
+                        _ => "remote-deletion",
+                    },
+                );
+            }
+            self.stores.see_request(&request.op);
+            let endpoint = self.disasters.mistakes.endpoint(node, self.now());
+            let fate = self.stores.right.draw_fate(self.engine.now(), &request.op);
+            if matches!(endpoint, Endpoint::Right) && fate.lands.is_some() {
+                super::late_requests::see_store_request(self, node, &request.op);
+            }
+            let lands = fate.lands.map(|at| {
+                (
+                    at,
+                    StoreEvent::Lands(request.op, endpoint, fate.error.is_none().then_some(caller)),
+                )
+            });
+            let fails = fate.error.map(|(at, text)| {
+                (
+                    at,
+                    StoreEvent::Completes(Err(StoreError::Failed(text.to_owned())), caller),
+                )
+            });
+            for (at, event) in lands.into_iter().chain(fails) {
+                self.engine
+                    .schedule(at, ClusterEvent::Store(Box::new(event)));
+            }
+        }
+    }
+
+    pub(super) fn handle_store_event(&mut self, event: StoreEvent) {
+        match event {
+            StoreEvent::Completes(result, caller) => self.complete_store_request(result, caller),
+            StoreEvent::Lands(op, endpoint @ (Endpoint::Other | Endpoint::WebServer), caller) => {
+                if let StoreOp::Put { key, parts } = &op {
+                    self.stores.has_lost = true;
+                    self.checkers
+                        .model_mut()
+                        .see_misdirected(key, &parts.concat());
+                }
+                let result = match endpoint {
+                    Endpoint::Other => self.stores.other.perform(self.engine.now(), &op),
+                    _ => Ok(web_page(&op)),
+                };
+                if let Some(caller) = caller {
+                    self.complete_store_request(result, caller);
+                }
+            }
+            StoreEvent::Lands(op, Endpoint::Right, caller) => {
+                let result = self.stores.right.perform(self.engine.now(), &op);
+                if let StoreOp::Put { key, .. } | StoreOp::Delete { key } = &op
+                    && let Some(place) = self
+                        .checkers
+                        .model_mut()
+                        .see_object(key, self.stores.right.objects.get(key).map(|it| &it[..]))
+                {
+                    let (check, moment) = (
+                        remote_log::check(self.checkers.ghost(), place),
+                        self.moment(),
+                    );
+                    self.checkers.verdict(remote_log::NAME, moment).check(check);
+                }
+                if let Some(caller) = caller {
+                    self.complete_store_request(result, caller);
+                }
+            }
+        }
+    }
+
+    fn complete_store_request(&mut self, result: StoreResult, caller: Caller) {
+        super::clock_budget::observe(self, caller.node);
+        let (now, host) = (self.now(), &mut self.hosts[caller.node]);
+        let (is_paused, local) = (host.is_paused(now), host.clock.read(now));
+        let Some(machine) = host
+            .machine
+            .as_mut()
+            .filter(|_| host.incarnation == caller.incarnation)
+        else {
+            return;
+        };
+        if is_paused {
+            return self.engine.schedule(
+                now.plus_millis(50),
+                ClusterEvent::Store(Box::new(StoreEvent::Completes(result, caller))),
             );
         }
-        cluster.stores.see_request(&request.op);
-        let endpoint = cluster.disasters.mistakes.endpoint(node, cluster.now());
-        let fate = cluster
-            .stores
+        match guard(|| machine.on_store_result(local, caller.id, &result)) {
+            Ok(()) => self.drain(caller.node, true),
+            Err(message) => self.panicked(caller.node, &message),
+        }
+    }
+
+    pub(crate) fn orphaned_objects(&self) -> Vec<String> {
+        self.stores
             .right
-            .draw_fate(cluster.engine.now(), &request.op);
-        if matches!(endpoint, Endpoint::Right) && fate.lands.is_some() {
-            super::late_requests::see_store_request(cluster, node, &request.op);
-        }
-        let lands = fate.lands.map(|at| {
-            (
-                at,
-                StoreEvent::Lands(request.op, endpoint, fate.error.is_none().then_some(caller)),
-            )
-        });
-        let fails = fate.error.map(|(at, text)| {
-            (
-                at,
-                StoreEvent::Completes(Err(StoreError::Failed(text.to_owned())), caller),
-            )
-        });
-        for (at, event) in lands.into_iter().chain(fails) {
-            cluster
-                .engine
-                .schedule(at, ClusterEvent::Store(Box::new(event)));
-        }
+            .objects
+            .keys()
+            .filter(|key| self.checkers.ghost().is_orphan(key))
+            .cloned()
+            .collect()
     }
-}
 
-pub(super) fn happen(cluster: &mut Cluster, event: StoreEvent) {
-    match event {
-        StoreEvent::Completes(result, caller) => complete(cluster, result, caller),
-        StoreEvent::Lands(op, endpoint @ (Endpoint::Other | Endpoint::WebServer), caller) => {
-            if let StoreOp::Put { key, parts } = &op {
-                cluster.stores.has_lost = true;
-                uploads::see_misdirected(cluster.checkers.model_mut(), key, &parts.concat());
-            }
-            let result = match endpoint {
-                Endpoint::Other => cluster.stores.other.perform(cluster.engine.now(), &op),
-                _ => Ok(web_page(&op)),
-            };
-            if let Some(caller) = caller {
-                complete(cluster, result, caller);
-            }
-        }
-        StoreEvent::Lands(op, Endpoint::Right, caller) => {
-            let result = cluster.stores.right.perform(cluster.engine.now(), &op);
-            if let StoreOp::Put { key, .. } | StoreOp::Delete { key } = &op
-                && let Some(place) = uploads::see_object(
-                    cluster.checkers.model_mut(),
-                    key,
-                    cluster.stores.right.objects.get(key).map(|it| &it[..]),
-                )
-            {
-                let (check, moment) = (
-                    remote_log::check(cluster.checkers.ghost(), place),
-                    cluster.moment(),
-                );
-                cluster
-                    .checkers
-                    .verdict(remote_log::NAME, moment)
-                    .check(check);
-            }
-            if let Some(caller) = caller {
-                complete(cluster, result, caller);
-            }
-        }
+    pub(crate) fn has_object(&self, key: &str) -> bool {
+        self.stores.right.objects.contains_key(key)
     }
-}
 
-fn complete(cluster: &mut Cluster, result: StoreResult, caller: Caller) {
-    super::clock_budget::observe(cluster, caller.node);
-    let (now, host) = (cluster.now(), &mut cluster.hosts[caller.node]);
-    let (is_paused, local) = (host.is_paused(now), host.clock.read(now));
-    let Some(machine) = host
-        .machine
-        .as_mut()
-        .filter(|_| host.incarnation == caller.incarnation)
-    else {
-        return;
-    };
-    if is_paused {
-        return cluster.engine.schedule(
-            now.plus_millis(50),
-            ClusterEvent::Store(Box::new(StoreEvent::Completes(result, caller))),
-        );
+    /// Whether a fault took the cluster's marks, and no broker has written one since.
+    pub(crate) fn is_store_emptied(&self) -> bool {
+        let mut keys = self.stores.right.objects.keys();
+        !keys.any(|key| key.starts_with("clusters/"))
     }
-    match guard(|| machine.on_store_result(local, caller.id, &result)) {
-        Ok(()) => cluster.drain(caller.node, true),
-        Err(message) => cluster.panicked(caller.node, &message),
-    }
-}
-
-pub(crate) fn orphans(cluster: &Cluster) -> Vec<String> {
-    cluster
-        .stores
-        .right
-        .objects
-        .keys()
-        .filter(|key| uploads::is_orphan(cluster.checkers.ghost(), key))
-        .cloned()
-        .collect()
-}
-
-pub(crate) fn has_object(cluster: &Cluster, key: &str) -> bool {
-    cluster.stores.right.objects.contains_key(key)
-}
-
-/// Whether a fault took the cluster's marks, and no broker has written one since.
-pub(crate) fn is_emptied(cluster: &Cluster) -> bool {
-    let mut keys = cluster.stores.right.objects.keys();
-    !keys.any(|key| key.starts_with("clusters/"))
 }

@@ -67,7 +67,7 @@ impl Cluster {
         };
         self.count_on(node, api.spec().name);
         if let (End::Node(sender), _) = self.network.origin(link) {
-            super::rare::see_sent(self, sender, api.spec().name);
+            self.see_sent(sender, api.spec().name);
         }
         self.tap_deletion(frame);
     }

@@ -185,7 +185,7 @@ fn lose_an_object(cluster: &Cluster, new: &mut Cluster) -> Option<(Place, std::o
     let mut all = Vec::from_iter(objects.iter().filter_map(|(key, it)| {
         Some((
             key.clone(),
-            uploads::place_of(model, key)?,
+            model.place_of_object(key)?,
             uploads::offsets_of(key, it)?,
         ))
     }));
@@ -365,7 +365,7 @@ fn disable(cluster: &mut Cluster) -> Outcome {
         .right
         .objects
         .keys()
-        .find(|it| uploads::place_of(model, it).is_some_and(is_disabled))
+        .find(|it| model.place_of_object(it).is_some_and(is_disabled))
     {
         if new.now() > deadline {
             return Some(Err((

@@ -38,21 +38,6 @@ struct AckDetails {
     on_disks: bool,
 }
 
-/// Whether each loss was an unclean election that kept a record of the previous such leader.
-pub(crate) fn has_only_separate_unclean_elections(model: &ReferenceModel, place: Place) -> bool {
-    let losses = model.partitions[place.0].losses.since(SimTime::START);
-    let epochs: Option<Vec<_>> = losses
-        .map(|it| it.epoch.filter(|_| it.is_unclean))
-        .collect();
-    let has_record = |pair: &[Epoch]| {
-        model
-            .committed(place)
-            .iter()
-            .any(|it| (pair[0].0..pair[1].0).contains(&it.epoch))
-    };
-    epochs.is_some_and(|it| it.windows(2).all(has_record))
-}
-
 impl ReferenceModel {
     /// Whether an allowed loss may have taken something that was written at or after `written`.
     pub(crate) fn may_have_lost(&self, place: Place, written: SimTime) -> bool {
@@ -159,5 +144,19 @@ impl ReferenceModel {
         } else {
             self.excuse_in(write.place, offset, ack)
         }
+    }
+
+    /// Whether each loss was an unclean election that kept a record of the previous such leader.
+    pub(crate) fn has_only_separate_unclean_elections(&self, place: Place) -> bool {
+        let losses = self.partitions[place.0].losses.since(SimTime::START);
+        let epochs: Option<Vec<_>> = losses
+            .map(|it| it.epoch.filter(|_| it.is_unclean))
+            .collect();
+        let has_record = |pair: &[Epoch]| {
+            self.committed(place)
+                .iter()
+                .any(|it| (pair[0].0..pair[1].0).contains(&it.epoch))
+        };
+        epochs.is_some_and(|it| it.windows(2).all(has_record))
     }
 }

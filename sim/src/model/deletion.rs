@@ -146,14 +146,6 @@ impl Deletion {
     }
 }
 
-/// The scenario has moved an empty partition to an offset.
-pub(crate) fn start_at(model: &mut ReferenceModel, place: Place, offset: i64) {
-    let deletion = &mut model.partitions[place.0].deletion;
-    (deletion.end, deletion.uploads.committed_start) = (offset, offset);
-    model.see_delete_records(place, offset);
-    model.see_start(place, offset);
-}
-
 impl ReferenceModel {
     /// Returns the offset below which retention or a DeleteRecords request allows records to be deleted.
     pub(crate) fn deletable(&self, place: Place) -> i64 {
@@ -201,6 +193,14 @@ impl ReferenceModel {
         state.start = state.start.max(start.min(state.deletion.bound));
         let uploads = &mut state.deletion.uploads;
         uploads.local_start = uploads.local_start.max(start.min(uploads.end));
+    }
+
+    /// The scenario has moved an empty partition to an offset.
+    pub(crate) fn start_at(&mut self, place: Place, offset: i64) {
+        let deletion = &mut self.partitions[place.0].deletion;
+        (deletion.end, deletion.uploads.committed_start) = (offset, offset);
+        self.see_delete_records(place, offset);
+        self.see_start(place, offset);
     }
 }
 

@@ -154,7 +154,7 @@ impl ReferenceModel {
             .map(|(_, since)| *since)
             .collect();
         // Under `durable`, at most one disk has lost anything.
-        let has_two = state.guarantee.durable && live.len() >= 2 && !have_diverged(self, place);
+        let has_two = state.guarantee.durable && live.len() >= 2 && !self.have_diverged(place);
         // Records behind an I/O error are intact, and out of reach until a restart.
         let is_unreadable = |node: &usize| !is_intact(node) && state.io_errors.contains(node);
         let is_reachable = |node: &usize| !self.is_left_behind(*node) && !is_unreadable(node);
@@ -173,7 +173,7 @@ impl ReferenceModel {
     /// Only the log start ends this: an upload of other records at those offsets does not give them up.
     pub(crate) fn is_stranded(&self, node: usize, place: Place) -> bool {
         self.copies(place).get(&node).is_some_and(|replica| {
-            replica.high_watermark > replica.holds.max(super::uploads::log_start(self, place))
+            replica.high_watermark > replica.holds.max(self.log_start(place))
                 && (self.is_corrupt_on(node, place) && !self.is_strict()
                     || self
                         .lost_unsynced(place)
@@ -193,13 +193,13 @@ impl ReferenceModel {
         self.must_have_leader(place)
             && (is_complete || nodes().count() - away >= self.min_isr_now(place).1)
     }
-}
 
-/// Whether two logs continue differently after the committed records, so that neither need contain the other.
-fn have_diverged(model: &ReferenceModel, place: Place) -> bool {
-    let live = || model.copies(place).values().filter(|replica| replica.runs);
-    live().any(|one| {
-        one.end > one.holds
-            && live().any(|other| other.end > one.holds && other.last_epoch > one.last_epoch)
-    })
+    /// Whether two logs continue differently after the committed records, so that neither need contain the other.
+    fn have_diverged(&self, place: Place) -> bool {
+        let live = || self.copies(place).values().filter(|replica| replica.runs);
+        live().any(|one| {
+            one.end > one.holds
+                && live().any(|other| other.end > one.holds && other.last_epoch > one.last_epoch)
+        })
+    }
 }

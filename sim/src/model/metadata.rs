@@ -135,7 +135,7 @@ impl ReferenceModel {
             self.replica_sets
                 .before_replay(&self.metadata.image, &record);
             if let Record::RemoteLog(record) = &record {
-                super::uploads::see_commit(self, record);
+                self.see_remote_commit(record);
             }
             match self.metadata.replay(&record) {
                 Some(CommittedChange::InSync {
@@ -151,7 +151,7 @@ impl ReferenceModel {
                     let Some(place) = place.filter(|place| !self.places.is_gone(*place)) else {
                         continue;
                     };
-                    see_retention(self, place, topic_id, end);
+                    self.see_retention(place, topic_id, end);
                     self.see_replicas(at, place, is_unclean, end);
                     if is_unclean {
                         self.elect_uncleanly(at, place, leader, epoch);
@@ -161,16 +161,16 @@ impl ReferenceModel {
                 Some(CommittedChange::Configs(topic_id)) => {
                     for place in self.places.all() {
                         if self.places.topic_id(place) == Some(topic_id) {
-                            see_configs(self, place, topic_id, end);
-                            see_retention(self, place, topic_id, end);
+                            self.see_configs(place, topic_id, end);
+                            self.see_retention(place, topic_id, end);
                         }
                     }
                 }
                 Some(CommittedChange::BrokerConfigs) => {
                     for place in self.places.all() {
                         if let Some(topic_id) = self.places.topic_id(place) {
-                            see_configs(self, place, topic_id, end);
-                            see_retention(self, place, topic_id, end);
+                            self.see_configs(place, topic_id, end);
+                            self.see_retention(place, topic_id, end);
                         }
                     }
                 }
@@ -241,13 +241,35 @@ impl ReferenceModel {
             );
         }
     }
-}
 
-fn see_configs(model: &mut ReferenceModel, place: Place, topic_id: Uuid, end: i64) {
-    let image = &model.metadata.image;
-    if let Some(topic) = image.topic_by_id(topic_id) {
-        let configs = promises(image, topic.name().as_str(), &model.nodes);
-        model.partitions[place.0].configure(&configs, end);
+    fn see_configs(&mut self, place: Place, topic_id: Uuid, end: i64) {
+        let image = &self.metadata.image;
+        if let Some(topic) = image.topic_by_id(topic_id) {
+            let configs = promises(image, topic.name().as_str(), &self.nodes);
+            self.partitions[place.0].configure(&configs, end);
+        }
+    }
+
+    fn see_retention(&mut self, place: Place, topic_id: Uuid, end: i64) {
+        let image = &self.metadata.image;
+        let Some(topic) = image.topic_by_id(topic_id) else {
+            return;
+        };
+        for (node, id) in self.nodes.iter().enumerate() {
+            // No node's static defaults are the operator's intent while another's keep more.
+            let by_defaults_of = |peer: usize| {
+                let mut broker = self.health.of(peer).properties.clone();
+                for resource in [ConfigResource::all_brokers(), ConfigResource::broker(*id)] {
+                    broker.extend(image.configs(&resource).clone());
+                }
+                Retention::of(image.topic_configs(topic.name().as_str()), &broker)
+            };
+            let peers = (0..self.nodes.len()).map(by_defaults_of);
+            let retention = peers.reduce(Retention::max_of).expect("there is a node");
+            self.partitions[place.0]
+                .deletion
+                .configure(node, retention, end);
+        }
     }
 }
 
@@ -266,26 +288,4 @@ pub(super) fn promises(image: &MetadataImage, topic: &str, nodes: &[NodeId]) -> 
     configs.extend(weakest.map(|it| ("flush.messages".to_owned(), it.clone())));
     configs.extend(image.topic_configs(topic).clone());
     configs
-}
-
-fn see_retention(model: &mut ReferenceModel, place: Place, topic_id: Uuid, end: i64) {
-    let image = &model.metadata.image;
-    let Some(topic) = image.topic_by_id(topic_id) else {
-        return;
-    };
-    for (node, id) in model.nodes.iter().enumerate() {
-        // No node's static defaults are the operator's intent while another's keep more.
-        let by_defaults_of = |peer: usize| {
-            let mut broker = model.health.of(peer).properties.clone();
-            for resource in [ConfigResource::all_brokers(), ConfigResource::broker(*id)] {
-                broker.extend(image.configs(&resource).clone());
-            }
-            Retention::of(image.topic_configs(topic.name().as_str()), &broker)
-        };
-        let peers = (0..model.nodes.len()).map(by_defaults_of);
-        let retention = peers.reduce(Retention::max_of).expect("there is a node");
-        model.partitions[place.0]
-            .deletion
-            .configure(node, retention, end);
-    }
 }

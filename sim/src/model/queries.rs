@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use seedlog_core::ids::{Epoch, NodeId};
 
 use super::{Committed, InSync, ReferenceModel, ReplicaState};
-use crate::{history::Place, model::uploads::local_start, time::SimTime};
+use crate::{history::Place, time::SimTime};
 
 impl ReferenceModel {
     /// Returns the committed batches of a replicated partition, in order.
@@ -159,7 +159,7 @@ impl ReferenceModel {
             .is_some_and(|agreed| agreed > epoch);
         let durable = !is_over && self.partitions[place.0].counts_flushed();
         self.replica(node, place)
-            .map(|replica| replica.safe.by(durable).max(local_start(self, place)))
+            .map(|replica| replica.safe.by(durable).max(self.local_start(place)))
     }
 
     /// Returns the offset up to which a replica holds the committed log.

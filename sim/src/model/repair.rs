@@ -9,7 +9,6 @@ use crate::{
         oracle::{intact_end, intact_prefix},
     },
     history::Place,
-    model::uploads::local_start,
     time::SimTime,
 };
 
@@ -62,13 +61,13 @@ impl ReferenceModel {
     /// brought back.
     pub(super) fn see_corruption(&mut self, at: SimTime, node: usize, place: Place, disk: &Disk) {
         let directory = self.places.folder(place);
-        let log = intact_prefix(disk, &directory, local_start(self, place));
+        let log = intact_prefix(disk, &directory, self.local_start(place));
         let stale = log.iter().find(|batch| {
             let committed = self.committed_at(place, batch.base);
             committed.is_some_and(|committed| !committed.is(batch))
         });
         let from = stale.map_or_else(
-            || intact_end(disk, &directory, local_start(self, place), false),
+            || intact_end(disk, &directory, self.local_start(place), false),
             |batch| batch.base,
         );
         let state = &mut self.partitions[place.0];
@@ -88,7 +87,7 @@ impl ReferenceModel {
             return false;
         }
         let directory = self.places.folder(place);
-        let end = intact_end(disk, &directory, local_start(self, place), false);
+        let end = intact_end(disk, &directory, self.local_start(place), false);
         let is_intact = |id: &_| {
             let last = disk.batches(*id).last();
             last.is_none_or(|batch| batch.last < end)

@@ -11,9 +11,7 @@ use seedlog_core::{
 };
 
 use super::ReferenceModel;
-use crate::{
-    checker::Violation, history::Place, model::uploads::local_start, node::Probe, time::SimTime,
-};
+use crate::{checker::Violation, history::Place, node::Probe, time::SimTime};
 
 #[derive(Debug, Default)]
 pub(crate) struct ReplicaSets {
@@ -112,7 +110,7 @@ impl ReferenceModel {
             let configs = super::metadata::promises(image, topic.name().as_str(), &self.nodes);
             state.configure(&configs, end);
         }
-        if let Some(guarantee) = broken_by(self, place, &before, &now).filter(|_| !is_unclean) {
+        if let Some(guarantee) = self.broken_by(place, &before, &now).filter(|_| !is_unclean) {
             let ends = self.copies(place).iter();
             let ends: Vec<_> = ends
                 .map(|(node, replica)| (node + 1, replica.end))
@@ -163,46 +161,46 @@ impl ReferenceModel {
             state.losses.regain(node, i64::MAX);
         }
     }
-}
 
-fn broken_by(
-    model: &ReferenceModel,
-    place: Place,
-    before: &PartitionImage,
-    now: &PartitionImage,
-) -> Option<&'static str> {
-    let is_complete = |node: usize| {
-        let end = model
-            .log_end(node, place)
-            .filter(|_| !model.replica_sets.is_removed(node, place));
-        // The controller cannot know of a loss before the broker registers again.
-        end.unwrap_or(0).max(local_start(model, place)) >= model.committed_end(place)
-            || model.has_gap(node, place)
-            || model.is_beyond(node)
-            || model.is_corrupt_on(node, place)
-    };
-    let mut admitted = before
-        .adding_replicas
-        .iter()
-        .filter(|id| now.isr.contains(id) && !before.isr.contains(id));
-    if !admitted.all(|id| model.node(*id).is_some_and(is_complete)) {
-        return Some("an added replica joins the ISR only with all committed records");
+    fn broken_by(
+        &self,
+        place: Place,
+        before: &PartitionImage,
+        now: &PartitionImage,
+    ) -> Option<&'static str> {
+        let is_complete = |node: usize| {
+            let end = self
+                .log_end(node, place)
+                .filter(|_| !self.replica_sets.is_removed(node, place));
+            // The controller cannot know of a loss before the broker registers again.
+            end.unwrap_or(0).max(self.local_start(place)) >= self.committed_end(place)
+                || self.has_gap(node, place)
+                || self.is_beyond(node)
+                || self.is_corrupt_on(node, place)
+        };
+        let mut admitted = before
+            .adding_replicas
+            .iter()
+            .filter(|id| now.isr.contains(id) && !before.isr.contains(id));
+        if !admitted.all(|id| self.node(*id).is_some_and(is_complete)) {
+            return Some("an added replica joins the ISR only with all committed records");
+        }
+        if before.replicas.iter().all(|id| now.replicas.contains(id)) {
+            return None;
+        }
+        if before
+            .adding_replicas
+            .iter()
+            .any(|id| now.replicas.contains(id) && !now.isr.contains(id))
+        {
+            return Some("old replicas are removed only after the new ones have joined the ISR");
+        }
+        let shrinks = before
+            .isr
+            .iter()
+            .chain(&before.elr)
+            .any(|id| !now.replicas.contains(id));
+        (shrinks && now.isr.len() < self.partitions[place.0].settings.newest_min_isr())
+            .then_some("a reassignment never takes the ISR below the min ISR")
     }
-    if before.replicas.iter().all(|id| now.replicas.contains(id)) {
-        return None;
-    }
-    if before
-        .adding_replicas
-        .iter()
-        .any(|id| now.replicas.contains(id) && !now.isr.contains(id))
-    {
-        return Some("old replicas are removed only after the new ones have joined the ISR");
-    }
-    let shrinks = before
-        .isr
-        .iter()
-        .chain(&before.elr)
-        .any(|id| !now.replicas.contains(id));
-    (shrinks && now.isr.len() < model.partitions[place.0].settings.newest_min_isr())
-        .then_some("a reassignment never takes the ISR below the min ISR")
 }

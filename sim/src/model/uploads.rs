@@ -53,25 +53,124 @@ impl Uploads {
     }
 }
 
-/// Returns the start of both tiers. Retention may allow more than it has deleted from the store.
-pub(super) fn log_start(model: &ReferenceModel, place: Place) -> i64 {
-    let uploads = Uploads::of(model, place);
-    match uploads.segments.is_empty() {
-        true => model.start(place),
-        false => model.start(place).min(uploads.committed_start),
+impl ReferenceModel {
+    /// Returns the start of both tiers. Retention may allow more than it has deleted from the store.
+    pub(super) fn log_start(&self, place: Place) -> i64 {
+        let uploads = Uploads::of(self, place);
+        match uploads.segments.is_empty() {
+            true => self.start(place),
+            false => self.start(place).min(uploads.committed_start),
+        }
     }
-}
 
-/// Returns the offset below which replicas have rightly dropped their records.
-pub(crate) fn local_start(model: &ReferenceModel, place: Place) -> i64 {
-    model
-        .start(place)
-        .max(Uploads::of(model, place).local_start)
-}
+    /// Returns the offset below which replicas have rightly dropped their records.
+    pub(crate) fn local_start(&self, place: Place) -> i64 {
+        self.start(place).max(Uploads::of(self, place).local_start)
+    }
 
-/// Returns the offset below which a replica may drop its records.
-pub(crate) fn local_deletable(model: &ReferenceModel, place: Place) -> i64 {
-    model.deletable(place).max(Uploads::of(model, place).end)
+    /// Returns the offset below which a replica may drop its records.
+    pub(crate) fn local_deletable(&self, place: Place) -> i64 {
+        self.deletable(place).max(Uploads::of(self, place).end)
+    }
+
+    pub(crate) fn place_of_object(&self, key: &str) -> Option<Place> {
+        let (topic_id, index) = partition_of(key)?;
+        self.places.by_id(topic_id, index)
+    }
+
+    /// An object was stored or deleted. Returns its partition if it has one.
+    pub(crate) fn see_object(&mut self, key: &str, content: Option<&[u8]>) -> Option<Place> {
+        let place = self.place_of_object(key)?;
+        let deletion = &mut self.partitions[place.0].deletion;
+        let uploads = &mut deletion.uploads;
+        match content.and_then(|it| offsets_of(key, it)) {
+            Some(offsets) => uploads.objects.insert(key.to_owned(), offsets),
+            None => uploads.objects.remove(key),
+        };
+        uploads.end = uploads.first_missing(uploads.end.max(deletion.bound));
+        Some(place)
+    }
+
+    /// A write that a broker takes for stored went elsewhere.
+    pub(crate) fn see_misdirected(&mut self, key: &str, content: &[u8]) {
+        if let Some((place, offsets)) = self.place_of_object(key).zip(offsets_of(key, content)) {
+            let uploads = &mut self.partitions[place.0].deletion.uploads;
+            uploads.lost.insert(key.to_owned(), offsets);
+        }
+    }
+
+    /// A fault removed an object, so replicas must keep its records.
+    pub(crate) fn see_object_loss(&mut self, key: &str, content: &[u8]) {
+        self.see_misdirected(key, content);
+        if let Some((place, offsets)) = self.place_of_object(key).zip(offsets_of(key, content)) {
+            let uploads = &mut self.partitions[place.0].deletion.uploads;
+            uploads.end = uploads.end.min(offsets.start);
+            self.see_object(key, None);
+        }
+    }
+
+    /// Returns the first record of a committed remote log that a fault took from the store, and that is not back.
+    pub(crate) fn first_lost_remote_offset(&self) -> Option<(Place, i64)> {
+        self.places.all().find_map(|place| {
+            let uploads = Some(Uploads::of(self, place)).filter(|it| !it.lost.is_empty())?;
+            let missing = uploads.first_missing(uploads.committed_start.max(self.start(place)));
+            (missing < uploads.committed_end() && !self.places.is_gone(place))
+                .then_some((place, missing))
+        })
+    }
+
+    pub(super) fn see_remote_commit(&mut self, record: &RemoteLogV1) {
+        let Some(place) = self.places.by_id(record.topic_id, record.partition_id) else {
+            return;
+        };
+        let state = &mut self.partitions[place.0];
+        state.start = state.start.max(record.start.min(state.deletion.bound));
+        let uploads = &mut state.deletion.uploads;
+        uploads.committed_start = uploads.committed_start.max(record.start);
+        uploads
+            .segments
+            .extend(record.segment.map(|it| (it.base, it)));
+        uploads
+            .segments
+            .retain(|_, it| it.end > uploads.committed_start);
+    }
+
+    /// Whether an object is of a deleted topic, or lies below the end of the remote log without being part of it.
+    pub(crate) fn is_orphan(&self, key: &str) -> bool {
+        let Some((topic_id, index)) = partition_of(key) else {
+            return false;
+        };
+        let offset: i64 = field(key, 1)
+            .and_then(|it| it.parse().ok())
+            .expect("a key ends with an offset");
+        self.committed_image().topic_by_id(topic_id).is_none()
+            || self.places.by_id(topic_id, index).is_some_and(|place| {
+                let uploads = Uploads::of(self, place);
+                let owner = uploads.segments.range(..=offset).next_back();
+                offset < uploads.committed_end()
+                    && owner.is_none_or(|(_, it)| attempt_of(key) != Some(shared_part(it.attempt)))
+            })
+    }
+
+    /// Moves the first partition's local start, as after an upload.
+    #[cfg(test)]
+    pub(crate) fn set_local_start(&mut self, start: i64) {
+        self.partitions[0].deletion.uploads.local_start = start;
+    }
+
+    /// Sets the end of the first partition's only chunk and index, and of its committed remote log.
+    #[cfg(test)]
+    pub(crate) fn set_remote_ends(&mut self, stored: i64, committed: i64) {
+        let segment = serde_json::json!({
+            "base": 0, "end": committed, "epoch": 0, "upload_epoch": 0,
+            "attempt": 0, "bytes": 0, "max_timestamp": 0, "uploaded_ms": 0,
+        });
+        let uploads = &mut self.partitions[0].deletion.uploads;
+        uploads.objects = [".chunk", ".index"]
+            .map(|kind| (kind.to_owned(), 0..stored))
+            .into();
+        uploads.segments = [(0, serde_json::from_value(segment).unwrap())].into();
+    }
 }
 
 fn partition_of(key: &str) -> Option<(Uuid, i32)> {
@@ -116,56 +215,6 @@ pub(crate) fn offsets_of(key: &str, content: &[u8]) -> Option<Range<i64>> {
     Some(number(4)?..number(1)? + 1)
 }
 
-pub(crate) fn place_of(model: &ReferenceModel, key: &str) -> Option<Place> {
-    let (topic_id, index) = partition_of(key)?;
-    model.places.by_id(topic_id, index)
-}
-
-/// An object was stored or deleted. Returns its partition if it has one.
-pub(crate) fn see_object(
-    model: &mut ReferenceModel,
-    key: &str,
-    content: Option<&[u8]>,
-) -> Option<Place> {
-    let place = place_of(model, key)?;
-    let deletion = &mut model.partitions[place.0].deletion;
-    let uploads = &mut deletion.uploads;
-    match content.and_then(|it| offsets_of(key, it)) {
-        Some(offsets) => uploads.objects.insert(key.to_owned(), offsets),
-        None => uploads.objects.remove(key),
-    };
-    uploads.end = uploads.first_missing(uploads.end.max(deletion.bound));
-    Some(place)
-}
-
-/// A write that a broker takes for stored went elsewhere.
-pub(crate) fn see_misdirected(model: &mut ReferenceModel, key: &str, content: &[u8]) {
-    if let Some((place, offsets)) = place_of(model, key).zip(offsets_of(key, content)) {
-        let uploads = &mut model.partitions[place.0].deletion.uploads;
-        uploads.lost.insert(key.to_owned(), offsets);
-    }
-}
-
-/// A fault removed an object, so replicas must keep its records.
-pub(crate) fn see_loss(model: &mut ReferenceModel, key: &str, content: &[u8]) {
-    see_misdirected(model, key, content);
-    if let Some((place, offsets)) = place_of(model, key).zip(offsets_of(key, content)) {
-        let uploads = &mut model.partitions[place.0].deletion.uploads;
-        uploads.end = uploads.end.min(offsets.start);
-        see_object(model, key, None);
-    }
-}
-
-/// Returns the first record of a committed remote log that a fault took from the store, and that is not back.
-pub(crate) fn first_lost(model: &ReferenceModel) -> Option<(Place, i64)> {
-    model.places.all().find_map(|place| {
-        let uploads = Some(Uploads::of(model, place)).filter(|it| !it.lost.is_empty())?;
-        let missing = uploads.first_missing(uploads.committed_start.max(model.start(place)));
-        (missing < uploads.committed_end() && !model.places.is_gone(place))
-            .then_some((place, missing))
-    })
-}
-
 /// A block is its aborted transactions and its batches, each after its length. Returns `None` if offsets are missing.
 fn offsets_in(mut chunk: &[u8]) -> Option<Range<i64>> {
     let fields = std::iter::from_fn(|| {
@@ -182,57 +231,4 @@ fn offsets_in(mut chunk: &[u8]) -> Option<Range<i64>> {
         }
     }
     offsets
-}
-
-pub(super) fn see_commit(model: &mut ReferenceModel, record: &RemoteLogV1) {
-    let Some(place) = model.places.by_id(record.topic_id, record.partition_id) else {
-        return;
-    };
-    let state = &mut model.partitions[place.0];
-    state.start = state.start.max(record.start.min(state.deletion.bound));
-    let uploads = &mut state.deletion.uploads;
-    uploads.committed_start = uploads.committed_start.max(record.start);
-    uploads
-        .segments
-        .extend(record.segment.map(|it| (it.base, it)));
-    uploads
-        .segments
-        .retain(|_, it| it.end > uploads.committed_start);
-}
-
-/// Whether an object is of a deleted topic, or lies below the end of the remote log without being part of it.
-pub(crate) fn is_orphan(model: &ReferenceModel, key: &str) -> bool {
-    let Some((topic_id, index)) = partition_of(key) else {
-        return false;
-    };
-    let offset: i64 = field(key, 1)
-        .and_then(|it| it.parse().ok())
-        .expect("a key ends with an offset");
-    model.committed_image().topic_by_id(topic_id).is_none()
-        || model.places.by_id(topic_id, index).is_some_and(|place| {
-            let uploads = Uploads::of(model, place);
-            let owner = uploads.segments.range(..=offset).next_back();
-            offset < uploads.committed_end()
-                && owner.is_none_or(|(_, it)| attempt_of(key) != Some(shared_part(it.attempt)))
-        })
-}
-
-/// Moves the first partition's local start, as after an upload.
-#[cfg(test)]
-pub(crate) fn set_local_start(model: &mut ReferenceModel, start: i64) {
-    model.partitions[0].deletion.uploads.local_start = start;
-}
-
-/// Sets the end of the first partition's only chunk and index, and of its committed remote log.
-#[cfg(test)]
-pub(crate) fn set_ends(model: &mut ReferenceModel, stored: i64, committed: i64) {
-    let segment = serde_json::json!({
-        "base": 0, "end": committed, "epoch": 0, "upload_epoch": 0,
-        "attempt": 0, "bytes": 0, "max_timestamp": 0, "uploaded_ms": 0,
-    });
-    let uploads = &mut model.partitions[0].deletion.uploads;
-    uploads.objects = [".chunk", ".index"]
-        .map(|kind| (kind.to_owned(), 0..stored))
-        .into();
-    uploads.segments = [(0, serde_json::from_value(segment).unwrap())].into();
 }

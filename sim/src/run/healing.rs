@@ -3,12 +3,7 @@
 use super::failed;
 use crate::{
     checker::{Phase, check_converged, remote_log},
-    cluster::{
-        Cluster,
-        fault_budget::{finish_aging, needs_lost_node, return_lost_nodes},
-        store_side,
-    },
-    model::uploads::first_lost,
+    cluster::Cluster,
     plan::Audit,
     scenario::Scenario,
 };
@@ -27,14 +22,14 @@ pub(super) fn settle(cluster: &mut Cluster, scenario: &Scenario) -> Option<Strin
     if failed(cluster) {
         return None;
     }
-    finish_aging(cluster);
+    cluster.finish_aging();
     finish_disk_stalls(cluster);
     cluster.enter(Phase::Settle);
     cluster.heal();
     cluster.wind_down();
     let mut is_settled = calm(cluster, scenario);
-    if needs_lost_node(cluster) && !failed(cluster) {
-        return_lost_nodes(cluster);
+    if cluster.needs_lost_node() && !failed(cluster) {
+        cluster.return_lost_nodes();
         is_settled = calm(cluster, scenario);
     }
     await_repair(cluster);
@@ -66,7 +61,7 @@ fn finish_disk_stalls(cluster: &mut Cluster) {
 fn calm(cluster: &mut Cluster, scenario: &Scenario) -> bool {
     let limit = cluster.now().plus_millis(SETTLE_MS);
     let is_settled = cluster.run(limit, |it| {
-        it.all_ready() && (it.all_idle() || needs_lost_node(it))
+        it.all_ready() && (it.all_idle() || it.needs_lost_node())
     });
     if scenario.nodes() > 1 {
         let model = cluster.jury().ghost();
@@ -80,7 +75,7 @@ fn calm(cluster: &mut Cluster, scenario: &Scenario) -> bool {
     }
     is_settled
         && cluster.run(limit.max(cluster.now()), |it| {
-            it.all_idle() || needs_lost_node(it)
+            it.all_idle() || it.needs_lost_node()
         })
 }
 
@@ -128,11 +123,11 @@ fn has_lost_a_partition(cluster: &Cluster) -> bool {
 
 /// No orphan outlives a sweep.
 fn await_sweep(cluster: &mut Cluster) {
-    let orphans = store_side::orphans(cluster);
+    let orphans = cluster.orphaned_objects();
     if orphans.is_empty() || !cluster.all_ready() || !cluster.jury().ghost().is_whole() {
         return;
     }
-    let first = |it: &Cluster| orphans.iter().find(|key| store_side::has_object(it, key));
+    let first = |it: &Cluster| orphans.iter().find(|key| it.has_object(key));
     wait(cluster, |it| first(it).is_none(), first);
     if let Some(key) = first(cluster).filter(|_| !failed(cluster)) {
         cluster.fail(
@@ -145,13 +140,13 @@ fn await_sweep(cluster: &mut Cluster) {
 
 /// A lost object is uploaded again.
 fn await_repair(cluster: &mut Cluster) {
-    let lost = |it: &Cluster| first_lost(it.jury().ghost());
+    let lost = |it: &Cluster| it.jury().ghost().first_lost_remote_offset();
     if lost(cluster).is_none() || !cluster.all_ready() || !cluster.jury().ghost().is_whole() {
         return;
     }
     wait(cluster, |it| lost(it).is_none(), lost);
     // A broker cannot tell an emptied store from a missing mount, and tells the operator to decide.
-    if lost(cluster).is_some() && store_side::is_emptied(cluster) && !failed(cluster) {
+    if lost(cluster).is_some() && cluster.is_store_emptied() && !failed(cluster) {
         cluster.audit(Audit::Takeover, 0, true);
         wait(cluster, |it| lost(it).is_none(), lost);
     }

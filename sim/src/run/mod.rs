@@ -8,7 +8,7 @@ pub use self::compare::{Difference, compare};
 use self::healing::{converge, settle, settle_groups};
 use crate::{
     checker::{self, Checkers, Findings, Moment, Phase, Verdict},
-    cluster::{Cluster, fault_budget, high_offsets, service},
+    cluster::{Cluster, service},
     digest::Digest,
     group::Protocol,
     history::Acks,
@@ -184,7 +184,7 @@ fn build(scenario: &Scenario, streams: Streams, release: &Release, watch: &Watch
     }
     cluster.set_budget(scenario.budget);
     if scenario.is_strict() {
-        fault_budget::enforce(&mut cluster, scenario.compares_clocks());
+        cluster.enforce_fault_budget(scenario.compares_clocks());
     }
     // As they are created, so that a tiered one is recreated as such.
     let topics = scenario.all_topics().into_iter().map(|(topic, _)| topic);
@@ -222,7 +222,7 @@ fn set_up(cluster: &mut Cluster, scenario: &Scenario, streams: Streams) -> bool 
         && scenario.first_offset().is_none_or(|offset| {
             // Followers may learn of a topic after its leader.
             cluster.run(cluster.now().plus_millis(3_000), |_| false);
-            high_offsets::start_logs_at(cluster, offset);
+            cluster.start_logs_at(offset);
             cluster.run(cluster.now().plus_millis(SET_UP_MS), is_ready)
         })
 }

@@ -4,7 +4,7 @@ use std::{cell::RefCell, rc::Rc};
 
 use super::Scenario;
 use crate::{
-    cluster::{Cluster, source_side},
+    cluster::Cluster,
     group::{OFFSETS_PARTITIONS, OFFSETS_RETENTION},
     linking::{Cutover, OFFSETS_AGE_MS_MAX},
     random::Streams,
@@ -55,7 +55,7 @@ pub(super) fn start_clients(scenario: &Scenario, cluster: &mut Cluster, streams:
             cluster.now(),
             streams.stream("source"),
         )));
-        source_side::attach(cluster, &source);
+        cluster.attach_source(&source);
         let plan = plan(scenario, cutover, source);
         for client in plan.clients(cluster.now().plus_millis(at_ms), streams) {
             cluster.add_application(client);
@@ -64,9 +64,7 @@ pub(super) fn start_clients(scenario: &Scenario, cluster: &mut Cluster, streams:
 }
 
 pub(super) fn start_last_client(scenario: &Scenario, cluster: &mut Cluster, streams: Streams) {
-    if let Some(((cutover, _), source)) =
-        scenario.applications.link.zip(source_side::source(cluster))
-    {
+    if let Some(((cutover, _), source)) = scenario.applications.link.zip(cluster.source()) {
         let plan = plan(scenario, cutover, source);
         cluster.add_application(plan.last_client(streams));
     }

@@ -17,7 +17,7 @@ use crate::{
     planted::Planted,
     protocol::ErrorCode,
     replica_manager::{Env, ReplicaManager},
-    replication::{Acks, AppendFailure, Partition, SlotId, mirroring},
+    replication::{Acks, AppendFailure, Partition, SlotId},
     time::Instant,
 };
 
@@ -233,7 +233,7 @@ impl<S: Shard> Hosted<S> {
         let is_done = loader.advance(shard, replica, &mut resources.throttle)?
             || replica.env.io.planted.has(Planted::SERVE_WHILE_LOADING) && !self.queue.is_empty();
         // The cutover starts a new leader epoch, and so a new load.
-        if is_done && mirroring::is_mirror(replica.partition()) {
+        if is_done && replica.partition().is_mirror() {
             while let Some((token, request)) = self.queue.pop_first() {
                 let response = shard.read_mirror(&request.body, request.version);
                 resources.replies.push_back((token, Ok(response)));

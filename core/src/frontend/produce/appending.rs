@@ -22,7 +22,7 @@ use crate::{
         ErrorCode, ProducePartition, ProducePartitionResponse, ProduceRequest, ProduceTopic,
         ProduceTopicResponse, SmallArray, private::linking::Phase,
     },
-    replication::{AckToken, Acks, SlotId, Tiers, mirroring},
+    replication::{AckToken, Acks, Partition, SlotId, Tiers},
     time::Now,
 };
 
@@ -321,7 +321,7 @@ fn check_topic(services: &mut Services<'_>, slot: SlotId) -> Result<(), ProduceE
     if services.cluster.is_coordinated(topic) {
         return Err(ProduceError::code(ErrorCode::InvalidTopicException));
     }
-    if mirroring::is_read_only(partition) && partition.leadership().is_some() {
+    if partition.is_read_only() && partition.leadership().is_some() {
         // During a promotion the partition returns NOT_ENOUGH_REPLICAS, which producers retry.
         if services
             .cluster
@@ -332,7 +332,7 @@ fn check_topic(services: &mut Services<'_>, slot: SlotId) -> Result<(), ProduceE
             return Err(ProduceError::of_mirror());
         }
         let (partitions, mut context) = services.partitions();
-        partitions.with(&mut context, slot, mirroring::finish_cutover);
+        partitions.with(&mut context, slot, Partition::finish_cutover);
     }
     Ok(())
 }

@@ -8,7 +8,6 @@ use crate::{
     config::{MemoryBudget, StaticConfig},
     frontend::{Frontend, Services},
     protocol::text,
-    replication::drop_tail_cache,
     time::Instant,
 };
 
@@ -71,7 +70,7 @@ fn free(pending: &mut Pending, services: &mut Services<'_>) -> bool {
     pending.is_freed = pending.deadline.is_some() && waits().all(is_written);
     if pending.is_freed {
         for (slot, _) in waits() {
-            partitions.with(&mut context, slot, |it, _, _| drop_tail_cache(it));
+            partitions.with(&mut context, slot, |it, _, _| it.drop_tail_cache());
         }
         for topic in &mut response.topics {
             // The name is a slice of the frame.

@@ -10,25 +10,56 @@ use crate::{
     log::{Log, LogContext},
 };
 
-pub(crate) fn export(log: &Log) -> Bytes {
-    snapshot::encode(log.producers(), &[])
-}
+impl Log {
+    pub(crate) fn export_producers(&self) -> Bytes {
+        snapshot::encode(self.producers(), &[])
+    }
 
-/// Returns the state of the batches below `end`, for the `count` producers that wrote last; nothing if there are none.
-pub(crate) fn export_below(log: &Log, end: Offset, count: usize) -> Bytes {
-    let mut entries = Vec::from_iter(below(log.producers(), end));
-    if entries.is_empty() {
-        return Bytes::new();
+    /// Returns the state of the batches below `end`, for the `count` producers that wrote last; nothing if there are none.
+    pub(crate) fn export_producers_below(&self, end: Offset, count: usize) -> Bytes {
+        let mut entries = Vec::from_iter(below(self.producers(), end));
+        if entries.is_empty() {
+            return Bytes::new();
+        }
+        if entries.len() > count {
+            entries.select_nth_unstable_by_key(count, |(id, it)| (Reverse(it.last_offset()), *id));
+        }
+        let mut table = ProducerTable::default();
+        table.is_mirrored = self.producers().is_mirrored;
+        for entry in entries.into_iter().take(count) {
+            copy(entry, end, &mut table);
+        }
+        snapshot::encode(&table, &[])
     }
-    if entries.len() > count {
-        entries.select_nth_unstable_by_key(count, |(id, it)| (Reverse(it.last_offset()), *id));
+
+    /// Returns whether a log has neither records nor producers, although records precede it.
+    pub(crate) fn needs_producers(&self) -> bool {
+        self.start() > 0 && self.start() == self.end() && self.producers().iter().len() == 0
     }
-    let mut table = ProducerTable::default();
-    table.is_mirrored = log.producers().is_mirrored;
-    for entry in entries.into_iter().take(count) {
-        copy(entry, end, &mut table);
+
+    pub(crate) fn has_saved_producers(&self) -> bool {
+        self.producer_state().store.is_idle()
     }
-    snapshot::encode(&table, &[])
+
+    /// Takes the leader's state of the batches below this log's start. The later ones will be fetched, and a batch that they have
+    /// pushed out of the window is not retried any more. The transactions of remote records have ended.
+    pub(crate) fn import_producers(&mut self, cx: &mut LogContext<'_>, exported: &[u8]) {
+        let Some((table, _)) =
+            snapshot::decode(exported, Offset::MAX).filter(|_| self.needs_producers())
+        else {
+            return;
+        };
+        let (start, producers) = (self.start(), self.side_files(cx).producers);
+        for entry in below(&table, start) {
+            copy(entry, start, &mut producers.table);
+        }
+        if producers.table.iter().len() > 0 {
+            producers.table.is_mirrored = table.is_mirrored;
+            producers.store.note_batch(start);
+            producers.queue_snapshot(start);
+            self.poll_producers(cx);
+        }
+    }
 }
 
 fn below(table: &ProducerTable, end: Offset) -> impl Iterator<Item = (i64, &ProducerEntry)> {
@@ -49,33 +80,5 @@ fn copy((id, entry): (i64, &ProducerEntry), end: Offset, to: &mut ProducerTable)
         .filter(|it| it.last_offset < end)
     {
         to.push(id, entry.epoch, *batch, entry.appended_ms);
-    }
-}
-
-/// Returns whether a log has neither records nor producers, although records precede it.
-pub(crate) fn is_needed(log: &Log) -> bool {
-    log.start() > 0 && log.start() == log.end() && log.producers().iter().len() == 0
-}
-
-pub(crate) fn is_saved(log: &Log) -> bool {
-    log.producer_state().store.is_idle()
-}
-
-/// Takes the leader's state of the batches below this log's start. The later ones will be fetched, and a batch that they have
-/// pushed out of the window is not retried any more. The transactions of remote records have ended.
-pub(crate) fn import(log: &mut Log, cx: &mut LogContext<'_>, exported: &[u8]) {
-    let Some((table, _)) = snapshot::decode(exported, Offset::MAX).filter(|_| is_needed(log))
-    else {
-        return;
-    };
-    let (start, producers) = (log.start(), log.side_files(cx).producers);
-    for entry in below(&table, start) {
-        copy(entry, start, &mut producers.table);
-    }
-    if producers.table.iter().len() > 0 {
-        producers.table.is_mirrored = table.is_mirrored;
-        producers.store.note_batch(start);
-        producers.queue_snapshot(start);
-        log.poll_producers(cx);
     }
 }

@@ -68,7 +68,7 @@ impl Log {
         }
         let (reader, mut src) = self.source(cx);
         let (outcome, next) = reader.start_lookup(&mut src, id, target);
-        follow_up(self, cx, next);
+        self.follow_up_read(cx, next);
         outcome
     }
 
@@ -123,7 +123,7 @@ impl Log {
     ) {
         let (reader, mut src) = self.source(cx);
         let next = step(reader, &mut src);
-        follow_up(self, cx, next);
+        self.follow_up_read(cx, next);
     }
 
     pub(in crate::log) fn source<'a>(
@@ -153,42 +153,42 @@ impl Log {
             planted: self.planted(),
         }
     }
-}
 
-fn follow_up(log: &mut Log, cx: &mut LogContext<'_>, next: Next) {
-    match next {
-        Next::Nothing => {}
-        Next::GoOffline(Failure::Offline(
-            file,
-            _,
-            OfflineReason::CORRUPT | OfflineReason::Missing,
-        )) if log.integrity.survives_corrupt_reads => {
-            let (reader, mut src) = log.source(cx);
-            src.env
-                .report_corrupt(file, "replicas get a snapshot instead");
-            // The other reads may be past the corrupt batch, and are retried.
-            let offsets = reader.jobs.iter().filter_map(|(key, job)| match job {
-                Job::Fetch(fetch, _) => Some((fetch.request.offset, *key, fetch.request.id)),
-                Job::Lookup(..) | Job::Rebuild(_) | Job::MaxTimestamp(_) => None,
-            });
-            if let Some((_, key, id)) = offsets.min_by_key(|it| it.0) {
-                reader.jobs.remove(&key);
-                let result = Err(ReadError::Unreadable);
-                src.env.events.push(LogEvent::ReadDone { id, result });
-            }
-            reader.fail_jobs(src.env.events, ReadError::Offline);
-        }
-        Next::Verified { has_wrong_epoch } => log.on_boundary_read(cx, has_wrong_epoch),
-        Next::GoOffline(failure) => log.go_offline(cx, failure),
-        Next::Wake(base) => {
-            for id in log.reader().waiting_for_index(base) {
-                log.run_reader(cx, |reader, src| {
-                    reader.on_read(src, id, Ok(OpResult::Data(Bytes::new())))
+    fn follow_up_read(&mut self, cx: &mut LogContext<'_>, next: Next) {
+        match next {
+            Next::Nothing => {}
+            Next::GoOffline(Failure::Offline(
+                file,
+                _,
+                OfflineReason::CORRUPT | OfflineReason::Missing,
+            )) if self.integrity.survives_corrupt_reads => {
+                let (reader, mut src) = self.source(cx);
+                src.env
+                    .report_corrupt(file, "replicas get a snapshot instead");
+                // The other reads may be past the corrupt batch, and are retried.
+                let offsets = reader.jobs.iter().filter_map(|(key, job)| match job {
+                    Job::Fetch(fetch, _) => Some((fetch.request.offset, *key, fetch.request.id)),
+                    Job::Lookup(..) | Job::Rebuild(_) | Job::MaxTimestamp(_) => None,
                 });
+                if let Some((_, key, id)) = offsets.min_by_key(|it| it.0) {
+                    reader.jobs.remove(&key);
+                    let result = Err(ReadError::Unreadable);
+                    src.env.events.push(LogEvent::ReadDone { id, result });
+                }
+                reader.fail_jobs(src.env.events, ReadError::Offline);
             }
-            log.resume_retention(cx);
+            Next::Verified { has_wrong_epoch } => self.on_boundary_read(cx, has_wrong_epoch),
+            Next::GoOffline(failure) => self.go_offline(cx, failure),
+            Next::Wake(base) => {
+                for id in self.reader().waiting_for_index(base) {
+                    self.run_reader(cx, |reader, src| {
+                        reader.on_read(src, id, Ok(OpResult::Data(Bytes::new())))
+                    });
+                }
+                self.resume_retention(cx);
+            }
+            Next::ResumeRetention => self.resume_retention(cx),
         }
-        Next::ResumeRetention => log.resume_retention(cx),
     }
 }
 

@@ -3,10 +3,7 @@
 use super::host::{Host, batch, fresh, small_config};
 use crate::{
     ids::Epoch,
-    log::{
-        AppendBatch,
-        mirroring::{MirrorHistory, set_history, source_epoch_end},
-    },
+    log::{AppendBatch, mirroring::MirrorHistory},
 };
 
 #[test]
@@ -23,12 +20,12 @@ fn last_epoch_of_the_source_ends_at_the_cutover_also_after_local_writes() {
         start: 0,
         source_epochs: vec![(Epoch(0), 0)],
     };
-    host.with(|log, cx| set_history(log, cx, history));
+    host.with(|log, cx| log.set_mirror_history(cx, history));
     let local = AppendBatch::split(&batch(2)).unwrap();
     host.with(|log, cx| log.append(cx, local, Epoch(2)))
         .unwrap();
     assert_eq!(
-        source_epoch_end(&host.log, Epoch(0)),
+        host.log.source_epoch_end(Epoch(0)),
         Some((Epoch(0), cutover))
     );
 }

@@ -481,7 +481,7 @@ fn sealed_segment_is_not_read_again_by_the_next_start() {
 fn leader_epoch_is_checkpointed_with_its_first_batch() {
     let mut host = filled(small_config(), 3);
     let end = host.log.end();
-    host.with(|log, cx| crate::log::start_leader_epoch(log, cx, Epoch(2)));
+    host.with(|log, cx| log.start_leader_epoch(cx, Epoch(2)));
     host.flush_all();
     assert_eq!(host.log.epoch_end(Epoch(2)), Some((Epoch(2), end)));
     assert!(!host.log.epochs_recorded());

@@ -94,7 +94,8 @@ struct Checkpoint<K> {
     /// The number of logs in one step.
     step: usize,
     /// The sequence number and the position that follow its last record.
-    next: (u64, usize),
+    next_sequence: u64,
+    next_position: usize,
 }
 
 /// The journal of one log directory; `K` names a log.
@@ -260,7 +261,8 @@ impl<K: Ord + Copy> Journal<K> {
             unsynced: BTreeSet::new(),
             step: waiting.len().div_ceil(steps),
             waiting,
-            next: (self.next_sequence, self.ring.head()),
+            next_sequence: self.next_sequence,
+            next_position: self.ring.head(),
             logs,
         });
     }
@@ -286,7 +288,7 @@ impl<K: Ord + Copy> Journal<K> {
             && self.state == State::Idle
             && self.retry_at.is_none()
         {
-            self.write_header(storage, Round::Retirement, checkpoint.next.0);
+            self.write_header(storage, Round::Retirement, checkpoint.next_sequence);
         }
     }
 
@@ -350,7 +352,7 @@ impl<K: Ord + Copy> Journal<K> {
 
     fn on_retired(&mut self, storage: &mut StorageQueue) -> JournalEvent<K> {
         let checkpoint = self.checkpoint.take().expect("a checkpoint wrote it");
-        self.ring.retire(checkpoint.next.1);
+        self.ring.retire(checkpoint.next_position);
         if self.logs.is_empty() {
             self.has_gap = false;
             self.record.free_spare();

@@ -30,14 +30,14 @@ use crate::{
     client::source::SourceClient,
     controller::{image::MetadataImage, records::MirrorPartitionV1},
     ids::{ConnectionId, Epoch, NodeId, Offset, TopicPartition, Uuid},
-    log::{self, FetchSlice, ReadId, ReadOutcome, ReadRequest},
+    log::{FetchSlice, ReadId, ReadOutcome, ReadRequest},
     planted::Planted,
     protocol::{
         ErrorCode,
         private::linking::{Cutover, Failure, FailureKind, Proposal},
     },
     replica_manager::Origin,
-    replication::{Partition, SlotId, mirroring},
+    replication::{Partition, SlotId},
     storage::Part,
     time::Instant,
 };
@@ -146,7 +146,7 @@ impl Feed {
         let next_version = self.record(host).version.wrapping_add(1);
         self.wanted
             .take_if(|wanted| wanted.record.version != next_version);
-        if !mirroring::is_mirror(self.partition(host)) {
+        if !self.partition(host).is_mirror() {
             (self.route, self.held_start) = (None, HeldStart::default());
             self.record_cutover(host);
             return false;
@@ -199,7 +199,7 @@ impl Feed {
         if self.sent.is_some() || host.now() < self.retry_at {
             return Need::Nothing;
         }
-        if !mirroring::is_appendable(self.partition(host)) {
+        if !self.partition(host).is_mirror_appendable() {
             self.back_off(host, "too few replicas are in sync here".to_owned());
             return Need::Nothing;
         }
@@ -380,23 +380,23 @@ impl Feed {
 
     /// Records where the mirrored records end, once they and the abort markers are committed.
     fn record_cutover(&mut self, host: &mut Host<'_, '_>) {
-        if mirroring::is_read_only(self.partition(host)) {
+        if self.partition(host).is_read_only() {
             if self.retry_at <= host.now() {
                 self.retry_at = host.now().plus_millis(BACKOFF_MS);
                 let (partitions, _) = host.replicas.for_clients();
-                partitions.with(&mut host.env.io, self.slot, mirroring::finish_cutover);
+                partitions.with(&mut host.env.io, self.slot, Partition::finish_cutover);
             }
             return;
         }
         let (partition, known) = (self.partition(host), self.record(host).cutover);
         let log = partition.log();
-        let history = log::mirroring::history(log).expect("it was a mirror");
-        let offset = log::mirroring::mirrored_end(log, history);
+        let history = log.mirror_history().expect("it was a mirror");
+        let offset = log.mirrored_end(history);
         // Only a loss beyond the fault budget moves a known offset, and the record then follows the log.
         if self.wanted.is_none()
             && known.is_none_or(|known| known.offset != offset)
             && partition.last_stable_offset() >= offset
-            && mirroring::has_final_end(partition)
+            && partition.has_final_end()
         {
             let aborted = log.aborted_transactions(offset, offset + 1);
             let cutover = Cutover {

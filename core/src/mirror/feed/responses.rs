@@ -14,7 +14,6 @@ use crate::{
         private::linking::{Completeness, Failure, FailureKind},
         source_fetch::SourceRecords,
     },
-    replication::mirroring,
 };
 
 /// A network can corrupt one response, but hardly this many in a row.
@@ -123,7 +122,7 @@ impl Feed {
         let bytes = batches.iter().map(Batch::size).sum();
         let (partitions, _) = host.replicas.for_clients();
         let is_taken = partitions.with(&mut host.env.io, self.slot, |partition, log, effects| {
-            mirroring::append(partition, log, batches, effects)
+            partition.append_mirrored(log, batches, effects)
         });
         if is_taken != Some(true) {
             self.retry_at = host.now().plus_millis(APPEND_RETRY_MS);

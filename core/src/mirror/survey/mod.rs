@@ -39,7 +39,6 @@ use self::{
 use super::{Host, requests};
 use crate::{
     client::source::{Reach, SourceClient, SourceResponse},
-    cluster::remote_logs::committed_end,
     controller::records::{LinkExclusionsV1, LinkV1},
     ids::{Epoch, NodeId, TopicPartition, Uuid},
     protocol::{
@@ -132,7 +131,10 @@ impl Survey {
         client.refresh();
         let stamp = SyncStamp {
             // A forced quorum or a restore may lower the offset, but skips far more producer ids.
-            generation: committed_end(host.env.cluster())
+            generation: host
+                .env
+                .cluster()
+                .committed_end()
                 .saturating_add(host.image().next_producer_id()),
             round: host.shared.next_id().cast_signed(),
         };

@@ -10,7 +10,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
-    cluster::remote_logs::committed_end,
     controller::{decide::OFFSETS_TOPIC, image::MetadataImage, records::LinkV1},
     coordinator::partition_for,
     ids::{NodeId, Offset, Uuid},
@@ -116,7 +115,7 @@ impl PendingOffsets {
             let has_records =
                 self.behind.is_empty() || host.has_planted(Planted::OFFSETS_AHEAD_OF_RECORDS);
             // A leader passes a gap only after it has seen that in the metadata, so this broker must have seen as much.
-            if !has_records || committed_end(host.env.cluster()) < self.leaders_metadata {
+            if !has_records || host.env.cluster().committed_end() < self.leaders_metadata {
                 return None;
             }
             if self.reading.predates_gap(host.image()) {

@@ -8,7 +8,7 @@ use super::{Env, LogManager, metadata_log};
 use crate::{
     controller::features::Capability,
     ids::{Offset, TopicPartition},
-    log::{Log, checkpoint, pending_start},
+    log::{Log, checkpoint},
     logdir::CheckpointKind,
     replica_manager::{PartitionChange, ReplicaEvent},
     replication::{Partition, PartitionState, Partitions, SlotId, Tiers},
@@ -133,7 +133,7 @@ impl LogManager {
         for (slot, start) in self.log_starts.finish() {
             partitions.with(&mut env.io, slot, |partition, log, effects| {
                 partition.delete_before(log, start, effects);
-                if pending_start(partition.log()).is_some() {
+                if partition.log().pending_start().is_some() {
                     self.log_starts.mark_late(slot);
                 }
             });
@@ -154,7 +154,7 @@ impl LogManager {
         partitions: &Partitions,
         slot: SlotId,
     ) {
-        let pending = || pending_start(partitions.get(slot)?.log());
+        let pending = || partitions.get(slot)?.log().pending_start();
         if self.log_starts.take_late_if(slot, || pending().is_none()) {
             self.events
                 .push_back(ReplicaEvent::Partition(slot, PartitionChange::LogStart));

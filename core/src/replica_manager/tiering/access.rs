@@ -4,7 +4,6 @@ use rand::Rng;
 
 use super::{audit::Losses, is_housekeeper};
 use crate::{
-    cluster::remote_logs,
     controller::records::StoreClaimV1,
     deletion::{Ownership, Permission, Standing, TAKEOVER},
     planted::Planted,
@@ -118,7 +117,7 @@ fn standing<'a>(env: &Env<'a>) -> Standing<'a> {
         node_id: cluster.node_id(),
         broker_epoch: cluster.broker_epoch().unwrap_or(-1),
         image: cluster.image(),
-        image_end: remote_logs::committed_end(cluster),
+        image_end: cluster.committed_end(),
         is_current: cluster.is_metadata_current() && cluster.raft().live_leader().is_some(),
         takeover: cluster.layers().broker_number(TAKEOVER),
         is_housekeeper: is_housekeeper(env),

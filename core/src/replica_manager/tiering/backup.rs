@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::retained::Retained;
 use crate::{
-    cluster::{Cluster, remote_logs},
+    cluster::Cluster,
     config::{broker_key, tiering::is_set},
     controller::{
         Capability,
@@ -53,13 +53,13 @@ enum Series {
 #[derive(Debug, Default)]
 pub(super) struct Backups {
     due: VecDeque<Series>,
-    uploading: Option<(u64, Series, String)>,
+    uploading: Option<PendingUpload>,
     uploaded: BTreeMap<Series, String>,
     /// The metadata's end at its last backup, not counting claims, which no backup has.
     metadata_end: Option<u64>,
     /// One backup per tick is read back, so that a lost one is uploaded again.
     checks: usize,
-    checking: Option<(u64, Series)>,
+    checking: Option<PendingCheck>,
     is_check_due: bool,
     ticks: u64,
     /// The tiered partitions in this broker's last metadata backup, and in the one that it is uploading.
@@ -73,6 +73,21 @@ pub(super) struct Backups {
     retained: Retained,
     /// Where the remote log starts in the manifest that is being uploaded.
     next_start: Offset,
+}
+
+/// The store request that writes a backup.
+#[derive(Debug)]
+struct PendingUpload {
+    id: u64,
+    series: Series,
+    key: String,
+}
+
+/// The store request that checks whether a backup still exists.
+#[derive(Debug)]
+struct PendingCheck {
+    id: u64,
+    series: Series,
 }
 
 fn first_base(manifest: &Manifest) -> Offset {
@@ -165,8 +180,10 @@ impl Backups {
                 .checked_rem(self.uploaded.len())
                 .unwrap_or(0);
             let next = self.uploaded.iter().nth(self.checks);
-            self.checking = next
-                .map(|(series, key)| (partitions.store().read_back(key.clone(), 0..1), *series));
+            self.checking = next.map(|(series, key)| PendingCheck {
+                id: partitions.store().read_back(key.clone(), 0..1),
+                series: *series,
+            });
         }
         while self.uploading.is_none()
             && let Some(series) = self
@@ -204,12 +221,12 @@ impl Backups {
                 key: key.clone(),
                 parts: vec![encode_fields(&fields)],
             });
-            self.uploading = Some((id, series, key));
+            self.uploading = Some(PendingUpload { id, series, key });
         }
     }
 
     fn has_new_metadata(&mut self, env: &Env<'_>) -> bool {
-        let end = remote_logs::committed_end(env.cluster()).unsigned_abs();
+        let end = env.cluster().committed_end().unsigned_abs();
         let end = end.wrapping_sub(env.cluster().image().remote.claim().sequence);
         if self.metadata_end.replace(end) != Some(end) {
             self.uploaded.remove(&Series::Metadata);
@@ -225,12 +242,14 @@ impl Backups {
         id: u64,
         result: &StoreResult,
     ) -> Vec<String> {
-        if let Some((_, series)) = self.checking.take_if(|it| it.0 == id)
+        if let Some(PendingCheck { series, .. }) = self.checking.take_if(|check| check.id == id)
             && matches!(result.as_deref(), Ok([]) | Err(StoreError::Missing))
         {
             self.retry(series);
         }
-        let Some((_, series, key)) = self.uploading.take_if(|it| it.0 == id) else {
+        let Some(PendingUpload { series, key, .. }) =
+            self.uploading.take_if(|upload| upload.id == id)
+        else {
             return Vec::new();
         };
         if result.is_err() {
@@ -269,12 +288,12 @@ fn key(
     Some(match series {
         Series::Metadata => format!(
             "{prefix}metadata/{:020}.backup",
-            remote_logs::committed_end(env.cluster())
+            env.cluster().committed_end()
         ),
         Series::Manifest(partition) => format!(
             "{}{:020}.backup",
             partitions.store().keys()?.manifest_backups(partition),
-            remote_logs::committed_end(env.cluster())
+            env.cluster().committed_end()
         ),
         Series::Groups(index) => {
             let partition = partitions

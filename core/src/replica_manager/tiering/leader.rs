@@ -12,7 +12,6 @@ use crate::{
     },
     deletion::expired_segments,
     ids::{Epoch, Offset, Uuid},
-    log::tiering::{epoch_at, segments_from},
     planted::{Planted, PlantedSet},
     remote::{
         format::{BLOCKS_MAX, Index},
@@ -204,7 +203,8 @@ impl Leader {
         let log = partition.log();
         let agrees = |it: &RemoteSegmentV1| {
             it.end <= log.start()
-                || epoch_at(log, log.start())
+                || log
+                    .epoch_at(log.start())
                     .is_some_and(|(epoch, end)| epoch == it.epoch && it.end <= end)
         };
         Some(
@@ -257,7 +257,7 @@ impl Leader {
             tiers.pending_start(),
             partition.last_stable_offset().min(log.flushed_end()),
         );
-        let ((epoch, epoch_end), segment_end) = (epoch_at(log, from)?, next_base(partition, from));
+        let ((epoch, epoch_end), segment_end) = (log.epoch_at(from)?, next_base(partition, from));
         let end = stable.min(segment_end).min(epoch_end);
         (from < end && (segment_end <= stable || from < self.due_end)).then_some((epoch, end))
     }
@@ -329,7 +329,9 @@ const fn may_extend(index: &Index) -> bool {
 
 /// Returns the base of the first local segment that starts above `offset`.
 fn next_base(partition: &Partition, offset: Offset) -> Offset {
-    segments_from(partition.log(), offset)
+    partition
+        .log()
+        .segments_from(offset)
         .map(|(base, _)| base)
         .find(|base| *base > offset)
         .unwrap_or(Offset::MAX)

@@ -12,7 +12,7 @@ use crate::{
     logdir::LogStarts,
     planted::Planted,
     remote::StoreOp,
-    replication::{Partition, PartitionState, Partitions, SlotId, Throttle, Tiers, tiers},
+    replication::{Partition, PartitionState, Partitions, SlotId, Throttle, Tiers},
 };
 
 const UPLOADS_MAX: usize = 4;
@@ -127,7 +127,7 @@ impl Tiering {
         }
         if is_search_over {
             partitions.with(&mut env.io, slot, |partition, _, _| {
-                tiers::end_search(partition)
+                partition.end_remote_search()
             });
         }
         for name in doomed.into_iter().flatten() {

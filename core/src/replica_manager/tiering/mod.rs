@@ -39,7 +39,7 @@ use crate::{
     logdir::LogStarts,
     protocol::health::Condition,
     remote::{StoreResult, keys::Keys},
-    replication::{Partitions, SlotId, Tiers, tiers},
+    replication::{Partitions, SlotId, Tiers},
     time::Instant,
     work,
 };
@@ -145,7 +145,7 @@ impl Tiering {
             .as_ref()
             .is_some_and(|it| it.header(key) != before.header());
         partitions.with(&mut env.io, slot, |partition, log, _| {
-            tiers::update(partition, config, manifest, skips, log.planted)
+            partition.update_tiers(config, manifest, skips, log.planted)
         });
         if has_moved && self.leaders.contains_key(&slot) {
             partitions.wake(slot);

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::Env;
 use crate::{
     remote::cache::{Miss, RETRY_MS},
-    replication::{Partitions, SlotId, Tiers, tiers},
+    replication::{Partitions, SlotId, Tiers},
     time::Instant,
 };
 
@@ -47,7 +47,7 @@ impl ProducerDownloads {
                 }
             };
             partitions.with(&mut env.io, *slot, |partition, log, effects| {
-                tiers::on_remote_producers(partition, log, &producers, effects)
+                partition.on_remote_producers(log, &producers, effects)
             });
             false
         });

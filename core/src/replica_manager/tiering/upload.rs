@@ -11,10 +11,7 @@ use crate::{
         records::{RemoteLogV1, RemoteSegmentV1},
     },
     ids::Offset,
-    log::{
-        FetchSlice, Log, ReadError, ReadId, ReadOutcome, ReadRequest, tiering::max_timestamp,
-        transfer,
-    },
+    log::{FetchSlice, Log, ReadError, ReadId, ReadOutcome, ReadRequest, tiering::max_timestamp},
     planted::Planted,
     remote::{
         Store, StoreError, StoreOp, StoreResult,
@@ -262,8 +259,9 @@ impl Upload {
             && env.cluster().image().supports(Capability::RemoteProducers)
         {
             let partition = partitions.get(self.slot).expect("the upload is wanted");
-            self.index.producers =
-                transfer::export_below(partition.log(), self.index.segment.end, PRODUCERS_MAX);
+            self.index.producers = partition
+                .log()
+                .export_producers_below(self.index.segment.end, PRODUCERS_MAX);
         }
         let object = self.index.encode();
         // The leader keeps the index, to extend it.

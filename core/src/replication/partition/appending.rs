@@ -60,7 +60,7 @@ impl Partition {
         let leadership = self.leadership().filter(|_| !self.is_sealed());
         let leadership = leadership.ok_or(AppendRejection::NotLeader)?;
         if acks == Acks::All && !leadership.has_min_isr(self.settings.min_insync_replicas)
-            || super::mirroring::is_read_only(self)
+            || self.is_read_only()
         {
             return Err(AppendRejection::NotEnoughReplicas);
         }

@@ -20,7 +20,7 @@ impl Partition {
     pub(super) fn follow(&mut self, log: &LogContext<'_>, leader: NodeId, effects: &mut Effects) {
         debug_assert!(matches!(self.role, Role::Idle) && leader != self.assignment.local);
         let mut following = Following::new(leader, self.assignment.epoch);
-        following.retry_at = super::handover::on_follow(self, log.now.instant);
+        following.retry_at = self.first_fetch_at(log.now.instant);
         if log.planted.has(Planted::TRUNCATE_TO_WATERMARK) && self.high_watermark < self.log.end() {
             let truncation = Truncation::at_boundary(self.high_watermark);
             following.stage = Stage::Lowering(truncation);
@@ -185,7 +185,7 @@ impl Partition {
         else {
             return self.pause_following(log);
         };
-        truncation.fully = super::staleness::is_unverifiable(self, truncation.to, leader_start);
+        truncation.fully = self.is_unverifiable(truncation.to, leader_start);
         truncation.may_split_batch = truncation.to == leader_start;
         self.request_truncation(log, truncation, effects);
     }

@@ -8,7 +8,7 @@ use std::{
 use super::{Partition, PartitionState};
 use crate::{
     ids::TopicPartition,
-    log::{LogContext, PendingCommit, PendingFlush, journaling},
+    log::{Log, LogContext, PendingCommit, PendingFlush},
     logdir::{Flusher, Journal, JournalConfig, JournalEvent},
     planted::PlantedSet,
     replication::{Effects, SlotId},
@@ -87,7 +87,7 @@ impl GroupCommit {
         } else if is_dirty {
             self.enqueue(slot);
         }
-        if journaling::delays_compaction(&partition.log) {
+        if partition.log.journal_delays_compaction() {
             self.awaits_release(slot);
         }
         self.await_segments(slot, Some(partition));
@@ -114,7 +114,7 @@ impl GroupCommit {
         let log = partition
             .filter(|partition| partition.state != PartitionState::Deleted)
             .map(Partition::log);
-        if log.is_none_or(|log| journaling::is_synced_below(log, end)) {
+        if log.is_none_or(|log| log.is_synced_below(end)) {
             journal.on_segments_synced(slot);
         } else if !self.flusher.is_busy(slot) {
             self.flusher.mark_dirty(slot);
@@ -183,7 +183,7 @@ impl GroupCommit {
         self.committing.reserve(self.queue.len());
         while let Some(slot) = self.queue.pop_front() {
             let log = get(slots, slot).map(|partition| &mut partition.log);
-            let entry = log.as_deref().and_then(journaling::entry);
+            let entry = log.as_deref().and_then(Log::journal_entry);
             let is_alone =
                 self.queue.is_empty() && self.committing.is_empty() && self.flusher.has_only(slot);
             match entry.filter(|_| !self.is_closing) {
@@ -278,7 +278,7 @@ impl GroupCommit {
         commit: PendingCommit,
         effects: &mut Effects,
     ) {
-        journaling::on_committed(&mut partition.log, log, commit);
+        partition.log.on_journal_committed(log, commit);
         partition.settle(log, effects);
     }
 

@@ -53,71 +53,73 @@ impl Handover {
     }
 }
 
-pub(super) fn resign_if_full(partition: &mut Partition, now: Instant, effects: &mut Effects) {
-    let (Disk::Full(at) | Disk::Resigning(at)) = partition.handover.disk else {
-        return;
-    };
-    if now < at.plus_millis(FULL_MS)
-        && !partition.is_writing()
-        && let Role::Leading(leadership, _) = &mut partition.role
-        && let Some(proposal) = leadership.maybe_resign(partition.assignment.local, now)
-    {
-        partition.handover.disk = Disk::Resigning(at);
-        partition.propose(Some(proposal), effects);
+impl Partition {
+    pub(super) fn resign_if_full(&mut self, now: Instant, effects: &mut Effects) {
+        let (Disk::Full(at) | Disk::Resigning(at)) = self.handover.disk else {
+            return;
+        };
+        if now < at.plus_millis(FULL_MS)
+            && !self.is_writing()
+            && let Role::Leading(leadership, _) = &mut self.role
+            && let Some(proposal) = leadership.maybe_resign(self.assignment.local, now)
+        {
+            self.handover.disk = Disk::Resigning(at);
+            self.propose(Some(proposal), effects);
+        }
     }
-}
 
-/// Returns when a replica that begins to follow may fetch; `None` for at once.
-pub(super) fn on_follow(partition: &mut Partition, now: Instant) -> Option<Instant> {
-    let (handover, assignment) = (&mut partition.handover, &partition.assignment);
-    match handover.disk {
-        Disk::HasSpace | Disk::Resigned(_) => return None,
-        Disk::Full(_) => handover.disk = Disk::HasSpace,
-        Disk::Resigning(_) => handover.disk = Disk::Resigned(now),
+    /// Returns when a replica that begins to follow may fetch; `None` for at once.
+    pub(super) fn first_fetch_at(&mut self, now: Instant) -> Option<Instant> {
+        let (handover, assignment) = (&mut self.handover, &self.assignment);
+        match handover.disk {
+            Disk::HasSpace | Disk::Resigned(_) => return None,
+            Disk::Full(_) => handover.disk = Disk::HasSpace,
+            Disk::Resigning(_) => handover.disk = Disk::Resigned(now),
+        }
+        let is_needed = assignment.isr.contains(&assignment.local)
+            || assignment.isr.len() < self.settings.min_insync_replicas;
+        (matches!(handover.disk, Disk::Resigned(_)) && !is_needed)
+            .then(|| now.plus_millis(FOLLOW_DELAY_MS))
     }
-    let is_needed = assignment.isr.contains(&assignment.local)
-        || assignment.isr.len() < partition.settings.min_insync_replicas;
-    (matches!(handover.disk, Disk::Resigned(_)) && !is_needed)
-        .then(|| now.plus_millis(FOLLOW_DELAY_MS))
-}
 
-/// Sends one request per partition epoch, with a backoff because a rejection may bump that epoch.
-pub(super) fn resign_if_offline(partition: &mut Partition, now: Instant, effects: &mut Effects) {
-    if deadline(partition).is_none_or(|due| due > now) {
-        return;
+    /// Sends one request per partition epoch, with a backoff because a rejection may bump that epoch.
+    pub(super) fn resign_if_offline(&mut self, now: Instant, effects: &mut Effects) {
+        if self.handover_deadline().is_none_or(|due| due > now) {
+            return;
+        }
+        let assignment = &self.assignment;
+        let partition_epoch = assignment.partition_epoch;
+        let others = assignment.isr.iter().filter(|id| **id != assignment.local);
+        let others = others.map(|id| IsrMember {
+            node: *id,
+            broker_epoch: -1,
+        });
+        let proposal = IsrProposal {
+            id: ProposalId {
+                leader_epoch: assignment.epoch,
+                // Above the number of every proposal that this broker made as leader.
+                number: u64::MAX - u64::from(partition_epoch.unsigned_abs()),
+            },
+            partition_epoch,
+            isr: others.collect(),
+        };
+        self.handover.offline = Some((partition_epoch, now));
+        self.propose(Some(proposal), effects);
     }
-    let assignment = &partition.assignment;
-    let partition_epoch = assignment.partition_epoch;
-    let others = assignment.isr.iter().filter(|id| **id != assignment.local);
-    let others = others.map(|id| IsrMember {
-        node: *id,
-        broker_epoch: -1,
-    });
-    let proposal = IsrProposal {
-        id: ProposalId {
-            leader_epoch: assignment.epoch,
-            // Above the number of every proposal that this broker made as leader.
-            number: u64::MAX - u64::from(partition_epoch.unsigned_abs()),
-        },
-        partition_epoch,
-        isr: others.collect(),
-    };
-    partition.handover.offline = Some((partition_epoch, now));
-    partition.propose(Some(proposal), effects);
-}
 
-/// Returns when [`resign_if_offline`] is due; `None` if this replica can lead or no other can.
-pub(super) fn deadline(partition: &Partition) -> Option<Instant> {
-    let assignment = &partition.assignment;
-    let is_offline = matches!(partition.state, PartitionState::Offline(_));
-    let is_last = assignment.isr.iter().all(|id| *id == assignment.local);
-    if !is_offline || assignment.leader != Some(assignment.local) || is_last {
-        return None;
-    }
-    match partition.handover.offline {
-        None => Some(Instant::ORIGIN),
-        Some((partition_epoch, _)) if partition_epoch == assignment.partition_epoch => None,
-        Some((_, requested_at)) => Some(requested_at.plus_millis(REJECTION_BACKOFF_MS)),
+    /// Returns when [`Partition::resign_if_offline`] is due; `None` if this replica can lead or no other can.
+    pub(super) fn handover_deadline(&self) -> Option<Instant> {
+        let assignment = &self.assignment;
+        let is_offline = matches!(self.state, PartitionState::Offline(_));
+        let is_last = assignment.isr.iter().all(|id| *id == assignment.local);
+        if !is_offline || assignment.leader != Some(assignment.local) || is_last {
+            return None;
+        }
+        match self.handover.offline {
+            None => Some(Instant::ORIGIN),
+            Some((partition_epoch, _)) if partition_epoch == assignment.partition_epoch => None,
+            Some((_, requested_at)) => Some(requested_at.plus_millis(REJECTION_BACKOFF_MS)),
+        }
     }
 }
 
@@ -147,7 +149,7 @@ mod tests {
             crate::replication::tests::Follower::new(0).act(|partition, _, _| {
                 partition.handover.disk = disk;
                 partition.assignment.isr = [2, 3].map(crate::ids::NodeId).into();
-                assert_eq!(on_follow(partition, now).is_some(), waits);
+                assert_eq!(partition.first_fetch_at(now).is_some(), waits);
             });
         }
     }

@@ -2,37 +2,39 @@
 
 use super::{Partition, PartitionState, Role};
 
-pub(super) fn check(partition: &Partition) {
-    let (log, name) = (&partition.log, &partition.name);
-    let assigned = partition.assignment.epoch;
-    match &partition.role {
-        Role::Idle => {}
-        Role::Leading(leadership, _) => debug_assert_eq!(leadership.epoch(), assigned),
-        Role::Following(following) => debug_assert_eq!(following.epoch, assigned),
-    }
-    if !cfg!(debug_assertions) || partition.state != PartitionState::Open || !log.is_open() {
-        return;
-    }
-    let visible = [log.start(), partition.high_watermark, log.end()];
-    assert!(
-        visible.is_sorted(),
-        "HWSound: {name} has [log start, high watermark, log end] {visible:?}"
-    );
-    let stored = [log.flushed_end(), log.written_end(), log.end()];
-    assert!(
-        stored.is_sorted(),
-        "HWSound: {name} has [flushed, written, log end] {stored:?}"
-    );
-    let epochs = log.epoch_entries();
-    assert!(
-        epochs.is_sorted_by(|a, b| a.0 < b.0 && a.1 < b.1),
-        "EpochCache: {name} has the epochs {epochs:?}"
-    );
-    if let Some(epoch) = partition.leader_epoch() {
-        assert_eq!(
-            log.latest_epoch(),
-            Some(epoch),
-            "EpochCache: the leader of {name} has not recorded its epoch"
+impl Partition {
+    pub(super) fn check_invariants(&self) {
+        let (log, name) = (&self.log, &self.name);
+        let assigned = self.assignment.epoch;
+        match &self.role {
+            Role::Idle => {}
+            Role::Leading(leadership, _) => debug_assert_eq!(leadership.epoch(), assigned),
+            Role::Following(following) => debug_assert_eq!(following.epoch, assigned),
+        }
+        if !cfg!(debug_assertions) || self.state != PartitionState::Open || !log.is_open() {
+            return;
+        }
+        let visible = [log.start(), self.high_watermark, log.end()];
+        assert!(
+            visible.is_sorted(),
+            "HWSound: {name} has [log start, high watermark, log end] {visible:?}"
         );
+        let stored = [log.flushed_end(), log.written_end(), log.end()];
+        assert!(
+            stored.is_sorted(),
+            "HWSound: {name} has [flushed, written, log end] {stored:?}"
+        );
+        let epochs = log.epoch_entries();
+        assert!(
+            epochs.is_sorted_by(|a, b| a.0 < b.0 && a.1 < b.1),
+            "EpochCache: {name} has the epochs {epochs:?}"
+        );
+        if let Some(epoch) = self.leader_epoch() {
+            assert_eq!(
+                log.latest_epoch(),
+                Some(epoch),
+                "EpochCache: the leader of {name} has not recorded its epoch"
+            );
+        }
     }
 }

@@ -1,10 +1,10 @@
 //! The leader role: tracks follower fetches, proposes ISR changes, advances the high watermark and acknowledges appends.
 
-use super::{Acknowledged, Partition, PartitionAction, Role, handover};
+use super::{Acknowledged, Partition, PartitionAction, Role};
 use crate::{
     event::Event,
     ids::NodeId,
-    log::{LogContext, mirroring::end_source_producers, start_leader_epoch},
+    log::LogContext,
     planted::{Planted, PlantedSet},
     protocol::ErrorCode,
     replication::{
@@ -19,7 +19,7 @@ impl Partition {
         debug_assert!(matches!(self.role, Role::Idle) && !self.is_writing());
         // Start the epoch before its first append: a follower may look up an epoch that stayed empty.
         if !log.planted.has(Planted::EPOCH_START_NOT_RECORDED) {
-            start_leader_epoch(&mut self.log, log, self.assignment.epoch);
+            self.log.start_leader_epoch(log, self.assignment.epoch);
         }
         self.log.limit_removal_offset();
         let flush_policy = self.settings.rule;
@@ -39,7 +39,7 @@ impl Partition {
             .keep_unsettled(leadership.followers().next().is_some());
         self.role = Role::Leading(Box::new(leadership), ParkedAcks::default());
         if !self.is_sealed() {
-            end_source_producers(&mut self.log, log, self.assignment.epoch);
+            self.log.end_source_producers(log, self.assignment.epoch);
         }
     }
 
@@ -180,7 +180,7 @@ impl Partition {
             let proposal = leadership.maybe_expand(self.high_watermark, &view);
             self.propose(proposal, effects);
         }
-        handover::resign_if_full(self, view.now, effects);
+        self.resign_if_full(view.now, effects);
         let log_start = super::Tiers::of(self).start();
         while let Role::Leading(_, parked) = &mut self.role
             && let Some((accepted, token)) = parked.pop_done(stored_end, self.high_watermark)

@@ -155,7 +155,7 @@ impl Partition {
     pub fn on_timeout(&mut self, log: &mut LogContext<'_>, effects: &mut Effects) {
         self.log.on_timeout(log);
         match &mut self.role {
-            Role::Idle => handover::resign_if_offline(self, log.now.instant, effects),
+            Role::Idle => self.resign_if_offline(log.now.instant, effects),
             Role::Leading(..) => self.shrink_isr(log, effects),
             Role::Following(following) => following.end_pause(log.now.instant),
         }
@@ -278,7 +278,7 @@ impl Partition {
         if (is_new_epoch || self.guard.is_isr_unconfirmed()) && self.must_open() {
             effects.actions.push(PartitionAction::Open);
         }
-        handover::resign_if_offline(self, log.now.instant, effects);
+        self.resign_if_offline(log.now.instant, effects);
         self.settle(log, effects);
     }
 
@@ -308,7 +308,7 @@ impl Partition {
             Some(_) if self.is_writing() => {}
             // Without the checkpoint, a crash would leave a log that seems to have lost its first segment.
             Some(_) if self.checkpoints.awaits_start() => {}
-            Some(_) => tiers::lead(self, log, effects),
+            Some(_) => self.lead_tiers(log, effects),
             None => {}
         }
     }
@@ -355,7 +355,7 @@ impl Partition {
 
     /// Ends every step: handles the log's events, advances the role and requests fsyncs.
     fn settle(&mut self, log: &mut LogContext<'_>, effects: &mut Effects) {
-        tiers::advance(self, log, effects);
+        self.advance_tiers(log, effects);
         while !log.events.is_empty() {
             let mut events = std::mem::take(log.events);
             for event in events.drain(..) {
@@ -365,7 +365,7 @@ impl Partition {
                 // Its memory serves the next step.
                 *log.events = events;
             }
-            tiers::advance(self, log, effects);
+            self.advance_tiers(log, effects);
         }
         self.drop_stale_backup(log);
         match &self.role {
@@ -381,7 +381,7 @@ impl Partition {
         self.flush
             .poll(&self.name, &self.log, &self.settings, waits, now, effects);
         effects.dirty |= self.shutdown == Shutdown::Closing && self.log.needs_flush();
-        invariants::check(self);
+        self.check_invariants();
     }
 
     fn on_log_event(&mut self, log: &mut LogContext<'_>, event: LogEvent, effects: &mut Effects) {
@@ -411,7 +411,7 @@ impl Partition {
             LogEvent::Offline { reason, .. } => {
                 self.state = PartitionState::Offline(reason);
                 self.drop_role(AppendFailure::Offline, effects);
-                handover::resign_if_offline(self, log.now.instant, effects);
+                self.resign_if_offline(log.now.instant, effects);
                 effects.opened = true;
             }
             LogEvent::SyncFailed { path, fault } => effects.sync_failed = Some((path, fault)),

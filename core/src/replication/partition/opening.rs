@@ -1,6 +1,6 @@
 //! Opens a partition's log and restores its high watermark.
 
-use super::{Partition, PartitionAction, PartitionState, handover};
+use super::{Partition, PartitionAction, PartitionState};
 use crate::{
     event::OfflineReason,
     ids::Uuid,
@@ -27,7 +27,7 @@ impl Partition {
         assert!(self.log.is_uncreated(), "the log has touched no directory");
         let fault = StorageFault::new(FaultKind::Denied);
         self.state = PartitionState::Offline(OfflineReason::Fault(fault));
-        handover::resign_if_offline(self, log.now.instant, effects);
+        self.resign_if_offline(log.now.instant, effects);
         effects.opened = true;
     }
 

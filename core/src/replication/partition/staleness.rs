@@ -54,7 +54,7 @@ impl Partition {
 
     /// Returns whether this follower has uncommitted records that a leader whose log starts at `leader_start` cannot verify.
     pub(super) fn ends_unverified_at(&self, leader_start: Offset) -> bool {
-        self.log.end() == leader_start && may_differ_below(self, leader_start)
+        self.log.end() == leader_start && self.may_differ_below(leader_start)
     }
 
     /// Returns whether a follower must not join the ISR before it has dropped its records, which this leader cannot verify.
@@ -63,29 +63,29 @@ impl Partition {
             && (0..fetch.fetch_offset).contains(&fetch.log_start)
             && !self.assignment.isr.contains(&fetch.node)
     }
-}
 
-/// Returns whether records that a truncation to `to` would keep may have diverged too. Each replica forgets the epochs below its
-/// log start, although the segment of that offset still has earlier batches.
-pub(super) fn is_unverifiable(follower: &Partition, to: Offset, leader_start: Offset) -> bool {
-    if to == leader_start {
-        return may_differ_below(follower, leader_start);
+    /// Returns whether records that a truncation to `to` would keep may have diverged too. Each replica forgets the epochs below its
+    /// log start, although the segment of that offset still has earlier batches.
+    pub(super) fn is_unverifiable(&self, to: Offset, leader_start: Offset) -> bool {
+        if to == leader_start {
+            return self.may_differ_below(leader_start);
+        }
+        // An unclean election can leave the follower with the higher start.
+        to > leader_start
+            && to == self.log.start()
+            && self.tiers.is_none()
+            && !self.assignment.isr.contains(&self.assignment.local)
     }
-    // An unclean election can leave the follower with the higher start.
-    to > leader_start
-        && to == follower.log.start()
-        && follower.tiers.is_none()
-        && !follower.assignment.isr.contains(&follower.assignment.local)
-}
 
-/// Returns whether a follower's records below the leader's local start may differ from the leader's. In a tiered partition those
-/// are not deleted, so committed ones count too: an unclean election may have replaced them. They also count if the logs diverge below
-/// the high watermark.
-pub(super) fn may_differ_below(follower: &Partition, leader_start: Offset) -> bool {
-    let verified_end = if follower.tiers.is_some() || follower.high_watermark > leader_start {
-        follower.log.start()
-    } else {
-        follower.high_watermark
-    };
-    verified_end < leader_start && !follower.assignment.isr.contains(&follower.assignment.local)
+    /// Returns whether a follower's records below the leader's local start may differ from the leader's. In a tiered partition those
+    /// are not deleted, so committed ones count too: an unclean election may have replaced them. They also count if the logs diverge below
+    /// the high watermark.
+    pub(super) fn may_differ_below(&self, leader_start: Offset) -> bool {
+        let verified_end = if self.tiers.is_some() || self.high_watermark > leader_start {
+            self.log.start()
+        } else {
+            self.high_watermark
+        };
+        verified_end < leader_start && !self.assignment.isr.contains(&self.assignment.local)
+    }
 }

@@ -2,9 +2,11 @@
 
 use super::Partition;
 
-/// Frees a partition's cached batches, and with them the requests that they are slices of.
-pub(crate) fn drop_tail_cache(partition: &mut Partition) {
-    partition.log.drop_tail_cache();
+impl Partition {
+    /// Frees a partition's cached batches, and with them the requests that they are slices of.
+    pub(crate) fn drop_tail_cache(&mut self) {
+        self.log.drop_tail_cache();
+    }
 }
 
 /// Each cache has its own limit, but a slow follower fills those of all its partitions.

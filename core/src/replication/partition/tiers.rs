@@ -14,11 +14,7 @@ use crate::{
     },
     deletion,
     ids::{Epoch, Offset},
-    log::{
-        LogContext, mirroring,
-        tiering::{epoch_at, segments_from},
-        transfer,
-    },
+    log::LogContext,
     planted::{Planted, PlantedSet},
     remote::RemoteLogStatus,
     replication::{
@@ -125,7 +121,7 @@ impl<'a> Tiers<'a> {
             .as_ref()
             .is_some_and(|it| it.producers_epoch != Some(assignment.epoch))
             && assignment.isr.len() == 1
-            && transfer::is_needed(log)
+            && log.needs_producers()
             && log.epoch_entries().is_empty()
             && self.manifest().last().is_some_and(|it| {
                 it.end == log.start()
@@ -167,7 +163,7 @@ impl<'a> Tiers<'a> {
 
     /// Returns a lower bound on the size of the batches that await their upload.
     pub(crate) fn pending_bytes(self) -> u64 {
-        let mut segments = segments_from(&self.0.log, self.pending_start());
+        let mut segments = self.0.log.segments_from(self.pending_start());
         let Some((base, size)) = segments.next() else {
             return 0;
         };
@@ -212,13 +208,13 @@ impl<'a> Tiers<'a> {
             .segments_from(offset)
             .next()
             .map(|it| it.epoch);
-        remote.or_else(|| Some(epoch_at(&self.0.log, offset)?.0))
+        remote.or_else(|| Some(self.0.log.epoch_at(offset)?.0))
     }
 
     /// As [`Log::epoch_end`](crate::log::Log::epoch_end), with the epochs of remote records.
     pub(crate) fn epoch_end(self, epoch: Epoch) -> Option<(Epoch, Offset)> {
         let (log, manifest) = (&self.0.log, self.manifest());
-        if let Some(end) = mirroring::source_epoch_end(log, epoch) {
+        if let Some(end) = log.source_epoch_end(epoch) {
             return Some(end);
         }
         let local = log.epoch_end(epoch)?;
@@ -247,7 +243,7 @@ impl<'a> Tiers<'a> {
             .map(|it| (it, it.base.max(log.start())))
             .take_while(|(_, from)| *from < log.end())
             .find_map(|(segment, from)| {
-                let (epoch, end) = epoch_at(log, from)?;
+                let (epoch, end) = log.epoch_at(from)?;
                 Some(if epoch == segment.epoch { end } else { from })
                     .filter(|at| *at < segment.end.min(log.end()))
             })
@@ -267,122 +263,123 @@ impl<'a> Tiers<'a> {
     }
 }
 
-pub(crate) fn update(
-    partition: &mut Partition,
-    config: Option<TierConfig>,
-    manifest: Option<Arc<Manifest>>,
-    skips: Vec<Range<Offset>>,
-    planted: PlantedSet,
-) {
-    let regressed = manifest.as_ref().filter(|it| {
-        planted.has(Planted::UPLOAD_UNDOES_DELETION) && it.end() > Tiers(partition).manifest().end()
-    });
-    let searched_end = partition.tiers.as_ref().map_or(0, |it| it.searched_end);
-    let producers_epoch = partition.tiers.as_ref().and_then(|it| it.producers_epoch);
-    let planted_start = regressed.and_then(|it| Some(it.segments().next()?.base));
-    partition.tiers = (config.is_some() || manifest.is_some()).then(|| {
-        Box::new(TierState {
-            config,
-            manifest,
-            skips,
-            planted_start,
-            searched_end,
-            producers_epoch,
-        })
-    });
-}
+impl Partition {
+    pub(crate) fn update_tiers(
+        &mut self,
+        config: Option<TierConfig>,
+        manifest: Option<Arc<Manifest>>,
+        skips: Vec<Range<Offset>>,
+        planted: PlantedSet,
+    ) {
+        let regressed = manifest.as_ref().filter(|it| {
+            planted.has(Planted::UPLOAD_UNDOES_DELETION) && it.end() > Tiers(self).manifest().end()
+        });
+        let searched_end = self.tiers.as_ref().map_or(0, |it| it.searched_end);
+        let producers_epoch = self.tiers.as_ref().and_then(|it| it.producers_epoch);
+        let planted_start = regressed.and_then(|it| Some(it.segments().next()?.base));
+        self.tiers = (config.is_some() || manifest.is_some()).then(|| {
+            Box::new(TierState {
+                config,
+                manifest,
+                skips,
+                planted_start,
+                searched_end,
+                producers_epoch,
+            })
+        });
+    }
 
-/// Starts to lead. A replica that lacks uploaded records first restarts its log after them, so not even an unclean election
-/// loses one. For that truncation, and until it has their producer state, it takes the follower's role without fetching.
-/// A mirror whose source has deleted the next records restarts in the same way.
-pub(super) fn lead(partition: &mut Partition, log: &mut LogContext<'_>, effects: &mut Effects) {
-    let (tiers, assignment) = (Tiers(partition), &partition.assignment);
-    let mirror_start = mirroring::history(&partition.log).map_or(0, |it| it.start);
-    let end = tiers.manifest().end().max(mirror_start);
-    let is_whole = end <= partition.log.end() && tiers.divergence().is_none();
-    if is_whole && !tiers.lacks_producers() || log.planted.has(Planted::REMOTE_LOG_IGNORED) {
-        partition.lead(log, effects);
-    } else if !partition.is_sealed() {
-        partition.role = Role::Following(Following::new(assignment.local, assignment.epoch));
-        if is_whole {
-            partition.set_stage(Stage::LoadingProducers);
-            effects.changed = true;
-        } else {
-            partition.request_truncation(log, Truncation::restart_at(end), effects);
+    /// Starts to lead. A replica that lacks uploaded records first restarts its log after them, so not even an unclean election
+    /// loses one. For that truncation, and until it has their producer state, it takes the follower's role without fetching.
+    /// A mirror whose source has deleted the next records restarts in the same way.
+    pub(super) fn lead_tiers(&mut self, log: &mut LogContext<'_>, effects: &mut Effects) {
+        let (tiers, assignment) = (Tiers(self), &self.assignment);
+        let mirror_start = self.log.mirror_history().map_or(0, |it| it.start);
+        let end = tiers.manifest().end().max(mirror_start);
+        let is_whole = end <= self.log.end() && tiers.divergence().is_none();
+        if is_whole && !tiers.lacks_producers() || log.planted.has(Planted::REMOTE_LOG_IGNORED) {
+            self.lead(log, effects);
+        } else if !self.is_sealed() {
+            self.role = Role::Following(Following::new(assignment.local, assignment.epoch));
+            if is_whole {
+                self.set_stage(Stage::LoadingProducers);
+                effects.changed = true;
+            } else {
+                self.request_truncation(log, Truncation::restart_at(end), effects);
+            }
         }
     }
-}
 
-/// Takes the producer state of the last upload, for which a new leader has waited.
-pub(crate) fn on_remote_producers(
-    partition: &mut Partition,
-    log: &mut LogContext<'_>,
-    producers: &[u8],
-    effects: &mut Effects,
-) {
-    assert!(Tiers(partition).awaits_producers());
-    if let Some(state) = &mut partition.tiers {
-        state.producers_epoch = Some(partition.assignment.epoch);
-    }
-    partition.set_stage(Stage::SavingProducers);
-    transfer::import(&mut partition.log, log, producers);
-    partition.settle(log, effects);
-}
-
-/// Continues a follower whose log was emptied.
-pub(super) fn advance(partition: &mut Partition, log: &mut LogContext<'_>, effects: &mut Effects) {
-    let Role::Following(following) = &mut partition.role else {
-        return;
-    };
-    if partition.tiers.is_none() && following.leader != partition.assignment.local {
-        return;
-    }
-    let (local, assignment) = (&partition.log, &partition.assignment);
-    if following.stage == Stage::SavingProducers && transfer::is_saved(local) {
-        following.stage = Stage::Fetching;
-    }
-    match following.stage {
-        Stage::Fetching if following.retry_at.is_some() => {}
-        Stage::Fetching if following.leader == assignment.local => {
-            partition.role = Role::Idle;
-            partition.take_role(log, effects);
+    /// Takes the producer state of the last upload, for which a new leader has waited.
+    pub(crate) fn on_remote_producers(
+        &mut self,
+        log: &mut LogContext<'_>,
+        producers: &[u8],
+        effects: &mut Effects,
+    ) {
+        assert!(Tiers(self).awaits_producers());
+        if let Some(state) = &mut self.tiers {
+            state.producers_epoch = Some(self.assignment.epoch);
         }
-        Stage::Fetching
-            if !following.has_producers
-                && transfer::is_needed(local)
-                && !assignment.isr.contains(&assignment.local) =>
+        self.set_stage(Stage::SavingProducers);
+        self.log.import_producers(log, producers);
+        self.settle(log, effects);
+    }
+
+    /// Continues a follower whose log was emptied.
+    pub(super) fn advance_tiers(&mut self, log: &mut LogContext<'_>, effects: &mut Effects) {
+        let Role::Following(following) = &mut self.role else {
+            return;
+        };
+        if self.tiers.is_none() && following.leader != self.assignment.local {
+            return;
+        }
+        let (local, assignment) = (&self.log, &self.assignment);
+        if following.stage == Stage::SavingProducers && local.has_saved_producers() {
+            following.stage = Stage::Fetching;
+        }
+        match following.stage {
+            Stage::Fetching if following.retry_at.is_some() => {}
+            Stage::Fetching if following.leader == assignment.local => {
+                self.role = Role::Idle;
+                self.take_role(log, effects);
+            }
+            Stage::Fetching
+                if !following.has_producers
+                    && local.needs_producers()
+                    && !assignment.isr.contains(&assignment.local) =>
+            {
+                following.stage = Stage::LeaderStart
+            }
+            _ => {}
+        }
+    }
+
+    /// Takes the producer state that came with the leader's local start, before [`Partition::on_leader_offset`].
+    pub(crate) fn on_leader_producers(
+        &mut self,
+        log: &mut LogContext<'_>,
+        query: LeaderOffsetQuery,
+        (leader_start, producers): (Offset, &[u8]),
+        effects: &mut Effects,
+    ) {
+        let is_ready = self.tiers.is_some() && self.log.is_appendable() && !self.is_sealed();
+        if let Role::Following(following) = &mut self.role
+            && (following.epoch, following.stage) == (query.leader_epoch, Stage::LeaderStart)
+            && is_ready
+            && !following.has_producers
+            && (0..=self.log.end()).contains(&leader_start)
         {
-            following.stage = Stage::LeaderStart
+            (following.stage, following.has_producers) = (Stage::SavingProducers, true);
+            self.log.import_producers(log, producers);
+            self.settle(log, effects);
         }
-        _ => {}
     }
-}
 
-/// Takes the producer state that came with the leader's local start, before [`Partition::on_leader_offset`].
-pub(crate) fn on_producers(
-    partition: &mut Partition,
-    log: &mut LogContext<'_>,
-    query: LeaderOffsetQuery,
-    (leader_start, producers): (Offset, &[u8]),
-    effects: &mut Effects,
-) {
-    let is_ready =
-        partition.tiers.is_some() && partition.log.is_appendable() && !partition.is_sealed();
-    if let Role::Following(following) = &mut partition.role
-        && (following.epoch, following.stage) == (query.leader_epoch, Stage::LeaderStart)
-        && is_ready
-        && !following.has_producers
-        && (0..=partition.log.end()).contains(&leader_start)
-    {
-        (following.stage, following.has_producers) = (Stage::SavingProducers, true);
-        transfer::import(&mut partition.log, log, producers);
-        partition.settle(log, effects);
-    }
-}
-
-pub(crate) fn end_search(partition: &mut Partition) {
-    if let Some(state) = &mut partition.tiers {
-        state.searched_end = partition.log.start();
+    pub(crate) fn end_remote_search(&mut self) {
+        if let Some(state) = &mut self.tiers {
+            state.searched_end = self.log.start();
+        }
     }
 }
 
@@ -399,7 +396,7 @@ mod tests {
             let retry_at = Some(log.now.instant.plus_millis(100));
             following.retry_at = retry_at;
             partition.role = Role::Following(following);
-            advance(partition, log, effects);
+            partition.advance_tiers(log, effects);
             assert!(matches!(&partition.role, Role::Following(it) if it.retry_at == retry_at));
         });
     }

@@ -64,7 +64,9 @@ impl Partition {
         // A new tiered leader truncates in the turn of its role change.
         self.drop_stale_backup(log);
         let from = truncation.to.max(self.log.start());
-        let from = first_unuploaded(self, truncation).map_or(from, |at| at.min(from));
+        let from = self
+            .first_unuploaded(truncation)
+            .map_or(from, |at| at.min(from));
         if from >= self.log.end() || log.planted.has(Planted::LAST_LEADER_WINS) {
             return false;
         }
@@ -273,6 +275,19 @@ impl Partition {
         self.set_stage(Stage::Fetching);
         self.pause_following(log);
     }
+
+    /// Returns the first record below a truncation that the remote log may lack. It is lost too if the log restarts above it.
+    fn first_unuploaded(&self, truncation: Truncation) -> Option<Offset> {
+        let (tiers, guard, log) = (super::Tiers::of(self), &self.guard, &self.log);
+        // The metadata may not show yet what the leader has uploaded there.
+        let is_unknown = truncation.fully
+            && tiers.uploads()
+            && guard.predates_recovery(log, tiers.pending_start())
+            && guard.may_truncate(log, self.high_watermark);
+        tiers
+            .divergence()
+            .or_else(|| is_unknown.then(|| tiers.pending_start()))
+    }
 }
 
 impl TailBackup {
@@ -284,21 +299,4 @@ impl TailBackup {
     const fn read_id(&self) -> ReadId {
         ReadId(READ_TAG | self.op.seq)
     }
-}
-
-/// Returns the first record below a truncation that the remote log may lack. It is lost too if the log restarts above it.
-fn first_unuploaded(partition: &Partition, truncation: Truncation) -> Option<Offset> {
-    let (tiers, guard, log) = (
-        super::Tiers::of(partition),
-        &partition.guard,
-        &partition.log,
-    );
-    // The metadata may not show yet what the leader has uploaded there.
-    let is_unknown = truncation.fully
-        && tiers.uploads()
-        && guard.predates_recovery(log, tiers.pending_start())
-        && guard.may_truncate(log, partition.high_watermark);
-    tiers
-        .divergence()
-        .or_else(|| is_unknown.then(|| tiers.pending_start()))
 }

@@ -4,7 +4,7 @@ use super::{FlushPolicy, FlushState, Partition, PartitionState, Role};
 use crate::{
     deadline::earliest,
     ids::{Epoch, NodeId, Offset, TopicPartition, Uuid},
-    log::{Log, pending_start},
+    log::Log,
     planted::{Planted, PlantedSet},
     protocol::private::LogReport,
     replication::{LeaderAssignment, Leadership, TopicSettings},
@@ -146,7 +146,7 @@ impl Partition {
     #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
         let own = match &self.role {
-            Role::Idle => super::handover::deadline(self),
+            Role::Idle => self.handover_deadline(),
             Role::Leading(leadership, _) => {
                 leadership.deadline(self.config.replica_lag_time_max_ms)
             }
@@ -182,7 +182,7 @@ impl Partition {
     /// Returns the log start offset to checkpoint.
     #[must_use]
     pub fn log_start_mark(&self) -> Offset {
-        let pending = pending_start(&self.log).unwrap_or(0);
+        let pending = self.log.pending_start().unwrap_or(0);
         self.checkpoints
             .log_start_entry(self.log.start().max(pending))
     }

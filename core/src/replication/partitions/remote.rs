@@ -9,7 +9,7 @@ use crate::{
     ids::{Epoch, Offset},
     log::{
         AbortedTxn, FetchSlice, FoundOffset, LookupOutcome, LookupTarget, ReadError, ReadId,
-        ReadOutcome, ReadRequest, tiering::largest_timestamp,
+        ReadOutcome, ReadRequest,
     },
     planted::Planted,
     remote::{Store, StoreResult, StoreStatus, cache::Miss},
@@ -82,7 +82,7 @@ impl Remote {
             // The local log finds nothing while its newest record is being written.
             let newest = local
                 .map(|it| it.timestamp)
-                .or_else(|| Some(largest_timestamp(partition?.log())))?;
+                .or_else(|| Some(partition?.log().largest_timestamp()))?;
             tiers
                 .manifest()
                 .max_timestamp(left.end)

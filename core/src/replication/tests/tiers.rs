@@ -46,7 +46,7 @@ impl Follower {
         record.segment = segment;
         manifest.apply(&record);
         let manifest = Some(Arc::new(manifest));
-        self.act(|it, log, _| tiers::update(it, Some(config), manifest, Vec::new(), log.planted));
+        self.act(|it, log, _| it.update_tiers(Some(config), manifest, Vec::new(), log.planted));
         self
     }
 
@@ -107,7 +107,7 @@ impl Follower {
     /// Returns whether it takes the producer state.
     fn offer_producers(&mut self, query: LeaderOffsetQuery, leader_start: Offset) -> bool {
         self.act(|it, log, effects| {
-            tiers::on_producers(it, log, query, (leader_start, &[]), effects)
+            it.on_leader_producers(log, query, (leader_start, &[]), effects)
         });
         self.perform_all();
         self.query().is_none()

@@ -114,7 +114,8 @@ pub fn serve<M: Machine + 'static>(
         memory,
         dirty: Vec::new(),
         current: None,
-        last_active: (None, Instant::default()),
+        last_active: None,
+        last_active_since: Instant::default(),
         threads,
         write_waits: write_backlog::WriteWaits::default(),
         completed: Vec::new(),
@@ -184,7 +185,8 @@ struct Shard<M> {
     /// The connection whose task runs; it needs no waking.
     current: Option<ConnectionId>,
     /// The last connection to transfer bytes, and since when no other has.
-    last_active: (Option<ConnectionId>, Instant),
+    last_active: Option<ConnectionId>,
+    last_active_since: Instant,
     threads: IoThreads,
     write_waits: write_backlog::WriteWaits,
     completed: Vec<Completion>,
@@ -245,8 +247,9 @@ impl<M: Machine> Shard<M> {
     }
 
     fn note_activity(&mut self, id: ConnectionId) {
-        if self.last_active.0 != Some(id) {
-            self.last_active = (Some(id), self.now.instant);
+        if self.last_active != Some(id) {
+            self.last_active = Some(id);
+            self.last_active_since = self.now.instant;
             self.files.set_single_client(self.is_single_client());
         }
     }
@@ -254,7 +257,7 @@ impl<M: Machine> Shard<M> {
     /// Returns whether only one connection has been active lately. An fsync cannot delay idle ones, such as a bootstrap
     /// connection.
     fn is_single_client(&self) -> bool {
-        let unchanged = self.now.instant.since(self.last_active.1);
+        let unchanged = self.now.instant.since(self.last_active_since);
         !self.threads.has_connections() && (self.connections.len() <= 1 || unchanged >= IDLE_AFTER)
     }
 

@@ -10,7 +10,7 @@ use super::{Key, NodeId, PartitionFetch, READ_COMMITTED, empty_batches, preferre
 use crate::{
     acl::Subject,
     frontend::{Call, Services, quotas::Quota},
-    log::{FetchSlice, ReadError, ReadId, ReadOutcome, ReadRequest, mirroring},
+    log::{FetchSlice, ReadError, ReadId, ReadOutcome, ReadRequest},
     planted::Planted,
     protocol::{ErrorCode, FetchPartition, FetchRequest},
     replication::{
@@ -348,7 +348,7 @@ impl Fetching {
         }
         let limit = entry.isolate(partition, limit);
         // A mirror may have uploaded fillers that this replica never had.
-        let is_remote_mirror = mirroring::history(partition.log()).is_some()
+        let is_remote_mirror = partition.log().mirror_history().is_some()
             && Tiers::of(partition).is_remote(entry.wanted.fetch_offset);
         entry.hides_empty_batches = self.sender.follower().is_none()
             && (partition.log().may_have_gaps() || is_remote_mirror);

@@ -33,13 +33,19 @@ pub(super) struct Mirror {
     /// The mirror can reach this offset only by skipping records.
     skips_to: Option<i64>,
     is_cutover_requested: bool,
-    /// The number of lineages, and the source's end, when the promotion was requested.
-    promoted: Option<(usize, i64)>,
+    promoted: Option<Promotion>,
     cutover: Option<i64>,
     /// Reads that cannot be judged before the cutover offset is known.
     deferred: Vec<Read>,
     writes: BTreeMap<u64, Write>,
     last_read: Range<i64>,
+}
+
+/// The number of lineages, and the source's end, when the promotion was requested.
+#[derive(Clone, Copy, Debug)]
+struct Promotion {
+    lineages: usize,
+    end: i64,
 }
 
 impl Mirror {
@@ -112,7 +118,10 @@ impl Mirror {
 
     pub(super) fn see_request(&mut self, is_promotion: bool) {
         self.is_cutover_requested = true;
-        let now = (self.lineages.len(), self.source_end());
+        let now = Promotion {
+            lineages: self.lineages.len(),
+            end: self.source_end(),
+        };
         self.promoted = is_promotion.then_some(self.promoted.unwrap_or(now));
     }
 
@@ -160,9 +169,9 @@ impl Mirror {
             );
         }
         ensure!(self.last_read.end >= cutover, "CutoverKeeps": "a log reaches its cutover offset", "it ends at {} of {cutover}", self.last_read.end);
-        if let Some((_, end)) = self
+        if let Some(Promotion { end, .. }) = self
             .promoted
-            .filter(|(lineages, _)| *lineages == self.lineages.len())
+            .filter(|promotion| promotion.lineages == self.lineages.len())
         {
             ensure!(
                 cutover >= end && self.current().is_mirrored(),

@@ -8,7 +8,7 @@ mod tests;
 use self::history::History;
 use super::{Context, is_available, may_have_lost_data};
 use crate::{
-    model::{ReferenceModel, allowed_loss::has_only_separate_unclean_elections},
+    model::ReferenceModel,
     schemas::{SchemaObservation, partition},
     time::SimTime,
 };
@@ -86,7 +86,7 @@ fn may_have_lost(model: &ReferenceModel, since: SimTime) -> bool {
 /// No id repeats after an unclean election, unless it goes back beyond an earlier one.
 fn keeps_ids(model: &ReferenceModel) -> bool {
     model.places().place(&partition()).is_some_and(|place| {
-        has_only_separate_unclean_elections(model, place)
+        model.has_only_separate_unclean_elections(place)
             && !model.is_corrupt_everywhere(place)
             && !model.is_beyond_any()
     })
