@@ -58,7 +58,7 @@ impl Acknowledgements {
                 .write(before)
                 .filter(|it| before < id && it.acked_in == write.acked_in)
         {
-            ensure!(offset < acked.base || model.excuse_of(earlier, offset).is_some(),
+            ensure!(offset < acked.base || model.excuse_of(earlier, offset).is_some(), at offset,
                 "PipelineOrder": "pipelined produce requests are appended in the order sent",
                 "{}: write {} got offset {offset}, and write {} got {}", model.places().partition(write.place), before.0, id.0, acked.base);
         }
@@ -77,7 +77,7 @@ fn check_real_time_order(model: &ReferenceModel) -> Check {
     let mut latest: BTreeMap<Place, (SimTime, WriteId)> = BTreeMap::new();
     for (id, write, (acked, at)) in writes {
         let lower = latest.entry(write.place).or_insert((write.invoked, id));
-        ensure!(lower.0 <= at, "RealTimeOrder": "a write that was acknowledged before another began has the lower offset",
+        ensure!(lower.0 <= at, at acked.base, "RealTimeOrder": "a write that was acknowledged before another began has the lower offset",
             "{}: write {} got offset {} before write {} began", model.places().partition(write.place), id.0, acked.base, lower.1.0);
         *lower = (write.invoked, id).max(*lower);
     }

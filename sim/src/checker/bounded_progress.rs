@@ -90,7 +90,12 @@ impl BoundedProgress {
                     .plus_nanos(4 * model.health.round_nanos)
                     < now
                 {
-                    verdict.fail(
+                    let stuck_at = match wait {
+                        Wait::Commit(offset) | Wait::CommitPastFollower(offset) => Some(offset),
+                        _ => None,
+                    };
+                    verdict.fail_at(
+                        stuck_at,
                         guarantee,
                         format!(
                             "{} on broker {}: {state} since {since}",

@@ -105,7 +105,8 @@ impl CommitDurable {
         }
         let safe = safe_ends(disk, &partition_table::folder(&probe.partition)).by(durable);
         if probe.high_watermark > safe.max(probe.start) {
-            verdict.fail(
+            verdict.fail_at(
+                safe,
                 format!(
                     "records below the high watermark are {}",
                     if durable { "durable" } else { "written" }
@@ -153,7 +154,7 @@ fn acknowledged(
         None => return,
     };
     if since.is_none_or(|since| since > cause.step) {
-        verdict.fail(
+        verdict.fail_at(acked.base, 
             format!("the answer to write {} leaves after its records are {wanted}", id.0),
             format!(
                 "offset {} of {directory}: answered at {} at step {} of the disk, {wanted} since step {since:?}",

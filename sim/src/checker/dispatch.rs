@@ -3,8 +3,8 @@
 use seedlog_core::ids::{TopicPartition, Uuid};
 
 use super::{
-    ApplicationCheckers, Cause, Checker, Findings, Moment, Seen, Verdict, application::Context,
-    exemptions, probe_diff::ProbeDiff,
+    ApplicationCheckers, Cause, Checker, Findings, Moment, Results, Seen, Verdict,
+    application::Context, exemptions, probe_diff::ProbeDiff,
 };
 use crate::{
     application::Observation, disk::Disk, history::Place, model::ReferenceModel, node::Probe,
@@ -17,7 +17,7 @@ pub struct Checkers {
     model: ReferenceModel,
     checkers: Vec<Box<dyn Checker>>,
     applications: ApplicationCheckers,
-    findings: Findings,
+    results: Results,
     diff: ProbeDiff,
     /// When the checkers last saw all disks, and the committed end of the metadata log then.
     disks_seen: (SimTime, i64),
@@ -31,7 +31,7 @@ impl Checkers {
             model,
             checkers,
             applications: ApplicationCheckers::new(Vec::new()),
-            findings: Findings::default(),
+            results: Results::default(),
             diff: ProbeDiff::default(),
             disks_seen: (SimTime::START, 0),
         }
@@ -50,20 +50,20 @@ impl Checkers {
         observation: &Observation,
         cause: Option<&Cause<'_>>,
     ) {
-        let discarded = &mut Findings::default();
-        let findings = if self.checkers.is_empty() {
+        let discarded = &mut Results::default();
+        let results = if self.checkers.is_empty() {
             discarded
         } else {
-            &mut self.findings
+            &mut self.results
         };
         if let Observation::Mismatch(mismatch) = observation {
-            let verdict = &mut Verdict::new(mismatch.audit.name(), moment, findings);
+            let verdict = &mut results.verdict(mismatch.audit.name(), moment);
             return exemptions::judge_mismatch(&self.model, mismatch, cause, verdict);
         }
         let mut context = Context {
             model: &self.model,
             moment,
-            findings,
+            results,
         };
         self.applications
             .observe(&mut context, client, observation, cause);
@@ -81,7 +81,7 @@ impl Checkers {
             return;
         }
         for checker in &mut self.checkers {
-            let mut verdict = Verdict::new(checker.name(), moment, &mut self.findings);
+            let mut verdict = self.results.verdict(checker.name(), moment);
             checker.see(&self.model, seen, &mut verdict);
         }
     }
@@ -99,7 +99,7 @@ impl Checkers {
                 Some(probe)
             };
             if let Some(probe) = shown {
-                let mut verdict = Verdict::new(checker.name(), moment, &mut self.findings);
+                let mut verdict = self.results.verdict(checker.name(), moment);
                 checker.see(
                     &self.model,
                     &Seen::Probe { node, probe, disk },
@@ -117,7 +117,7 @@ impl Checkers {
     pub(crate) fn see_disks(&mut self, moment: Moment, disks: &[&Disk]) {
         self.disks_seen = (moment.at, self.model.metadata_committed_end());
         for checker in &mut self.checkers {
-            let mut verdict = Verdict::new(checker.name(), moment, &mut self.findings);
+            let mut verdict = self.results.verdict(checker.name(), moment);
             checker.see_disks(&self.model, disks, &mut verdict);
         }
     }
@@ -125,24 +125,29 @@ impl Checkers {
     /// Runs the end-of-run checks.
     pub fn judge(&mut self, moment: Moment) {
         for checker in &mut self.checkers {
-            let mut verdict = Verdict::new(checker.name(), moment, &mut self.findings);
+            let mut verdict = self.results.verdict(checker.name(), moment);
             checker.judge(&self.model, &mut verdict);
         }
         self.applications.judge(&mut Context {
             model: &self.model,
             moment,
-            findings: &mut self.findings,
+            results: &mut self.results,
         });
     }
 
     /// Returns the findings so far.
     #[must_use]
     pub const fn findings(&self) -> &Findings {
-        &self.findings
+        &self.results.findings
+    }
+
+    /// Returns the offset that the first violation concerns, if its checker gave one.
+    pub(crate) const fn failed_offset(&self) -> Option<i64> {
+        self.results.failed_offset
     }
 
     pub(crate) const fn verdict(&mut self, name: &'static str, moment: Moment) -> Verdict<'_> {
-        Verdict::new(name, moment, &mut self.findings)
+        self.results.verdict(name, moment)
     }
 
     pub(crate) const fn model_mut(&mut self) -> &mut ReferenceModel {

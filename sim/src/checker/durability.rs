@@ -154,7 +154,7 @@ impl Partition {
                 continue;
             };
             if !is_after_fault && !is_behind_hole {
-                return verdict.fail(
+                return verdict.fail_at(id.0, 
                     "no broker erases the last intact copy of an acknowledged record",
                     format!(
                         "offsets {}..={} of {} (write {}) are on no disk, and no fault destroyed them",
@@ -206,7 +206,8 @@ impl Partition {
         let better = others.find(|node| {
             !fenced.contains(node) && replicas.is_live(*node, since) && has_more(node)
         })?;
-        verdict.fail(
+        verdict.fail_at(
+            lacking.0,
             "no replica is elected without an acknowledged record that a live replica has",
             format!(
                 "broker {} leads {} in epoch {} without offset {}, which broker {} has",

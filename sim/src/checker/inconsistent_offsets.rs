@@ -92,7 +92,8 @@ impl InconsistentOffsets {
             return;
         }
         let value = now.value;
-        verdict.fail(
+        verdict.fail_at(
+            offset,
             format!(
                 "offset {offset} of {} holds {} (seen at {})",
                 model.places().partition(place),
@@ -128,7 +129,8 @@ impl InconsistentOffsets {
                 {
                     verdict.allow("damaged bytes, which a reader's checksum finds");
                 }
-                None => verdict.fail(
+                None => verdict.fail_at(
+                    record.offset,
                     "a reader gets only bytes that a producer wrote",
                     format!(
                         "unreadable record at offset {} of {}",

@@ -24,7 +24,8 @@ impl Checker for LogStart {
                 && replica.start > model.local_deletable(place)
                 && !model.is_beyond_any()
             {
-                verdict.fail(
+                verdict.fail_at(
+                    model.deletable(place),
                     "records are deleted only by retention or DeleteRecords",
                     format!(
                         "{} starts at {} on broker {}, but only offsets below {} may be deleted",

@@ -100,8 +100,8 @@ fn find(model: &ReferenceModel, id: WriteId, write: &Write, verdict: &mut Verdic
                 let ends: Vec<_> = copies
                     .map(|(node, replica)| (node + 1, replica.safe.written))
                     .collect();
-                verdict.unknown(
-                    "acknowledged values are found by the drain",
+                verdict.note_offset(Some(offset));
+                verdict.unknown("acknowledged values are found by the drain",
                     format!("{} could not be drained; offset {offset} is acknowledged, and (broker, log end) is {ends:?}", model.places().partition(place)),
                 );
                 return;
@@ -112,7 +112,7 @@ fn find(model: &ReferenceModel, id: WriteId, write: &Write, verdict: &mut Verdic
     if let Some((offset, value)) = missing.first() {
         let there = read.get(offset).map(|record| record.value);
         let elsewhere = read.values().find(|record| record.value == Some(*value));
-        verdict.fail(
+        verdict.fail_at(*offset, 
             format!(
                 "write {} (acks={}) acknowledged at {at} with offset {} stays in {}",
                 id.0,

@@ -285,12 +285,32 @@ pub struct Findings {
     pub allowed: BTreeMap<&'static str, u64>,
 }
 
+/// The findings of a run, and the offset that its first violation concerns. [`Finding`] is released, and cannot gain that field.
+#[derive(Debug, Default)]
+struct Results {
+    findings: Findings,
+    failed_offset: Option<i64>,
+}
+
+impl Results {
+    const fn verdict(&mut self, checker: &'static str, moment: Moment) -> Verdict<'_> {
+        Verdict {
+            checker,
+            moment,
+            findings: &mut self.findings,
+            failed_offset: Some(&mut self.failed_offset),
+        }
+    }
+}
+
 /// Collects one checker's findings.
 #[derive(Debug)]
 pub struct Verdict<'a> {
     checker: &'static str,
     moment: Moment,
     findings: &'a mut Findings,
+    /// Receives the offset that the run's first violation concerns.
+    failed_offset: Option<&'a mut Option<i64>>,
 }
 
 impl<'a> Verdict<'a> {
@@ -300,6 +320,7 @@ impl<'a> Verdict<'a> {
             checker,
             moment,
             findings,
+            failed_offset: None,
         }
     }
 
@@ -309,15 +330,32 @@ impl<'a> Verdict<'a> {
         self.findings.failed.push(finding);
     }
 
-    pub(crate) fn check(&mut self, result: Check) {
-        if let Err(it) = result {
-            self.named(it.checker).fail(it.guarantee, it.seen);
+    /// Reports a violation that concerns the record at `offset`, which the timeline then follows.
+    pub fn fail_at(
+        &mut self,
+        offset: impl Into<Option<i64>>,
+        promised: impl Into<String>,
+        seen: impl Into<String>,
+    ) {
+        self.note_offset(offset.into());
+        self.fail(promised, seen);
+    }
+
+    fn note_offset(&mut self, offset: Option<i64>) {
+        if self.findings.failed.is_empty()
+            && let Some(slot) = &mut self.failed_offset
+        {
+            **slot = offset;
         }
     }
 
-    /// Reports under another name than the checker's own.
-    const fn named(&mut self, checker: &'static str) -> Verdict<'_> {
-        Verdict::new(checker, self.moment, self.findings)
+    /// Reports a violation under its own name, which may differ from the checker's.
+    pub(crate) fn check(&mut self, result: Check) {
+        if let Err(violation) = result {
+            self.note_offset(violation.offset);
+            Verdict::new(violation.checker, self.moment, self.findings)
+                .fail(violation.guarantee, violation.seen);
+        }
     }
 
     /// The guarantee could not be checked and no fault explains why. This fails the run.

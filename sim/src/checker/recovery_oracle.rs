@@ -178,7 +178,7 @@ impl RecoveryOracle {
                 } else {
                     "written"
                 };
-                verdict.fail(
+                verdict.fail_at(batch.base, 
                     format!("a log opens with every record that was {was}, or says that it cannot"),
                     format!(
                         "node {node} {name} opened with {start}..{end}; offsets {}..={} were {was} and are {}",
@@ -209,7 +209,8 @@ impl RecoveryOracle {
         // The journal may restore a batch that its segment never kept.
         now.retain(|batch| !model.was_appended(node, place, batch.digest));
         invented(left, &now, (start, end), |batch| {
-            verdict.fail(
+            verdict.fail_at(
+                batch.base,
                 "a log opens with nothing that was not written",
                 format!(
                     "node {node} {name}: offsets {}..={} were never there",

@@ -65,14 +65,14 @@ fn check_overlap(model: &ReferenceModel, leader: &PartitionProbe) -> Check {
         && (leader.start..leader.end).contains(&offset)
         && let Some((local, _)) = leader.epochs.iter().rfind(|(_, start)| *start <= offset)
     {
-        ensure!(*local == remote.epoch, NAME: "an offset has the same record in both tiers",
+        ensure!(*local == remote.epoch, at offset, NAME: "an offset has the same record in both tiers",
             "offset {offset} of {} is from epoch {} in the store, and from {local} on its leader", leader.partition, remote.epoch);
     }
     Ok(())
 }
 
 fn check_start(model: &ReferenceModel, place: Place, start: i64) -> Check {
-    ensure!(start <= model.deletable(place) || model.is_beyond_any(), NAME: "records are deleted only by retention or DeleteRecords",
+    ensure!(start <= model.deletable(place) || model.is_beyond_any(), at model.deletable(place), NAME: "records are deleted only by retention or DeleteRecords",
         "{} starts at {start}, but only offsets below {} may be deleted", model.places().partition(place), model.deletable(place));
     Ok(())
 }
@@ -91,7 +91,7 @@ pub(crate) fn check(model: &ReferenceModel, place: Place) -> Check {
         it if it < uploads.local_start || it >= end => it,
         _ => uploads.first_unwritten(start),
     };
-    ensure!(missing >= end, NAME: "the object store has every record of the remote log",
+    ensure!(missing >= end, at missing, NAME: "the object store has every record of the remote log",
         "no object has offset {missing} of {}, whose remote log is {start}..{end}", model.places().partition(place));
     check_start(model, place, start)
 }

@@ -152,7 +152,7 @@ impl Replica<'_> {
 
     fn check_matching(&self) -> Check {
         let mismatch = self.model.mismatch(self.place).unwrap_or_default();
-        ensure!(mismatch.is_empty(), "LogMatching": "logs that share an epoch and an offset are equal up to there", "{mismatch}");
+        ensure!(mismatch.is_empty(), at self.model.mismatch_offset(self.place), "LogMatching": "logs that share an epoch and an offset are equal up to there", "{mismatch}");
         Ok(())
     }
 
@@ -185,7 +185,7 @@ impl Replica<'_> {
             } else {
                 batch.last < probe.end
             };
-            ensure!(is_held, name: "a new leader has every committed record", "it lacks offsets {}..={}", batch.base, batch.last);
+            ensure!(is_held, at batch.base, name: "a new leader has every committed record", "it lacks offsets {}..={}", batch.base, batch.last);
         }
         Ok(())
     }
@@ -202,7 +202,7 @@ impl Replica<'_> {
             held.min(model.committed_under(place, probe.leader_epoch)),
             probe.end,
         );
-        ensure!(held <= end.max(model.local_start(place)), "TruncBelowHW": "a replica never truncates committed records",
+        ensure!(held <= end.max(model.local_start(place)), at end, "TruncBelowHW": "a replica never truncates committed records",
             "the log ends at {end} now, and held committed records up to {held}");
         Ok(())
     }
@@ -220,11 +220,11 @@ impl Replica<'_> {
             .take_while(|it| it.last < until)
         {
             let committed = model.committed_at(place, batch.base);
-            ensure!(committed.is_none_or(|it| it.is(batch)), "CommittedAgreement": "replicas are equal below their high watermarks",
+            ensure!(committed.is_none_or(|it| it.is(batch)), at batch.base, "CommittedAgreement": "replicas are equal below their high watermarks",
                 "offsets {}..={} of epoch {} differ from {committed:?}", batch.base, batch.last, batch.leader_epoch);
             let epochs = &self.probe.epochs;
             let cached = epochs.iter().rfind(|(_, start)| *start <= batch.last);
-            ensure!(cached.is_some_and(|it| it.0.0 == batch.leader_epoch), "EpochCache": "the leader epoch cache matches the batches",
+            ensure!(cached.is_some_and(|it| it.0.0 == batch.leader_epoch), at batch.last, "EpochCache": "the leader epoch cache matches the batches",
                 "offset {} has epoch {}, but the cache is {epochs:?}", batch.last, batch.leader_epoch);
         }
         Ok(())
@@ -265,10 +265,10 @@ impl Replica<'_> {
                 Some(_) => "QuorumSuperset",
                 None => "StrongIsr",
             };
-            ensure!(end >= committed, (name()): "every ISR member has all committed records",
+            ensure!(end >= committed, at end, (name()): "every ISR member has all committed records",
                 "broker {broker} is in the ISR and ends at {end}, below {committed}");
             let safe = log.safe.by(model.counts_flushed(place)).max(start);
-            ensure!(!has_committed || safe >= probe.high_watermark, "AckHonest": "a committed record meets the flush policy on every ISR member",
+            ensure!(!has_committed || safe >= probe.high_watermark, at safe, "AckHonest": "a committed record meets the flush policy on every ISR member",
                 "the high watermark is {}, but broker {broker} has it up to {safe}", probe.high_watermark);
         }
         Ok(())

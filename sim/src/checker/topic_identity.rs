@@ -132,7 +132,8 @@ fn read(
             && home != place
         {
             let places = model.places();
-            verdict.fail(
+            verdict.fail_at(
+                record.offset,
                 format!("{value} was written to {}", places.partition(home)),
                 format!(
                     "client {client} reads it at offset {} of {}",

@@ -3,6 +3,8 @@
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Violation {
     pub(crate) checker: &'static str,
+    /// The first affected offset, which the timeline follows.
+    pub(crate) offset: Option<i64>,
     pub(crate) guarantee: &'static str,
     pub(crate) seen: String,
 }
@@ -18,10 +20,15 @@ impl Violation {
 }
 
 /// Returns a violation unless a condition holds: `ensure!(condition, name: guarantee, observation…)`.
+///
+/// `at offset,` after the condition names the first affected offset.
 macro_rules! ensure {
-    ($holds:expr, $checker:tt: $guarantee:expr, $($seen:tt)+) => {
+    ($holds:expr, $checker:tt: $($rest:tt)+) => {
+        ensure!($holds, at None, $checker: $($rest)+)
+    };
+    ($holds:expr, at $offset:expr, $checker:tt: $guarantee:expr, $($seen:tt)+) => {
         if !$holds {
-            return Err($crate::checker::Violation { checker: $checker, guarantee: $guarantee, seen: format!($($seen)+) });
+            return Err($crate::checker::Violation { checker: $checker, offset: $offset.into(), guarantee: $guarantee, seen: format!($($seen)+) });
         }
     };
 }

@@ -17,6 +17,7 @@ pub(super) struct Batches {
     /// The offset up to which each disk was scanned.
     looked: BTreeMap<usize, i64>,
     mismatch: Option<String>,
+    mismatch_offset: Option<i64>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -78,6 +79,7 @@ impl Batches {
             } else {
                 "follows another batch"
             };
+            self.mismatch_offset = Some(batch.base);
             self.mismatch = Some(format!(
                 "the batch at offset {} of epoch {} {what} on node {} and node {node}: {known:?}, {now:?}",
                 batch.base, batch.leader_epoch, known.node
@@ -107,5 +109,9 @@ impl Batches {
 
     pub(super) fn mismatch(&self) -> Option<&str> {
         self.mismatch.as_deref()
+    }
+
+    pub(super) const fn mismatch_offset(&self) -> Option<i64> {
+        self.mismatch_offset
     }
 }

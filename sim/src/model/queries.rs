@@ -216,6 +216,10 @@ impl ReferenceModel {
         self.partitions[place.0].replicas.batches.mismatch()
     }
 
+    pub(crate) fn mismatch_offset(&self, place: Place) -> Option<i64> {
+        self.partitions[place.0].replicas.batches.mismatch_offset()
+    }
+
     /// Returns the leader of a partition's latest epoch.
     #[must_use]
     pub fn leader(&self, place: Place) -> Option<usize> {

@@ -41,6 +41,7 @@ impl ReplicaSets {
         {
             self.violation.get_or_insert_with(|| Violation {
                 checker: "UncleanExclusion",
+                offset: None,
                 guarantee: "no fenced or stopping broker is elected or joins an ISR",
                 seen: format!("{record:?}"),
             });
@@ -121,6 +122,7 @@ impl ReferenceModel {
             );
             self.replica_sets.violation.get_or_insert(Violation {
                 checker: "ReplicaMoves",
+                offset: None,
                 guarantee,
                 seen,
             });

@@ -399,9 +399,10 @@ fn close(
             )
         })
         .unwrap_or_default();
+    let offset = cluster.jury().failed_offset();
     let timeline = shown
         .filter(|_| watch.trace_lines > 0)
-        .map(|trace| Timeline::new(trace, &names, findings.failed.first()));
+        .map(|trace| Timeline::new(trace, &names, findings.failed.first(), offset));
     Report {
         test: scenario.test.clone(),
         command: None,

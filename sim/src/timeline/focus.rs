@@ -1,6 +1,7 @@
 //! The brokers, partition and offset that a finding names, and the entries that bear on them.
 //!
-//! Findings are free text, so this is a heuristic. It only selects what to show; shrinking proves which faults are needed.
+//! The checker supplies the offset. The rest is read from its text, which is a heuristic.
+//! That only selects what to show; shrinking proves which faults are needed.
 
 use std::collections::BTreeSet;
 
@@ -19,17 +20,6 @@ use crate::{
 const FAULTS_SHOWN: usize = 8;
 const EVENTS_SHOWN: usize = 24;
 
-/// Phrases that precede the first affected offset, the most specific first.
-const OFFSET_PHRASES: &[&str] = &[
-    "offset ",
-    "offsets ",
-    "lost from ",
-    "ends at ",
-    "below ",
-    "has it up to ",
-    "stuck at ",
-];
-
 #[derive(Clone, Debug, Default)]
 pub(super) struct Focus {
     pub(super) nodes: BTreeSet<usize>,
@@ -42,21 +32,18 @@ pub(super) struct Focus {
 }
 
 impl Focus {
-    pub(super) fn of(finding: &Finding, names: &Names) -> Self {
+    pub(super) fn of(finding: &Finding, offset: Option<i64>, names: &Names) -> Self {
         let text = names.translate(&format!("{}; {}", finding.seen, finding.promised));
         let is_named = |node: &usize| {
             numbers_after::<i32>(&text, "broker ").any(|id| id == names.brokers[*node].0)
         };
         let place = named_partition(&text, names);
         let is_group = text.starts_with("group ");
-        let mut offsets = OFFSET_PHRASES
-            .iter()
-            .flat_map(|phrase| numbers_after(&text, phrase));
         let write = numbers_after(&text, "write ").next();
         Self {
             nodes: (0..names.brokers.len()).filter(is_named).collect(),
             place,
-            offset: offsets.next().filter(|_| !is_group),
+            offset,
             write,
             is_group,
             is_transaction: text.contains("transaction") || text.contains("read_committed"),

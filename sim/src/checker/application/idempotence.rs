@@ -80,7 +80,8 @@ impl Idempotence {
                 continue;
             };
             if let Some(first) = offsets.insert(value, *offset) {
-                return context.verdict("duplicate").fail(
+                return context.verdict("duplicate").fail_at(
+                    first,
                     "an idempotent producer's record is stored once",
                     format!("{partition} has {value} at offsets {first} and {offset}"),
                 );
@@ -102,7 +103,8 @@ impl Idempotence {
                 let since =
                     preceding.and_then(|(value, _)| Some(model.writer_of(*value)?.1.invoked));
                 if !may_have_lost_data(model, place, since.unwrap_or_default()) {
-                    return verdict.fail(
+                    return verdict.fail_at(
+                        *offset,
                         "an idempotent producer's records are stored in the order sent",
                         format!("{partition} has {value} at offset {offset}, after {later}"),
                     );

@@ -138,6 +138,7 @@ impl CommittedOffsets {
         );
         let violation = Violation {
             checker: "OffsetDurable",
+            offset: None,
             guarantee: "OffsetFetch returns the last acknowledged commit or a concurrent one",
             seen: format!(
                 "a request of {sent} returned {offset} for place {}; {newest}",
@@ -157,6 +158,7 @@ impl CommittedOffsets {
         };
         let violation = Violation {
             checker: "OffsetDurable",
+            offset: None,
             guarantee: "offsets do not expire while the group has a member",
             seen: format!(
                 "offset {} of place {}, acknowledged at {}, was gone at {missed}; client {client} has been a member since {since}",

@@ -169,6 +169,7 @@ impl Ownership {
         );
         let violation = Violation {
             checker,
+            offset: None,
             guarantee,
             seen,
         };
@@ -185,6 +186,7 @@ impl Ownership {
         };
         Err(Violation {
             checker: "GroupStable",
+            offset: None,
             guarantee: "once the faults are over, all members join, each partition gets one owner, and rebalances stop",
             seen: format!("{reason}; last error {:?}", self.last_error),
         })

@@ -39,6 +39,7 @@ impl Progress {
         }
         Err(Violation {
             checker: "consume-skip",
+            offset: None,
             guarantee: "a group skips no record",
             seen: format!(
                 "client {client} consumed {} from {from}, but no member processed {next}",
@@ -57,6 +58,7 @@ impl Progress {
             if let Some((_, end)) = model.drained_bounds(place).filter(|(_, end)| next < *end) {
                 return Err(Violation {
                     checker: "unseen",
+                    offset: None,
                     guarantee: "once the faults are over, a group consumes every record",
                     seen: format!(
                         "{} is consumed up to {next} of {end}",

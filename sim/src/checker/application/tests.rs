@@ -16,7 +16,7 @@ const P: Place = Place(0);
 struct History {
     model: ReferenceModel,
     checkers: ApplicationCheckers,
-    findings: Findings,
+    results: Results,
     now: SimTime,
 }
 
@@ -30,7 +30,7 @@ impl History {
         Self {
             model,
             checkers: ApplicationCheckers::new(vec![("g".to_owned(), P); groups]),
-            findings: Findings::default(),
+            results: Results::default(),
             now: SimTime::START,
         }
     }
@@ -45,7 +45,7 @@ impl History {
             &mut Context {
                 model: &self.model,
                 moment,
-                findings: &mut self.findings,
+                results: &mut self.results,
             },
         );
         self.now = self.now.plus_millis(1);
@@ -198,7 +198,11 @@ impl History {
     }
 
     fn failed(&mut self) -> Option<&'static str> {
-        self.findings.failed.pop().map(|finding| finding.checker)
+        self.results
+            .findings
+            .failed
+            .pop()
+            .map(|finding| finding.checker)
     }
 
     fn judge(&mut self) -> Option<&'static str> {

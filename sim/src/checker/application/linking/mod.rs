@@ -25,6 +25,7 @@ impl ClusterLink {
     pub(super) fn new() -> Self {
         let awaited = Violation {
             checker: "CutoverCompletes",
+            offset: None,
             guarantee: "a healed cluster completes the move",
             seen: "it is unfinished".to_owned(),
         };
@@ -39,6 +40,7 @@ impl ClusterLink {
             LinkObservation::Waiting(checker, guarantee, seen) => {
                 self.awaited = Some(Violation {
                     checker,
+                    offset: None,
                     guarantee,
                     seen: seen.clone(),
                 })
@@ -97,6 +99,6 @@ fn report(context: &mut Context<'_>, violation: Violation) {
     if is_allowed {
         verdict.allow("mirrors or their coordinators rolled back by an allowed loss");
     } else {
-        verdict.fail(violation.guarantee, violation.seen);
+        verdict.fail_at(violation.offset, violation.guarantee, violation.seen);
     }
 }

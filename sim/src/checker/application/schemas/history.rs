@@ -127,6 +127,7 @@ impl History {
         });
         let violation = Violation {
             checker: "SchemaId",
+            offset: None,
             guarantee: "an id never names two schemas",
             seen: format!("id {id} named {first}, and now names {second}"),
         };

@@ -285,6 +285,7 @@ impl SubjectHistory {
     fn violation(&self, (checker, guarantee): Invariant, seen: &str) -> Violation {
         Violation {
             checker,
+            offset: None,
             guarantee,
             seen: format!("subject {:?}: {seen}", self.name),
         }

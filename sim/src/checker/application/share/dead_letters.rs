@@ -37,6 +37,7 @@ impl DeadLetters {
         let fail = |guarantee, seen| {
             Err(Violation {
                 checker: "ShareDeadLetter",
+                offset: Some(offset),
                 guarantee,
                 seen,
             })

@@ -100,6 +100,7 @@ impl History {
             {
                 let violation = Violation {
                     checker: "ShareAccept",
+                    offset: Some(offset),
                     guarantee: "a record is not delivered again after a confirmed accept or reject",
                     seen: format!(
                         "offset {offset} was confirmed at {confirmed}, and delivered to a fetch sent at {sent}"
@@ -109,6 +110,7 @@ impl History {
             } else if !(1..=limit).contains(&count) {
                 let violation = Violation {
                     checker: "ShareDelivery",
+                    offset: Some(offset),
                     guarantee: "a record's delivery count stays within the limit",
                     seen: format!("offset {offset} has delivery {count} of {limit}"),
                 };
@@ -180,6 +182,7 @@ impl History {
             }
             Err(Violation {
                 checker: "ShareDelivery",
+                offset: Some(offset),
                 guarantee: "a record is delivered until it is accepted, rejected or at its delivery limit",
                 seen: format!(
                     "offset {offset} is neither accepted nor rejected after {count} of {limit} deliveries, and {lost} fetches without a response"
@@ -208,6 +211,7 @@ impl History {
         self.records.keys().find(|offset| !is_committed(**offset)).map_or(Ok(()), |offset| {
             Err(Violation {
                 checker: "ShareDelivery",
+                offset: Some(*offset),
                 guarantee: "with read_committed, only records of committed transactions are delivered",
                 seen: format!("offset {offset} was delivered"),
             })
@@ -227,6 +231,7 @@ impl Record {
             if let Some(second) = self.locks[index + 1..].iter().find(overlaps) {
                 let violation = Violation {
                     checker: "ShareLock",
+                    offset: Some(offset),
                     guarantee: "under one leader, no two members hold a record at once",
                     seen: format!(
                         "client {} held offset {offset} until {}, and client {} from {}",

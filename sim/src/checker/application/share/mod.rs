@@ -215,6 +215,7 @@ impl ShareGroup {
         let Err((
             Violation {
                 checker,
+                offset,
                 guarantee,
                 seen,
             },
@@ -230,7 +231,8 @@ impl ShareGroup {
         } else if may_have_lost_data(model, self.plan.state.place, since) {
             verdict.allow("share state rolled back by an allowed loss");
         } else {
-            verdict.fail(
+            verdict.fail_at(
+                offset,
                 guarantee,
                 format!("{}: {seen}", model.places().partition(place)),
             );

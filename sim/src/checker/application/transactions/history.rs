@@ -81,6 +81,7 @@ impl History {
             TransactionObservation::Wrong { guarantee, seen } => {
                 return Err(Violation {
                     checker: "ReadCommitted",
+                    offset: None,
                     guarantee,
                     seen,
                 });
@@ -110,6 +111,7 @@ impl History {
             if !commit.is_some_and(|commit| commit.writes.contains(&(place, *value))) {
                 return Err(Violation {
                     checker: "G1a",
+                    offset: Some(*offset),
                     guarantee: "read_committed returns no record of an aborted or open transaction",
                     seen: format!("place {} returned {value} at offset {offset}", place.0),
                 });
@@ -136,6 +138,7 @@ impl History {
             } else if commit.is_acknowledged || !found.iter().all(Vec::is_empty) {
                 return Err(Violation {
                     checker: "TxnAtomic",
+                    offset: None,
                     guarantee: "each record of a transaction is visible once; without an acknowledged commit, possibly none is",
                     seen: format!("{commit:?} is visible at offsets {found:?}"),
                 });
@@ -155,6 +158,7 @@ impl History {
             if !expected.clone().eq(records) {
                 return Err(Violation {
                     checker: "ReadCommitted",
+                    offset: None,
                     guarantee: "every read_committed read of a range returns the same records",
                     seen: format!(
                         "place {} had {records:?} in {range:?}, and finally {expected:?}",
@@ -173,6 +177,7 @@ impl History {
     ) -> Result<(), Violation> {
         let violation = |seen| Violation {
             checker: "ExactlyOnce",
+            offset: None,
             guarantee: "a loop's committed transactions process each input record once, up to its committed offset",
             seen,
         };
@@ -216,6 +221,7 @@ impl History {
             if last_stable > limit {
                 return Err(Violation {
                     checker: "LsoSound",
+                    offset: Some(limit),
                     guarantee: "the last stable offset passes a transaction only once its marker is below the high watermark",
                     seen: format!(
                         "place {} reported {last_stable} with high watermark {high_watermark}; the limit was offset {limit}",

@@ -112,6 +112,7 @@ impl Transactions {
         if !self.have_settled(context.model) {
             self.report(context, Violation {
                 checker: "TxnCompletes",
+                offset: None,
                 guarantee: "once the faults are over, every transaction ends and the last stable offset reaches the high watermark",
                 seen: self.history.waiting.clone(),
             });
@@ -151,7 +152,7 @@ impl Transactions {
         if is_exempt {
             verdict.allow("transactions broken by an allowed loss");
         } else {
-            verdict.fail(violation.guarantee, violation.seen);
+            verdict.fail_at(violation.offset, violation.guarantee, violation.seen);
         }
     }
 }
