@@ -1,6 +1,6 @@
 //! Routes between the frontend, the coordinators and the replica manager.
 
-use super::{Broker, coordinator_links::CoordinatorLinks};
+use super::{Broker, coordinator_calls::CoordinatorCalls};
 use crate::{
     config::Layers,
     controller::image::Change,
@@ -232,24 +232,24 @@ impl Broker {
             && let Some(call) = coordinators
                 .poll_call(&env)
                 .or_else(|| self.frontend.shares.dead_letters.poll_call())
-                .or_else(|| self.links.mirrors.poll_call())
+                .or_else(|| self.outbound.mirrors.poll_call())
         {
             busy = true;
             if call.node == self.config.node_id {
                 self.with_frontend(|frontend, services| frontend.call_locally(services, call));
             } else {
                 let address = self.broker_address(call.node);
-                self.links
+                self.outbound
                     .coordinators
                     .call(self.now.instant, address, &call);
             }
         }
         while let Some((call, response)) =
-            poll_broker_response(&mut self.frontend, &mut self.links.coordinators)
+            poll_broker_response(&mut self.frontend, &mut self.outbound.coordinators)
         {
             busy = true;
             if let (crate::mirror::CALLER, number) = call {
-                self.links.mirrors.on_response(number, response.as_ref());
+                self.outbound.mirrors.on_response(number, response.as_ref());
                 continue;
             }
             let (coordinators, replicas, env) = self.coordinator();
@@ -268,13 +268,13 @@ impl Broker {
 /// Returns the next response for a coordinator. Those for dead letters go to the frontend.
 fn poll_broker_response(
     frontend: &mut Frontend,
-    links: &mut CoordinatorLinks,
+    outbound: &mut CoordinatorCalls,
 ) -> Option<(CallId, Option<ResponseBody>)> {
     loop {
         let local = frontend
             .poll_local_response()
             .map(|(call, response)| (call, Some(response)));
-        let (call, response) = local.or_else(|| links.poll_response())?;
+        let (call, response) = local.or_else(|| outbound.poll_response())?;
         let letters = &mut frontend.shares.dead_letters;
         if !letters.awaits(call) {
             return Some((call, response));

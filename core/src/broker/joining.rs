@@ -2,7 +2,7 @@
 
 use rand_chacha::rand_core::Rng;
 
-use super::{Broker, RAFT, Stage, links::Caller};
+use super::{Broker, RAFT, Stage, outbound::Caller};
 use crate::{
     cluster::{Cluster, ClusterConfig, ClusterEvent, Tracked},
     controller::image::Change,

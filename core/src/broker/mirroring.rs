@@ -25,7 +25,7 @@ pub struct DialledLink {
 /// Returns `None` for other connections, and once the link has dropped this one.
 #[must_use]
 pub fn dialled_link(broker: &Broker, connection: ConnectionId) -> Option<DialledLink> {
-    let link = broker.links.mirrors.link_of(connection)?;
+    let link = broker.outbound.mirrors.link_of(connection)?;
     Some(DialledLink {
         name: link.name.clone(),
         has_file: link.source.is_empty(),
@@ -34,7 +34,7 @@ pub fn dialled_link(broker: &Broker, connection: ConnectionId) -> Option<Dialled
 
 /// Takes the reason for a failed connection to a source, before its [`Input::Closed`]. It must hold no secret.
 pub fn on_dial_failed(broker: &mut Broker, connection: ConnectionId, reason: &str) {
-    if let Some(client) = broker.links.mirrors.client_of(connection) {
+    if let Some(client) = broker.outbound.mirrors.client_of(connection) {
         client.set_error(reason);
     }
 }
@@ -49,16 +49,16 @@ pub fn status(broker: &Broker, now: Now) -> Vec<LinkStatus> {
     let cluster = broker.cluster.as_deref();
     cluster.map_or_else(Vec::new, |it| {
         broker
-            .links
+            .outbound
             .mirrors
             .report(now, it, broker.replicas.partitions(), &query)
-            .links
+            .outbound
     })
 }
 
 impl Broker {
     pub(super) fn route_to_mirrors(&mut self, connection: ConnectionId, input: Input) {
-        if let Some(client) = self.links.mirrors.client_of(connection) {
+        if let Some(client) = self.outbound.mirrors.client_of(connection) {
             let input = match input {
                 Input::Dialled { .. } => ClientInput::Connected { connection },
                 Input::Frame { bytes, .. } => ClientInput::Frame { connection, bytes },
@@ -76,11 +76,11 @@ impl Broker {
     }
 
     pub(super) fn settle_mirrors(&mut self) -> bool {
-        if !self.links.mirrors.is_active() {
+        if !self.outbound.mirrors.is_active() {
             return false;
         }
         let (is_serving, now) = (self.is_serving() && self.config.is_broker(), self.now);
-        let (Some(cluster), links) = (&mut self.cluster, &mut self.links.mirrors) else {
+        let (Some(cluster), outbound) = (&mut self.cluster, &mut self.outbound.mirrors) else {
             return false;
         };
         let mut env = Env {
@@ -93,14 +93,14 @@ impl Broker {
             rng: &mut self.rng,
             cluster: Some(cluster),
         };
-        let mut busy = links.run(&mut self.replicas, &mut env, is_serving);
+        let mut busy = outbound.run(&mut self.replicas, &mut env, is_serving);
         if !cluster.is_proposing_mirrors()
-            && let Some(proposals) = links.take_proposals(now.instant)
+            && let Some(proposals) = outbound.take_proposals(now.instant)
         {
             cluster.propose_mirrors(now.instant, &proposals);
             busy = true;
         }
-        if let Some(conditions) = links.take_conditions(now.instant, cluster) {
+        if let Some(conditions) = outbound.take_conditions(now.instant, cluster) {
             cluster.conditions.set(Source::Links, conditions);
         }
         busy

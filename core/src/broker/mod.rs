@@ -22,15 +22,15 @@
 
 mod configs;
 mod coordinating;
-mod coordinator_links;
+mod coordinator_calls;
 mod disk_watch;
 mod joining;
-mod link_logins;
-mod links;
 mod liveness;
 #[doc(hidden)]
 pub mod mirroring;
+mod outbound;
 mod outputs;
+mod peer_logins;
 mod polling;
 mod probe;
 mod repairing;
@@ -51,7 +51,9 @@ use rand_chacha::ChaCha12Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};
 pub use status::{LimitUsage, ReplicaStatus, ShareStatus, Status};
 
-use self::{coordinating::Coordinators, link_logins::LinkLogins, links::Links, stopping::Stopping};
+use self::{
+    coordinating::Coordinators, outbound::Outbound, peer_logins::PeerLogins, stopping::Stopping,
+};
 pub use crate::boundary::{BrokerConfig, Identity, Input, Listener, Output, Voter};
 pub use crate::coordinator::{GroupSummary, SharePartitionSummary};
 pub use crate::frontend::{CompressedProduce, Prevalidation};
@@ -86,7 +88,7 @@ pub struct Broker {
     outputs: VecDeque<Output>,
     stage: Stage,
     cluster: Option<Tracked<Cluster>>,
-    links: Links,
+    outbound: Outbound,
     liveness: liveness::Liveness,
     disk: disk_watch::DiskWatch,
     /// Whether clients are turned away because the disk is stalled.
@@ -141,7 +143,7 @@ impl Broker {
             Ok(security) => (security, rejected),
             Err(message) => (SecuritySettings::default(), rejected.or(Some(message))),
         };
-        let logins = LinkLogins::new(&security, identity.seed);
+        let logins = PeerLogins::new(&security, identity.seed);
         let none = OverrideMap::new();
         let settings = BrokerSettings::resolve(&Layers::new(&fixed, &none, &none));
         let memory = MemoryBudget::of(&fixed);
@@ -150,7 +152,7 @@ impl Broker {
         let mut rng = ChaCha12Rng::from_seed(identity.seed);
         let mut broker = Self {
             coordinators: Coordinators::new(&Layers::new(&fixed, &none, &none)),
-            links: Links::new(config.node_id, rng.next_u64(), logins),
+            outbound: Outbound::new(config.node_id, rng.next_u64(), logins),
             rng,
             now,
             storage,
@@ -189,7 +191,7 @@ impl Broker {
         if matches!(self.stage, Stage::Failed) {
             return;
         }
-        let reach = polling::Reach::of(&input, &self.links);
+        let reach = polling::Reach::of(&input, &self.outbound);
         self.route(input);
         self.settle(reach);
         self.hand_out_storage();
@@ -224,7 +226,7 @@ impl Broker {
             self.cluster
                 .as_ref()
                 .and_then(|cluster| cluster.cached_deadline(Cluster::deadline)),
-            self.links.deadline(),
+            self.outbound.deadline(),
             self.liveness.deadline(),
             self.disk.deadline(),
             stopping,
@@ -287,7 +289,7 @@ impl Broker {
             log_starts,
             cluster,
             reads_near: self.reads_near,
-            mirrors: &mut self.links.mirrors,
+            mirrors: &mut self.outbound.mirrors,
         };
         Some(step(&mut self.frontend, &mut services))
     }

@@ -3,7 +3,7 @@
 //! Most inputs concern only the data plane: the frontend and the partitions. Polling the idle control plane (the cluster, the
 //! failure detector and the coordinators) would add its cache misses to every Produce, so it is skipped until it gets work.
 
-use super::{Broker, Input, RAFT, Stage, links::Links};
+use super::{Broker, Input, RAFT, Stage, outbound::Outbound};
 use crate::{
     cluster::{Cluster, Tracked},
     protocol::Listener,
@@ -21,12 +21,12 @@ pub(super) enum Reach {
 }
 
 impl Reach {
-    pub(super) fn of(input: &Input, links: &Links) -> Self {
+    pub(super) fn of(input: &Input, outbound: &Outbound) -> Self {
         let is_data = |completion: &Completion| completion.id.owner != RAFT;
         match input {
             Input::Sent { .. } => Self::Frontend,
             Input::Frame { connection, .. }
-                if !connection.is_dialled() || links.is_replication(*connection) =>
+                if !connection.is_dialled() || outbound.is_replication(*connection) =>
             {
                 Self::DataPlane
             }
@@ -74,7 +74,7 @@ impl Broker {
             busy |= self.settle_stored_access();
             busy |= self.settle_liveness();
         }
-        busy |= self.links.has_work() && self.settle_links();
+        busy |= self.outbound.has_work() && self.settle_outbound();
         busy |= self.settle_partitions();
         busy |= self.replicas.has_actions() && self.settle_replica_actions();
         busy |= self.settle_repairs();
@@ -100,7 +100,7 @@ impl Broker {
             || self.cluster.as_ref().is_none_or(Tracked::is_dirty)
             || self.frontend.has_control_work()
             || self.coordinators.has_dirty_shards()
-            || self.links.mirrors.has_calls()
+            || self.outbound.mirrors.has_calls()
     }
 }
 

@@ -26,7 +26,7 @@ impl Broker {
                 self.route_to_mirrors(connection, input)
             }
             Input::Frame { connection, bytes } if connection.is_dialled() => {
-                self.links.on_frame(self.now.instant, connection, &bytes);
+                self.outbound.on_frame(self.now.instant, connection, &bytes);
             }
             Input::Frame { connection, .. }
                 if self.is_withdrawn && self.frontend.kind(connection) == Listener::Broker =>
@@ -47,14 +47,14 @@ impl Broker {
                     .on_closed(self.now.instant, connection);
             }
             Input::Closed { connection } if connection.is_dialled() => {
-                self.links.on_closed(self.now.instant, connection);
+                self.outbound.on_closed(self.now.instant, connection);
             }
             Input::Closed { connection } => {
                 self.coordinators.on_closed(connection);
                 self.frontend.on_closed(connection, &mut self.outputs);
             }
             Input::Dialled { connection } => {
-                self.links.on_dialled(self.now.instant, connection);
+                self.outbound.on_dialled(self.now.instant, connection);
             }
             Input::Sent { connection } => self.frontend.on_sent(connection, self.now.instant),
             Input::Storage(completion) => self.route_completion(completion),
@@ -108,7 +108,7 @@ impl Broker {
         replicas.on_timeout(&mut env);
         self.with_frontend(|frontend, services| frontend.on_timeout(services));
         self.coordinators.on_timeout(self.now.instant);
-        self.links.on_timeout(self.now.instant);
+        self.outbound.on_timeout(self.now.instant);
         self.report_state_limits();
         self.on_raft_timeout();
         let (replicas, mut env) = self.replicas();
@@ -168,13 +168,13 @@ impl Broker {
                 self.with_frontend(|frontend, services| frontend.on_completed(services, completed));
             }
             ReplicaEvent::Completed(Origin::Mirror, it) => {
-                self.links.mirrors.on_completed(self.now.instant, &it)
+                self.outbound.mirrors.on_completed(self.now.instant, &it)
             }
             ReplicaEvent::Completed(origin, completed) => {
                 self.coordinators.on_completed(origin, completed)
             }
             ReplicaEvent::Partition(slot, change) => {
-                self.links.mirrors.on_partition_change(slot);
+                self.outbound.mirrors.on_partition_change(slot);
                 self.coordinators.on_partition_change(&self.replicas, slot);
                 self.with_frontend(|frontend, services| {
                     frontend.on_partition_change(services, slot, change);

@@ -37,7 +37,7 @@ impl Broker {
     /// Returns the kind of listener that an [`Output::Dial`] leads to; `None` once the broker has closed the connection.
     #[must_use]
     pub fn dialled_listener(&self, connection: ConnectionId) -> Option<Listener> {
-        self.links.target(connection).map(|(_, kind)| kind)
+        self.outbound.target(connection).map(|(_, kind)| kind)
     }
 
     /// Returns the key store and trust store settings that were altered at run time. There are none until the node has
@@ -59,7 +59,7 @@ impl Broker {
 
     pub(super) fn settle_logins(&mut self) -> bool {
         let mut busy = false;
-        while let Some((connection, step)) = self.links.logins.poll() {
+        while let Some((connection, step)) = self.outbound.logins.poll() {
             match step {
                 ClientStep::Send(frame) => self.outputs.push_back(Output::Send {
                     connection,
@@ -67,15 +67,15 @@ impl Broker {
                 }),
                 ClientStep::Ready => {
                     busy = true;
-                    self.links.on_ready(self.now.instant, connection);
+                    self.outbound.on_ready(self.now.instant, connection);
                 }
                 ClientStep::Failed(reason) => {
                     busy = true;
-                    if let Some((node, _)) = self.links.target(connection) {
+                    if let Some((node, _)) = self.outbound.target(connection) {
                         self.emit(Event::PeerLoginFailed { node, reason });
                     }
                     self.outputs.push_back(Output::Close { connection });
-                    self.links.on_closed(self.now.instant, connection);
+                    self.outbound.on_closed(self.now.instant, connection);
                 }
             }
         }

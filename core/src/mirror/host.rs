@@ -13,7 +13,7 @@ use crate::{
     planted::Planted,
     protocol::RequestBody,
     replica_manager::{Env, ReplicaManager},
-    replication::{RateLimit, SlotId, Throttle},
+    replication::{ByteRateLimiter, RateLimit, SlotId},
     time::Instant,
 };
 
@@ -29,7 +29,7 @@ pub(super) struct Shared {
     /// For the Fetch responses of one link.
     pub(super) memory_bytes: usize,
     limit: Option<RateLimit>,
-    throttle: Throttle,
+    throttle: ByteRateLimiter,
     /// The number of source clients so far, which keeps their connection ids apart.
     clients: u64,
     last_id: u64,
@@ -52,7 +52,7 @@ impl Shared {
             offsets_age_ms_max: 0,
             memory_bytes: 0,
             limit: None,
-            throttle: Throttle::NEW,
+            throttle: ByteRateLimiter::NEW,
             clients: 0,
             last_id: 0,
             reads: BTreeMap::new(),

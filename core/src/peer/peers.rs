@@ -8,7 +8,7 @@ use rand_chacha::ChaCha8Rng;
 
 use super::{
     Call, CallError, CallId, CallResult, Lane, PeerConfig, PeerOutput,
-    link::{Link, Sent, State, Waiting},
+    channel::{PeerChannel, Sent, State, Waiting},
 };
 use crate::{
     client::{Address, backoff::Backoff},
@@ -17,15 +17,15 @@ use crate::{
     time::Instant,
 };
 
-type LinkKey = (NodeId, Lane);
+type ChannelKey = (NodeId, Lane);
 
 /// This node's outbound connections to other nodes.
 #[derive(Debug)]
 pub struct Peers {
     config: PeerConfig,
     rng: ChaCha8Rng,
-    links: BTreeMap<LinkKey, Link>,
-    by_connection: BTreeMap<ConnectionId, LinkKey>,
+    channels: BTreeMap<ChannelKey, PeerChannel>,
+    by_connection: BTreeMap<ConnectionId, ChannelKey>,
     next_connection: u64,
     next_correlation: i32,
     outputs: VecDeque<PeerOutput>,
@@ -41,7 +41,7 @@ impl Peers {
         Self {
             config,
             rng: ChaCha8Rng::seed_from_u64(seed),
-            links: BTreeMap::new(),
+            channels: BTreeMap::new(),
             by_connection: BTreeMap::new(),
             next_connection: first_connection,
             next_correlation: 0,
@@ -61,14 +61,14 @@ impl Peers {
         address: Option<Address>,
     ) {
         let key = (node, lane);
-        let known = self.links.get(&key).map(|link| &link.address);
+        let known = self.channels.get(&key).map(|channel| &channel.address);
         if known == address.as_ref() {
             return;
         }
         self.close(now, key, None);
-        self.links.remove(&key);
+        self.channels.remove(&key);
         if let Some(address) = address {
-            self.links.insert(key, Link::new(address));
+            self.channels.insert(key, PeerChannel::new(address));
         }
     }
 
@@ -83,7 +83,7 @@ impl Peers {
     pub fn call(&mut self, now: Instant, node: NodeId, lane: Lane, id: CallId, call: Call) {
         let key = (node, lane);
         let limits = self.config.lane(lane);
-        let rejection = match self.links.get(&key).map(Link::waiting) {
+        let rejection = match self.channels.get(&key).map(PeerChannel::waiting) {
             None => Some(CallError::NoAddress),
             Some((calls, bytes)) => {
                 let is_full = calls >= limits.waiting_max
@@ -96,8 +96,8 @@ impl Peers {
             return;
         }
         let deadline = now.plus_millis(call.timeout_ms);
-        if let Some(link) = self.links.get_mut(&key) {
-            link.wait(Waiting { id, call, deadline });
+        if let Some(channel) = self.channels.get_mut(&key) {
+            channel.wait(Waiting { id, call, deadline });
         }
         self.advance(now, key);
     }
@@ -107,10 +107,10 @@ impl Peers {
         let Some(key) = self.by_connection.get(&connection).copied() else {
             return;
         };
-        if let Some(link) = self.links.get_mut(&key)
-            && matches!(link.state, State::Dialling { .. })
+        if let Some(channel) = self.channels.get_mut(&key)
+            && matches!(channel.state, State::Dialling { .. })
         {
-            link.state = State::Up { connection };
+            channel.state = State::Up { connection };
             self.advance(now, key);
         }
     }
@@ -121,9 +121,9 @@ impl Peers {
             return;
         };
         let completed = self
-            .links
+            .channels
             .get_mut(&key)
-            .and_then(|link| link.complete_call(frame));
+            .and_then(|channel| channel.complete_call(frame));
         match completed {
             Some((id, body)) => {
                 self.end(key, id, Ok(body));
@@ -140,24 +140,25 @@ impl Peers {
         }
     }
 
-    /// Fails timed-out calls, and reconnects links whose backoff has passed.
+    /// Fails timed-out calls, and reconnects channels whose backoff has passed.
     pub fn on_timeout(&mut self, now: Instant) {
-        let due = |link: &Link| link.deadline().is_some_and(|deadline| deadline <= now);
-        let ways: Vec<LinkKey> = self
-            .links
+        let due =
+            |channel: &PeerChannel| channel.deadline().is_some_and(|deadline| deadline <= now);
+        let ways: Vec<ChannelKey> = self
+            .channels
             .iter()
-            .filter(|(_, link)| due(link))
+            .filter(|(_, channel)| due(channel))
             .map(|(key, _)| *key)
             .collect();
         for key in ways {
-            let Some(link) = self.links.get_mut(&key) else {
+            let Some(channel) = self.channels.get_mut(&key) else {
                 continue;
             };
-            if link.is_stuck(now) {
+            if channel.is_stuck(now) {
                 self.close(now, key, None);
                 continue;
             }
-            for id in link.overdue(now) {
+            for id in channel.overdue(now) {
                 self.end(key, id, Err(CallError::TimedOut));
             }
             self.advance(now, key);
@@ -167,7 +168,10 @@ impl Peers {
     /// Returns when [`Self::on_timeout`] is next due.
     #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
-        self.links.values().filter_map(Link::deadline).min()
+        self.channels
+            .values()
+            .filter_map(PeerChannel::deadline)
+            .min()
     }
 
     /// Returns the next action for the driver.
@@ -188,52 +192,52 @@ impl Peers {
     /// Returns whether a lane to a node is connected.
     #[must_use]
     pub fn is_up(&self, node: NodeId, lane: Lane) -> bool {
-        let link = self.links.get(&(node, lane));
-        link.is_some_and(|link| matches!(link.state, State::Up { .. }))
+        let channel = self.channels.get(&(node, lane));
+        channel.is_some_and(|channel| matches!(channel.state, State::Up { .. }))
     }
 
     /// Returns the number of queued and in-flight calls to a node on a lane.
     #[must_use]
     pub fn unanswered(&self, node: NodeId, lane: Lane) -> usize {
-        self.links
+        self.channels
             .get(&(node, lane))
-            .map_or(0, |link| link.in_flight() + link.waiting().0)
+            .map_or(0, |channel| channel.in_flight() + channel.waiting().0)
     }
 
-    /// Returns whether a connection is one of these links.
+    /// Returns whether a connection is one of these channels.
     #[must_use]
     pub fn owns(&self, connection: ConnectionId) -> bool {
         self.by_connection.contains_key(&connection)
     }
 
-    pub(crate) fn key(&self, connection: ConnectionId) -> Option<LinkKey> {
+    pub(crate) fn key(&self, connection: ConnectionId) -> Option<ChannelKey> {
         self.by_connection.get(&connection).copied()
     }
 
     /// Connects, or sends queued calls.
-    fn advance(&mut self, now: Instant, key: LinkKey) {
+    fn advance(&mut self, now: Instant, key: ChannelKey) {
         let limits = *self.config.lane(key.1);
-        let Some(link) = self.links.get_mut(&key) else {
+        let Some(channel) = self.channels.get_mut(&key) else {
             return;
         };
-        if link.wants_dial(now) {
+        if channel.wants_dial(now) {
             let connection = ConnectionId::dialled(self.next_connection);
             self.next_connection = self.next_connection.saturating_add(1);
-            link.state = State::Dialling {
+            channel.state = State::Dialling {
                 connection,
                 deadline: now.plus_millis(limits.setup_timeout_ms),
             };
             self.by_connection.insert(connection, key);
             self.outputs.push_back(PeerOutput::Dial {
                 connection,
-                host: link.address.host.to_string(),
-                port: link.address.port,
+                host: channel.address.host.to_string(),
+                port: channel.address.port,
                 frame_bytes_max: limits.answer_bytes_max,
             });
         }
-        while let Some(link) = self.links.get_mut(&key)
-            && let Some(connection) = link.connection()
-            && let Some(waiting) = link.next(limits.in_flight_max)
+        while let Some(channel) = self.channels.get_mut(&key)
+            && let Some(connection) = channel.connection()
+            && let Some(waiting) = channel.next(limits.in_flight_max)
         {
             let Waiting { id, call, deadline } = waiting;
             let correlation_id = self.next_correlation;
@@ -241,7 +245,7 @@ impl Peers {
             let api = (call.api_key, call.version);
             match encode_call(api, correlation_id, &self.config.client_id, &call.body) {
                 Ok(frame) => {
-                    link.sent(Sent {
+                    channel.sent(Sent {
                         id,
                         api,
                         correlation_id,
@@ -257,8 +261,8 @@ impl Peers {
     }
 
     /// Closes a connection; `oldest` is the error for its oldest call.
-    fn close(&mut self, now: Instant, key: LinkKey, oldest: Option<CallError>) {
-        let connection = self.links.get(&key).and_then(Link::connection);
+    fn close(&mut self, now: Instant, key: ChannelKey, oldest: Option<CallError>) {
+        let connection = self.channels.get(&key).and_then(PeerChannel::connection);
         if let Some(connection) = connection {
             self.by_connection.remove(&connection);
             self.outputs.push_back(PeerOutput::Close { connection });
@@ -266,27 +270,27 @@ impl Peers {
         self.lose(now, key, oldest);
     }
 
-    /// Fails every call of a disconnected link.
-    fn lose(&mut self, now: Instant, key: LinkKey, oldest: Option<CallError>) {
+    /// Fails every call of a disconnected channel.
+    fn lose(&mut self, now: Instant, key: ChannelKey, oldest: Option<CallError>) {
         let limits = self.config.lane(key.1);
         let backoff = Backoff {
             first_ms: limits.backoff_ms,
             max_ms: limits.backoff_max_ms,
         };
-        let Some(link) = self.links.get_mut(&key) else {
+        let Some(channel) = self.channels.get_mut(&key) else {
             return;
         };
-        link.failures = link.failures.saturating_add(1);
-        let wait = backoff.wait_ms(link.failures, &mut self.rng);
-        link.state = State::Down {
+        channel.failures = channel.failures.saturating_add(1);
+        let wait = backoff.wait_ms(channel.failures, &mut self.rng);
+        channel.state = State::Down {
             retry_at: now.plus_millis(wait),
         };
-        for (id, error) in link.down(now, oldest) {
+        for (id, error) in channel.down(now, oldest) {
             self.end(key, id, Err(error));
         }
     }
 
-    fn end(&mut self, (node, _): LinkKey, id: CallId, outcome: Result<Bytes, CallError>) {
+    fn end(&mut self, (node, _): ChannelKey, id: CallId, outcome: Result<Bytes, CallError>) {
         self.results.push_back(CallResult { id, node, outcome });
     }
 }

@@ -36,7 +36,7 @@ pub(crate) enum Mark {
 
 /// An object among a cluster's marks that names another cluster, while a restore copies from one to the other.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Link {
+pub(crate) enum RestorePointer {
     /// The other has the objects that this one lacks.
     Source,
     /// The other needs this one's objects.
@@ -122,19 +122,19 @@ impl Keys {
         (self.mark(mark) == key).then_some(mark)
     }
 
-    pub(crate) fn link(&self, link: Link, other: &Self) -> String {
-        let kind = match link {
-            Link::Source => "source",
-            Link::Reader => "reader",
-            Link::Gaps => "gaps",
+    pub(crate) fn pointer(&self, pointer: RestorePointer, other: &Self) -> String {
+        let kind = match pointer {
+            RestorePointer::Source => "source",
+            RestorePointer::Reader => "reader",
+            RestorePointer::Gaps => "gaps",
         };
         format!("{}{kind}-{}", self.marks(), other.cluster)
     }
 
     /// Returns the other cluster.
-    pub(crate) fn parse_link(&self, link: Link, key: &str) -> Option<Self> {
+    pub(crate) fn parse_pointer(&self, pointer: RestorePointer, key: &str) -> Option<Self> {
         let cluster = key.rsplit_once('/')?.1.split_once('-')?.1.to_owned();
-        Some(Self { cluster }).filter(|it| self.link(link, it) == key)
+        Some(Self { cluster }).filter(|it| self.pointer(pointer, it) == key)
     }
 
     /// Returns a key that sorts before the objects of the segments from `base` on, and after those of earlier ones.

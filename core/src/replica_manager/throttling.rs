@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 
 use super::Env;
 use crate::{
-    replication::{Delivery, Partition, RateLimit, SlotId, Throttle},
+    replication::{ByteRateLimiter, Delivery, Partition, RateLimit, SlotId},
     time::Instant,
 };
 
 #[derive(Debug)]
 pub(super) struct FetchThrottle {
-    throttle: Throttle,
+    throttle: ByteRateLimiter,
     /// Throttled replicas that are below the leader's high watermark. One that has reached it may hold it back, and is exempt.
     lagging: BTreeSet<SlotId>,
     paused: BTreeSet<SlotId>,
@@ -19,7 +19,7 @@ pub(super) struct FetchThrottle {
 
 impl FetchThrottle {
     pub(super) const NEW: Self = Self {
-        throttle: Throttle::NEW,
+        throttle: ByteRateLimiter::NEW,
         lagging: BTreeSet::new(),
         paused: BTreeSet::new(),
         resume_at: None,

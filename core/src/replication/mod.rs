@@ -74,7 +74,7 @@ pub use settings::TopicSettings;
 pub use slot::SlotId;
 pub(crate) use slot::TopicSlots;
 pub(crate) use stragglers::{STALL_TIMEOUT, Stragglers};
-pub(crate) use throttle::{RateLimit, Throttle};
+pub(crate) use throttle::{ByteRateLimiter, RateLimit};
 
 pub use crate::event::PayloadFault;
 use crate::ids::Uuid;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Partition, RateLimit, Throttle, Tiers};
+use super::{ByteRateLimiter, Partition, RateLimit, Tiers};
 use crate::{
     controller::records::RemoteSegmentV1,
     ids::Offset,
@@ -26,7 +26,7 @@ const READ_AHEAD_BLOCKS: usize = 8;
 pub(super) struct RemoteReader {
     pub(super) store: Store,
     pub(super) rate: Option<RateLimit>,
-    throttle: Throttle,
+    throttle: ByteRateLimiter,
     indexes: Cache<Arc<Index>>,
     blocks: Cache<Block>,
 }
@@ -36,7 +36,7 @@ impl RemoteReader {
         Self {
             store: Store::default(),
             rate: None,
-            throttle: Throttle::NEW,
+            throttle: ByteRateLimiter::NEW,
             indexes: Cache::new(LOST_INDEX_MS, INDEX_CACHE_BYTES),
             blocks: Cache::new(RETRY_MS, BLOCK_CACHE_BYTES),
         }

@@ -18,7 +18,7 @@ pub(crate) struct RateLimit {
 
 /// One direction of a broker's throttled replication: a token bucket per budget.
 #[derive(Debug)]
-pub(crate) struct Throttle {
+pub(crate) struct ByteRateLimiter {
     buckets: [Bucket; 2],
 }
 
@@ -30,7 +30,7 @@ struct Bucket {
     at: Instant,
 }
 
-impl Throttle {
+impl ByteRateLimiter {
     pub(crate) const NEW: Self = Self {
         buckets: [Bucket {
             credit: 0,
@@ -79,7 +79,7 @@ mod tests {
     #[test]
     fn greedy_reader_gets_the_rate_and_one_read_more() {
         for (rate, read) in [(0, 500), (1_000, 7_000), (50 << 20, 64 << 10)] {
-            let (mut throttle, mut total) = (Throttle::NEW, 0);
+            let (mut throttle, mut total) = (ByteRateLimiter::NEW, 0);
             let mut now = Instant::ORIGIN.plus_millis(60_000);
             let end = now.plus_millis(10_010);
             while now < end {

@@ -35,7 +35,7 @@ struct Lane {
 }
 
 #[derive(Clone, Debug)]
-struct Link {
+struct TcpConnection {
     ends: [End; 2],
     /// Which of the acceptor's listeners it came to.
     listener: u16,
@@ -52,7 +52,7 @@ struct Link {
 pub struct Network {
     profile: LinkProfile,
     stream: Stream,
-    links: BTreeMap<LinkId, Link>,
+    links: BTreeMap<LinkId, TcpConnection>,
     next: u64,
     slow_until: BTreeMap<End, (SimTime, u64)>,
     partitions: PathFaults<()>,
@@ -97,7 +97,7 @@ impl Network {
         let link = LinkId(self.next);
         self.links.insert(
             link,
-            Link {
+            TcpConnection {
                 ends: [from, to],
                 listener,
                 lanes: [Lane::default(), Lane::default()],
@@ -337,12 +337,12 @@ impl Network {
 
     /// Whether any fault blocks traffic to one side of a connection.
     fn is_stopped(&self, now: SimTime, link: LinkId, to: Side) -> bool {
-        let is_stalled = |link: &Link| link.lanes[to.index()].stalled_until > now;
+        let is_stalled = |link: &TcpConnection| link.lanes[to.index()].stalled_until > now;
         self.links.get(&link).is_some_and(is_stalled) || self.is_cut(now, link, to)
     }
 
     fn is_blocked(&self, now: SimTime, link: LinkId, to: Side) -> bool {
-        let waits = |link: &Link| !link.lanes[to.index()].blocked.is_empty();
+        let waits = |link: &TcpConnection| !link.lanes[to.index()].blocked.is_empty();
         self.links.get(&link).is_some_and(waits) || self.is_stopped(now, link, to)
     }
 
@@ -420,7 +420,7 @@ impl Network {
 
     /// Returns the connections of an end, each with its side of it; one to itself counts twice.
     fn sides_of(&self, end: End) -> Vec<(LinkId, Side)> {
-        let sides = |(id, link): (&LinkId, &Link)| {
+        let sides = |(id, link): (&LinkId, &TcpConnection)| {
             let (id, ends) = (*id, link.ends);
             let sides = [Side::Dialer, Side::Acceptor].into_iter();
             sides

@@ -230,7 +230,7 @@ impl<S: Shard> Hosted<S> {
         let State::Loading(shard, loader) = &mut self.state else {
             return Ok(());
         };
-        let is_done = loader.advance(shard, replica, &mut resources.throttle)?
+        let is_done = loader.advance(shard, replica, &mut resources.replay_budget)?
             || replica.env.io.planted.has(Planted::SERVE_WHILE_LOADING) && !self.queue.is_empty();
         // The cutover starts a new leader epoch, and so a new load.
         if is_done && replica.partition().is_mirror() {

@@ -20,12 +20,12 @@ const DECOMPRESSED_BYTES_MAX: usize = 100 << 20;
 
 /// Limits replay to [`TURN_BYTES`] per millisecond. The clock stands still within a turn, so this bounds a turn too.
 #[derive(Debug, Default)]
-pub(super) struct Throttle {
+pub(super) struct ReplayBudget {
     used: usize,
     window_end: Option<Instant>,
 }
 
-impl Throttle {
+impl ReplayBudget {
     fn admit(&mut self, now: Instant, bytes: usize) -> bool {
         if self.window_end.is_none_or(|end| end <= now) {
             self.used = 0;
@@ -64,7 +64,7 @@ impl Loader {
         self.records
     }
 
-    /// Returns whether only the throttle holds the load up.
+    /// Returns whether only the replay_budget holds the load up.
     pub(super) const fn is_throttled(&self) -> bool {
         matches!(self.read, Read::Done(_))
     }
@@ -79,7 +79,7 @@ impl Loader {
         &mut self,
         shard: &mut impl Shard,
         replica: &mut Replica<'_, '_>,
-        throttle: &mut Throttle,
+        replay_budget: &mut ReplayBudget,
     ) -> Result<bool, String> {
         loop {
             match std::mem::replace(&mut self.read, Read::Idle) {
@@ -99,7 +99,7 @@ impl Loader {
                 Read::Done(Err(error)) => {
                     return Err(format!("cannot read offset {}: {error}", self.next));
                 }
-                Read::Done(Ok(slice)) if throttle.admit(replica.now(), slice.size) => {
+                Read::Done(Ok(slice)) if replay_budget.admit(replica.now(), slice.size) => {
                     self.replay(shard, &slice)
                         .map_err(|error| format!("cannot replay offset {}: {error}", self.next))?;
                 }

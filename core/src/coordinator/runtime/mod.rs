@@ -13,7 +13,7 @@ use std::{
     sync::Arc,
 };
 
-use self::{hosted::Hosted, loader::Throttle};
+use self::{hosted::Hosted, loader::ReplayBudget};
 use super::{
     VerificationGuard,
     shard::{Effects, ReplyToken, Shard, ShardContext},
@@ -70,7 +70,7 @@ pub(super) type Reply = (ReplyToken, Result<ResponseBody, ErrorCode>);
 #[derive(Debug)]
 struct Resources<Task> {
     config: Config,
-    throttle: Throttle,
+    replay_budget: ReplayBudget,
     /// Numbers loads, so that a late read or append result never reaches a later load.
     last_load: u64,
     /// For [`Shard::set_losses`].
@@ -94,7 +94,7 @@ impl<S: Shard> Runtime<S> {
         Self {
             resources: Resources {
                 config,
-                throttle: Throttle::default(),
+                replay_budget: ReplayBudget::default(),
                 last_load: 0,
                 losses: Vec::new(),
                 replies: VecDeque::new(),

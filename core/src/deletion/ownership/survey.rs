@@ -1,4 +1,4 @@
-//! Lists what the object store shows of its owner: the marks, the links of a restore, and if need be one committed object.
+//! Lists what the object store shows of its owner: the marks, the pointers of a restore, and if need be one committed object.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use crate::{
     deletion::ranges::is_committed,
     remote::{
         Store, StoreOp,
-        keys::{Keys, Link, Mark},
+        keys::{Keys, Mark, RestorePointer},
     },
     time::Instant,
 };
@@ -112,9 +112,9 @@ impl Survey {
             self.marks.extend(keys.parse_mark(key));
         }
         if self.restores.sources.len() < SOURCES_MAX {
-            (self.restores.sources).extend(keys.parse_link(Link::Source, key));
+            (self.restores.sources).extend(keys.parse_pointer(RestorePointer::Source, key));
         }
-        if keys.parse_link(Link::Reader, key).is_some() {
+        if keys.parse_pointer(RestorePointer::Reader, key).is_some() {
             self.restores.reader = Some(key.to_owned());
         }
         self.has_committed_object |= keys

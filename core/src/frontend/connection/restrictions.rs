@@ -25,7 +25,7 @@ pub(in crate::frontend) struct Amendments {
 
 /// A connection's standing with the quotas.
 #[derive(Debug, Default)]
-pub(super) struct Throttle {
+pub(super) struct QuotaMute {
     /// Set while it is muted.
     pub(super) until: Option<Instant>,
     has_produced: bool,
@@ -33,7 +33,7 @@ pub(super) struct Throttle {
     has_dropped_request: bool,
 }
 
-impl Throttle {
+impl QuotaMute {
     pub(super) const fn is_muted(&self) -> bool {
         self.until.is_some()
     }

@@ -8,7 +8,7 @@ use super::{
     Budget, is_produce,
     memory::{Pinned, PinnedMemory},
     produces::{Held, ProduceMemory},
-    restrictions::{Amendments, Throttle},
+    restrictions::{Amendments, QuotaMute},
 };
 use crate::{frontend::authentication::Session, ids::ConnectionId, storage::Frame};
 
@@ -43,7 +43,7 @@ pub(super) struct Connection {
     pub(super) next_seq: u64,
     pub(super) paused: bool,
     pub(super) closing: bool,
-    pub(super) throttle: Throttle,
+    pub(super) throttle: QuotaMute,
     /// The client has disconnected, but its acks=0 requests must still be executed.
     pub(super) is_gone: bool,
 }
@@ -64,7 +64,7 @@ impl Connection {
             next_seq: 0,
             paused: false,
             closing: false,
-            throttle: Throttle::default(),
+            throttle: QuotaMute::default(),
             is_gone: false,
         }
     }

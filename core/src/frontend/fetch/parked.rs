@@ -8,7 +8,7 @@ use crate::{
     ids::ConnectionId,
     log::ReadId,
     protocol::FetchPartition,
-    replication::{FetchSessions, SlotId, Throttle},
+    replication::{ByteRateLimiter, FetchSessions, SlotId},
     time::Instant,
 };
 
@@ -25,7 +25,7 @@ pub(in crate::frontend) struct ParkedFetches {
     by_slot: BTreeMap<SlotId, BTreeSet<u64>>,
     by_session: BTreeMap<i32, u64>,
     pub(super) disk_reads: DiskReads,
-    pub(super) throttle: Throttle,
+    pub(super) throttle: ByteRateLimiter,
     pub(super) response_bytes_max: usize,
     deadlines: BTreeSet<(Instant, u64)>,
     /// When this broker last took over a replicated partition.
@@ -54,7 +54,7 @@ impl ParkedFetches {
             by_session: BTreeMap::new(),
             disk_reads: DiskReads::new(read_bytes_max),
             deadlines: BTreeSet::new(),
-            throttle: Throttle::NEW,
+            throttle: ByteRateLimiter::NEW,
             elected_at: None,
             next: 0,
             next_read: 0,

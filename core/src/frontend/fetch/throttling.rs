@@ -4,7 +4,7 @@ use super::Fetching;
 use crate::{
     frontend::Services,
     log::ReadRequest,
-    replication::{RateLimit, Throttle},
+    replication::{ByteRateLimiter, RateLimit},
 };
 
 /// Reads follow the credit down to this size. Small reads barely delay the in-sync partitions that share the fetch.
@@ -15,7 +15,7 @@ impl Fetching {
     pub(super) fn admit_read(
         &mut self,
         services: &Services<'_>,
-        throttle: &mut Throttle,
+        throttle: &mut ByteRateLimiter,
         at: usize,
         read: &mut ReadRequest,
     ) -> bool {

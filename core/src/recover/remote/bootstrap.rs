@@ -135,7 +135,7 @@ impl RemoteBackup {
         };
         self.history.clusters.insert(0, Keys::new(&cluster_id));
         if image.supports(Capability::ManifestBackups) {
-            self.history.link(perform)?;
+            self.history.write_pointers(perform)?;
         }
         Ok((plan, self.history))
     }

@@ -1,6 +1,6 @@
 //! Copies the remote segments of a restored cluster while it already runs.
 //!
-//! Two kinds of [`Link`] in the store last as long as the copy. With the first, the new cluster reads what it lacks under the old
+//! Two kinds of [`RestorePointer`] in the store last as long as the copy. With the first, the new cluster reads what it lacks under the old
 //! prefix; it also holds the manifests, from which a copy resumes. With the second, the old cluster deletes nothing.
 
 use std::{collections::BTreeMap, fmt, ops::Range};
@@ -22,7 +22,7 @@ use crate::{
     remote::{
         StoreOp,
         format::{BACKUP_RANGE, decode_fields, encode_fields},
-        keys::{Keys, Link},
+        keys::{Keys, RestorePointer},
     },
     time::Timestamp,
 };
@@ -63,16 +63,20 @@ pub struct RemoteHistory {
     pub(super) topics: BTreeMap<Uuid, String>,
     pub(super) manifests: Manifests,
     pub(super) problems: Vec<String>,
-    pub(super) is_linked: bool,
+    pub(super) has_pointers: bool,
 }
 
 impl RemoteHistory {
     /// Returns the copy of a restored cluster, if it is unfinished or has left gaps.
     pub fn resume(cluster_id: &str, perform: PerformAll<'_>) -> Result<Option<Self>, RecoverError> {
-        match Self::linked(cluster_id, &[Link::Source, Link::Gaps], perform)? {
-            // The link is corrupt, and the cluster's own backups have the manifests too.
+        match Self::from_pointers(
+            cluster_id,
+            &[RestorePointer::Source, RestorePointer::Gaps],
+            perform,
+        )? {
+            // The pointer is corrupt, and the cluster's own backups have the manifests too.
             Some(Self {
-                is_linked: false,
+                has_pointers: false,
                 clusters,
                 ..
             }) => {
@@ -80,7 +84,7 @@ impl RemoteHistory {
                     RemoteBackup::read(Some(cluster_id), Timestamp::NONE, perform)?.history;
                 Ok(Some(Self {
                     clusters,
-                    is_linked: true,
+                    has_pointers: true,
                     ..history
                 }))
             }
@@ -88,24 +92,25 @@ impl RemoteHistory {
         }
     }
 
-    /// Reads the first of these kinds of link that a cluster has. If they are corrupt, it has only the clusters.
-    pub(super) fn linked(
+    /// Reads the first of these kinds of pointer that a cluster has. If they are corrupt, it has only the clusters.
+    pub(super) fn from_pointers(
         cluster_id: &str,
-        kinds: &[Link],
+        kinds: &[RestorePointer],
         perform: PerformAll<'_>,
     ) -> Result<Option<Self>, RecoverError> {
         let keys = Keys::new(cluster_id);
         let marks = list(perform, &keys.marks())?;
-        let of_kind = |kind: &Link| -> (Vec<_>, Vec<_>) {
+        let of_kind = |kind: &RestorePointer| -> (Vec<_>, Vec<_>) {
             marks
                 .iter()
-                .filter_map(|it| Some((it.clone(), keys.parse_link(*kind, it)?)))
+                .filter_map(|it| Some((it.clone(), keys.parse_pointer(*kind, it)?)))
                 .collect()
         };
-        let Some((links, sources)) = kinds.iter().map(of_kind).find(|it| !it.0.is_empty()) else {
+        let Some((pointers, sources)) = kinds.iter().map(of_kind).find(|it| !it.0.is_empty())
+        else {
             return Ok(None);
         };
-        let mut fields = read_all(perform, (&links, BACKUP_RANGE.end), |_, it| {
+        let mut fields = read_all(perform, (&pointers, BACKUP_RANGE.end), |_, it| {
             decode_fields(it)
         })?
         .into_iter()
@@ -121,7 +126,7 @@ impl RemoteHistory {
             clusters: [keys].into_iter().chain(sources).collect(),
             topics: topics.collect(),
             manifests: manifests_of(&records),
-            is_linked: problems.is_some(),
+            has_pointers: problems.is_some(),
             problems: String::from_utf8_lossy(&problems.unwrap_or_default())
                 .lines()
                 .map(str::to_owned)
@@ -146,15 +151,16 @@ impl RemoteHistory {
     pub fn reason_to_keep(&self, perform: PerformAll<'_>) -> Result<Option<String>, RecoverError> {
         for keys in &self.clusters[1..] {
             let is_other = |it: &String| {
-                keys.parse_link(Link::Reader, it).is_some_and(|it| {
-                    self.clusters
-                        .iter()
-                        .all(|known| known.marks() != it.marks())
-                })
+                keys.parse_pointer(RestorePointer::Reader, it)
+                    .is_some_and(|it| {
+                        self.clusters
+                            .iter()
+                            .all(|known| known.marks() != it.marks())
+                    })
             };
-            if let Some(link) = list(perform, &keys.marks())?.into_iter().find(is_other) {
+            if let Some(pointer) = list(perform, &keys.marks())?.into_iter().find(is_other) {
                 return Ok(Some(format!(
-                    "while another restore reads them, as {link} shows"
+                    "while another restore reads them, as {pointer} shows"
                 )));
             }
         }
@@ -165,7 +171,7 @@ impl RemoteHistory {
     /// Returns whether the new cluster may start before the copy has ended.
     #[must_use]
     pub const fn is_read_in_place(&self) -> bool {
-        self.is_linked
+        self.has_pointers
     }
 
     /// Lists the directories that the new cluster needs until the copy has ended.
@@ -178,10 +184,10 @@ impl RemoteHistory {
         )
     }
 
-    pub(super) fn link(&mut self, perform: PerformAll<'_>) -> Result<(), RecoverError> {
-        self.set_links(Link::Reader, Some(encode_fields(&[])), perform)?;
-        self.set_links(Link::Source, Some(self.encode()), perform)?;
-        self.is_linked = true;
+    pub(super) fn write_pointers(&mut self, perform: PerformAll<'_>) -> Result<(), RecoverError> {
+        self.set_pointers(RestorePointer::Reader, Some(encode_fields(&[])), perform)?;
+        self.set_pointers(RestorePointer::Source, Some(self.encode()), perform)?;
+        self.has_pointers = true;
         Ok(())
     }
 
@@ -206,16 +212,16 @@ impl RemoteHistory {
         encode_fields(&fields)
     }
 
-    /// Writes the links of a kind, or without a content deletes them.
-    fn set_links(
+    /// Writes the pointers of a kind, or without a content deletes them.
+    fn set_pointers(
         &self,
-        kind: Link,
+        kind: RestorePointer,
         content: Option<Bytes>,
         perform: PerformAll<'_>,
     ) -> Result<(), RecoverError> {
         let keys = self.clusters[1..].iter().map(|source| match kind {
-            Link::Reader => source.link(kind, &self.clusters[0]),
-            Link::Source | Link::Gaps => self.clusters[0].link(kind, source),
+            RestorePointer::Reader => source.pointer(kind, &self.clusters[0]),
+            RestorePointer::Source | RestorePointer::Gaps => self.clusters[0].pointer(kind, source),
         });
         let ops = keys.map(|key| match &content {
             Some(content) => put(key, content.clone()),
@@ -231,14 +237,14 @@ impl RemoteHistory {
         progress: Progress<'_>,
     ) -> Result<Vec<Gap>, RecoverError> {
         let gaps = self.walk(true, perform, progress)?;
-        self.set_links(
-            Link::Gaps,
+        self.set_pointers(
+            RestorePointer::Gaps,
             (!gaps.is_empty()).then(|| self.encode()),
             perform,
         )?;
-        if self.is_linked {
-            self.set_links(Link::Reader, None, perform)?;
-            self.set_links(Link::Source, None, perform)?;
+        if self.has_pointers {
+            self.set_pointers(RestorePointer::Reader, None, perform)?;
+            self.set_pointers(RestorePointer::Source, None, perform)?;
         }
         Ok(gaps)
     }
@@ -313,7 +319,7 @@ impl RemoteHistory {
             // A source that was itself restored may have no segments of its own.
             let is_restored = list(perform, &keys.marks())?
                 .iter()
-                .any(|it| keys.parse_link(Link::Source, it).is_some());
+                .any(|it| keys.parse_pointer(RestorePointer::Source, it).is_some());
             let prefix = if is_restored {
                 keys.backups()
             } else {

@@ -32,7 +32,7 @@ use crate::{
     registry,
     remote::{
         StoreOp, StoreResult,
-        keys::{Keys, Link},
+        keys::{Keys, RestorePointer},
     },
     time::Timestamp,
 };
@@ -94,7 +94,8 @@ impl RemoteBackup {
         })?;
         let mut clusters = vec![Keys::new(id)];
         // The cluster may itself have been restored, and lost before its copy ended.
-        if let Some(earlier) = RemoteHistory::linked(id, &[Link::Source], perform)? {
+        if let Some(earlier) = RemoteHistory::from_pointers(id, &[RestorePointer::Source], perform)?
+        {
             (clusters, stored) = (
                 earlier.clusters,
                 earlier.manifests.into_iter().chain(stored).collect(),
@@ -128,7 +129,7 @@ impl RemoteBackup {
             topics,
             manifests,
             problems,
-            is_linked: false,
+            has_pointers: false,
         };
         Ok(Self {
             image,

@@ -122,7 +122,7 @@ impl Bucket {
             .unwrap()
             .history;
         history.clusters.insert(0, Keys::new("new"));
-        history.link(&mut self.all()).unwrap();
+        history.write_pointers(&mut self.all()).unwrap();
         history
     }
 

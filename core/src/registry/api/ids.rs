@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::{
     Host, Permission, Result,
-    link::unexpected_reply,
+    leader::unexpected_reply,
     reads::{formatted, schema_not_found, with_version},
     request::Request,
 };
@@ -82,9 +82,9 @@ struct Found {
 
 async fn find(request: &Request<'_, impl Host>, id: i32, permission: Permission) -> Result<Found> {
     let subject = unqualified(request.parameter("subject"))?.to_owned();
-    let (link, command) = (request.link(), Command::Lookup { id, subject });
+    let (leader, command) = (request.leader(), Command::Lookup { id, subject });
     let (content, mut sample, max_id): (_, Vec<_>, _) =
-        match link.run_or(command, Command::Schema(id)).await? {
+        match leader.run_or(command, Command::Schema(id)).await? {
             Reply::Found {
                 content,
                 uses,
@@ -127,7 +127,7 @@ async fn find_all(
 ) -> Result<Vec<(i32, Content)>> {
     let guid = Guid::parse(guid).ok_or_else(schema_not_found)?;
     let (ids, mut all) = (
-        request.link().numbers(Command::Ids(guid)).await?,
+        request.leader().numbers(Command::Ids(guid)).await?,
         Vec::new(),
     );
     for &id in &ids {
@@ -148,7 +148,7 @@ async fn permitted_uses(
     id: i32,
     permission: Permission,
 ) -> Result<Vec<(String, Version)>> {
-    let Reply::Uses(mut uses) = request.link().run(Command::Uses(id)).await? else {
+    let Reply::Uses(mut uses) = request.leader().run(Command::Uses(id)).await? else {
         return Err(unexpected_reply());
     };
     retain_permitted(request, permission, &mut uses).await?;

@@ -38,7 +38,7 @@ pub(super) async fn schemas(request: &Request<'_, impl Host>) -> Result<Value> {
     };
     let (mut listing, mut bytes) = (Vec::new(), 0);
     for (subject, version) in list(request, Permission::Read, versions).await? {
-        let content = match request.link().content(version.id).await {
+        let content = match request.leader().content(version.id).await {
             Err(error) if error.is(Code::SchemaNotFound) => continue,
             content => content?,
         };
@@ -67,7 +67,7 @@ async fn list<I: IntoIterator>(
     let window = request.window()?;
     let (mut all, mut after, mut limit) = (Vec::new(), String::new(), window.end);
     while all.len() < window.end {
-        let mut page = request.link().page(prefix, after, limit).await?;
+        let mut page = request.leader().page(prefix, after, limit).await?;
         let Some(last) = page.last() else { break };
         // Doubling bounds the number of commands if most subjects have no entry.
         (after, limit) = (last.name.clone(), limit.saturating_mul(2));

@@ -5,7 +5,7 @@
 //!
 //! | module | job |
 //! | --- | --- |
-//! | `host`, `link` | what a driver provides, and commands through it |
+//! | `host`, `leader` | what a driver provides, and commands through it |
 //! | `request`, `routes` | a request's parameters, and each endpoint with its permission |
 //! | `ids`, `reads`, `lists`, `settings`, `proposal` | the endpoints |
 //! | `resolver`, `fingerprints` | parse a schema with its references, and remember its identity |
@@ -13,7 +13,7 @@
 mod fingerprints;
 mod host;
 mod ids;
-mod link;
+mod leader;
 mod lists;
 mod proposal;
 mod reads;

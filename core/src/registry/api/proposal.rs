@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::{
     Host, Permission, Result, Schema, failure,
     fingerprints::{Fingerprint, hash_identity, hash_references},
-    link::unexpected_reply,
+    leader::unexpected_reply,
     reads,
     request::{Request, unsupported},
     resolver::{Resolver, check_references, invalid, missing},
@@ -39,7 +39,7 @@ pub(super) async fn register(request: &Request<'_, impl Host>, name: &str) -> Re
         request.require(Permission::AlterConfigs, "").await?;
     }
     loop {
-        let subject = request.link().subject(name).await?;
+        let subject = request.leader().subject(name).await?;
         let mut proposal = Proposal::read(request, &subject).await?;
         let live = subject.visible(false).unwrap_or_default();
         let is_wanted = |it: &Version| {
@@ -81,7 +81,7 @@ pub(super) async fn register(request: &Request<'_, impl Host>, name: &str) -> Re
             version,
         };
         match request
-            .link()
+            .leader()
             .run(Command::Register(Box::new(registration)))
             .await?
         {
@@ -114,7 +114,7 @@ async fn existing(request: &Request<'_, impl Host>, name: &str, version: Version
 }
 
 pub(super) async fn look_up(request: &Request<'_, impl Host>, name: &str) -> Result<Value> {
-    let subject = request.link().subject(name).await?;
+    let subject = request.leader().subject(name).await?;
     let versions = subject.visible(request.flag("deleted"))?;
     if !has_schema(&request.body)? {
         return Err(reads::schema_not_found());
@@ -137,7 +137,7 @@ pub(super) async fn check(
     name: &str,
     version: Option<VersionNumber>,
 ) -> Result<Value> {
-    let subject = request.link().subject(name).await?;
+    let subject = request.leader().subject(name).await?;
     let mut versions = subject.visible(false).unwrap_or_default();
     if let Some(number) = version {
         versions = Vec::from_iter(subject.version(number, false));
@@ -268,7 +268,7 @@ impl<'a, H: Host> Proposal<'a, H> {
             if !cached.is_none_or(may_match) {
                 continue;
             }
-            let stored = match self.request.link().content(version.id).await {
+            let stored = match self.request.leader().content(version.id).await {
                 Err(error) if error.is(Code::SchemaNotFound) => continue,
                 stored => stored?,
             };
@@ -341,7 +341,7 @@ impl<'a, H: Host> Proposal<'a, H> {
                 }
                 Ok(reasons)
             };
-            let stored = self.request.link().content(id).await?;
+            let stored = self.request.leader().content(id).await?;
             let reasons = self.resolver.parse(stored, compare).await;
             let reasons = reasons.map_err(|error| {
                 failure(

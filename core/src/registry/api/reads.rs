@@ -15,7 +15,7 @@ pub(super) async fn versions(request: &Request<'_, impl Host>, subject: &str) ->
         request.flag("deletedOnly"),
         request.flag("deletedAsNegative"),
     );
-    let subject = request.link().subject(subject).await?;
+    let subject = request.leader().subject(subject).await?;
     let mut versions = subject.visible(request.flag("deleted") || only_deleted || negates)?;
     versions.retain(|it| it.is_deleted || !only_deleted || negates);
     request.page(versions.iter().map(|it| match it.is_deleted && negates {
@@ -31,7 +31,7 @@ pub(super) async fn version(
 ) -> Result<Value> {
     request.reject(&["findTags"])?;
     let version = request
-        .link()
+        .leader()
         .version(subject, number, request.flag("deleted"))
         .await?;
     describe(request, subject, version).await
@@ -42,9 +42,9 @@ pub(super) async fn latest_with_metadata(
     request: &Request<'_, impl Host>,
     name: &str,
 ) -> Result<Value> {
-    let subject = request.link().subject(name).await?;
+    let subject = request.leader().subject(name).await?;
     for version in subject.visible(request.flag("deleted"))?.into_iter().rev() {
-        let content = request.link().content(version.id).await?;
+        let content = request.leader().content(version.id).await?;
         let mut wanted = request.parameters("key").zip(request.parameters("value"));
         if annotations::read(&content, "metadata")
             .is_some_and(|it| wanted.all(|(key, value)| it["properties"][key] == value))
@@ -64,14 +64,14 @@ pub(super) async fn referrers(
     subject: &str,
     number: VersionNumber,
 ) -> Result<Value> {
-    let subject = request.link().subject(subject).await?;
+    let subject = request.leader().subject(subject).await?;
     let version = subject.version(number, number.is_some())?.number;
     let subject = subject.name;
     let command = match request.flag("deleted") {
         true => Command::AllReferrers { subject, version },
         false => Command::Referrers { subject, version },
     };
-    request.page(request.link().numbers(command).await?)
+    request.page(request.leader().numbers(command).await?)
 }
 
 pub(super) async fn describe(
@@ -79,7 +79,7 @@ pub(super) async fn describe(
     subject: &str,
     version: Version,
 ) -> Result<Value> {
-    let content = request.link().content(version.id).await?;
+    let content = request.leader().content(version.id).await?;
     Ok(with_version(
         formatted(request, content).await?,
         subject,

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, ops::Range};
 
 use serde_json::Value;
 
-use super::{Host, Permission, Result, failure, fingerprints::Fingerprints, link::Link};
+use super::{Host, Permission, Result, failure, fingerprints::Fingerprints, leader::LeaderClient};
 use crate::registry::{Code, Error};
 
 pub(super) struct Request<'a, H> {
@@ -65,8 +65,8 @@ impl<'a, H: Host> Request<'a, H> {
         ))
     }
 
-    pub(super) const fn link(&self) -> Link<'a, H> {
-        Link(self.host)
+    pub(super) const fn leader(&self) -> LeaderClient<'a, H> {
+        LeaderClient(self.host)
     }
 
     pub(super) fn parameters(&self, name: &'static str) -> impl Iterator<Item = &str> {

@@ -31,11 +31,11 @@ impl<'a, H: Host> Resolver<'a, H> {
         }
         // A resolved text or a compatibility error reveals the referenced types.
         self.request.require(Permission::Read, subject).await?;
-        let (link, number) = (
-            self.request.link(),
+        let (leader, number) = (
+            self.request.leader(),
             Some(reference.version).filter(|it| *it != -1),
         );
-        let version = match link.version(subject, number, number.is_some()).await {
+        let version = match leader.version(subject, number, number.is_some()).await {
             Err(error) if error.is(Code::SubjectNotFound) || error.is(Code::VersionNotFound) => {
                 return Err(missing(reference));
             }
@@ -70,7 +70,7 @@ impl<'a, H: Host> Resolver<'a, H> {
             } else if names.insert(reference.name.clone()) {
                 let content = self
                     .request
-                    .link()
+                    .leader()
                     .content(self.resolve(&reference).await?.id)
                     .await?;
                 bytes += content.bytes();

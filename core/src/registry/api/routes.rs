@@ -127,7 +127,7 @@ async fn route_settings(
     };
     request.require(permission, subject).await?;
     // A change is sent only once, so this read also waits for a leader.
-    let subject = request.link().subject(subject).await?;
+    let subject = request.leader().subject(subject).await?;
     match (method, kind) {
         ("GET", "config") => settings::config(request, &subject),
         ("GET", _) => settings::mode(request, &subject),
@@ -144,7 +144,7 @@ async fn delete(
     subject: &str,
     version: Option<VersionNumber>,
 ) -> Result<Vec<i32>> {
-    let subject = request.link().subject(subject).await?;
+    let subject = request.leader().subject(subject).await?;
     let is_permanent = request.flag("permanent");
     let version = match version {
         Some(None) => Some(subject.version(None, is_permanent)?.number),
@@ -155,7 +155,7 @@ async fn delete(
         version,
         is_permanent,
     };
-    request.link().numbers(command).await
+    request.leader().numbers(command).await
 }
 
 /// The empty name would get the permissions of the cluster.

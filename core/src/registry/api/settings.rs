@@ -64,7 +64,7 @@ pub(super) async fn set_config(
             .ok_or_else(invalid);
     }
     request
-        .link()
+        .leader()
         .run(Command::SetConfig {
             subject: subject.name,
             config: Some(config),
@@ -80,7 +80,7 @@ pub(super) async fn set_mode(request: &Request<'_, impl Host>, subject: Subject)
     let mode = Some(from_value(upper_case(&request.body["mode"])).map_err(invalid)?);
     check_known(&request.body, &["mode"])?;
     request
-        .link()
+        .leader()
         .run(Command::SetMode {
             subject: subject.name,
             mode,
@@ -96,7 +96,7 @@ pub(super) async fn delete_config(
 ) -> Result<Value> {
     let previous = effective(&subject);
     request
-        .link()
+        .leader()
         .run(Command::SetConfig {
             subject: subject.name,
             config: None,
@@ -114,7 +114,7 @@ pub(super) async fn delete_mode(
     }
     let previous = json!({ "mode": subject.mode() });
     request
-        .link()
+        .leader()
         .run(Command::SetMode {
             subject: subject.name,
             mode: None,

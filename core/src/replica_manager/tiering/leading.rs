@@ -12,7 +12,7 @@ use crate::{
     logdir::LogStarts,
     planted::Planted,
     remote::StoreOp,
-    replication::{Partition, PartitionState, Partitions, SlotId, Throttle, Tiers},
+    replication::{ByteRateLimiter, Partition, PartitionState, Partitions, SlotId, Tiers},
 };
 
 const UPLOADS_MAX: usize = 4;
@@ -22,14 +22,14 @@ pub(super) struct Uploads {
     /// Partitions that wait to upload, in turn.
     queue: VecDeque<SlotId>,
     pub(super) running: BTreeMap<SlotId, Upload>,
-    throttle: Throttle,
+    throttle: ByteRateLimiter,
 }
 
 impl Uploads {
     pub(super) const NEW: Self = Self {
         queue: VecDeque::new(),
         running: BTreeMap::new(),
-        throttle: Throttle::NEW,
+        throttle: ByteRateLimiter::NEW,
     };
 }
 

@@ -19,7 +19,7 @@ use crate::{
         keys::{Keys, ObjectName},
     },
     replica_manager::{Env, Origin},
-    replication::{Partitions, RateLimit, SlotId, Throttle, Tiers},
+    replication::{ByteRateLimiter, Partitions, RateLimit, SlotId, Tiers},
     storage::Part,
     time::Instant,
 };
@@ -194,7 +194,7 @@ impl Upload {
         &mut self,
         env: &mut Env<'_>,
         partitions: &mut Partitions,
-        mut throttle: Option<(&mut Throttle, RateLimit)>,
+        mut throttle: Option<(&mut ByteRateLimiter, RateLimit)>,
     ) -> Progress {
         let now = env.io.now.instant;
         if !self.is_wanted(partitions) || self.puts.iter().any(|it| it.failures > RETRIES_MAX) {

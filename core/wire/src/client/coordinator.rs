@@ -3,9 +3,9 @@
 use crate::{
     client::{
         ApiError, ClientConfig, RequestError,
+        channel::BrokerChannel,
         group_requests::{self, KeyType},
         hedge::Hedge,
-        link::Link,
         network::{Loss, Network, Peer},
         refresh::STALL_MS,
         request::Response,
@@ -87,13 +87,15 @@ impl<T> Coordinator<T> {
     }
 
     fn lookup_at(&self) -> Option<Instant> {
-        let link = self.network.links.get(&Peer::Coordinator);
-        let Some(link) = link.filter(|link| !self.is_suspect && link.failures() == 0) else {
+        let channel = self.network.channels.get(&Peer::Coordinator);
+        let Some(channel) = channel.filter(|channel| !self.is_suspect && channel.failures() == 0)
+        else {
             return Some(Instant::ORIGIN);
         };
         // Only another broker can reveal whether the coordinator is frozen or just holding a JoinGroup.
         Some(
-            link.pending_since()?
+            channel
+                .pending_since()?
                 .max(self.looked_up_at)
                 .plus_millis(STALL_MS),
         )
@@ -173,15 +175,15 @@ impl<T> Coordinator<T> {
                 self.is_suspect = false;
                 if self
                     .network
-                    .links
+                    .channels
                     .get(&Peer::Coordinator)
-                    .is_none_or(|link| link.address != address)
+                    .is_none_or(|channel| channel.address != address)
                 {
                     self.network
                         .close(now, Peer::Coordinator, Loss::Disconnected);
                     self.network
-                        .links
-                        .insert(Peer::Coordinator, Link::new(address));
+                        .channels
+                        .insert(Peer::Coordinator, BrokerChannel::new(address));
                 }
             }
             Err(error) if error.code.is_retriable() => self.last_error = Some(error),
@@ -208,9 +210,9 @@ impl<T> Coordinator<T> {
     pub(super) fn is_available(&self) -> bool {
         let is_connected = self
             .network
-            .links
+            .channels
             .get(&Peer::Coordinator)
-            .is_some_and(Link::is_ready);
+            .is_some_and(BrokerChannel::is_ready);
         is_connected && !self.is_suspect && (self.is_busy || self.last_error.is_none())
     }
 

@@ -10,6 +10,7 @@ mod admin;
 #[doc(hidden)]
 pub mod backoff;
 mod boundary;
+mod channel;
 mod cluster;
 mod config;
 mod consumer;
@@ -18,7 +19,6 @@ mod extended_admin;
 mod group;
 mod group_requests;
 mod hedge;
-mod link;
 mod negotiate;
 mod network;
 mod offsets;

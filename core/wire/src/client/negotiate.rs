@@ -43,8 +43,8 @@ impl<T> Network<T> {
                     self.transaction_version =
                         self.transaction_version.max(feature.max_version_level);
                 }
-                if let Some(link) = self.links.get_mut(&peer) {
-                    link.negotiated(versions);
+                if let Some(channel) = self.channels.get_mut(&peer) {
+                    channel.negotiated(versions);
                 }
             }
             Some(ErrorCode::UnsupportedVersion) if tried > 0 => {

@@ -12,7 +12,7 @@ use rand_chacha::ChaCha8Rng;
 use super::{
     ClientConfig, ClientInput, ClientOutput, Cluster,
     backoff::Backoff,
-    link::{InFlight, Link},
+    channel::{BrokerChannel, InFlight},
     refresh::Refresh,
 };
 use crate::{
@@ -79,7 +79,7 @@ pub(super) struct Network<T> {
     /// The highest finalized `transaction.version` that a broker has reported.
     pub(super) transaction_version: i16,
     pub(super) refresh: Refresh,
-    pub(super) links: BTreeMap<Peer, Link<Tag<T>>>,
+    pub(super) channels: BTreeMap<Peer, BrokerChannel<Tag<T>>>,
     by_connection: BTreeMap<ConnectionId, Peer>,
     outputs: VecDeque<SocketAction>,
     replies: VecDeque<Reply<T>>,
@@ -101,8 +101,8 @@ impl<T> Network<T> {
     pub(super) fn new(config: ClientConfig) -> Self {
         let bootstrap = config.bootstrap.iter().cloned().enumerate();
         Self {
-            links: bootstrap
-                .map(|(at, address)| (Peer::Bootstrap(at), Link::new(address)))
+            channels: bootstrap
+                .map(|(at, address)| (Peer::Bootstrap(at), BrokerChannel::new(address)))
                 .collect(),
             rng: ChaCha8Rng::seed_from_u64(config.seed),
             cluster: Cluster::default(),
@@ -134,10 +134,10 @@ impl<T> Network<T> {
             ClientInput::Connected { connection } => {
                 let peer = self.by_connection.get(&connection).copied();
                 if let Some(peer) = peer
-                    && let Some(link) = self.links.get_mut(&peer)
-                    && link.is_connecting()
+                    && let Some(channel) = self.channels.get_mut(&peer)
+                    && channel.is_connecting()
                 {
-                    link.connected(connection);
+                    channel.connected(connection);
                     // Version 5 adds only fields that this client does not set, and costs a round trip with an older broker.
                     self.negotiate(now, peer, 4);
                 }
@@ -159,11 +159,11 @@ impl<T> Network<T> {
 
     /// Closes timed-out connections. Runs only on a timeout input: after any other input, responses may still be queued.
     fn expire(&mut self, now: Instant) {
-        let late = |link: &Link<Tag<T>>| link.expires().is_some_and(|at| at <= now);
+        let late = |channel: &BrokerChannel<Tag<T>>| channel.expires().is_some_and(|at| at <= now);
         let late: Vec<Peer> = self
-            .links
+            .channels
             .iter()
-            .filter(|(_, link)| late(link))
+            .filter(|(_, channel)| late(channel))
             .map(|(peer, _)| *peer)
             .collect();
         for peer in late {
@@ -190,10 +190,10 @@ impl<T> Network<T> {
 
     pub(super) fn deadline(&self, now: Instant) -> Option<Instant> {
         let hedge_delay = self.config.broker_patience_ms;
-        let links = self.links.values();
-        let links = links.filter_map(|link| link.wakes(now, hedge_delay));
+        let channels = self.channels.values();
+        let channels = channels.filter_map(|channel| channel.wakes(now, hedge_delay));
         let refreshes = self.refresh.due().into_iter().chain(self.stall_check_at());
-        links.chain(refreshes.filter(|at| *at > now)).min()
+        channels.chain(refreshes.filter(|at| *at > now)).min()
     }
 
     /// Returns whether requests can be sent to a broker; starts to connect if not.
@@ -201,23 +201,23 @@ impl<T> Network<T> {
     /// A dead broker cannot redirect its clients, so metadata is refreshed for as long as a needed broker is unreachable.
     pub(super) fn ensure(&mut self, now: Instant, peer: Peer) -> bool {
         self.connect(now, peer);
-        let link = self.links.get(&peer);
-        if link.is_none_or(|link| link.failures() > 0) {
+        let channel = self.channels.get(&peer);
+        if channel.is_none_or(|channel| channel.failures() > 0) {
             self.refresh.request();
         }
-        link.is_some_and(Link::is_ready)
+        channel.is_some_and(BrokerChannel::is_ready)
     }
 
     fn connect(&mut self, now: Instant, peer: Peer) {
-        let Some(link) = self.links.get_mut(&peer) else {
+        let Some(channel) = self.channels.get_mut(&peer) else {
             return;
         };
-        if link.may_connect(now) {
+        if channel.may_connect(now) {
             self.next_connection += self.connection_step;
             let connection = ConnectionId(self.next_connection);
             let hedge_delay = self.config.connection_setup_timeout_ms;
-            link.begin(connection, now, now.plus_millis(hedge_delay));
-            let address = link.address.clone();
+            channel.begin(connection, now, now.plus_millis(hedge_delay));
+            let address = channel.address.clone();
             self.by_connection.insert(connection, peer);
             self.outputs
                 .push_back(SocketAction::Connect(connection, address));
@@ -225,16 +225,16 @@ impl<T> Network<T> {
     }
 
     /// Returns whether a response is so overdue that other brokers should be tried.
-    fn is_silent(&self, now: Instant, link: &Link<Tag<T>>) -> bool {
+    fn is_silent(&self, now: Instant, channel: &BrokerChannel<Tag<T>>) -> bool {
         let hedge_delay = self.config.broker_patience_ms;
-        let since = link.pending_since();
+        let since = channel.pending_since();
         since.is_some_and(|since| since.plus_millis(hedge_delay) <= now)
     }
 
     /// Returns whether a broker is worth waiting for: it is neither unresponsive nor unreachable.
     pub(super) fn is_responsive(&self, now: Instant, peer: Peer) -> bool {
-        let link = self.links.get(&peer);
-        link.is_some_and(|link| link.failures() <= 1 && !self.is_silent(now, link))
+        let channel = self.channels.get(&peer);
+        channel.is_some_and(|channel| channel.failures() <= 1 && !self.is_silent(now, channel))
     }
 
     /// Returns the ready broker with the fewest requests in flight. If none is ready, starts connecting to one, and to another in
@@ -242,30 +242,29 @@ impl<T> Network<T> {
     ///
     /// Unresponsive brokers and those in `tried` are a last resort.
     pub(super) fn any_peer(&mut self, now: Instant, tried: &BTreeSet<Peer>) -> Option<Peer> {
-        let links = self.links.range(..Peer::Coordinator);
-        let ready = links.clone().filter(|(_, link)| link.is_ready());
-        let ranked = ready.map(|(peer, link)| {
-            let is_silent = self.is_silent(now, link);
-            (is_silent, tried.contains(peer), link.in_flight(), *peer)
+        let channels = self.channels.range(..Peer::Coordinator);
+        let ready = channels.clone().filter(|(_, channel)| channel.is_ready());
+        let ranked = ready.map(|(peer, channel)| {
+            let is_silent = self.is_silent(now, channel);
+            (is_silent, tried.contains(peer), channel.in_flight(), *peer)
         });
         let best = ranked.min();
         if let Some((false, false, _, peer)) = best {
             return Some(peer);
         }
-        if links
+        if channels
             .clone()
-            .any(|(_, link)| link.is_establishing() && !self.is_silent(now, link))
+            .any(|(_, channel)| channel.is_establishing() && !self.is_silent(now, channel))
         {
             return None;
         }
         // Fall back to the bootstrap list when no known broker responds.
         let known = |peer: &Peer| matches!(peer, Peer::Broker(_));
-        let lost = self
-            .links
-            .iter()
-            .all(|(peer, link)| !known(peer) || link.failures() > 1 || self.is_silent(now, link));
-        let choices: Vec<Peer> = links
-            .filter(|(peer, link)| link.may_connect(now) && (lost || known(peer)))
+        let lost = self.channels.iter().all(|(peer, channel)| {
+            !known(peer) || channel.failures() > 1 || self.is_silent(now, channel)
+        });
+        let choices: Vec<Peer> = channels
+            .filter(|(peer, channel)| channel.may_connect(now) && (lost || known(peer)))
             .map(|(peer, _)| *peer)
             .collect();
         let draw = usize::try_from(self.rng.next_u32()).unwrap_or_default();
@@ -280,12 +279,12 @@ impl<T> Network<T> {
     }
 
     pub(super) fn in_flight(&self, peer: Peer) -> usize {
-        self.links.get(&peer).map_or(0, Link::in_flight)
+        self.channels.get(&peer).map_or(0, BrokerChannel::in_flight)
     }
 
     /// Returns the highest version up to `cap` that a ready broker and this client speak.
     pub(super) fn version(&self, peer: Peer, api: ApiKey, cap: i16) -> Option<i16> {
-        self.links.get(&peer)?.version(api, cap)
+        self.channels.get(&peer)?.version(api, cap)
     }
 
     /// Sends a request; [`poll_reply`](Self::poll_reply) reports its outcome.
@@ -302,8 +301,8 @@ impl<T> Network<T> {
 
     /// Allows `peer` to hold the request that was just sent for `held_ms` before the request timeout starts.
     pub(super) fn allow_hold(&mut self, peer: Peer, held_ms: u64) {
-        if let Some(link) = self.links.get_mut(&peer) {
-            link.allow_hold(held_ms);
+        if let Some(channel) = self.channels.get_mut(&peer) {
+            channel.allow_hold(held_ms);
         }
     }
 
@@ -316,7 +315,7 @@ impl<T> Network<T> {
     ) -> Result<bool, EncodeError> {
         let id = self.correlation_id();
         let frame = encode_request(version, id, &self.config.client_id, request)?;
-        let connection = self.links.get(&peer).and_then(Link::connection);
+        let connection = self.channels.get(&peer).and_then(BrokerChannel::connection);
         if let Some(connection) = connection {
             self.outputs
                 .push_back(SocketAction::Send(connection, frame));
@@ -383,10 +382,10 @@ impl<T> Network<T> {
             deadline,
             tag,
         };
-        let link = self.links.get_mut(&peer);
-        match link.and_then(|link| Some((link.connection()?, link))) {
-            Some((connection, link)) => {
-                link.sent(request);
+        let channel = self.channels.get_mut(&peer);
+        match channel.and_then(|channel| Some((channel.connection()?, channel))) {
+            Some((connection, channel)) => {
+                channel.sent(request);
                 self.outputs
                     .push_back(SocketAction::Send(connection, frame));
             }
@@ -396,7 +395,7 @@ impl<T> Network<T> {
 
     /// Closes a connection and fails its in-flight requests.
     pub(super) fn close(&mut self, now: Instant, peer: Peer, loss: Loss) {
-        let connection = self.links.get(&peer).and_then(Link::connection);
+        let connection = self.channels.get(&peer).and_then(BrokerChannel::connection);
         if let Some(connection) = connection {
             self.by_connection.remove(&connection);
             self.outputs.push_back(SocketAction::Close(connection));
@@ -406,14 +405,15 @@ impl<T> Network<T> {
 
     /// Reassigns a bootstrap connection to the broker that has its address.
     pub(super) fn rename(&mut self, from: Peer, to: Peer) {
-        let Some(link) = self.links.remove(&from) else {
+        let Some(channel) = self.channels.remove(&from) else {
             return;
         };
-        self.links.insert(from, Link::new(link.address.clone()));
-        if let Some(connection) = link.connection() {
+        self.channels
+            .insert(from, BrokerChannel::new(channel.address.clone()));
+        if let Some(connection) = channel.connection() {
             self.by_connection.insert(connection, to);
         }
-        self.links.insert(to, link);
+        self.channels.insert(to, channel);
     }
 
     fn lose(&mut self, now: Instant, peer: Peer, loss: Loss) {
@@ -421,12 +421,12 @@ impl<T> Network<T> {
             first_ms: self.config.reconnect_backoff_ms,
             max_ms: self.config.reconnect_backoff_max_ms,
         };
-        let Some(link) = self.links.get_mut(&peer) else {
+        let Some(channel) = self.channels.get_mut(&peer) else {
             return;
         };
-        let lost = link.down();
-        let wait = backoff.wait_ms(link.failures(), &mut self.rng);
-        link.retry_at(now.plus_millis(wait));
+        let lost = channel.down();
+        let wait = backoff.wait_ms(channel.failures(), &mut self.rng);
+        channel.retry_at(now.plus_millis(wait));
         for request in lost {
             self.end_lost(now, peer, request.tag, loss);
         }
@@ -441,11 +441,11 @@ impl<T> Network<T> {
     }
 
     fn on_frame(&mut self, now: Instant, peer: Peer, frame: Bytes) {
-        let Some(link) = self.links.get_mut(&peer) else {
+        let Some(channel) = self.channels.get_mut(&peer) else {
             return;
         };
         let id = frame.first_chunk().map(|id| i32::from_be_bytes(*id));
-        let expected = link.oldest().is_some_and(|oldest| {
+        let expected = channel.oldest().is_some_and(|oldest| {
             let max = match oldest.api {
                 ApiKey::Fetch => self.config.response_bytes_max,
                 _ => ClientConfig::CONTROL_BYTES_MAX,
@@ -453,7 +453,7 @@ impl<T> Network<T> {
             id == Some(oldest.correlation_id) && frame.len() <= max
         });
         let request = if expected {
-            link.complete_request()
+            channel.complete_request()
         } else {
             None
         };

@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use super::{
     backoff::Backoff,
-    link::Link,
+    channel::BrokerChannel,
     network::{Loss, Network, Peer, Tag},
 };
 use crate::{
@@ -118,7 +118,11 @@ impl<T> Network<T> {
         if self.cluster.brokers.len() < 2 || !self.refresh.is_settled() {
             return None;
         }
-        let since = self.links.values().filter_map(Link::expected_from).min()?;
+        let since = self
+            .channels
+            .values()
+            .filter_map(BrokerChannel::expected_from)
+            .min()?;
         Some(since.max(self.refresh.updated_at).plus_millis(STALL_MS))
     }
 
@@ -234,39 +238,40 @@ impl<T> Network<T> {
         let brokers = self.cluster.brokers.clone();
         for (id, address) in &brokers {
             let peer = Peer::Broker(*id);
-            if self.links.get(&peer).map(|link| &link.address) == Some(address) {
+            if self.channels.get(&peer).map(|channel| &channel.address) == Some(address) {
                 continue;
             }
             self.close(now, peer, Loss::Disconnected);
-            let same = |(peer, link): (&Peer, &Link<Tag<T>>)| {
+            let same = |(peer, channel): (&Peer, &BrokerChannel<Tag<T>>)| {
                 let bootstrap = matches!(peer, Peer::Bootstrap(_));
-                (bootstrap && link.is_ready() && link.address == *address).then_some(*peer)
+                (bootstrap && channel.is_ready() && channel.address == *address).then_some(*peer)
             };
-            match self.links.iter().find_map(same) {
+            match self.channels.iter().find_map(same) {
                 Some(bootstrap) => self.rename(bootstrap, peer),
                 None => {
-                    self.links.insert(peer, Link::new(address.clone()));
+                    self.channels
+                        .insert(peer, BrokerChannel::new(address.clone()));
                 }
             }
         }
-        let stays = |peer: &Peer, link: &Link<Tag<T>>| match peer {
+        let stays = |peer: &Peer, channel: &BrokerChannel<Tag<T>>| match peer {
             Peer::Broker(id) => brokers.contains_key(id),
             Peer::Coordinator => true,
             // The bootstrap list is for when no broker can be reached.
             Peer::Bootstrap(_) => {
-                link.connection().is_none() || (link.is_ready() && link.in_flight() > 0)
+                channel.connection().is_none() || (channel.is_ready() && channel.in_flight() > 0)
             }
         };
         let go: Vec<Peer> = self
-            .links
+            .channels
             .iter()
-            .filter(|(peer, link)| !stays(peer, link))
+            .filter(|(peer, channel)| !stays(peer, channel))
             .map(|(peer, _)| *peer)
             .collect();
         for peer in go {
             self.close(now, peer, Loss::Disconnected);
             if matches!(peer, Peer::Broker(_)) {
-                self.links.remove(&peer);
+                self.channels.remove(&peer);
             }
         }
     }

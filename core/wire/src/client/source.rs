@@ -104,15 +104,15 @@ impl SourceClient {
         self.set_error(error);
         self.close(now);
         self.network.cluster = Cluster::default();
-        self.network.links.retain(|peer, link| {
-            link.retry_at(now.plus_millis(REJECTED_MS));
+        self.network.channels.retain(|peer, channel| {
+            channel.retry_at(now.plus_millis(REJECTED_MS));
             matches!(peer, Peer::Bootstrap(_))
         });
         self.refresh();
     }
 
     pub fn close(&mut self, now: Instant) {
-        for peer in Vec::from_iter(self.network.links.keys().copied()) {
+        for peer in Vec::from_iter(self.network.channels.keys().copied()) {
             self.network.close(now, peer, Loss::Disconnected);
         }
     }
@@ -125,7 +125,12 @@ impl SourceClient {
     pub fn reach(&mut self, now: Instant, node: NodeId) -> Reach {
         let peer = Peer::Broker(node);
         let is_ready = self.network.ensure(now, peer);
-        let Some(connection) = self.network.links.get(&peer).and_then(|it| it.connection()) else {
+        let Some(connection) = self
+            .network
+            .channels
+            .get(&peer)
+            .and_then(|it| it.connection())
+        else {
             return Reach::Down;
         };
         if self.checked.get(&peer) == Some(&connection) {
@@ -176,11 +181,14 @@ impl SourceClient {
                 .read::<MetadataRequestData>(now, response.as_ref())
                 && self.check(now, metadata.cluster_id.unwrap_or_default().as_str())
                 && let Some(peer) = response.map(|it| it.peer)
-                && let Some(connection) =
-                    self.network.links.get(&peer).and_then(|it| it.connection())
+                && let Some(connection) = self
+                    .network
+                    .channels
+                    .get(&peer)
+                    .and_then(|it| it.connection())
             {
                 self.checked
-                    .retain(|peer, _| self.network.links.contains_key(peer));
+                    .retain(|peer, _| self.network.channels.contains_key(peer));
                 self.checked.insert(peer, connection);
                 self.error = None;
             }

@@ -7,10 +7,11 @@ use seedlog_core::{broker::schemas::Permission, security::TokenError};
 use tokio::time::sleep;
 
 use super::{
-    Result, failure,
-    link::{Link, Workers},
+    Result,
+    broker_handle::{BrokerHandle, Workers},
+    failure,
 };
-use crate::{Clock, logging::escaped, oidc::Issuer, shard::Throttle, tls::Acceptor};
+use crate::{Clock, logging::escaped, oidc::Issuer, shard::LogLimiter, tls::Acceptor};
 
 /// Slows down password guessing.
 const FAILURE_DELAY: Duration = Duration::from_millis(100);
@@ -43,7 +44,7 @@ pub(super) struct Guard {
     passwords: RefCell<BTreeSet<Vec<u8>>>,
     hashers: Workers,
     clock: Clock,
-    warnings: RefCell<Throttle>,
+    warnings: RefCell<LogLimiter>,
 }
 
 impl Guard {
@@ -64,7 +65,7 @@ impl Guard {
     /// Without SASL, the caller is the `peer` that the connection's certificate names.
     pub(super) async fn authenticate(
         &self,
-        link: &Link,
+        broker_handle: &BrokerHandle,
         peer: &Caller,
         authorization: &str,
     ) -> Result<Caller> {
@@ -74,10 +75,10 @@ impl Guard {
         let (scheme, secret) = authorization.split_once(' ').unwrap_or_default();
         let user = match scheme.to_ascii_lowercase().as_str() {
             "basic" => self
-                .basic(link, secret.trim())
+                .basic(broker_handle, secret.trim())
                 .await?
                 .ok_or("unknown user or wrong password"),
-            "bearer" => self.bearer(link, secret.trim()).await?,
+            "bearer" => self.bearer(broker_handle, secret.trim()).await?,
             _ => Err("no credentials"),
         };
         match user {
@@ -93,7 +94,7 @@ impl Guard {
         }
     }
 
-    async fn basic(&self, link: &Link, encoded: &str) -> Result<Option<String>> {
+    async fn basic(&self, broker_handle: &BrokerHandle, encoded: &str) -> Result<Option<String>> {
         let text = BASE64_STANDARD
             .decode(encoded)
             .ok()
@@ -103,7 +104,7 @@ impl Guard {
         };
         let (listener, name, password) =
             (self.security.listener, user.to_owned(), password.to_owned());
-        let check = link
+        let check = broker_handle
             .access(move |access, _| access.password_check(listener, &name))
             .await?;
         let key = check.cache_key(&password);
@@ -122,12 +123,12 @@ impl Guard {
 
     async fn bearer(
         &self,
-        link: &Link,
+        broker_handle: &BrokerHandle,
         token: &str,
     ) -> Result<std::result::Result<String, &'static str>> {
         let verify = || {
             let (listener, token) = (self.security.listener, token.to_owned());
-            link.access(move |access, now| access.token_user(now, listener, &token))
+            broker_handle.access(move |access, now| access.token_user(now, listener, &token))
         };
         let mut user = verify().await?;
         if let (Err(TokenError::UnknownKey), Some(issuer)) = (&user, &self.security.issuer) {
@@ -144,7 +145,7 @@ impl Guard {
     /// Returns the subjects on which the caller has a permission. The empty name stands for the cluster.
     pub(super) async fn permitted(
         &self,
-        link: &Link,
+        broker_handle: &BrokerHandle,
         caller: &Caller,
         permission: Permission,
         subjects: Vec<String>,
@@ -155,7 +156,7 @@ impl Guard {
         let mut permitted = BTreeSet::new();
         for chunk in subjects.chunks(SUBJECTS_PER_QUERY) {
             let (caller, mut chunk) = (caller.clone(), chunk.to_vec());
-            let query = link.access(move |access, _| {
+            let query = broker_handle.access(move |access, _| {
                 access.retain_permitted(&caller.user, caller.host, permission, &mut chunk);
                 chunk
             });

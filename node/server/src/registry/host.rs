@@ -25,7 +25,7 @@ impl Host for NodeHost<'_> {
     type Schema = Parsed;
 
     async fn run(&self, command: Command) -> Outcome {
-        self.server.link.run(command).await
+        self.server.broker_handle.run(command).await
     }
 
     async fn compute<T: Send + 'static>(
@@ -40,9 +40,13 @@ impl Host for NodeHost<'_> {
         permission: Permission,
         subjects: Vec<String>,
     ) -> Result<BTreeSet<String>, Error> {
-        let Server { guard, link, .. } = self.server;
+        let Server {
+            guard,
+            broker_handle,
+            ..
+        } = self.server;
         guard
-            .permitted(link, self.caller, permission, subjects)
+            .permitted(broker_handle, self.caller, permission, subjects)
             .await
     }
 
@@ -51,8 +55,9 @@ impl Host for NodeHost<'_> {
     }
 
     async fn cluster_id(&self) -> Result<Option<String>, Error> {
-        let link = &self.server.link;
-        link.access(|it, _| it.cluster_id().map(str::to_owned))
+        let broker_handle = &self.server.broker_handle;
+        broker_handle
+            .access(|it, _| it.cluster_id().map(str::to_owned))
             .await
     }
 }

@@ -21,9 +21,9 @@ use tokio::{sync::Semaphore, time::timeout};
 use super::{
     Result, Security,
     access::{Caller, Guard},
+    broker_handle::{BrokerHandle, Workers},
     failure,
     host::NodeHost,
-    link::{Link, Workers},
 };
 
 const MEDIA_TYPES: [&str; 3] = [
@@ -38,7 +38,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The state that all connections share.
 pub(super) struct Server {
-    pub(super) link: Link,
+    pub(super) broker_handle: BrokerHandle,
     pub(super) guard: Guard,
     pub(super) parsers: Workers,
     api: Api,
@@ -50,9 +50,9 @@ pub(super) struct Server {
 }
 
 impl Server {
-    pub(super) fn new(link: Link, security: Security) -> Self {
+    pub(super) fn new(broker_handle: BrokerHandle, security: Security) -> Self {
         Self {
-            link,
+            broker_handle,
             guard: Guard::new(security),
             parsers: Workers::new(2),
             api: Api::default(),
@@ -74,7 +74,11 @@ impl Server {
         let result = timeout(REQUEST_TIMEOUT, async {
             let caller = self
                 .guard
-                .authenticate(&self.link, peer, field(&head, &header::AUTHORIZATION))
+                .authenticate(
+                    &self.broker_handle,
+                    peer,
+                    field(&head, &header::AUTHORIZATION),
+                )
                 .await?;
             on_authenticated();
             media_type.ok_or_else(|| failure(406, "HTTP 406 Not Acceptable"))?;

@@ -22,7 +22,7 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use super::{Message, Security, access::Caller, http::Server, link::Link};
+use super::{Message, Security, access::Caller, broker_handle::BrokerHandle, http::Server};
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// For the next request's header. Longer than clients keep an idle connection.
@@ -54,7 +54,7 @@ pub(crate) fn spawn(
         let _context = runtime.enter();
         TcpListener::from_std(listener)?
     };
-    let (link, receiver) = Link::new();
+    let (broker_handle, receiver) = BrokerHandle::new();
     let thread = thread::Builder::new()
         .name("seedlog-schemas".to_owned())
         .stack_size(STACK_BYTES)
@@ -62,7 +62,7 @@ pub(crate) fn spawn(
             LocalSet::new().block_on(
                 &runtime,
                 accept(
-                    Rc::new(Server::new(link, security)),
+                    Rc::new(Server::new(broker_handle, security)),
                     listener,
                     connections_max,
                 ),
@@ -77,7 +77,7 @@ async fn accept(server: Rc<Server>, listener: TcpListener, connections_max: usiz
     loop {
         let accepted = tokio::select! {
             accepted = listener.accept() => accepted,
-            () = server.link.closed() => return,
+            () = server.broker_handle.closed() => return,
         };
         let Ok((stream, peer)) = accepted else {
             sleep(ACCEPT_BACKOFF).await;

@@ -5,17 +5,17 @@
 //! | `listener`, `http` | connections, and the limits and media types of a request |
 //! | `access` | authentication and ACLs |
 //! | `host` | what the core's endpoints need: the broker, the ACLs and the parsers |
-//! | `link` | the channel to the event loop, and the workers |
+//! | `broker_handle` | the channel to the event loop, and the workers |
 
 mod access;
+mod broker_handle;
 mod host;
 mod http;
-mod link;
 mod listener;
 
 use seedlog_core::registry::{Error, api::failure};
 
-pub(crate) use self::{access::Security, link::Message, listener::spawn};
+pub(crate) use self::{access::Security, broker_handle::Message, listener::spawn};
 
 pub(crate) const WORKER_THREAD: &str = "seedlog-parser";
 

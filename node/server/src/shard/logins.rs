@@ -6,7 +6,7 @@ use std::{net::SocketAddr, time::Duration};
 
 use seedlog_core::{ids::ConnectionId, time::Instant};
 
-use super::{Shard, Throttle};
+use super::{LogLimiter, Shard};
 use crate::machine::Machine;
 
 /// For the first message, and for each further one while connections are scarce.
@@ -45,7 +45,7 @@ pub(super) struct Logins {
     /// Accepted sockets that are still in their TLS handshake.
     pub(super) handshakes: usize,
     is_crowded: bool,
-    log: Throttle,
+    log: LogLimiter,
 }
 
 impl Logins {

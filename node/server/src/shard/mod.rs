@@ -35,6 +35,7 @@ mod inbound;
 mod io_threads;
 mod limits;
 mod listener_limits;
+mod log_limiter;
 mod logins;
 mod mapped;
 mod memory;
@@ -48,7 +49,6 @@ mod socket;
 mod store;
 mod tasks;
 mod thread_task;
-mod throttle;
 mod write_backlog;
 
 pub(crate) use buffers::{Buffers, READ_BYTES};
@@ -58,11 +58,11 @@ use dial::Dials;
 use io_threads::IoThreads;
 pub(crate) use io_threads::ThreadSettings;
 pub use limits::Limits;
+pub(crate) use log_limiter::LogLimiter;
 use memory::RequestMemory;
 pub use resources::ShardResources;
 pub use tasks::{Exit, Stop};
 use throttle::PeerLogs;
-pub(crate) use throttle::Throttle;
 
 // Released names.
 #[doc(hidden)]

@@ -14,8 +14,8 @@ use crate::{
     planted::Planted,
     protocol::{ErrorCode, FetchPartition, FetchRequest},
     replication::{
-        FetchContext, FetchGrant, FetchSessions, FollowerFetch, PartitionState, RateLimit, Reader,
-        SlotId, Throttle, Tiers,
+        ByteRateLimiter, FetchContext, FetchGrant, FetchSessions, FollowerFetch, PartitionState,
+        RateLimit, Reader, SlotId, Tiers,
     },
     storage::Part,
     time::Instant,
@@ -211,7 +211,7 @@ impl Fetching {
     }
 
     /// Advances to the next partition, unless the last read found only empty batches.
-    pub(super) fn next_partition(&mut self, now: Instant, throttle: &mut Throttle) {
+    pub(super) fn next_partition(&mut self, now: Instant, throttle: &mut ByteRateLimiter) {
         if std::mem::take(&mut self.entries[self.cursor].reads_on) {
             return;
         }
@@ -231,7 +231,7 @@ impl Fetching {
         id: ReadId,
         listener: Option<&str>,
         room: Room,
-        throttle: &mut Throttle,
+        throttle: &mut ByteRateLimiter,
     ) -> Progress {
         let at = self.cursor;
         let Ok(slot) = self.entries[at].slot else {

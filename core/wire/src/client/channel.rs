@@ -45,7 +45,7 @@ enum State {
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Link<T> {
+pub(super) struct BrokerChannel<T> {
     pub(super) address: Address,
     state: State,
     /// When the last connection attempt started.
@@ -55,7 +55,7 @@ pub(super) struct Link<T> {
     in_flight: VecDeque<InFlight<T>>,
 }
 
-impl<T> Link<T> {
+impl<T> BrokerChannel<T> {
     pub(super) const fn new(address: Address) -> Self {
         Self {
             address,
@@ -200,7 +200,7 @@ impl<T> Link<T> {
         }
     }
 
-    /// Returns when the link next needs attention after `now`.
+    /// Returns when the channel next needs attention after `now`.
     pub(super) fn wakes(&self, now: Instant, hedge_delay_ms: u64) -> Option<Instant> {
         match self.state {
             // The reconnect backoff ends.

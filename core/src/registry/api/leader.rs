@@ -5,9 +5,9 @@ use crate::registry::{
     Code, Command, Content, Error, Outcome, Reply, Subject, Version, unknown_command,
 };
 
-pub(super) struct Link<'a, H>(pub(super) &'a H);
+pub(super) struct LeaderClient<'a, H>(pub(super) &'a H);
 
-impl<H: Host> Link<'_, H> {
+impl<H: Host> LeaderClient<'_, H> {
     pub(super) async fn run(&self, command: Command) -> Outcome {
         self.0.run(command).await
     }

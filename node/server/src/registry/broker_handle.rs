@@ -22,9 +22,9 @@ pub(crate) enum Message {
     Access(Query),
 }
 
-pub(super) struct Link(mpsc::Sender<Message>);
+pub(super) struct BrokerHandle(mpsc::Sender<Message>);
 
-impl Link {
+impl BrokerHandle {
     pub(super) fn new() -> (Self, mpsc::Receiver<Message>) {
         let (sender, receiver) = mpsc::channel(16);
         (Self(sender), receiver)

@@ -12,9 +12,9 @@ use crate::{
 
 /// One SASL client for each kind of listener that requires it.
 #[derive(Debug)]
-pub(super) struct LinkLogins(Vec<(Listener, SaslClient)>);
+pub(super) struct PeerLogins(Vec<(Listener, SaslClient)>);
 
-impl LinkLogins {
+impl PeerLogins {
     pub(super) fn new(settings: &SecuritySettings, seed: [u8; 32]) -> Self {
         let client = |kind: Listener, login: &Option<Login>, purpose: &str| {
             Some((

@@ -27,7 +27,7 @@ const SCHEMAS: Lane = Lane::Quorum;
 /// A slow dead-letter topic must not hold up share state or transactions.
 const DEAD_LETTERS: Lane = SCHEMAS;
 const CLUSTER_LINKS: Lane = SCHEMAS;
-/// Keeps the connection ids apart from those of the broker's other links.
+/// Keeps the connection ids apart from those of the broker's other outbound connections.
 const FIRST_CONNECTION: u64 = 1 << 40;
 /// Longer than the other broker waits for replication.
 const TIMEOUT_MS: u64 = 7_000;
@@ -36,13 +36,13 @@ const RESPONSE_BYTES_MAX: usize = 16 << 20;
 type Decoder = fn(i16, Bytes) -> Option<ResponseBody>;
 
 #[derive(Debug)]
-pub(super) struct CoordinatorLinks {
+pub(super) struct CoordinatorCalls {
     pub(super) peers: Peers,
     calls: BTreeMap<CallId, (coordinator::CallId, i16, Decoder)>,
     last_id: u64,
 }
 
-impl CoordinatorLinks {
+impl CoordinatorCalls {
     pub(super) fn new(node: NodeId, seed: u64) -> Self {
         Self {
             peers: Peers::new(

@@ -4,12 +4,12 @@ use seedlog_core::time::Instant;
 
 /// Lets one log line a second through, and counts the others.
 #[derive(Debug, Default)]
-pub(crate) struct Throttle {
+pub(crate) struct LogLimiter {
     next: Instant,
     held_back: u64,
 }
 
-impl Throttle {
+impl LogLimiter {
     /// Returns the number of lines suppressed before this one, or `None` to suppress it too.
     pub(crate) fn admit(&mut self, now: Instant) -> Option<u64> {
         if now < self.next {
@@ -24,6 +24,6 @@ impl Throttle {
 /// Rate-limits log lines that any peer can trigger, which could fill the disk.
 #[derive(Default)]
 pub(super) struct PeerLogs {
-    pub(super) rejections: Throttle,
-    pub(super) tls_failures: Throttle,
+    pub(super) rejections: LogLimiter,
+    pub(super) tls_failures: LogLimiter,
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 
-use super::{Broker, Output, coordinator_links::CoordinatorLinks, link_logins::LinkLogins};
+use super::{Broker, Output, coordinator_calls::CoordinatorCalls, peer_logins::PeerLogins};
 use crate::{
     client::Address,
     cluster::{ControllerRequestId, RaftApi, Source},
@@ -33,21 +33,21 @@ pub(super) enum Caller {
 
 /// The outgoing connections and their in-flight requests.
 #[derive(Debug)]
-pub(super) struct Links {
+pub(super) struct Outbound {
     peers: Peers,
-    pub(super) coordinators: CoordinatorLinks,
-    pub(super) logins: LinkLogins,
+    pub(super) coordinators: CoordinatorCalls,
+    pub(super) logins: PeerLogins,
     /// The cluster links, which have their own connections.
     pub(super) mirrors: Mirrors,
     callers: BTreeMap<CallId, Caller>,
     next: u64,
 }
 
-impl Links {
-    pub(super) fn new(node: NodeId, seed: u64, logins: LinkLogins) -> Self {
+impl Outbound {
+    pub(super) fn new(node: NodeId, seed: u64, logins: PeerLogins) -> Self {
         Self {
             peers: Peers::new(PeerConfig::new(&format!("broker-{node}")), seed, 0),
-            coordinators: CoordinatorLinks::new(node, !seed),
+            coordinators: CoordinatorCalls::new(node, !seed),
             logins,
             mirrors: Mirrors::new(),
             callers: BTreeMap::new(),
@@ -97,7 +97,7 @@ impl Links {
         }
     }
 
-    /// Returns whether [`Broker::settle_links`] may find work.
+    /// Returns whether [`Broker::settle_outbound`] may find work.
     pub(super) fn has_work(&self) -> bool {
         self.peers.has_work() || self.coordinators.peers.has_work() || self.logins.is_used()
     }
@@ -201,9 +201,9 @@ impl Broker {
             .as_ref()
             .and_then(|cluster| cluster.controller_address(node))
         {
-            self.links.set_address(now, node, lane, Some(address));
+            self.outbound.set_address(now, node, lane, Some(address));
         }
-        self.links.call(now, (node, lane), caller, call);
+        self.outbound.call(now, (node, lane), caller, call);
     }
 
     /// Updates the address from which followers fetch when a broker is the leader.
@@ -225,7 +225,7 @@ impl Broker {
             );
             self.emit(Event::QuorumWarning { message });
         }
-        self.links
+        self.outbound
             .set_address(self.now.instant, node, Lane::Replication, address);
     }
 
@@ -266,7 +266,7 @@ impl Broker {
             };
             busy = true;
             let route = (leader, Lane::Replication);
-            self.links
+            self.outbound
                 .call(self.now.instant, route, Caller::Fetcher(id), call);
         }
         if let Some(conditions) = self.replicas.take_follower_conditions()
@@ -285,9 +285,9 @@ impl Broker {
     }
 
     /// Dispatches received responses and emits outgoing frames.
-    pub(super) fn settle_links(&mut self) -> bool {
+    pub(super) fn settle_outbound(&mut self) -> bool {
         let mut busy = false;
-        while let Some((caller, node, outcome)) = self.links.poll_response() {
+        while let Some((caller, node, outcome)) = self.outbound.poll_response() {
             busy = true;
             match caller {
                 Caller::Replica(id, kind) => {
@@ -307,7 +307,7 @@ impl Broker {
                 }
             }
         }
-        self.links
+        self.outbound
             .drain_outputs(self.now.instant, &mut self.outputs);
         busy | self.settle_logins()
     }

@@ -38,7 +38,7 @@ pub(super) enum State {
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Link {
+pub(super) struct PeerChannel {
     pub(super) address: Address,
     pub(super) state: State,
     /// Consecutive connections that ended without a response.
@@ -48,7 +48,7 @@ pub(super) struct Link {
     sent: VecDeque<Sent>,
 }
 
-impl Link {
+impl PeerChannel {
     pub(super) const fn new(address: Address) -> Self {
         Self {
             address,
