@@ -52,7 +52,7 @@ pub fn status(broker: &Broker, now: Now) -> Vec<LinkStatus> {
             .outbound
             .mirrors
             .report(now, it, broker.replicas.partitions(), &query)
-            .outbound
+            .links
     })
 }
 

@@ -55,7 +55,7 @@ fn forwarded_requests_do_not_delay_heartbeats() {
     let lanes = |at: usize| {
         let broker = net.nodes[at].broker.as_ref().unwrap();
         [Lane::Controller, Lane::Clients]
-            .map(|lane| (1..=3).any(|to| broker.links.is_up(NodeId(to), lane)))
+            .map(|lane| (1..=3).any(|to| broker.outbound.is_up(NodeId(to), lane)))
     };
     let mut lanes = [0, 1, 2].map(lanes);
     lanes.sort_unstable();

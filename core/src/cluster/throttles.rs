@@ -3,7 +3,7 @@
 use super::Cluster;
 use crate::{
     config::OverrideMap,
-    ids::NodeId,
+    ids::{NodeId, TopicIdPartition},
     replication::{Partition, RateLimit},
 };
 
@@ -53,7 +53,7 @@ impl Cluster {
         {
             return Some(limit);
         }
-        let key = (local.topic_id(), name.partition);
+        let key = TopicIdPartition::new(local.topic_id(), name.partition);
         let partition = image.partition_at(key)?;
         if !partition.adding_replicas.contains(&follower) || !image.is_balancer_move(key, partition)
         {

@@ -74,7 +74,7 @@ pub(crate) fn expiry_ms(segment: &RemoteSegmentV1, config: TierConfig) -> Option
 /// end of the remote log may belong to an upload in progress.
 pub(crate) fn is_garbage(image: &MetadataImage, name: ObjectName) -> bool {
     let Some(manifest) = image.remote.get(name.partition) else {
-        return image.remote.is_deleted(name.partition.0);
+        return image.remote.is_deleted(name.partition.topic_id);
     };
     if name.generation != manifest.generation() {
         return name.generation < manifest.generation();

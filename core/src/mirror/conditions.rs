@@ -7,6 +7,7 @@ use crate::{
         image::MetadataImage,
         records::{LinkV1, MirrorTopicV1},
     },
+    ids::TopicIdPartition,
     protocol::{
         health::{Condition, ConditionKind},
         private::linking::NoteKind,
@@ -69,7 +70,11 @@ fn of_partitions(image: &MetadataImage, link: &LinkV1) -> impl Iterator<Item = C
     let (name, mut failed, mut skipped) = (&link.name, None, None);
     let mirrors = image.links.topics_of(link.id);
     let mirrors = mirrors.filter(|topic| !topic.phase.is_stopped());
-    for key @ (topic_id, index) in mirrors.flat_map(MirrorTopicV1::partitions) {
+    for key @ TopicIdPartition {
+        topic_id,
+        partition: index,
+    } in mirrors.flat_map(MirrorTopicV1::partitions)
+    {
         let record = image.links.partition(key);
         let topic = || {
             image

@@ -16,7 +16,7 @@ use super::{
 use crate::{
     client::source::{Reach, SourceClient, SourceResponse},
     controller::records::LinkV1,
-    ids::{NodeId, Uuid},
+    ids::{NodeId, TopicIdPartition, Uuid},
     protocol::{
         ApiKey, RequestBody, ResponseBody,
         private::{
@@ -75,7 +75,10 @@ impl Fetcher {
                 continue;
             };
             let retention = Retention::of(host, name.as_str());
-            for (_, index) in topic.partitions() {
+            for TopicIdPartition {
+                partition: index, ..
+            } in topic.partitions()
+            {
                 if let Some(slot) = partitions.slot(name.as_str(), index)
                     && let Some(partition) = partitions.get(slot)
                     && partition.assignment().leader == Some(partition.assignment().local)

@@ -53,9 +53,6 @@ use crate::{
 
 const PREVIEWS_MAX: usize = 4;
 
-/// A partition by its topic's id in this cluster and its index, as the metadata image names it.
-type PartitionKey = (Uuid, i32);
-
 /// The links on this broker.
 #[derive(Debug)]
 pub(crate) struct Mirrors {

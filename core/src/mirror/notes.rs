@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::PartitionKey;
 use crate::{
     controller::image::MetadataImage,
+    ids::TopicIdPartition,
     protocol::private::linking::{Note, NoteKind},
 };
 
@@ -40,7 +40,10 @@ impl Notes {
         &mut self,
         kind: NoteKind,
         image: &MetadataImage,
-        (topic_id, index): PartitionKey,
+        TopicIdPartition {
+            topic_id,
+            partition: index,
+        }: TopicIdPartition,
         rest: &str,
     ) {
         if let Some(topic) = image.topic_by_id(topic_id) {

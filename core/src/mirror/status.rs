@@ -8,7 +8,7 @@ use crate::{
         image::MetadataImage,
         records::{LinkV1, MirrorTopicV1},
     },
-    ids::Uuid,
+    ids::{TopicIdPartition, Uuid},
     protocol::private::linking::{
         Checkpoint, LeaderStatus, LinkQuery, LinkReport, LinkStatus, MirrorState, MirrorStatus,
         OpenTransaction, Phase,
@@ -61,9 +61,11 @@ impl View<'_> {
         let (mut partitions, mut notes) = (Vec::new(), Vec::new());
         if !query.is_brief {
             for topic in self.image.links.topics_of(link.id) {
-                let all = topic
-                    .partitions()
-                    .filter_map(|(_, index)| self.partition(topic, index));
+                let all = topic.partitions().filter_map(
+                    |TopicIdPartition {
+                         partition: index, ..
+                     }| self.partition(topic, index),
+                );
                 partitions.extend(all.filter(|status| !query.only_led || status.leader.is_some()));
             }
             partitions.sort_by(|one, other| one.topic.cmp(&other.topic));
@@ -94,7 +96,7 @@ impl View<'_> {
         let stored = (0..topic.partition_count()).filter_map(|index| {
             self.image
                 .links
-                .checkpoint(self.link.id, (topic.id(), index))
+                .checkpoint(self.link.id, TopicIdPartition::new(topic.id(), index))
         });
         Vec::from_iter(stored.map(|record| Checkpoint {
             topic_id: record.topic_id,
@@ -106,7 +108,7 @@ impl View<'_> {
 
     fn partition(&self, topic: &MirrorTopicV1, index: i32) -> Option<MirrorStatus> {
         let name = self.image.topic_by_id(topic.topic_id)?.name().as_str();
-        let key = (topic.topic_id, index);
+        let key = TopicIdPartition::new(topic.topic_id, index);
         let (record, slot) = (
             self.image.links.partition(key),
             self.partitions.slot(name, index),

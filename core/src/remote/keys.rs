@@ -2,7 +2,7 @@
 
 use crate::{
     controller::records::{RemoteLogV1, RemoteSegmentV1, StoreClaimV1},
-    ids::{Epoch, NodeId, Offset, Uuid},
+    ids::{Epoch, NodeId, Offset, TopicIdPartition, Uuid},
 };
 
 pub(crate) const BACKUPS: &str = "backups/";
@@ -16,7 +16,7 @@ pub(crate) struct Keys {
 /// A chunk or an index of a remote segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ObjectName {
-    pub(crate) partition: (Uuid, i32),
+    pub(crate) partition: TopicIdPartition,
     pub(crate) generation: u32,
     pub(crate) base: Offset,
     pub(crate) upload_epoch: Epoch,
@@ -48,7 +48,7 @@ pub(crate) enum RestorePointer {
 impl ObjectName {
     pub(crate) const fn index(log: &RemoteLogV1, segment: &RemoteSegmentV1) -> Self {
         Self {
-            partition: (log.topic_id, log.partition_id),
+            partition: TopicIdPartition::new(log.topic_id, log.partition_id),
             generation: log.generation,
             base: segment.base,
             upload_epoch: segment.upload_epoch,
@@ -84,7 +84,13 @@ impl Keys {
         format!("{BACKUPS}{}/", self.cluster)
     }
 
-    pub(crate) fn manifest_backups(&self, (topic_id, index): (Uuid, i32)) -> String {
+    pub(crate) fn manifest_backups(
+        &self,
+        TopicIdPartition {
+            topic_id,
+            partition: index,
+        }: TopicIdPartition,
+    ) -> String {
         format!("{}manifest-{topic_id}-{index}/", self.backups())
     }
 
@@ -141,7 +147,7 @@ impl Keys {
     pub(crate) fn before_segment(&self, log: &RemoteLogV1, base: Offset) -> String {
         format!(
             "{}{:010}-{base:020}",
-            self.partition((log.topic_id, log.partition_id)),
+            self.partition(TopicIdPartition::new(log.topic_id, log.partition_id)),
             log.generation
         )
     }
@@ -150,7 +156,13 @@ impl Keys {
         format!("{}{topic_id}/", self.segments())
     }
 
-    pub(crate) fn partition(&self, (topic_id, index): (Uuid, i32)) -> String {
+    pub(crate) fn partition(
+        &self,
+        TopicIdPartition {
+            topic_id,
+            partition: index,
+        }: TopicIdPartition,
+    ) -> String {
         format!("{}{index}/", self.topic(topic_id))
     }
 
@@ -173,7 +185,8 @@ impl Keys {
     /// Returns `None` for a key that [`Self::object`] did not make.
     pub(crate) fn parse(&self, key: &str) -> Option<ObjectName> {
         let mut path = key.split('/').skip(2);
-        let partition = (Uuid::from_base64(path.next()?)?, path.next()?.parse().ok()?);
+        let partition =
+            TopicIdPartition::new(Uuid::from_base64(path.next()?)?, path.next()?.parse().ok()?);
         let mut fields = path.next()?.split(['-', '.']);
         let name = ObjectName {
             partition,

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     controller::{image::Manifest, records::RemoteSegmentV1},
-    ids::{Epoch, Offset, Uuid},
+    ids::{Epoch, Offset, TopicIdPartition, Uuid},
     log::AbortedTxn,
     time::Instant,
 };
@@ -19,7 +19,7 @@ const FIXTURE: &[u8] = include_bytes!("version-1.index");
 pub(crate) fn index(offsets: Range<Offset>, upload_epoch: i32, attempt: u64) -> Index {
     let Range { start: base, end } = offsets;
     Index {
-        log: Manifest::EMPTY.header((Uuid([0xaa; 16]), 1)),
+        log: Manifest::EMPTY.header(TopicIdPartition::new(Uuid([0xaa; 16]), 1)),
         segment: RemoteSegmentV1 {
             base,
             end,

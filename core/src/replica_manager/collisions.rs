@@ -55,17 +55,27 @@ impl Collisions {
 pub(super) fn owners_first(
     replicas: &mut ReplicaManager,
     env: &Env<'_>,
-    partitions: impl Iterator<Item = (Uuid, i32)>,
-) -> Vec<(Uuid, i32)> {
+    partitions: impl Iterator<Item = TopicIdPartition>,
+) -> Vec<TopicIdPartition> {
     replicas.collisions.ignores_case = env.cluster().ignores_case();
     let mut partitions: Vec<_> = partitions.collect();
     if replicas.collisions.ignores_case {
-        partitions.sort_by_cached_key(|&(topic_id, index)| {
-            let topic = env.cluster().image().topic_by_id(topic_id);
-            let name = topic.map(|topic| TopicPartition::new(topic.name().as_str(), index));
-            let is_listed = name.is_some_and(|name| replicas.logs.was_found(&name));
-            Reverse((replicas.logs.has_flushed((topic_id, index)), is_listed))
-        });
+        partitions.sort_by_cached_key(
+            |&TopicIdPartition {
+                 topic_id,
+                 partition: index,
+             }| {
+                let topic = env.cluster().image().topic_by_id(topic_id);
+                let name = topic.map(|topic| TopicPartition::new(topic.name().as_str(), index));
+                let is_listed = name.is_some_and(|name| replicas.logs.was_found(&name));
+                Reverse((
+                    replicas
+                        .logs
+                        .has_flushed(TopicIdPartition::new(topic_id, index)),
+                    is_listed,
+                ))
+            },
+        );
     }
     partitions
 }
@@ -132,7 +142,9 @@ pub(super) fn review_blocked(replicas: &mut ReplicaManager, env: &mut Env<'_>) {
         };
         let (topic_id, partition) = (replica.topic_id(), replica.name().partition);
         if other_holder(replicas, replica.name()).is_some()
-            || replicas.logs.is_removing((topic_id, partition))
+            || replicas
+                .logs
+                .is_removing(TopicIdPartition::new(topic_id, partition))
         {
             continue;
         }

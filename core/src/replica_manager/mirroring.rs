@@ -3,7 +3,7 @@
 use super::{Env, ReplicaManager};
 use crate::{
     controller::image::{ConfigResource, MetadataImage},
-    ids::{Epoch, Uuid},
+    ids::{Epoch, TopicIdPartition, Uuid},
     log::mirroring::MirrorHistory,
 };
 
@@ -11,7 +11,7 @@ impl ReplicaManager {
     /// Applies a record about a mirror topic, or about one of its partitions.
     pub(crate) fn on_mirror(&mut self, env: &mut Env<'_>, topic_id: Uuid, index: Option<i32>) {
         if let Some(index) = index {
-            update_mirror(self, env, (topic_id, index));
+            update_mirror(self, env, TopicIdPartition::new(topic_id, index));
         } else if let Some(topic) = env.cluster().image().topic_by_id(topic_id) {
             // Retention starts at the cutover.
             self.apply_config(env, &ConfigResource::topic(topic.name().as_str()));
@@ -19,8 +19,11 @@ impl ReplicaManager {
     }
 }
 
-fn history(image: &MetadataImage, key: (Uuid, i32)) -> Option<MirrorHistory> {
-    let (topic, at) = (image.links.topic(key.0)?, usize::try_from(key.1).ok()?);
+fn history(image: &MetadataImage, key: TopicIdPartition) -> Option<MirrorHistory> {
+    let (topic, at) = (
+        image.links.topic(key.topic_id)?,
+        usize::try_from(key.partition).ok()?,
+    );
     let partition = image.links.partition(key);
     Some(MirrorHistory {
         first_epoch: *topic.first_epochs.get(at)?,
@@ -40,9 +43,13 @@ fn history(image: &MetadataImage, key: (Uuid, i32)) -> Option<MirrorHistory> {
 }
 
 /// Call this before a replica opens its log or takes a new leader epoch.
-pub(super) fn update_mirror(replicas: &mut ReplicaManager, env: &mut Env<'_>, key: (Uuid, i32)) {
+pub(super) fn update_mirror(
+    replicas: &mut ReplicaManager,
+    env: &mut Env<'_>,
+    key: TopicIdPartition,
+) {
     if let Some(history) = history(env.cluster().image(), key)
-        && let Some(slot) = replicas.slot_of(key.0, key.1)
+        && let Some(slot) = replicas.slot_of(key.topic_id, key.partition)
     {
         replicas
             .partitions

@@ -347,7 +347,11 @@ impl ReplicaManager {
     /// Submits the checkpoints and the group commit that this turn made necessary.
     pub(crate) fn end_turn(&mut self, env: &mut Env<'_>) {
         self.logs.checkpoint_stale_names(env, &mut self.partitions);
-        while let Some((topic_id, partition_id)) = self.logs.pop_unblocked() {
+        while let Some(TopicIdPartition {
+            topic_id,
+            partition: partition_id,
+        }) = self.logs.pop_unblocked()
+        {
             self.add_partition(env, topic_id, partition_id, Provenance::Created);
         }
         collisions::retry_waiting(self, env);

@@ -19,7 +19,7 @@ use crate::{
         },
     },
     event::Event,
-    ids::{Epoch, NodeId, TopicName, TopicPartition, Uuid},
+    ids::{Epoch, NodeId, TopicIdPartition, TopicName, TopicPartition, Uuid},
     log::set_aside_name,
     planted::Planted,
     replication::{
@@ -54,7 +54,11 @@ impl ReplicaManager {
         } else {
             Provenance::UncleanStart
         };
-        for (topic_id, partition_id) in owners_first(self, env, all_partitions(cluster.image())) {
+        for TopicIdPartition {
+            topic_id,
+            partition: partition_id,
+        } in owners_first(self, env, all_partitions(cluster.image()))
+        {
             self.add_partition(env, topic_id, partition_id, provenance);
         }
         if has_marker {
@@ -78,7 +82,11 @@ impl ReplicaManager {
         }
         // Configs first: an ISR is judged by the settings that came with it.
         self.apply_config(env, &ConfigResource::all_brokers());
-        for (topic_id, partition_id) in all_partitions(image) {
+        for TopicIdPartition {
+            topic_id,
+            partition: partition_id,
+        } in all_partitions(image)
+        {
             self.reassign(env, topic_id, partition_id);
         }
     }
@@ -106,7 +114,7 @@ impl ReplicaManager {
                 let recovery = env
                     .cluster()
                     .image()
-                    .leader_recovery((topic_id, partition_id));
+                    .leader_recovery(TopicIdPartition::new(topic_id, partition_id));
                 let event = if recovery.epoch > recovery.unclean_epoch {
                     elected_by_logs
                 } else {
@@ -127,7 +135,11 @@ impl ReplicaManager {
             }
             Change::FeatureLevel(_) => {
                 self.enable_journal(env);
-                for (topic_id, partition_id) in all_partitions(env.cluster().image()) {
+                for TopicIdPartition {
+                    topic_id,
+                    partition: partition_id,
+                } in all_partitions(env.cluster().image())
+                {
                     self.reassign(env, topic_id, partition_id);
                 }
             }
@@ -162,7 +174,7 @@ impl ReplicaManager {
         let Some((name, partition)) = find(cluster.image(), topic_id, partition_id) else {
             return;
         };
-        let log = (topic_id, partition_id);
+        let log = TopicIdPartition::new(topic_id, partition_id);
         let is_assigned = partition.replicas.contains(&self.node_id);
         // A replica that was reassigned while this broker was down is added only to be removed.
         let is_left_over = provenance != Provenance::Created && self.logs.has_flushed(log);
@@ -249,7 +261,7 @@ impl ReplicaManager {
             random_id(env.rng),
             suffix,
         ));
-        let log = (partition.topic_id(), partition.name().partition);
+        let log = TopicIdPartition::new(partition.topic_id(), partition.name().partition);
         self.logs.begin_removal(env, slot, log, to.clone());
         to
     }
@@ -278,7 +290,7 @@ impl ReplicaManager {
         let Some(slot) = self.partitions.slot(name.topic.as_str(), partition_id) else {
             return self.add_partition(env, topic_id, partition_id, Provenance::Created);
         };
-        let log = (topic_id, partition_id);
+        let log = TopicIdPartition::new(topic_id, partition_id);
         let elections = elections(env.cluster().image(), log, partition);
         let is_leaderless = partition.leader == NO_LEADER;
         if self.logs.is_removing(log) {
@@ -385,10 +397,10 @@ fn update_brokers(partitions: &mut Partitions, env: &mut Env<'_>) {
     }
 }
 
-fn all_partitions(image: &MetadataImage) -> impl Iterator<Item = (Uuid, i32)> {
-    image
-        .topics()
-        .flat_map(|topic| (0..topic.partition_count()).map(|at| (topic.id(), at)))
+fn all_partitions(image: &MetadataImage) -> impl Iterator<Item = TopicIdPartition> {
+    image.topics().flat_map(|topic| {
+        (0..topic.partition_count()).map(|at| TopicIdPartition::new(topic.id(), at))
+    })
 }
 
 /// Returns `None` if a later record has deleted the topic already.
@@ -439,7 +451,11 @@ fn elected_by_logs(name: TopicPartition, topic_id: Uuid, partition: &PartitionIm
     }
 }
 
-fn elections(image: &MetadataImage, key: (Uuid, i32), partition: &PartitionImage) -> Elections {
+fn elections(
+    image: &MetadataImage,
+    key: TopicIdPartition,
+    partition: &PartitionImage,
+) -> Elections {
     let recovery = image.leader_recovery(key);
     // Below level 4 an unclean election shows only until the leader's first ISR change.
     let recovering = partition

@@ -17,7 +17,7 @@ use crate::{
         image::{LOST_DIRECTORY, NO_LEADER, PartitionImage, io_error_marker, is_offline_in},
     },
     event::{Event, OfflineReason},
-    ids::{Epoch, Uuid},
+    ids::{Epoch, TopicIdPartition, Uuid},
     logdir::files::is_restored,
     planted::Planted,
     protocol::{
@@ -51,7 +51,7 @@ pub(super) struct Repairs {
     unsettled_until: Option<Instant>,
     in_flight: Vec<SlotId>,
     retry_at: Option<Instant>,
-    counts: BTreeMap<(Uuid, i32), u8>,
+    counts: BTreeMap<TopicIdPartition, u8>,
 }
 
 impl Repairs {
@@ -110,7 +110,10 @@ impl ReplicaManager {
                 continue;
             };
             let (topic_id, index) = (partition.topic_id(), partition.name().partition);
-            if self.logs.is_removing((topic_id, index)) {
+            if self
+                .logs
+                .is_removing(TopicIdPartition::new(topic_id, index))
+            {
                 continue;
             }
             let committed = env
@@ -263,7 +266,7 @@ impl ReplicaManager {
         let count = self
             .repairs
             .counts
-            .entry((topic_id, name.partition))
+            .entry(TopicIdPartition::new(topic_id, name.partition))
             .or_default();
         if *count == REPAIRS_MAX {
             return;

@@ -77,7 +77,6 @@ pub(crate) use stragglers::{STALL_TIMEOUT, Stragglers};
 pub(crate) use throttle::{ByteRateLimiter, RateLimit};
 
 pub use crate::event::PayloadFault;
-use crate::ids::Uuid;
 
 // Released names.
 #[doc(hidden)]
@@ -90,12 +89,5 @@ pub use self::{
     ReplicaFetchRequest as FetchAsk, ReplicaFetchResponse as FetchAnswer,
     SessionResponse as SessionAnswer,
 };
-
-/// Identifies a partition by topic id, which a recreated topic never reuses (KIP-516).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct TopicIdPartition {
-    /// The topic's id.
-    pub topic_id: Uuid,
-    /// The partition's number.
-    pub partition: i32,
-}
+#[doc(inline)]
+pub use crate::ids::TopicIdPartition;

@@ -30,15 +30,12 @@ pub(crate) use self::{
     window::{Undeliverable, Window},
 };
 use crate::{
-    ids::{Epoch, Offset, Uuid},
+    ids::{Epoch, Offset, TopicIdPartition, Uuid},
     protocol::private::JobPosition,
 };
 
 /// The start offset with which [`StateOp::Initialize`] replaces a state by one without a start offset.
 pub(crate) const RESET: Offset = -2;
-
-/// A topic id and a partition index.
-pub(crate) type PartitionId = (Uuid, i32);
 
 /// Kafka counts UTF-16 units.
 pub(crate) fn is_valid_member_id(id: &str) -> bool {
@@ -49,13 +46,16 @@ pub(crate) fn is_valid_member_id(id: &str) -> bool {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ShareKey {
     pub(crate) group: Arc<str>,
-    pub(crate) partition: PartitionId,
+    pub(crate) partition: TopicIdPartition,
 }
 
 impl ShareKey {
     /// Returns the key that selects the share coordinator, as Kafka spells it.
     pub(crate) fn coordinator_key(&self) -> String {
-        format!("{}:{}:{}", self.group, self.partition.0, self.partition.1)
+        format!(
+            "{}:{}:{}",
+            self.group, self.partition.topic_id, self.partition.partition
+        )
     }
 
     /// Whether `text` has the form of [`Self::coordinator_key`]. The group id may contain colons.

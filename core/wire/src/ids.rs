@@ -1,6 +1,6 @@
 //! Identifier types, which keep integers with different meanings from being mixed up.
 
-use std::{fmt, sync::Arc};
+use std::{fmt, ops::RangeInclusive, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 
@@ -190,6 +190,46 @@ impl TopicPartition {
 impl fmt::Display for TopicPartition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}-{}", self.topic, self.partition)
+    }
+}
+
+/// Identifies a partition by topic id, which a recreated topic never reuses (KIP-516).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct TopicIdPartition {
+    /// The topic's id.
+    pub topic_id: Uuid,
+    /// The partition's number.
+    pub partition: i32,
+}
+
+impl TopicIdPartition {
+    /// Creates the key of a partition.
+    #[must_use]
+    #[inline]
+    pub const fn new(topic_id: Uuid, partition: i32) -> Self {
+        Self {
+            topic_id,
+            partition,
+        }
+    }
+
+    /// Returns the range of a topic's keys in an ordered map.
+    #[must_use]
+    pub const fn all_of(topic_id: Uuid) -> RangeInclusive<Self> {
+        Self::new(topic_id, i32::MIN)..=Self::new(topic_id, i32::MAX)
+    }
+}
+
+// Some released signatures have the pair.
+impl From<(Uuid, i32)> for TopicIdPartition {
+    fn from((topic_id, partition): (Uuid, i32)) -> Self {
+        Self::new(topic_id, partition)
+    }
+}
+
+impl From<TopicIdPartition> for (Uuid, i32) {
+    fn from(key: TopicIdPartition) -> Self {
+        (key.topic_id, key.partition)
     }
 }
 

@@ -154,7 +154,8 @@ fn acknowledged(
         None => return,
     };
     if since.is_none_or(|since| since > cause.step) {
-        verdict.fail_at(acked.base, 
+        verdict.fail_at(
+            acked.base,
             format!("the answer to write {} leaves after its records are {wanted}", id.0),
             format!(
                 "offset {} of {directory}: answered at {} at step {} of the disk, {wanted} since step {since:?}",

@@ -154,7 +154,8 @@ impl Partition {
                 continue;
             };
             if !is_after_fault && !is_behind_hole {
-                return verdict.fail_at(id.0, 
+                return verdict.fail_at(
+                    id.0,
                     "no broker erases the last intact copy of an acknowledged record",
                     format!(
                         "offsets {}..={} of {} (write {}) are on no disk, and no fault destroyed them",

@@ -112,7 +112,8 @@ fn find(model: &ReferenceModel, id: WriteId, write: &Write, verdict: &mut Verdic
     if let Some((offset, value)) = missing.first() {
         let there = read.get(offset).map(|record| record.value);
         let elsewhere = read.values().find(|record| record.value == Some(*value));
-        verdict.fail_at(*offset, 
+        verdict.fail_at(
+            *offset,
             format!(
                 "write {} (acks={}) acknowledged at {at} with offset {} stays in {}",
                 id.0,

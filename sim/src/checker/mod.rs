@@ -349,12 +349,23 @@ impl<'a> Verdict<'a> {
         }
     }
 
-    /// Reports a violation under its own name, which may differ from the checker's.
     pub(crate) fn check(&mut self, result: Check) {
         if let Err(violation) = result {
-            self.note_offset(violation.offset);
-            Verdict::new(violation.checker, self.moment, self.findings)
-                .fail(violation.guarantee, violation.seen);
+            self.named(violation.checker).fail_at(
+                violation.offset,
+                violation.guarantee,
+                violation.seen,
+            );
+        }
+    }
+
+    /// Reports under another name than the checker's own.
+    fn named(&mut self, checker: &'static str) -> Verdict<'_> {
+        Verdict {
+            checker,
+            moment: self.moment,
+            findings: self.findings,
+            failed_offset: self.failed_offset.as_deref_mut(),
         }
     }
 

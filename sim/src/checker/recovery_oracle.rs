@@ -178,7 +178,8 @@ impl RecoveryOracle {
                 } else {
                     "written"
                 };
-                verdict.fail_at(batch.base, 
+                verdict.fail_at(
+                    batch.base,
                     format!("a log opens with every record that was {was}, or says that it cannot"),
                     format!(
                         "node {node} {name} opened with {start}..{end}; offsets {}..={} were {was} and are {}",

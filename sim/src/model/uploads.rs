@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, ops::Range};
 
 use seedlog_core::{
     controller::records::{RemoteLogV1, RemoteSegmentV1},
-    ids::Uuid,
+    ids::{TopicIdPartition, Uuid},
 };
 
 use super::ReferenceModel;
@@ -74,7 +74,10 @@ impl ReferenceModel {
     }
 
     pub(crate) fn place_of_object(&self, key: &str) -> Option<Place> {
-        let (topic_id, index) = partition_of(key)?;
+        let TopicIdPartition {
+            topic_id,
+            partition: index,
+        } = partition_of(key)?;
         self.places.by_id(topic_id, index)
     }
 
@@ -137,7 +140,11 @@ impl ReferenceModel {
 
     /// Whether an object is of a deleted topic, or lies below the end of the remote log without being part of it.
     pub(crate) fn is_orphan(&self, key: &str) -> bool {
-        let Some((topic_id, index)) = partition_of(key) else {
+        let Some(TopicIdPartition {
+            topic_id,
+            partition: index,
+        }) = partition_of(key)
+        else {
             return false;
         };
         let offset: i64 = field(key, 1)
@@ -173,9 +180,12 @@ impl ReferenceModel {
     }
 }
 
-fn partition_of(key: &str) -> Option<(Uuid, i32)> {
+fn partition_of(key: &str) -> Option<TopicIdPartition> {
     let mut path = key.strip_prefix("segments/")?.split('/').skip(1);
-    Some((Uuid::from_base64(path.next()?)?, path.next()?.parse().ok()?))
+    Some(TopicIdPartition::new(
+        Uuid::from_base64(path.next()?)?,
+        path.next()?.parse().ok()?,
+    ))
 }
 
 fn first_gap<'a>(objects: impl Iterator<Item = (&'a String, &'a Range<i64>)>, from: i64) -> i64 {

@@ -375,7 +375,7 @@ impl Net {
                 ("replicas", broker.replicas.deadline()),
                 ("frontend", broker.frontend.deadline()),
                 ("cluster", cluster.and_then(|cluster| cluster.deadline())),
-                ("links", broker.links.deadline()),
+                ("outbound", broker.outbound.deadline()),
             ]
         };
         brokers.map(of).collect()

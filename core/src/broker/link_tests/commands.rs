@@ -3,7 +3,7 @@
 use super::*;
 use crate::{
     broker::{cluster_tests::REPLICA, producer_tests},
-    ids::NodeId,
+    ids::{NodeId, TopicIdPartition},
     protocol::{
         ErrorCode,
         messages::{
@@ -68,7 +68,10 @@ fn controller_ignores_the_proposal_of_an_earlier_broker_process() {
     let broker = link.mirror.nodes[0].broker.as_ref().unwrap();
     let image = broker.cluster.as_ref().unwrap().image();
     let current = image.brokers()[&NodeId(1)].epoch;
-    let mut record = image.links.partition((status.topic_id, 0)).into_owned();
+    let mut record = image
+        .links
+        .partition(TopicIdPartition::new(status.topic_id, 0))
+        .into_owned();
     let (kind, offset) = (FailureKind::Diverged, 3);
     (record.version, record.failure) = (record.version + 1, Some(Failure { kind, offset }));
     let proposals = vec![Proposal::Partition(status.leader.unwrap().epoch, record)];

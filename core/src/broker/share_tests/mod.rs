@@ -5,7 +5,7 @@ mod delivery;
 
 use super::tests::{Disk, Host};
 use crate::{
-    ids::Epoch,
+    ids::{Epoch, TopicIdPartition},
     protocol::{
         ErrorCode, KafkaString, KafkaUuid,
         messages::{
@@ -238,7 +238,7 @@ fn delayed_requests_of_a_deleted_group_leave_its_successor_alone() {
         Epoch(log.partitions[0].leader_epoch),
         host.end_offset("__consumer_offsets"),
     );
-    let position = JobPosition::new((log.topic_id.into(), 0), epoch, end);
+    let position = JobPosition::new(TopicIdPartition::new(log.topic_id.into(), 0), epoch, end);
 
     member = Member::join(&mut host, member.id);
     assert_eq!(member.fetch(&mut host, None), []);

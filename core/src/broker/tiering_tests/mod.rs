@@ -18,7 +18,7 @@ use crate::{
         decide::remote_logs::commit_request,
         image::{Manifest, MetadataImage},
     },
-    ids::{Epoch, NodeId, Uuid},
+    ids::{Epoch, NodeId, TopicIdPartition},
     protocol::{
         ErrorCode,
         health::Condition,
@@ -228,8 +228,8 @@ impl Cluster {
         self.broker(2).cluster.as_ref().unwrap().image()
     }
 
-    fn key(&self, topic: &str) -> (Uuid, i32) {
-        (self.image().topic(topic).unwrap().id(), 0)
+    fn key(&self, topic: &str) -> TopicIdPartition {
+        TopicIdPartition::new(self.image().topic(topic).unwrap().id(), 0)
     }
 
     fn segment_keys(&self) -> Vec<&String> {
@@ -382,7 +382,7 @@ fn snapshot_preserves_manifests_and_tombstones() {
         cluster.net.produce(0, topic, "one");
     }
     cluster.fill();
-    let (gone, _) = cluster.key("gone");
+    let TopicIdPartition { topic_id: gone, .. } = cluster.key("gone");
     let delete = DeleteTopicsRequestData::default().with_topic_names(vec![text("gone")]);
     cluster.net.round_trip(0, 5, &delete.with_timeout_ms(5_000));
     cluster.run(2);
@@ -391,7 +391,7 @@ fn snapshot_preserves_manifests_and_tombstones() {
         let _ = rebuilt.replay(&record).unwrap();
     }
     assert!(rebuilt.remote.has_segments() && rebuilt.remote.is_deleted(gone));
-    assert!(!rebuilt.remote.is_deleted(cluster.key("other").0));
+    assert!(!rebuilt.remote.is_deleted(cluster.key("other").topic_id));
     assert_eq!(&rebuilt, cluster.image());
 }
 

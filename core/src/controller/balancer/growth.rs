@@ -9,7 +9,7 @@ use crate::{
         image::{MetadataImage, PartitionImage, ResourceKind, TopicImage},
         records::{ConfigV1, Record},
     },
-    ids::Uuid,
+    ids::{TopicIdPartition, Uuid},
     registry,
 };
 
@@ -46,7 +46,7 @@ fn managed<'a>(
 ) -> impl Iterator<Item = (i32, &'a PartitionImage)> {
     (0..)
         .zip(topic.partitions())
-        .filter(|(index, _)| !image.is_manual((topic.id(), *index)))
+        .filter(|(index, _)| !image.is_manual(TopicIdPartition::new(topic.id(), *index)))
 }
 
 /// Counts the internal partitions with fewer replicas than both their configured factor and `brokers`.

@@ -5,7 +5,7 @@ use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
 };
 
-use crate::ids::{NodeId, Uuid};
+use crate::ids::{NodeId, TopicIdPartition, Uuid};
 
 /// The number of candidate partitions compared for one move, which keeps a move's cost independent of the cluster's size.
 const SAMPLE: usize = 32;
@@ -13,7 +13,7 @@ const SAMPLE: usize = 32;
 /// One partition's replicas, the preferred leader first.
 #[derive(Debug)]
 pub(super) struct Assignment {
-    pub(super) key: (Uuid, i32),
+    pub(super) key: TopicIdPartition,
     pub(super) from: Vec<NodeId>,
     pub(super) to: Vec<NodeId>,
     pub(super) is_movable: bool,
@@ -65,7 +65,11 @@ impl<'racks> Layout<'racks> {
         // A fixed shuffle, so that every sample mixes topics.
         assignments.sort_by_cached_key(
             |Assignment {
-                 key: (topic, index),
+                 key:
+                     TopicIdPartition {
+                         topic_id: topic,
+                         partition: index,
+                     },
                  ..
              }| {
                 u128::from_be_bytes(topic.0)
@@ -95,7 +99,9 @@ impl<'racks> Layout<'racks> {
 
     fn count(&mut self, at: usize, sign: i64) {
         let Assignment {
-            key: (topic, _),
+            key: TopicIdPartition {
+                topic_id: topic, ..
+            },
             to,
             ..
         } = &self.assignments[at];
@@ -129,7 +135,7 @@ impl<'racks> Layout<'racks> {
     }
 
     /// Moves every replica off `from`; returns a partition for which no broker is left.
-    pub(super) fn drain(&mut self, from: NodeId) -> Option<(Uuid, i32)> {
+    pub(super) fn drain(&mut self, from: NodeId) -> Option<TopicIdPartition> {
         let mut stranded = None;
         for at in 0..self.assignments.len() {
             let Assignment {
@@ -147,7 +153,7 @@ impl<'racks> Layout<'racks> {
                 (
                     self.rack_mates(at, from, *to),
                     self.replicas.of(*to),
-                    Reverse(self.replicas.surplus(key.0, from, *to)),
+                    Reverse(self.replicas.surplus(key.topic_id, from, *to)),
                 )
             });
             match best {
@@ -162,7 +168,9 @@ impl<'racks> Layout<'racks> {
     pub(super) fn grow(&mut self, factors: &BTreeMap<Uuid, usize>) {
         for at in 0..self.assignments.len() {
             let Assignment {
-                key: (topic, _),
+                key: TopicIdPartition {
+                    topic_id: topic, ..
+                },
                 is_movable,
                 ..
             } = self.assignments[at];
@@ -224,7 +232,10 @@ impl<'racks> Layout<'racks> {
         while std::mem::take(&mut has_moved) {
             for at in 0..self.assignments.len() {
                 let Assignment {
-                    key: (topic, _),
+                    key:
+                        TopicIdPartition {
+                            topic_id: topic, ..
+                        },
                     is_movable,
                     ..
                 } = self.assignments[at];
@@ -271,12 +282,12 @@ impl<'racks> Layout<'racks> {
                 .rack_mates(*at, from, from)
                 .checked_sub(self.rack_mates(*at, from, to))?;
             let is_free = !assignment.from.contains(&from) || assignment.from.contains(&to);
-            let surplus = self.replicas.surplus(assignment.key.0, from, to);
+            let surplus = self.replicas.surplus(assignment.key.topic_id, from, to);
             let score = (
                 rack_gain,
                 is_free,
                 surplus,
-                (assignment.to[0] == from) == wants_leader(assignment.key.0),
+                (assignment.to[0] == from) == wants_leader(assignment.key.topic_id),
             );
             (!assignment.to.contains(&to)).then_some((score, position))
         });
@@ -304,7 +315,7 @@ impl<'racks> Layout<'racks> {
                 let best = candidates.max_by_key(|at| {
                     let assignment = &self.assignments[*at];
                     (
-                        self.leaders.surplus(assignment.key.0, from, to),
+                        self.leaders.surplus(assignment.key.topic_id, from, to),
                         assignment.from != assignment.to,
                     )
                 });

@@ -24,7 +24,7 @@ use super::{
     records::{BalancingV1, Record},
 };
 use crate::{
-    ids::{NodeId, TopicPartition, Uuid},
+    ids::{NodeId, TopicIdPartition, TopicPartition},
     time::Instant,
 };
 
@@ -39,7 +39,7 @@ const UNREGISTER_DELAY_MS: u64 = 5_000;
 #[derive(Debug, Default)]
 pub(super) struct Balancer {
     /// Reassignments that may have become ready to complete.
-    changed: BTreeSet<(Uuid, i32)>,
+    changed: BTreeSet<TopicIdPartition>,
     /// Brokers that registered for the first time in this turn.
     registered: Vec<NodeId>,
     /// Whether the internal topics may have become able to grow, without a new broker: their factor is read from a file.
@@ -70,7 +70,7 @@ impl Balancer {
             matches!(record, Record::BrokerRegistrationChange(it) if it.fenced == Some(false));
         match record {
             Record::PartitionChange(change) => {
-                let key = (change.topic_id, change.partition_id);
+                let key = TopicIdPartition::new(change.topic_id, change.partition_id);
                 let is_reassigning = image
                     .partition_at(key)
                     .is_some_and(PartitionImage::is_reassigning);
@@ -295,7 +295,7 @@ fn begin_rebalance(image: &MetadataImage, goals: &mut BalancingV1) {
 
 fn moves_in_progress(
     image: &MetadataImage,
-) -> impl Iterator<Item = ((Uuid, i32), &PartitionImage)> {
+) -> impl Iterator<Item = (TopicIdPartition, &PartitionImage)> {
     image
         .reassignments()
         .filter(|(key, partition)| image.is_balancer_move(*key, partition))
@@ -321,7 +321,13 @@ fn is_automatic(image: &MetadataImage, context: &DecisionContext<'_>) -> bool {
     }
 }
 
-fn name(image: &MetadataImage, (topic_id, partition): (Uuid, i32)) -> TopicPartition {
+fn name(
+    image: &MetadataImage,
+    TopicIdPartition {
+        topic_id,
+        partition,
+    }: TopicIdPartition,
+) -> TopicPartition {
     let topic = image
         .topic_by_id(topic_id)
         .expect("the key is from this image")

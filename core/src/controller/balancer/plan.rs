@@ -11,7 +11,7 @@ use crate::{
         image::{MetadataImage, NO_LEADER},
         records::BalancingV1,
     },
-    ids::NodeId,
+    ids::{NodeId, TopicIdPartition},
 };
 
 #[derive(Debug, Default)]
@@ -39,7 +39,8 @@ impl Plan {
         let mut assignments = Vec::with_capacity(image.partition_count());
         for topic in image.topics() {
             for (index, partition) in (0..).zip(topic.partitions()) {
-                let (key, from) = ((topic.id(), index), partition.target_replicas());
+                let key = TopicIdPartition::new(topic.id(), index);
+                let from = partition.target_replicas();
                 plan.drained.retain(|id| !partition.replicas.contains(id));
                 let is_online = partition.leader != NO_LEADER;
                 if !is_online && from.iter().any(|id| goals.draining.contains(id)) {

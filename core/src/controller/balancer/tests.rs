@@ -5,13 +5,14 @@ use super::{
     layout::{Assignment, Layout},
     *,
 };
+use crate::ids::TopicIdPartition;
 
-type Partitions = BTreeMap<(Uuid, i32), Vec<NodeId>>;
+type Partitions = BTreeMap<TopicIdPartition, Vec<NodeId>>;
 
 fn striped(topics: &[i32], brokers: i32, factor: i32) -> Partitions {
-    let keys = (1..)
-        .zip(topics)
-        .flat_map(|(id, count)| (0..*count).map(move |index| (Uuid([id; 16]), index)));
+    let keys = (1..).zip(topics).flat_map(|(id, count)| {
+        (0..*count).map(move |index| TopicIdPartition::new(Uuid([id; 16]), index))
+    });
     keys.zip(0..)
         .map(|(key, first)| {
             (
@@ -117,7 +118,7 @@ fn every_partition_keeps_a_replica_in_each_rack() {
 fn new_brokers_get_a_share_of_a_small_topic_beside_large_ones() {
     let mut partitions = striped(&[50, 50, 12], 3, 3);
     balance(&mut partitions, 6, 0);
-    partitions.retain(|key, _| key.0 == Uuid([3; 16]));
+    partitions.retain(|key, _| key.topic_id == Uuid([3; 16]));
     let [replicas, leaders] = [3, 1].map(|leading| counts(&partitions, 6, leading));
     assert!(
         spread(&replicas) <= 2 && spread(&leaders) <= 2,

@@ -19,7 +19,7 @@ use crate::{
         },
         records::Record,
     },
-    ids::{NodeId, Uuid},
+    ids::{NodeId, TopicIdPartition},
 };
 
 /// Elects leaders; each partition succeeds or fails independently.
@@ -94,7 +94,7 @@ struct Electing<'image> {
     election: Election,
     election_config: ElectionConfigReader<'image>,
     records: Vec<Record>,
-    elected: BTreeSet<(Uuid, i32)>,
+    elected: BTreeSet<TopicIdPartition>,
     messages: usize,
 }
 
@@ -139,7 +139,11 @@ impl Electing<'_> {
             Election::Online | Election::Preferred => partition.has_preferred_leader(),
         };
         // A repeated partition has had its election already.
-        if is_done || !self.elected.insert((topic.id(), partition_id)) {
+        if is_done
+            || !self
+                .elected
+                .insert(TopicIdPartition::new(topic.id(), partition_id))
+        {
             let message = "Leader election not needed for topic partition.";
             return Err(ApiError::new(ErrorCode::ElectionNotNeeded, message));
         }

@@ -23,7 +23,7 @@ use crate::{
         image::{MetadataImage, NO_LEADER, PartitionImage},
         records::PartitionChangeV1,
     },
-    ids::{NodeId, Uuid},
+    ids::{NodeId, TopicIdPartition, Uuid},
     planted::{Planted, PlantedSet},
 };
 
@@ -117,7 +117,7 @@ impl<'image> Proposal<'image> {
         let mut change = PartitionChangeV1::none(topic_id, partition_id);
         let mut isr = self.isr.clone();
         let mut elr = self.eligible();
-        let (leader, grounds) = self.elect(&elr, (topic_id, partition_id));
+        let (leader, grounds) = self.elect(&elr, TopicIdPartition::new(topic_id, partition_id));
         let mut recovering = self.leader_recovering;
         if leader != partition.leader {
             change.leader = Some(leader);
@@ -195,7 +195,7 @@ impl<'image> Proposal<'image> {
         eligible
     }
 
-    fn elect(&self, elr: &[NodeId], key: (Uuid, i32)) -> (NodeId, ElectionBasis) {
+    fn elect(&self, elr: &[NodeId], key: TopicIdPartition) -> (NodeId, ElectionBasis) {
         let partition = self.partition;
         let is_eligible = |id: &&NodeId| {
             (self.isr.contains(id) || self.isr.is_empty() && elr.contains(id))
@@ -219,7 +219,7 @@ impl<'image> Proposal<'image> {
         elected.unwrap_or((NO_LEADER, ElectionBasis::Eligible))
     }
 
-    fn elect_by_logs(&self, key: (Uuid, i32)) -> Option<(NodeId, ElectionBasis)> {
+    fn elect_by_logs(&self, key: TopicIdPartition) -> Option<(NodeId, ElectionBasis)> {
         let leader = match log_election::compare(self, key) {
             Comparison::Best {
                 replica,

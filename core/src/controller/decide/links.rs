@@ -23,7 +23,7 @@ use crate::{
         image::MetadataImage,
         records::{LinkCheckpointV1, LinkV1, MirrorTopicV1, Record, RemoveLinkV1},
     },
-    ids::Uuid,
+    ids::{TopicIdPartition, Uuid},
     protocol::{
         ErrorCode,
         private::linking::{Checkpoint, Failure, FailureKind, LinkAction, LinkSpec, Phase},
@@ -186,7 +186,10 @@ fn store_checkpoints(
                 Checkpoint::PAIRS_MAX
             )));
         }
-        if image.partition_at((topic_id, partition)).is_none() {
+        if image
+            .partition_at(TopicIdPartition::new(topic_id, partition))
+            .is_none()
+        {
             return Err(invalid("A topic was deleted during the copy."));
         }
         let record = LinkCheckpointV1 {

@@ -18,7 +18,7 @@ use crate::{
         messages::from_wire_uuid,
         records::Record,
     },
-    ids::{Epoch, NodeId, Uuid},
+    ids::{Epoch, NodeId, TopicIdPartition},
     planted::Planted,
     protocol::{
         messages::AssignReplicasToDirsRequestData,
@@ -33,7 +33,7 @@ const DURABLE_REPORTS_MIN: usize = 2;
 #[derive(Debug, Default)]
 pub(in crate::controller) struct LogReports {
     /// With the broker epoch of each report.
-    by_partition: BTreeMap<(Uuid, i32), BTreeMap<NodeId, (i64, LogReport)>>,
+    by_partition: BTreeMap<TopicIdPartition, BTreeMap<NodeId, (i64, LogReport)>>,
 }
 
 impl LogReports {
@@ -49,7 +49,8 @@ impl LogReports {
         }
         for topic in request.directories.iter().flat_map(|it| &it.topics) {
             for entry in &topic.partitions {
-                let key = (from_wire_uuid(topic.topic_id), entry.partition_index);
+                let key =
+                    TopicIdPartition::new(from_wire_uuid(topic.topic_id), entry.partition_index);
                 if let Some(partition) = image.partition_at(key)
                     && let Some(report) = entry.payload::<LogReport>()
                     && partition.leader == NO_LEADER
@@ -69,9 +70,10 @@ impl LogReports {
             && change.leader.is_some()
         {
             self.by_partition
-                .remove(&(change.topic_id, change.partition_id));
+                .remove(&TopicIdPartition::new(change.topic_id, change.partition_id));
         } else if let Record::RemoveTopic(topic) = record {
-            self.by_partition.retain(|key, _| key.0 != topic.topic_id);
+            self.by_partition
+                .retain(|key, _| key.topic_id != topic.topic_id);
         }
     }
 
@@ -79,7 +81,7 @@ impl LogReports {
         !self.by_partition.is_empty()
     }
 
-    fn get(&self, key: (Uuid, i32), broker: &BrokerImage) -> Option<&LogReport> {
+    fn get(&self, key: TopicIdPartition, broker: &BrokerImage) -> Option<&LogReport> {
         let (epoch, report) = self.by_partition.get(&key)?.get(&broker.id)?;
         (*epoch == broker.epoch).then_some(report)
     }
@@ -99,7 +101,7 @@ pub(super) enum Comparison {
 }
 
 /// Compares the logs of a partition's live replicas.
-pub(super) fn compare(proposal: &Proposal<'_>, key: (Uuid, i32)) -> Comparison {
+pub(super) fn compare(proposal: &Proposal<'_>, key: TopicIdPartition) -> Comparison {
     let (image, partition) = (proposal.image, proposal.partition);
     let holders: Vec<NodeId> = partition
         .holders()

@@ -6,9 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::ConfigTarget;
-use crate::controller::{
-    image::MetadataImage,
-    records::{PartitionChangeV1, Record},
+use crate::{
+    controller::{
+        image::MetadataImage,
+        records::{PartitionChangeV1, Record},
+    },
+    ids::TopicIdPartition,
 };
 
 pub(super) const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
@@ -37,19 +40,24 @@ pub(super) fn clear_outdated_elr(image: &MetadataImage, changes: &[Record]) -> V
     let mut keys: BTreeSet<_> = brokers
         .flat_map(|id| image.partitions_eligible_for(*id))
         .collect();
-    keys.retain(|&(topic_id, index)| {
-        let topic = image.topic_by_id(topic_id).expect("the index is current");
-        let partition = topic.partition(index).expect("the index is current");
-        let min_isr = value(ConfigTarget::Topic, topic.name().as_str())
-            .or_else(|| value(ConfigTarget::Broker, ""));
-        partition.isr.len()
-            >= min_isr
-                .unwrap_or(1)
-                .clamp(1, partition.replication_factor())
-    });
-    let clear = |(topic_id, index)| PartitionChangeV1 {
+    keys.retain(
+        |&TopicIdPartition {
+             topic_id,
+             partition: index,
+         }| {
+            let topic = image.topic_by_id(topic_id).expect("the index is current");
+            let partition = topic.partition(index).expect("the index is current");
+            let min_isr = value(ConfigTarget::Topic, topic.name().as_str())
+                .or_else(|| value(ConfigTarget::Broker, ""));
+            partition.isr.len()
+                >= min_isr
+                    .unwrap_or(1)
+                    .clamp(1, partition.replication_factor())
+        },
+    );
+    let clear = |key: TopicIdPartition| PartitionChangeV1 {
         elr: Some(Vec::new()),
-        ..PartitionChangeV1::none(topic_id, index)
+        ..PartitionChangeV1::none(key.topic_id, key.partition)
     };
     keys.into_iter().map(|key| clear(key).into()).collect()
 }

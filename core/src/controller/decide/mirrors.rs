@@ -19,7 +19,7 @@ use crate::{
             RemoveTopicV1,
         },
     },
-    ids::{Epoch, NodeId, Uuid},
+    ids::{Epoch, NodeId, TopicIdPartition, Uuid},
     protocol::{
         ErrorCode,
         messages::{CreatableTopicConfig, CreatePartitionsTopic, CreateTopicsRequestData},
@@ -127,7 +127,8 @@ fn commit_partition(
     leader: (NodeId, Epoch),
     record: MirrorPartitionV1,
 ) -> Option<Vec<Record>> {
-    let key @ (topic_id, index) = (record.topic_id, record.partition_id);
+    let (topic_id, index) = (record.topic_id, record.partition_id);
+    let key = TopicIdPartition::new(topic_id, index);
     let (topic, old) = (image.links.topic(topic_id)?, image.links.partition(key));
     let partition = image.topic_by_id(topic_id)?.partition(index)?;
     let restarts = record.start != old.start;
@@ -152,7 +153,13 @@ fn commit_partition(
     Some(records)
 }
 
-fn next_epoch((topic_id, index): (Uuid, i32), leader: NodeId) -> Record {
+fn next_epoch(
+    TopicIdPartition {
+        topic_id,
+        partition: index,
+    }: TopicIdPartition,
+    leader: NodeId,
+) -> Record {
     PartitionChangeV1 {
         leader: Some(leader),
         ..PartitionChangeV1::none(topic_id, index)

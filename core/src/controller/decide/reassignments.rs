@@ -12,7 +12,7 @@ use crate::{
         messages::wire_string,
         records::Record,
     },
-    ids::{NodeId, Uuid},
+    ids::{NodeId, TopicIdPartition, Uuid},
     protocol::{
         ErrorCode,
         messages::{
@@ -128,7 +128,13 @@ impl Targets<'_> {
             records.extend(self.image.mark_manual(topic_id, partitions.keys().copied()));
             for (index, (partition, target)) in partitions {
                 records.extend(
-                    retarget(self.image, (topic_id, index), partition, &target).map(Record::from),
+                    retarget(
+                        self.image,
+                        TopicIdPartition::new(topic_id, index),
+                        partition,
+                        &target,
+                    )
+                    .map(Record::from),
                 );
             }
         }
@@ -152,7 +158,14 @@ pub(in crate::controller) fn list_reassignments(
     }
     let ids = |brokers: &[NodeId]| brokers.iter().map(|id| id.0).collect();
     let mut topics: BTreeMap<&str, Vec<OngoingPartitionReassignment>> = BTreeMap::new();
-    for ((topic_id, index), partition) in image.reassignments() {
+    for (
+        TopicIdPartition {
+            topic_id,
+            partition: index,
+        },
+        partition,
+    ) in image.reassignments()
+    {
         let name = image
             .topic_by_id(topic_id)
             .expect("a partition has a topic")

@@ -16,7 +16,7 @@ use crate::{
         image::{Manifest, MetadataImage},
         records::{Record, RemoteLogV1},
     },
-    ids::{Epoch, NodeId},
+    ids::{Epoch, NodeId, TopicIdPartition},
     protocol::{
         ErrorCode,
         messages::AssignReplicasToDirsRequestData,
@@ -86,7 +86,9 @@ fn is_valid(image: &MetadataImage, leader: (NodeId, Epoch), change: &RemoteLogV1
         return false;
     };
     let configs = image.topic_configs(topic.name().as_str());
-    let known = image.remote.get((change.topic_id, change.partition_id));
+    let known = image
+        .remote
+        .get(TopicIdPartition::new(change.topic_id, change.partition_id));
     let manifest = known.map_or(Manifest::EMPTY, |it| it);
     match (
         change.generation.checked_sub(manifest.generation()),
@@ -113,9 +115,9 @@ pub(super) fn end_empty_logs(
 ) -> Vec<Record> {
     let is_turned_off = is_set(image.topic_configs(topic), ENABLE) && !is_set(configs, ENABLE);
     let topic = image.topic(topic).filter(|_| is_turned_off);
-    let keys = topic
-        .iter()
-        .flat_map(|it| (0..it.partition_count()).map(|index| (it.id(), index)));
+    let keys = topic.iter().flat_map(|it| {
+        (0..it.partition_count()).map(|index| TopicIdPartition::new(it.id(), index))
+    });
     keys.filter_map(|key| {
         let mut header = image
             .remote

@@ -21,7 +21,7 @@ use crate::{
         messages::{ErrorCode, from_wire_uuid},
         records::{PartitionChangeV1, Record},
     },
-    ids::{NodeId, Uuid},
+    ids::{NodeId, TopicIdPartition, Uuid},
     logdir::files::is_restored,
     planted::Planted,
     protocol::messages::{
@@ -85,7 +85,7 @@ struct Report<'a> {
     context: &'a DecisionContext<'a>,
     broker: &'a BrokerImage,
     election_config: ElectionConfigReader<'a>,
-    seen: BTreeSet<(Uuid, i32)>,
+    seen: BTreeSet<TopicIdPartition>,
     records: Vec<Record>,
 }
 
@@ -106,7 +106,7 @@ impl Report<'_> {
         let assigned = position
             .and_then(|at| partition.directories.get_mut(at))
             .ok_or(ErrorCode::NotLeaderOrFollower)?;
-        if !self.seen.insert((topic_id, index)) {
+        if !self.seen.insert(TopicIdPartition::new(topic_id, index)) {
             return Err(ErrorCode::InvalidRequest);
         }
         let is_io_error = broker.log_dirs.contains(&io_error_marker(directory))

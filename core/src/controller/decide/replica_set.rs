@@ -10,14 +10,14 @@ use crate::{
         image::{MetadataImage, NO_LEADER, PartitionImage, without},
         records::{PartitionChangeV1, Record},
     },
-    ids::{NodeId, Uuid},
+    ids::{NodeId, TopicIdPartition, Uuid},
     planted::Planted,
 };
 
 /// Starts a reassignment or replaces its target. It removes no replica, so it is safe in any state.
 pub(super) fn retarget(
     image: &MetadataImage,
-    key: (Uuid, i32),
+    key: TopicIdPartition,
     partition: &PartitionImage,
     target: &[NodeId],
 ) -> Option<PartitionChangeV1> {
@@ -37,7 +37,7 @@ pub(super) fn retarget(
         replicas: Some(replicas),
         adding_replicas: Some(adding),
         removing_replicas: Some(removing),
-        ..PartitionChangeV1::none(key.0, key.1)
+        ..PartitionChangeV1::none(key.topic_id, key.partition)
     })
 }
 
@@ -45,7 +45,7 @@ pub(super) fn retarget(
 pub(in crate::controller) fn start_move(
     image: &MetadataImage,
     context: &DecisionContext<'_>,
-    key: (Uuid, i32),
+    key: TopicIdPartition,
     target: &[NodeId],
 ) -> Option<Record> {
     let partition = image.partition_at(key)?;
@@ -65,11 +65,11 @@ pub(in crate::controller) fn start_move(
 pub(in crate::controller) fn complete_reassignments(
     image: &MetadataImage,
     context: &DecisionContext<'_>,
-    keys: impl Iterator<Item = (Uuid, i32)>,
+    keys: impl Iterator<Item = TopicIdPartition>,
 ) -> Vec<Record> {
     let mut election_config = ElectionConfigReader::new(image, context);
     keys.filter_map(|key| {
-        let min_isr = election_config.of(image.topic_by_id(key.0)?).min_isr;
+        let min_isr = election_config.of(image.topic_by_id(key.topic_id)?).min_isr;
         complete(image, context, key, min_isr).map(Record::from)
     })
     .collect()
@@ -78,7 +78,7 @@ pub(in crate::controller) fn complete_reassignments(
 fn complete(
     image: &MetadataImage,
     context: &DecisionContext<'_>,
-    key: (Uuid, i32),
+    key: TopicIdPartition,
     min_isr: usize,
 ) -> Option<PartitionChangeV1> {
     let partition = image.partition_at(key).filter(|it| it.is_reassigning())?;
@@ -115,7 +115,7 @@ fn complete(
         replicas: Some(target),
         adding_replicas: Some(Vec::new()),
         removing_replicas: Some(Vec::new()),
-        ..PartitionChangeV1::none(key.0, key.1)
+        ..PartitionChangeV1::none(key.topic_id, key.partition)
     })
 }
 

@@ -15,7 +15,7 @@ use crate::{
         image::{MetadataImage, NO_LEADER, PartitionImage},
         records::{PartitionChangeV1, Record},
     },
-    ids::{NodeId, Uuid},
+    ids::{NodeId, TopicIdPartition, Uuid},
     planted::Planted,
 };
 
@@ -50,7 +50,7 @@ pub fn sweep_slice(
     image: &MetadataImage,
     context: &DecisionContext<'_>,
     sweep: Sweep,
-    after: Option<(Uuid, i32)>,
+    after: Option<TopicIdPartition>,
     limit: usize,
 ) -> Slice {
     sweep_slice_by(image, context, None, (sweep, after), limit)
@@ -61,11 +61,11 @@ pub(in crate::controller) fn sweep_slice_by(
     image: &MetadataImage,
     context: &DecisionContext<'_>,
     reports: Option<&LogReports>,
-    (sweep, after): (Sweep, Option<(Uuid, i32)>),
+    (sweep, after): (Sweep, Option<TopicIdPartition>),
     limit: usize,
 ) -> Slice {
     let limit = limit.max(1);
-    let keys: Vec<(Uuid, i32)> = match sweep {
+    let keys: Vec<TopicIdPartition> = match sweep {
         Sweep::Unfit(broker) => image
             .partitions_in_sync_after(broker, after)
             .take(limit)
@@ -101,7 +101,7 @@ pub(in crate::controller) fn sweep_slice_by(
     Slice {
         records,
         seen,
-        after,
+        after: after.map(Into::into),
     }
 }
 
@@ -115,7 +115,7 @@ pub(super) fn restart_slice(
 ) -> Vec<Record> {
     let limit = context.planted.limit(SLICE_PARTITIONS_MAX);
     let in_sync = image.partitions_in_sync_with(broker);
-    let mut keys: Vec<(Uuid, i32)> = in_sync.take(limit).collect();
+    let mut keys: Vec<TopicIdPartition> = in_sync.take(limit).collect();
     if !is_clean && keys.is_empty() {
         let eligible = image.partitions_eligible_for(broker);
         keys = eligible.take(limit).collect();
@@ -135,11 +135,14 @@ fn decide_each(
     image: &MetadataImage,
     context: &DecisionContext<'_>,
     reports: Option<&LogReports>,
-    keys: Vec<(Uuid, i32)>,
+    keys: Vec<TopicIdPartition>,
     propose: impl for<'p> Fn(Proposal<'p>, &PartitionImage) -> Option<Proposal<'p>>,
 ) -> Vec<Record> {
     let mut election_config = ElectionConfigReader::new(image, context);
-    let mut decide = |(topic_id, partition_id): (Uuid, i32)| {
+    let mut decide = |TopicIdPartition {
+                          topic_id,
+                          partition: partition_id,
+                      }: TopicIdPartition| {
         let topic = image.topic_by_id(topic_id)?;
         let partition = topic.partition(partition_id)?;
         let may_lead = |id| may_lead(image, context, partition, id);

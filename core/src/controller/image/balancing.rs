@@ -8,7 +8,7 @@ use crate::{
         Capability,
         records::{BalancingV1, ManualAssignmentV1, Record},
     },
-    ids::{NodeId, Uuid},
+    ids::{NodeId, TopicIdPartition, Uuid},
 };
 
 /// Keeps a record well below the size limit.
@@ -84,7 +84,13 @@ impl MetadataImage {
         self.balancing().draining.contains(&broker)
     }
 
-    pub(crate) fn is_manual(&self, (topic_id, partition): (Uuid, i32)) -> bool {
+    pub(crate) fn is_manual(
+        &self,
+        TopicIdPartition {
+            topic_id,
+            partition,
+        }: TopicIdPartition,
+    ) -> bool {
         self.balancing
             .manual
             .get(&topic_id)
@@ -102,7 +108,8 @@ impl MetadataImage {
         partitions: impl IntoIterator<Item = i32>,
     ) -> Vec<Record> {
         let is_new = |partition: &i32| {
-            self.supports(Capability::Reassignment) && !self.is_manual((topic_id, *partition))
+            self.supports(Capability::Reassignment)
+                && !self.is_manual(TopicIdPartition::new(topic_id, *partition))
         };
         marks(topic_id, partitions.into_iter().filter(is_new), true)
     }
@@ -114,13 +121,18 @@ impl MetadataImage {
 
     pub(crate) fn partition_at(
         &self,
-        (topic_id, partition): (Uuid, i32),
+        TopicIdPartition {
+            topic_id,
+            partition,
+        }: TopicIdPartition,
     ) -> Option<&PartitionImage> {
         self.topic_by_id(topic_id)?.partition(partition)
     }
 
     /// Lists the partitions with a reassignment in progress, by topic id.
-    pub(crate) fn reassignments(&self) -> impl Iterator<Item = ((Uuid, i32), &PartitionImage)> {
+    pub(crate) fn reassignments(
+        &self,
+    ) -> impl Iterator<Item = (TopicIdPartition, &PartitionImage)> {
         self.topics
             .index()
             .reassigning
@@ -129,7 +141,11 @@ impl MetadataImage {
     }
 
     /// Returns whether a partition's reassignment belongs to a rebalance or a decommission.
-    pub(crate) fn is_balancer_move(&self, key: (Uuid, i32), partition: &PartitionImage) -> bool {
+    pub(crate) fn is_balancer_move(
+        &self,
+        key: TopicIdPartition,
+        partition: &PartitionImage,
+    ) -> bool {
         !self.is_manual(key)
             || partition
                 .removing_replicas

@@ -6,12 +6,9 @@ use std::{
 };
 
 use super::partition::{NO_LEADER, PartitionImage};
-use crate::ids::{NodeId, Uuid};
+use crate::ids::{NodeId, TopicIdPartition};
 
-/// A topic id and a partition index.
-pub(super) type Key = (Uuid, i32);
-
-type ByBroker = BTreeMap<NodeId, BTreeSet<Key>>;
+type ByBroker = BTreeMap<NodeId, BTreeSet<TopicIdPartition>>;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct PartitionIndex {
@@ -20,13 +17,13 @@ pub(super) struct PartitionIndex {
     /// Partitions by ELR member.
     eligible: ByBroker,
     /// The partitions whose leader is not the preferred replica.
-    led_elsewhere: BTreeSet<Key>,
+    led_elsewhere: BTreeSet<TopicIdPartition>,
     /// The partitions with a reassignment in progress.
-    pub(super) reassigning: BTreeSet<Key>,
+    pub(super) reassigning: BTreeSet<TopicIdPartition>,
 }
 
 impl PartitionIndex {
-    pub(super) fn add(&mut self, key: Key, partition: &PartitionImage) {
+    pub(super) fn add(&mut self, key: TopicIdPartition, partition: &PartitionImage) {
         if partition.is_reassigning() {
             self.reassigning.insert(key);
         }
@@ -41,7 +38,7 @@ impl PartitionIndex {
         }
     }
 
-    pub(super) fn remove(&mut self, key: Key, partition: &PartitionImage) {
+    pub(super) fn remove(&mut self, key: TopicIdPartition, partition: &PartitionImage) {
         self.reassigning.remove(&key);
         for broker in in_sync_entries(partition) {
             forget(&mut self.in_sync, broker, key);
@@ -57,30 +54,37 @@ impl PartitionIndex {
     pub(super) fn in_sync(
         &self,
         broker: NodeId,
-        after: Option<Key>,
-    ) -> impl Iterator<Item = Key> + use<'_> {
+        after: Option<TopicIdPartition>,
+    ) -> impl Iterator<Item = TopicIdPartition> + use<'_> {
         of(&self.in_sync, broker, after)
     }
 
     pub(super) fn eligible(
         &self,
         broker: NodeId,
-        after: Option<Key>,
-    ) -> impl Iterator<Item = Key> + use<'_> {
+        after: Option<TopicIdPartition>,
+    ) -> impl Iterator<Item = TopicIdPartition> + use<'_> {
         of(&self.eligible, broker, after)
     }
 
     /// Returns every partition that has an eligible leader, once.
-    pub(super) fn with_eligible(&self) -> BTreeSet<Key> {
+    pub(super) fn with_eligible(&self) -> BTreeSet<TopicIdPartition> {
         self.eligible.values().flatten().copied().collect()
     }
 
-    pub(super) fn led_elsewhere(&self, after: Option<Key>) -> impl Iterator<Item = Key> + use<'_> {
+    pub(super) fn led_elsewhere(
+        &self,
+        after: Option<TopicIdPartition>,
+    ) -> impl Iterator<Item = TopicIdPartition> + use<'_> {
         self.led_elsewhere.range(from(after)).copied()
     }
 }
 
-fn of(by_broker: &ByBroker, broker: NodeId, after: Option<Key>) -> impl Iterator<Item = Key> {
+fn of(
+    by_broker: &ByBroker,
+    broker: NodeId,
+    after: Option<TopicIdPartition>,
+) -> impl Iterator<Item = TopicIdPartition> {
     by_broker
         .get(&broker)
         .into_iter()
@@ -88,14 +92,14 @@ fn of(by_broker: &ByBroker, broker: NodeId, after: Option<Key>) -> impl Iterator
         .copied()
 }
 
-fn from(after: Option<Key>) -> (Bound<Key>, Bound<Key>) {
+fn from(after: Option<TopicIdPartition>) -> (Bound<TopicIdPartition>, Bound<TopicIdPartition>) {
     (
         after.map_or(Bound::Unbounded, Bound::Excluded),
         Bound::Unbounded,
     )
 }
 
-fn forget(by_broker: &mut ByBroker, broker: NodeId, key: Key) {
+fn forget(by_broker: &mut ByBroker, broker: NodeId, key: TopicIdPartition) {
     if let Some(keys) = by_broker.get_mut(&broker) {
         keys.remove(&key);
         if keys.is_empty() {

@@ -7,7 +7,7 @@ use crate::{
     controller::records::{
         LinkCheckpointV1, LinkExclusionsV1, LinkV1, MirrorPartitionV1, MirrorTopicV1, Record,
     },
-    ids::{Epoch, NodeId, Offset, Uuid},
+    ids::{Epoch, NodeId, Offset, TopicIdPartition, Uuid},
     protocol::private::linking::{LinkSpec, Phase},
 };
 
@@ -17,7 +17,7 @@ pub(crate) struct ClusterLinks {
     /// By link.
     exclusions: BTreeMap<Uuid, LinkExclusionsV1>,
     topics: BTreeMap<Uuid, MirrorTopicV1>,
-    partitions: BTreeMap<(Uuid, i32), MirrorPartitionV1>,
+    partitions: BTreeMap<TopicIdPartition, MirrorPartitionV1>,
     checkpoints: BTreeMap<CheckpointKey, LinkCheckpointV1>,
 }
 
@@ -55,7 +55,7 @@ impl ClusterLinks {
             }
             Record::MirrorTopic(topic) => _ = self.topics.insert(topic.topic_id, topic.clone()),
             Record::MirrorPartition(partition) => {
-                let key = (partition.topic_id, partition.partition_id);
+                let key = TopicIdPartition::new(partition.topic_id, partition.partition_id);
                 self.partitions.insert(key, partition.clone());
             }
             _ => unreachable!("the record is about links"),
@@ -106,7 +106,10 @@ impl ClusterLinks {
     pub(crate) fn checkpoint(
         &self,
         link_id: Uuid,
-        (topic_id, partition): (Uuid, i32),
+        TopicIdPartition {
+            topic_id,
+            partition,
+        }: TopicIdPartition,
     ) -> Option<&LinkCheckpointV1> {
         self.checkpoints.get(&CheckpointKey {
             topic_id,
@@ -115,10 +118,10 @@ impl ClusterLinks {
         })
     }
 
-    pub(crate) fn cutover_point(&self, key: (Uuid, i32)) -> Option<CutoverPoint> {
-        let epochs = &self.topic(key.0)?.cutover_epochs;
+    pub(crate) fn cutover_point(&self, key: TopicIdPartition) -> Option<CutoverPoint> {
+        let epochs = &self.topic(key.topic_id)?.cutover_epochs;
         Some(CutoverPoint {
-            epoch: *epochs.get(usize::try_from(key.1).ok()?)?,
+            epoch: *epochs.get(usize::try_from(key.partition).ok()?)?,
             offset: self.partitions.get(&key)?.cutover?.offset,
         })
     }
@@ -141,7 +144,10 @@ impl ClusterLinks {
 
     pub(crate) fn partition(
         &self,
-        key @ (topic_id, partition_id): (Uuid, i32),
+        key @ TopicIdPartition {
+            topic_id,
+            partition: partition_id,
+        }: TopicIdPartition,
     ) -> Cow<'_, MirrorPartitionV1> {
         let new = || {
             Cow::Owned(MirrorPartitionV1 {
@@ -160,8 +166,8 @@ impl ClusterLinks {
     }
 
     /// Returns whether a partition follows its source while its link runs.
-    pub(crate) fn is_following(&self, key: (Uuid, i32)) -> bool {
-        self.topic(key.0)
+    pub(crate) fn is_following(&self, key: TopicIdPartition) -> bool {
+        self.topic(key.topic_id)
             .is_some_and(|it| matches!(it.phase, Phase::Mirroring | Phase::Promoting))
             && self.partition(key).failure.is_none()
     }

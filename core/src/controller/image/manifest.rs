@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crate::{
     batch::varint,
     controller::records::{Record, RemoteLogV1, RemoteSegmentV1, RemoteSegmentsV1},
-    ids::{Epoch, Offset, Uuid},
+    ids::{Epoch, Offset, TopicIdPartition},
 };
 
 /// Keeps a page within the size of a record.
@@ -120,7 +120,13 @@ impl Manifest {
     }
 
     /// Returns a record that changes nothing.
-    pub(crate) const fn header(&self, (topic_id, partition_id): (Uuid, i32)) -> RemoteLogV1 {
+    pub(crate) const fn header(
+        &self,
+        TopicIdPartition {
+            topic_id,
+            partition: partition_id,
+        }: TopicIdPartition,
+    ) -> RemoteLogV1 {
         RemoteLogV1 {
             topic_id,
             partition_id,
@@ -133,11 +139,17 @@ impl Manifest {
     /// Emits the records that add the segments to the [`Self::header`].
     pub(crate) fn for_each_record(
         &self,
-        partition: (Uuid, i32),
+        partition: TopicIdPartition,
         is_packed: bool,
         emit: &mut dyn FnMut(Record),
     ) {
-        let ((topic_id, partition_id), mut from) = (partition, Offset::MIN);
+        let (
+            TopicIdPartition {
+                topic_id,
+                partition: partition_id,
+            },
+            mut from,
+        ) = (partition, Offset::MIN);
         for page in self.pages().iter().filter(|_| is_packed) {
             emit(
                 RemoteSegmentsV1 {
@@ -335,7 +347,10 @@ mod tests {
 
     #[test]
     fn manifest_agrees_with_a_plain_list_and_with_both_of_its_snapshots() {
-        let (mut rng, key) = (rand_chacha::ChaCha8Rng::seed_from_u64(1), (Uuid::ZERO, 0));
+        let (mut rng, key) = (
+            rand_chacha::ChaCha8Rng::seed_from_u64(1),
+            TopicIdPartition::new(Uuid::ZERO, 0),
+        );
         let (mut manifest, mut list) = (Manifest::default(), Vec::<RemoteSegmentV1>::new());
         for round in 0..1500 {
             let (random, end) = (rng.next_u64(), manifest.end());

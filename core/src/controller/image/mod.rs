@@ -44,7 +44,7 @@ use super::records::{
 };
 use crate::{
     config::{Layers, OverrideMap, StaticConfig},
-    ids::{NodeId, TopicName, Uuid},
+    ids::{NodeId, TopicIdPartition, TopicName, Uuid},
 };
 
 /// The effect of one replayed record.
@@ -174,10 +174,14 @@ impl MetadataImage {
             Record::LeaderRecovery(record) => Ok(self.recoveries.set(*record)),
             Record::RemoteLog(it) => Ok(self
                 .remote
-                .replay((it.topic_id, it.partition_id), |to| to.apply(it))),
+                .replay(TopicIdPartition::new(it.topic_id, it.partition_id), |to| {
+                    to.apply(it)
+                })),
             Record::RemoteSegments(it) => Ok(self
                 .remote
-                .replay((it.topic_id, it.partition_id), |to| to.apply_packed(it))),
+                .replay(TopicIdPartition::new(it.topic_id, it.partition_id), |to| {
+                    to.apply_packed(it)
+                })),
             Record::RemoteTombstone(record) => Ok(self.remote.add_tombstone(record.topic_id)),
             Record::ManualAssignment(record) => Ok(self.balancing.mark(record)),
             Record::Balancing(record) => Ok(self.balancing.set_goals(record)),
@@ -192,7 +196,9 @@ impl MetadataImage {
             }
             Record::ClearElr(record) => {
                 let cleared = self.topics.clear_elr(record.topic_name.as_deref());
-                Ok(Change::ElrCleared(cleared))
+                Ok(Change::ElrCleared(
+                    cleared.into_iter().map(Into::into).collect(),
+                ))
             }
         }
     }
@@ -421,7 +427,7 @@ impl MetadataImage {
     pub fn partitions_in_sync_with(
         &self,
         broker: NodeId,
-    ) -> impl Iterator<Item = (Uuid, i32)> + use<'_> {
+    ) -> impl Iterator<Item = TopicIdPartition> + use<'_> {
         self.partitions_in_sync_after(broker, None)
     }
 
@@ -429,8 +435,8 @@ impl MetadataImage {
     pub fn partitions_in_sync_after(
         &self,
         broker: NodeId,
-        after: Option<(Uuid, i32)>,
-    ) -> impl Iterator<Item = (Uuid, i32)> + use<'_> {
+        after: Option<TopicIdPartition>,
+    ) -> impl Iterator<Item = TopicIdPartition> + use<'_> {
         self.topics.index().in_sync(broker, after)
     }
 
@@ -438,15 +444,15 @@ impl MetadataImage {
     pub fn partitions_eligible_for(
         &self,
         broker: NodeId,
-    ) -> impl Iterator<Item = (Uuid, i32)> + use<'_> {
+    ) -> impl Iterator<Item = TopicIdPartition> + use<'_> {
         self.topics.index().eligible(broker, None)
     }
 
     /// Returns the partitions whose leader is not the preferred replica, resuming after a given one.
     pub fn partitions_led_elsewhere(
         &self,
-        after: Option<(Uuid, i32)>,
-    ) -> impl Iterator<Item = (Uuid, i32)> + use<'_> {
+        after: Option<TopicIdPartition>,
+    ) -> impl Iterator<Item = TopicIdPartition> + use<'_> {
         self.topics.index().led_elsewhere(after)
     }
 

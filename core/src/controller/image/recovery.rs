@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::{Change, MetadataImage, PartitionImage};
 use crate::{
     controller::records::{LeaderRecoveryV1, PartitionChangeV1, Record},
-    ids::{Epoch, NodeId, Uuid},
+    ids::{Epoch, NodeId, TopicIdPartition, Uuid},
 };
 
 /// A forced quorum adds this to leader and partition epochs: more changes than a replica of the metadata log can miss.
@@ -26,7 +26,13 @@ pub(super) struct Recoveries {
 }
 
 impl Recoveries {
-    fn get(&self, (topic_id, partition_id): (Uuid, i32)) -> LeaderRecoveryV1 {
+    fn get(
+        &self,
+        TopicIdPartition {
+            topic_id,
+            partition: partition_id,
+        }: TopicIdPartition,
+    ) -> LeaderRecoveryV1 {
         let topic = self.by_topic.get(&topic_id);
         let known = topic.and_then(|topic| topic.get(&partition_id));
         known.copied().unwrap_or(LeaderRecoveryV1 {
@@ -48,7 +54,7 @@ impl Recoveries {
 
     /// Notes an election from outside the ISR and ELR that started `epoch`.
     pub(super) fn on_election(&mut self, change: &PartitionChangeV1, epoch: Epoch) {
-        let mut recovery = self.get((change.topic_id, change.partition_id));
+        let mut recovery = self.get(TopicIdPartition::new(change.topic_id, change.partition_id));
         recovery.epoch = epoch;
         if change.leader_recovering == Some(true) {
             recovery.unclean_epoch = epoch;
@@ -67,7 +73,7 @@ impl Recoveries {
 }
 
 impl MetadataImage {
-    pub(crate) fn leader_recovery(&self, key: (Uuid, i32)) -> LeaderRecoveryV1 {
+    pub(crate) fn leader_recovery(&self, key: TopicIdPartition) -> LeaderRecoveryV1 {
         self.recoveries.get(key)
     }
 

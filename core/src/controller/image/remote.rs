@@ -11,7 +11,7 @@ use crate::{
         Capability,
         records::{Record, RemoteTombstoneV1, StoreClaimV1},
     },
-    ids::Uuid,
+    ids::{TopicIdPartition, Uuid},
 };
 
 const TOMBSTONES_MAX: usize = 10_000;
@@ -28,7 +28,7 @@ pub(crate) fn remote_segments_max(image: &MetadataImage) -> usize {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RemoteLogs {
-    manifests: BTreeMap<(Uuid, i32), Arc<Manifest>>,
+    manifests: BTreeMap<TopicIdPartition, Arc<Manifest>>,
     segments: usize,
     /// An unknown topic may be newer than this image, so only a tombstone lets its objects be deleted.
     tombstones: VecDeque<Uuid>,
@@ -37,7 +37,7 @@ pub(crate) struct RemoteLogs {
 }
 
 impl RemoteLogs {
-    pub(crate) fn get(&self, partition: (Uuid, i32)) -> Option<&Arc<Manifest>> {
+    pub(crate) fn get(&self, partition: TopicIdPartition) -> Option<&Arc<Manifest>> {
         self.manifests.get(&partition)
     }
 
@@ -81,7 +81,7 @@ impl RemoteLogs {
 
     pub(super) fn replay(
         &mut self,
-        partition: (Uuid, i32),
+        partition: TopicIdPartition,
         apply: impl FnOnce(&mut Manifest),
     ) -> Change {
         let manifest = Arc::make_mut(self.manifests.entry(partition).or_default());
@@ -94,7 +94,7 @@ impl RemoteLogs {
     pub(super) fn forget(&mut self, topic_id: Uuid) {
         let removed = self
             .manifests
-            .extract_if((topic_id, 0)..=(topic_id, i32::MAX), |_, _| true);
+            .extract_if(TopicIdPartition::all_of(topic_id), |_, _| true);
         if let Some(segments) = removed
             .map(|(_, it)| it.len())
             .reduce(|sum, count| sum + count)

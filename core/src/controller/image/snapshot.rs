@@ -1,12 +1,15 @@
 //! Converts the image to snapshot records, and hashes it.
 
 use super::MetadataImage;
-use crate::controller::records::{
-    ClusterIdV1, ConfigV1, FeatureLevelV1, GroupConfigV1, METADATA_VERSION, ProducerIdsV1, Record,
-    TopicV1, VotersV1,
-};
+use crate::controller::Capability;
 use crate::fnv::Fnv;
-use crate::{controller::Capability, ids::Uuid};
+use crate::{
+    controller::records::{
+        ClusterIdV1, ConfigV1, FeatureLevelV1, GroupConfigV1, METADATA_VERSION, ProducerIdsV1,
+        Record, TopicV1, VotersV1,
+    },
+    ids::TopicIdPartition,
+};
 
 impl MetadataImage {
     /// Returns the shortest list of records that builds this image from nothing, in an order fixed by names.
@@ -62,7 +65,7 @@ impl MetadataImage {
     /// Emits a manifest, after enough of the cluster and of its topic to restore it alone. The last partition gives their number.
     pub(crate) fn for_each_of_manifest(
         &self,
-        key @ (topic_id, _): (Uuid, i32),
+        key @ TopicIdPartition { topic_id, .. }: TopicIdPartition,
         emit: &mut dyn FnMut(Record),
     ) -> Option<()> {
         let (topic, manifest) = (self.topic_by_id(topic_id)?, self.remote.get(key)?);

@@ -233,8 +233,14 @@ fn in_sync_index_follows_every_change() {
         ..PartitionChangeV1::none(topic_id(1), 1)
     };
     let _ = image.replay(&change.into()).unwrap();
-    assert_eq!(of(&image, 1), [(topic_id(1), 0), (topic_id(2), 0)]);
-    assert_eq!(of(&image, -1), [(topic_id(1), 1)]);
+    assert_eq!(
+        of(&image, 1),
+        [
+            TopicIdPartition::new(topic_id(1), 0),
+            TopicIdPartition::new(topic_id(2), 0)
+        ]
+    );
+    assert_eq!(of(&image, -1), [TopicIdPartition::new(topic_id(1), 1)]);
     let _ = image
         .replay(
             &RemoveTopicV1 {
@@ -244,7 +250,7 @@ fn in_sync_index_follows_every_change() {
         )
         .unwrap();
     assert_eq!(of(&image, -1), []);
-    assert_eq!(of(&image, 1), [(topic_id(2), 0)]);
+    assert_eq!(of(&image, 1), [TopicIdPartition::new(topic_id(2), 0)]);
 }
 
 #[test]

@@ -5,13 +5,10 @@ use std::{
     sync::Arc,
 };
 
-use super::{
-    index::{Key, PartitionIndex},
-    partition::PartitionImage,
-};
+use super::{index::PartitionIndex, partition::PartitionImage};
 use crate::{
     controller::records::{PartitionChangeV1, PartitionV1},
-    ids::{TopicName, Uuid},
+    ids::{TopicIdPartition, TopicName, Uuid},
     work::visited,
 };
 
@@ -137,7 +134,8 @@ impl Topics {
             }
         }
         for (number, partition) in (0..).zip(&topic.partitions) {
-            self.index.remove((id, number), partition);
+            self.index
+                .remove(TopicIdPartition::new(id, number), partition);
         }
         self.partitions = self.partitions.saturating_sub(topic.partitions.len());
         Some(topic)
@@ -154,8 +152,10 @@ impl Topics {
         let partition = PartitionImage::from_record(record);
         Arc::make_mut(topic).partitions.push(partition.clone());
         self.partitions += 1;
-        self.index
-            .add((record.topic_id, record.partition_id), &partition);
+        self.index.add(
+            TopicIdPartition::new(record.topic_id, record.partition_id),
+            &partition,
+        );
         true
     }
 
@@ -164,7 +164,7 @@ impl Topics {
         &mut self,
         change: &PartitionChangeV1,
     ) -> Option<PartitionImage> {
-        let key = (change.topic_id, change.partition_id);
+        let key = TopicIdPartition::new(change.topic_id, change.partition_id);
         self.update(key, |partition| {
             partition.apply(change);
             true
@@ -172,10 +172,10 @@ impl Topics {
     }
 
     /// Clears the ELRs of one topic, or of all; returns the partitions that changed.
-    pub(super) fn clear_elr(&mut self, name: Option<&str>) -> Vec<Key> {
+    pub(super) fn clear_elr(&mut self, name: Option<&str>) -> Vec<TopicIdPartition> {
         let topic = name.and_then(|name| self.by_name.get(name)).copied();
         let mut keys = self.index.with_eligible();
-        keys.retain(|(topic_id, _)| name.is_none() || Some(*topic_id) == topic);
+        keys.retain(|TopicIdPartition { topic_id, .. }| name.is_none() || Some(*topic_id) == topic);
         keys.into_iter()
             .filter(|key| self.update(*key, PartitionImage::clear_elr).is_some())
             .collect()
@@ -191,11 +191,11 @@ impl Topics {
     /// Applies `change` to one partition, and returns its previous state if it changed.
     fn update(
         &mut self,
-        key: Key,
+        key: TopicIdPartition,
         change: impl FnOnce(&mut PartitionImage) -> bool,
     ) -> Option<PartitionImage> {
-        let topic = self.by_id.get_mut(&key.0)?;
-        let at = usize::try_from(key.1).ok()?;
+        let topic = self.by_id.get_mut(&key.topic_id)?;
+        let at = usize::try_from(key.partition).ok()?;
         let before = topic.partitions.get(at)?.clone();
         let mut after = before.clone();
         if !change(&mut after) {

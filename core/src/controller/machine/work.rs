@@ -12,7 +12,7 @@ use crate::{
         request::Ticket,
         sessions::Sessions,
     },
-    ids::Uuid,
+    ids::TopicIdPartition,
     time::Instant,
 };
 
@@ -20,7 +20,7 @@ use crate::{
 pub(super) enum Work {
     Sweep {
         sweep: Sweep,
-        after: Option<(Uuid, i32)>,
+        after: Option<TopicIdPartition>,
     },
     /// Registers a broker, after the cleanup of its previous incarnation.
     Register {
@@ -194,7 +194,7 @@ impl Controller {
     }
 
     /// Does the next slice of a sweep; returns how many partitions were looked at.
-    fn sweep(&mut self, sweep: Sweep, after: Option<(Uuid, i32)>, limit: usize) -> usize {
+    fn sweep(&mut self, sweep: Sweep, after: Option<TopicIdPartition>, limit: usize) -> usize {
         let context = self.context();
         let Some(leading) = &self.leading else {
             return 0;
@@ -206,7 +206,7 @@ impl Controller {
         };
         leading.append(slice.records, &mut self.outputs);
         if slice.after.is_some() {
-            let after = slice.after;
+            let after = slice.after.map(Into::into);
             leading.work.queue.push_front(Work::Sweep { sweep, after });
         } else if let Sweep::Unfit(broker) = sweep {
             let image = &leading.speculative;

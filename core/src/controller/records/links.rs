@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    ids::{Epoch, Uuid},
+    ids::{Epoch, TopicIdPartition, Uuid},
     protocol::private::linking::{CopyState, LinkSpec, OffsetPair, Phase},
 };
 
@@ -87,9 +87,9 @@ pub struct MirrorTopicV1 {
 }
 
 impl MirrorTopicV1 {
-    pub(crate) fn partitions(&self) -> impl Iterator<Item = (Uuid, i32)> {
+    pub(crate) fn partitions(&self) -> impl Iterator<Item = TopicIdPartition> {
         (0..)
             .zip(&self.first_epochs)
-            .map(|(index, _)| (self.topic_id, index))
+            .map(|(index, _)| TopicIdPartition::new(self.topic_id, index))
     }
 }

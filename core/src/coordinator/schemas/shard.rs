@@ -14,7 +14,7 @@ use crate::{
         state_limit,
     },
     event::Event,
-    ids::Offset,
+    ids::{Offset, TopicIdPartition},
     logdir::files::is_restored,
     planted::{Planted, PlantedSet},
     protocol::{
@@ -178,7 +178,7 @@ fn last_recovery(image: &MetadataImage) -> Option<String> {
         .and_then(|it| it.cutover_epochs.first())
         .map_or(-1, |it| it.0);
     let epoch = image
-        .leader_recovery((topic.id(), 0))
+        .leader_recovery(TopicIdPartition::new(topic.id(), 0))
         .unclean_epoch
         .0
         .max(failover);

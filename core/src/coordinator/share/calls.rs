@@ -11,12 +11,12 @@ use crate::{
         image::{MetadataImage, NO_LEADER},
     },
     coordinator::{BrokerCall, CoordinatorKind, partition_for},
-    ids::NodeId,
+    ids::{NodeId, TopicIdPartition},
     protocol::{
         ApiKey, ErrorCode, KafkaString, RequestBody, ResponseBody,
         messages::{ListOffsetsPartition, ListOffsetsRequestData, ListOffsetsTopic},
     },
-    share::{PartitionId, Progress, ShareKey, StateOp, StateResult},
+    share::{Progress, ShareKey, StateOp, StateResult},
     time::Instant,
 };
 
@@ -47,8 +47,8 @@ pub(super) struct StateCalls<T> {
     due: BTreeMap<(Instant, u64), Item<T>>,
     queues: BTreeMap<NodeId, VecDeque<Item<T>>>,
     busy: BTreeSet<NodeId>,
-    in_flight: BTreeMap<u64, (NodeId, BTreeMap<PartitionId, Item<T>>)>,
-    outcomes: VecDeque<(T, PartitionId, Outcome)>,
+    in_flight: BTreeMap<u64, (NodeId, BTreeMap<TopicIdPartition, Item<T>>)>,
+    outcomes: VecDeque<(T, TopicIdPartition, Outcome)>,
     last_number: u64,
 }
 
@@ -88,7 +88,7 @@ impl<T> StateCalls<T> {
         self.due.first_key_value().map(|((at, _), _)| *at)
     }
 
-    pub(super) fn poll_outcome(&mut self) -> Option<(T, PartitionId, Outcome)> {
+    pub(super) fn poll_outcome(&mut self) -> Option<(T, TopicIdPartition, Outcome)> {
         self.outcomes.pop_front()
     }
 
@@ -113,7 +113,10 @@ impl<T> StateCalls<T> {
         stale.into_iter().for_each(|item| self.schedule(now, item));
         while let Some(entry) = self.due.first_entry().filter(|entry| entry.key().0 <= now) {
             let mut item = entry.remove();
-            let (topic, index) = item.key.partition;
+            let TopicIdPartition {
+                topic_id: topic,
+                partition: index,
+            } = item.key.partition;
             let state_topic = image.topic(SHARE_STATE_TOPIC);
             let home = match item.op {
                 StateOp::ListEnd => image
@@ -201,7 +204,7 @@ impl<T> StateCalls<T> {
     ) {
         let (node, items) = self.in_flight.remove(&id).expect("one response per call");
         self.busy.remove(&node);
-        let mut outcomes: BTreeMap<PartitionId, Outcome> = match &response {
+        let mut outcomes: BTreeMap<TopicIdPartition, Outcome> = match &response {
             Some(ResponseBody::ListOffsets(response)) => listed_ends(image, response).collect(),
             Some(response) => wire::outcomes(response).into_iter().collect(),
             None => BTreeMap::new(),
@@ -249,20 +252,35 @@ impl<T> StateCalls<T> {
     }
 }
 
-fn list_offsets(image: &MetadataImage, ops: &[(PartitionId, &StateOp)]) -> RequestBody {
-    let topics = ops.chunk_by(|a, b| a.0.0 == b.0.0).filter_map(|run| {
-        let name = KafkaString::from(image.topic_by_id(run[0].0.0)?.name().as_str().to_owned());
-        let partitions = run.iter().map(|((_, index), _)| {
-            ListOffsetsPartition::default()
-                .with_partition_index(*index)
-                .with_timestamp(LATEST)
+fn list_offsets(image: &MetadataImage, ops: &[(TopicIdPartition, &StateOp)]) -> RequestBody {
+    let topics = ops
+        .chunk_by(|a, b| a.0.topic_id == b.0.topic_id)
+        .filter_map(|run| {
+            let name = KafkaString::from(
+                image
+                    .topic_by_id(run[0].0.topic_id)?
+                    .name()
+                    .as_str()
+                    .to_owned(),
+            );
+            let partitions = run.iter().map(
+                |(
+                    TopicIdPartition {
+                        partition: index, ..
+                    },
+                    _,
+                )| {
+                    ListOffsetsPartition::default()
+                        .with_partition_index(*index)
+                        .with_timestamp(LATEST)
+                },
+            );
+            Some(
+                ListOffsetsTopic::default()
+                    .with_name(name)
+                    .with_partitions(partitions.collect()),
+            )
         });
-        Some(
-            ListOffsetsTopic::default()
-                .with_name(name)
-                .with_partitions(partitions.collect()),
-        )
-    });
     RequestBody::ListOffsets(
         ListOffsetsRequestData::default()
             .with_replica_id(CONSUMER)
@@ -273,7 +291,7 @@ fn list_offsets(image: &MetadataImage, ops: &[(PartitionId, &StateOp)]) -> Reque
 fn listed_ends(
     image: &MetadataImage,
     response: &crate::protocol::messages::ListOffsetsResponseData,
-) -> impl Iterator<Item = (PartitionId, Outcome)> {
+) -> impl Iterator<Item = (TopicIdPartition, Outcome)> {
     let topics = response
         .topics
         .iter()
@@ -285,7 +303,7 @@ fn listed_ends(
                 ..StateResult::default()
             };
             (
-                (id, it.partition_index),
+                TopicIdPartition::new(id, it.partition_index),
                 wire::checked(it.error_code).map(|()| result),
             )
         })

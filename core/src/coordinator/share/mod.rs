@@ -34,10 +34,10 @@ use crate::{
         decide::{OFFSETS_TOPIC, SHARE_STATE_TOPIC},
         image::MetadataImage,
     },
-    ids::{Offset, TopicPartition},
+    ids::{Offset, TopicIdPartition, TopicPartition},
     protocol::{ResponseBody, private::JobPosition},
     replica_manager::{Env, Origin, ReplicaManager},
-    share::{PartitionId, ShareKey, StateOp, UNSET},
+    share::{ShareKey, StateOp, UNSET},
     time::Instant,
 };
 
@@ -68,7 +68,7 @@ struct Running {
     shard: ShardId,
     job: StateJob,
     missing: usize,
-    outcomes: BTreeMap<PartitionId, StateOutcome>,
+    outcomes: BTreeMap<TopicIdPartition, StateOutcome>,
 }
 
 #[derive(Debug)]
@@ -130,8 +130,13 @@ impl ShareCoordinator {
             let missing = ops.len();
             assert!(missing > 0, "a job has an operation");
             let log = env.cluster().image().topic(OFFSETS_TOPIC);
-            let position = log
-                .map(|log| JobPosition::new((log.id(), shard.index), shard.epoch, shard.committed));
+            let position = log.map(|log| {
+                JobPosition::new(
+                    TopicIdPartition::new(log.id(), shard.index),
+                    shard.epoch,
+                    shard.committed,
+                )
+            });
             for (partition, mut op) in ops {
                 if let Some(field) = op.position_mut() {
                     *field = position;
@@ -222,7 +227,10 @@ impl ShareCoordinator {
             Some((key, progress))
         });
         let summaries = fitting.filter_map(|(key, progress)| {
-            let (topic, partition) = key.partition;
+            let TopicIdPartition {
+                topic_id: topic,
+                partition,
+            } = key.partition;
             Some(SharePartitionSummary {
                 group: key.group.clone(),
                 partition: TopicPartition {

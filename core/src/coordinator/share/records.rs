@@ -11,7 +11,7 @@ use crate::{
         inspect::Fields,
         shard::CorruptRecord,
     },
-    ids::{Epoch, Uuid},
+    ids::{Epoch, TopicIdPartition, Uuid},
     protocol::private::{JobPosition, Payload},
     share::{Progress, ShareKey, StateBatch},
 };
@@ -40,8 +40,8 @@ pub(super) struct Snapshot {
 pub(super) fn encode_key(key: &ShareKey) -> Bytes {
     let mut writer = Writer::new(SNAPSHOT, false);
     writer.string(&key.group);
-    writer.raw(&key.partition.0.0);
-    writer.i32(key.partition.1);
+    writer.raw(&key.partition.topic_id.0);
+    writer.i32(key.partition.partition);
     writer.finish()
 }
 
@@ -52,7 +52,7 @@ pub(super) fn decode_key(bytes: &[u8]) -> Decoded<ShareKey> {
     }
     Ok(ShareKey {
         group: reader.id()?,
-        partition: (Uuid(reader.fixed()?), reader.i32()?),
+        partition: TopicIdPartition::new(Uuid(reader.fixed()?), reader.i32()?),
     })
 }
 
@@ -130,8 +130,8 @@ pub(in crate::coordinator) fn inspect(key: &[u8], value: Option<&[u8]>) -> Optio
     let ShareKey { group, partition } = decode_key(key).ok()?;
     let fields = Fields::default()
         .text("group", &group)
-        .text("topic_id", &partition.0.to_string())
-        .number("partition", partition.1);
+        .text("topic_id", &partition.topic_id.to_string())
+        .number("partition", partition.partition);
     let Some(value) = value else {
         return Some(fields);
     };

@@ -18,10 +18,10 @@ use crate::{
         state_limit,
     },
     event::Event,
-    ids::Uuid,
+    ids::{TopicIdPartition, Uuid},
     planted::{Planted, PlantedSet},
     protocol::{ApiKey, ErrorCode, RequestBody, ResponseBody, private::JobPosition},
-    share::{PartitionId, Progress, ShareKey, StateOp, StateResult, UNSET},
+    share::{Progress, ShareKey, StateOp, StateResult, UNSET},
     time::Instant,
     work::LargeMap,
 };
@@ -62,7 +62,10 @@ impl StateShard {
         op: StateOp,
         effects: &mut Effects,
     ) -> Outcome {
-        let (topic, index) = key.partition;
+        let TopicIdPartition {
+            topic_id: topic,
+            partition: index,
+        } = key.partition;
         if key.group.is_empty() || index < 0 {
             return Err(ErrorCode::InvalidRequest);
         }
@@ -139,7 +142,7 @@ impl StateShard {
         };
         self.bytes += snapshot.as_ref().map_or(0, bytes);
         self.bytes -= self.snapshots.get(&key).map_or(0, bytes);
-        let topic = key.partition.0;
+        let topic = key.partition.topic_id;
         let keys = self.by_topic.entry(topic).or_default();
         if let Some(snapshot) = snapshot {
             keys.insert(key.clone());
@@ -301,7 +304,7 @@ impl Shard for StateShard {
         if ops.len().saturating_mul(SNAPSHOT_BYTES + group.len()) > REQUEST_BYTES_MAX {
             return Route::Invalid(ErrorCode::InvalidRequest);
         }
-        let shard_of = |group: &str, partition: PartitionId| {
+        let shard_of = |group: &str, partition: TopicIdPartition| {
             partition_for(
                 &ShareKey {
                     group: group.into(),
@@ -357,7 +360,7 @@ impl Shard for StateShard {
     ) {
         let (group, ops) = wire::operations(request);
         let mut batches = 0;
-        let mut execute = |partition: PartitionId, op: Option<StateOp>| {
+        let mut execute = |partition: TopicIdPartition, op: Option<StateOp>| {
             let key = ShareKey {
                 group: group.clone(),
                 partition,

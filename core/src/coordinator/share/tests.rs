@@ -5,7 +5,7 @@ use super::{
     records::{Snapshot, decode_key, encode_key},
 };
 use crate::{
-    ids::{Epoch, Uuid},
+    ids::{Epoch, TopicIdPartition, Uuid},
     protocol::private::JobPosition,
     share::{Progress, ShareKey, StateBatch},
 };
@@ -25,7 +25,7 @@ const VALUE: &[u8] = b"\0\0\
 fn snapshot_keeps_its_format() {
     let key = ShareKey {
         group: "jobs".into(),
-        partition: (Uuid([7; 16]), 2),
+        partition: TopicIdPartition::new(Uuid([7; 16]), 2),
     };
     let batches = [
         StateBatch::new(100, 101, 0, 2),
@@ -50,7 +50,11 @@ fn snapshot_keeps_its_format() {
     );
 
     let snapshot = Snapshot {
-        position: Some(JobPosition::new((Uuid([8; 16]), 1), Epoch(2), 3)),
+        position: Some(JobPosition::new(
+            TopicIdPartition::new(Uuid([8; 16]), 1),
+            Epoch(2),
+            3,
+        )),
         ..snapshot
     };
     // The count of tagged fields is followed by 21 bytes.

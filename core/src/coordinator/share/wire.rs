@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::{
-    ids::{Epoch, Uuid},
+    ids::{Epoch, TopicIdPartition, Uuid},
     protocol::{
         ApiKey, ErrorCode, KafkaString, RequestBody, ResponseBody, messages as m,
         messages::{
@@ -18,7 +18,7 @@ use crate::{
         },
         private::{Carrier, LeaderEpochs},
     },
-    share::{PartitionId, Progress, StateBatch, StateOp, StateResult},
+    share::{Progress, StateBatch, StateOp, StateResult},
 };
 
 pub(crate) type Outcome = Result<StateResult, ErrorCode>;
@@ -67,13 +67,20 @@ macro_rules! batches {
 macro_rules! by_topic {
     ($entries:expr, $module:ident::$topic:ident, $convert:expr) => {
         $entries
-            .chunk_by(|a, b| a.0.0 == b.0.0)
+            .chunk_by(|a, b| a.0.topic_id == b.0.topic_id)
             .map(|run| {
                 with!($module::$topic {
-                    topic_id: run[0].0.0.into(),
+                    topic_id: run[0].0.topic_id.into(),
                     partitions: run
                         .iter()
-                        .map(|((_, index), entry)| $convert(*index, entry))
+                        .map(
+                            |(
+                                TopicIdPartition {
+                                    partition: index, ..
+                                },
+                                entry,
+                            )| $convert(*index, entry)
+                        )
                         .collect(),
                 })
             })
@@ -87,10 +94,12 @@ macro_rules! flatten {
         $topics
             .iter()
             .flat_map(|topic| {
-                topic
-                    .partitions
-                    .iter()
-                    .map(|$it| ((Uuid::from(topic.topic_id), $it.partition), $convert))
+                topic.partitions.iter().map(|$it| {
+                    (
+                        TopicIdPartition::new(Uuid::from(topic.topic_id), $it.partition),
+                        $convert,
+                    )
+                })
             })
             .collect()
     };
@@ -149,7 +158,7 @@ fn delete_entry(partition: i32, op: &StateOp) -> delete::PartitionData {
 }
 
 /// Builds the request for operations of one API.
-pub(super) fn request(group: &str, ops: &[(PartitionId, &StateOp)]) -> RequestBody {
+pub(super) fn request(group: &str, ops: &[(TopicIdPartition, &StateOp)]) -> RequestBody {
     let group_id = KafkaString::from(group.to_owned());
     match ops[0].1 {
         StateOp::Initialize { .. } => {
@@ -213,7 +222,9 @@ pub(super) fn request(group: &str, ops: &[(PartitionId, &StateOp)]) -> RequestBo
 }
 
 /// Returns a request's group and operations; an operation is `None` if its fields are invalid.
-pub(super) fn operations(request: &RequestBody) -> (Arc<str>, Vec<(PartitionId, Option<StateOp>)>) {
+pub(super) fn operations(
+    request: &RequestBody,
+) -> (Arc<str>, Vec<(TopicIdPartition, Option<StateOp>)>) {
     let (group, ops) = match request {
         RequestBody::InitializeShareGroupState(request) => (
             &request.group_id,
@@ -253,7 +264,7 @@ pub(super) fn operations(request: &RequestBody) -> (Arc<str>, Vec<(PartitionId, 
     (group.as_str().into(), ops)
 }
 
-pub(super) fn response(api: ApiKey, outcomes: &[(PartitionId, Outcome)]) -> ResponseBody {
+pub(super) fn response(api: ApiKey, outcomes: &[(TopicIdPartition, Outcome)]) -> ResponseBody {
     macro_rules! respond {
         ($response:ident, $module:ident::$topic:ident $(, |$it:ident| { $($field:ident: $value:expr),* })?) => {{
             let results = by_topic!(outcomes, $module::$topic, |partition, outcome: &Outcome| match outcome {
@@ -304,7 +315,7 @@ pub(super) fn checked(code: i16) -> Result<(), ErrorCode> {
     }
 }
 
-pub(super) fn outcomes(response: &ResponseBody) -> Vec<(PartitionId, Outcome)> {
+pub(super) fn outcomes(response: &ResponseBody) -> Vec<(TopicIdPartition, Outcome)> {
     let plain = |code: i16| checked(code).map(|()| StateResult::default());
     match response {
         ResponseBody::InitializeShareGroupState(body) => {
@@ -352,7 +363,7 @@ pub(crate) fn error_response(request: &RequestBody, error: ErrorCode) -> Respons
 /// Moves a request's partitions into one request per shard.
 pub(super) fn split(
     request: &mut RequestBody,
-    shard_of: impl Fn(&str, PartitionId) -> i32,
+    shard_of: impl Fn(&str, TopicIdPartition) -> i32,
 ) -> Vec<(i32, RequestBody)> {
     macro_rules! apis {
         ($($api:ident),*) => {
@@ -361,7 +372,7 @@ pub(super) fn split(
                     let mut parts = std::collections::BTreeMap::new();
                     for mut topic in std::mem::take(&mut request.topics) {
                         for partition in std::mem::take(&mut topic.partitions) {
-                            let shard = shard_of(request.group_id.as_str(), (topic.topic_id.into(), partition.partition));
+                            let shard = shard_of(request.group_id.as_str(), TopicIdPartition::new(topic.topic_id.into(), partition.partition));
                             let topics = &mut parts.entry(shard).or_insert_with(|| request.clone()).topics;
                             if topics.last().is_none_or(|last| last.topic_id != topic.topic_id) {
                                 topics.push(topic.clone());

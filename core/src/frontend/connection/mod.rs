@@ -123,7 +123,7 @@ impl Connections {
         if let Some(mut gone) = self.connections.remove(&connection) {
             self.memory.set(connection, &mut gone.pinned, 0);
             self.produces.set(&mut gone.counted, Held::default());
-            if let Some(until) = gone.throttle.until {
+            if let Some(until) = gone.mute.until {
                 self.muted.remove(&(until, connection));
             }
         }
@@ -198,7 +198,7 @@ impl Connections {
         let state = self.connections.get_mut(&connection)?;
         let next = state.backlog.front()?;
         let is_held_up = !is_produce(next) && self.backpressured.contains(&connection);
-        if state.closing || is_held_up || state.throttle.is_muted() || !state.may_start(next) {
+        if state.closing || is_held_up || state.mute.is_muted() || !state.may_start(next) {
             return None;
         }
         let frame = state.backlog.pop_front()?;
@@ -373,7 +373,7 @@ impl Connections {
             connection_frames: self.budget.connection_frames / 2,
             ..self.budget
         };
-        if state.over(&half, self.produce_allowance / 2) || state.throttle.is_muted() {
+        if state.over(&half, self.produce_allowance / 2) || state.mute.is_muted() {
             return;
         }
         if self.produces.may_resume(state.counted) {

@@ -77,9 +77,9 @@ impl Connections {
         outputs: &mut VecDeque<Output>,
     ) {
         if let Some(state) = self.connections.get_mut(&connection)
-            && state.throttle.until < Some(until)
+            && state.mute.until < Some(until)
         {
-            if let Some(earlier) = state.throttle.until.replace(until) {
+            if let Some(earlier) = state.mute.until.replace(until) {
                 self.muted.remove(&(earlier, connection));
             }
             self.muted.insert((until, connection));
@@ -90,7 +90,7 @@ impl Connections {
     /// Returns true once per connection.
     pub(in crate::frontend) fn is_first_produce(&mut self, connection: ConnectionId) -> bool {
         let state = self.connections.get_mut(&connection);
-        state.is_some_and(|it| !std::mem::replace(&mut it.throttle.has_produced, true))
+        state.is_some_and(|it| !std::mem::replace(&mut it.mute.has_produced, true))
     }
 
     /// Drops a Produce without a response. The connection closes at `until`, so that its client does not retry at once.
@@ -103,7 +103,7 @@ impl Connections {
         self.on_freed(token);
         self.mute(token.connection, until, outputs);
         if let Some(state) = self.connections.get_mut(&token.connection) {
-            state.throttle.has_dropped_request = true;
+            state.mute.has_dropped_request = true;
         }
     }
 
@@ -123,8 +123,8 @@ impl Connections {
             .connections
             .get_mut(&connection)
             .expect("a muted connection exists");
-        state.throttle.until = None;
-        if state.throttle.has_dropped_request {
+        state.mute.until = None;
+        if state.mute.has_dropped_request {
             return Some(Unmuted::MustClose(connection));
         }
         state.account(connection, &mut self.memory, &mut self.produces);
@@ -138,6 +138,6 @@ impl Connections {
     pub(in crate::frontend) fn is_muted(&self, connection: ConnectionId) -> bool {
         self.connections
             .get(&connection)
-            .is_some_and(|state| state.throttle.is_muted())
+            .is_some_and(|state| state.mute.is_muted())
     }
 }

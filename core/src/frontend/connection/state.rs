@@ -43,7 +43,7 @@ pub(super) struct Connection {
     pub(super) next_seq: u64,
     pub(super) paused: bool,
     pub(super) closing: bool,
-    pub(super) throttle: QuotaMute,
+    pub(super) mute: QuotaMute,
     /// The client has disconnected, but its acks=0 requests must still be executed.
     pub(super) is_gone: bool,
 }
@@ -64,7 +64,7 @@ impl Connection {
             next_seq: 0,
             paused: false,
             closing: false,
-            throttle: QuotaMute::default(),
+            mute: QuotaMute::default(),
             is_gone: false,
         }
     }
@@ -88,7 +88,7 @@ impl Connection {
     ) {
         let is_producing = match self.in_flight.front() {
             Some(request) => request.produce,
-            None => !self.throttle.is_muted() && self.backlog.front().is_some_and(is_produce),
+            None => !self.mute.is_muted() && self.backlog.front().is_some_and(is_produce),
         };
         let counted = Some(self.produces).filter(|_| is_producing);
         produces.set(&mut self.counted, counted.unwrap_or_default());

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{partition::Wait, search::Search, sessions::SessionKey};
 use crate::{
     frontend::{Call, Services, TopicRef, quotas::Quota},
-    ids::NodeId,
+    ids::{NodeId, TopicIdPartition},
     protocol::{
         ErrorCode, KafkaString, ResponseBody,
         messages::{
@@ -13,7 +13,7 @@ use crate::{
             share_acknowledge_response as acknowledged, share_fetch_response as fetched,
         },
     },
-    share::{Acquired, PartitionId},
+    share::Acquired,
 };
 
 pub(super) type Failure = (ErrorCode, Option<&'static str>);
@@ -39,34 +39,34 @@ struct PartitionResult {
 /// The partitions of a response.
 #[derive(Debug, Default)]
 pub(super) struct Results {
-    partitions: BTreeMap<PartitionId, PartitionResult>,
+    partitions: BTreeMap<TopicIdPartition, PartitionResult>,
     /// The writes that it waits for.
     writes: usize,
 }
 
 impl Results {
     /// Adds a partition to the response.
-    pub(super) fn name(&mut self, partition: PartitionId) {
+    pub(super) fn name(&mut self, partition: TopicIdPartition) {
         self.partitions.entry(partition).or_default();
     }
 
-    pub(super) fn error(&self, partition: PartitionId) -> Option<ErrorCode> {
+    pub(super) fn error(&self, partition: TopicIdPartition) -> Option<ErrorCode> {
         self.partitions.get(&partition)?.error
     }
 
-    pub(super) fn fail(&mut self, partition: PartitionId, error: ErrorCode) {
+    pub(super) fn fail(&mut self, partition: TopicIdPartition, error: ErrorCode) {
         self.partitions.entry(partition).or_default().error = Some(error);
     }
 
     /// Takes the result of applying acknowledgements. After a success, [`Self::on_written`] follows.
-    pub(super) fn acknowledge(&mut self, partition: PartitionId, result: Result<(), Failure>) {
+    pub(super) fn acknowledge(&mut self, partition: TopicIdPartition, result: Result<(), Failure>) {
         let entry = self.partitions.entry(partition).or_default();
         entry.acknowledge_error = entry.acknowledge_error.or_else(|| result.err());
         self.writes += usize::from(result.is_ok());
     }
 
     /// Returns where records go that wait for one more write.
-    pub(super) fn deliver(&mut self, partition: PartitionId, id: u64) -> &mut Delivery {
+    pub(super) fn deliver(&mut self, partition: TopicIdPartition, id: u64) -> &mut Delivery {
         self.writes += 1;
         let new = || Delivery {
             id,
@@ -81,13 +81,13 @@ impl Results {
             .get_or_insert_with(new)
     }
 
-    pub(super) fn delivery(&mut self, partition: PartitionId) -> Option<&mut Delivery> {
+    pub(super) fn delivery(&mut self, partition: TopicIdPartition) -> Option<&mut Delivery> {
         self.partitions.get_mut(&partition)?.delivery.as_mut()
     }
 
     pub(super) fn on_written(
         &mut self,
-        partition: PartitionId,
+        partition: TopicIdPartition,
         wait: Wait,
         result: Result<(), ErrorCode>,
     ) {
@@ -175,7 +175,14 @@ impl Request {
         }
         let mut leaders = BTreeSet::new();
         let mut topics: Vec<fetched::ShareFetchableTopicResponse> = Vec::new();
-        for ((topic, index), result) in self.results.partitions {
+        for (
+            TopicIdPartition {
+                topic_id: topic,
+                partition: index,
+            },
+            result,
+        ) in self.results.partitions
+        {
             let codes = [
                 result.error,
                 result.acknowledge_error.map(|(error, _)| error),

@@ -13,11 +13,11 @@ use super::{
 use crate::{
     batch::{BatchHeader, BatchIter},
     frontend::Services,
-    ids::{Epoch, Offset},
+    ids::{Epoch, Offset, TopicIdPartition},
     log::{AbortedTxn, FetchSlice, ReadError, ReadId, ReadOutcome, ReadRequest},
     protocol::ErrorCode,
     replication::{SlotId, Tiers},
-    share::{Claim, Isolation, PartitionId, ShareKey, ShareSettings, Window},
+    share::{Claim, Isolation, ShareKey, ShareSettings, Window},
     storage::Part,
     time::Instant,
 };
@@ -390,7 +390,7 @@ fn has_room(cx: &mut Context<'_, '_>, id: u64, bytes: &[u8], is_first: bool) -> 
     bytes.len() <= cx.memory.response_room(is_first)
 }
 
-fn fail_read(cx: &mut Context<'_, '_>, name: PartitionId, id: u64, error: ReadError) {
+fn fail_read(cx: &mut Context<'_, '_>, name: TopicIdPartition, id: u64, error: ReadError) {
     match error {
         // The log start has moved, and the window follows.
         ReadError::OutOfRange { .. } => _ = cx.table.change(id),

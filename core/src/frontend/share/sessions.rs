@@ -5,7 +5,10 @@ use std::{
     sync::Arc,
 };
 
-use crate::{ids::ConnectionId, protocol::ErrorCode, share::PartitionId};
+use crate::{
+    ids::{ConnectionId, TopicIdPartition},
+    protocol::ErrorCode,
+};
 
 pub(super) const OPENING_EPOCH: i32 = 0;
 pub(super) const CLOSING_EPOCH: i32 = -1;
@@ -27,7 +30,7 @@ struct Session {
     connection: ConnectionId,
     /// It replaced another connection's session, perhaps by a late request. That one must not continue with these partitions.
     is_exclusive: bool,
-    partitions: BTreeSet<PartitionId>,
+    partitions: BTreeSet<TopicIdPartition>,
 }
 
 #[derive(Debug)]
@@ -58,7 +61,7 @@ impl Sessions {
         self.by_key.get(key).map(|session| session.id)
     }
 
-    pub(super) fn partitions(&self, key: &SessionKey) -> impl Iterator<Item = PartitionId> {
+    pub(super) fn partitions(&self, key: &SessionKey) -> impl Iterator<Item = TopicIdPartition> {
         self.by_key
             .get(key)
             .into_iter()
@@ -66,8 +69,8 @@ impl Sessions {
     }
 
     /// Returns the partitions for a fetch. Each fetch starts with another one, so that none starves.
-    pub(super) fn rotate(&mut self, key: &SessionKey) -> Vec<PartitionId> {
-        let mut partitions: Vec<PartitionId> = self.partitions(key).collect();
+    pub(super) fn rotate(&mut self, key: &SessionKey) -> Vec<TopicIdPartition> {
+        let mut partitions: Vec<TopicIdPartition> = self.partitions(key).collect();
         if let Some(session) = self.by_key.get_mut(key).filter(|_| !partitions.is_empty()) {
             partitions.rotate_left(session.fetches % session.partitions.len());
             session.fetches = session.fetches.wrapping_add(1);
@@ -133,9 +136,9 @@ impl Sessions {
     pub(super) fn update(
         &mut self,
         key: &SessionKey,
-        named: impl Iterator<Item = PartitionId>,
-        forgotten: impl Iterator<Item = PartitionId>,
-    ) -> Result<Vec<PartitionId>, ErrorCode> {
+        named: impl Iterator<Item = TopicIdPartition>,
+        forgotten: impl Iterator<Item = TopicIdPartition>,
+    ) -> Result<Vec<TopicIdPartition>, ErrorCode> {
         let session = self.by_key.get_mut(key).expect("the session is open");
         let others = self.partitions - session.partitions.len();
         let added = named
@@ -152,7 +155,7 @@ impl Sessions {
     }
 
     /// Ends a session and returns its partitions.
-    pub(super) fn close(&mut self, key: &SessionKey) -> BTreeSet<PartitionId> {
+    pub(super) fn close(&mut self, key: &SessionKey) -> BTreeSet<TopicIdPartition> {
         let Some(session) = self.by_key.remove(key) else {
             return BTreeSet::new();
         };

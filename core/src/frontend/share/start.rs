@@ -14,12 +14,12 @@ use crate::{
     acl::{Operation, Resource},
     controller::{Capability, image::QuotaKey},
     frontend::{Call, Frontend, RequestContext, Services, TopicRef, quotas::Quota},
-    ids::Uuid,
+    ids::{TopicIdPartition, Uuid},
     protocol::{
         ErrorCode, KafkaString,
         messages::{ShareAcknowledgeRequestData, ShareFetchRequestData},
     },
-    share::{Acknowledgement, PartitionId, ShareKey, is_valid_member_id},
+    share::{Acknowledgement, ShareKey, is_valid_member_id},
 };
 
 /// The `ShareAcquireMode` in which a member never gets more than `MaxRecords`.
@@ -46,7 +46,7 @@ macro_rules! partitions {
                             types: &batch.acknowledge_types,
                         });
                 (
-                    (Uuid::from(topic.topic_id), partition.partition_index),
+                    TopicIdPartition::new(Uuid::from(topic.topic_id), partition.partition_index),
                     batches.collect::<Vec<_>>(),
                 )
             })
@@ -259,7 +259,7 @@ impl ShareRequests {
             topic
                 .partitions
                 .iter()
-                .map(|it| (topic.topic_id.into(), it.partition_index))
+                .map(|it| TopicIdPartition::new(topic.topic_id.into(), it.partition_index))
         });
         let forgotten = body
             .forgotten_topics_data
@@ -269,10 +269,13 @@ impl ShareRequests {
             topic
                 .partitions
                 .iter()
-                .map(|index| (topic.topic_id.into(), *index))
+                .map(|index| TopicIdPartition::new(topic.topic_id.into(), *index))
         });
         let added = self.sessions.update(session, named, forgotten)?;
-        let is_readable = |(topic, index): &PartitionId| {
+        let is_readable = |TopicIdPartition {
+                               topic_id: topic,
+                               partition: index,
+                           }: &TopicIdPartition| {
             let found = services.cluster.image().topic_by_id(*topic);
             found.is_some_and(|topic| topic.partition(*index).is_some())
                 && authorize(services, context, *topic).is_ok()
@@ -308,14 +311,14 @@ impl ShareRequests {
         services: &Services<'_>,
         context: &RequestContext,
         request: &mut Request,
-        partitions: impl Iterator<Item = (PartitionId, Vec<Acknowledgement<'a>>)>,
+        partitions: impl Iterator<Item = (TopicIdPartition, Vec<Acknowledgement<'a>>)>,
         is_renewal: bool,
     ) {
         let SessionKey { group, member } = &request.session;
         let (settings, now) = (self.table.settings(services, group), services.now.instant);
         for (partition, batches) in partitions.filter(|(_, batches)| !batches.is_empty()) {
             let mut apply = || -> Result<(), Failure> {
-                authorize(services, context, partition.0).map_err(|error| (error, None))?;
+                authorize(services, context, partition.topic_id).map_err(|error| (error, None))?;
                 if !Acknowledgement::are_valid(&batches, is_renewal) {
                     return Err((ErrorCode::InvalidRequest, None));
                 }
@@ -362,7 +365,7 @@ impl ShareRequests {
             if epoch == OPENING_EPOCH {
                 request.results.name(*partition);
             }
-            authorize(services, context, partition.0)
+            authorize(services, context, partition.topic_id)
                 .inspect_err(|error| request.results.fail(*partition, *error))
                 .is_ok()
         });

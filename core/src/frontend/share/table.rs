@@ -12,11 +12,12 @@ use crate::{
     controller::Capability,
     coordinator::StateOutcome,
     frontend::{Services, TopicRef},
+    ids::TopicIdPartition,
     log::{FoundOffset, LookupOutcome, LookupTarget, ReadError, ReadId},
     planted::Planted,
     protocol::ErrorCode,
     replication::{Partition, SlotId, Tiers},
-    share::{PartitionId, ShareDefaults, ShareKey, ShareSettings, StateOp},
+    share::{ShareDefaults, ShareKey, ShareSettings, StateOp},
     time::Instant,
 };
 
@@ -30,11 +31,11 @@ const LOADING_MAX: usize = 2_000;
 /// An event for a waiting request.
 #[derive(Debug)]
 pub(super) enum Notice {
-    Written(Waiter, PartitionId, Result<(), ErrorCode>),
+    Written(Waiter, TopicIdPartition, Result<(), ErrorCode>),
     /// A partition of this fetch was dropped: its read will not complete. With an error, it cannot be loaded.
     Unloaded {
         fetch: u64,
-        partition: PartitionId,
+        partition: TopicIdPartition,
         was_reading: bool,
         error: Option<ErrorCode>,
     },
@@ -132,7 +133,10 @@ impl Table {
     ) -> Result<Option<u64>, ErrorCode> {
         let found = self.find(services, key);
         if found.is_err()
-            && let Ok(slot) = services.slot(&TopicRef::Id(key.partition.0), key.partition.1)
+            && let Ok(slot) = services.slot(
+                &TopicRef::Id(key.partition.topic_id),
+                key.partition.partition,
+            )
         {
             // A session does not name its partitions again, so no request opens this log.
             let (partitions, mut context) = services.partitions();
@@ -196,7 +200,7 @@ impl Table {
     fn notify(
         &mut self,
         waiters: Vec<Waiter>,
-        partition: PartitionId,
+        partition: TopicIdPartition,
         result: Result<(), ErrorCode>,
     ) {
         self.notices.extend(
@@ -388,7 +392,10 @@ fn resolve(defaults: &ShareDefaults, services: &Services<'_>, group: &str) -> Sh
 
 pub(super) fn led_replica<'a>(
     services: &'a Services<'_>,
-    (topic, index): PartitionId,
+    TopicIdPartition {
+        topic_id: topic,
+        partition: index,
+    }: TopicIdPartition,
 ) -> Result<(SlotId, &'a Partition), ErrorCode> {
     let slot = services.slot(&TopicRef::Id(topic), index)?;
     let replica = services

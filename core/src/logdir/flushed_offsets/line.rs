@@ -1,6 +1,6 @@
 //! Encodes one line of the flushed offset checkpoint: topic id, partition, offset, checksum.
 
-use crate::ids::{Offset, Uuid};
+use crate::ids::{Offset, TopicIdPartition, Uuid};
 
 /// Includes the newline.
 pub(super) const LINE_BYTES: usize = 64;
@@ -10,14 +10,18 @@ const PARTITION_END: usize = 33;
 const OFFSET_END: usize = 54;
 const DIGITS: &[u8; 16] = b"0123456789abcdef";
 
-/// Uses the topic id, so that a recreated topic does not inherit flushed offsets.
-pub(super) type LogId = (Uuid, i32);
-
 /// Encodes a line; a blank one for no log. It runs before the responses of each group commit leave, so it avoids `format!`.
-pub(super) fn encode(line: &Option<(LogId, Offset)>) -> [u8; LINE_BYTES] {
+pub(super) fn encode(line: &Option<(TopicIdPartition, Offset)>) -> [u8; LINE_BYTES] {
     let mut text = [b' '; LINE_BYTES];
     text[LINE_BYTES - 1] = b'\n';
-    let Some(((topic_id, partition), offset)) = *line else {
+    let Some((
+        TopicIdPartition {
+            topic_id,
+            partition,
+        },
+        offset,
+    )) = *line
+    else {
         return text;
     };
     let (covered, checksum) = text.split_at_mut(COVERED_BYTES);
@@ -55,7 +59,7 @@ fn put_decimal(field: &mut [u8], value: i64) {
 }
 
 /// Returns `None` for a blank or corrupt line.
-pub(super) fn decode(line: &[u8]) -> Option<(LogId, Offset)> {
+pub(super) fn decode(line: &[u8]) -> Option<(TopicIdPartition, Offset)> {
     let text = std::str::from_utf8(line.strip_suffix(b"\n")?).ok()?;
     let (covered, crc) = text.split_at_checked(COVERED_BYTES)?;
     let crc = u32::from_str_radix(crc, 16).ok()?;
@@ -66,5 +70,5 @@ pub(super) fn decode(line: &[u8]) -> Option<(LogId, Offset)> {
     let topic_id = Uuid::from_base64(fields.next()?)?;
     let partition = fields.next()?.parse().ok()?;
     let offset = fields.next()?.parse().ok()?;
-    Some(((topic_id, partition), offset))
+    Some((TopicIdPartition::new(topic_id, partition), offset))
 }

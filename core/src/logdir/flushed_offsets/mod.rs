@@ -27,12 +27,12 @@ use std::{
 
 use bytes::Bytes;
 
-use self::line::{LINE_BYTES, LogId, decode, encode};
+use self::line::{LINE_BYTES, decode, encode};
 pub(crate) use self::rewrite::FlushedOffsetsRewrite;
 use super::files::SYNCED_MARKS;
 use crate::{
     deadline::earliest,
-    ids::{Offset, Uuid},
+    ids::{Offset, TopicIdPartition, Uuid},
     index_set::IndexSet,
     storage::{
         Completion, FULL_DISK_PAUSE_MS, FaultKind, FileId, FileOp, FilePath, Generation, OpId,
@@ -55,8 +55,8 @@ pub struct FlushedOffsets {
     owner: Owner,
     path: FilePath,
     file: Handle,
-    lines: Vec<Option<(LogId, Offset)>>,
-    line_indexes: BTreeMap<LogId, usize>,
+    lines: Vec<Option<(TopicIdPartition, Offset)>>,
+    line_indexes: BTreeMap<TopicIdPartition, usize>,
     free: BTreeSet<usize>,
     /// Lines that the file does not have yet.
     dirty: IndexSet,
@@ -69,7 +69,7 @@ pub struct FlushedOffsets {
     is_new: bool,
     /// Offsets that are being lowered, by line.
     lowering: BTreeMap<usize, Lowering>,
-    lowered: Vec<LogId>,
+    lowered: Vec<TopicIdPartition>,
 }
 
 /// The progress of a lowered offset towards durability.
@@ -136,7 +136,7 @@ impl FlushedOffsets {
     #[must_use]
     pub fn get(&self, topic_id: Uuid, partition: i32) -> Offset {
         self.line_indexes
-            .get(&(topic_id, partition))
+            .get(&TopicIdPartition::new(topic_id, partition))
             .and_then(|at| self.lines[*at])
             .map_or(0, |(_, offset)| offset)
     }
@@ -146,7 +146,7 @@ impl FlushedOffsets {
         let topics: BTreeSet<Uuid> = self
             .line_indexes
             .keys()
-            .map(|(topic_id, _)| *topic_id)
+            .map(|TopicIdPartition { topic_id, .. }| *topic_id)
             .collect();
         for topic_id in topics.into_iter().filter(|topic_id| !is_there(*topic_id)) {
             self.forget(topic_id);
@@ -155,10 +155,8 @@ impl FlushedOffsets {
 
     /// Removes the entries of one topic; their lines are reused.
     pub fn forget(&mut self, topic_id: Uuid) {
-        let logs = self
-            .line_indexes
-            .range((topic_id, i32::MIN)..=(topic_id, i32::MAX));
-        let logs: Vec<(LogId, usize)> = logs.map(|(log, at)| (*log, *at)).collect();
+        let logs = self.line_indexes.range(TopicIdPartition::all_of(topic_id));
+        let logs: Vec<(TopicIdPartition, usize)> = logs.map(|(log, at)| (*log, *at)).collect();
         let mut forgotten = BTreeSet::new();
         for (log, at) in logs {
             self.line_indexes.remove(&log);
@@ -172,7 +170,7 @@ impl FlushedOffsets {
 
     /// Notes that every record of a log below `synced` is durable.
     pub fn advance(&mut self, topic_id: Uuid, partition: i32, synced: Offset) {
-        let log = (topic_id, partition);
+        let log = TopicIdPartition::new(topic_id, partition);
         let Some(at) = (synced > 0).then(|| self.line_index(log)).flatten() else {
             return;
         };
@@ -189,7 +187,7 @@ impl FlushedOffsets {
 
     /// Lowers a flushed offset to `end` before a truncation; [`Self::take_lowered`] reports when that is durable.
     pub fn lower(&mut self, topic_id: Uuid, partition: i32, end: Offset) {
-        let log = (topic_id, partition);
+        let log = TopicIdPartition::new(topic_id, partition);
         let line_index = self.line_indexes.get(&log).copied();
         let line = line_index.and_then(|at| Some((at, self.lines[at]?.1)));
         match line {
@@ -212,6 +210,9 @@ impl FlushedOffsets {
     /// Takes the logs, by topic id and partition, whose lowered offsets are durable.
     pub fn take_lowered(&mut self) -> Vec<(Uuid, i32)> {
         std::mem::take(&mut self.lowered)
+            .into_iter()
+            .map(Into::into)
+            .collect()
     }
 
     fn step_lowering(
@@ -245,7 +246,7 @@ impl FlushedOffsets {
         });
     }
 
-    fn line_index(&mut self, log: LogId) -> Option<usize> {
+    fn line_index(&mut self, log: TopicIdPartition) -> Option<usize> {
         if let Some(at) = self.line_indexes.get(&log) {
             return Some(*at);
         }

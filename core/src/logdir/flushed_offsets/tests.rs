@@ -81,7 +81,7 @@ fn numbers_of_every_length_keep_the_released_layout() {
         for partition in [-1, 0, 9, 10, i32::MAX] {
             let covered = format!("{topic_id} {partition:>10} {offset:>20} ");
             let expected = format!("{covered}{:08x}\n", crc32c::crc32c(covered.as_bytes()));
-            let line = encode(&Some(((topic_id, partition), offset)));
+            let line = encode(&Some((TopicIdPartition::new(topic_id, partition), offset)));
             assert_eq!(String::from_utf8_lossy(&line), expected);
         }
     }
@@ -122,9 +122,9 @@ fn corrupt_byte_invalidates_only_its_line_and_never_changes_an_offset() {
 
 #[test]
 fn lower_of_two_lines_of_one_log_counts() {
-    let mut file = encode(&Some(((ORDERS, 0), 9))).to_vec();
-    file.extend(encode(&Some(((ORDERS, 0), 5))));
-    file.extend(encode(&Some(((ORDERS, 0), 7))));
+    let mut file = encode(&Some((TopicIdPartition::new(ORDERS, 0), 9))).to_vec();
+    file.extend(encode(&Some((TopicIdPartition::new(ORDERS, 0), 5))));
+    file.extend(encode(&Some((TopicIdPartition::new(ORDERS, 0), 7))));
     assert_eq!(loaded(&file).get(ORDERS, 0), 5);
 }
 

@@ -24,12 +24,12 @@ use std::borrow::Cow;
 
 pub(super) use self::{checks::Stage, log_start::Retention, responses::Fetched};
 use self::{log_start::HeldStart, progress::Progress};
-use super::{Host, PartitionKey};
+use super::Host;
 use crate::{
     batch::HEADER_SIZE,
     client::source::SourceClient,
     controller::{image::MetadataImage, records::MirrorPartitionV1},
-    ids::{ConnectionId, Epoch, NodeId, Offset, TopicPartition, Uuid},
+    ids::{ConnectionId, Epoch, NodeId, Offset, TopicIdPartition, TopicPartition, Uuid},
     log::{FetchSlice, ReadId, ReadOutcome, ReadRequest},
     planted::Planted,
     protocol::{
@@ -91,7 +91,7 @@ enum Urgency {
 pub(super) struct Feed {
     name: TopicPartition,
     source_id: Uuid,
-    key: PartitionKey,
+    key: TopicIdPartition,
     slot: SlotId,
     leader_epoch: Option<Epoch>,
     stage: Stage,
@@ -112,7 +112,7 @@ impl Feed {
         Self {
             name: partition.name().clone(),
             source_id,
-            key: (partition.topic_id(), partition.name().partition),
+            key: TopicIdPartition::new(partition.topic_id(), partition.name().partition),
             slot,
             leader_epoch: None,
             stage: Stage::New,

@@ -133,7 +133,7 @@ impl Feed {
     }
 
     fn has_planted_id(&self, host: &Host<'_, '_>) -> bool {
-        let topic = || host.image().links.topic(self.key.0);
+        let topic = || host.image().links.topic(self.key.topic_id);
         host.has_planted(Planted::RECREATED_SOURCE_CONTINUED)
             && topic().is_some_and(|topic| topic.source_id != self.source_id)
     }

@@ -40,7 +40,7 @@ use super::{Host, requests};
 use crate::{
     client::source::{Reach, SourceClient, SourceResponse},
     controller::records::{LinkExclusionsV1, LinkV1},
-    ids::{Epoch, NodeId, TopicPartition, Uuid},
+    ids::{Epoch, NodeId, TopicIdPartition, TopicPartition, Uuid},
     protocol::{
         ResponseBody,
         messages::MetadataRequestData,
@@ -404,7 +404,8 @@ impl Survey {
                 for partition in partitions {
                     if let Some(&Ok(offset @ 0..)) = listed.get(&partition.name) {
                         let epoch = partition.source_epoch;
-                        let key = (partition.topic_id, partition.name.partition);
+                        let key =
+                            TopicIdPartition::new(partition.topic_id, partition.name.partition);
                         reading.ends.insert(key, SourceEnd { offset, epoch });
                     }
                 }

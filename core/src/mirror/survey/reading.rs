@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
     controller::{image::MetadataImage, records::MirrorTopicV1},
-    ids::{Epoch, Offset, TopicPartition, Uuid},
-    mirror::{PartitionKey, notes::Notes},
+    ids::{Epoch, Offset, TopicIdPartition, TopicPartition, Uuid},
+    mirror::notes::Notes,
     protocol::private::linking::{Skipped, SyncStamp},
     time::Instant,
 };
@@ -41,7 +41,7 @@ pub(in crate::mirror) struct Gaps {
 }
 
 impl Gaps {
-    fn of(image: &MetadataImage, key: PartitionKey) -> Self {
+    fn of(image: &MetadataImage, key: TopicIdPartition) -> Self {
         let record = image.links.partition(key);
         Self {
             start: record.start,
@@ -62,7 +62,7 @@ pub(in crate::mirror) struct Reading {
     pub(in crate::mirror) simple_groups: Vec<String>,
     /// No link can mirror these.
     pub(in crate::mirror) share_groups: Vec<String>,
-    pub(in crate::mirror) ends: BTreeMap<PartitionKey, SourceEnd>,
+    pub(in crate::mirror) ends: BTreeMap<TopicIdPartition, SourceEnd>,
     /// The link's mirrors that it has excluded since. They still follow the source, but nothing waits for them.
     pub(in crate::mirror) excluded: BTreeSet<Uuid>,
     /// A topic or a partition may be missing from `ends`.
@@ -75,7 +75,7 @@ pub(in crate::mirror) struct Reading {
     pub(in crate::mirror) lacks_changes: bool,
     pub(in crate::mirror) notes: Notes,
     /// As they were when the reading began; without those that have the default.
-    gaps: BTreeMap<PartitionKey, Gaps>,
+    gaps: BTreeMap<TopicIdPartition, Gaps>,
 }
 
 impl Reading {

@@ -15,7 +15,7 @@ use crate::{
         image::MetadataImage,
         records::{LinkExclusionsV1, LinkV1, MirrorTopicV1, Record},
     },
-    ids::{Epoch, NodeId, TopicPartition, Uuid},
+    ids::{Epoch, NodeId, TopicIdPartition, TopicPartition, Uuid},
     mirror::{Host, patterns},
     protocol::{
         ErrorCode,
@@ -233,7 +233,14 @@ impl Topics {
             let mirror = mirror.filter(|mirror| mirror.source_id == found.topic.id);
             let keys = mirror.into_iter().flat_map(MirrorTopicV1::partitions);
             let sources = found.leaders.iter().zip(&found.topic.epochs);
-            for ((topic_id, index), (&leader, &source_epoch)) in keys.zip(sources) {
+            for (
+                TopicIdPartition {
+                    topic_id,
+                    partition: index,
+                },
+                (&leader, &source_epoch),
+            ) in keys.zip(sources)
+            {
                 if leader.0 >= 0 {
                     by_leader
                         .entry(leader)
@@ -339,7 +346,7 @@ impl Found {
             .take(self.leaders.len())
             .skip(mirror.first_epochs.len());
         let is_unknown = |index| {
-            let key = (mirror.topic_id, index);
+            let key = TopicIdPartition::new(mirror.topic_id, index);
             image.links.checkpoint(mirror.link_id, key).is_none()
         };
         let remedy = if self.topic.id != mirror.source_id {

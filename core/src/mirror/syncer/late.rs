@@ -7,9 +7,8 @@ use crate::{
         image::MetadataImage,
         records::{LinkV1, MirrorTopicV1},
     },
-    ids::Offset,
+    ids::{Offset, TopicIdPartition},
     mirror::{
-        PartitionKey,
         notes::Notes,
         survey::{GroupTopics, Reading},
     },
@@ -22,7 +21,7 @@ pub(super) fn review(
     link: &LinkV1,
     reading: &Reading,
     notes: &mut Notes,
-) -> BTreeMap<PartitionKey, Offset> {
+) -> BTreeMap<TopicIdPartition, Offset> {
     let mut ends = BTreeMap::new();
     let stopped = image.links.topics_of(link.id);
     for key in stopped
@@ -58,7 +57,7 @@ pub(super) fn review(
 fn note_records(
     image: &MetadataImage,
     link: &LinkV1,
-    key: PartitionKey,
+    key: TopicIdPartition,
     written: std::ops::Range<Offset>,
     notes: &mut Notes,
 ) {
@@ -93,7 +92,9 @@ fn is_watched(image: &MetadataImage, link: &LinkV1, reading: &Reading, name: &st
         .topic(name)
         .and_then(|topic| image.links.topic(topic.id()));
     mirror.is_some_and(|mirror| {
-        let checkpoint = image.links.checkpoint(link.id, (mirror.topic_id, 0));
+        let checkpoint = image
+            .links
+            .checkpoint(link.id, TopicIdPartition::new(mirror.topic_id, 0));
         mirror.link_id == link.id
             && mirror.phase.is_stopped()
             && !reading.excluded.contains(&mirror.topic_id)

@@ -20,14 +20,14 @@ use self::{
     promotion::Promotion,
 };
 use super::{
-    Host, PartitionKey,
+    Host,
     notes::Notes,
     survey::{KnownGroups, Reading, Survey},
 };
 use crate::{
     client::source::SourceClient,
     controller::{image::MetadataImage, records::LinkV1},
-    ids::Offset,
+    ids::{Offset, TopicIdPartition},
     planted::Planted,
     protocol::{
         ResponseBody,
@@ -85,7 +85,7 @@ pub(super) struct Syncer {
     freshness: Freshness,
     promotion: Promotion,
     /// The source's ends of the stopped partitions.
-    late_ends: BTreeMap<PartitionKey, Offset>,
+    late_ends: BTreeMap<TopicIdPartition, Offset>,
     /// The findings of the last survey; `None` before the first that read topics or failed.
     surveyed: Option<Notes>,
     /// The findings of the last commits.
@@ -191,7 +191,7 @@ impl Syncer {
         self.changes.drain(..count)
     }
 
-    pub(super) fn late_end(&self, key: PartitionKey) -> Option<Offset> {
+    pub(super) fn late_end(&self, key: TopicIdPartition) -> Option<Offset> {
         self.late_ends.get(&key).copied()
     }
 
@@ -320,7 +320,11 @@ fn keep_following(
     reading.offsets.retain(|_, offsets| {
         offsets.retain(|name, _| {
             let topic = image.topic(name.topic.as_str());
-            topic.is_some_and(|topic| reading.ends.contains_key(&(topic.id(), name.partition)))
+            topic.is_some_and(|topic| {
+                reading
+                    .ends
+                    .contains_key(&TopicIdPartition::new(topic.id(), name.partition))
+            })
         });
         !offsets.is_empty()
     });

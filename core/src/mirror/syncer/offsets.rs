@@ -12,9 +12,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::{
     controller::{decide::OFFSETS_TOPIC, image::MetadataImage, records::LinkV1},
     coordinator::partition_for,
-    ids::{NodeId, Offset, Uuid},
+    ids::{NodeId, Offset, TopicIdPartition, Uuid},
     mirror::{
-        Host, PartitionKey,
+        Host,
         notes::Notes,
         survey::{GroupOffsets, Reading},
     },
@@ -73,7 +73,7 @@ enum Call {
 pub(super) struct PendingOffsets {
     reading: Reading,
     /// The partitions whose last stable offset has yet to reach the source's end, with the transaction that is the cause.
-    behind: BTreeMap<PartitionKey, Option<OpenTransaction>>,
+    behind: BTreeMap<TopicIdPartition, Option<OpenTransaction>>,
     /// The most metadata that any of their leaders had seen.
     leaders_metadata: Offset,
     has_begun_commits: bool,
@@ -221,12 +221,12 @@ impl PendingOffsets {
     }
 
     fn on_status(&mut self, status: &MirrorStatus) {
-        let key = (status.topic_id, status.partition);
+        let key = TopicIdPartition::new(status.topic_id, status.partition);
         let Some((leader, end)) = status.leader.as_ref().zip(self.reading.ends.get_mut(&key))
         else {
             return;
         };
-        if self.reading.excluded.contains(&key.0) {
+        if self.reading.excluded.contains(&key.topic_id) {
             // Its groups' offsets stop at the records that are here.
             end.offset = end.offset.min(leader.stable);
             self.behind.remove(&key);
@@ -277,7 +277,10 @@ impl PendingOffsets {
             bytes +=
                 RECORD_BYTES + group.len() + name.topic.as_str().len() + committed.metadata.len();
             if let Some(topic) = image.topic(name.topic.as_str())
-                && let Some(end) = self.reading.ends.get(&(topic.id(), name.partition))
+                && let Some(end) = self
+                    .reading
+                    .ends
+                    .get(&TopicIdPartition::new(topic.id(), name.partition))
             {
                 let row = OffsetCommitRequestPartition {
                     partition_index: name.partition,
@@ -380,7 +383,7 @@ mod tests {
         },
     };
 
-    const KEY: PartitionKey = (Uuid([1; 16]), 0);
+    const KEY: TopicIdPartition = TopicIdPartition::new(Uuid([1; 16]), 0);
     const OPEN: OpenTransaction = OpenTransaction {
         producer_id: 7,
         first_offset: 90,
@@ -395,9 +398,9 @@ mod tests {
     fn status(stable: Offset, end: Offset, source_epoch: i32) -> MirrorStatus {
         MirrorStatus {
             topic: "t".to_owned(),
-            topic_id: KEY.0,
+            topic_id: KEY.topic_id,
             source_id: Uuid::ZERO,
-            partition: KEY.1,
+            partition: KEY.partition,
             state: MirrorState::Promoting,
             phase: Phase::Promoting,
             failure: None,

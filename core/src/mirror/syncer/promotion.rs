@@ -19,9 +19,9 @@ use crate::{
         image::MetadataImage,
         records::{LinkV1, MirrorTopicV1},
     },
-    ids::{Offset, TopicPartition},
+    ids::{Offset, TopicIdPartition, TopicPartition},
     mirror::{
-        Host, PartitionKey,
+        Host,
         notes::Notes,
         survey::{GroupTopics, Reading, SourceEnd},
     },
@@ -35,7 +35,7 @@ const STILL_MS: u64 = 5_000;
 /// The source's ends and group offsets of the promoting topics.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct SourceState {
-    ends: BTreeMap<PartitionKey, SourceEnd>,
+    ends: BTreeMap<TopicIdPartition, SourceEnd>,
     /// By group.
     offsets: BTreeMap<String, BTreeMap<TopicPartition, Offset>>,
 }
@@ -192,8 +192,11 @@ impl SourceState {
         for (group, offsets) in &reading.offsets {
             for (name, committed) in offsets {
                 let topic = image.topic(name.topic.as_str());
-                if topic.is_some_and(|topic| state.ends.contains_key(&(topic.id(), name.partition)))
-                {
+                if topic.is_some_and(|topic| {
+                    state
+                        .ends
+                        .contains_key(&TopicIdPartition::new(topic.id(), name.partition))
+                }) {
                     let offsets = state.offsets.entry(group.clone()).or_default();
                     offsets.insert(name.clone(), committed.offset);
                 }
@@ -209,7 +212,7 @@ impl SourceState {
                 .ends
                 .get(key)
                 .is_some_and(|was| was.offset != end.offset)
-                && let Some(topic) = image.topic_by_id(key.0)
+                && let Some(topic) = image.topic_by_id(key.topic_id)
             {
                 let name = topic.name().as_str();
                 let exclude = exclusion_command(&link.name, "topics", &excluded.topics, name);
@@ -287,7 +290,7 @@ fn note_uncommitted_work(
     let lagging = offsets.find(|(name, committed)| {
         let topic = image.topic(name.topic.as_str()).map(|topic| topic.id());
         let topic = topic.filter(|id| !reading.excluded.contains(id));
-        let end = topic.and_then(|id| reading.ends.get(&(id, name.partition)));
+        let end = topic.and_then(|id| reading.ends.get(&TopicIdPartition::new(id, name.partition)));
         image.mirror_phase(name.topic.as_str()) == Some(Phase::Promoting)
             && end.is_some_and(|end| committed.offset < end.offset)
     });
@@ -312,7 +315,7 @@ mod tests {
         };
         let offsets = BTreeMap::from([(TopicPartition::new("t", 0), committed)]);
         SourceState {
-            ends: BTreeMap::from([((Uuid::ZERO, 0), end)]),
+            ends: BTreeMap::from([(TopicIdPartition::new(Uuid::ZERO, 0), end)]),
             offsets: BTreeMap::from([("g".to_owned(), offsets)]),
         }
     }

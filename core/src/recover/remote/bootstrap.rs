@@ -25,7 +25,7 @@ use crate::{
     },
     coordinator::partition_for,
     deletion::{longer_retention, retention_defaults},
-    ids::{Epoch, NodeId, Uuid},
+    ids::{Epoch, NodeId, TopicIdPartition, Uuid},
     log::{partition_metadata, segment_name},
     logdir::{
         files::{self, MetaProperties},
@@ -176,10 +176,11 @@ impl RemoteBackup {
         image: &MetadataImage,
         now: Timestamp,
     ) -> Result<Vec<FileChange>, RecoverError> {
-        if image
-            .topic(registry::TOPIC)
-            .is_some_and(|it| self.history.manifests.contains_key(&(it.id(), 0)))
-        {
+        if image.topic(registry::TOPIC).is_some_and(|it| {
+            self.history
+                .manifests
+                .contains_key(&TopicIdPartition::new(it.id(), 0))
+        }) {
             return Ok(Vec::new());
         }
         let fields = self.schemas.as_ref().map_or(&[][..], |it| &it.fields);

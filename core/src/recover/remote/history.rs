@@ -279,10 +279,10 @@ impl RemoteHistory {
                     progress(done, total);
                 }
             }
-            let topic = TopicName::new(self.topics.get(&key.0).map_or("", |it| it));
+            let topic = TopicName::new(self.topics.get(&key.topic_id).map_or("", |it| it));
             let partition = TopicPartition {
                 topic,
-                partition: key.1,
+                partition: key.partition,
             };
             gaps.extend(merged(lost).into_iter().map(|offsets| Gap {
                 partition: partition.clone(),

@@ -29,6 +29,7 @@ use crate::{
         records::{Record, RemoteLogV1},
     },
     coordinator::RestoredOffset,
+    ids::TopicIdPartition,
     registry,
     remote::{
         StoreOp, StoreResult,
@@ -106,8 +107,9 @@ impl RemoteBackup {
                 .topics()
                 .filter(|it| is_set(image.topic_configs(it.name().as_str()), topics::ENABLE))
         };
-        let keys = tiered()
-            .flat_map(|topic| (0..topic.partition_count()).map(|index| (topic.id(), index)));
+        let keys = tiered().flat_map(|topic| {
+            (0..topic.partition_count()).map(|index| TopicIdPartition::new(topic.id(), index))
+        });
         let mut manifests =
             Manifests::from_iter(keys.map(|key| (key, stored.remove(&key).unwrap_or_default())));
         let (mut done, total) = (0, manifests.len());
@@ -206,15 +208,24 @@ impl RemoteBackup {
                 "  {name}: the schema registry, last uploaded {}",
                 age(now, schemas.uploaded_ms)
             ));
-        } else if !self.history.manifests.contains_key(&(topic.id(), 0)) {
+        } else if !self
+            .history
+            .manifests
+            .contains_key(&TopicIdPartition::new(topic.id(), 0))
+        {
             lines.push(format!(
                 "  {name}: not tiered, so it is restored without records"
             ));
         }
-        for ((_, index), partition) in self
+        for (
+            TopicIdPartition {
+                partition: index, ..
+            },
+            partition,
+        ) in self
             .history
             .manifests
-            .range((topic.id(), 0)..=(topic.id(), i32::MAX))
+            .range(TopicIdPartition::all_of(topic.id()))
         {
             lines.push(format!(
                 "  {name}-{index}: {}",

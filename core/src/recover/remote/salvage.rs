@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     controller::records::{RemoteLogV1, RemoteSegmentV1},
-    ids::Offset,
+    ids::{Offset, TopicIdPartition},
     log::tiering,
     remote::{
         StoreOp,
@@ -41,7 +41,7 @@ impl<'a> Salvage<'a> {
         perform: PerformAll<'_>,
     ) -> Result<Self, RecoverError> {
         let range = |keys: &Keys| KeyRange {
-            prefix: keys.partition((log.topic_id, log.partition_id)),
+            prefix: keys.partition(TopicIdPartition::new(log.topic_id, log.partition_id)),
             after: keys.before_segment(&log, segments[0].base),
             before: segments.last().map(|it| keys.before_segment(&log, it.end)),
         };

@@ -11,7 +11,7 @@ use crate::{
         image::Manifest,
         records::{Record, RemoteLogV1, RemoteSegmentV1},
     },
-    ids::{Epoch, Uuid},
+    ids::{Epoch, TopicIdPartition},
     remote::{
         chain::Chain,
         format::{INDEX_RANGE, Index},
@@ -20,18 +20,18 @@ use crate::{
     time::Timestamp,
 };
 
-pub(super) type Manifests = BTreeMap<(Uuid, i32), Manifest>;
+pub(super) type Manifests = BTreeMap<TopicIdPartition, Manifest>;
 
 pub(super) fn manifests_of(records: &[Record]) -> Manifests {
     let mut all = Manifests::new();
     for record in records {
         match record {
             Record::RemoteLog(it) => all
-                .entry((it.topic_id, it.partition_id))
+                .entry(TopicIdPartition::new(it.topic_id, it.partition_id))
                 .or_default()
                 .apply(it),
             Record::RemoteSegments(it) => all
-                .entry((it.topic_id, it.partition_id))
+                .entry(TopicIdPartition::new(it.topic_id, it.partition_id))
                 .or_default()
                 .apply_packed(it),
             _ => {}
@@ -43,11 +43,11 @@ pub(super) fn manifests_of(records: &[Record]) -> Manifests {
 /// Adds the segments that were uploaded after the manifests' backups. `lasts` has the last segments that the metadata knows.
 pub(super) fn complete(
     keys: &Keys,
-    manifests: &mut [(&(Uuid, i32), &mut Manifest)],
+    manifests: &mut [(&TopicIdPartition, &mut Manifest)],
     lasts: &Manifests,
     perform: PerformAll<'_>,
 ) -> Result<(), RecoverError> {
-    let range = |(key, manifest): &(&(Uuid, i32), &mut Manifest)| KeyRange {
+    let range = |(key, manifest): &(&TopicIdPartition, &mut Manifest)| KeyRange {
         prefix: keys.partition(**key),
         after: keys.before_segment(
             &manifest.header(**key),
@@ -109,7 +109,7 @@ pub(super) fn complete(
 }
 
 fn extend(
-    (key, manifest): ((Uuid, i32), &mut Manifest),
+    (key, manifest): (TopicIdPartition, &mut Manifest),
     chain: &Chain,
     last: Option<RemoteSegmentV1>,
     listed: &BTreeSet<ObjectName>,

@@ -84,7 +84,9 @@ impl Bucket {
         put("metadata".into(), records);
         for partition in 0..image.topic_by_id(TOPIC).unwrap().partition_count() {
             let mut records = Vec::new();
-            image.for_each_of_manifest((TOPIC, partition), &mut |it| records.push(it));
+            image.for_each_of_manifest(TopicIdPartition::new(TOPIC, partition), &mut |it| {
+                records.push(it)
+            });
             put(format!("manifest-{TOPIC}-{partition}"), records);
         }
     }
@@ -193,7 +195,10 @@ fn image(partitions: i32) -> MetadataImage {
 fn requests_before_the_start_grow_with_neither_segments_nor_chunks() {
     let requests = [(10, 1), (10_000, 1), (10_000, 10)].map(|(segments, chunks)| {
         let mut bucket = Bucket::with(segments, chunks);
-        assert_eq!(bucket.start().manifests[&(TOPIC, 1)].end(), 100 * segments);
+        assert_eq!(
+            bucket.start().manifests[&TopicIdPartition::new(TOPIC, 1)].end(),
+            100 * segments
+        );
         bucket.requests
     });
     println!("requests: {requests:?}");
@@ -300,7 +305,7 @@ fn five_years_of_a_thousand_partitions_fit() {
                 &mut image,
                 &RemoteLogV1 {
                     segment: Some(it),
-                    ..Manifest::EMPTY.header((TOPIC, partition))
+                    ..Manifest::EMPTY.header(TopicIdPartition::new(TOPIC, partition))
                 }
                 .into(),
             )
@@ -317,7 +322,13 @@ fn five_years_of_a_thousand_partitions_fit() {
         replay(&mut loaded, &Record::decode(&record).unwrap()).unwrap();
     }
     let stored: u64 = (0..1000)
-        .map(|it| image.remote.get((TOPIC, it)).unwrap().bytes())
+        .map(|it| {
+            image
+                .remote
+                .get(TopicIdPartition::new(TOPIC, it))
+                .unwrap()
+                .bytes()
+        })
         .sum();
     println!("{count} segments with {stored} bytes, in a snapshot of {size} bytes");
     assert!(loaded == image && stored >= YEARS_MS.cast_unsigned() * 100_000);

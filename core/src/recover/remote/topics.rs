@@ -95,7 +95,7 @@ pub(super) fn unknown(
         let mut is_last = true;
         for key in String::from_utf8_lossy(&page).lines() {
             if key > after.as_str() {
-                let id = keys.parse(key).map(|it| it.partition.0);
+                let id = keys.parse(key).map(|it| it.partition.topic_id);
                 ids.extend(id.filter(|it| image.topic_by_id(*it).is_none()));
                 // It sorts after every partition's number.
                 (after, is_last) = (

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::{Env, LogManager, metadata_log};
 use crate::{
     controller::features::Capability,
-    ids::{Offset, TopicPartition},
+    ids::{Offset, TopicIdPartition, TopicPartition},
     log::{Log, checkpoint},
     logdir::CheckpointKind,
     replica_manager::{PartitionChange, ReplicaEvent},
@@ -220,7 +220,10 @@ impl LogManager {
             let partition = partitions.get(slot);
             if let Some(partition) =
                 partition.filter(|partition| partition.state() == PartitionState::Open)
-                && !self.is_removing((partition.topic_id(), partition.name().partition))
+                && !self.is_removing(TopicIdPartition::new(
+                    partition.topic_id(),
+                    partition.name().partition,
+                ))
             {
                 let synced = partition.synced_mark();
                 self.flushed_offsets.advance(

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::{Env, Housekeeping, LogManager, metadata_log};
 use crate::{
     event::Event,
-    ids::{Offset, TopicPartition, Uuid},
+    ids::{Offset, TopicIdPartition, TopicPartition, Uuid},
     log::{OpenHint, checkpoint},
     logdir::{
         CheckpointKind, Found, IdentityBackup, MarkerRemoval,
@@ -162,7 +162,10 @@ impl LogManager {
             }
         }
         if fresh {
-            if self.stale_names.hold(name, (topic_id, name.partition)) {
+            if self
+                .stale_names
+                .hold(name, TopicIdPartition::new(topic_id, name.partition))
+            {
                 return None;
             }
             entry = Checkpointed::default();

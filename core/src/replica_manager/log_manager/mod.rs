@@ -259,7 +259,8 @@ impl LogManager {
 
     /// Starts to lower a log's recovery point and flushed offset to the truncation offset.
     pub(super) fn prepare_truncation(&mut self, slot: SlotId, log: TopicIdPartition, to: Offset) {
-        self.truncations.want(slot, (log.topic_id, log.partition));
+        self.truncations
+            .want(slot, TopicIdPartition::new(log.topic_id, log.partition));
         self.flushed_offsets.lower(log.topic_id, log.partition, to);
     }
 
@@ -279,6 +280,7 @@ impl LogManager {
     pub(super) fn truncate_logs(&mut self, env: &mut Env<'_>, partitions: &mut Partitions) -> bool {
         let mut busy = false;
         for log in self.flushed_offsets.take_lowered() {
+            let log = TopicIdPartition::from(log);
             self.removals.on_reset(log);
             self.truncations.on_flushed_offset_lowered(log);
         }
@@ -322,7 +324,7 @@ impl LogManager {
     }
 
     /// Takes a partition that waited for its name and can be added now.
-    pub(super) fn pop_unblocked(&mut self) -> Option<(Uuid, i32)> {
+    pub(super) fn pop_unblocked(&mut self) -> Option<TopicIdPartition> {
         self.stale_names.pop_free()
     }
 

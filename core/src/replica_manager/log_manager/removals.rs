@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Env, LogManager};
 use crate::{
-    ids::Uuid,
+    ids::{TopicIdPartition, Uuid},
     planted::Planted,
     replication::{Partitions, SlotId},
     storage::FilePath,
@@ -15,22 +15,22 @@ use crate::{
 
 #[derive(Debug, Default)]
 pub(super) struct Removals {
-    resetting: BTreeMap<(Uuid, i32), (SlotId, FilePath)>,
+    resetting: BTreeMap<TopicIdPartition, (SlotId, FilePath)>,
     /// Those whose flushed offset is durably reset.
-    reset: BTreeSet<(Uuid, i32)>,
+    reset: BTreeSet<TopicIdPartition>,
 }
 
 impl Removals {
-    pub(super) fn contains(&self, log: (Uuid, i32)) -> bool {
+    pub(super) fn contains(&self, log: TopicIdPartition) -> bool {
         self.resetting.contains_key(&log)
     }
 
     pub(super) fn on_topic_deleted(&mut self, topic_id: Uuid) {
-        self.resetting.retain(|log, _| log.0 != topic_id);
-        self.reset.retain(|log| log.0 != topic_id);
+        self.resetting.retain(|log, _| log.topic_id != topic_id);
+        self.reset.retain(|log| log.topic_id != topic_id);
     }
 
-    pub(super) fn on_reset(&mut self, log: (Uuid, i32)) {
+    pub(super) fn on_reset(&mut self, log: TopicIdPartition) {
         if self.contains(log) {
             self.reset.insert(log);
         }
@@ -47,7 +47,7 @@ impl Removals {
         &mut self,
         env: &Env<'_>,
         partitions: &mut Partitions,
-    ) -> Option<(Uuid, i32)> {
+    ) -> Option<TopicIdPartition> {
         let mut is_due = |log| {
             !partitions
                 .group_commit()
@@ -58,7 +58,7 @@ impl Removals {
         self.reset.take(&log)
     }
 
-    fn deletes(&self, log: (Uuid, i32)) -> bool {
+    fn deletes(&self, log: TopicIdPartition) -> bool {
         let removal = self.resetting.get(&log);
         removal.is_some_and(|(_, to)| to.relative().ends_with("-delete"))
     }
@@ -68,16 +68,19 @@ impl LogManager {
     /// Returns whether this directory has flushed records of a partition.
     pub(in crate::replica_manager) fn has_flushed(
         &self,
-        (topic_id, partition): (Uuid, i32),
+        TopicIdPartition {
+            topic_id,
+            partition,
+        }: TopicIdPartition,
     ) -> bool {
         self.flushed_offsets.get(topic_id, partition) > 0
     }
 
-    pub(in crate::replica_manager) fn is_removing(&self, log: (Uuid, i32)) -> bool {
+    pub(in crate::replica_manager) fn is_removing(&self, log: TopicIdPartition) -> bool {
         self.removals.contains(log)
     }
 
-    pub(in crate::replica_manager) fn is_deleting(&self, log: (Uuid, i32)) -> bool {
+    pub(in crate::replica_manager) fn is_deleting(&self, log: TopicIdPartition) -> bool {
         self.removals.deletes(log)
     }
 
@@ -86,7 +89,7 @@ impl LogManager {
         &mut self,
         env: &Env<'_>,
         slot: SlotId,
-        log: (Uuid, i32),
+        log: TopicIdPartition,
         to: FilePath,
     ) {
         self.removals.resetting.insert(log, (slot, to));
@@ -96,7 +99,8 @@ impl LogManager {
         } else {
             0
         };
-        self.flushed_offsets.lower(log.0, log.1, offset);
+        self.flushed_offsets
+            .lower(log.topic_id, log.partition, offset);
     }
 
     /// Deletes a replica if it waited for its flushed offset; returns whether it did.
@@ -104,7 +108,7 @@ impl LogManager {
         &mut self,
         env: &mut Env<'_>,
         partitions: &mut Partitions,
-        log: (Uuid, i32),
+        log: TopicIdPartition,
     ) -> bool {
         let Some((slot, to)) = self
             .removals
@@ -132,13 +136,13 @@ mod tests {
 
     #[test]
     fn deletion_of_a_topic_ends_only_its_own_removals() {
-        let [deleted, other] = [1, 2].map(|id| (Uuid([id; 16]), 0));
+        let [deleted, other] = [1, 2].map(|id| TopicIdPartition::new(Uuid([id; 16]), 0));
         let place = (SlotId::of(Owner(64)).unwrap(), FilePath::root(LogDirId(0)));
         let mut removals = Removals {
             resetting: [(deleted, place.clone()), (other, place)].into(),
             reset: [deleted, other].into(),
         };
-        removals.on_topic_deleted(deleted.0);
+        removals.on_topic_deleted(deleted.topic_id);
         assert!(!removals.contains(deleted) && removals.contains(other));
         assert_eq!(removals.reset, BTreeSet::from([other]));
     }

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
-    ids::{TopicPartition, Uuid},
+    ids::{TopicIdPartition, TopicPartition},
     logdir::CheckpointKind,
     storage::FULL_DISK_PAUSE_MS,
     time::Instant,
@@ -33,7 +33,7 @@ struct Stale {
     high_watermark: Presence,
     directory: Presence,
     /// The new partition of that name, if one waits.
-    successor: Option<(Uuid, i32)>,
+    successor: Option<TopicIdPartition>,
 }
 
 #[derive(Debug, Default)]
@@ -76,7 +76,7 @@ impl StaleNames {
     }
 
     /// Makes a new partition wait for its name; returns false if the name is free.
-    pub(super) fn hold(&mut self, name: &TopicPartition, successor: (Uuid, i32)) -> bool {
+    pub(super) fn hold(&mut self, name: &TopicPartition, successor: TopicIdPartition) -> bool {
         let Some(stale) = self.names.get_mut(name) else {
             return false;
         };
@@ -146,7 +146,7 @@ impl StaleNames {
     }
 
     /// Takes a new partition whose name is free now; forgets names that are free.
-    pub(super) fn pop_free(&mut self) -> Option<(Uuid, i32)> {
+    pub(super) fn pop_free(&mut self) -> Option<TopicIdPartition> {
         while !self.free.is_empty() {
             let name = self.free.pop_first()?;
             if let Some(successor) = self.names.remove(&name)?.successor {
@@ -199,7 +199,7 @@ mod tests {
     #[test]
     fn successor_waits_for_all_checkpoints_and_the_directory() {
         let name = TopicPartition::new("orders", 0);
-        let successor = (Uuid::from_random([3; 16]), 0);
+        let successor = TopicIdPartition::new(Uuid::from_random([3; 16]), 0);
         let mut stale = StaleNames::default();
         assert!(
             !stale.hold(&name, successor),
@@ -234,7 +234,7 @@ mod tests {
         let mut stale = StaleNames::default();
         stale.add(name.clone());
         assert!(!stale.is_wanted(&name));
-        stale.hold(&name, (Uuid::ZERO, 0));
+        stale.hold(&name, TopicIdPartition::new(Uuid::ZERO, 0));
         assert!(stale.is_wanted(&name));
         stale.writing(kind);
         stale.failed(kind, Instant::ORIGIN);

@@ -17,7 +17,7 @@ use super::{Env, LogManager, random_id};
 use crate::{
     controller::image::TopicImage,
     event::Event,
-    ids::{TopicPartition, Uuid},
+    ids::{TopicIdPartition, TopicPartition, Uuid},
     log::{partition_metadata, set_aside_name},
     logdir::names,
     replication::{ForeignDirectory, Partitions},
@@ -243,7 +243,7 @@ impl LogManager {
             is_empty,
         } = directory;
         self.stale_names.add(name.clone());
-        let successor = (wanted_by.topic_id, wanted_by.partition);
+        let successor = TopicIdPartition::new(wanted_by.topic_id, wanted_by.partition);
         self.stale_names.hold(&name, successor);
         self.put_aside(env, name, owner, is_empty && owner.is_none());
     }

@@ -11,7 +11,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::{ids::Uuid, replication::SlotId, storage::FULL_DISK_PAUSE_MS, time::Instant};
+use crate::{
+    ids::TopicIdPartition, replication::SlotId, storage::FULL_DISK_PAUSE_MS, time::Instant,
+};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum CheckpointState {
@@ -22,7 +24,7 @@ enum CheckpointState {
 
 #[derive(Clone, Copy, Debug)]
 struct PendingTruncation {
-    log: (Uuid, i32),
+    log: TopicIdPartition,
     checkpoint: CheckpointState,
     is_flushed_offset_lowered: bool,
 }
@@ -35,7 +37,7 @@ pub(super) struct PendingTruncations {
 
 impl PendingTruncations {
     /// Queues a truncation. A log that is already queued starts over, since another leader may truncate it further.
-    pub(super) fn want(&mut self, slot: SlotId, log: (Uuid, i32)) {
+    pub(super) fn want(&mut self, slot: SlotId, log: TopicIdPartition) {
         let truncation = PendingTruncation {
             log,
             checkpoint: CheckpointState::Wanted,
@@ -82,7 +84,7 @@ impl PendingTruncations {
         }
     }
 
-    pub(super) fn on_flushed_offset_lowered(&mut self, log: (Uuid, i32)) {
+    pub(super) fn on_flushed_offset_lowered(&mut self, log: TopicIdPartition) {
         for truncation in self.truncations.values_mut() {
             truncation.is_flushed_offset_lowered |= truncation.log == log;
         }
@@ -182,13 +184,13 @@ mod tests {
         SlotId::of(Owner(64 + at)).unwrap()
     }
 
-    const LOG: (Uuid, i32) = (Uuid([7; 16]), 0);
+    const LOG: TopicIdPartition = TopicIdPartition::new(Uuid([7; 16]), 0);
 
     #[test]
     fn log_is_truncated_once_both_checkpoints_are_lowered() {
         let mut truncations = PendingTruncations::default();
         truncations.want(slot(0), LOG);
-        truncations.want(slot(1), (LOG.0, 1));
+        truncations.want(slot(1), TopicIdPartition::new(LOG.topic_id, 1));
         truncations.on_flushed_offset_lowered(LOG);
         assert!(truncations.wants_checkpoint(Instant::ORIGIN));
         truncations.writing();
@@ -197,7 +199,7 @@ mod tests {
         truncations.written();
         assert_eq!(truncations.pop_due(|_| false), Some(slot(0)));
         assert_eq!(truncations.pop_due(|_| false), None);
-        truncations.on_flushed_offset_lowered((LOG.0, 1));
+        truncations.on_flushed_offset_lowered(TopicIdPartition::new(LOG.topic_id, 1));
         assert_eq!(truncations.pop_due(|_| false), Some(slot(1)));
     }
 

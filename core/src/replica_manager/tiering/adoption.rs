@@ -10,7 +10,7 @@ use crate::{
         image::{Manifest, forced_recoveries},
         records::{Record, RemoteLogV1},
     },
-    ids::{Epoch, Offset},
+    ids::{Epoch, Offset, TopicIdPartition},
     remote::{
         Store, StoreError, StoreOp, StoreResult,
         chain::Chain,
@@ -105,7 +105,7 @@ impl Adoption {
     /// Submits the next request, unless one is in flight.
     fn submit(&mut self, store: &mut Store) -> Option<u64> {
         let keys = store.keys().filter(|_| self.request.is_none())?;
-        let partition = (self.header.topic_id, self.header.partition_id);
+        let partition = TopicIdPartition::new(self.header.topic_id, self.header.partition_id);
         let op = match &self.step {
             Step::ListBackups(found) => StoreOp::List {
                 prefix: keys.manifest_backups(partition),

@@ -58,8 +58,8 @@ impl Audit {
 
     pub(super) fn take_suspect(&mut self, partitions: &mut Partitions) {
         if let Some(name) = partitions.store().suspect.take() {
-            let topic = partitions.topic_name(name.partition.0);
-            let slot = topic.and_then(|it| partitions.slot(it.as_str(), name.partition.1));
+            let topic = partitions.topic_name(name.partition.topic_id);
+            let slot = topic.and_then(|it| partitions.slot(it.as_str(), name.partition.partition));
             self.suspect = slot.map(|slot| (slot, name.base));
         }
     }

@@ -15,7 +15,7 @@ use crate::{
         records::{BrokerDefaultsV1, Record},
     },
     deletion::{TAKEOVER, retention_defaults},
-    ids::{Offset, Uuid},
+    ids::{Offset, TopicIdPartition},
     planted::Planted,
     registry,
     remote::{
@@ -29,8 +29,6 @@ use crate::{
 
 /// Brokers other than the housekeeper back the metadata up once in this many ticks, in case that one cannot.
 const SPARE_TICKS: u64 = 10;
-
-pub(super) type PartitionId = (Uuid, i32);
 
 /// The state that this broker's coordinators have loaded.
 #[derive(Clone, Copy)]
@@ -46,7 +44,7 @@ enum Series {
     Metadata,
     Groups(i32),
     Schemas,
-    Manifest(PartitionId),
+    Manifest(TopicIdPartition),
 }
 
 /// A key holds the position of the source log, so it sorts after earlier backups, and an unchanged log is not uploaded again.
@@ -63,13 +61,13 @@ pub(super) struct Backups {
     is_check_due: bool,
     ticks: u64,
     /// The tiered partitions in this broker's last metadata backup, and in the one that it is uploading.
-    covered: [BTreeSet<PartitionId>; 2],
+    covered: [BTreeSet<TopicIdPartition>; 2],
     /// An upload has asked for a metadata backup since the last tick.
     is_demanded: bool,
     /// The generation, the start and the last base of the manifests of the partitions that this broker leads.
-    manifests: BTreeMap<PartitionId, (u32, Offset, Option<Offset>)>,
+    manifests: BTreeMap<TopicIdPartition, (u32, Offset, Option<Offset>)>,
     /// Those that are uploaded now, and after the next tick.
-    changed: [BTreeSet<PartitionId>; 2],
+    changed: [BTreeSet<TopicIdPartition>; 2],
     retained: Retained,
     /// Where the remote log starts in the manifest that is being uploaded.
     next_start: Offset,
@@ -118,7 +116,7 @@ impl Backups {
     }
 
     /// Returns whether a restore would know a partition, and otherwise sees to that. Its records stay on disk until then.
-    pub(super) fn covers(&mut self, partition: PartitionId) -> bool {
+    pub(super) fn covers(&mut self, partition: TopicIdPartition) -> bool {
         let is_covered = self.covered[0].contains(&partition);
         if !is_covered && !std::mem::replace(&mut self.is_demanded, true) {
             self.metadata_end = None;
@@ -128,7 +126,7 @@ impl Backups {
     }
 
     /// A restore finds the extensions of the last segment in a listing, so they need no backup.
-    pub(super) fn on_manifest(&mut self, partition: PartitionId, manifest: &Manifest) {
+    pub(super) fn on_manifest(&mut self, partition: TopicIdPartition, manifest: &Manifest) {
         let state = (
             manifest.generation(),
             manifest.start(),
@@ -157,7 +155,7 @@ impl Backups {
         is_deferred
     }
 
-    pub(super) fn forget(&mut self, partition: PartitionId) {
+    pub(super) fn forget(&mut self, partition: TopicIdPartition) {
         self.manifests.remove(&partition);
         self.uploaded.remove(&Series::Manifest(partition));
     }
@@ -319,7 +317,7 @@ fn key(
     })
 }
 
-fn manifest(image: &MetadataImage, partition: PartitionId) -> Option<Vec<Bytes>> {
+fn manifest(image: &MetadataImage, partition: TopicIdPartition) -> Option<Vec<Bytes>> {
     let mut fields = Vec::new();
     image.for_each_of_manifest(partition, &mut |it| {
         fields.push(it.encode().expect("the record was committed").into())
@@ -327,12 +325,12 @@ fn manifest(image: &MetadataImage, partition: PartitionId) -> Option<Vec<Bytes>>
     Some(fields)
 }
 
-fn metadata(cluster: &Cluster, tiered: &mut BTreeSet<PartitionId>) -> Vec<Bytes> {
+fn metadata(cluster: &Cluster, tiered: &mut BTreeSet<TopicIdPartition>) -> Vec<Bytes> {
     let (image, mut fields) = (cluster.image(), Vec::new());
     tiered.clear();
     image.for_each_but_segments(&mut |mut record| {
         if let Record::RemoteLog(log) = &mut record {
-            let partition = (log.topic_id, log.partition_id);
+            let partition = TopicIdPartition::new(log.topic_id, log.partition_id);
             let configs = image
                 .topic_by_id(log.topic_id)
                 .map(|it| image.topic_configs(it.name().as_str()));

@@ -11,7 +11,7 @@ use crate::{
         records::{RemoteLogV1, RemoteSegmentV1},
     },
     deletion::expired_segments,
-    ids::{Epoch, Offset, Uuid},
+    ids::{Epoch, Offset, TopicIdPartition},
     planted::{Planted, PlantedSet},
     remote::{
         format::{BLOCKS_MAX, Index},
@@ -29,7 +29,7 @@ const SMALL_BLOCK_BYTES: u64 = 128 << 10;
 
 #[derive(Debug, Default)]
 pub(super) struct Leader {
-    pub(super) partition: (Uuid, i32),
+    pub(super) partition: TopicIdPartition,
     epoch: Epoch,
     /// The log start offset to commit.
     start: Offset,
@@ -63,7 +63,7 @@ impl Leader {
         let first = Tiers::of(partition).manifest().segments().next();
         // The records of earlier leaders have waited for an unknown time.
         Self {
-            partition: (partition.topic_id(), partition.name().partition),
+            partition: TopicIdPartition::new(partition.topic_id(), partition.name().partition),
             epoch: leadership.epoch(),
             due_end: leadership.epoch_start(),
             start,

@@ -34,7 +34,7 @@ use crate::{
     },
     controller::{Capability, records::Record},
     deletion::Permission,
-    ids::{Epoch, Offset, Uuid},
+    ids::{Epoch, Offset, TopicIdPartition, Uuid},
     log::{FetchSlice, ReadError, ReadId},
     logdir::LogStarts,
     protocol::health::Condition,
@@ -128,7 +128,7 @@ impl Tiering {
             return;
         };
         let (key, before) = (
-            (partition.topic_id(), partition.name().partition),
+            TopicIdPartition::new(partition.topic_id(), partition.name().partition),
             Tiers::of(partition),
         );
         let manifest = env.cluster().image().remote.get(key).cloned();
@@ -139,7 +139,7 @@ impl Tiering {
             env.cluster()
                 .image()
                 .topic_configs(partition.name().topic.as_str()),
-            key.1,
+            key.partition,
         );
         let has_moved = manifest
             .as_ref()

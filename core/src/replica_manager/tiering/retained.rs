@@ -5,8 +5,10 @@
 
 use std::collections::BTreeMap;
 
-use super::backup::PartitionId;
-use crate::{ids::Offset, time::Instant};
+use crate::{
+    ids::{Offset, TopicIdPartition},
+    time::Instant,
+};
 
 /// A backup is tried once per tick. Both limits must be reached, so that neither sporadic errors nor a short outage count.
 const FAILURES_MIN: u32 = 3;
@@ -24,8 +26,8 @@ struct Failures {
 #[derive(Debug, Default)]
 pub(super) struct Retained {
     /// Where each remote log starts in this broker's last backup of its manifest.
-    starts: BTreeMap<PartitionId, Offset>,
-    failures: BTreeMap<PartitionId, Failures>,
+    starts: BTreeMap<TopicIdPartition, Offset>,
+    failures: BTreeMap<TopicIdPartition, Failures>,
 }
 
 impl Retained {
@@ -35,13 +37,13 @@ impl Retained {
         }
     }
 
-    pub(super) fn on_backup(&mut self, partition: PartitionId, start: Offset) {
+    pub(super) fn on_backup(&mut self, partition: TopicIdPartition, start: Offset) {
         self.starts.insert(partition, start);
         self.failures.remove(&partition);
     }
 
     /// Returns whether the partition's expired objects may go without the backup.
-    pub(super) fn on_failure(&mut self, now: Instant, partition: PartitionId) -> bool {
+    pub(super) fn on_failure(&mut self, now: Instant, partition: TopicIdPartition) -> bool {
         let failures = self.failures.entry(partition).or_insert(Failures {
             since: now,
             count: 0,
@@ -54,13 +56,13 @@ impl Retained {
     }
 
     /// Forgets the partitions for which `exists` is false.
-    pub(super) fn prune(&mut self, exists: impl Fn(PartitionId) -> bool) {
+    pub(super) fn prune(&mut self, exists: impl Fn(TopicIdPartition) -> bool) {
         self.starts.retain(|partition, _| exists(*partition));
         self.failures.retain(|partition, _| exists(*partition));
     }
 
     /// Returns the base offset from which expired objects stay.
-    pub(super) fn start(&self, partition: PartitionId) -> Offset {
+    pub(super) fn start(&self, partition: TopicIdPartition) -> Offset {
         match self.failures.get(&partition) {
             Some(failures) if failures.releases => Offset::MAX,
             _ => self.starts.get(&partition).copied().unwrap_or(0),

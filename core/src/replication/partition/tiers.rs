@@ -13,7 +13,7 @@ use crate::{
         records::{RemoteLogV1, RemoteSegmentV1},
     },
     deletion,
-    ids::{Epoch, Offset},
+    ids::{Epoch, Offset, TopicIdPartition},
     log::LogContext,
     planted::{Planted, PlantedSet},
     remote::RemoteLogStatus,
@@ -83,8 +83,10 @@ impl<'a> Tiers<'a> {
     }
 
     pub(crate) fn header(self) -> RemoteLogV1 {
-        self.manifest()
-            .header((self.0.topic_id, self.0.name.partition))
+        self.manifest().header(TopicIdPartition::new(
+            self.0.topic_id,
+            self.0.name.partition,
+        ))
     }
 
     /// Returns whether records may be in the remote tier only.

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::{Context, Partitions};
 use crate::{
-    ids::{Epoch, Offset},
+    ids::{Epoch, Offset, TopicIdPartition},
     log::{
         AbortedTxn, FetchSlice, FoundOffset, LookupOutcome, LookupTarget, ReadError, ReadId,
         ReadOutcome, ReadRequest,
@@ -290,9 +290,12 @@ impl Partitions {
             .reader
             .on_result(now, id, result)
             .map(|it| it.partition);
-        let Some(slot) = downloaded
-            .and_then(|(topic_id, index)| self.slot(self.topic_name(topic_id)?.as_str(), index))
-        else {
+        let Some(slot) = downloaded.and_then(
+            |TopicIdPartition {
+                 topic_id,
+                 partition: index,
+             }| self.slot(self.topic_name(topic_id)?.as_str(), index),
+        ) else {
             return;
         };
         self.wake(slot);

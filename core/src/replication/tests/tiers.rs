@@ -17,9 +17,7 @@ use crate::{
     planted::PlantedSet,
     protocol::ErrorCode,
     remote::tests::index,
-    replication::{
-        FetchedPartition, LeaderOffsetQuery, Partitions, Readiness, SlotId, Tiers, tiers,
-    },
+    replication::{FetchedPartition, LeaderOffsetQuery, Partitions, Readiness, SlotId, Tiers},
 };
 
 /// Returns a segment from offset 0, whose records are of `epoch` and whose upload is of the follower's current one.

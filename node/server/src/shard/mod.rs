@@ -59,10 +59,10 @@ use io_threads::IoThreads;
 pub(crate) use io_threads::ThreadSettings;
 pub use limits::Limits;
 pub(crate) use log_limiter::LogLimiter;
+use log_limiter::PeerLogs;
 use memory::RequestMemory;
 pub use resources::ShardResources;
 pub use tasks::{Exit, Stop};
-use throttle::PeerLogs;
 
 // Released names.
 #[doc(hidden)]

@@ -11,7 +11,7 @@ use seedlog_core::{
     client::{
         AdminCall, AdminResult, ApiError, ClientConfig, Cluster, ConsumedBatch, RequestError,
     },
-    ids::{NodeId, TopicPartition, Uuid},
+    ids::{NodeId, TopicIdPartition, TopicPartition, Uuid},
     protocol::{
         ErrorCode,
         messages::{
@@ -44,15 +44,13 @@ const START_HINT: &str = "waiting for new records; a new share group starts at t
     and `seedlog group reset-offsets --share --to-earliest` moves it";
 const BACKOFF: Duration = Duration::from_millis(100);
 
-type Partition = (Uuid, i32);
-
 /// The share session with one leader.
 #[derive(Default)]
 struct ShareSession {
     epoch: i32,
-    partitions: BTreeSet<Partition>,
+    partitions: BTreeSet<TopicIdPartition>,
     /// The records that were written, for the next request.
-    accepted: BTreeMap<Partition, Vec<AcknowledgementBatch>>,
+    accepted: BTreeMap<TopicIdPartition, Vec<AcknowledgementBatch>>,
 }
 
 struct Member<'a> {
@@ -67,7 +65,7 @@ struct Member<'a> {
     coordinator: Option<NodeId>,
     epoch: i32,
     next_heartbeat: Instant,
-    assigned: BTreeSet<Partition>,
+    assigned: BTreeSet<TopicIdPartition>,
     sessions: BTreeMap<NodeId, ShareSession>,
     written: u64,
     has_unconfirmed: bool,
@@ -176,7 +174,7 @@ impl Member<'_> {
             Some(cluster) => cluster,
             None => self.describe_topics().await?,
         };
-        let mut wanted: BTreeMap<NodeId, BTreeSet<Partition>> = self
+        let mut wanted: BTreeMap<NodeId, BTreeSet<TopicIdPartition>> = self
             .sessions
             .keys()
             .map(|node| (*node, BTreeSet::new()))
@@ -285,7 +283,7 @@ impl Member<'_> {
                     topic
                         .partitions
                         .iter()
-                        .map(|index| (topic.topic_id.into(), *index))
+                        .map(|index| TopicIdPartition::new(topic.topic_id.into(), *index))
                 })
                 .collect();
         }
@@ -297,7 +295,7 @@ impl Member<'_> {
         &mut self,
         cluster: &Cluster,
         node: NodeId,
-        mut partitions: BTreeSet<Partition>,
+        mut partitions: BTreeSet<TopicIdPartition>,
         wait_ms: i32,
     ) -> Result<(), CommandError> {
         if self.remaining() == 0 {
@@ -364,7 +362,7 @@ impl Member<'_> {
                 .map(|data| (Uuid::from(topic.topic_id), data))
         }) {
             result = result.and_then(|()| check(data.error_code, data.error_message.as_ref()));
-            let partition = (topic, data.partition_index);
+            let partition = TopicIdPartition::new(topic, data.partition_index);
             let Some(name) =
                 name_of(cluster, partition).filter(|_| !data.acquired_records.is_empty())
             else {
@@ -424,7 +422,7 @@ impl Member<'_> {
 
 impl ShareSession {
     /// Returns the session's part of the next request.
-    fn update(&mut self, partitions: BTreeSet<Partition>) -> ShareFetchRequestData {
+    fn update(&mut self, partitions: BTreeSet<TopicIdPartition>) -> ShareFetchRequestData {
         let mut named = std::mem::take(&mut self.accepted);
         for partition in partitions.difference(&self.partitions) {
             named.entry(*partition).or_default();
@@ -433,14 +431,31 @@ impl ShareSession {
             .partitions
             .difference(&partitions)
             .filter(|_| !partitions.is_empty());
-        let forgotten: Vec<Partition> = forgotten.copied().collect();
-        let forgotten = forgotten.chunk_by(|a, b| a.0 == b.0).map(|run| {
-            ForgottenTopic::default()
-                .with_topic_id(run[0].0.into())
-                .with_partitions(run.iter().map(|(_, index)| *index).collect())
-        });
+        let forgotten: Vec<TopicIdPartition> = forgotten.copied().collect();
+        let forgotten = forgotten
+            .chunk_by(|a, b| a.topic_id == b.topic_id)
+            .map(|run| {
+                ForgottenTopic::default()
+                    .with_topic_id(run[0].topic_id.into())
+                    .with_partitions(
+                        run.iter()
+                            .map(
+                                |TopicIdPartition {
+                                     partition: index, ..
+                                 }| *index,
+                            )
+                            .collect(),
+                    )
+            });
         let mut topics: BTreeMap<Uuid, Vec<FetchPartition>> = BTreeMap::new();
-        for ((topic, index), batches) in named {
+        for (
+            TopicIdPartition {
+                topic_id: topic,
+                partition: index,
+            },
+            batches,
+        ) in named
+        {
             let partition = FetchPartition::default()
                 .with_partition_index(index)
                 .with_acknowledgement_batches(batches);
@@ -466,7 +481,13 @@ impl ShareSession {
     }
 }
 
-fn name_of(cluster: &Cluster, (id, partition): Partition) -> Option<TopicPartition> {
+fn name_of(
+    cluster: &Cluster,
+    TopicIdPartition {
+        topic_id: id,
+        partition,
+    }: TopicIdPartition,
+) -> Option<TopicPartition> {
     let (topic, _) = cluster.topics.iter().find(|(_, topic)| topic.id == id)?;
     Some(TopicPartition {
         topic: topic.clone(),

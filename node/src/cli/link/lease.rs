@@ -11,7 +11,7 @@ use std::{
 
 use seedlog_core::{
     client::RequestError,
-    ids::Uuid,
+    ids::TopicIdPartition,
     protocol::private::linking::{Checkpoint, CheckpointUpdate, LinkAction, LinkStatus},
 };
 use tokio::{
@@ -29,7 +29,7 @@ const CHECKPOINTS_PER_UPDATE: usize = 500;
 /// What the workers of a command have done.
 #[derive(Debug, Default)]
 pub(super) struct Progress {
-    unstored: RefCell<BTreeMap<(Uuid, i32), Checkpoint>>,
+    unstored: RefCell<BTreeMap<TopicIdPartition, Checkpoint>>,
     /// Of the present step.
     offsets_total: Cell<i64>,
     offsets_done: Cell<i64>,
@@ -38,7 +38,7 @@ pub(super) struct Progress {
 
 impl Progress {
     pub(super) fn store(&self, checkpoint: Checkpoint) {
-        let key = (checkpoint.topic_id, checkpoint.partition);
+        let key = TopicIdPartition::new(checkpoint.topic_id, checkpoint.partition);
         self.unstored.borrow_mut().insert(key, checkpoint);
     }
 

@@ -5,6 +5,7 @@ use crate::{
         messages::{AlterPartitionRequestData, ElectLeadersRequestData, alter_partition_request},
         records::{ClearElrV1, RemoveTopicV1},
     },
+    ids::TopicIdPartition,
     protocol::{
         messages::{
             AssignReplicasToDirsRequestData,
@@ -15,7 +16,7 @@ use crate::{
     test_requests::reported_log,
 };
 
-const KEY: (Uuid, i32) = (Uuid([99; 16]), 0);
+const KEY: TopicIdPartition = TopicIdPartition::new(Uuid([99; 16]), 0);
 
 struct Outage {
     fixture: Fixture,
@@ -61,7 +62,7 @@ impl Outage {
     ) -> AssignReplicasToDirsRequestData {
         let entry = PartitionData::default().with_optional_payload(log.as_ref());
         let topic = TopicData::default()
-            .with_topic_id(wire_uuid(KEY.0))
+            .with_topic_id(wire_uuid(KEY.topic_id))
             .with_partitions(vec![entry]);
         let directory = DirectoryData::default()
             .with_id(wire_uuid(to))
@@ -104,7 +105,7 @@ impl Outage {
             .with_partition_epoch(state.partition_epoch)
             .with_new_isr(ids(&state.isr));
         let topic = alter_partition_request::TopicData::default()
-            .with_topic_id(wire_uuid(KEY.0))
+            .with_topic_id(wire_uuid(KEY.topic_id))
             .with_partitions(vec![entry]);
         let request = AlterPartitionRequestData::default()
             .with_broker_id(state.leader.0)
@@ -270,7 +271,7 @@ fn only_a_current_report_of_a_leaderless_partitions_replica_is_kept() {
 fn reports_go_with_their_own_topic() {
     let mut outage = Outage::of_all("2", [1, 2, 3]);
     outage.report(1, 10, true);
-    for (topic_id, is_kept) in [(directory(98), true), (KEY.0, false)] {
+    for (topic_id, is_kept) in [(directory(98), true), (KEY.topic_id, false)] {
         outage.reports.observe(&RemoveTopicV1 { topic_id }.into());
         assert_eq!(outage.reports.is_awaiting(), is_kept);
     }

@@ -103,7 +103,7 @@ impl Fixture {
         for slices in 1.. {
             let slice = sweep_slice(&self.image, &self.context(), sweep, after, 2);
             self.replay(&slice.records);
-            after = slice.after;
+            after = slice.after.map(Into::into);
             if after.is_none() {
                 return slices;
             }

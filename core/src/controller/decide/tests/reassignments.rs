@@ -4,6 +4,7 @@ use crate::{
         balancer::Balancer,
         records::{BalancingV1, PartitionChangeV1},
     },
+    ids::TopicIdPartition,
     protocol::{
         balancing::{BalanceCommand, BalanceReport},
         messages::{
@@ -31,7 +32,7 @@ fn complete(fixture: &mut Fixture) {
     let records = complete_reassignments(
         &fixture.image,
         &fixture.context(),
-        [(directory(99), 0)].into_iter(),
+        [TopicIdPartition::new(directory(99), 0)].into_iter(),
     );
     fixture.replay(&records);
     let mut loaded = MetadataImage::new();

@@ -4,7 +4,10 @@
 //! step, so all other replicas fall behind. An unclean restart loses a broker's data. A leader adds to the ISR only replicas that
 //! caught up in its current epoch.
 
-use crate::test_requests::{alter_partition_of, creatable_topic, isr_member};
+use crate::{
+    ids::TopicIdPartition,
+    test_requests::{alter_partition_of, creatable_topic, isr_member},
+};
 use std::collections::{BTreeMap, BTreeSet};
 
 use rand::Rng;
@@ -17,8 +20,6 @@ use crate::controller::{
     },
     records::PartitionChangeV1,
 };
-
-type Key = (Uuid, i32);
 
 const BROKERS: i32 = 5;
 const STEPS: usize = 400;
@@ -54,12 +55,12 @@ struct Walk {
     /// Proposals on their way.
     delayed: Vec<AlterPartitionRequestData>,
     /// The broker epoch and partition epoch at which a leader reported a replica as caught up.
-    caught_up: BTreeSet<(Key, NodeId, i64, i32)>,
-    requested_unclean: BTreeSet<Key>,
+    caught_up: BTreeSet<(TopicIdPartition, NodeId, i64, i32)>,
+    requested_unclean: BTreeSet<TopicIdPartition>,
     shadow: MetadataImage,
     checked: usize,
     /// The replicas that hold every committed record.
-    complete: BTreeMap<Key, BTreeSet<NodeId>>,
+    complete: BTreeMap<TopicIdPartition, BTreeSet<NodeId>>,
     unclean: usize,
     rejected: usize,
 }
@@ -248,19 +249,19 @@ impl Walk {
         );
     }
 
-    fn keys(&self) -> Vec<Key> {
+    fn keys(&self) -> Vec<TopicIdPartition> {
         let keys = |topic: &std::sync::Arc<crate::controller::image::TopicImage>| {
             let id = topic.id();
-            (0..topic.partition_count()).map(move |number| (id, number))
+            (0..topic.partition_count()).map(move |number| TopicIdPartition::new(id, number))
         };
         self.shadow.topics().flat_map(keys).collect()
     }
 
     fn partition_of<'image>(
         image: &'image MetadataImage,
-        key: &Key,
+        key: &TopicIdPartition,
     ) -> Option<&'image PartitionImage> {
-        image.topic_by_id(key.0)?.partition(key.1)
+        image.topic_by_id(key.topic_id)?.partition(key.partition)
     }
 
     /// A leader proposes a new ISR, possibly with a delay.
@@ -296,9 +297,9 @@ impl Walk {
         let request = alter_partition_of(
             leader.0,
             leader_epoch,
-            key.0.into(),
+            key.topic_id.into(),
             vec![wire_request::PartitionData {
-                partition_index: key.1,
+                partition_index: key.partition,
                 leader_epoch: partition.leader_epoch.0,
                 partition_epoch: partition.partition_epoch,
                 new_isr_with_epochs: isr.iter().map(member).collect(),
@@ -407,8 +408,8 @@ impl Walk {
         self.quorum.lead();
     }
 
-    fn min_isr(&self, key: &Key) -> usize {
-        let topic = self.shadow.topic_by_id(key.0).unwrap();
+    fn min_isr(&self, key: &TopicIdPartition) -> usize {
+        let topic = self.shadow.topic_by_id(key.topic_id).unwrap();
         let own = self.shadow.topic_configs(topic.name().as_str());
         let all = self.shadow.configs(&ConfigResource::all_brokers());
         let text = own
@@ -460,7 +461,7 @@ impl Walk {
     }
 
     fn check_change(&mut self, change: &PartitionChangeV1) {
-        let key = (change.topic_id, change.partition_id);
+        let key = TopicIdPartition::new(change.topic_id, change.partition_id);
         let before = Self::partition_of(&self.shadow, &key).unwrap().clone();
         let reported = self.shadow.replay(&change.clone().into()).unwrap();
         let after = Self::partition_of(&self.shadow, &key).unwrap().clone();
@@ -505,7 +506,7 @@ impl Walk {
     /// Every ISR and ELR member holds all committed records, except those lost in an unclean election.
     fn check_completeness(
         &mut self,
-        key: Key,
+        key: TopicIdPartition,
         before: &PartitionImage,
         after: &PartitionImage,
         reported: &Change,
@@ -518,9 +519,13 @@ impl Walk {
             .entry(key)
             .or_insert_with(|| before.isr.iter().copied().collect());
         if matches!(reported, Change::LeaderElectedUncleanly { .. }) {
-            let allowed = self
-                .shadow
-                .topic_configs(self.shadow.topic_by_id(key.0).unwrap().name().as_str());
+            let allowed = self.shadow.topic_configs(
+                self.shadow
+                    .topic_by_id(key.topic_id)
+                    .unwrap()
+                    .name()
+                    .as_str(),
+            );
             let is_allowed = allowed
                 .get(UNCLEAN_LEADER_ELECTION)
                 .is_some_and(|it| it == "true")

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 
 use crate::{
-    coordinator::group::records::{Partition, Partitions},
-    ids::Uuid,
+    coordinator::group::records::Partitions,
+    ids::{TopicIdPartition, Uuid},
 };
 
 /// Bounds the balancing of overlapping subscriptions. Equal subscriptions need one pass.
@@ -26,8 +26,8 @@ pub(super) struct Topic {
 }
 
 impl Topic {
-    fn partitions(&self) -> impl ExactSizeIterator<Item = Partition> {
-        (0..self.partitions).map(|index| (self.id, index))
+    fn partitions(&self) -> impl ExactSizeIterator<Item = TopicIdPartition> {
+        (0..self.partitions).map(|index| TopicIdPartition::new(self.id, index))
     }
 }
 
@@ -74,7 +74,7 @@ fn range(topics: &[Topic], members: usize) -> Vec<Partitions> {
 }
 
 fn uniform(topics: &[Topic], previous: &[&Partitions]) -> Vec<Partitions> {
-    let mut owners: BTreeMap<Partition, usize> = BTreeMap::new();
+    let mut owners: BTreeMap<TopicIdPartition, usize> = BTreeMap::new();
     for (member, target) in previous.iter().enumerate() {
         owners.extend(target.iter().map(|partition| (*partition, member)));
     }
@@ -116,8 +116,8 @@ fn uniform(topics: &[Topic], previous: &[&Partitions]) -> Vec<Partitions> {
 
 /// The partitions of all topics with the same subscribers, which are interchangeable.
 struct Pool {
-    held: BTreeMap<usize, Vec<Partition>>,
-    unassigned: Vec<Partition>,
+    held: BTreeMap<usize, Vec<TopicIdPartition>>,
+    unassigned: Vec<TopicIdPartition>,
 }
 
 impl Pool {
@@ -131,7 +131,7 @@ impl Pool {
         }
     }
 
-    fn give(&mut self, member: usize, partition: Partition, loads: &mut [usize]) {
+    fn give(&mut self, member: usize, partition: TopicIdPartition, loads: &mut [usize]) {
         self.held.entry(member).or_default().push(partition);
         loads[member] += 1;
     }

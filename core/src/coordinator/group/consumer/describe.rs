@@ -3,11 +3,8 @@
 use super::ConsumerGroup;
 use crate::{
     controller::image::MetadataImage,
-    coordinator::group::{
-        records::{Partition, by_topic},
-        responses::text,
-        settings::Settings,
-    },
+    coordinator::group::{records::by_topic, responses::text, settings::Settings},
+    ids::TopicIdPartition,
     protocol::messages::consumer_group_describe_response::{
         Assignment, DescribedGroup, Member, TopicPartitions,
     },
@@ -62,7 +59,7 @@ impl ConsumerGroup {
 
 fn assignment<'member>(
     image: &MetadataImage,
-    partitions: impl Iterator<Item = &'member Partition>,
+    partitions: impl Iterator<Item = &'member TopicIdPartition>,
 ) -> Assignment {
     let topics = by_topic(partitions)
         .into_iter()

@@ -6,10 +6,7 @@ use crate::{
         group::{
             Id,
             identity::{Identity, bounded},
-            records::{
-                CurrentAssignment, Key, MemberMetadata, MemberState, Partition, Partitions,
-                by_topic,
-            },
+            records::{CurrentAssignment, Key, MemberMetadata, MemberState, Partitions, by_topic},
             responses::{Rejection, text},
             settings::Settings,
             step::Step,
@@ -17,6 +14,7 @@ use crate::{
         },
         shard::Caller,
     },
+    ids::TopicIdPartition,
     protocol::{
         ErrorCode, KafkaString,
         messages::{
@@ -149,7 +147,7 @@ impl ConsumerGroup {
             .members
             .get(&id)
             .filter(|_| request.member_epoch == 0);
-        let before: Vec<Partition> = rejoined
+        let before: Vec<TopicIdPartition> = rejoined
             .iter()
             .flat_map(|it| it.current.owned())
             .copied()
@@ -173,7 +171,7 @@ impl ConsumerGroup {
 
     /// A join may be a late copy of an earlier one. If it has released partitions, the client may still consume them, so its earlier
     /// epochs become invalid. Kafka accepts them, and the client never learns that it shared those partitions.
-    fn fence_if_released(&mut self, step: &mut Step<'_>, id: &Id, before: &[Partition]) {
+    fn fence_if_released(&mut self, step: &mut Step<'_>, id: &Id, before: &[TopicIdPartition]) {
         let assigned = &self.roster.members[id].current.assigned;
         if before.iter().all(|it| assigned.contains_key(it)) {
             return;
@@ -219,13 +217,13 @@ impl ConsumerGroup {
 }
 
 /// Returns the partitions that the member says it owns.
-fn reported(request: &Request) -> Option<impl Iterator<Item = Partition>> {
+fn reported(request: &Request) -> Option<impl Iterator<Item = TopicIdPartition>> {
     let topics = request.topic_partitions.as_ref()?.iter();
     Some(topics.flat_map(|topic| {
         topic
             .partitions
             .iter()
-            .map(|index| (topic.topic_id.into(), *index))
+            .map(|index| TopicIdPartition::new(topic.topic_id.into(), *index))
     }))
 }
 

@@ -20,6 +20,7 @@ use crate::{
         },
         shard::ShardRecord,
     },
+    ids::TopicIdPartition,
     protocol::{ErrorCode, KafkaString, consumer},
 };
 
@@ -242,7 +243,7 @@ fn existing<'list>(
             let indexes = indexes
                 .iter()
                 .filter(|index| topic.partition(**index).is_some());
-            partitions.extend(indexes.map(|index| (topic.id(), *index)));
+            partitions.extend(indexes.map(|index| TopicIdPartition::new(topic.id(), *index)));
         }
     }
     partitions

@@ -29,13 +29,13 @@ use self::{
 use super::{
     ENTRY_BYTES, Id,
     records::{
-        CurrentAssignment, GroupEpoch, Key, MemberMetadata, MemberState, Partition, Partitions,
-        ResolvedRegex, TargetEpoch,
+        CurrentAssignment, GroupEpoch, Key, MemberMetadata, MemberState, Partitions, ResolvedRegex,
+        TargetEpoch,
     },
     step::Step,
     timers::Timer,
 };
-use crate::{protocol::ErrorCode, time::Instant};
+use crate::{ids::TopicIdPartition, protocol::ErrorCode, time::Instant};
 
 /// The epoch of a static member that has left and is expected back.
 const STATIC_LEAVE_EPOCH: i32 = -2;
@@ -164,7 +164,7 @@ impl ConsumerGroup {
         id: &str,
         epoch: i32,
         version: i16,
-        mut partitions: impl Iterator<Item = Partition>,
+        mut partitions: impl Iterator<Item = TopicIdPartition>,
     ) -> Result<(), ErrorCode> {
         if epoch < 0 && self.is_empty() {
             return Ok(());
@@ -178,7 +178,7 @@ impl ConsumerGroup {
             return Err(ErrorCode::UnsupportedVersion);
         }
         let current = &member.current;
-        let owned_since_epoch = |partition: Partition| {
+        let owned_since_epoch = |partition: TopicIdPartition| {
             let since = current
                 .assigned
                 .get(&partition)

@@ -6,11 +6,12 @@ use super::{ConsumerGroup, roster::Member};
 use crate::{
     coordinator::group::{
         Id,
-        records::{CurrentAssignment, Key, MemberState, Partition, Partitions},
+        records::{CurrentAssignment, Key, MemberState, Partitions},
         responses::Rejection,
         step::Step,
         timers::Timer,
     },
+    ids::TopicIdPartition,
     planted::Planted,
 };
 
@@ -52,7 +53,7 @@ impl ConsumerGroup {
     ) -> CurrentAssignment {
         // A member that reports nothing has revoked nothing.
         let keeps_all = !step.planted.has(Planted::SILENCE_MEANS_REVOKED);
-        let still_owns = |partitions: &BTreeMap<Partition, i32>| {
+        let still_owns = |partitions: &BTreeMap<TopicIdPartition, i32>| {
             partitions
                 .keys()
                 .any(|partition| owned.map_or(keeps_all, |owned| owned.contains(partition)))
@@ -62,14 +63,17 @@ impl ConsumerGroup {
         let subscribed = self.subscribed_ids(step.image, member);
         let mut next = current.clone();
         if still_owns(&current.revoking) {
-            next.revoking.extend(
-                next.assigned
-                    .extract_if(.., |(topic, _), _| !subscribed.contains(topic)),
-            );
+            next.revoking.extend(next.assigned.extract_if(
+                ..,
+                |TopicIdPartition {
+                     topic_id: topic, ..
+                 },
+                 _| !subscribed.contains(topic),
+            ));
             return next;
         }
-        let wanted = |partition: &Partition| {
-            subscribed.contains(&partition.0) && member.target.contains(partition)
+        let wanted = |partition: &TopicIdPartition| {
+            subscribed.contains(&partition.topic_id) && member.target.contains(partition)
         };
         next.previous_epoch = current.epoch;
         // What the member has revoked stays its own until its epoch advances: only that fences its late commits.
@@ -96,7 +100,11 @@ impl ConsumerGroup {
         next
     }
 
-    pub(super) fn is_owned_by_another(&self, member: &Member, partition: &Partition) -> bool {
+    pub(super) fn is_owned_by_another(
+        &self,
+        member: &Member,
+        partition: &TopicIdPartition,
+    ) -> bool {
         self.roster.owned.get(partition) > 0
             && !member.current.assigned.contains_key(partition)
             && !member.current.revoking.contains_key(partition)

@@ -2,10 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use crate::coordinator::group::{
-    Id,
-    counts::Counts,
-    records::{CurrentAssignment, MemberMetadata, Partition, Partitions},
+use crate::{
+    coordinator::group::{
+        Id,
+        counts::Counts,
+        records::{CurrentAssignment, MemberMetadata, Partitions},
+    },
+    ids::TopicIdPartition,
 };
 
 /// The estimated memory of one partition of an assignment.
@@ -35,7 +38,7 @@ pub(super) struct Roster {
     pub(super) topics: Counts<Id>,
     pub(super) regexes: Counts<Id>,
     /// The partitions that a member is assigned or is still revoking.
-    pub(super) owned: Counts<Partition>,
+    pub(super) owned: Counts<TopicIdPartition>,
     pub(super) classic_members: usize,
     pub(super) classic_protocols: Counts<Id>,
     pub(super) bytes: usize,

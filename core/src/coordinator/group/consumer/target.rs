@@ -17,7 +17,7 @@ use crate::{
         settings::Settings,
         step::Step,
     },
-    ids::Uuid,
+    ids::{TopicIdPartition, Uuid},
 };
 
 impl ConsumerGroup {
@@ -109,17 +109,17 @@ impl ConsumerGroup {
         let mut covered = Partitions::new();
         for member in self.roster.members.values() {
             let subscribed = self.subscribed_ids(image, member);
-            covered.extend(
-                member
-                    .target
-                    .iter()
-                    .filter(|(topic, _)| subscribed.contains(topic)),
-            );
+            covered.extend(member.target.iter().filter(
+                |TopicIdPartition {
+                     topic_id: topic, ..
+                 }| subscribed.contains(topic),
+            ));
         }
         let names = self.subscribed_topics();
         let mut topics = names.iter().filter_map(|name| image.topic(name));
         topics.all(|topic| {
-            (0..topic.partition_count()).all(|index| covered.contains(&(topic.id(), index)))
+            (0..topic.partition_count())
+                .all(|index| covered.contains(&TopicIdPartition::new(topic.id(), index)))
         })
     }
 

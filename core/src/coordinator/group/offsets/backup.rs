@@ -8,7 +8,7 @@ use crate::{
         GroupShard,
         records::{CommittedOffset, Key, Value},
     },
-    ids::Offset,
+    ids::{Offset, TopicIdPartition},
 };
 
 /// Returns the key and the value of each committed offset, in turn.
@@ -51,7 +51,7 @@ impl RestoredOffset {
             .filter(|it| it.partition(index).is_some())?;
         let (start, end): (Offset, Offset) = image
             .remote
-            .get((topic.id(), index))
+            .get(TopicIdPartition::new(topic.id(), index))
             .map_or((0, 0), |it| (it.start(), it.end()));
         let offset = if old.offset < 0 {
             old.offset

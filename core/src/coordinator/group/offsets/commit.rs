@@ -9,7 +9,7 @@ use crate::{
         records::{CommittedOffset, Key},
         step::Step,
     },
-    ids::Uuid,
+    ids::{TopicIdPartition, Uuid},
     planted::Planted,
     protocol::{
         ErrorCode, KafkaString,
@@ -104,9 +104,9 @@ fn fence(
         Membership::Absent => Err(ErrorCode::IllegalGeneration),
         Membership::Classic(group) => group.accept_commit(step, identity, epoch),
         Membership::Consumer(group) => {
-            let partitions = entries
-                .iter()
-                .map(|(topic, partition)| (topic.id(), partition.partition_index));
+            let partitions = entries.iter().map(|(topic, partition)| {
+                TopicIdPartition::new(topic.id(), partition.partition_index)
+            });
             group.accept_commit(identity.member, epoch, version, partitions)
         }
     }

@@ -7,7 +7,7 @@ use super::{
 use crate::{
     controller::image::MetadataImage,
     coordinator::group::{Group, Membership, Step},
-    ids::Uuid,
+    ids::{TopicIdPartition, Uuid},
     planted::Planted,
     protocol::{
         ErrorCode,
@@ -37,7 +37,10 @@ pub(super) fn commit(
         for row in &requested.partitions {
             let index = row.partition_index;
             let Some(topic) = image.topic_by_id(topic_id).filter(|topic| {
-                topic.partition(index).is_some() && image.links.is_following((topic_id, index))
+                topic.partition(index).is_some()
+                    && image
+                        .links
+                        .is_following(TopicIdPartition::new(topic_id, index))
             }) else {
                 return commit_error(request, ErrorCode::UnknownTopicId);
             };
@@ -78,7 +81,9 @@ impl Offsets {
             let mirror = image.links.topic(offset.topic_id);
             offset.mirrored.is_some()
                 && mirror.is_some_and(|mirror| mirror.link_id == link)
-                && image.links.is_following((offset.topic_id, *index))
+                && image
+                    .links
+                    .is_following(TopicIdPartition::new(offset.topic_id, *index))
         })
     }
 }
@@ -90,7 +95,7 @@ pub(super) fn retained_since(image: &MetadataImage, offset: &CommittedOffset) ->
     }
     image
         .links
-        .partition((offset.topic_id, 0))
+        .partition(TopicIdPartition::new(offset.topic_id, 0))
         .cutover
         .map_or(i64::MAX, |it| it.time_ms.max(offset.commit_timestamp))
 }

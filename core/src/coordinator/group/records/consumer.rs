@@ -10,20 +10,21 @@ use crate::{
         group::{ENTRY_BYTES, Id},
         shard::CorruptRecord,
     },
-    ids::Uuid,
+    ids::{TopicIdPartition, Uuid},
 };
 
-/// A topic id and a partition index.
-pub(crate) type Partition = (Uuid, i32);
-
 /// As a record, `ConsumerGroupTargetAssignmentMemberValue`.
-pub(crate) type Partitions = BTreeSet<Partition>;
+pub(crate) type Partitions = BTreeSet<TopicIdPartition>;
 
 pub(crate) fn by_topic<'set>(
-    partitions: impl IntoIterator<Item = &'set Partition>,
+    partitions: impl IntoIterator<Item = &'set TopicIdPartition>,
 ) -> BTreeMap<Uuid, Vec<i32>> {
     let mut topics: BTreeMap<Uuid, Vec<i32>> = BTreeMap::new();
-    for (topic, index) in partitions {
+    for TopicIdPartition {
+        topic_id: topic,
+        partition: index,
+    } in partitions
+    {
         topics.entry(*topic).or_default().push(*index);
     }
     topics
@@ -47,7 +48,11 @@ impl Value for Partitions {
         reader.array::<(), ()>(|reader| {
             let topic = Uuid(reader.fixed()?);
             let indexes: Vec<i32> = reader.array(Reader::i32)?;
-            partitions.extend(indexes.into_iter().map(|index| (topic, index)));
+            partitions.extend(
+                indexes
+                    .into_iter()
+                    .map(|index| TopicIdPartition::new(topic, index)),
+            );
             reader.end()
         })?;
         reader.end()?;
@@ -211,13 +216,13 @@ pub(crate) struct CurrentAssignment {
     pub(crate) previous_epoch: i32,
     pub(crate) state: MemberState,
     /// Each partition with the epoch in which the member received it.
-    pub(crate) assigned: BTreeMap<Partition, i32>,
-    pub(crate) revoking: BTreeMap<Partition, i32>,
+    pub(crate) assigned: BTreeMap<TopicIdPartition, i32>,
+    pub(crate) revoking: BTreeMap<TopicIdPartition, i32>,
 }
 
 impl CurrentAssignment {
     /// Returns the partitions that the member may still be consuming.
-    pub(crate) fn owned(&self) -> impl Iterator<Item = &Partition> {
+    pub(crate) fn owned(&self) -> impl Iterator<Item = &TopicIdPartition> {
         self.assigned.keys().chain(self.revoking.keys())
     }
 }
@@ -234,7 +239,9 @@ impl Value for CurrentAssignment {
                 |writer, (topic, indexes)| {
                     writer.raw(&topic.0);
                     writer.array(indexes.iter().copied(), Writer::i32);
-                    let epochs = indexes.iter().map(|index| partitions[&(topic, *index)]);
+                    let epochs = indexes
+                        .iter()
+                        .map(|index| partitions[&TopicIdPartition::new(topic, *index)]);
                     writer.end_with_tag(true, |tag| tag.array(epochs, Writer::i32));
                 },
             );
@@ -263,7 +270,12 @@ impl Value for CurrentAssignment {
                 let indexes: Vec<i32> = reader.array(Reader::i32)?;
                 let mut epochs: Vec<i32> = reader.end_with_tag(|tag| tag.array(Reader::i32))?;
                 epochs.resize(indexes.len(), default_epoch);
-                partitions.extend(indexes.into_iter().map(|index| (topic, index)).zip(epochs));
+                partitions.extend(
+                    indexes
+                        .into_iter()
+                        .map(|index| TopicIdPartition::new(topic, index))
+                        .zip(epochs),
+                );
                 Ok(())
             })?;
         }

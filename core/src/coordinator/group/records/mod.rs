@@ -11,8 +11,8 @@ use bytes::Bytes;
 pub(super) use self::{
     classic::{ClassicMember, GroupMetadata, Protocols},
     consumer::{
-        ClassicSession, CurrentAssignment, GroupEpoch, MemberMetadata, MemberState, Partition,
-        Partitions, ResolvedRegex, TargetEpoch, by_topic,
+        ClassicSession, CurrentAssignment, GroupEpoch, MemberMetadata, MemberState, Partitions,
+        ResolvedRegex, TargetEpoch, by_topic,
     },
     share::{ShareEpoch, ShareMember, StateTopic, StateTopics},
 };

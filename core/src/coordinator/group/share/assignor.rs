@@ -2,17 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::coordinator::group::records::{Partition, Partitions};
+use crate::{coordinator::group::records::Partitions, ids::TopicIdPartition};
 
 /// Assigns `partitions` to members that all subscribe to them. Takes each member's previous partitions, and returns its new ones.
-pub(super) fn assign(partitions: &[Partition], previous: &[&Partitions]) -> Vec<Partitions> {
+pub(super) fn assign(partitions: &[TopicIdPartition], previous: &[&Partitions]) -> Vec<Partitions> {
     let mut assigned = vec![Partitions::new(); previous.len()];
     if partitions.is_empty() || previous.is_empty() {
         return assigned;
     }
     let sharing = previous.len().div_ceil(partitions.len());
     let quota = partitions.len() * sharing / previous.len();
-    let mut vacancies: BTreeMap<Partition, usize> =
+    let mut vacancies: BTreeMap<TopicIdPartition, usize> =
         partitions.iter().map(|it| (*it, sharing)).collect();
     let bounds = vacancies.first_key_value().zip(vacancies.last_key_value());
     let bounds = bounds
@@ -54,7 +54,9 @@ mod tests {
     #[test]
     fn assignment_stays_even_and_sticky_as_members_come_and_go() {
         for count in 1..14 {
-            let partitions: Vec<Partition> = (0..count).map(|index| (Uuid::ZERO, index)).collect();
+            let partitions: Vec<TopicIdPartition> = (0..count)
+                .map(|index| TopicIdPartition::new(Uuid::ZERO, index))
+                .collect();
             let mut current: Vec<Partitions> = Vec::new();
             for members in (1..20).chain((1..20).rev()) {
                 current.resize(members, Partitions::new());
@@ -72,7 +74,7 @@ mod tests {
                     least >= 1 && most - least <= 2,
                     "{count} partitions: {next:?}"
                 );
-                let held: Vec<&Partition> = current.iter().flatten().collect();
+                let held: Vec<&TopicIdPartition> = current.iter().flatten().collect();
                 // Of two members that have shared a partition, only one can keep it.
                 if sharing == 1 && held.len() == BTreeSet::from_iter(&held).len() {
                     for (before, after) in current.iter().zip(&next) {

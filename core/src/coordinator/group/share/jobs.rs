@@ -18,9 +18,9 @@ use crate::{
         },
         shard::ReplyToken,
     },
-    ids::{Offset, Uuid},
+    ids::{Offset, TopicIdPartition, Uuid},
     protocol::ErrorCode,
-    share::{PartitionId, StateOp, UNSET},
+    share::{StateOp, UNSET},
     time::Instant,
 };
 
@@ -29,13 +29,13 @@ const PARTITION_BYTES: usize = 128;
 /// The pause after a job has failed.
 const RETRY_MS: u64 = 1_000;
 
-pub(super) type Outcomes = BTreeMap<PartitionId, StateOutcome>;
+pub(super) type Outcomes = BTreeMap<TopicIdPartition, StateOutcome>;
 
 /// Operations on a group's share partitions. The shard gets their outcomes all at once.
 #[derive(Debug)]
 pub(crate) struct StateJob {
     pub(crate) group: Id,
-    pub(crate) ops: Vec<(PartitionId, StateOp)>,
+    pub(crate) ops: Vec<(TopicIdPartition, StateOp)>,
     pub(super) purpose: Purpose,
     /// The request that waits for it.
     pub(super) token: Option<ReplyToken>,
@@ -49,7 +49,7 @@ pub(super) enum Purpose {
     /// Reads the start offsets for the group at this position of a response.
     Summarize(usize),
     /// Reads the end offsets for that group. Has each partition's start offset plus its complete records.
-    ListEnds(usize, BTreeMap<PartitionId, Offset>),
+    ListEnds(usize, BTreeMap<TopicIdPartition, Offset>),
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -104,12 +104,23 @@ impl Jobs {
         self.topics.contains_key(&id)
     }
 
-    pub(super) fn initialized(&self, id: Uuid) -> impl Iterator<Item = PartitionId> {
+    pub(super) fn initialized(&self, id: Uuid) -> impl Iterator<Item = TopicIdPartition> {
         let topic = self.topics.get(&id).into_iter();
-        topic.flat_map(move |topic| topic.initialized.iter().map(move |index| (id, *index)))
+        topic.flat_map(move |topic| {
+            topic
+                .initialized
+                .iter()
+                .map(move |index| TopicIdPartition::new(id, *index))
+        })
     }
 
-    pub(super) fn is_initialized(&self, (id, index): PartitionId) -> bool {
+    pub(super) fn is_initialized(
+        &self,
+        TopicIdPartition {
+            topic_id: id,
+            partition: index,
+        }: TopicIdPartition,
+    ) -> bool {
         self.topics
             .get(&id)
             .is_some_and(|topic| topic.initialized.contains(&index))
@@ -125,7 +136,13 @@ impl Jobs {
 
     /// A partition that was added after the group took up its topic starts at 0: `latest` would skip the records written before
     /// the first fetch. After a failover, the highest partition with state stands in for the topic's first count.
-    fn initial_start(&self, (id, index): PartitionId) -> Offset {
+    fn initial_start(
+        &self,
+        TopicIdPartition {
+            topic_id: id,
+            partition: index,
+        }: TopicIdPartition,
+    ) -> Offset {
         let known = || Some(self.topics.get(&id)?.initialized.last()? + 1);
         match self.first_counts.get(&id).copied().or_else(known) {
             Some(count) if index >= count => 0,
@@ -156,7 +173,7 @@ impl Jobs {
         step: &mut Step<'_>,
         purpose: Purpose,
         token: Option<ReplyToken>,
-        ops: Vec<(PartitionId, StateOp)>,
+        ops: Vec<(TopicIdPartition, StateOp)>,
     ) {
         assert_eq!(self.running, Running::Nothing, "one job at a time");
         self.running = if token.is_some() {
@@ -176,13 +193,13 @@ impl Jobs {
         &mut self,
         step: &mut Step<'_>,
         state_epoch: i32,
-        starts: BTreeMap<PartitionId, Offset>,
+        starts: BTreeMap<TopicIdPartition, Offset>,
         token: Option<ReplyToken>,
     ) {
         let before = self.topics.len();
         for topic in starts
             .keys()
-            .filter_map(|(id, _)| step.image.topic_by_id(*id))
+            .filter_map(|TopicIdPartition { topic_id: id, .. }| step.image.topic_by_id(*id))
         {
             let new = || StateTopic {
                 name: topic.name().as_str().into(),
@@ -214,7 +231,7 @@ impl Jobs {
     fn check_room(
         &self,
         step: &mut Step<'_>,
-        starts: &BTreeMap<PartitionId, Offset>,
+        starts: &BTreeMap<TopicIdPartition, Offset>,
     ) -> Result<(), Rejection> {
         let new = starts
             .keys()
@@ -223,7 +240,7 @@ impl Jobs {
         step.check_room(new * PARTITION_BYTES)?;
         let ids: BTreeSet<Uuid> = starts
             .keys()
-            .map(|(id, _)| *id)
+            .map(|TopicIdPartition { topic_id: id, .. }| *id)
             .chain(self.topic_ids())
             .collect();
         let topics = ids.into_iter().filter_map(|id| step.image.topic_by_id(id));
@@ -291,7 +308,7 @@ impl ShareGroup {
         let missing = topics
             .flat_map(|topic| partitions_of(topic))
             .filter(|partition| !jobs.is_initialized(*partition));
-        let starts: BTreeMap<PartitionId, Offset> = missing
+        let starts: BTreeMap<TopicIdPartition, Offset> = missing
             .map(|partition| (partition, jobs.initial_start(partition)))
             .collect();
         if starts.is_empty() {
@@ -321,7 +338,7 @@ impl ShareGroup {
     pub(super) fn alter_offsets(
         &mut self,
         step: &mut Step<'_>,
-        starts: BTreeMap<PartitionId, Offset>,
+        starts: BTreeMap<TopicIdPartition, Offset>,
         token: ReplyToken,
     ) -> Result<(), Rejection> {
         self.check_idle(step)?;
@@ -371,7 +388,9 @@ impl ShareGroup {
         let jobs = &mut self.jobs;
         let failed: BTreeMap<Uuid, ErrorCode> = outcomes
             .iter()
-            .filter_map(|((id, _), outcome)| Some((*id, *outcome.as_ref().err()?)))
+            .filter_map(|(TopicIdPartition { topic_id: id, .. }, outcome)| {
+                Some((*id, *outcome.as_ref().err()?))
+            })
             .collect();
         if let Some(error) = failed.values().next() {
             step.warn(format!(
@@ -382,7 +401,10 @@ impl ShareGroup {
         jobs.retry_at = (!failed.is_empty()).then(|| step.now.instant.plus_millis(RETRY_MS));
         (jobs.running, jobs.checked) = (Running::Nothing, None);
         let mut has_changed = false;
-        for (id, index) in outcomes
+        for TopicIdPartition {
+            topic_id: id,
+            partition: index,
+        } in outcomes
             .iter()
             .filter(|(_, outcome)| outcome.is_ok())
             .map(|(partition, _)| partition)
@@ -411,8 +433,8 @@ fn busy() -> Rejection {
     )
 }
 
-fn partitions_of(topic: &TopicImage) -> impl Iterator<Item = PartitionId> {
-    (0..topic.partition_count()).map(|index| (topic.id(), index))
+fn partitions_of(topic: &TopicImage) -> impl Iterator<Item = TopicIdPartition> {
+    (0..topic.partition_count()).map(|index| TopicIdPartition::new(topic.id(), index))
 }
 
 fn estimated_bytes(topics: &StateTopics) -> usize {

@@ -24,7 +24,7 @@ use super::{
     counts::Counts,
     identity::bounded,
     membership::Membership,
-    records::{Key, Partition, Partitions, ShareEpoch, ShareMember, StateTopics, by_topic},
+    records::{Key, Partitions, ShareEpoch, ShareMember, StateTopics, by_topic},
     responses::{Rejection, text},
     settings::Settings,
     step::Step,
@@ -33,6 +33,7 @@ use super::{
 use crate::{
     controller::image::MetadataImage,
     coordinator::shard::Caller,
+    ids::TopicIdPartition,
     protocol::{
         ErrorCode, KafkaString,
         messages::{
@@ -395,7 +396,7 @@ impl ShareGroup {
                 .iter()
                 .for_each(|name| subscribers.entry(name).or_default().push(at));
         }
-        let mut classes: BTreeMap<Vec<usize>, Vec<Partition>> = BTreeMap::new();
+        let mut classes: BTreeMap<Vec<usize>, Vec<TopicIdPartition>> = BTreeMap::new();
         for (name, subscribers) in subscribers {
             let topic = image.topic(name).map(|topic| topic.id());
             classes

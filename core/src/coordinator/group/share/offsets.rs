@@ -19,7 +19,7 @@ use crate::{
         },
         shard::Caller,
     },
-    ids::Uuid,
+    ids::{TopicIdPartition, Uuid},
     protocol::{
         ErrorCode, KafkaString,
         messages::{
@@ -96,7 +96,7 @@ pub(in crate::coordinator::group) fn describe(
             topic
                 .partitions
                 .iter()
-                .map(|it| (Uuid::from(topic.topic_id), it.partition_index))
+                .map(|it| TopicIdPartition::new(Uuid::from(topic.topic_id), it.partition_index))
         });
         let stored: BTreeSet<_> = named
             .filter(|partition| group.is_some_and(|group| group.jobs.is_initialized(*partition)))
@@ -154,7 +154,15 @@ fn described_topics(
     let stored = group.into_iter().flat_map(|group| {
         group.jobs.topic_ids().filter_map(|id| {
             let name = image.topic_by_id(id)?.name().as_str();
-            let indexes: Vec<i32> = group.jobs.initialized(id).map(|(_, index)| index).collect();
+            let indexes: Vec<i32> = group
+                .jobs
+                .initialized(id)
+                .map(
+                    |TopicIdPartition {
+                         partition: index, ..
+                     }| index,
+                )
+                .collect();
             let is_shown =
                 !indexes.is_empty() && resolve(image, caller, Operation::Describe, name).is_ok();
             is_shown.then(|| describe(name, &indexes))
@@ -191,7 +199,7 @@ pub(in crate::coordinator::group) fn alter(
                 }
                 Ok(id) => {
                     starts.insert(
-                        (id, it.partition_index),
+                        TopicIdPartition::new(id, it.partition_index),
                         if it.start_offset < 0 {
                             RESET
                         } else {

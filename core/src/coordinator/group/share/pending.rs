@@ -12,12 +12,12 @@ use crate::{
         group::{Effects, GroupShard, membership::Membership},
         shard::{ReplyToken, ShardContext},
     },
-    ids::Uuid,
+    ids::{TopicIdPartition, Uuid},
     protocol::{
         ErrorCode, ResponseBody,
         messages::describe_share_group_offsets_response::DescribeShareGroupOffsetsResponseGroup,
     },
-    share::{PartitionId, StateOp, UNSET},
+    share::{StateOp, UNSET},
     time::Instant,
 };
 
@@ -210,7 +210,10 @@ fn complete(
         (ResponseBody::DescribeShareGroupOffsets(body), Purpose::ListEnds(at, done)) => {
             for topic in &mut body.groups[*at].topics {
                 for partition in &mut topic.partitions {
-                    let id = (Uuid::from(topic.topic_id), partition.partition_index);
+                    let id = TopicIdPartition::new(
+                        Uuid::from(topic.topic_id),
+                        partition.partition_index,
+                    );
                     // The start offset stands even if the partition has no leader.
                     let end = outcomes.get(&id).and_then(|outcome| outcome.as_ref().ok());
                     partition.lag = end.map_or(NO_LAG, |end| {
@@ -240,11 +243,11 @@ fn complete(
 fn add_start_offsets(
     group: &mut DescribeShareGroupOffsetsResponseGroup,
     outcomes: &Outcomes,
-) -> BTreeMap<PartitionId, i64> {
+) -> BTreeMap<TopicIdPartition, i64> {
     let mut done = BTreeMap::new();
     for topic in &mut group.topics {
         for partition in &mut topic.partitions {
-            let id = (Uuid::from(topic.topic_id), partition.partition_index);
+            let id = TopicIdPartition::new(Uuid::from(topic.topic_id), partition.partition_index);
             match outcomes.get(&id) {
                 Some(Ok(state)) => {
                     (partition.start_offset, partition.leader_epoch) =

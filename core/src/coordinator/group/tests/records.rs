@@ -3,7 +3,7 @@
 use std::fmt::Debug;
 
 use super::*;
-use crate::coordinator::group::records::*;
+use crate::{coordinator::group::records::*, ids::TopicIdPartition};
 
 fn kafka(name: &str) -> [Vec<u8>; 2] {
     let mut lines = include_str!("kafka-4.3.1.txt").lines();
@@ -116,7 +116,7 @@ fn consumer_group_records_are_kafkas() {
     same(
         "target",
         Key::TargetAssignment("m"),
-        &Partitions::from([(T, 0), (T, 1)]),
+        &Partitions::from([TopicIdPartition::new(T, 0), TopicIdPartition::new(T, 1)]),
     );
     same(
         "regex",
@@ -131,8 +131,12 @@ fn consumer_group_records_are_kafkas() {
         epoch: 4,
         previous_epoch: 3,
         state: MemberState::Unrevoked,
-        assigned: [((T, 0), 2), ((T, 1), 4)].into(),
-        revoking: [((T, 2), 3)].into(),
+        assigned: [
+            (TopicIdPartition::new(T, 0), 2),
+            (TopicIdPartition::new(T, 1), 4),
+        ]
+        .into(),
+        revoking: [(TopicIdPartition::new(T, 2), 3)].into(),
     };
     same("current", Key::CurrentAssignment("m"), &current);
     let mut member = MemberMetadata {

@@ -10,13 +10,13 @@ use crate::{
     },
     controller::{decide::invalid_topic_name, image::NO_LEADER},
     coordinator::{BrokerCall, CallId},
-    ids::NodeId,
+    ids::{NodeId, TopicIdPartition},
     protocol::{
         ProducePartition, ProduceRequest, ProduceTopic, RequestBody,
         messages::{CreatableTopic, CreatableTopicConfig},
         text,
     },
-    share::{PartitionId, ShareKey},
+    share::ShareKey,
 };
 
 const ENABLE: &str = "errors.deadletterqueue.group.enable";
@@ -31,7 +31,7 @@ const LETTER_BYTES_MAX: usize = 16 << 20;
 
 #[derive(Debug)]
 pub(super) struct Destination {
-    partition: PartitionId,
+    partition: TopicIdPartition,
     leader: NodeId,
     pub(super) bytes_max: usize,
     pub(super) copies_records: bool,
@@ -69,7 +69,7 @@ impl Destination {
         if !is_set(configs, ENABLE) {
             return Err(format!("topic {name} needs {ENABLE}=true"));
         }
-        let index = key.partition.1 % topic.partition_count().max(1);
+        let index = key.partition.partition % topic.partition_count().max(1);
         let leader = topic
             .partition(index)
             .map(|it| it.leader)
@@ -80,7 +80,7 @@ impl Destination {
         let limit =
             own_limit.or_else(|| layers.broker_number("message.max.bytes")?.try_into().ok());
         Ok(Self {
-            partition: (topic.id(), index),
+            partition: TopicIdPartition::new(topic.id(), index),
             leader: leader.ok_or_else(|| format!("{name}-{index} has no leader"))?,
             bytes_max: limit.unwrap_or(usize::MAX).min(LETTER_BYTES_MAX),
             copies_records: is_set(group, DEAD_LETTER_COPY),
@@ -88,7 +88,10 @@ impl Destination {
     }
 
     pub(super) fn produce(&self, id: CallId, batch: Bytes) -> BrokerCall {
-        let (topic, index) = self.partition;
+        let TopicIdPartition {
+            topic_id: topic,
+            partition: index,
+        } = self.partition;
         let topic = ProduceTopic {
             topic_id: topic.into(),
             partitions: vec![ProducePartition {

@@ -3,7 +3,7 @@
 use bytes::{Buf, BufMut, Bytes};
 
 use super::Payload;
-use crate::ids::{Epoch, Offset, Uuid};
+use crate::ids::{Epoch, Offset, TopicIdPartition, Uuid};
 
 /// Orders the requests that create and delete a group's state, which have no epoch that outlives the group.
 ///
@@ -11,13 +11,13 @@ use crate::ids::{Epoch, Offset, Uuid};
 /// between a deletion and a creation. The records of `__share_group_state` store the same encoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct JobPosition {
-    log: (Uuid, i32),
+    log: TopicIdPartition,
     epoch: Epoch,
     offset: Offset,
 }
 
 impl JobPosition {
-    pub const fn new(log: (Uuid, i32), epoch: Epoch, offset: Offset) -> Self {
+    pub const fn new(log: TopicIdPartition, epoch: Epoch, offset: Offset) -> Self {
         Self { log, epoch, offset }
     }
 
@@ -29,8 +29,8 @@ impl JobPosition {
 
 impl Payload for JobPosition {
     fn encode(&self) -> Bytes {
-        let mut bytes = self.log.0.0.to_vec();
-        bytes.put_i32(self.log.1);
+        let mut bytes = self.log.topic_id.0.to_vec();
+        bytes.put_i32(self.log.partition);
         bytes.put_i32(self.epoch.0);
         bytes.put_i64(self.offset);
         bytes.into()
@@ -39,7 +39,7 @@ impl Payload for JobPosition {
     fn decode(bytes: Bytes) -> Option<Self> {
         let (topic, mut rest) = bytes.split_first_chunk()?;
         Some(Self {
-            log: (Uuid(*topic), rest.try_get_i32().ok()?),
+            log: TopicIdPartition::new(Uuid(*topic), rest.try_get_i32().ok()?),
             epoch: Epoch(rest.try_get_i32().ok()?),
             offset: rest.try_get_i64().ok()?,
         })

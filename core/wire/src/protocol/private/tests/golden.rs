@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::*;
 use crate::{
-    ids::{Epoch, NodeId, TopicPartition, Uuid},
+    ids::{Epoch, NodeId, TopicIdPartition, TopicPartition, Uuid},
     protocol::{
         FetchPartitionResponse, SnapshotId,
         balancing::{BalanceCommand, BalanceReport, PlannedMove},
@@ -191,7 +191,7 @@ pub(super) fn coordinators(pinned: &mut Pinned) {
         &epochs,
         "00000001 0000000000000002  00000003 0000000000000004",
     );
-    let position = JobPosition::new((Uuid([8; 16]), 1), Epoch(2), 3);
+    let position = JobPosition::new(TopicIdPartition::new(Uuid([8; 16]), 1), Epoch(2), 3);
     pinned.hex(
         TAG,
         &position,
