@@ -83,7 +83,7 @@ mod work;
 
 #[doc(hidden)]
 pub use coordinator::{RecordField, decode_internal_record};
-#[doc(hidden)]
-pub use seedlog_wire::planted;
 #[doc(inline)]
 pub use seedlog_wire::{batch, client, ids, protocol, time};
+#[doc(hidden)]
+pub use seedlog_wire::{planted, sorted};

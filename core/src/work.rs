@@ -2,9 +2,10 @@
 
 use std::{
     borrow::Borrow,
-    collections::BTreeMap,
     ops::{Deref, DerefMut, RangeBounds},
 };
+
+use crate::sorted::SortedMap;
 
 // The counter is state outside the machine, which the core must not have.
 #[cfg(test)]
@@ -19,7 +20,7 @@ pub(crate) fn visited<I: Iterator>(entries: I) -> impl Iterator<Item = I::Item> 
 
 /// A map whose scans are marked.
 #[derive(Debug)]
-pub(crate) struct LargeMap<K, V>(BTreeMap<K, V>);
+pub(crate) struct LargeMap<K, V>(SortedMap<K, V>);
 
 impl<K: Ord, V> LargeMap<K, V> {
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
@@ -39,12 +40,12 @@ impl<K: Ord, V> LargeMap<K, V> {
 
 impl<K, V> Default for LargeMap<K, V> {
     fn default() -> Self {
-        Self(BTreeMap::new())
+        Self(SortedMap::new())
     }
 }
 
 impl<K, V> Deref for LargeMap<K, V> {
-    type Target = BTreeMap<K, V>;
+    type Target = SortedMap<K, V>;
 
     fn deref(&self) -> &Self::Target {
         &self.0

@@ -1,20 +1,18 @@
 //! All ACLs, sorted so that a check visits only those of its resource and principal.
 
-use std::{
-    collections::BTreeSet,
-    hash::{Hash, Hasher},
-};
+use std::hash::{Hash, Hasher};
 
 use siphasher::sip::SipHasher13;
 
 use super::{Acl, LITERAL, PREFIXED, WILDCARD};
+use crate::sorted::SortedSet;
 
 /// A resource type, a pattern type and a name.
 pub(super) type Pattern<'a> = (i8, i8, &'a str);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Acls {
-    sorted: BTreeSet<Acl<'static>>,
+    sorted: SortedSet<Acl<'static>>,
     fingerprint: u64,
 }
 
@@ -37,7 +35,7 @@ impl Acls {
         self.fingerprint
     }
 
-    pub(crate) const fn all(&self) -> &BTreeSet<Acl<'_>> {
+    pub(crate) const fn all(&self) -> &SortedSet<Acl<'_>> {
         &self.sorted
     }
 

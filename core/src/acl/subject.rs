@@ -1,16 +1,18 @@
 //! The authorization decision.
 
-use std::{collections::BTreeSet, net::IpAddr};
+use std::net::IpAddr;
 
 use super::{ALLOW, Acl, Acls, CLUSTER, LITERAL, Operation, Resource, WILDCARD};
-use crate::{config::StaticConfig, forwarding::Principal, protocol::private::Permission};
+use crate::{
+    config::StaticConfig, forwarding::Principal, protocol::private::Permission, sorted::SortedSet,
+};
 
 const ANY_PRINCIPAL: &str = "User:*";
 
 /// A node's authorizer settings.
 #[derive(Debug)]
 pub(crate) struct Authorizer {
-    super_users: BTreeSet<String>,
+    super_users: SortedSet<String>,
     allow_if_no_acl: bool,
 }
 

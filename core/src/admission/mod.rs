@@ -18,11 +18,10 @@
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use crate::{
     ids::ConnectionId,
     planted::{Planted, PlantedSet},
+    sorted::{SortedMap, SortedSet},
 };
 
 /// A buffer up to this size is part of the fixed cost of a connection, so a frame that fits it never waits.
@@ -82,18 +81,18 @@ pub struct Admission {
     /// The buffers of all connections.
     buffered_bytes: usize,
     /// The buffers above [`SMALL_FRAME_BYTES`].
-    large_buffers: BTreeMap<ConnectionId, usize>,
+    large_buffers: SortedMap<ConnectionId, usize>,
     /// The sum of those that hold requests.
     large_request_bytes: usize,
     /// The broker's Produce requests as last reported.
     produce_bytes: usize,
     /// The one connection whose frame may exceed the limit.
     overdraft: Option<ConnectionId>,
-    waiting: BTreeSet<ConnectionId>,
+    waiting: SortedSet<ConnectionId>,
     /// The waiting connections in order of arrival, which is the order in which they try again.
     queue: Vec<ConnectionId>,
     woken: Vec<ConnectionId>,
-    progress: BTreeMap<ConnectionId, Progress>,
+    progress: SortedMap<ConnectionId, Progress>,
 }
 
 impl Admission {
@@ -108,14 +107,14 @@ impl Admission {
                 produce_bytes_kept(limit)
             },
             buffered_bytes: 0,
-            large_buffers: BTreeMap::new(),
+            large_buffers: SortedMap::new(),
             large_request_bytes: 0,
             produce_bytes: 0,
             overdraft: None,
-            waiting: BTreeSet::new(),
+            waiting: SortedSet::new(),
             queue: Vec::new(),
             woken: Vec::new(),
-            progress: BTreeMap::new(),
+            progress: SortedMap::new(),
         }
     }
 
@@ -290,7 +289,7 @@ impl Admission {
     /// A link requests little from each source broker, but must accept a large batch from any. The largest response may go on.
     #[must_use]
     pub fn oversized_responses(&self, is_source: fn(ConnectionId) -> bool) -> Vec<ConnectionId> {
-        let mut smallest_first = BTreeSet::new();
+        let mut smallest_first = SortedSet::new();
         for (id, bytes) in self.large_buffers.iter().filter(|(id, _)| is_source(**id)) {
             smallest_first.insert((*bytes, *id));
         }

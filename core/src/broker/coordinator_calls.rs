@@ -1,7 +1,5 @@
 //! Connections to other brokers for the requests of coordinators.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 
 use crate::{
@@ -16,6 +14,7 @@ use crate::{
         private::Hop,
     },
     registry::carried,
+    sorted::SortedMap,
     time::Instant,
 };
 
@@ -38,7 +37,7 @@ type Decoder = fn(i16, Bytes) -> Option<ResponseBody>;
 #[derive(Debug)]
 pub(super) struct CoordinatorCalls {
     pub(super) peers: Peers,
-    calls: BTreeMap<CallId, (coordinator::CallId, i16, Decoder)>,
+    calls: SortedMap<CallId, (coordinator::CallId, i16, Decoder)>,
     last_id: u64,
 }
 
@@ -51,7 +50,7 @@ impl CoordinatorCalls {
                 seed,
                 FIRST_CONNECTION,
             ),
-            calls: BTreeMap::new(),
+            calls: SortedMap::new(),
             last_id: 0,
         }
     }

@@ -1,6 +1,6 @@
 //! Outgoing connections to other nodes: resolves addresses and routes each response to its caller.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use bytes::Bytes;
 
@@ -16,6 +16,7 @@ use crate::{
     protocol::Listener,
     raft,
     replica_manager::LeaderCall,
+    sorted::SortedMap,
     storage::Frame,
     time::Instant,
 };
@@ -39,7 +40,7 @@ pub(super) struct Outbound {
     pub(super) logins: PeerLogins,
     /// The cluster links, which have their own connections.
     pub(super) mirrors: Mirrors,
-    callers: BTreeMap<CallId, Caller>,
+    callers: SortedMap<CallId, Caller>,
     next: u64,
 }
 
@@ -50,7 +51,7 @@ impl Outbound {
             coordinators: CoordinatorCalls::new(node, !seed),
             logins,
             mirrors: Mirrors::new(),
-            callers: BTreeMap::new(),
+            callers: SortedMap::new(),
             next: 0,
         }
     }

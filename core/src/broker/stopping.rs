@@ -1,10 +1,8 @@
 //! Controlled shutdown: moves leaderships, completes requests, closes logs, then writes checkpoints and the clean-shutdown marker.
 //! Each step is durable before the next.
 
-use std::collections::BTreeSet;
-
 use super::{Broker, Output, Stage};
-use crate::{event::Event, replication::SlotId, time::Instant};
+use crate::{event::Event, replication::SlotId, sorted::SortedSet, time::Instant};
 
 /// How long the controller may take to move leaderships to other brokers.
 const HANDOVER_MS_MAX: u64 = 15_000;
@@ -36,8 +34,8 @@ pub(super) enum Stopping {
     /// Logs write their indexes and flush.
     Closing {
         /// Logs that have not started to close.
-        waiting: BTreeSet<SlotId>,
-        open: BTreeSet<SlotId>,
+        waiting: SortedSet<SlotId>,
+        open: SortedSet<SlotId>,
         /// Whether the metadata log is not closed yet.
         metadata: bool,
         /// After this, shutdown continues without them and is unclean; `None` once it has passed.
@@ -177,7 +175,7 @@ impl Broker {
         let until = self.now.instant.plus_millis(CLOSING_MS_MAX);
         self.stage = Stage::Stopping(Stopping::Closing {
             waiting,
-            open: BTreeSet::new(),
+            open: SortedSet::new(),
             metadata: true,
             until: Some(until),
         });

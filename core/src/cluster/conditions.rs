@@ -1,10 +1,9 @@
 //! Collects the conditions that the parts of a broker find, for its heartbeats and its log.
 
-use std::collections::BTreeMap;
-
 use crate::{
     event::Event,
     protocol::health::{Condition, ConditionKind},
+    sorted::SortedMap,
 };
 
 /// The part of a broker that finds a condition.
@@ -22,7 +21,7 @@ pub(crate) enum Source {
 
 #[derive(Debug, Default)]
 pub(crate) struct Conditions {
-    by_source: BTreeMap<Source, Vec<Condition>>,
+    by_source: SortedMap<Source, Vec<Condition>>,
     /// The conditions whose beginning has been logged.
     logged: Vec<Condition>,
     /// Whether the disk is too full for fetched records, which the leaders must know.

@@ -1,11 +1,10 @@
 //! Remembers who waits for each decision of the local controller.
 
-use std::collections::BTreeMap;
-
 use super::ControllerRequestId;
 use crate::{
     controller::{AnyReply, Ticket},
     request::Call,
+    sorted::SortedMap,
 };
 
 /// The origin of a request to the local controller.
@@ -19,7 +18,7 @@ pub(super) enum Requester {
 
 #[derive(Debug, Default)]
 pub(super) struct Requesters {
-    waiting: BTreeMap<Ticket, Requester>,
+    waiting: SortedMap<Ticket, Requester>,
     last_ticket: u64,
 }
 

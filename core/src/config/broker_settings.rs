@@ -1,11 +1,12 @@
 //! Typed broker-wide settings.
 
-use std::{collections::BTreeSet, sync::LazyLock};
+use std::sync::LazyLock;
 
 use super::{
     OverrideMap, broker_keys::broker_key, kind::ConfigValue, layers::Layers,
     static_config::StaticConfig,
 };
+use crate::sorted::SortedSet;
 
 const RACK_AWARE_SELECTOR: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 
@@ -85,7 +86,7 @@ pub struct BrokerSettings {
 }
 
 /// The default settings and the config names that affect them. Settings are resolved often, so the all-defaults case is cached.
-static DEFAULTS: LazyLock<(BTreeSet<&'static str>, BrokerSettings)> = LazyLock::new(|| {
+static DEFAULTS: LazyLock<(SortedSet<&'static str>, BrokerSettings)> = LazyLock::new(|| {
     let (fixed, none) = (StaticConfig::default(), OverrideMap::new());
     let mut reader = Reader::new(Layers::new(&fixed, &none, &none));
     let settings = BrokerSettings::read(&mut reader);
@@ -95,14 +96,14 @@ static DEFAULTS: LazyLock<(BTreeSet<&'static str>, BrokerSettings)> = LazyLock::
 struct Reader<'layers> {
     layers: Layers<'layers>,
     /// The config names that were looked up.
-    requested: BTreeSet<&'static str>,
+    requested: SortedSet<&'static str>,
 }
 
 impl<'layers> Reader<'layers> {
     const fn new(layers: Layers<'layers>) -> Self {
         Self {
             layers,
-            requested: BTreeSet::new(),
+            requested: SortedSet::new(),
         }
     }
 

@@ -1,8 +1,7 @@
 //! The limits on client connections.
 
-use std::collections::BTreeMap;
-
 use super::{ConfigError, Layers};
+use crate::sorted::SortedMap;
 
 const PER_LISTENER: [&str; 2] = ["max.connections", "max.connection.creation.rate"];
 const OVERRIDES: &str = "max.connections.per.ip.overrides";
@@ -14,7 +13,7 @@ pub(crate) struct ConnectionLimits {
     /// Host names and addresses with a limit of their own.
     pub(crate) overrides: Vec<(String, usize)>,
     /// The [`PER_LISTENER`] settings that are set, by their full names.
-    scoped: BTreeMap<String, usize>,
+    scoped: SortedMap<String, usize>,
 }
 
 impl ConnectionLimits {
@@ -35,7 +34,7 @@ impl ConnectionLimits {
             layers.cluster_default(),
             layers.per_broker(),
         ];
-        let mut scoped = BTreeMap::new();
+        let mut scoped = SortedMap::new();
         for (name, text) in settings
             .into_iter()
             .flatten()

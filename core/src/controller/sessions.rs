@@ -1,10 +1,9 @@
 //! Broker heartbeat sessions, which the active controller keeps in memory only.
 
-use std::collections::BTreeMap;
-
 use super::{decide::BrokerSession, image::MetadataImage};
 use crate::{
     ids::{NodeId, Offset},
+    sorted::SortedMap,
     time::Instant,
 };
 
@@ -40,7 +39,7 @@ struct Session {
 /// The sessions of all brokers, fenced ones too: a second process under one id must not register while the first lives.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Sessions {
-    by_broker: BTreeMap<NodeId, Session>,
+    by_broker: SortedMap<NodeId, Session>,
 }
 
 impl Sessions {

@@ -1,12 +1,11 @@
 //! The broker settings that decide what is kept or acknowledged. While brokers differ in one, the value that keeps more applies.
 
-use std::collections::BTreeMap;
-
 use crate::{
     config::{Layers, OverrideMap, StaticConfig, topic_key, topic_synonyms},
     controller::{Capability, image::MetadataImage},
     ids::NodeId,
     protocol::health::{Condition, ConditionKind},
+    sorted::SortedMap,
 };
 
 /// Which of two values keeps more.
@@ -155,7 +154,7 @@ pub(crate) struct Defaults {
     node_id: NodeId,
     own: OverrideMap,
     /// Below feature level 6 the metadata has no defaults, and heartbeat responses relay them.
-    relayed: BTreeMap<NodeId, OverrideMap>,
+    relayed: SortedMap<NodeId, OverrideMap>,
     is_complete: bool,
     conditions: Vec<Condition>,
 }
@@ -167,7 +166,7 @@ impl Defaults {
         Self {
             node_id,
             own: names.filter_map(set).collect(),
-            relayed: BTreeMap::new(),
+            relayed: SortedMap::new(),
             is_complete: true,
             conditions: Vec::new(),
         }
@@ -179,7 +178,7 @@ impl Defaults {
     }
 
     /// Returns whether any changed. A new controller has yet to hear from some brokers, so their earlier values stay.
-    pub(crate) fn on_relayed(&mut self, relayed: BTreeMap<NodeId, OverrideMap>) -> bool {
+    pub(crate) fn on_relayed(&mut self, relayed: SortedMap<NodeId, OverrideMap>) -> bool {
         let is_known = |(id, values)| self.relayed.get(id) == Some(values);
         let has_changed = !relayed.iter().all(is_known);
         self.relayed.extend(relayed);
@@ -219,7 +218,7 @@ impl Defaults {
             return agreed;
         }
         for setting in SETTINGS {
-            let mut by_value: BTreeMap<i64, Vec<String>> = BTreeMap::new();
+            let mut by_value: SortedMap<i64, Vec<String>> = SortedMap::new();
             for (id, layers) in &layers {
                 if let Some(value) = setting.value(layers) {
                     by_value.entry(value).or_default().push(id.to_string());
@@ -248,7 +247,7 @@ impl Defaults {
 
 fn describe(
     setting: Setting,
-    by_value: &BTreeMap<i64, Vec<String>>,
+    by_value: &SortedMap<i64, Vec<String>>,
     merged: Option<i64>,
 ) -> Condition {
     let shown = |value| match setting.rule.text(value) {

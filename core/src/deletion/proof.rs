@@ -12,10 +12,7 @@
 //! The caller submits the reads with [`Proof::read`], and passes every result of the store to [`Proof::on_result`]. It calls
 //! [`Proof::on_timeout`] at the deadline.
 
-use std::{
-    collections::{BTreeMap, VecDeque},
-    ops::Range,
-};
+use std::{collections::VecDeque, ops::Range};
 
 use bytes::Bytes;
 
@@ -28,6 +25,7 @@ use crate::{
         format::{BlockEntry, INDEX_RANGE, Index},
         keys::ObjectName,
     },
+    sorted::SortedMap,
     time::Instant,
 };
 
@@ -119,7 +117,7 @@ pub(crate) struct Proof {
     invalid_indexes: Vec<u32>,
     unread: VecDeque<Read>,
     /// By the id of the request.
-    reading: BTreeMap<u64, Read>,
+    reading: SortedMap<u64, Read>,
     /// No read starts until then, since the store may have asked for fewer requests.
     paused_until: Option<Instant>,
     has_store_failed: bool,
@@ -139,7 +137,7 @@ impl Proof {
             index: None,
             invalid_indexes: Vec::new(),
             unread: VecDeque::from([Read::of(Object::Index)]),
-            reading: BTreeMap::new(),
+            reading: SortedMap::new(),
             paused_until: None,
             has_store_failed: false,
             original: None,
@@ -336,6 +334,7 @@ fn matches(block: &BlockEntry, chunk: &[u8]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::sorted::SortedSet;
 
     /// Returns the verdict after the index was read with a flipped bit at each position, or intact for `None`.
     fn verdict_after(flips: &[Option<usize>]) -> Option<Verdict> {
@@ -365,7 +364,7 @@ mod tests {
         let id = store.poll_request().unwrap().id;
         proof.on_result(now, id, &Ok(index.encode()));
         let mut pauses = Vec::new();
-        let mut keys = std::collections::BTreeSet::new();
+        let mut keys = SortedSet::new();
         while proof.verdict().is_none() {
             assert!(proof.read(&mut store));
             let request = store.poll_request().unwrap();

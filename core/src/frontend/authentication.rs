@@ -8,7 +8,7 @@
 //! | expired | SaslHandshake | closed |
 //! | failed | nothing: the error is sent after a delay, then the connection is closed | |
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use rand_chacha::ChaCha12Rng;
@@ -31,6 +31,7 @@ use crate::{
         Exchange, ListenerSecurity, Mechanism, Progress, Rejection, TokenVerifier,
         UNAUTHENTICATED_FRAME_BYTES_MAX, generator,
     },
+    sorted::SortedMap,
     storage::Frame,
     time::Instant,
 };
@@ -58,7 +59,7 @@ pub(crate) struct Authenticator {
     listeners: Vec<ListenerSecurity>,
     pub(crate) stored: StoredAccess,
     rng: ChaCha12Rng,
-    failures: BTreeMap<(Instant, ConnectionId), Option<(Call, ResponseBody)>>,
+    failures: SortedMap<(Instant, ConnectionId), Option<(Call, ResponseBody)>>,
 }
 
 impl Authenticator {
@@ -71,7 +72,7 @@ impl Authenticator {
             stored: StoredAccess::new(fixed, &listeners),
             listeners,
             rng: generator(seed, "server nonces"),
-            failures: BTreeMap::new(),
+            failures: SortedMap::new(),
         }
     }
 

@@ -1,8 +1,6 @@
 //! DeleteRecords: advances log start offsets. The response waits until they are durable and every live replica has followed, so
 //! that the next leader cannot bring deleted records back.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use super::{Call, Frontend, Services, TopicRef};
 use crate::{
     ids::Offset,
@@ -15,6 +13,7 @@ use crate::{
         },
     },
     replication::{Partition, SlotId, Tiers},
+    sorted::{SortedMap, SortedSet},
     time::Instant,
 };
 
@@ -41,9 +40,9 @@ struct ResultIndex {
 /// Requests that wait for a new log start offset to be durable and replicated.
 #[derive(Debug, Default)]
 pub(super) struct PendingDeletes {
-    pending: BTreeMap<u64, Pending>,
-    by_slot: BTreeMap<SlotId, Vec<(Offset, ResultIndex)>>,
-    deadlines: BTreeSet<(Instant, u64)>,
+    pending: SortedMap<u64, Pending>,
+    by_slot: SortedMap<SlotId, Vec<(Offset, ResultIndex)>>,
+    deadlines: SortedSet<(Instant, u64)>,
     next: u64,
 }
 

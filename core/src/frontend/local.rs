@@ -2,11 +2,7 @@
 //!
 //! Each gets a connection id of its own from the dialled range, which no accepted connection uses.
 
-use std::{
-    collections::{BTreeMap, VecDeque},
-    net::Ipv4Addr,
-    sync::Arc,
-};
+use std::{collections::VecDeque, net::Ipv4Addr, sync::Arc};
 
 use super::{Call, Frontend, RequestContext, RequestToken, Services, markers};
 use crate::{
@@ -14,6 +10,7 @@ use crate::{
     ids::ConnectionId,
     protocol::{ClientId, ResponseBody, messages::CreatableTopic},
     replication::AckToken,
+    sorted::SortedMap,
 };
 
 #[derive(Clone, Copy, Debug)]
@@ -26,7 +23,7 @@ pub(super) enum LocalCaller {
 
 #[derive(Debug, Default)]
 pub(super) struct LocalCalls {
-    callers: BTreeMap<ConnectionId, LocalCaller>,
+    callers: SortedMap<ConnectionId, LocalCaller>,
     last: u64,
     responses: VecDeque<(CallId, ResponseBody)>,
 }

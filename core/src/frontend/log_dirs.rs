@@ -1,7 +1,5 @@
 //! DescribeLogDirs: the size of each replica on this broker.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use super::{Call, Frontend, Services, metadata::text};
 use crate::{
     protocol::{
@@ -14,13 +12,14 @@ use crate::{
         private::Carrier,
     },
     replication::{Partitions, SlotId, Tiers},
+    sorted::{SortedMap, SortedSet},
 };
 
 /// Returns the local replicas that a request names; null names all.
 pub(super) fn slots(
     partitions: &Partitions,
     request: &DescribeLogDirsRequestData,
-) -> BTreeSet<SlotId> {
+) -> SortedSet<SlotId> {
     let Some(topics) = &request.topics else {
         return partitions.iter().map(|(slot, _)| slot).collect();
     };
@@ -40,7 +39,7 @@ pub(super) fn execute(
     call: Call,
     request: &DescribeLogDirsRequestData,
 ) {
-    let mut topics: BTreeMap<&str, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
+    let mut topics: SortedMap<&str, Vec<DescribeLogDirsPartition>> = SortedMap::new();
     let replicas = slots(services.partitions, request)
         .into_iter()
         .filter_map(|slot| services.partitions.get(slot));

@@ -1,7 +1,5 @@
 //! WriteTxnMarkers: appends commit and abort markers, and responds once they are replicated.
 
-use std::collections::BTreeMap;
-
 use super::{
     Call, Frontend, RequestContext, Services, TopicRef, local::LocalCaller, produce::ProduceError,
 };
@@ -20,6 +18,7 @@ use crate::{
         },
     },
     replication::{AckToken, Acknowledged, Acks, AppendFailure},
+    sorted::SortedMap,
     time::Instant,
 };
 
@@ -42,7 +41,7 @@ struct Pending {
 /// Requests in arrival order, which is also the order of their deadlines.
 #[derive(Debug, Default)]
 pub(super) struct PendingMarkers {
-    pending: BTreeMap<u64, Pending>,
+    pending: SortedMap<u64, Pending>,
     count: u64,
 }
 

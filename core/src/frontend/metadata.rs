@@ -1,9 +1,6 @@
 //! Metadata: brokers, topics, partitions and their leaders; creates missing topics where that is allowed.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::sync::Arc;
 
 use super::{Call, Frontend, RequestContext, Services, quotas};
 pub(super) use crate::protocol::text;
@@ -23,6 +20,7 @@ use crate::{
             MetadataResponseTopic,
         },
     },
+    sorted::{SortedMap, SortedSet},
 };
 
 /// Operations on a topic that a client may do without an authorizer: all that Kafka knows for topics (KIP-430).
@@ -55,7 +53,7 @@ pub(super) fn execute(
     }
     quotas::mutations::limit_auto_creation(frontend, services, call, context, &mut missing);
     if missing.is_empty() {
-        return respond(frontend, services, call, &request, &BTreeMap::new());
+        return respond(frontend, services, call, &request, &SortedMap::new());
     }
     let now = services.now;
     let reply_to = ReplyTo::Metadata(Box::new((call, request)));
@@ -77,7 +75,7 @@ pub(super) fn respond(
     services: &mut Services<'_>,
     call: Call,
     request: &MetadataRequestData,
-    rejected: &BTreeMap<String, ErrorCode>,
+    rejected: &SortedMap<String, ErrorCode>,
 ) {
     let listener = frontend.listener_name(call.token.connection);
     let cluster = &*services.cluster;
@@ -110,7 +108,7 @@ pub(super) fn respond(
             .collect(),
         Wanted::These(topics) => {
             // As in Kafka, a repeated topic is described once. The name is ignored if there is an id.
-            let mut seen = BTreeSet::new();
+            let mut seen = SortedSet::new();
             let is_new = |topic: &&MetadataRequestTopic| {
                 let id = Uuid::from(topic.topic_id);
                 let name = topic.name.as_ref().filter(|_| id == Uuid::ZERO);
@@ -170,14 +168,14 @@ struct View<'a> {
     cluster: &'a Cluster,
     version: i16,
     /// The live brokers that have the listener.
-    reachable: BTreeSet<NodeId>,
+    reachable: SortedSet<NodeId>,
 }
 
 impl View<'_> {
     fn topic_response(
         &self,
         wanted: &MetadataRequestTopic,
-        rejected: &BTreeMap<String, ErrorCode>,
+        rejected: &SortedMap<String, ErrorCode>,
     ) -> MetadataResponseTopic {
         let image = self.cluster.image();
         let id = Uuid::from(wanted.topic_id);

@@ -1,18 +1,21 @@
 //! Requests that wait for logs to open: a log is opened by its first use.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use super::{Call, Frontend, RequestContext, Services, TopicRef};
-use crate::{ids::ConnectionId, protocol::RequestBody, replication::SlotId};
+use crate::{
+    ids::ConnectionId,
+    protocol::RequestBody,
+    replication::SlotId,
+    sorted::{SortedMap, SortedSet},
+};
 
 /// A request, and the logs that it still waits for.
-type Waiting = ((Call, RequestContext), RequestBody, BTreeSet<SlotId>);
+type Waiting = ((Call, RequestContext), RequestBody, SortedSet<SlotId>);
 
 /// Requests that wait for logs to open: one of a connection at most, since nothing starts behind it.
 #[derive(Debug, Default)]
 pub(super) struct OpeningRequests {
-    waiting: BTreeMap<ConnectionId, Waiting>,
-    by_slot: BTreeMap<SlotId, BTreeSet<ConnectionId>>,
+    waiting: SortedMap<ConnectionId, Waiting>,
+    by_slot: SortedMap<SlotId, SortedSet<ConnectionId>>,
 }
 
 impl OpeningRequests {
@@ -46,7 +49,7 @@ impl Frontend {
         context: RequestContext,
         body: RequestBody,
     ) {
-        let mut closed = BTreeSet::new();
+        let mut closed = SortedSet::new();
         named_slots(services, call, &body, |services, slot| {
             let (partitions, mut context) = services.partitions();
             if partitions.open(&mut context, slot) {

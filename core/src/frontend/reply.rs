@@ -1,6 +1,6 @@
 //! Turns the controller's results into responses to clients.
 
-use std::{collections::BTreeMap, convert::identity};
+use std::convert::identity;
 
 use super::{Frontend, Services, alter_configs, find_coordinator, metadata, quotas::mutations};
 use crate::{
@@ -11,6 +11,7 @@ use crate::{
         image::MetadataImage,
     },
     protocol::{ErrorCode, ResponseBody, messages::CreateTopicsResponseData},
+    sorted::SortedMap,
 };
 
 impl Frontend {
@@ -46,7 +47,7 @@ impl Frontend {
                         );
                         denied(services.cluster.image(), &response)
                     }
-                    _ => BTreeMap::new(),
+                    _ => SortedMap::new(),
                 };
                 return metadata::respond(self, services, call, &request, &rejected);
             }
@@ -78,7 +79,7 @@ impl Frontend {
 fn denied(
     image: &MetadataImage,
     response: &CreateTopicsResponseData,
-) -> BTreeMap<String, ErrorCode> {
+) -> SortedMap<String, ErrorCode> {
     let topics = response.topics.iter();
     topics
         .filter_map(|topic| {

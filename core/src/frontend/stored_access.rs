@@ -10,8 +10,6 @@
 //! A login is *unconfirmed* until the metadata is known to have been current after it. Its connection is closed if the credential
 //! turns out to be revoked, and its request to change the cluster waits, because the controller trusts a forwarded principal.
 
-use std::collections::BTreeMap;
-
 use super::{Call, Frontend, RequestContext, Services, authentication};
 use crate::{
     acl::Authorizer,
@@ -21,6 +19,7 @@ use crate::{
     protocol::{ApiKey, Listener, RequestBody},
     raft::{Freshness, Raft},
     security::{Credential, ListenerSecurity, Mechanism, Scram},
+    sorted::SortedMap,
     time::Instant,
 };
 
@@ -43,7 +42,7 @@ pub(crate) struct StoredAccess {
     is_used: bool,
     staleness_ms_max: u64,
     freshness: Freshness,
-    unconfirmed: BTreeMap<ConnectionId, Unconfirmed>,
+    unconfirmed: SortedMap<ConnectionId, Unconfirmed>,
 }
 
 impl StoredAccess {
@@ -56,7 +55,7 @@ impl StoredAccess {
                 || mechanisms.any(|it| matches!(it, Mechanism::Scram(_))),
             staleness_ms_max: limit.expect("the setting has a default").cast_unsigned(),
             freshness: Freshness::default(),
-            unconfirmed: BTreeMap::new(),
+            unconfirmed: SortedMap::new(),
         }
     }
 

@@ -1,7 +1,5 @@
 //! DescribeTopicPartitions: partitions with their eligible leader replicas, one page at a time (KIP-966).
 
-use std::collections::BTreeSet;
-
 use super::{
     Call, Frontend, RequestContext, Services,
     metadata::{TOPIC_OPERATIONS, text},
@@ -23,6 +21,7 @@ use crate::{
             },
         },
     },
+    sorted::SortedSet,
 };
 
 /// Describes the requested topics, or all if none is named, in name order from the cursor on.
@@ -33,7 +32,7 @@ pub(super) fn execute(
     context: &RequestContext,
     request: &DescribeTopicPartitionsRequestData,
 ) {
-    let names: BTreeSet<&str> = request
+    let names: SortedSet<&str> = request
         .topics
         .iter()
         .map(|topic| topic.name.as_str())
@@ -99,7 +98,7 @@ pub(super) fn execute(
 struct Page<'a> {
     image: &'a MetadataImage,
     /// The unfenced brokers that have the client's listener.
-    reachable: BTreeSet<NodeId>,
+    reachable: SortedSet<NodeId>,
     start: (&'a str, i32),
     limit: i64,
 }

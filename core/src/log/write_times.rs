@@ -3,8 +3,6 @@
 //! Retention ages such a segment from its last write. Kafka takes the file's modification time, which the storage contract does
 //! not expose. A segment without an entry is aged from the time the log was opened, so losing this file only delays deletion.
 
-use std::collections::BTreeMap;
-
 use bytes::{Buf as _, BufMut as _};
 
 use super::{
@@ -13,6 +11,7 @@ use super::{
 };
 use crate::{
     ids::{Epoch, Offset},
+    sorted::SortedMap,
     storage::{AtomicFile, Completion, DirEntry, FileId, OpId, ReadFile, ReadProgress},
 };
 
@@ -32,7 +31,7 @@ enum Task {
 /// The content of the file, and its pending read or write.
 #[derive(Debug, Default)]
 pub(super) struct WriteTimes {
-    times: BTreeMap<LastRecord, i64>,
+    times: SortedMap<LastRecord, i64>,
     is_dirty: bool,
     task: Option<Box<Task>>,
 }
@@ -51,7 +50,7 @@ impl WriteTimes {
     }
 
     /// Replaces the content, and rewrites the file if it changed.
-    pub(super) fn save(&mut self, io: &mut Io<'_>, times: BTreeMap<LastRecord, i64>) {
+    pub(super) fn save(&mut self, io: &mut Io<'_>, times: SortedMap<LastRecord, i64>) {
         if !matches!(self.task.as_deref(), Some(Task::Read(_))) {
             self.is_dirty |= times != self.times;
             self.times = times;

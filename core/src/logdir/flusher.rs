@@ -1,10 +1,11 @@
 //! Group commit: one sync operation covers the writes of many logs.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 use crate::{
     log::FlushSet,
     planted::PlantedSet,
+    sorted::SortedSet,
     storage::{OpId, Owner, StorageQueue},
 };
 
@@ -20,11 +21,11 @@ const LOGS_MAX: usize = 1024;
 pub struct Flusher<K, M> {
     owner: Owner,
     logs_max: usize,
-    dirty: BTreeSet<K>,
+    dirty: SortedSet<K>,
     /// The dirty logs that are not busy, oldest first.
     ready: VecDeque<K>,
     /// Logs with a sync in flight.
-    busy: BTreeSet<K>,
+    busy: SortedSet<K>,
     in_flight: VecDeque<(OpId, Vec<(K, M)>)>,
 }
 
@@ -35,9 +36,9 @@ impl<K: Ord + Copy, M> Flusher<K, M> {
         Self {
             owner,
             logs_max: LOGS_MAX,
-            dirty: BTreeSet::new(),
+            dirty: SortedSet::new(),
             ready: VecDeque::new(),
-            busy: BTreeSet::new(),
+            busy: SortedSet::new(),
             in_flight: VecDeque::new(),
         }
     }

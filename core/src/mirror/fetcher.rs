@@ -6,8 +6,6 @@
 //! | busy | its response arrives, or its connection ends |
 //! | throttled | the time that its response or the link's rate limit has named |
 
-use std::collections::BTreeMap;
-
 use super::{
     Host,
     feed::{Feed, Fetched, Need, Retention, Route, Stage},
@@ -26,6 +24,7 @@ use crate::{
         source_fetch::{SourceFetch, TOPIC_ID_SINCE},
     },
     replication::SlotId,
+    sorted::SortedMap,
     time::Instant,
 };
 
@@ -52,10 +51,10 @@ struct FeedNeed {
 
 #[derive(Debug, Default)]
 pub(super) struct Fetcher {
-    feeds: BTreeMap<SlotId, Feed>,
-    in_flight: BTreeMap<NodeId, InFlight>,
-    throttled: BTreeMap<NodeId, Instant>,
-    last_stages: BTreeMap<NodeId, Stage>,
+    feeds: SortedMap<SlotId, Feed>,
+    in_flight: SortedMap<NodeId, InFlight>,
+    throttled: SortedMap<NodeId, Instant>,
+    last_stages: SortedMap<NodeId, Stage>,
     /// The call to the syncer that is in flight, and when the last one was sent.
     offsets_call: Option<u64>,
     offsets_asked_at: Instant,
@@ -197,8 +196,8 @@ impl Fetcher {
         &mut self,
         host: &mut Host<'_, '_>,
         client: &mut SourceClient,
-    ) -> (BTreeMap<NodeId, Vec<FeedNeed>>, usize) {
-        let (mut needs, mut unwritten) = (BTreeMap::<NodeId, Vec<FeedNeed>>::new(), 0);
+    ) -> (SortedMap<NodeId, Vec<FeedNeed>>, usize) {
+        let (mut needs, mut unwritten) = (SortedMap::<NodeId, Vec<FeedNeed>>::new(), 0);
         for (&slot, feed) in &mut self.feeds {
             if feed.review(host)
                 && let Some((node, epoch)) = feed.locate(host, client)
@@ -361,7 +360,7 @@ impl Fetcher {
         let throttle_ms = throttle_ms.clamp(0, THROTTLE_MS_MAX).unsigned_abs();
         self.throttled
             .insert(node, host.now().plus_millis(throttle_ms.into()));
-        let rows = BTreeMap::from_iter(
+        let rows = SortedMap::from_iter(
             partitions.map(|row| ((row.topic.0.as_str(), row.topic.1, row.index), row)),
         );
         let is_by_id = response.is_some_and(|response| response.version >= TOPIC_ID_SINCE);

@@ -1,6 +1,6 @@
 //! What the links of a broker share, and what they borrow from it.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use rand::Rng;
 
@@ -14,6 +14,7 @@ use crate::{
     protocol::RequestBody,
     replica_manager::{Env, ReplicaManager},
     replication::{ByteRateLimiter, RateLimit, SlotId},
+    sorted::SortedMap,
     time::Instant,
 };
 
@@ -34,7 +35,7 @@ pub(super) struct Shared {
     clients: u64,
     last_id: u64,
     /// The local reads in flight.
-    reads: BTreeMap<u64, SlotId>,
+    reads: SortedMap<u64, SlotId>,
     calls: VecDeque<BrokerCall>,
 }
 
@@ -55,7 +56,7 @@ impl Shared {
             throttle: ByteRateLimiter::NEW,
             clients: 0,
             last_id: 0,
-            reads: BTreeMap::new(),
+            reads: SortedMap::new(),
             calls: VecDeque::new(),
         }
     }

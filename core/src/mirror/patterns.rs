@@ -1,8 +1,8 @@
 //! The regular expressions that select a link's topics and groups.
 
-use std::collections::BTreeSet;
-
-use crate::{client::Address, coordinator::Matcher, protocol::private::linking::LinkSpec};
+use crate::{
+    client::Address, coordinator::Matcher, protocol::private::linking::LinkSpec, sorted::SortedSet,
+};
 
 /// Checks the syntax of a link's settings.
 pub(crate) fn check_spec(spec: &LinkSpec) -> Result<(), String> {
@@ -22,9 +22,9 @@ pub(super) fn select(
     include: &str,
     exclude: &str,
     names: Vec<String>,
-) -> Result<BTreeSet<String>, String> {
+) -> Result<SortedSet<String>, String> {
     let included = matching(include, names)?;
-    let mut selected = BTreeSet::new();
+    let mut selected = SortedSet::new();
     selected.extend(included.iter().cloned());
     for name in matching(exclude, included)? {
         selected.remove(&name);

@@ -1,6 +1,6 @@
 //! Routes inter-node calls to their connections, and reconnects with backoff.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use bytes::Bytes;
 use rand::SeedableRng;
@@ -14,6 +14,7 @@ use crate::{
     client::{Address, backoff::Backoff},
     ids::{ConnectionId, NodeId},
     protocol::encode_call,
+    sorted::SortedMap,
     time::Instant,
 };
 
@@ -24,8 +25,8 @@ type ChannelKey = (NodeId, Lane);
 pub struct Peers {
     config: PeerConfig,
     rng: ChaCha8Rng,
-    channels: BTreeMap<ChannelKey, PeerChannel>,
-    by_connection: BTreeMap<ConnectionId, ChannelKey>,
+    channels: SortedMap<ChannelKey, PeerChannel>,
+    by_connection: SortedMap<ConnectionId, ChannelKey>,
     next_connection: u64,
     next_correlation: i32,
     outputs: VecDeque<PeerOutput>,
@@ -41,8 +42,8 @@ impl Peers {
         Self {
             config,
             rng: ChaCha8Rng::seed_from_u64(seed),
-            channels: BTreeMap::new(),
-            by_connection: BTreeMap::new(),
+            channels: SortedMap::new(),
+            by_connection: SortedMap::new(),
             next_connection: first_connection,
             next_correlation: 0,
             outputs: VecDeque::new(),

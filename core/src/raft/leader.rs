@@ -1,9 +1,8 @@
 //! Holds the leader's state: replica progress, the majority's flushed offset, and fetch times for check-quorum.
 
-use std::collections::BTreeMap;
-
 use crate::{
     ids::{Epoch, NodeId, Offset, Uuid},
+    sorted::SortedMap,
     time::{Instant, Timestamp},
 };
 
@@ -20,13 +19,13 @@ pub(super) struct Leader {
     /// The offset of the epoch's first entry or of its latest voter set. Nothing is committed until that entry is.
     commit_floor: Offset,
     /// The flushed offset of each voter that has reported one in this epoch.
-    durable_ends: BTreeMap<NodeId, Offset>,
+    durable_ends: SortedMap<NodeId, Offset>,
     /// When each voter fetched last in this epoch.
-    last_contact: BTreeMap<NodeId, Instant>,
+    last_contact: SortedMap<NodeId, Instant>,
     /// The directories of the voters that have fetched, until the voters are in the log.
-    directories: BTreeMap<NodeId, Uuid>,
+    directories: SortedMap<NodeId, Uuid>,
     /// The progress of each replica that fetched in this epoch, for DescribeQuorum.
-    replicas: BTreeMap<ReplicaKey, Fetched>,
+    replicas: SortedMap<ReplicaKey, Fetched>,
     granting_voters: Vec<NodeId>,
     /// The end offset of the epoch's first entries, once they are appended.
     first_entries_end: Option<Offset>,
@@ -52,10 +51,10 @@ impl Leader {
         Self {
             since,
             commit_floor: epoch_start,
-            durable_ends: BTreeMap::new(),
-            last_contact: BTreeMap::new(),
-            directories: BTreeMap::new(),
-            replicas: BTreeMap::new(),
+            durable_ends: SortedMap::new(),
+            last_contact: SortedMap::new(),
+            directories: SortedMap::new(),
+            replicas: SortedMap::new(),
             granting_voters,
             first_entries_end: None,
             announced: None,

@@ -1,11 +1,12 @@
 //! Queues events and responses until the host polls them.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 use super::{PeerReply, PeerTicket, RaftEvent};
 use crate::{
     ids::{Epoch, NodeId},
     protocol::ErrorCode,
+    sorted::SortedSet,
 };
 
 #[derive(Debug, Default)]
@@ -13,7 +14,7 @@ pub(super) struct Outbox {
     events: VecDeque<RaftEvent>,
     replies: VecDeque<(PeerTicket, PeerReply)>,
     notified_leader: Option<(Epoch, NodeId)>,
-    warned: BTreeSet<(NodeId, ErrorCode)>,
+    warned: SortedSet<(NodeId, ErrorCode)>,
 }
 
 impl Outbox {

@@ -1,9 +1,8 @@
 //! Defines the Raft roles and the state that each one owns.
 
-use std::collections::BTreeSet;
-
 use crate::{
     ids::{NodeId, Offset},
+    sorted::SortedSet,
     time::Instant,
 };
 
@@ -114,7 +113,7 @@ impl FollowerState {
 #[derive(Debug, Default)]
 pub(super) struct ResignedState {
     preferred: Vec<ReplicaKey>,
-    unacknowledged: BTreeSet<NodeId>,
+    unacknowledged: SortedSet<NodeId>,
 }
 
 impl ResignedState {
@@ -129,7 +128,7 @@ impl ResignedState {
         &self.preferred
     }
 
-    pub(super) const fn unacknowledged(&self) -> &BTreeSet<NodeId> {
+    pub(super) const fn unacknowledged(&self) -> &SortedSet<NodeId> {
         &self.unacknowledged
     }
 
@@ -254,8 +253,8 @@ impl Role {
 /// Votes received in one election.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Votes {
-    granted: BTreeSet<NodeId>,
-    rejected: BTreeSet<NodeId>,
+    granted: SortedSet<NodeId>,
+    rejected: SortedSet<NodeId>,
     /// The bootstrap election is unanimous, or a majority that lost its disks could bootstrap a second cluster.
     needs_all: bool,
     /// Bootstrap servers that must agree in addition to the voters.

@@ -1,8 +1,9 @@
 //! Defines replica keys, the voter set and its control record (KIP-853).
 
-use std::collections::BTreeMap;
-
-use crate::ids::{NodeId, Uuid};
+use crate::{
+    ids::{NodeId, Uuid},
+    sorted::SortedMap,
+};
 
 use super::{
     control::ControlFault,
@@ -74,7 +75,7 @@ impl Voter {
 /// The voters, by node id. Elections and commits count only members of this set.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct VoterSet {
-    voters: BTreeMap<NodeId, Voter>,
+    voters: SortedMap<NodeId, Voter>,
 }
 
 impl VoterSet {
@@ -169,7 +170,7 @@ impl VoterSet {
     pub(super) fn decode(value: &[u8]) -> Result<Self, ControlFault> {
         let mut from = Reader::new(value);
         from.version(RECORD_VERSION)?;
-        let mut voters = BTreeMap::new();
+        let mut voters = SortedMap::new();
         for _ in 0..from.count()? {
             let id = NodeId(from.i32()?);
             let directory = from.uuid()?;

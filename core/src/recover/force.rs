@@ -4,8 +4,6 @@
 //! have advanced, trusts no leader and no ISR, and lets the surviving replicas elect again. The other controllers stay on the
 //! roster, and become voters when they have caught up.
 
-use std::collections::BTreeSet;
-
 use bytes::Bytes;
 
 use super::{FileChange, PartitionList, Plan, RecoverError, StoppedNode, join, replay};
@@ -23,6 +21,7 @@ use crate::{
     deletion::{RESTORED, TAKEOVER},
     ids::{Epoch, NodeId},
     raft::Voter,
+    sorted::SortedSet,
 };
 
 const TIERED: &str = "Tiered partitions keep their remote records up to the end of their local logs, and later uploads are deleted. \
@@ -33,7 +32,7 @@ const READ_ONLY: &str = "The original cluster may still run, so the recovered on
 /// The nodes whose disks are not intact.
 #[derive(Debug)]
 pub(super) struct Disks {
-    pub(super) lost: BTreeSet<NodeId>,
+    pub(super) lost: SortedSet<NodeId>,
     /// A survivor that is known to lack its latest records.
     pub(super) restored: Option<NodeId>,
 }
@@ -111,10 +110,10 @@ impl StoppedNode {
         Ok(plan)
     }
 
-    fn lost_nodes(&self, survivors: Option<&[NodeId]>) -> Result<BTreeSet<NodeId>, RecoverError> {
+    fn lost_nodes(&self, survivors: Option<&[NodeId]>) -> Result<SortedSet<NodeId>, RecoverError> {
         let roster = self.image.voters().iter().map(|voter| voter.node_id);
         let voters = self.log.voters.iter().map(|voter| voter.id);
-        let mut lost: BTreeSet<NodeId> = roster.chain(voters).collect();
+        let mut lost: SortedSet<NodeId> = roster.chain(voters).collect();
         if let Some(survivors) = survivors {
             lost.extend(self.image.brokers().keys());
             lost.insert(self.meta.node_id);

@@ -12,8 +12,6 @@ mod replica;
 mod restore;
 mod salvage;
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use bytes::Bytes;
 
 use crate::{
@@ -21,6 +19,7 @@ use crate::{
     ids::TopicName,
     logdir::files::{self, MetaProperties},
     raft::StoredLog,
+    sorted::{SortedMap, SortedSet},
     storage::{FileOp, FilePath, LogDirId, OpResult, StorageFault},
     time::Now,
 };
@@ -90,7 +89,7 @@ impl Plan {
     }
 }
 
-type PartitionList = BTreeMap<TopicName, Vec<i32>>;
+type PartitionList = SortedMap<TopicName, Vec<i32>>;
 
 /// The identity and the metadata in the log directory of a node that is not running.
 #[derive(Debug)]
@@ -100,7 +99,7 @@ pub struct StoppedNode {
     /// Includes the uncommitted records, which the lost voters may have committed.
     image: MetadataImage,
     /// The names in the log directory.
-    entries: BTreeSet<String>,
+    entries: SortedSet<String>,
     now: Now,
 }
 
@@ -116,7 +115,7 @@ impl StoppedNode {
     ) -> Result<Self, RecoverError> {
         let entries = match perform(FileOp::List { dir: root() }) {
             Ok(OpResult::Listing(entries)) => entries.into_iter().map(|it| it.name).collect(),
-            Ok(_) => BTreeSet::new(),
+            Ok(_) => SortedSet::new(),
             Err(fault) => return Err(RecoverError(fault.to_string())),
         };
         let log = StoredLog::read(now, perform).map_err(RecoverError)?;

@@ -3,12 +3,13 @@
 //! Such a disk has forgotten votes and acknowledged records, and nothing on it shows that. With a new directory id the node
 //! rejoins as a replaced disk: it neither votes nor leads until it has caught up. It keeps its logs and fetches only the rest.
 
-use std::collections::BTreeSet;
-
 use super::{FileChange, PartitionList, Plan, RecoverError, StoppedNode, force::Disks, root};
-use crate::logdir::{
-    IDENTITY_BACKUP,
-    files::{self, MetaProperties},
+use crate::{
+    logdir::{
+        IDENTITY_BACKUP,
+        files::{self, MetaProperties},
+    },
+    sorted::SortedSet,
 };
 
 const WITHOUT_MAJORITY: &str = "Unless a majority of the voters still has its own disk, no quorum forms. To restore a whole cluster, \
@@ -69,7 +70,7 @@ impl StoppedNode {
     fn restore_only_voter(&self) -> Result<Plan, RecoverError> {
         let node = self.meta.node_id;
         let disks = Disks {
-            lost: BTreeSet::new(),
+            lost: SortedSet::new(),
             restored: Some(node),
         };
         let report = vec![

@@ -1,7 +1,5 @@
 //! Rebuilds a corrupt metadata log from its intact records when there is no quorum to fetch from. The node becomes the only voter.
 
-use std::collections::BTreeMap;
-
 use super::{
     FileChange, PartitionList, Plan, RecoverError, StoppedNode,
     directory::{self, Perform},
@@ -20,6 +18,7 @@ use crate::{
         names::{self, METADATA_LOG},
     },
     raft::{SnapshotId, StoredLog},
+    sorted::SortedMap,
     storage::{EntryKind, FileOp, OpResult, StorageFault},
     time::Now,
 };
@@ -49,7 +48,7 @@ pub fn salvage_metadata(
     if listing.is_empty() {
         return Err(directory::failure(&dir, "there is no metadata log"));
     }
-    let mut files = BTreeMap::new();
+    let mut files = SortedMap::new();
     for entry in &listing {
         files.insert(
             entry.name.clone(),

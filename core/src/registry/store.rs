@@ -1,9 +1,6 @@
 //! The state that the records of `_schemas` describe.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    ops::Bound,
-};
+use std::ops::Bound;
 
 use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
@@ -14,6 +11,7 @@ use super::{
     records::Stored,
     unsupported::Skipped,
 };
+use crate::sorted::{SortedMap, SortedSet};
 
 /// The estimated memory of an id, a version or a subject's settings, without text.
 const ENTRY_BYTES: usize = 512;
@@ -26,23 +24,23 @@ struct Schema {
     digest: Digest,
     /// `None` once no version uses it.
     content: Option<Content>,
-    uses: BTreeSet<(String, i32)>,
+    uses: SortedSet<(String, i32)>,
     is_reserved: bool,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Store {
     /// Every id that was ever issued.
-    schemas: BTreeMap<i32, Schema>,
-    ids: BTreeMap<Digest, i32>,
-    guids: BTreeSet<(Guid, i32)>,
+    schemas: SortedMap<i32, Schema>,
+    ids: SortedMap<Digest, i32>,
+    guids: SortedSet<(Guid, i32)>,
     /// Each version's id, and whether it is soft-deleted.
-    subjects: BTreeMap<String, BTreeMap<i32, (i32, bool)>>,
+    subjects: SortedMap<String, SortedMap<i32, (i32, bool)>>,
     /// A subject, a version, and the id of a schema that refers to it.
-    referrers: BTreeSet<(String, i32, i32)>,
-    settings: BTreeMap<String, Settings>,
+    referrers: SortedSet<(String, i32, i32)>,
+    settings: SortedMap<String, Settings>,
     /// Another registry's spellings of a key. Compaction would bring their values back unless they are overwritten too.
-    spellings: BTreeMap<Bytes, BTreeSet<Bytes>>,
+    spellings: SortedMap<Bytes, SortedSet<Bytes>>,
     recovery: String,
     has_barrier: bool,
     contexts: OtherContexts,
@@ -231,7 +229,7 @@ impl Store {
     }
 
     /// Describes what the loaded records have that this registry does not support.
-    pub(crate) fn unsupported(&self) -> BTreeSet<String> {
+    pub(crate) fn unsupported(&self) -> SortedSet<String> {
         let contexts = self.contexts.names().into_iter();
         contexts
             .map(|it| format!("the schemas of context {it:.256}"))
@@ -339,7 +337,11 @@ impl Store {
     }
 
     pub(super) fn subject(&self, name: &str) -> Subject {
-        let numbers = self.subjects.get(name).into_iter().flat_map(BTreeMap::keys);
+        let numbers = self
+            .subjects
+            .get(name)
+            .into_iter()
+            .flat_map(SortedMap::keys);
         Subject {
             name: name.to_owned(),
             versions: numbers

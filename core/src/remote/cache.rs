@@ -1,11 +1,11 @@
 //! A bounded cache of downloads. A reader never waits for the store: a miss starts the download, and the reader comes back.
 
-use std::{collections::BTreeMap, ops::Range};
+use std::ops::Range;
 
 use bytes::Bytes;
 
 use super::{Store, StoreError, StoreResult, keys::ObjectName};
-use crate::time::Instant;
+use crate::{sorted::SortedMap, time::Instant};
 
 /// The least that an entry counts for, which bounds their number.
 const ENTRY_BYTES_MIN: usize = 16 << 10;
@@ -39,9 +39,9 @@ pub(crate) struct Cache<T> {
     unreadable_ms: u64,
     bytes_max: usize,
     bytes: usize,
-    entries: BTreeMap<CacheKey, Entry<T>>,
+    entries: SortedMap<CacheKey, Entry<T>>,
     /// Each with whether a missing object is lost.
-    downloads: BTreeMap<u64, (CacheKey, bool)>,
+    downloads: SortedMap<u64, (CacheKey, bool)>,
 }
 
 impl<T: Clone> Cache<T> {
@@ -50,8 +50,8 @@ impl<T: Clone> Cache<T> {
             unreadable_ms,
             bytes_max,
             bytes: 0,
-            entries: BTreeMap::new(),
-            downloads: BTreeMap::new(),
+            entries: SortedMap::new(),
+            downloads: SortedMap::new(),
         }
     }
 

@@ -3,18 +3,17 @@
 //! An upload starts at a committed end, and has only committed records. So the longest upload of the latest leader is valid, and
 //! so is the latest upload that ends where a valid one starts.
 
-use std::collections::BTreeSet;
-
 use super::{format::Index, keys::ObjectName};
 use crate::{
     controller::records::{RemoteLogV1, RemoteSegmentV1},
     ids::Offset,
+    sorted::SortedSet,
 };
 
 #[derive(Debug)]
 pub(crate) struct Chain {
     header: RemoteLogV1,
-    listed: BTreeSet<ObjectName>,
+    listed: SortedSet<ObjectName>,
     /// Indexes, the best one last.
     candidates: Vec<ObjectName>,
     /// The latest first.
@@ -22,7 +21,7 @@ pub(crate) struct Chain {
 }
 
 impl Chain {
-    pub(crate) fn new(header: RemoteLogV1, listed: BTreeSet<ObjectName>) -> Self {
+    pub(crate) fn new(header: RemoteLogV1, listed: SortedSet<ObjectName>) -> Self {
         let mut candidates: Vec<ObjectName> = listed
             .iter()
             .filter(|it| it.is_index && it.generation == header.generation)

@@ -8,28 +8,25 @@
 //! | belongs to a replica on this broker, or to the metadata log | is blocked until that replica is gone |
 //! | is being renamed, or belongs to no replica | waits until it is renamed |
 
-use std::{
-    cmp::Reverse,
-    collections::{BTreeMap, BTreeSet},
-    mem::take,
-};
+use std::{cmp::Reverse, mem::take};
 
 use super::{Env, Provenance, ReplicaManager, log_manager::metadata_log};
 use crate::{
     ids::{TopicName, TopicPartition, Uuid},
     protocol::health::{Condition, ConditionKind},
     replication::{ForeignDirectory, Partition, SlotId, TopicIdPartition},
+    sorted::{SortedMap, SortedSet},
 };
 
 #[derive(Debug, Default)]
 pub(super) struct Collisions {
     ignores_case: bool,
     /// The partition that last claimed each directory, by the lower-case form of its name.
-    holders: BTreeMap<TopicPartition, TopicPartition>,
+    holders: SortedMap<TopicPartition, TopicPartition>,
     /// Each blocked replica, with the holder of its directory.
-    blocked: BTreeMap<SlotId, TopicPartition>,
+    blocked: SortedMap<SlotId, TopicPartition>,
     /// Replicas that are yet to be added.
-    waiting: BTreeSet<TopicIdPartition>,
+    waiting: SortedSet<TopicIdPartition>,
     has_changed: bool,
 }
 

@@ -8,8 +8,6 @@
 //!
 //! The same request carries the logs of leaderless partitions, which the controller compares to elect a leader.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use super::{Env, ReplicaManager};
 use crate::{
     controller::{
@@ -28,6 +26,7 @@ use crate::{
         private::{Carrier, LogReport},
     },
     replication::{PartitionState, SlotId},
+    sorted::{SortedMap, SortedSet},
     time::Instant,
 };
 
@@ -41,17 +40,17 @@ const REPAIRS_MAX: u8 = 3;
 #[derive(Debug, Default)]
 pub(super) struct Repairs {
     /// Replicas whose state or metadata changed.
-    due: BTreeSet<SlotId>,
+    due: SortedSet<SlotId>,
     /// The last leader epoch in which each offline log can have fetched.
-    offline_in: BTreeMap<SlotId, Epoch>,
+    offline_in: SortedMap<SlotId, Epoch>,
     /// Leaderless replicas whose logs were reported in `quorum_epoch`.
-    reported_logs: BTreeSet<SlotId>,
+    reported_logs: SortedSet<SlotId>,
     quorum_epoch: Epoch,
     unsettled: Vec<SlotId>,
     unsettled_until: Option<Instant>,
     in_flight: Vec<SlotId>,
     retry_at: Option<Instant>,
-    counts: BTreeMap<TopicIdPartition, u8>,
+    counts: SortedMap<TopicIdPartition, u8>,
 }
 
 impl Repairs {
@@ -101,7 +100,7 @@ impl ReplicaManager {
 
     /// Takes the next step for the replicas that changed. [`Self::on_reported`] must follow a returned request.
     pub(crate) fn repair(&mut self, env: &mut Env<'_>) -> Option<AssignReplicasToDirsRequestData> {
-        let mut report: BTreeMap<Uuid, BTreeMap<Uuid, Vec<PartitionData>>> = BTreeMap::new();
+        let mut report: SortedMap<Uuid, SortedMap<Uuid, Vec<PartitionData>>> = SortedMap::new();
         while self.repairs.in_flight.len() < env.io.planted.limit(REPORT_PARTITIONS_MAX)
             && let Some(slot) = self.repairs.due.pop_first()
         {

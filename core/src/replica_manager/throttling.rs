@@ -1,10 +1,9 @@
 //! The follower's side of the replication throttle: a replica leaves the fetch session while its budget is overdrawn.
 
-use std::collections::BTreeSet;
-
 use super::Env;
 use crate::{
     replication::{ByteRateLimiter, Delivery, Partition, RateLimit, SlotId},
+    sorted::SortedSet,
     time::Instant,
 };
 
@@ -12,16 +11,16 @@ use crate::{
 pub(super) struct FetchThrottle {
     throttle: ByteRateLimiter,
     /// Throttled replicas that are below the leader's high watermark. One that has reached it may hold it back, and is exempt.
-    lagging: BTreeSet<SlotId>,
-    paused: BTreeSet<SlotId>,
+    lagging: SortedSet<SlotId>,
+    paused: SortedSet<SlotId>,
     resume_at: Option<Instant>,
 }
 
 impl FetchThrottle {
     pub(super) const NEW: Self = Self {
         throttle: ByteRateLimiter::NEW,
-        lagging: BTreeSet::new(),
-        paused: BTreeSet::new(),
+        lagging: SortedSet::new(),
+        paused: SortedSet::new(),
         resume_at: None,
     };
 
@@ -50,10 +49,10 @@ impl FetchThrottle {
         false
     }
 
-    pub(super) fn resumed(&mut self, now: Instant) -> BTreeSet<SlotId> {
+    pub(super) fn resumed(&mut self, now: Instant) -> SortedSet<SlotId> {
         match self.resume_at.take_if(|at| *at <= now) {
             Some(_) => std::mem::take(&mut self.paused),
-            None => BTreeSet::new(),
+            None => SortedSet::new(),
         }
     }
 

@@ -3,13 +3,12 @@
 //! A proposal stays queued until it gets a final response or a newer proposal replaces it. A request without a response is
 //! retried. That is safe because the controller applies a change only at the partition epoch that it names.
 
-use std::collections::BTreeMap;
-
 use super::{IsrProposal, IsrResponse, ProposalId, SlotId, TopicIdPartition};
 use crate::{
     ids::{Epoch, NodeId},
     planted::PlantedSet,
     protocol::ErrorCode,
+    sorted::SortedMap,
     time::Instant,
 };
 
@@ -63,12 +62,12 @@ pub struct SettledProposal {
 }
 
 /// The number and the proposals of the request in flight.
-type InFlight = (u64, BTreeMap<TopicIdPartition, (SlotId, ProposalId)>);
+type InFlight = (u64, SortedMap<TopicIdPartition, (SlotId, ProposalId)>);
 
 /// All proposals of this broker.
 #[derive(Debug, Default)]
 pub struct IsrProposals {
-    waiting: BTreeMap<SlotId, (TopicIdPartition, IsrProposal)>,
+    waiting: SortedMap<SlotId, (TopicIdPartition, IsrProposal)>,
     in_flight: Option<InFlight>,
     retry_at: Option<Instant>,
     number: u64,
@@ -120,7 +119,7 @@ impl IsrProposals {
         self.retry_at = None;
         self.number += 1;
         let mut alterations = Vec::new();
-        let mut sent = BTreeMap::new();
+        let mut sent = SortedMap::new();
         for (slot, (partition, proposal)) in self.waiting.iter().take(planted.limit(PARTITIONS_MAX))
         {
             let mut proposal = proposal.clone();

@@ -1,16 +1,14 @@
 //! The fetchers of this broker, one for each leader that any of its partitions follows.
 
-use std::collections::BTreeMap;
-
 use super::{Fetcher, FetcherRequest, Readiness, ReplicationConfig, SlotId, TopicIdPartition};
-use crate::{ids::NodeId, time::Instant};
+use crate::{ids::NodeId, sorted::SortedMap, time::Instant};
 
 /// Assigns each follower partition to its leader's fetcher.
 #[derive(Debug)]
 pub struct Fetchers {
     config: ReplicationConfig,
-    by_leader: BTreeMap<NodeId, Fetcher>,
-    leaders: BTreeMap<SlotId, NodeId>,
+    by_leader: SortedMap<NodeId, Fetcher>,
+    leaders: SortedMap<SlotId, NodeId>,
 }
 
 impl Fetchers {
@@ -19,8 +17,8 @@ impl Fetchers {
     pub const fn new(config: ReplicationConfig) -> Self {
         Self {
             config,
-            by_leader: BTreeMap::new(),
-            leaders: BTreeMap::new(),
+            by_leader: SortedMap::new(),
+            leaders: SortedMap::new(),
         }
     }
 

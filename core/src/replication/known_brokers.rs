@@ -1,8 +1,6 @@
 //! Tracks the registered brokers' epochs and ISR eligibility.
 
-use std::collections::BTreeMap;
-
-use crate::ids::NodeId;
+use crate::{ids::NodeId, sorted::SortedMap};
 
 /// One registered broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,8 +14,8 @@ pub struct KnownBroker {
 /// The registered brokers, as far as the metadata was applied here.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KnownBrokers {
-    brokers: BTreeMap<NodeId, KnownBroker>,
-    racks: BTreeMap<NodeId, Option<String>>,
+    brokers: SortedMap<NodeId, KnownBroker>,
+    racks: SortedMap<NodeId, Option<String>>,
 }
 
 impl KnownBrokers {
@@ -65,7 +63,7 @@ impl FromIterator<(NodeId, KnownBroker)> for KnownBrokers {
     fn from_iter<I: IntoIterator<Item = (NodeId, KnownBroker)>>(brokers: I) -> Self {
         Self {
             brokers: brokers.into_iter().collect(),
-            racks: BTreeMap::new(),
+            racks: SortedMap::new(),
         }
     }
 }

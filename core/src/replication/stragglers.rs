@@ -10,15 +10,13 @@
 //! | has long turnarounds that add up to 3 T, less a quarter of the time | the same | the same |
 //! | fetches, but not this partition for 3 T | this ISR | once it has fetched its backlog |
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::time::Duration;
 
 use super::SlotId;
 use crate::{
     ids::{NodeId, Offset},
     planted::{Planted, PlantedSet},
+    sorted::{SortedMap, SortedSet},
     time::Instant,
 };
 
@@ -83,7 +81,7 @@ struct Follower {
     debt_until: Instant,
     probation_until: Option<Instant>,
     /// The partitions that it may not rejoin during its probation.
-    barred: BTreeSet<SlotId>,
+    barred: SortedSet<SlotId>,
     /// It reports that itself, and is not named as slow.
     is_disk_full: bool,
 }
@@ -103,12 +101,12 @@ impl Follower {
 pub(crate) struct Stragglers {
     /// Zero turns early removal off.
     timeout: Duration,
-    followers: BTreeMap<NodeId, Follower>,
+    followers: SortedMap<NodeId, Follower>,
     /// The earliest end of a probation.
     deadline: Option<Instant>,
     has_changed: bool,
     /// The partitions whose topics list throttled replicas.
-    throttled: BTreeSet<SlotId>,
+    throttled: SortedSet<SlotId>,
     planted: PlantedSet,
 }
 
@@ -278,7 +276,7 @@ impl Stragglers {
         &mut self,
         now: Instant,
         is_barred: impl Fn(NodeId, SlotId) -> bool,
-    ) -> Option<(NodeId, BTreeSet<SlotId>)> {
+    ) -> Option<(NodeId, SortedSet<SlotId>)> {
         while self.deadline.is_some_and(|at| at <= now) {
             let mut followers = self.followers.iter_mut();
             let (&node, follower) = followers

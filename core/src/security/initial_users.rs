@@ -1,13 +1,11 @@
 //! `seedlog.scram.initial.users`: the credentials of a new cluster, in the syntax of `kafka-storage format --add-scram`.
 
-use std::collections::BTreeMap;
-
 use super::{
     Credential, ITERATIONS, Mechanism, Scram, generator,
     messages::{decode, encode},
     scram::nonce,
 };
-use crate::config::OverrideMap;
+use crate::{config::OverrideMap, sorted::SortedMap};
 
 pub(super) const PROPERTY: &str = "seedlog.scram.initial.users";
 
@@ -98,7 +96,7 @@ fn next_user<'a>(text: &mut &'a str) -> Option<User<'a>> {
     let Ok(Mechanism::Scram(scram)) = Mechanism::parse(mechanism) else {
         return None;
     };
-    let mut fields = BTreeMap::new();
+    let mut fields = SortedMap::new();
     *text = loop {
         let (name, tail) = rest.split_once('=')?;
         let (value, tail) = match tail.strip_prefix('"') {

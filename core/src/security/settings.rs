@@ -1,7 +1,5 @@
 //! The SASL settings of a node: for each listener, and for its connections to other nodes.
 
-use std::collections::BTreeMap;
-
 use super::{
     Credential, ITERATIONS, Login, Mechanism, Scram, SecurityProtocol,
     bearer::TokenPolicy,
@@ -13,7 +11,9 @@ use super::{
     scram::nonce,
     unsupported,
 };
-use crate::{boundary::BrokerConfig, config::OverrideMap, protocol::FrameLimits};
+use crate::{
+    boundary::BrokerConfig, config::OverrideMap, protocol::FrameLimits, sorted::SortedMap,
+};
 
 /// Kafka's default mechanism, which is not supported.
 const DEFAULT_MECHANISM: &str = "GSSAPI";
@@ -22,13 +22,13 @@ const DEFAULT_MECHANISM: &str = "GSSAPI";
 pub(crate) struct ListenerSecurity {
     pub(crate) protocol: SecurityProtocol,
     /// The enabled mechanisms, each with its session lifetime in milliseconds; 0 is unlimited.
-    pub(crate) mechanisms: BTreeMap<Mechanism, u64>,
+    pub(crate) mechanisms: SortedMap<Mechanism, u64>,
     pub(crate) failure_delay_ms: u64,
     pub(crate) tokens: Option<TokenPolicy>,
     /// `sasl.server.max.receive.size`.
     pub(crate) token_bytes_max: usize,
     /// The SHA-256 of each PLAIN user's password.
-    pub(super) plain_digests: Secret<BTreeMap<String, Vec<u8>>>,
+    pub(super) plain_digests: Secret<SortedMap<String, Vec<u8>>>,
     /// Stored credentials are readable only once the quorum has a leader, so a controller also accepts its own SCRAM login.
     quorum_user: Option<(String, Scram, Credential)>,
 }

@@ -15,4 +15,6 @@ pub mod properties;
 pub mod protocol;
 #[doc(hidden)]
 pub mod security;
+#[doc(hidden)]
+pub mod sorted;
 pub mod time;

@@ -1,13 +1,12 @@
 //! Resolves a controller's id to an address.
 
-use std::collections::BTreeMap;
-
 use crate::{
     boundary::BrokerConfig,
     client::Address,
     cluster::Cluster,
     ids::{Epoch, NodeId},
     raft::{Endpoint, PeerSettings, Voter},
+    sorted::SortedMap,
 };
 
 /// The placeholder id under which the leader dials a node that is about to become a voter.
@@ -29,7 +28,7 @@ struct LeaderAddress {
 pub(in crate::cluster) struct Addresses {
     pub(super) listener: String,
     /// `controller.quorum.voters` and the placeholders.
-    fixed: BTreeMap<NodeId, Address>,
+    fixed: SortedMap<NodeId, Address>,
     leader: Option<LeaderAddress>,
 }
 

@@ -1,7 +1,7 @@
 //! The leader's queue of voter requests. The first one waits for its preconditions, probes a new voter, appends its change and
 //! responds when that is committed.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use bytes::Bytes;
 
@@ -24,6 +24,7 @@ use crate::{
     planted::Planted,
     protocol::{ErrorCode, ResponseBody},
     raft::Voter,
+    sorted::SortedMap,
     storage::StorageQueue,
     time::{Instant, Now},
 };
@@ -249,7 +250,7 @@ impl Cluster {
             .chain([voter])
             .map(bootstrap::voter_record);
         let entries = self.image().voters().iter().cloned().chain(entries);
-        let mut roster: BTreeMap<NodeId, VoterV1> = BTreeMap::new();
+        let mut roster: SortedMap<NodeId, VoterV1> = SortedMap::new();
         roster.extend(entries.map(|entry| (entry.node_id, entry)));
         if step == Step::Remove {
             roster.remove(&voter.id);

@@ -1,9 +1,6 @@
 //! Resolves a config's effective value from the topic, dynamic, static and default layers.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::LazyLock,
-};
+use std::sync::LazyLock;
 
 use super::{
     OverrideMap,
@@ -14,6 +11,7 @@ use super::{
     static_config::StaticConfig,
     synonyms::{broker_config_group, topic_synonyms},
 };
+use crate::sorted::SortedSet;
 
 /// The layer that a value comes from, as `DescribeConfigs` reports it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -65,7 +63,7 @@ pub struct SynonymValue {
 }
 
 /// The default log config and the broker configs that affect it. Cached, because every topic needs it.
-static LOG_DEFAULTS: LazyLock<(BTreeSet<&'static str>, LogConfig)> = LazyLock::new(|| {
+static LOG_DEFAULTS: LazyLock<(SortedSet<&'static str>, LogConfig)> = LazyLock::new(|| {
     let synonyms = topic_keys()
         .iter()
         .flat_map(|key| topic_synonyms(key.name()))
@@ -136,7 +134,7 @@ impl<'layers> Layers<'layers> {
         self.broker
     }
 
-    pub(super) fn set_any(&self, names: &BTreeSet<&'static str>) -> bool {
+    pub(super) fn set_any(&self, names: &SortedSet<&'static str>) -> bool {
         [
             self.fixed.values(),
             self.cluster_default,
@@ -144,7 +142,7 @@ impl<'layers> Layers<'layers> {
             self.fixed.agreed(),
         ]
         .into_iter()
-        .flat_map(BTreeMap::keys)
+        .flat_map(OverrideMap::keys)
         .any(|name| names.contains(name.as_str()))
     }
 
@@ -192,7 +190,7 @@ impl<'layers> Layers<'layers> {
             .filter(shown)
             .map(|key| key.name().to_owned())
             .collect();
-        for name in set.into_iter().flat_map(BTreeMap::keys) {
+        for name in set.into_iter().flat_map(OverrideMap::keys) {
             let defined = broker_key(name).is_some_and(|key| shown(&key));
             if !defined && !names.contains(name) {
                 names.push(name.clone());

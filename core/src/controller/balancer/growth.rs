@@ -1,7 +1,5 @@
 //! Grows the internal topics of a cluster that created them while it had too few brokers.
 
-use std::collections::BTreeMap;
-
 use crate::{
     config::Layers,
     controller::{
@@ -11,6 +9,7 @@ use crate::{
     },
     ids::{TopicIdPartition, Uuid},
     registry,
+    sorted::SortedMap,
 };
 
 const MIN_ISR: &str = "min.insync.replicas";
@@ -20,7 +19,7 @@ pub(super) fn wanted_factors(
     image: &MetadataImage,
     layers: &Layers<'_>,
     brokers: usize,
-) -> BTreeMap<Uuid, usize> {
+) -> SortedMap<Uuid, usize> {
     let wanted = |name: &&str| {
         Some((
             image.topic(name)?.id(),

@@ -1,11 +1,11 @@
 //! The balancing algorithm, on a copy of the assignments. It counts replicas and preferred leaders, not bytes.
 
-use std::{
-    cmp::Reverse,
-    collections::{BTreeMap, BTreeSet, VecDeque},
-};
+use std::{cmp::Reverse, collections::VecDeque};
 
-use crate::ids::{NodeId, TopicIdPartition, Uuid};
+use crate::{
+    ids::{NodeId, TopicIdPartition, Uuid},
+    sorted::{SortedMap, SortedSet},
+};
 
 /// The number of candidate partitions compared for one move, which keeps a move's cost independent of the cluster's size.
 const SAMPLE: usize = 32;
@@ -22,8 +22,8 @@ pub(super) struct Assignment {
 /// Replicas or leaders per broker, in total and by topic.
 #[derive(Debug, Default)]
 struct Counts {
-    total: BTreeMap<NodeId, i64>,
-    by_topic: BTreeMap<(NodeId, Uuid), i64>,
+    total: SortedMap<NodeId, i64>,
+    by_topic: SortedMap<(NodeId, Uuid), i64>,
 }
 
 impl Counts {
@@ -44,14 +44,14 @@ impl Counts {
 }
 
 /// The movable partitions that the first broker leads and the second follows.
-type Handovers = BTreeMap<(NodeId, NodeId), BTreeSet<usize>>;
+type Handovers = SortedMap<(NodeId, NodeId), SortedSet<usize>>;
 
 #[derive(Debug)]
 pub(super) struct Layout<'racks> {
     assignments: Vec<Assignment>,
     /// The brokers that share the load.
     brokers: Vec<NodeId>,
-    racks: BTreeMap<NodeId, &'racks str>,
+    racks: SortedMap<NodeId, &'racks str>,
     replicas: Counts,
     leaders: Counts,
 }
@@ -60,7 +60,7 @@ impl<'racks> Layout<'racks> {
     pub(super) fn new(
         mut assignments: Vec<Assignment>,
         brokers: Vec<NodeId>,
-        racks: BTreeMap<NodeId, &'racks str>,
+        racks: SortedMap<NodeId, &'racks str>,
     ) -> Self {
         // A fixed shuffle, so that every sample mixes topics.
         assignments.sort_by_cached_key(
@@ -165,7 +165,7 @@ impl<'racks> Layout<'racks> {
     }
 
     /// Adds replicas to the movable partitions of some topics, until they have the given number.
-    pub(super) fn grow(&mut self, factors: &BTreeMap<Uuid, usize>) {
+    pub(super) fn grow(&mut self, factors: &SortedMap<Uuid, usize>) {
         for at in 0..self.assignments.len() {
             let Assignment {
                 key: TopicIdPartition {
@@ -192,7 +192,7 @@ impl<'racks> Layout<'racks> {
 
     /// Moves replicas from the fullest to the emptiest broker until no allowed move narrows a gap.
     pub(super) fn level_replicas(&mut self) {
-        let mut hosted: BTreeMap<NodeId, VecDeque<usize>> = BTreeMap::new();
+        let mut hosted: SortedMap<NodeId, VecDeque<usize>> = SortedMap::new();
         let mut movable: Vec<(usize, &Assignment)> = self
             .assignments
             .iter()
@@ -209,7 +209,7 @@ impl<'racks> Layout<'racks> {
         let before = self.replicas.total.clone();
         let mut has_moved = true;
         while std::mem::take(&mut has_moved) {
-            let mut exhausted = BTreeSet::new();
+            let mut exhausted = SortedSet::new();
             while let Some((from, to)) = self.widest_gap(&exhausted) {
                 let Some(at) = self.take_best(hosted.entry(from).or_default(), from, to) else {
                     exhausted.insert((from, to));
@@ -263,7 +263,7 @@ impl<'racks> Layout<'racks> {
         ranked
     }
 
-    fn widest_gap(&self, exhausted: &BTreeSet<(NodeId, NodeId)>) -> Option<(NodeId, NodeId)> {
+    fn widest_gap(&self, exhausted: &SortedSet<(NodeId, NodeId)>) -> Option<(NodeId, NodeId)> {
         let ranked = self.ranked(&self.replicas);
         ranked.iter().rev().find_map(|(most, from)| {
             let emptier = ranked.iter().take_while(|(count, _)| most - count >= 2);
@@ -345,7 +345,7 @@ impl<'racks> Layout<'racks> {
         if ranked.first()?.0 > most {
             return None;
         }
-        let mut seen = BTreeSet::from([start]);
+        let mut seen = SortedSet::from([start]);
         let mut frontier = VecDeque::from([(start, Vec::new())]);
         while let Some((from, path)) = frontier.pop_front() {
             for &(count, to) in &ranked {

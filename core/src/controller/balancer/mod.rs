@@ -10,8 +10,6 @@ mod plan;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
-
 pub(crate) use self::growth::internal_partitions_to_grow;
 use self::plan::Plan;
 use super::{
@@ -25,6 +23,7 @@ use super::{
 };
 use crate::{
     ids::{NodeId, TopicIdPartition, TopicPartition},
+    sorted::{SortedMap, SortedSet},
     time::Instant,
 };
 
@@ -39,7 +38,7 @@ const UNREGISTER_DELAY_MS: u64 = 5_000;
 #[derive(Debug, Default)]
 pub(super) struct Balancer {
     /// Reassignments that may have become ready to complete.
-    changed: BTreeSet<TopicIdPartition>,
+    changed: SortedSet<TopicIdPartition>,
     /// Brokers that registered for the first time in this turn.
     registered: Vec<NodeId>,
     /// Whether the internal topics may have become able to grow, without a new broker: their factor is read from a file.
@@ -50,7 +49,7 @@ pub(super) struct Balancer {
     is_dirty: bool,
     step_at: Option<Instant>,
     complete_at: Option<Instant>,
-    unregister_at: BTreeMap<NodeId, Instant>,
+    unregister_at: SortedMap<NodeId, Instant>,
 }
 
 impl Balancer {
@@ -220,7 +219,7 @@ impl Balancer {
             .layers(image)
             .broker_number(MOVES_PER_BROKER)
             .unwrap_or(1);
-        let mut incoming: BTreeMap<NodeId, i64> = BTreeMap::new();
+        let mut incoming: SortedMap<NodeId, i64> = SortedMap::new();
         for (_, partition) in moves_in_progress(image).filter(|(_, it)| it.leader != NO_LEADER) {
             for broker in without(&partition.incoming_replicas(), &partition.isr) {
                 *incoming.entry(broker).or_default() += 1;

@@ -1,9 +1,6 @@
 //! AlterClientQuotas and DescribeClientQuotas.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    net::IpAddr,
-};
+use std::net::IpAddr;
 
 use super::Decision;
 use crate::{
@@ -24,6 +21,7 @@ use crate::{
             describe_client_quotas_response as described,
         },
     },
+    sorted::{SortedMap, SortedSet},
 };
 
 const USER: &str = "user";
@@ -46,7 +44,7 @@ pub(crate) fn alter(
             Some(&message),
         ));
     }
-    let mut counts: BTreeMap<QuotaKey<'_>, usize> = BTreeMap::new();
+    let mut counts: SortedMap<QuotaKey<'_>, usize> = SortedMap::new();
     for entity in request.entries.iter().flat_map(entity) {
         *counts.entry(entity).or_default() += 1;
     }
@@ -106,7 +104,7 @@ fn changes<'a>(
     mut quota: QuotaKey<'a>,
     ops: &'a [OpData],
 ) -> Result<Vec<Record>, String> {
-    let (mut seen, mut records) = (BTreeSet::new(), Vec::new());
+    let (mut seen, mut records) = (SortedSet::new(), Vec::new());
     for op in ops {
         if !seen.insert(op.key.as_str()) {
             return Err("A quota key appears more than once.".into());
@@ -244,7 +242,7 @@ fn matches(request: &DescribeClientQuotasRequestData, quota: &QuotaKey<'_>) -> b
 
 fn validate_filter(components: &[ComponentData]) -> Result<(), (ErrorCode, &'static str)> {
     let invalid = |message| Err((ErrorCode::InvalidRequest, message));
-    let mut seen = BTreeSet::new();
+    let mut seen = SortedSet::new();
     for component in components {
         let kind = component.entity_type.as_str();
         if kind.is_empty() || !seen.insert(kind) {

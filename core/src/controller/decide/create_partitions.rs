@@ -1,7 +1,5 @@
 //! `CreatePartitions`, versions 0 to 3.
 
-use std::collections::BTreeSet;
-
 use rand::Rng;
 
 use super::{
@@ -19,6 +17,7 @@ use crate::{
         records::Record,
     },
     ids::NodeId,
+    sorted::SortedSet,
 };
 
 /// Adds partitions to existing topics; each topic succeeds or fails independently.
@@ -27,8 +26,8 @@ pub fn create_partitions(
     rng: &mut dyn Rng,
     request: &CreatePartitionsRequestData,
 ) -> Decision<CreatePartitionsResponseData> {
-    let mut seen = BTreeSet::new();
-    let mut duplicated = BTreeSet::new();
+    let mut seen = SortedSet::new();
+    let mut duplicated = SortedSet::new();
     for topic in &request.topics {
         if !seen.insert(topic.name.as_str()) {
             duplicated.insert(topic.name.as_str());

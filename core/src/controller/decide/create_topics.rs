@@ -1,7 +1,5 @@
 //! `CreateTopics`, versions 2 to 7.
 
-use std::collections::BTreeSet;
-
 use rand::Rng;
 
 use super::{
@@ -22,6 +20,7 @@ use crate::{
         records::{ConfigV1, Record, TopicV1},
     },
     ids::Uuid,
+    sorted::{SortedMap, SortedSet},
 };
 
 const PARTITIONS_PER_REQUEST_MAX: i64 = 10_000;
@@ -88,9 +87,9 @@ pub fn create_topics(
 }
 
 /// Splits the names into unique and repeated ones.
-fn split_duplicates(request: &CreateTopicsRequestData) -> (BTreeSet<&str>, BTreeSet<&str>) {
-    let mut distinct = BTreeSet::new();
-    let mut duplicated = BTreeSet::new();
+fn split_duplicates(request: &CreateTopicsRequestData) -> (SortedSet<&str>, SortedSet<&str>) {
+    let mut distinct = SortedSet::new();
+    let mut duplicated = SortedSet::new();
     for topic in &request.topics {
         if !distinct.insert(topic.name.as_str()) {
             duplicated.insert(topic.name.as_str());
@@ -277,7 +276,7 @@ impl Creation<'_> {
         let reject =
             |message: String| Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, message));
         let mut factor = None;
-        let mut partitions = std::collections::BTreeMap::new();
+        let mut partitions = SortedMap::new();
         for assignment in &topic.assignments {
             let number = assignment.partition_index;
             if partitions.contains_key(&number) {

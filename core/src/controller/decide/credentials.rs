@@ -1,7 +1,5 @@
 //! `AlterUserScramCredentials` and `DescribeUserScramCredentials`.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use super::{
     ApiError, Decision, EXCESSIVELY_LARGE, MESSAGES_PER_ANSWER_MAX, RECORDS_PER_REQUEST_MAX,
 };
@@ -27,6 +25,7 @@ use crate::{
         },
     },
     security::{ITERATIONS, Scram},
+    sorted::{SortedMap, SortedSet},
 };
 
 /// The longest user name, salt and salted password: the first two must fit a SASL token.
@@ -59,7 +58,7 @@ pub(crate) fn alter_credentials(
         .upsertions
         .iter()
         .map(|it| (it.name.as_str(), upsert(it)));
-    let mut outcomes: BTreeMap<&str, Result<Record, ApiError>> = BTreeMap::new();
+    let mut outcomes: SortedMap<&str, Result<Record, ApiError>> = SortedMap::new();
     for (user, outcome) in deletions.chain(upsertions) {
         let outcome = match outcomes.remove(user) {
             None => outcome,
@@ -88,7 +87,7 @@ pub(crate) fn reject_credentials(
     message: Option<&str>,
 ) -> AlterUserScramCredentialsResponseData {
     let deleted = request.deletions.iter().map(|it| it.name.as_str());
-    let users: BTreeSet<&str> = deleted
+    let users: SortedSet<&str> = deleted
         .chain(request.upsertions.iter().map(|it| it.name.as_str()))
         .collect();
     let results = users.into_iter().enumerate().map(|(index, user)| {
@@ -177,7 +176,7 @@ pub(crate) fn describe_credentials(
     request: &DescribeUserScramCredentialsRequestData,
 ) -> DescribeUserScramCredentialsResponseData {
     let stored = image.credentials.users();
-    let mut mentions: BTreeMap<&str, usize> = BTreeMap::new();
+    let mut mentions: SortedMap<&str, usize> = SortedMap::new();
     for user in request.users.iter().flatten() {
         *mentions.entry(user.name.as_str()).or_default() += 1;
     }

@@ -1,7 +1,5 @@
 //! `DescribeConfigs`, versions 1 to 4. Every broker serves it from its own image.
 
-use std::collections::BTreeSet;
-
 use super::{
     ApiError, ConfigTarget, DecisionContext, MESSAGES_PER_ANSWER_MAX,
     topic_name::invalid_topic_name,
@@ -21,6 +19,7 @@ use crate::{
         },
     },
     ids::NodeId,
+    sorted::SortedSet,
 };
 
 /// As in Kafka, a repeated resource is described again. The limit exists because each repeat can add 100 KB to the response.
@@ -51,7 +50,7 @@ pub fn describe_configs(
             synonyms: request.include_synonyms,
             documentation: request.include_documentation,
         };
-        let mut seen = BTreeSet::new();
+        let mut seen = SortedSet::new();
         let mut repeats = 0;
         let resources = request.resources.iter().filter(|resource| {
             let name = resource.resource_name.as_str();
@@ -319,7 +318,7 @@ fn synonym(entry: &SynonymValue) -> DescribeConfigsSynonym {
 }
 
 /// The requested config names; an empty or null list means all.
-struct Wanted<'request>(BTreeSet<&'request str>);
+struct Wanted<'request>(SortedSet<&'request str>);
 
 impl<'request> Wanted<'request> {
     fn of(resource: &'request DescribeConfigsResource) -> Self {

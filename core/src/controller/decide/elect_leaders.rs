@@ -1,7 +1,5 @@
 //! `ElectLeaders`, versions 0 to 2: preferred and unclean elections that an operator requests (KIP-460).
 
-use std::collections::BTreeSet;
-
 use super::{
     ApiError, Decision, DecisionContext, EXCESSIVELY_LARGE, MESSAGES_PER_ANSWER_MAX,
     RECORDS_PER_REQUEST_MAX,
@@ -20,6 +18,7 @@ use crate::{
         records::Record,
     },
     ids::{NodeId, TopicIdPartition},
+    sorted::SortedSet,
 };
 
 /// Elects leaders; each partition succeeds or fails independently.
@@ -55,7 +54,7 @@ pub(in crate::controller) fn elect_leaders_by(
         election,
         election_config: ElectionConfigReader::new(image, context),
         records: Vec::new(),
-        elected: BTreeSet::new(),
+        elected: SortedSet::new(),
         messages: 0,
     };
     let results = match &request.topic_partitions {
@@ -94,7 +93,7 @@ struct Electing<'image> {
     election: Election,
     election_config: ElectionConfigReader<'image>,
     records: Vec<Record>,
-    elected: BTreeSet<TopicIdPartition>,
+    elected: SortedSet<TopicIdPartition>,
     messages: usize,
 }
 

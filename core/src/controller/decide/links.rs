@@ -10,8 +10,6 @@
 //!
 //! A command for the whole link gives the link the same phase, and new topics take the link's.
 
-use std::collections::BTreeSet;
-
 use rand::Rng;
 
 use super::{
@@ -28,6 +26,7 @@ use crate::{
         ErrorCode,
         private::linking::{Checkpoint, Failure, FailureKind, LinkAction, LinkSpec, Phase},
     },
+    sorted::SortedSet,
 };
 
 const LINKS_MAX: usize = 16;
@@ -252,7 +251,7 @@ fn select<'a>(
     link: &LinkV1,
     ids: Option<&[Uuid]>,
 ) -> Result<Vec<&'a MirrorTopicV1>, ApiError> {
-    let ids: Option<BTreeSet<&Uuid>> = ids.map(BTreeSet::from_iter);
+    let ids: Option<SortedSet<&Uuid>> = ids.map(SortedSet::from_iter);
     let mut topics = Vec::from_iter(image.links.topics_of(link.id));
     if let Some(ids) = ids {
         topics.retain(|it| ids.contains(&it.topic_id));

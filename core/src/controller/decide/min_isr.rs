@@ -3,8 +3,6 @@
 //! An ELR member has every committed record until the ISR is large enough to commit without it. Kafka clears the ELR on any
 //! change, after which one power loss can take committed records.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use super::ConfigTarget;
 use crate::{
     controller::{
@@ -12,13 +10,14 @@ use crate::{
         records::{PartitionChangeV1, Record},
     },
     ids::TopicIdPartition,
+    sorted::{SortedMap, SortedSet},
 };
 
 pub(super) const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 
 /// Returns the records that clear the ELR of each partition that can commit once `changes` apply.
 pub(super) fn clear_outdated_elr(image: &MetadataImage, changes: &[Record]) -> Vec<Record> {
-    let changed: BTreeMap<(i8, &str), Option<&String>> = changes
+    let changed: SortedMap<(i8, &str), Option<&String>> = changes
         .iter()
         .filter_map(|record| match record {
             Record::Config(it) if it.name == MIN_INSYNC_REPLICAS => Some((
@@ -37,7 +36,7 @@ pub(super) fn clear_outdated_elr(image: &MetadataImage, changes: &[Record]) -> V
         text.unwrap_or_else(stored)?.trim().parse().ok()
     };
     let brokers = image.brokers().keys();
-    let mut keys: BTreeSet<_> = brokers
+    let mut keys: SortedSet<_> = brokers
         .flat_map(|id| image.partitions_eligible_for(*id))
         .collect();
     keys.retain(

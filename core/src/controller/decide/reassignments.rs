@@ -1,7 +1,5 @@
 //! `AlterPartitionReassignments` and `ListPartitionReassignments` (KIP-455, KIP-860).
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use super::{
     ApiError, Decision, DecisionContext, MESSAGES_PER_ANSWER_MAX,
     election_config::ElectionConfigReader, partitions::check_assignment, replica_set::retarget,
@@ -27,6 +25,7 @@ use crate::{
             },
         },
     },
+    sorted::{SortedMap, SortedSet},
 };
 
 /// Starts, redirects or cancels reassignments; each partition succeeds or fails by itself.
@@ -39,7 +38,7 @@ pub(in crate::controller) fn alter_reassignments(
         image,
         election_config: ElectionConfigReader::new(image, context),
         may_change_factor: request.allow_replication_factor_change,
-        accepted: BTreeMap::new(),
+        accepted: SortedMap::new(),
     };
     let mut errors = 0;
     let topics = request.topics.iter().map(|topic| {
@@ -74,7 +73,7 @@ struct Targets<'image> {
     image: &'image MetadataImage,
     election_config: ElectionConfigReader<'image>,
     may_change_factor: bool,
-    accepted: BTreeMap<Uuid, BTreeMap<i32, (&'image PartitionImage, Vec<NodeId>)>>,
+    accepted: SortedMap<Uuid, SortedMap<i32, (&'image PartitionImage, Vec<NodeId>)>>,
 }
 
 impl Targets<'_> {
@@ -147,7 +146,7 @@ pub(in crate::controller) fn list_reassignments(
     image: &MetadataImage,
     request: &ListPartitionReassignmentsRequestData,
 ) -> ListPartitionReassignmentsResponseData {
-    let mut named: BTreeSet<(&str, i32)> = BTreeSet::new();
+    let mut named: SortedSet<(&str, i32)> = SortedSet::new();
     for topic in request.topics.iter().flatten() {
         named.extend(
             topic
@@ -157,7 +156,7 @@ pub(in crate::controller) fn list_reassignments(
         );
     }
     let ids = |brokers: &[NodeId]| brokers.iter().map(|id| id.0).collect();
-    let mut topics: BTreeMap<&str, Vec<OngoingPartitionReassignment>> = BTreeMap::new();
+    let mut topics: SortedMap<&str, Vec<OngoingPartitionReassignment>> = SortedMap::new();
     for (
         TopicIdPartition {
             topic_id,

@@ -3,8 +3,6 @@
 //! An offline replica leaves the ISR and the ELR. Its directory id becomes one that no broker has registered, so it cannot be
 //! elected. Rejoining the ISR restores the id.
 
-use std::collections::BTreeSet;
-
 use super::{
     Decision, DecisionContext,
     brokers::check_broker_epoch,
@@ -28,6 +26,7 @@ use crate::{
         AssignReplicasToDirsRequestData, AssignReplicasToDirsResponseData,
         assign_replicas_to_dirs_response::{DirectoryData, PartitionData, TopicData},
     },
+    sorted::SortedSet,
 };
 
 pub(in crate::controller) fn assign_replicas_to_dirs(
@@ -48,7 +47,7 @@ pub(in crate::controller) fn assign_replicas_to_dirs(
         context,
         broker,
         election_config: ElectionConfigReader::new(image, context),
-        seen: BTreeSet::new(),
+        seen: SortedSet::new(),
         records: super::remote_logs::commit(image, request),
     };
     for directory in &request.directories {
@@ -85,7 +84,7 @@ struct Report<'a> {
     context: &'a DecisionContext<'a>,
     broker: &'a BrokerImage,
     election_config: ElectionConfigReader<'a>,
-    seen: BTreeSet<TopicIdPartition>,
+    seen: SortedSet<TopicIdPartition>,
     records: Vec<Record>,
 }
 

@@ -1,6 +1,6 @@
 //! `UpdateFeatures`: all updates of a request succeed or fail together.
 
-use std::{collections::BTreeMap, ops::RangeInclusive};
+use std::ops::RangeInclusive;
 
 use super::Decision;
 use crate::{
@@ -22,6 +22,7 @@ use crate::{
             update_features_response::UpdatableFeatureResult,
         },
     },
+    sorted::SortedMap,
 };
 
 const UPGRADE: i8 = 1;
@@ -79,7 +80,7 @@ struct Proposal<'a> {
     image: &'a MetadataImage,
     node_id: NodeId,
     voters: &'a VoterFeatures,
-    updates: BTreeMap<&'a str, &'a FeatureUpdateKey>,
+    updates: SortedMap<&'a str, &'a FeatureUpdateKey>,
 }
 
 impl Proposal<'_> {

@@ -1,11 +1,12 @@
 //! ACLs and client quotas.
 
-use std::{borrow::Cow, collections::BTreeMap};
+use std::borrow::Cow;
 
 use super::{Change, MetadataImage};
 use crate::{
     acl::{Acl, Acls},
     controller::records::{AclV1, ClientQuotaV1, RateQuotaV1, Record},
+    sorted::SortedMap,
 };
 
 /// Identifies a quota. `None` omits an entity type, and an empty name is its default entity.
@@ -78,7 +79,7 @@ impl Acl<'_> {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Access {
     acls: Acls,
-    quotas: BTreeMap<QuotaKey<'static>, u64>,
+    quotas: SortedMap<QuotaKey<'static>, u64>,
 }
 
 impl Access {
@@ -126,7 +127,7 @@ impl MetadataImage {
     }
 
     /// Returns the client quotas, as [`QuotaKey::rate`] takes them.
-    pub(crate) const fn quotas(&self) -> &BTreeMap<QuotaKey<'_>, u64> {
+    pub(crate) const fn quotas(&self) -> &SortedMap<QuotaKey<'_>, u64> {
         &self.access.quotas
     }
 }

@@ -8,6 +8,7 @@ use crate::{
         BrokerDefaultsV1, BrokerRegistrationChangeV1, EndpointV1, FeatureRangeV1, RegisterBrokerV1,
     },
     ids::{NodeId, Uuid},
+    sorted::SortedMap,
 };
 
 /// A registered broker.
@@ -86,7 +87,7 @@ impl BrokerImage {
 pub(super) struct Brokers {
     by_id: BTreeMap<NodeId, BrokerImage>,
     /// They outlast a registration, until the next incarnation publishes its own.
-    defaults: BTreeMap<NodeId, OverrideMap>,
+    defaults: SortedMap<NodeId, OverrideMap>,
 }
 
 impl Brokers {

@@ -1,14 +1,14 @@
 //! Indexes partitions by broker, so that fencing a broker costs time only for its own partitions.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    ops::Bound,
-};
+use std::ops::Bound;
 
 use super::partition::{NO_LEADER, PartitionImage};
-use crate::ids::{NodeId, TopicIdPartition};
+use crate::{
+    ids::{NodeId, TopicIdPartition},
+    sorted::{SortedMap, SortedSet},
+};
 
-type ByBroker = BTreeMap<NodeId, BTreeSet<TopicIdPartition>>;
+type ByBroker = SortedMap<NodeId, SortedSet<TopicIdPartition>>;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct PartitionIndex {
@@ -17,9 +17,9 @@ pub(super) struct PartitionIndex {
     /// Partitions by ELR member.
     eligible: ByBroker,
     /// The partitions whose leader is not the preferred replica.
-    led_elsewhere: BTreeSet<TopicIdPartition>,
+    led_elsewhere: SortedSet<TopicIdPartition>,
     /// The partitions with a reassignment in progress.
-    pub(super) reassigning: BTreeSet<TopicIdPartition>,
+    pub(super) reassigning: SortedSet<TopicIdPartition>,
 }
 
 impl PartitionIndex {
@@ -68,7 +68,7 @@ impl PartitionIndex {
     }
 
     /// Returns every partition that has an eligible leader, once.
-    pub(super) fn with_eligible(&self) -> BTreeSet<TopicIdPartition> {
+    pub(super) fn with_eligible(&self) -> SortedSet<TopicIdPartition> {
         self.eligible.values().flatten().copied().collect()
     }
 

@@ -1,6 +1,6 @@
 //! Cluster links and their mirror topics.
 
-use std::{borrow::Cow, collections::BTreeMap};
+use std::borrow::Cow;
 
 use super::{Change, MetadataImage};
 use crate::{
@@ -9,16 +9,17 @@ use crate::{
     },
     ids::{Epoch, NodeId, Offset, TopicIdPartition, Uuid},
     protocol::private::linking::{LinkSpec, Phase},
+    sorted::SortedMap,
 };
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ClusterLinks {
-    links: BTreeMap<Uuid, LinkV1>,
+    links: SortedMap<Uuid, LinkV1>,
     /// By link.
-    exclusions: BTreeMap<Uuid, LinkExclusionsV1>,
-    topics: BTreeMap<Uuid, MirrorTopicV1>,
-    partitions: BTreeMap<TopicIdPartition, MirrorPartitionV1>,
-    checkpoints: BTreeMap<CheckpointKey, LinkCheckpointV1>,
+    exclusions: SortedMap<Uuid, LinkExclusionsV1>,
+    topics: SortedMap<Uuid, MirrorTopicV1>,
+    partitions: SortedMap<TopicIdPartition, MirrorPartitionV1>,
+    checkpoints: SortedMap<CheckpointKey, LinkCheckpointV1>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

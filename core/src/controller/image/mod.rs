@@ -45,6 +45,7 @@ use super::records::{
 use crate::{
     config::{Layers, OverrideMap, StaticConfig},
     ids::{NodeId, TopicIdPartition, TopicName, Uuid},
+    sorted::SortedMap,
 };
 
 /// The effect of one replayed record.
@@ -108,7 +109,7 @@ pub struct MetadataImage {
     configs: Configs,
     pub(crate) credentials: credentials::Credentials,
     access: access::Access,
-    group_configs: BTreeMap<String, OverrideMap>,
+    group_configs: SortedMap<String, OverrideMap>,
     next_producer_id: i64,
 }
 

@@ -1,14 +1,12 @@
 //! Topics and partitions in the image, with the look-ups that keep a request's cost independent of their number.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::sync::Arc;
 
 use super::{index::PartitionIndex, partition::PartitionImage};
 use crate::{
     controller::records::{PartitionChangeV1, PartitionV1},
     ids::{TopicIdPartition, TopicName, Uuid},
+    sorted::{SortedMap, SortedSet},
     work::visited,
 };
 
@@ -53,12 +51,12 @@ impl TopicImage {
 }
 
 /// Topic names by a normalized form.
-type Aliases = BTreeMap<String, BTreeSet<TopicName>>;
+type Aliases = SortedMap<String, SortedSet<TopicName>>;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Topics {
-    by_id: BTreeMap<Uuid, Arc<TopicImage>>,
-    by_name: BTreeMap<TopicName, Uuid>,
+    by_id: SortedMap<Uuid, Arc<TopicImage>>,
+    by_name: SortedMap<TopicName, Uuid>,
     /// Names with a dot or an underscore, by their normalized metric name.
     by_metric_name: Aliases,
     /// Names with an upper-case letter, by their lower-case form.

@@ -1,6 +1,6 @@
 //! The active controller's state: the speculative image, uncommitted batches and parked replies.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use super::work::WorkQueue;
 use crate::{
@@ -19,6 +19,7 @@ use crate::{
         ResponseBody,
         private::{BrokerReport, Release},
     },
+    sorted::SortedMap,
     time::Instant,
 };
 
@@ -32,8 +33,8 @@ pub(super) struct ActiveState {
     pub(super) log_end: Offset,
     pub(super) sessions: Sessions,
     /// The last report of each registered broker that this controller has heard from.
-    pub(super) reports: BTreeMap<NodeId, BrokerReport>,
-    pub(super) releases: BTreeMap<NodeId, Release>,
+    pub(super) reports: SortedMap<NodeId, BrokerReport>,
+    pub(super) releases: SortedMap<NodeId, Release>,
     pub(super) work: WorkQueue,
     pub(super) balancer: Balancer,
     pub(super) log_reports: LogReports,
@@ -61,8 +62,8 @@ impl ActiveState {
             balancer: Balancer::new(&speculative),
             sessions: Sessions::begin(&speculative, sessions_expire),
             speculative,
-            reports: BTreeMap::new(),
-            releases: BTreeMap::new(),
+            reports: SortedMap::new(),
+            releases: SortedMap::new(),
             log_reports: LogReports::default(),
             begins_at: log_end,
             log_end,

@@ -3,8 +3,6 @@
 //! They are monotonic times of the active controller, so no wall clock can extend them. A new controller knows none: it cancels
 //! every promotion, and gives a lease to the first command that asks. That command's writes check their offsets anyway.
 
-use std::collections::BTreeMap;
-
 use crate::{
     controller::{
         decide::{ApiError, links::invalid},
@@ -12,16 +10,17 @@ use crate::{
     },
     ids::Uuid,
     protocol::private::linking::CheckpointUpdate,
+    sorted::SortedMap,
     time::Instant,
 };
 
 #[derive(Debug, Default)]
 pub(super) struct LinkLeases {
-    promotions: BTreeMap<Promotion, Instant>,
+    promotions: SortedMap<Promotion, Instant>,
     /// When to cancel the promotions of earlier controllers.
     sweep_at: Option<Instant>,
     /// By link.
-    copies: BTreeMap<Uuid, Lease>,
+    copies: SortedMap<Uuid, Lease>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

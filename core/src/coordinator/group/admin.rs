@@ -1,7 +1,5 @@
 //! ListGroups, DescribeGroups, ConsumerGroupDescribe, ShareGroupDescribe and DeleteGroups.
 
-use std::collections::BTreeSet;
-
 use super::{
     Effects, GroupShard,
     classic::ClassicGroup,
@@ -28,6 +26,7 @@ use crate::{
         },
         private::{Carrier, linking::GroupsOfLink},
     },
+    sorted::SortedSet,
 };
 
 /// READ, DELETE, DESCRIBE, DESCRIBE_CONFIGS and ALTER_CONFIGS: without ACLs, all are allowed.
@@ -78,7 +77,7 @@ pub(super) fn list(
 
 /// Matches any of `names` without regard to case, or everything if there are none.
 fn filter(names: &[KafkaString]) -> impl Fn(&str) -> bool {
-    let names: BTreeSet<String> = names
+    let names: SortedSet<String> = names
         .iter()
         .map(|name| name.as_str().trim().to_ascii_lowercase())
         .collect();
@@ -228,7 +227,7 @@ pub(super) fn delete(
     request: &DeleteGroupsRequestData,
 ) -> DeleteGroupsResponseData {
     let room = shard.pending.check_room();
-    let mut seen = BTreeSet::new();
+    let mut seen = SortedSet::new();
     let distinct = request
         .groups_names
         .iter()

@@ -1,13 +1,15 @@
 //! A multiset that counts the members which refer to each key.
 
-use std::{borrow::Borrow, collections::BTreeMap};
+use std::borrow::Borrow;
+
+use crate::sorted::SortedMap;
 
 #[derive(Debug)]
-pub(super) struct Counts<K>(BTreeMap<K, usize>);
+pub(super) struct Counts<K>(SortedMap<K, usize>);
 
 impl<K> Default for Counts<K> {
     fn default() -> Self {
-        Self(BTreeMap::new())
+        Self(SortedMap::new())
     }
 }
 

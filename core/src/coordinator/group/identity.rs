@@ -1,12 +1,13 @@
 //! How a request names a member.
 
-use std::collections::BTreeMap;
-
 use super::{
     Id,
     responses::{Rejection, truncated},
 };
-use crate::protocol::{ErrorCode, KafkaString};
+use crate::{
+    protocol::{ErrorCode, KafkaString},
+    sorted::SortedMap,
+};
 
 /// Shortens a client or instance id so that it fits a protocol string with a UUID appended.
 pub(super) fn bounded(name: &str) -> &str {
@@ -34,8 +35,8 @@ impl<'request> Identity<'request> {
     /// Returns the member's id, unless it is unknown or another member has taken its instance id.
     pub(super) fn find<M>(
         self,
-        members: &BTreeMap<Id, M>,
-        instances: &BTreeMap<Id, Id>,
+        members: &SortedMap<Id, M>,
+        instances: &SortedMap<Id, Id>,
     ) -> Result<Id, Rejection> {
         if let Some(instance) = self.instance {
             let Some(owner) = instances.get(instance) else {
@@ -59,8 +60,8 @@ impl<'request> Identity<'request> {
     /// As [`Identity::find`], but an administrator may name a static member by instance id alone.
     pub(super) fn find_leaving<M>(
         self,
-        members: &BTreeMap<Id, M>,
-        instances: &BTreeMap<Id, Id>,
+        members: &SortedMap<Id, M>,
+        instances: &SortedMap<Id, Id>,
     ) -> Result<Id, ErrorCode> {
         match self.instance.and_then(|instance| instances.get(instance)) {
             Some(id) if self.member.is_empty() => Ok(id.clone()),

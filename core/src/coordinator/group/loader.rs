@@ -3,8 +3,6 @@
 //! Replay only keeps the last value of each key, and groups are built once it ends. The result
 //! therefore cannot depend on which superseded records and tombstones compaction has removed.
 
-use std::collections::BTreeMap;
-
 use super::{
     Group, Id,
     classic::ClassicGroup,
@@ -19,10 +17,11 @@ use crate::{
     batch::Marker,
     coordinator::shard::CorruptRecord,
     planted::{Planted, PlantedSet},
+    sorted::SortedMap,
 };
 
 #[derive(Debug, Default)]
-pub(super) struct Loader(BTreeMap<Id, StoredGroup>);
+pub(super) struct Loader(SortedMap<Id, StoredGroup>);
 
 #[derive(Debug, Default)]
 pub(super) struct StoredGroup {
@@ -104,7 +103,7 @@ impl Loader {
         }
     }
 
-    pub(super) fn into_groups(self) -> BTreeMap<Id, StoredGroup> {
+    pub(super) fn into_groups(self) -> SortedMap<Id, StoredGroup> {
         self.0
     }
 }
@@ -138,7 +137,7 @@ fn decode<V: Value>(value: Option<&[u8]>) -> Result<Option<V>, CorruptRecord> {
     value.map(V::decode).transpose()
 }
 
-fn put<V>(map: &mut BTreeMap<Id, V>, key: &str, value: Option<V>) {
+fn put<V>(map: &mut SortedMap<Id, V>, key: &str, value: Option<V>) {
     match value {
         Some(value) => map.insert(key.into(), value),
         None => map.remove(key),

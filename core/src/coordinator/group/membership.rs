@@ -1,6 +1,6 @@
 //! Routes membership requests to the group's protocol, and converts a group between protocols.
 
-use std::{collections::BTreeSet, mem};
+use std::mem;
 
 use super::{
     ENTRY_BYTES, Id,
@@ -23,6 +23,7 @@ use crate::{
             leave_group_response::MemberResponse,
         },
     },
+    sorted::SortedSet,
 };
 
 #[derive(Debug, Default)]
@@ -46,7 +47,7 @@ impl Membership {
     }
 
     /// Returns the topics that members subscribe to, or `None` if that is unknown.
-    pub(super) fn subscribed_topics(&self) -> Option<BTreeSet<Id>> {
+    pub(super) fn subscribed_topics(&self) -> Option<SortedSet<Id>> {
         match self {
             Self::Absent | Self::Share(_) => None,
             Self::Classic(group) => group.subscribed_topics(),

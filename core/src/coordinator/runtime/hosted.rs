@@ -1,7 +1,5 @@
 //! The life of one shard within one leader epoch: load, serve, and reload after a failure.
 
-use std::collections::BTreeMap;
-
 use rand_chacha::rand_core::Rng;
 
 use super::{
@@ -18,6 +16,7 @@ use crate::{
     protocol::ErrorCode,
     replica_manager::{Env, ReplicaManager},
     replication::{Acks, AppendFailure, Partition, SlotId},
+    sorted::SortedMap,
     time::Instant,
 };
 
@@ -47,7 +46,7 @@ pub(super) struct Hosted<S: Shard> {
     load: u64,
     state: State<S>,
     /// Requests that the shard has not seen, in arrival order.
-    queue: BTreeMap<ReplyToken, Request>,
+    queue: SortedMap<ReplyToken, Request>,
     wait_until: Instant,
     effects: Effects<S::Task>,
     append_failure: Option<AppendFailure>,
@@ -66,7 +65,7 @@ impl<S: Shard> Hosted<S> {
             epoch: partition.assignment().epoch,
             load: 0,
             state: State::Opening,
-            queue: BTreeMap::new(),
+            queue: SortedMap::new(),
             wait_until: now.plus_millis(LOAD_WAIT_MS),
             effects: Effects::default(),
             append_failure: None,

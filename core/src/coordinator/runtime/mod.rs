@@ -7,11 +7,7 @@ mod hosted;
 mod loader;
 mod writer;
 
-use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
-    net::IpAddr,
-    sync::Arc,
-};
+use std::{collections::VecDeque, net::IpAddr, sync::Arc};
 
 use self::{hosted::Hosted, loader::ReplayBudget};
 use super::{
@@ -26,6 +22,7 @@ use crate::{
     protocol::{ClientId, ErrorCode, RequestBody, ResponseBody},
     replica_manager::{Completed, Env, Origin, ReplicaManager},
     replication::{Partition, PartitionState, SlotId},
+    sorted::{SortedMap, SortedSet},
     time::Instant,
 };
 
@@ -82,8 +79,8 @@ struct Resources<Task> {
 #[derive(Debug)]
 pub(super) struct Runtime<S: Shard> {
     resources: Resources<S::Task>,
-    shards: BTreeMap<i32, Box<Hosted<S>>>,
-    dirty: BTreeSet<i32>,
+    shards: SortedMap<i32, Box<Hosted<S>>>,
+    dirty: SortedSet<i32>,
     /// The earliest deadline of any shard, cached because the host polls it after every input.
     deadline: Option<Instant>,
     is_stopped: bool,
@@ -100,8 +97,8 @@ impl<S: Shard> Runtime<S> {
                 replies: VecDeque::new(),
                 tasks: VecDeque::new(),
             },
-            shards: BTreeMap::new(),
-            dirty: BTreeSet::new(),
+            shards: SortedMap::new(),
+            dirty: SortedSet::new(),
             deadline: None,
             is_stopped: false,
         }

@@ -15,7 +15,7 @@ mod shard;
 mod tests;
 mod wire;
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 pub(super) use self::records::inspect;
 pub(crate) use self::wire::{Outcome as StateOutcome, error_response as share_state_error};
@@ -38,6 +38,7 @@ use crate::{
     protocol::{ResponseBody, private::JobPosition},
     replica_manager::{Env, Origin, ReplicaManager},
     share::{ShareKey, StateOp, UNSET},
+    sorted::SortedMap,
     time::Instant,
 };
 
@@ -68,14 +69,14 @@ struct Running {
     shard: ShardId,
     job: StateJob,
     missing: usize,
-    outcomes: BTreeMap<TopicIdPartition, StateOutcome>,
+    outcomes: SortedMap<TopicIdPartition, StateOutcome>,
 }
 
 #[derive(Debug)]
 pub(crate) struct ShareCoordinator {
     pub(crate) shards: Coordinator<StateShard>,
     calls: StateCalls<Sender>,
-    jobs: BTreeMap<u64, Running>,
+    jobs: SortedMap<u64, Running>,
     last_job: u64,
     /// The outcomes for partition leaders.
     outcomes: Vec<(u64, StateOutcome)>,
@@ -100,7 +101,7 @@ impl ShareCoordinator {
         Self {
             shards: Coordinator::with_config(config),
             calls: StateCalls::new(),
-            jobs: BTreeMap::new(),
+            jobs: SortedMap::new(),
             last_job: 0,
             outcomes: Vec::new(),
         }
@@ -153,7 +154,7 @@ impl ShareCoordinator {
                     shard,
                     job,
                     missing,
-                    outcomes: BTreeMap::new(),
+                    outcomes: SortedMap::new(),
                 },
             );
         }

@@ -1,7 +1,5 @@
 //! The share partitions of one `__share_group_state` partition.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use super::{
     epochs::EpochTail,
     records::{self, NO_LEADER, Snapshot},
@@ -22,6 +20,7 @@ use crate::{
     planted::{Planted, PlantedSet},
     protocol::{ApiKey, ErrorCode, RequestBody, ResponseBody, private::JobPosition},
     share::{Progress, ShareKey, StateOp, StateResult, UNSET},
+    sorted::{SortedMap, SortedSet},
     time::Instant,
     work::LargeMap,
 };
@@ -40,7 +39,7 @@ const REQUEST_BYTES_MAX: usize = 32 << 20;
 #[derive(Debug)]
 pub(crate) struct StateShard {
     snapshots: LargeMap<ShareKey, Snapshot>,
-    by_topic: BTreeMap<Uuid, BTreeSet<ShareKey>>,
+    by_topic: SortedMap<Uuid, SortedSet<ShareKey>>,
     /// The estimated memory of the snapshots.
     bytes: usize,
     /// No state is created once this broker's shards have this much.
@@ -328,7 +327,7 @@ impl Shard for StateShard {
     fn new(layers: Layers<'_>, _seed: [u8; 32], planted: PlantedSet) -> Self {
         Self {
             snapshots: LargeMap::default(),
-            by_topic: BTreeMap::new(),
+            by_topic: SortedMap::new(),
             bytes: 0,
             max_bytes: state_limit(&layers, GROUP_STATE_LIMIT),
             planted,

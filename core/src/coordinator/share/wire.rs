@@ -19,6 +19,7 @@ use crate::{
         private::{Carrier, LeaderEpochs},
     },
     share::{Progress, StateBatch, StateOp, StateResult},
+    sorted::SortedMap,
 };
 
 pub(crate) type Outcome = Result<StateResult, ErrorCode>;
@@ -369,7 +370,7 @@ pub(super) fn split(
         ($($api:ident),*) => {
             match request {
                 $(RequestBody::$api(request) => {
-                    let mut parts = std::collections::BTreeMap::new();
+                    let mut parts = SortedMap::new();
                     for mut topic in std::mem::take(&mut request.topics) {
                         for partition in std::mem::take(&mut topic.partitions) {
                             let shard = shard_of(request.group_id.as_str(), TopicIdPartition::new(topic.topic_id.into(), partition.partition));

@@ -1,7 +1,5 @@
 //! DescribeTransactions and ListTransactions.
 
-use std::collections::BTreeSet;
-
 use super::{
     by_topic,
     state::{State, Transaction},
@@ -18,6 +16,7 @@ use crate::{
             list_transactions_response::TransactionState as Listed,
         },
     },
+    sorted::SortedSet,
 };
 
 /// Partitions that a shard describes in one response. A request may repeat an id any number of times.
@@ -62,7 +61,7 @@ pub(super) fn empty_list(
     request: &ListTransactionsRequestData,
     error: ErrorCode,
 ) -> ListTransactionsResponseData {
-    let mut seen: BTreeSet<&str> = State::NAMES.into();
+    let mut seen: SortedSet<&str> = State::NAMES.into();
     let unknown = request
         .state_filters
         .iter()
@@ -78,12 +77,12 @@ pub(super) fn list<'shard>(
     now_ms: i64,
     all: impl Iterator<Item = (&'shard str, &'shard Transaction)>,
 ) -> ResponseBody {
-    let states: BTreeSet<&str> = request
+    let states: SortedSet<&str> = request
         .state_filters
         .iter()
         .map(|name| name.as_str())
         .collect();
-    let producers: BTreeSet<i64> = request.producer_id_filters.iter().copied().collect();
+    let producers: SortedSet<i64> = request.producer_id_filters.iter().copied().collect();
     let listed = all
         .filter(|(_, txn)| states.is_empty() || states.contains(txn.state.name()))
         .filter(|(_, txn)| producers.is_empty() || producers.contains(&txn.producer_id))

@@ -2,7 +2,7 @@
 //!
 //! Each other broker has one request of each kind in flight. Requests to this broker need no connection, and never queue.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 use crate::{
     coordinator::shard::{BrokerCall, CoordinatorKind},
@@ -15,6 +15,7 @@ use crate::{
             write_txn_markers_request::WritableTxnMarker,
         },
     },
+    sorted::{SortedMap, SortedSet},
 };
 
 /// A request takes no further items above this estimated size.
@@ -22,7 +23,7 @@ const BATCH_BYTES: usize = 1 << 20;
 const TOPIC_BYTES_MAX: usize = 256;
 
 /// The result for each partition. A partition is missing if there was no response.
-pub(crate) type PartitionErrors = BTreeMap<TopicPartition, ErrorCode>;
+pub(crate) type PartitionErrors = SortedMap<TopicPartition, ErrorCode>;
 
 #[derive(Debug)]
 pub(super) enum Item {
@@ -50,9 +51,9 @@ type Route = (NodeId, ApiKey);
 
 #[derive(Debug, Default)]
 pub(super) struct Calls {
-    queues: BTreeMap<Route, VecDeque<(u64, Item)>>,
-    busy: BTreeSet<Route>,
-    in_flight: BTreeMap<u64, (Route, BTreeMap<Key, u64>)>,
+    queues: SortedMap<Route, VecDeque<(u64, Item)>>,
+    busy: SortedSet<Route>,
+    in_flight: SortedMap<u64, (Route, SortedMap<Key, u64>)>,
     last_id: u64,
 }
 
@@ -77,7 +78,7 @@ impl Calls {
             .find(|(route, _)| !self.busy.contains(route))?;
         let (node, api) = route;
         let (mut tickets, mut transactions, mut markers) =
-            (BTreeMap::new(), Vec::new(), Vec::new());
+            (SortedMap::new(), Vec::new(), Vec::new());
         let mut room = if node == local { 1 } else { BATCH_BYTES };
         while room > 0
             && let Some((key, bytes)) = queue.front().map(|(_, item)| item.key_and_bytes())
@@ -181,7 +182,7 @@ impl Item {
     }
 }
 
-fn partition_errors(response: &ResponseBody) -> BTreeMap<Key, PartitionErrors> {
+fn partition_errors(response: &ResponseBody) -> SortedMap<Key, PartitionErrors> {
     let entry = |topic: &str, partition: i32, code: i16| {
         let topic = TopicName::new(topic);
         (
@@ -189,7 +190,7 @@ fn partition_errors(response: &ResponseBody) -> BTreeMap<Key, PartitionErrors> {
             ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError),
         )
     };
-    let mut all: BTreeMap<Key, PartitionErrors> = BTreeMap::new();
+    let mut all: SortedMap<Key, PartitionErrors> = SortedMap::new();
     if let ResponseBody::AddPartitionsToTxn(response) = response {
         for result in &response.results_by_transaction {
             let errors = all

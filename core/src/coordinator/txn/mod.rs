@@ -21,7 +21,7 @@ mod state;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 pub(crate) use self::calls::PartitionErrors;
 pub(super) use self::records::inspect;
@@ -49,6 +49,7 @@ use crate::{
     },
     replica_manager::{Env, Origin, ReplicaManager},
     request::Call,
+    sorted::{SortedMap, SortedSet},
     time::Instant,
 };
 
@@ -62,7 +63,7 @@ pub(crate) struct Verification {
     pub(crate) ticket: u64,
     /// Without its topics.
     pub(crate) transaction: AddPartitionsToTxnTransaction,
-    pub(crate) partitions: BTreeSet<TopicPartition>,
+    pub(crate) partitions: SortedSet<TopicPartition>,
 }
 
 #[derive(Debug)]
@@ -71,11 +72,11 @@ pub(crate) struct TransactionCoordinator {
     sender: MarkerSender,
     calls: Calls,
     /// The ids that wait for a producer id.
-    allocations: BTreeMap<u64, Owner>,
+    allocations: SortedMap<u64, Owner>,
     last_ticket: u64,
     verified: VecDeque<(u64, PartitionErrors)>,
     /// The id patterns of ListTransactions requests in progress.
-    patterns: BTreeMap<ConnectionId, Matcher>,
+    patterns: SortedMap<ConnectionId, Matcher>,
 }
 
 impl TransactionCoordinator {
@@ -95,10 +96,10 @@ impl TransactionCoordinator {
             shards: Coordinator::with_config(config),
             sender: MarkerSender::default(),
             calls: Calls::default(),
-            allocations: BTreeMap::new(),
+            allocations: SortedMap::new(),
             last_ticket: 0,
             verified: VecDeque::new(),
-            patterns: BTreeMap::new(),
+            patterns: SortedMap::new(),
         }
     }
 
@@ -247,7 +248,7 @@ impl TransactionCoordinator {
     }
 }
 
-fn by_topic(partitions: &BTreeSet<TopicPartition>) -> std::vec::IntoIter<(KafkaString, Vec<i32>)> {
+fn by_topic(partitions: &SortedSet<TopicPartition>) -> std::vec::IntoIter<(KafkaString, Vec<i32>)> {
     let mut topics: Vec<(KafkaString, Vec<i32>)> = Vec::new();
     for TopicPartition { topic, partition } in partitions {
         match topics.last_mut() {

@@ -1,9 +1,6 @@
 //! Sends the markers of prepared transactions until every partition has one.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::sync::Arc;
 
 use super::{
     by_topic,
@@ -17,6 +14,7 @@ use crate::{
         ErrorCode,
         messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic},
     },
+    sorted::{SortedMap, SortedSet},
     time::Instant,
 };
 
@@ -30,7 +28,7 @@ pub(super) type Owner = (ShardId, Arc<str>);
 struct Delivery {
     owner: Owner,
     marker: WritableTxnMarker,
-    remaining: BTreeSet<TopicPartition>,
+    remaining: SortedSet<TopicPartition>,
     /// The brokers of this round that have yet to respond.
     in_flight: usize,
     backoff_ms: u64,
@@ -38,9 +36,9 @@ struct Delivery {
 
 #[derive(Debug, Default)]
 pub(super) struct MarkerSender {
-    deliveries: BTreeMap<u64, Delivery>,
+    deliveries: SortedMap<u64, Delivery>,
     /// The next round of each delivery that has none in flight.
-    rounds: BTreeSet<(Instant, u64)>,
+    rounds: SortedSet<(Instant, u64)>,
 }
 
 impl MarkerSender {
@@ -49,7 +47,7 @@ impl MarkerSender {
         ticket: u64,
         owner: Owner,
         mut marker: WritableTxnMarker,
-        remaining: BTreeSet<TopicPartition>,
+        remaining: SortedSet<TopicPartition>,
     ) {
         marker.coordinator_epoch = owner.0.epoch.0;
         self.deliveries.insert(
@@ -87,7 +85,7 @@ impl MarkerSender {
             if !is_active(delivery.owner.0) {
                 continue;
             }
-            let mut by_leader: BTreeMap<NodeId, BTreeSet<TopicPartition>> = BTreeMap::new();
+            let mut by_leader: SortedMap<NodeId, SortedSet<TopicPartition>> = SortedMap::new();
             // A deleted partition needs no marker. A call to "no leader" fails, and is retried like any other.
             delivery.remaining.retain(|name| {
                 let partition = image

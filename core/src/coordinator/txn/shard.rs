@@ -1,9 +1,6 @@
 //! The transactional ids of one `__transaction_state` partition: their records, timers and waiting requests.
 
-use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
-    sync::Arc,
-};
+use std::{collections::VecDeque, sync::Arc};
 
 use super::{
     ADD_PARTITIONS_BATCHED_SINCE, admin,
@@ -29,6 +26,7 @@ use crate::{
         ApiKey, ErrorCode, RequestBody, ResponseBody,
         messages::write_txn_markers_request::WritableTxnMarker,
     },
+    sorted::{SortedMap, SortedSet},
     time::Instant,
 };
 
@@ -39,7 +37,7 @@ type Effects = crate::coordinator::shard::Effects<Task>;
 #[derive(Debug)]
 pub(crate) enum Task {
     /// The marker lacks its topics and coordinator epoch.
-    WriteMarkers(Id, WritableTxnMarker, BTreeSet<TopicPartition>),
+    WriteMarkers(Id, WritableTxnMarker, SortedSet<TopicPartition>),
     AllocateProducerId(Id),
 }
 
@@ -74,12 +72,12 @@ struct Waiting {
 
 #[derive(Debug)]
 pub(crate) struct TransactionShard {
-    entries: BTreeMap<Id, Entry>,
+    entries: SortedMap<Id, Entry>,
     bytes: usize,
-    waiting: BTreeMap<Id, VecDeque<Waiting>>,
-    timers: BTreeSet<(Instant, Id, Timer)>,
+    waiting: SortedMap<Id, VecDeque<Waiting>>,
+    timers: SortedSet<(Instant, Id, Timer)>,
     /// The ids without a transaction, by their expiry.
-    idle: BTreeSet<(Instant, Id)>,
+    idle: SortedSet<(Instant, Id)>,
     last_holders: LastHolders,
     /// For all shards of this broker.
     max_bytes: usize,
@@ -369,11 +367,11 @@ impl Shard for TransactionShard {
 
     fn new(layers: Layers<'_>, _seed: [u8; 32], planted: PlantedSet) -> Self {
         Self {
-            entries: BTreeMap::new(),
+            entries: SortedMap::new(),
             bytes: 0,
-            waiting: BTreeMap::new(),
-            timers: BTreeSet::new(),
-            idle: BTreeSet::new(),
+            waiting: SortedMap::new(),
+            timers: SortedSet::new(),
+            idle: SortedSet::new(),
             last_holders: LastHolders::default(),
             max_bytes: state_limit(&layers, TRANSACTION_STATE_LIMIT),
             unused_ids: Vec::new(),

@@ -8,11 +8,10 @@
 //!
 //! The wait keeps a node that starts first from deciding alone. Its end keeps brokers that are gone for good from stopping retention.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use crate::{
     ids::NodeId,
     protocol::private::{ClockReading, MajorityTime},
+    sorted::{SortedMap, SortedSet},
     time::Instant,
 };
 
@@ -38,8 +37,8 @@ pub(super) struct Turnout {
 #[derive(Debug)]
 pub(super) struct Comparison {
     /// The voters and the registered brokers, fenced ones too.
-    members: BTreeSet<NodeId>,
-    samples: BTreeMap<NodeId, Sample>,
+    members: SortedSet<NodeId>,
+    samples: SortedMap<NodeId, Sample>,
     /// When a majority last reported, or since when this leader has been listening if that is later.
     majority_at: Instant,
 }
@@ -47,13 +46,13 @@ pub(super) struct Comparison {
 impl Comparison {
     pub(super) const fn new(now: Instant) -> Self {
         Self {
-            members: BTreeSet::new(),
-            samples: BTreeMap::new(),
+            members: SortedSet::new(),
+            samples: SortedMap::new(),
             majority_at: now,
         }
     }
 
-    pub(super) fn set_members(&mut self, members: BTreeSet<NodeId>) {
+    pub(super) fn set_members(&mut self, members: SortedSet<NodeId>) {
         self.members = members;
     }
 

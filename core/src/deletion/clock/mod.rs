@@ -16,8 +16,6 @@ mod comparison;
 mod conditions;
 mod own;
 
-use std::collections::BTreeSet;
-
 use self::{
     comparison::{Comparison, agreed_by},
     own::OwnClock,
@@ -26,6 +24,7 @@ use crate::{
     config::Layers,
     ids::NodeId,
     protocol::private::{ClockReading, MajorityTime},
+    sorted::SortedSet,
     time::{Instant, Now, Timestamp},
 };
 
@@ -129,7 +128,7 @@ impl Clock {
     }
 
     /// Sets the voters and the registered brokers while this node leads the quorum, and `None` otherwise.
-    pub(crate) fn set_members(&mut self, now: Instant, members: Option<BTreeSet<NodeId>>) {
+    pub(crate) fn set_members(&mut self, now: Instant, members: Option<SortedSet<NodeId>>) {
         let Some(members) = members else {
             self.comparison = None;
             return;

@@ -1,7 +1,5 @@
 //! Error responses for denied requests.
 
-use std::collections::BTreeSet;
-
 use crate::{
     controller::{
         AnyReply, AnyRequest, ControllerReply, ControllerRequest,
@@ -11,14 +9,15 @@ use crate::{
     frontend::{alter_log_dirs, produce::ProduceError, share},
     protocol::{
         ErrorCode, KafkaString, KafkaUuid, ProduceResponse, ProduceTopicResponse,
-        RequestBody as Body, ResponseBody,
+        RequestBody as Body, ResponseBody, messages as m,
         messages::{
-            self as m, alter_partition_reassignments_response as reassignments,
+            alter_partition_reassignments_response as reassignments,
             alter_user_scram_credentials_response::AlterUserScramCredentialsResult,
             describe_producers_response as producers, offset_delete_response as deletions,
             offset_fetch_request::OffsetFetchRequestTopics, offset_fetch_response as fetched,
         },
     },
+    sorted::SortedSet,
 };
 
 /// Builds a message whose other fields have their defaults.
@@ -201,7 +200,7 @@ pub(in crate::frontend) fn rejection(body: Body, version: i16, error: ErrorCode)
         }
         Body::AlterUserScramCredentials(request) => {
             let deleted = request.deletions.iter().map(|it| it.name.as_str());
-            let users: BTreeSet<&str> = deleted
+            let users: SortedSet<&str> = deleted
                 .chain(request.upsertions.iter().map(|it| it.name.as_str()))
                 .collect();
             let results = map(users, |user| {

@@ -3,11 +3,10 @@
 //! Waiting does not free it, so over the limit the connection that has held it longest is evicted. Clients, the controller
 //! listener and followers each have their own share.
 
-use std::collections::BTreeMap;
-
 use super::LARGE_BYTES;
 use crate::{
     ids::{ConnectionId, NodeId},
+    sorted::SortedMap,
     time::Instant,
 };
 
@@ -45,7 +44,7 @@ impl Pinned {
 struct Share {
     bytes: usize,
     /// By rank, which is by age.
-    holders: BTreeMap<u64, (ConnectionId, usize)>,
+    holders: SortedMap<u64, (ConnectionId, usize)>,
     next_rank: u64,
     /// The holders below this rank have stalled.
     stalled_below: u64,
@@ -57,7 +56,7 @@ struct Share {
 impl Share {
     const EMPTY: Self = Self {
         bytes: 0,
-        holders: BTreeMap::new(),
+        holders: SortedMap::new(),
         next_rank: 0,
         stalled_below: 0,
         stalled_bytes: 0,

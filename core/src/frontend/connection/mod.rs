@@ -5,7 +5,7 @@
 //! logs to open blocks its connection: it has not appended yet, so later requests would overtake it.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::VecDeque,
     net::{IpAddr, Ipv4Addr},
 };
 
@@ -29,6 +29,7 @@ use crate::{
     config::MemoryBudget,
     ids::{ConnectionId, NodeId},
     request::RequestToken,
+    sorted::{SortedMap, SortedSet},
     storage::Frame,
     time::Instant,
 };
@@ -66,14 +67,14 @@ fn is_produce(frame: &Bytes) -> bool {
 /// All connections of a broker.
 #[derive(Debug)]
 pub struct Connections {
-    connections: BTreeMap<ConnectionId, Connection>,
+    connections: SortedMap<ConnectionId, Connection>,
     /// The connections that are paused for the total of all producers.
-    crowded: BTreeSet<ConnectionId>,
+    crowded: SortedSet<ConnectionId>,
     /// The one connection of each broker that uses the followers' share.
-    followers: BTreeMap<NodeId, ConnectionId>,
-    muted: BTreeSet<(Instant, ConnectionId)>,
+    followers: SortedMap<NodeId, ConnectionId>,
+    muted: SortedSet<(Instant, ConnectionId)>,
     /// Connections with a large response that has not reached the socket.
-    backpressured: BTreeSet<ConnectionId>,
+    backpressured: SortedSet<ConnectionId>,
     budget: Budget,
     /// Produce bytes that a connection may have beyond its budget. They share an fsync, which is paid per partition.
     produce_allowance: usize,
@@ -85,13 +86,13 @@ impl Connections {
     /// Creates an empty connection table.
     #[must_use]
     pub const fn new(budget: Budget) -> Self {
-        let connections = BTreeMap::new();
+        let connections = SortedMap::new();
         Self {
             connections,
-            crowded: BTreeSet::new(),
-            followers: BTreeMap::new(),
-            muted: BTreeSet::new(),
-            backpressured: BTreeSet::new(),
+            crowded: SortedSet::new(),
+            followers: SortedMap::new(),
+            muted: SortedSet::new(),
+            backpressured: SortedSet::new(),
             budget,
             produce_allowance: 0,
             produces: ProduceMemory::new(budget.total_bytes),

@@ -1,8 +1,9 @@
 //! Admission of disk reads: each needs a buffer, so only so many run at once and the other fetches queue.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use crate::log::ReadId;
+use crate::{
+    log::ReadId,
+    sorted::{SortedMap, SortedSet},
+};
 
 /// The reads in progress and the fetches that wait to start one.
 #[derive(Debug)]
@@ -10,9 +11,9 @@ pub(super) struct DiskReads {
     limit: usize,
     reserved: usize,
     /// The fetch and the reservation of each read. It outlives a closed connection, as the buffer does.
-    running: BTreeMap<ReadId, (u64, usize)>,
+    running: SortedMap<ReadId, (u64, usize)>,
     /// Followers first, because producers wait for them; then by age.
-    queued: BTreeSet<(bool, u64)>,
+    queued: SortedSet<(bool, u64)>,
 }
 
 impl DiskReads {
@@ -20,8 +21,8 @@ impl DiskReads {
         Self {
             limit,
             reserved: 0,
-            running: BTreeMap::new(),
-            queued: BTreeSet::new(),
+            running: SortedMap::new(),
+            queued: SortedSet::new(),
         }
     }
 

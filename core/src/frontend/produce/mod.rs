@@ -8,7 +8,7 @@ mod freeing;
 mod prevalidation;
 mod retries;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 use super::{Call, Frontend, Services, TopicRef, verification::Verified};
 use crate::{
@@ -22,6 +22,7 @@ use crate::{
         ProduceResponse, ProduceTopicResponse, SmallArray,
     },
     replication::{AckToken, Acknowledged, AppendFailure, SlotId},
+    sorted::{SortedMap, SortedSet},
     time::Instant,
 };
 use appending::Appending;
@@ -69,7 +70,7 @@ struct PendingPartition {
 /// The produce purgatory.
 #[derive(Debug, Default)]
 pub(super) struct PendingProduces {
-    pending: BTreeMap<u64, Pending>,
+    pending: SortedMap<u64, Pending>,
     deadlines: deadlines::Deadlines,
     next: u64,
     validator: Validator,
@@ -212,7 +213,7 @@ impl PartialResponse {
         services: &Services<'_>,
         call: Call,
     ) -> Vec<NodeEndpoint> {
-        let mut leaders = BTreeSet::new();
+        let mut leaders = SortedSet::new();
         let by_id = call.version >= TOPIC_ID_SINCE;
         for (topic, entries) in self.topics.iter().zip(&mut self.entries) {
             let rejected = |entry: &&mut PendingPartition| {

@@ -2,7 +2,7 @@
 //!
 //! The result depends only on the request's bytes, and saves work without changing any response.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use bytes::Bytes;
 
@@ -10,6 +10,7 @@ use crate::{
     batch::{BatchHeader, CompressionType, Prevalidated, Validator},
     ids::ConnectionId,
     protocol::{ApiKey, DecodeLimits, Listener, RequestBody, decode_request},
+    sorted::SortedMap,
 };
 
 /// The memory budget does not count the result of a check, which must therefore be small beside its batch.
@@ -129,7 +130,7 @@ impl Prevalidation<'_> {
 /// The results for the requests that have not started.
 #[derive(Debug, Default)]
 pub(in crate::frontend) struct Prevalidations {
-    waiting: BTreeMap<ConnectionId, VecDeque<CompressedProduce>>,
+    waiting: SortedMap<ConnectionId, VecDeque<CompressedProduce>>,
     /// For the request that is starting. One that first waits for a coordinator or for a log to open is validated again.
     starting: Option<CompressedProduce>,
 }

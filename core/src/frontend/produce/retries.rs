@@ -4,12 +4,11 @@
 //! writable, batch 1 would be appended first and batch 0 could never follow. For a known producer, batch 1 would get
 //! OUT_OF_ORDER_SEQUENCE_NUMBER. In both cases it gets batch 0's retriable error instead.
 
-use std::collections::BTreeMap;
-
 use crate::{
     batch::BatchHeader,
     frontend::TopicRef,
     protocol::{ErrorCode, ProducePartition},
+    sorted::SortedMap,
     time::Instant,
 };
 
@@ -62,7 +61,7 @@ struct Rejected {
 /// The earliest rejected batch of each stream, until its retry arrives.
 #[derive(Debug, Default)]
 pub(super) struct ExpectedRetries {
-    rejected: BTreeMap<Stream, Rejected>,
+    rejected: SortedMap<Stream, Rejected>,
 }
 
 impl ExpectedRetries {

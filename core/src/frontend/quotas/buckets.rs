@@ -2,7 +2,6 @@
 
 use std::{
     borrow::Cow,
-    collections::BTreeMap,
     hash::{Hash, Hasher},
     net::IpAddr,
     time::Duration,
@@ -13,6 +12,7 @@ use siphasher::sip::SipHasher13;
 use crate::{
     controller::image::{MetadataImage, QuotaKey},
     request::RequestContext,
+    sorted::SortedMap,
     time::Instant,
 };
 
@@ -105,7 +105,7 @@ impl Quota {
 #[derive(Debug)]
 pub(super) struct Buckets {
     /// When each bucket is full again. A missing bucket is full.
-    full_at: BTreeMap<u64, Instant>,
+    full_at: SortedMap<u64, Instant>,
     prune_at_len: usize,
     /// A bucket holds the quota of this much time.
     burst: Duration,
@@ -115,7 +115,7 @@ pub(super) struct Buckets {
 impl Buckets {
     pub(super) fn new(burst: Duration, overdraft_max: Duration) -> Self {
         Self {
-            full_at: BTreeMap::new(),
+            full_at: SortedMap::new(),
             prune_at_len: 0,
             burst: burst.min(COST_MAX),
             overdraft_max: overdraft_max.min(2 * COST_MAX),

@@ -2,8 +2,6 @@
 //!
 //! The node that receives a request enforces it, because the controller does not learn the client id.
 
-use std::collections::BTreeMap;
-
 use super::{Buckets, Quota, THROTTLE_MAX, delay};
 use crate::{
     controller::image::{MetadataImage, QuotaKey, TopicImage},
@@ -12,6 +10,7 @@ use crate::{
         authorize::{merge, rejection},
     },
     protocol::{ErrorCode, KafkaString, RequestBody, ResponseBody, messages as m},
+    sorted::SortedMap,
     time::Instant,
 };
 
@@ -24,7 +23,7 @@ pub(in crate::frontend) struct Mutations {
     quota: Quota,
     /// The request's version knows THROTTLING_QUOTA_EXCEEDED. An older one succeeds, and only its connection is muted.
     is_strict: bool,
-    charged: BTreeMap<String, i32>,
+    charged: SortedMap<String, i32>,
     has_rejected: bool,
     rejected: Option<ResponseBody>,
 }
@@ -34,7 +33,7 @@ impl Mutations {
         Self {
             quota,
             is_strict,
-            charged: BTreeMap::new(),
+            charged: SortedMap::new(),
             has_rejected: false,
             rejected: None,
         }

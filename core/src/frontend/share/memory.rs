@@ -2,9 +2,11 @@
 //!
 //! A ShareFetch response is a copy of its records. Fetches wait for room, because over the budget connections are evicted.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use crate::{ids::ConnectionId, time::Instant};
+use crate::{
+    ids::ConnectionId,
+    sorted::{SortedMap, SortedSet},
+    time::Instant,
+};
 
 /// The most disk reads of share fetches at once.
 const DISK_READS_MAX: usize = 16;
@@ -18,21 +20,21 @@ struct Unsent {
     /// When the locks of the latest one expire.
     until: Instant,
     /// The lock duration in each of their share partitions.
-    lock_ms: BTreeMap<u64, u64>,
+    lock_ms: SortedMap<u64, u64>,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Memory {
     /// The expected size of each share partition's disk read. An entry outlives its fetch, as the buffer does.
-    reading: BTreeMap<u64, usize>,
+    reading: SortedMap<u64, usize>,
     /// Of the records that wait for the share coordinator.
     held_bytes: usize,
     held_limit: usize,
-    unsent: BTreeMap<ConnectionId, Unsent>,
+    unsent: SortedMap<ConnectionId, Unsent>,
     unsent_bytes: usize,
     total_limit: usize,
     /// The fetches that have passed over records for lack of memory.
-    starved: BTreeSet<u64>,
+    starved: SortedSet<u64>,
 }
 
 impl Memory {
@@ -92,7 +94,7 @@ impl Memory {
         let unsent = self.unsent.entry(connection).or_insert_with(|| Unsent {
             bytes: 0,
             until: now,
-            lock_ms: BTreeMap::new(),
+            lock_ms: SortedMap::new(),
         });
         unsent.bytes += bytes;
         unsent.until = now.plus_millis(lock_ms);
@@ -105,9 +107,9 @@ impl Memory {
     }
 
     /// Frees the unsent records of a connection. Returns their share partitions, each with its lock duration.
-    pub(super) fn dequeue(&mut self, connection: ConnectionId) -> BTreeMap<u64, u64> {
+    pub(super) fn dequeue(&mut self, connection: ConnectionId) -> SortedMap<u64, u64> {
         let Some(unsent) = self.unsent.remove(&connection) else {
-            return BTreeMap::new();
+            return SortedMap::new();
         };
         self.unsent_bytes -= unsent.bytes;
         unsent.lock_ms

@@ -22,7 +22,7 @@ mod sessions;
 mod start;
 mod table;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 use self::{
     dead_letters::DeadLetters,
@@ -45,6 +45,7 @@ use crate::{
     planted::Planted,
     replication::SlotId,
     share::{ShareDefaults, ShareKey, ShareTotals, StateOp},
+    sorted::{SortedMap, SortedSet},
     time::Instant,
 };
 
@@ -67,11 +68,11 @@ pub(crate) struct ShareRequests {
     table: Table,
     memory: Memory,
     pub(crate) dead_letters: DeadLetters,
-    requests: BTreeMap<u64, Request>,
+    requests: SortedMap<u64, Request>,
     /// A connection executes one such request at a time.
-    by_connection: BTreeMap<ConnectionId, u64>,
+    by_connection: SortedMap<ConnectionId, u64>,
     /// The ends of the searches' waits.
-    deadlines: BTreeSet<(Instant, u64)>,
+    deadlines: SortedSet<(Instant, u64)>,
     last_request: u64,
     runnable: VecDeque<u64>,
     closed: Vec<(ConnectionId, ClosedBy)>,
@@ -95,9 +96,9 @@ impl ShareRequests {
             table: Table::new(ShareDefaults::new(layers)),
             memory: Memory::default(),
             dead_letters: DeadLetters::default(),
-            requests: BTreeMap::new(),
-            by_connection: BTreeMap::new(),
-            deadlines: BTreeSet::new(),
+            requests: SortedMap::new(),
+            by_connection: SortedMap::new(),
+            deadlines: SortedSet::new(),
             last_request: 0,
             runnable: VecDeque::new(),
             closed: Vec::new(),

@@ -1,7 +1,5 @@
 //! A ShareFetch or ShareAcknowledge in progress, and its response.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use super::{partition::Wait, search::Search, sessions::SessionKey};
 use crate::{
     frontend::{Call, Services, TopicRef, quotas::Quota},
@@ -14,6 +12,7 @@ use crate::{
         },
     },
     share::Acquired,
+    sorted::{SortedMap, SortedSet},
 };
 
 pub(super) type Failure = (ErrorCode, Option<&'static str>);
@@ -39,7 +38,7 @@ struct PartitionResult {
 /// The partitions of a response.
 #[derive(Debug, Default)]
 pub(super) struct Results {
-    partitions: BTreeMap<TopicIdPartition, PartitionResult>,
+    partitions: SortedMap<TopicIdPartition, PartitionResult>,
     /// The writes that it waits for.
     writes: usize,
 }
@@ -173,7 +172,7 @@ impl Request {
                 (error, message.map(KafkaString::from_static)),
             );
         }
-        let mut leaders = BTreeSet::new();
+        let mut leaders = SortedSet::new();
         let mut topics: Vec<fetched::ShareFetchableTopicResponse> = Vec::new();
         for (
             TopicIdPartition {

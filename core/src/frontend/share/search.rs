@@ -1,6 +1,6 @@
 //! The fetching part of a ShareFetch: reads the session's partitions in rounds, and reserves their available records.
 
-use std::{borrow::Cow, collections::BTreeMap};
+use std::borrow::Cow;
 
 use super::{
     memory::Memory,
@@ -18,6 +18,7 @@ use crate::{
     protocol::ErrorCode,
     replication::{SlotId, Tiers},
     share::{Claim, Isolation, ShareKey, ShareSettings, Window},
+    sorted::SortedMap,
     storage::Part,
     time::Instant,
 };
@@ -451,7 +452,7 @@ pub(super) fn contiguous(slice: &FetchSlice) -> Cow<'_, [u8]> {
 }
 
 /// The first offsets of the aborted transactions that a group skips, by producer and marker offset.
-struct Aborted(BTreeMap<(i64, Offset), Offset>);
+struct Aborted(SortedMap<(i64, Offset), Offset>);
 
 impl Aborted {
     fn of(aborted: &[AbortedTxn], settings: &ShareSettings) -> Self {

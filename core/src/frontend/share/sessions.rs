@@ -1,13 +1,11 @@
 //! Share sessions: the partitions that each member fetches from this broker. A session ends with the connection that opened it.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::sync::Arc;
 
 use crate::{
     ids::{ConnectionId, TopicIdPartition},
     protocol::ErrorCode,
+    sorted::{SortedMap, SortedSet},
 };
 
 pub(super) const OPENING_EPOCH: i32 = 0;
@@ -30,14 +28,14 @@ struct Session {
     connection: ConnectionId,
     /// It replaced another connection's session, perhaps by a late request. That one must not continue with these partitions.
     is_exclusive: bool,
-    partitions: BTreeSet<TopicIdPartition>,
+    partitions: SortedSet<TopicIdPartition>,
 }
 
 #[derive(Debug)]
 pub(super) struct Sessions {
     limit: usize,
-    by_key: BTreeMap<SessionKey, Session>,
-    by_connection: BTreeMap<ConnectionId, BTreeSet<SessionKey>>,
+    by_key: SortedMap<SessionKey, Session>,
+    by_connection: SortedMap<ConnectionId, SortedSet<SessionKey>>,
     partitions: usize,
     last_id: u64,
 }
@@ -46,8 +44,8 @@ impl Sessions {
     pub(super) const fn new(limit: usize) -> Self {
         Self {
             limit,
-            by_key: BTreeMap::new(),
-            by_connection: BTreeMap::new(),
+            by_key: SortedMap::new(),
+            by_connection: SortedMap::new(),
             partitions: 0,
             last_id: 0,
         }
@@ -97,7 +95,7 @@ impl Sessions {
             fetches: 0,
             connection,
             is_exclusive,
-            partitions: BTreeSet::new(),
+            partitions: SortedSet::new(),
         };
         self.by_key.insert(key.clone(), session);
         self.by_connection
@@ -155,9 +153,9 @@ impl Sessions {
     }
 
     /// Ends a session and returns its partitions.
-    pub(super) fn close(&mut self, key: &SessionKey) -> BTreeSet<TopicIdPartition> {
+    pub(super) fn close(&mut self, key: &SessionKey) -> SortedSet<TopicIdPartition> {
         let Some(session) = self.by_key.remove(key) else {
-            return BTreeSet::new();
+            return SortedSet::new();
         };
         let keys = self
             .by_connection

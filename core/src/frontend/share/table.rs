@@ -2,10 +2,7 @@
 //!
 //! Inputs only mark a partition as changed. [`Table::refresh`] then compares it with its replica, its locks and the clock.
 
-use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
-    sync::Arc,
-};
+use std::{collections::VecDeque, sync::Arc};
 
 use super::partition::{SharePartition, Waiter};
 use crate::{
@@ -18,6 +15,7 @@ use crate::{
     protocol::ErrorCode,
     replication::{Partition, SlotId, Tiers},
     share::{ShareDefaults, ShareKey, ShareSettings, StateOp},
+    sorted::{SortedMap, SortedSet},
     time::Instant,
 };
 
@@ -45,17 +43,17 @@ pub(super) enum Notice {
 pub(super) struct Table {
     defaults: ShareDefaults,
     /// An id is never used again, so a late result cannot reach a later load.
-    by_id: BTreeMap<u64, SharePartition>,
-    ids: BTreeMap<ShareKey, u64>,
-    by_slot: BTreeSet<(SlotId, u64)>,
+    by_id: SortedMap<u64, SharePartition>,
+    ids: SortedMap<ShareKey, u64>,
+    by_slot: SortedSet<(SlotId, u64)>,
     last_id: u64,
-    loading: BTreeSet<u64>,
-    changed: BTreeSet<u64>,
+    loading: SortedSet<u64>,
+    changed: SortedSet<u64>,
     /// Those that may have an operation for the share coordinator.
-    unsent: BTreeSet<u64>,
+    unsent: SortedSet<u64>,
     /// Those with quarantined records, by group.
-    quarantining: BTreeSet<(Arc<str>, u64)>,
-    timers: BTreeSet<(Instant, u64)>,
+    quarantining: SortedSet<(Arc<str>, u64)>,
+    timers: SortedSet<(Instant, u64)>,
     notices: VecDeque<Notice>,
 }
 
@@ -63,15 +61,15 @@ impl Table {
     pub(super) fn new(defaults: ShareDefaults) -> Self {
         Self {
             defaults,
-            by_id: BTreeMap::new(),
-            ids: BTreeMap::new(),
-            by_slot: BTreeSet::new(),
+            by_id: SortedMap::new(),
+            ids: SortedMap::new(),
+            by_slot: SortedSet::new(),
             last_id: 0,
-            loading: BTreeSet::new(),
-            changed: BTreeSet::new(),
-            unsent: BTreeSet::new(),
-            quarantining: BTreeSet::new(),
-            timers: BTreeSet::new(),
+            loading: SortedSet::new(),
+            changed: SortedSet::new(),
+            unsent: SortedSet::new(),
+            quarantining: SortedSet::new(),
+            timers: SortedSet::new(),
             notices: VecDeque::new(),
         }
     }

@@ -3,7 +3,7 @@
 //! The order matters. A tombstone or marker is removed only after the swaps that removed its records are durable.
 //! Segment indexes stay valid during a pass, because deletion waits for it and truncation cancels it.
 
-use std::{collections::BTreeMap, ops::Range, time::Duration};
+use std::{ops::Range, time::Duration};
 
 use bytes::Bytes;
 
@@ -24,6 +24,7 @@ use crate::{
         segment::FileKind,
         side_files::Failure,
     },
+    sorted::SortedMap,
     storage::{
         Completion, FULL_DISK_PAUSE_MS, FaultKind, FileId, FileOp, FilePath, OpId, OpResult,
     },
@@ -75,7 +76,7 @@ pub(super) struct Pass {
     read_bytes_min: u32,
     chunk: Option<Bytes>,
     steps: Steps,
-    in_flight: BTreeMap<OpId, FileOp>,
+    in_flight: SortedMap<OpId, FileOp>,
     /// An fsync of the unfinished output, during which the copy continues.
     overlapped: Option<OpId>,
     paused_until: Option<Instant>,
@@ -105,7 +106,7 @@ impl Pass {
             read_bytes_min: 0,
             chunk: None,
             steps: Steps::new(),
-            in_flight: BTreeMap::new(),
+            in_flight: SortedMap::new(),
             overlapped: None,
             paused_until: None,
             is_cancelled: false,

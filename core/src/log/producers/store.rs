@@ -1,7 +1,5 @@
 //! Writes and removes the producer files of a partition directory, one operation at a time.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use bytes::Bytes;
 
 use super::{
@@ -14,6 +12,7 @@ use crate::{
         segment::{Segment, parse_name},
         side_files::{Failure, Io, Written},
     },
+    sorted::{SortedMap, SortedSet},
     storage::{AtomicFile, Completion, DirEntry, FaultKind, FileId, FileOp, FilePath, OpId},
 };
 
@@ -52,15 +51,15 @@ pub(super) struct SnapshotStore {
     marker: Option<Offset>,
     /// The disk was full; the marker is retried at the next checkpoint.
     marker_failed: bool,
-    snapshots: BTreeSet<Offset>,
+    snapshots: SortedSet<Offset>,
     /// The next snapshot. It waits until the log is written up to its offset.
     queued: Option<(Offset, Bytes)>,
     /// The index files that must be durable before the queued snapshot.
     queued_indexes: Vec<(Digest, Bytes)>,
     /// The index files on disk, with their content if it is known.
-    indexes: BTreeMap<Offset, Option<Digest>>,
+    indexes: SortedMap<Offset, Option<Digest>>,
     indexes_to_remove: Vec<Offset>,
-    to_remove: BTreeSet<Offset>,
+    to_remove: SortedSet<Offset>,
     needs_dir_sync: bool,
     task: Option<Box<Task>>,
 }

@@ -1,7 +1,5 @@
 //! The epoch, the open transaction and the last five batches of each producer of a partition.
 
-use std::collections::BTreeMap;
-
 use super::{aborted::AbortedTxn, unstable::Unstable};
 use crate::{
     batch::{BatchHeader, Marker, NO_PRODUCER_EPOCH, NO_SEQUENCE, increment_sequence},
@@ -9,6 +7,7 @@ use crate::{
     log::mirroring::CUTOVER_MARKER,
     planted::{Planted, PlantedSet},
     protocol::{ErrorCode, messages::write_txn_markers_request::WritableTxnMarker},
+    sorted::SortedMap,
 };
 
 /// Batches cached per producer. Clients have at most this many in flight.
@@ -116,7 +115,7 @@ pub(crate) enum SequenceError {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ProducerTable {
     /// Boxed, because most partitions have few producers and a B-tree node allocates eleven slots.
-    entries: BTreeMap<i64, Box<ProducerEntry>>,
+    entries: SortedMap<i64, Box<ProducerEntry>>,
     pub(super) unstable: Unstable,
     /// The highest [`ProducerEntry::marker_offset`] of the producers that were expired or evicted.
     forgotten_marker: Option<Offset>,

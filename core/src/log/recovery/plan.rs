@@ -1,9 +1,8 @@
 //! Sorts a directory listing into segments and the stale files of interrupted operations.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use crate::{
     ids::Offset,
+    sorted::{SortedMap, SortedSet},
     storage::{DirEntry, EntryKind},
 };
 
@@ -55,8 +54,8 @@ struct Files {
 /// only loses segments below `log_start`, which is durable before any deletion.
 pub(super) fn plan(entries: &[DirEntry], log_start: Offset, mut is_compacted: bool) -> Plan {
     let mut plan = Plan::default();
-    let mut found: BTreeMap<Offset, Files> = BTreeMap::new();
-    let mut deleted: BTreeSet<Offset> = BTreeSet::new();
+    let mut found: SortedMap<Offset, Files> = SortedMap::new();
+    let mut deleted: SortedSet<Offset> = SortedSet::new();
     for entry in entries {
         let EntryKind::File { len } = entry.kind else {
             continue;

@@ -4,10 +4,7 @@ mod deletion;
 mod files;
 mod indexes;
 
-use std::{
-    collections::BTreeMap,
-    ops::{Deref, Range},
-};
+use std::ops::{Deref, Range};
 
 pub use self::deletion::set_aside_name;
 pub(super) use self::{
@@ -29,6 +26,7 @@ use crate::{
     event::Event,
     fnv::Fnv,
     ids::{Offset, TopicPartition},
+    sorted::SortedMap,
     storage::{FileOp, FilePath, WriteData},
 };
 use deletion::Deletion;
@@ -42,7 +40,7 @@ pub(super) struct Segments {
     start: Offset,
     /// Sealed segments whose rebuilt indexes are still in memory.
     rebuilt: Vec<Offset>,
-    deletions: BTreeMap<u64, Deletion>,
+    deletions: SortedMap<u64, Deletion>,
     next_deletion: u64,
 }
 
@@ -78,7 +76,7 @@ impl Segments {
             list: Vec::with_capacity(1),
             start,
             rebuilt: Vec::new(),
-            deletions: BTreeMap::new(),
+            deletions: SortedMap::new(),
             next_deletion: 0,
         }
     }

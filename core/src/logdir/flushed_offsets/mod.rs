@@ -20,10 +20,7 @@ mod rewrite;
 #[cfg(test)]
 mod tests;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    ops::RangeInclusive,
-};
+use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 
@@ -34,6 +31,7 @@ use crate::{
     deadline::earliest,
     ids::{Offset, TopicIdPartition, Uuid},
     index_set::IndexSet,
+    sorted::{SortedMap, SortedSet},
     storage::{
         Completion, FULL_DISK_PAUSE_MS, FaultKind, FileId, FileOp, FilePath, Generation, OpId,
         Owner, StorageFault, StorageQueue, SyncTarget, WriteData,
@@ -56,8 +54,8 @@ pub struct FlushedOffsets {
     path: FilePath,
     file: Handle,
     lines: Vec<Option<(TopicIdPartition, Offset)>>,
-    line_indexes: BTreeMap<TopicIdPartition, usize>,
-    free: BTreeSet<usize>,
+    line_indexes: SortedMap<TopicIdPartition, usize>,
+    free: SortedSet<usize>,
     /// Lines that the file does not have yet.
     dirty: IndexSet,
     /// Writes in flight, each with its first and last line.
@@ -68,7 +66,7 @@ pub struct FlushedOffsets {
     /// The file's directory entry may not be durable.
     is_new: bool,
     /// Offsets that are being lowered, by line.
-    lowering: BTreeMap<usize, Lowering>,
+    lowering: SortedMap<usize, Lowering>,
     lowered: Vec<TopicIdPartition>,
 }
 
@@ -97,15 +95,15 @@ impl FlushedOffsets {
             path: root.join(SYNCED_MARKS),
             file: Handle::Closed,
             lines: Vec::new(),
-            line_indexes: BTreeMap::new(),
-            free: BTreeSet::new(),
+            line_indexes: SortedMap::new(),
+            free: SortedSet::new(),
             dirty: IndexSet::default(),
             writing: Vec::new(),
             retry_at: None,
             sync_at: None,
             syncing: None,
             is_new: true,
-            lowering: BTreeMap::new(),
+            lowering: SortedMap::new(),
             lowered: Vec::new(),
         }
     }
@@ -143,7 +141,7 @@ impl FlushedOffsets {
 
     /// Removes the entries of deleted topics.
     pub fn retain(&mut self, is_there: impl Fn(Uuid) -> bool) {
-        let topics: BTreeSet<Uuid> = self
+        let topics: SortedSet<Uuid> = self
             .line_indexes
             .keys()
             .map(|TopicIdPartition { topic_id, .. }| *topic_id)
@@ -157,7 +155,7 @@ impl FlushedOffsets {
     pub fn forget(&mut self, topic_id: Uuid) {
         let logs = self.line_indexes.range(TopicIdPartition::all_of(topic_id));
         let logs: Vec<(TopicIdPartition, usize)> = logs.map(|(log, at)| (*log, *at)).collect();
-        let mut forgotten = BTreeSet::new();
+        let mut forgotten = SortedSet::new();
         for (log, at) in logs {
             self.line_indexes.remove(&log);
             self.lines[at] = None;

@@ -14,11 +14,7 @@ mod ring;
 #[cfg(test)]
 mod tests;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    mem::take,
-    ops::Range,
-};
+use std::{mem::take, ops::Range};
 
 pub use self::replay::{JournalReplay, Replayed};
 use self::{
@@ -31,6 +27,7 @@ use crate::{
     ids::Offset,
     log::JournalEntry,
     planted::{Planted, PlantedSet},
+    sorted::{SortedMap, SortedSet},
     storage::{
         FULL_DISK_PAUSE_MS, FaultKind, FileId, FileOp, FilePath, Generation, OpId, Owner,
         StorageFault, StorageQueue, SyncTarget, WriteData,
@@ -87,9 +84,9 @@ enum State {
 
 #[derive(Debug)]
 struct Checkpoint<K> {
-    logs: BTreeMap<K, Range<Offset>>,
+    logs: SortedMap<K, Range<Offset>>,
     /// Those whose segments are being fsynced, and those whose turn has not come.
-    unsynced: BTreeSet<K>,
+    unsynced: SortedSet<K>,
     waiting: Vec<K>,
     /// The number of logs in one step.
     step: usize,
@@ -108,7 +105,7 @@ pub(crate) struct Journal<K> {
     ring: Ring,
     next_sequence: u64,
     /// The offsets of each log in the records since the last checkpoint began.
-    logs: BTreeMap<K, Range<Offset>>,
+    logs: SortedMap<K, Range<Offset>>,
     checkpoint: Option<Checkpoint<K>>,
     is_checkpoint_wanted: bool,
     /// A record is missing from the sequence. None may follow until it is retired, or a replay would see corruption.
@@ -127,7 +124,7 @@ impl<K: Ord + Copy> Journal<K> {
             state: State::Closed,
             ring: Ring::new(config.bytes),
             next_sequence: 0,
-            logs: BTreeMap::new(),
+            logs: SortedMap::new(),
             checkpoint: None,
             is_checkpoint_wanted: false,
             has_gap: false,
@@ -258,7 +255,7 @@ impl<K: Ord + Copy> Journal<K> {
         }
         let steps = self.ring.used().div_ceil(STEP_BYTES).max(1);
         self.checkpoint = Some(Checkpoint {
-            unsynced: BTreeSet::new(),
+            unsynced: SortedSet::new(),
             step: waiting.len().div_ceil(steps),
             waiting,
             next_sequence: self.next_sequence,

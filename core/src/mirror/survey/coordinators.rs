@@ -2,8 +2,6 @@
 //!
 //! A partition of the offsets topic without a leader hides its groups, and no listing has an error for that.
 
-use std::collections::BTreeSet;
-
 use crate::{
     controller::decide::OFFSETS_TOPIC,
     ids::NodeId,
@@ -11,6 +9,7 @@ use crate::{
         messages::{MetadataRequestData, MetadataRequestTopic, MetadataResponseData},
         text,
     },
+    sorted::SortedSet,
 };
 
 /// The first version of Metadata that can decline to create a topic.
@@ -19,9 +18,9 @@ const NO_CREATION_SINCE: i16 = 4;
 /// The partitions of the source's offsets topic. There are none if the link may not describe it.
 #[derive(Debug, Default)]
 pub(super) struct Coordinators {
-    partitions: BTreeSet<i32>,
+    partitions: SortedSet<i32>,
     /// Those that a broker says it leads. Another broker's word would not show that it knows.
-    led: BTreeSet<i32>,
+    led: SortedSet<i32>,
 }
 
 impl Coordinators {

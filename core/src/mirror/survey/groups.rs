@@ -1,7 +1,5 @@
 //! Reads the committed offsets of a source's groups, and finds those that have members.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use super::{
     Job, Queue, Reading,
     coordinators::Coordinators,
@@ -27,6 +25,7 @@ use crate::{
         private::linking::{NoteKind, Phase},
         text,
     },
+    sorted::{SortedMap, SortedSet},
     time::Instant,
 };
 
@@ -40,7 +39,7 @@ const OFFSET_FETCH_VERSION: i16 = 7;
 /// longer describe. These are looked up, so that their absence is an error and not silence.
 #[derive(Clone, Debug, Default)]
 pub(in crate::mirror) struct KnownGroups {
-    names: BTreeSet<String>,
+    names: SortedSet<String>,
     /// Whether it includes those that earlier syncers have stored here.
     has_stored: bool,
 }
@@ -49,7 +48,7 @@ impl KnownGroups {
     /// For a link that has stored nothing.
     pub(in crate::mirror) const fn none() -> Self {
         Self {
-            names: BTreeSet::new(),
+            names: SortedSet::new(),
             has_stored: true,
         }
     }
@@ -106,7 +105,7 @@ impl Listed {
 #[derive(Debug)]
 pub(super) struct Groups {
     known: KnownGroups,
-    listed: BTreeMap<String, Listed>,
+    listed: SortedMap<String, Listed>,
     coordinators: Coordinators,
     is_promoting: bool,
     /// A topic is being promoted or has been cut over, so the source's consumers should have stopped.
@@ -125,7 +124,7 @@ impl Groups {
                 .map(|name| name.len() + ENTRY_BYTES)
                 .sum(),
             known,
-            listed: BTreeMap::new(),
+            listed: SortedMap::new(),
             coordinators: Coordinators::default(),
             is_promoting,
             wants_members: is_promoting || phases().any(Phase::is_stopped),
@@ -177,7 +176,7 @@ impl Groups {
         let selected = selected.unwrap_or_else(|error| {
             reading.lacks_groups = true;
             reading.notes.add(NoteKind::Waiting, error);
-            BTreeSet::new()
+            SortedSet::new()
         });
         for group in selected {
             match self.listed.get(&group).copied() {
@@ -292,7 +291,7 @@ impl Groups {
                     .get(group)
                     .filter(|offsets| !offsets.is_empty())
             {
-                let mut known = BTreeSet::new();
+                let mut known = SortedSet::new();
                 known.extend(offsets.keys().map(|name| name.topic.to_string()));
                 *topics = GroupTopics::Known(known);
             }
@@ -376,7 +375,7 @@ impl Groups {
             return;
         }
         let is_known = members.iter().all(Option::is_some);
-        let mut topics = BTreeSet::new();
+        let mut topics = SortedSet::new();
         for topic in members.into_iter().flatten().flatten() {
             if !topics.contains(topic.as_str()) && self.has_room(topic.len(), reading) {
                 topics.insert(topic.to_string());

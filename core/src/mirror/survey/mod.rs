@@ -24,7 +24,7 @@ mod preview;
 mod reading;
 mod topics;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 pub(super) use self::{
     groups::KnownGroups,
@@ -46,6 +46,7 @@ use crate::{
         messages::MetadataRequestData,
         private::linking::{LinkChange, NoteKind, Preview, SyncStamp},
     },
+    sorted::SortedMap,
     time::Instant,
 };
 
@@ -96,7 +97,7 @@ struct InFlight {
 
 /// The jobs that wait for a connection, or for room among those in flight.
 #[derive(Debug, Default)]
-struct Queue(BTreeMap<NodeId, VecDeque<Job>>);
+struct Queue(SortedMap<NodeId, VecDeque<Job>>);
 
 impl Queue {
     fn push(&mut self, node: NodeId, job: Job) {
@@ -109,7 +110,7 @@ pub(super) struct Survey {
     step: Step,
     exclusions: LinkExclusionsV1,
     queue: Queue,
-    in_flight: BTreeMap<u64, InFlight>,
+    in_flight: SortedMap<u64, InFlight>,
     local: LocalCalls,
     /// The brokers that have responded.
     alive: Vec<NodeId>,
@@ -141,7 +142,7 @@ impl Survey {
         Self {
             step: Step::Connecting,
             queue: Queue::default(),
-            in_flight: BTreeMap::new(),
+            in_flight: SortedMap::new(),
             local: LocalCalls::default(),
             alive: Vec::new(),
             groups: Groups::new(known, host.image(), exclusions.link_id),

@@ -1,16 +1,15 @@
 //! What one survey has found at the source.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use crate::{
     controller::{image::MetadataImage, records::MirrorTopicV1},
     ids::{Epoch, Offset, TopicIdPartition, TopicPartition, Uuid},
     mirror::notes::Notes,
     protocol::private::linking::{Skipped, SyncStamp},
+    sorted::{SortedMap, SortedSet},
     time::Instant,
 };
 
-pub(in crate::mirror) type GroupOffsets = BTreeMap<TopicPartition, GroupOffset>;
+pub(in crate::mirror) type GroupOffsets = SortedMap<TopicPartition, GroupOffset>;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::mirror) struct GroupOffset {
@@ -28,7 +27,7 @@ pub(in crate::mirror) struct SourceEnd {
 /// The topics that a group with members reads, as far as its subscriptions and its offsets show.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::mirror) enum GroupTopics {
-    Known(BTreeSet<String>),
+    Known(SortedSet<String>),
     /// It is in a rebalance, or of a type that the link cannot describe, and has no offsets.
     Unknown,
 }
@@ -55,16 +54,16 @@ pub(in crate::mirror) struct Reading {
     pub(in crate::mirror) stamp: SyncStamp,
     pub(in crate::mirror) began: Instant,
     /// By group.
-    pub(in crate::mirror) offsets: BTreeMap<String, GroupOffsets>,
+    pub(in crate::mirror) offsets: SortedMap<String, GroupOffsets>,
     /// The groups with members. They are looked for only during a promotion and after a cutover.
-    pub(in crate::mirror) running: BTreeMap<String, GroupTopics>,
+    pub(in crate::mirror) running: SortedMap<String, GroupTopics>,
     /// The groups that never have members, so that only their commits show whether they run.
     pub(in crate::mirror) simple_groups: Vec<String>,
     /// No link can mirror these.
     pub(in crate::mirror) share_groups: Vec<String>,
-    pub(in crate::mirror) ends: BTreeMap<TopicIdPartition, SourceEnd>,
+    pub(in crate::mirror) ends: SortedMap<TopicIdPartition, SourceEnd>,
     /// The link's mirrors that it has excluded since. They still follow the source, but nothing waits for them.
-    pub(in crate::mirror) excluded: BTreeSet<Uuid>,
+    pub(in crate::mirror) excluded: SortedSet<Uuid>,
     /// A topic or a partition may be missing from `ends`.
     pub(in crate::mirror) lacks_topics: bool,
     /// A committed offset may be missing from `offsets`, or a group from `running`.
@@ -75,7 +74,7 @@ pub(in crate::mirror) struct Reading {
     pub(in crate::mirror) lacks_changes: bool,
     pub(in crate::mirror) notes: Notes,
     /// As they were when the reading began; without those that have the default.
-    gaps: BTreeMap<TopicIdPartition, Gaps>,
+    gaps: SortedMap<TopicIdPartition, Gaps>,
 }
 
 impl Reading {

@@ -1,7 +1,5 @@
 //! Compares a source's topics with their mirrors.
 
-use std::collections::BTreeMap;
-
 use super::{Job, MirroredPartition, Queue, Reading, configs};
 use crate::{
     client::source::SourceResponse,
@@ -23,6 +21,7 @@ use crate::{
         private::linking::{LinkChange, NoteKind, Phase, SourceTopic},
     },
     registry,
+    sorted::SortedMap,
 };
 
 const TOPICS_PER_REQUEST: usize = 200;
@@ -52,7 +51,7 @@ struct Proposed {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Topics(BTreeMap<String, Found>);
+pub(super) struct Topics(SortedMap<String, Found>);
 
 impl Topics {
     pub(super) fn on_metadata(
@@ -226,7 +225,7 @@ impl Topics {
     }
 
     pub(super) fn queue_end_jobs(&self, image: &MetadataImage, link: &LinkV1, queue: &mut Queue) {
-        let mut by_leader: BTreeMap<NodeId, Vec<MirroredPartition>> = BTreeMap::new();
+        let mut by_leader: SortedMap<NodeId, Vec<MirroredPartition>> = SortedMap::new();
         for (name, found) in &self.0 {
             // The ends of a recreated topic say nothing about its mirror.
             let mirror = mirror_of(image, link, name);

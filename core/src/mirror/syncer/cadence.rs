@@ -2,9 +2,7 @@
 //!
 //! A consumer that assigns its partitions itself, as Flink's does, joins no group, and may commit only once a minute.
 
-use std::collections::BTreeMap;
-
-use crate::{ids::Offset, mirror::survey::Reading, time::Instant};
+use crate::{ids::Offset, mirror::survey::Reading, sorted::SortedMap, time::Instant};
 
 /// A longer pause is no cadence.
 const INTERVAL_MS_MAX: u64 = 300_000;
@@ -37,7 +35,7 @@ impl Cadence {
 
 /// By group.
 #[derive(Debug, Default)]
-pub(super) struct Cadences(BTreeMap<String, Cadence>);
+pub(super) struct Cadences(SortedMap<String, Cadence>);
 
 impl Cadences {
     pub(super) fn on_reading(&mut self, reading: &Reading) {

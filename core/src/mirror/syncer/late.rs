@@ -1,7 +1,5 @@
 //! Notices clients that still use a topic at the source after its cutover. A link cannot stop them.
 
-use std::collections::BTreeMap;
-
 use crate::{
     controller::{
         image::MetadataImage,
@@ -13,6 +11,7 @@ use crate::{
         survey::{GroupTopics, Reading},
     },
     protocol::private::linking::{CopyState, NoteKind},
+    sorted::SortedMap,
 };
 
 /// Notes late records and running groups. Returns the source's ends of the stopped partitions.
@@ -21,8 +20,8 @@ pub(super) fn review(
     link: &LinkV1,
     reading: &Reading,
     notes: &mut Notes,
-) -> BTreeMap<TopicIdPartition, Offset> {
-    let mut ends = BTreeMap::new();
+) -> SortedMap<TopicIdPartition, Offset> {
+    let mut ends = SortedMap::new();
     let stopped = image.links.topics_of(link.id);
     for key in stopped
         .filter(|topic| topic.phase.is_stopped() && !reading.excluded.contains(&topic.topic_id))

@@ -12,8 +12,6 @@ mod late;
 mod offsets;
 mod promotion;
 
-use std::collections::BTreeMap;
-
 use self::{
     cadence::Cadences,
     offsets::{Ending, PendingOffsets},
@@ -33,6 +31,7 @@ use crate::{
         ResponseBody,
         private::linking::{FailureKind, LinkChange, Note, NoteKind, SyncStatus},
     },
+    sorted::SortedMap,
     time::Instant,
 };
 
@@ -85,7 +84,7 @@ pub(super) struct Syncer {
     freshness: Freshness,
     promotion: Promotion,
     /// The source's ends of the stopped partitions.
-    late_ends: BTreeMap<TopicIdPartition, Offset>,
+    late_ends: SortedMap<TopicIdPartition, Offset>,
     /// The findings of the last survey; `None` before the first that read topics or failed.
     surveyed: Option<Notes>,
     /// The findings of the last commits.
@@ -109,7 +108,7 @@ impl Syncer {
                 age_ms_max: None,
             },
             promotion: Promotion::default(),
-            late_ends: BTreeMap::new(),
+            late_ends: SortedMap::new(),
             surveyed: None,
             stored: Notes::default(),
             waiting: Notes::default(),

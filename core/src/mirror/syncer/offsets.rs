@@ -7,8 +7,6 @@
 //! | waiting | each leader reports a last stable offset at or above the reading's end | outdated if a mirror has skipped offsets, else committing |
 //! | committing | each group's coordinator has responded, or its response is lost | stored |
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use crate::{
     controller::{decide::OFFSETS_TOPIC, image::MetadataImage, records::LinkV1},
     coordinator::partition_for,
@@ -34,6 +32,7 @@ use crate::{
         },
         text,
     },
+    sorted::{SortedMap, SortedSet},
     time::Instant,
 };
 
@@ -73,16 +72,16 @@ enum Call {
 pub(super) struct PendingOffsets {
     reading: Reading,
     /// The partitions whose last stable offset has yet to reach the source's end, with the transaction that is the cause.
-    behind: BTreeMap<TopicIdPartition, Option<OpenTransaction>>,
+    behind: SortedMap<TopicIdPartition, Option<OpenTransaction>>,
     /// The most metadata that any of their leaders had seen.
     leaders_metadata: Offset,
     has_begun_commits: bool,
-    calls: BTreeMap<u64, Call>,
+    calls: SortedMap<u64, Call>,
     poll_at: Instant,
     polls: u64,
     agreement: Agreement,
     /// By group.
-    conflicts: BTreeMap<String, Vec<OffsetConflict>>,
+    conflicts: SortedMap<String, Vec<OffsetConflict>>,
 }
 
 impl PendingOffsets {
@@ -92,18 +91,18 @@ impl PendingOffsets {
             !reading.lacks_topics,
             "a missing topic may hold a group's output"
         );
-        let mut behind = BTreeMap::new();
+        let mut behind = SortedMap::new();
         behind.extend(reading.ends.keys().map(|key| (*key, None)));
         Self {
             reading,
             behind,
             leaders_metadata: 0,
             has_begun_commits: false,
-            calls: BTreeMap::new(),
+            calls: SortedMap::new(),
             poll_at: Instant::ORIGIN,
             polls: 0,
             agreement: Agreement::Equal,
-            conflicts: BTreeMap::new(),
+            conflicts: SortedMap::new(),
         }
     }
 
@@ -198,7 +197,7 @@ impl PendingOffsets {
         self.poll_at = host
             .now()
             .plus_millis((self.polls * POLL_MS).min(POLL_MS_MAX));
-        let mut leaders = BTreeSet::new();
+        let mut leaders = SortedSet::new();
         for key in self.behind.keys() {
             leaders.extend(image.partition_at(*key).map(|partition| partition.leader));
         }
@@ -270,7 +269,7 @@ impl PendingOffsets {
         offsets: &mut GroupOffsets,
     ) -> OffsetCommitRequestData {
         const RECORD_BYTES: usize = 100;
-        let (mut topics, mut bytes) = (BTreeMap::<Uuid, Vec<_>>::new(), 0);
+        let (mut topics, mut bytes) = (SortedMap::<Uuid, Vec<_>>::new(), 0);
         while bytes < COMMIT_BYTES_MAX
             && let Some((name, committed)) = offsets.pop_first()
         {

@@ -11,7 +11,7 @@
 //! The controller ends it at its deadline, in any state. A source cannot be locked, so the 5 s stand in for that: they outlast
 //! the gaps of a producer under load, and of a group that restarts.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use super::{cadence::Cadences, offsets::Agreement};
 use crate::{
@@ -27,6 +27,7 @@ use crate::{
     },
     planted::Planted,
     protocol::private::linking::{LinkChange, NoteKind, Phase, SyncStamp, exclusion_command},
+    sorted::{SortedMap, SortedSet},
     time::Instant,
 };
 
@@ -35,9 +36,9 @@ const STILL_MS: u64 = 5_000;
 /// The source's ends and group offsets of the promoting topics.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct SourceState {
-    ends: BTreeMap<TopicIdPartition, SourceEnd>,
+    ends: SortedMap<TopicIdPartition, SourceEnd>,
     /// By group.
-    offsets: BTreeMap<String, BTreeMap<TopicPartition, Offset>>,
+    offsets: SortedMap<String, BTreeMap<TopicPartition, Offset>>,
 }
 
 /// A state that every reading since `first` has found.
@@ -244,7 +245,7 @@ fn groups_in_the_way(
     if topics.is_empty() || host.has_planted(Planted::PROMOTION_IGNORES_MEMBERS) {
         return notes;
     }
-    let mut names = BTreeSet::new();
+    let mut names = SortedSet::new();
     for topic in topics {
         names.extend(
             image
@@ -313,10 +314,10 @@ mod tests {
             offset: end,
             epoch: Epoch(0),
         };
-        let offsets = BTreeMap::from([(TopicPartition::new("t", 0), committed)]);
+        let offsets = SortedMap::from([(TopicPartition::new("t", 0), committed)]);
         SourceState {
-            ends: BTreeMap::from([(TopicIdPartition::new(Uuid::ZERO, 0), end)]),
-            offsets: BTreeMap::from([("g".to_owned(), offsets)]),
+            ends: SortedMap::from([(TopicIdPartition::new(Uuid::ZERO, 0), end)]),
+            offsets: SortedMap::from([("g".to_owned(), offsets)]),
         }
     }
 

@@ -1,7 +1,5 @@
 //! Builds the log directory of a restored cluster's first node. The other nodes join it as they would a forced quorum.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use bytes::Bytes;
 use rand::SeedableRng;
 use rand_chacha::ChaCha12Rng;
@@ -37,6 +35,7 @@ use crate::{
     remote::keys::Keys,
     replica_manager::random_id,
     security::initial_users,
+    sorted::{SortedMap, SortedSet},
     time::Timestamp,
 };
 
@@ -194,7 +193,7 @@ impl RemoteBackup {
     }
 
     fn peers(&self, config: &BrokerConfig, brokers: Option<&[NodeId]>) -> Vec<NodeId> {
-        let all: BTreeSet<NodeId> = match brokers {
+        let all: SortedSet<NodeId> = match brokers {
             Some(brokers) => brokers.iter().copied().collect(),
             None if config.is_alone() || config.voters.len() > 1 => {
                 config.voters.iter().map(|it| it.node_id).collect()
@@ -288,7 +287,7 @@ fn first_records(
     seed: [u8; 32],
     now: Timestamp,
 ) -> Vec<Record> {
-    let roster: BTreeSet<NodeId> = config
+    let roster: SortedSet<NodeId> = config
         .voters
         .iter()
         .map(|it| it.node_id)
@@ -336,7 +335,7 @@ fn coordinator_logs(
     let Some(topic) = image.topic(name) else {
         return Ok(Vec::new());
     };
-    let mut logs: BTreeMap<i32, (i64, Vec<u8>)> = BTreeMap::new();
+    let mut logs: SortedMap<i32, (i64, Vec<u8>)> = SortedMap::new();
     for (owner, key, value) in records {
         let (end, segment) = logs
             .entry(partition_for(owner, topic.partition_count()))

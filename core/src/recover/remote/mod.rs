@@ -12,8 +12,6 @@ mod store;
 mod tests;
 mod topics;
 
-use std::collections::BTreeSet;
-
 pub use self::history::{Gap, Progress, RemoteHistory};
 use self::{
     backups::{Backup, Catalogue, records},
@@ -35,6 +33,7 @@ use crate::{
         StoreOp, StoreResult,
         keys::{Keys, RestorePointer},
     },
+    sorted::SortedSet,
     time::Timestamp,
 };
 
@@ -184,7 +183,7 @@ impl RemoteBackup {
             None => "Groups: none.".to_owned(),
             Some(at) => format!(
                 "Groups: {}, last uploaded {}. Offsets: {}, of which {} are clamped to the restored records.",
-                offsets.iter().map(|it| &it.group).collect::<BTreeSet<_>>().len(), age(now, at), offsets.len(), offsets.iter().filter(|it| it.is_clamped).count()
+                offsets.iter().map(|it| &it.group).collect::<SortedSet<_>>().len(), age(now, at), offsets.len(), offsets.iter().filter(|it| it.is_clamped).count()
             ),
         });
         lines.push("Not restored: later records and changes, SCRAM users, the configs of single brokers, transactional ids and share groups.".to_owned());

@@ -1,7 +1,5 @@
 //! Finds the remote segments of each partition: those in the backups, and the later ones in a listing.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use super::{
     PerformAll, RecoverError, age,
     store::{KeyRange, list_all, read_all},
@@ -17,10 +15,11 @@ use crate::{
         format::{INDEX_RANGE, Index},
         keys::{Keys, ObjectName},
     },
+    sorted::{SortedMap, SortedSet},
     time::Timestamp,
 };
 
-pub(super) type Manifests = BTreeMap<TopicIdPartition, Manifest>;
+pub(super) type Manifests = SortedMap<TopicIdPartition, Manifest>;
 
 pub(super) fn manifests_of(records: &[Record]) -> Manifests {
     let mut all = Manifests::new();
@@ -57,7 +56,7 @@ pub(super) fn complete(
     };
     let listings = list_all(perform, manifests.iter().map(range).collect())?.into_iter();
     let listings = Vec::from_iter(
-        listings.map(|it| BTreeSet::from_iter(it.iter().filter_map(|key| keys.parse(key)))),
+        listings.map(|it| SortedSet::from_iter(it.iter().filter_map(|key| keys.parse(key)))),
     );
     // A chain nearly always wants the last index of each upload, so those are read at once.
     let mut names = Vec::from_iter(
@@ -112,7 +111,7 @@ fn extend(
     (key, manifest): (TopicIdPartition, &mut Manifest),
     chain: &Chain,
     last: Option<RemoteSegmentV1>,
-    listed: &BTreeSet<ObjectName>,
+    listed: &SortedSet<ObjectName>,
 ) {
     let header = RemoteLogV1 {
         start: chain.start(),
@@ -140,7 +139,7 @@ fn read_indexes(
     keys: &Keys,
     names: &[ObjectName],
     perform: PerformAll<'_>,
-) -> Result<BTreeMap<ObjectName, Option<Index>>, RecoverError> {
+) -> Result<SortedMap<ObjectName, Option<Index>>, RecoverError> {
     let objects = Vec::from_iter(names.iter().map(|it| keys.object(*it)));
     let indexes = read_all(perform, (&objects, INDEX_RANGE.end), |at, it| {
         Index::decode(it, names[at])
@@ -158,7 +157,7 @@ fn read_indexes(
 fn without_index(
     manifest: &Manifest,
     next: &RemoteSegmentV1,
-    listed: &BTreeSet<ObjectName>,
+    listed: &SortedSet<ObjectName>,
 ) -> Vec<RemoteSegmentV1> {
     let gap = manifest.end()..next.base;
     if gap.is_empty() {

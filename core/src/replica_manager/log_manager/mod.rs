@@ -16,7 +16,7 @@ mod stray_directories;
 mod truncations;
 mod unflushed_topics;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use rand_chacha::{ChaCha12Rng, rand_core::Rng};
 
@@ -40,6 +40,7 @@ use crate::{
     logdir::{CheckpointKind, Checkpoints, FlushedOffsets, Found, IdentityBackup, LogStarts},
     planted::Planted,
     replication::{Partitions, SlotId, TopicIdPartition},
+    sorted::SortedMap,
     storage::{Completion, FilePath, Owner, StorageFault},
     time::Instant,
 };
@@ -56,7 +57,7 @@ pub(crate) struct LogManager {
     phase: Phase,
     /// The directory as it was at startup; empty once all partitions are added.
     found: Found,
-    checkpointed: BTreeMap<TopicPartition, Checkpointed>,
+    checkpointed: SortedMap<TopicPartition, Checkpointed>,
     checkpoints: Checkpoints,
     flushed_offsets: FlushedOffsets,
     log_starts: LogStarts<SlotId>,
@@ -80,7 +81,7 @@ impl LogManager {
         Self {
             phase: Phase::Running,
             found: Found::default(),
-            checkpointed: BTreeMap::new(),
+            checkpointed: SortedMap::new(),
             checkpoints: Checkpoints::new(LOG_DIR, root.clone()),
             flushed_offsets: FlushedOffsets::new(LOG_DIR, &root),
             log_starts: LogStarts::default(),

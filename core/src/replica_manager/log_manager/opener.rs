@@ -3,9 +3,9 @@
 //! A log normally opens on first use. Unused logs must open too: for retention, and after a crash so that the next shutdown can be
 //! clean. They queue here, so that ten thousand recoveries do not start at once.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
-use crate::{planted::PlantedSet, replication::SlotId};
+use crate::{planted::PlantedSet, replication::SlotId, sorted::SortedSet};
 
 /// Half of the limit on all recoveries, so that a log that a request needs does not queue behind these.
 const CONCURRENT_MAX: usize = 64;
@@ -13,7 +13,7 @@ const CONCURRENT_MAX: usize = 64;
 #[derive(Debug, Default)]
 pub(super) struct Opener {
     waiting: VecDeque<SlotId>,
-    opening: BTreeSet<SlotId>,
+    opening: SortedSet<SlotId>,
 }
 
 impl Opener {

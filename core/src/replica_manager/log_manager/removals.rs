@@ -3,21 +3,20 @@
 //! Unlike a deleted topic, the partition may come back with the same topic id. Its flushed offset is therefore durably reset before
 //! its directory goes; otherwise a later start would take the missing records for corruption.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use super::{Env, LogManager};
 use crate::{
     ids::{TopicIdPartition, Uuid},
     planted::Planted,
     replication::{Partitions, SlotId},
+    sorted::{SortedMap, SortedSet},
     storage::FilePath,
 };
 
 #[derive(Debug, Default)]
 pub(super) struct Removals {
-    resetting: BTreeMap<TopicIdPartition, (SlotId, FilePath)>,
+    resetting: SortedMap<TopicIdPartition, (SlotId, FilePath)>,
     /// Those whose flushed offset is durably reset.
-    reset: BTreeSet<TopicIdPartition>,
+    reset: SortedSet<TopicIdPartition>,
 }
 
 impl Removals {
@@ -144,6 +143,6 @@ mod tests {
         };
         removals.on_topic_deleted(deleted.topic_id);
         assert!(!removals.contains(deleted) && removals.contains(other));
-        assert_eq!(removals.reset, BTreeSet::from([other]));
+        assert_eq!(removals.reset, SortedSet::from([other]));
     }
 }

@@ -8,10 +8,7 @@
 //! A name alone proves nothing: `backup-2024` may be the operator's. A directory is renamed only if a checkpoint or its
 //! `partition.metadata` shows that it is a partition's, or if a partition of the cluster has its name.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::sync::Arc;
 
 use super::{Env, LogManager, random_id};
 use crate::{
@@ -21,6 +18,7 @@ use crate::{
     log::{partition_metadata, set_aside_name},
     logdir::names,
     replication::{ForeignDirectory, Partitions},
+    sorted::{SortedMap, SortedSet},
     storage::{
         Completion, EntryKind, FULL_DISK_PAUSE_MS, FaultKind, FileOp, FilePath, OpId, Owner,
         ReadFile, ReadProgress, StorageFault, StorageQueue,
@@ -42,7 +40,7 @@ struct Move {
 
 #[derive(Debug, Default)]
 pub(super) struct StrayDirectories {
-    moving: BTreeMap<OpId, Move>,
+    moving: SortedMap<OpId, Move>,
     /// Renamed, but a power loss may still undo that.
     moved: Vec<Move>,
     syncing: Option<(OpId, Vec<Move>)>,
@@ -50,7 +48,7 @@ pub(super) struct StrayDirectories {
     waiting: Vec<Move>,
     retry_at: Option<Instant>,
     /// Directories that have the name of a partition, and are not known to be one.
-    unknown: BTreeSet<TopicPartition>,
+    unknown: SortedSet<TopicPartition>,
     /// Reads the `partition.metadata` of one of them, in the order of their names.
     probe: Option<(TopicPartition, ReadFile)>,
 }

@@ -1,7 +1,5 @@
 //! Finds the uploads and the log start whose commits a forced quorum lost. The records may have left every disk.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use bytes::Bytes;
 
 use super::leader::Leader;
@@ -18,6 +16,7 @@ use crate::{
         keys::{Keys, ObjectName},
     },
     replication::{Partition, SlotId, Tiers},
+    sorted::{SortedMap, SortedSet},
 };
 
 const REQUESTS_MAX: usize = 4;
@@ -25,8 +24,8 @@ const REQUESTS_MAX: usize = 4;
 /// The partitions that search the store, and the requests that they wait for.
 #[derive(Debug, Default)]
 pub(super) struct Searches {
-    waiting: BTreeSet<SlotId>,
-    requests: BTreeMap<u64, SlotId>,
+    waiting: SortedSet<SlotId>,
+    requests: SortedMap<u64, SlotId>,
 }
 
 impl Searches {
@@ -34,7 +33,7 @@ impl Searches {
         self.waiting.insert(slot);
     }
 
-    pub(super) fn run(&mut self, store: &mut Store, leaders: &mut BTreeMap<SlotId, Leader>) {
+    pub(super) fn run(&mut self, store: &mut Store, leaders: &mut SortedMap<SlotId, Leader>) {
         while self.requests.len() < REQUESTS_MAX
             && let Some(slot) = self.waiting.pop_first()
         {
@@ -48,7 +47,7 @@ impl Searches {
     pub(super) fn on_result(
         &mut self,
         store: &Store,
-        leaders: &mut BTreeMap<SlotId, Leader>,
+        leaders: &mut SortedMap<SlotId, Leader>,
         id: u64,
         result: &StoreResult,
     ) -> Option<SlotId> {
@@ -65,7 +64,7 @@ enum Step {
     /// Only the manifest's backups know a log start that no upload followed. The objects below it may be gone.
     ListBackups(Vec<String>),
     ReadBackups(Vec<String>),
-    List(String, BTreeSet<ObjectName>),
+    List(String, SortedSet<ObjectName>),
     Read(Chain, Option<ObjectName>),
 }
 
@@ -175,9 +174,9 @@ impl Adoption {
         match &mut self.step {
             Step::ReadBackups(left) if left.is_empty() => {
                 self.step = if self.has_gap {
-                    Step::List(String::new(), BTreeSet::new())
+                    Step::List(String::new(), SortedSet::new())
                 } else {
-                    Step::Read(Chain::new(self.header, BTreeSet::new()), None)
+                    Step::Read(Chain::new(self.header, SortedSet::new()), None)
                 }
             }
             Step::Read(chain, next) => *next = chain.next_index(self.manifest.end()),
@@ -227,7 +226,7 @@ mod tests {
             local_start: 20,
             has_gap: true,
             epoch: Epoch(FORCED_EPOCH_SKIP + 4),
-            step: Step::List(String::new(), BTreeSet::new()),
+            step: Step::List(String::new(), SortedSet::new()),
             request: Some(1),
         };
         let keys = Keys::new("c");
@@ -236,7 +235,7 @@ mod tests {
         let Step::List(_, names) = adoption.step else {
             panic!("the listing goes on")
         };
-        assert_eq!(names, BTreeSet::from([earlier.name()]));
+        assert_eq!(names, SortedSet::from([earlier.name()]));
     }
 
     /// Its one segment, of the offsets 10 to 19, was written after a forced quorum.

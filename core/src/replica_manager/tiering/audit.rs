@@ -1,9 +1,6 @@
 //! Walks the remote segments of the partitions that this broker leads, at a bounded rate, and remembers the lost ones.
 
-use std::{
-    collections::BTreeMap,
-    ops::{Bound, Range},
-};
+use std::ops::{Bound, Range};
 
 use rand::Rng;
 
@@ -13,6 +10,7 @@ use crate::{
     ids::{NodeId, Offset, TopicPartition},
     protocol::health::{Condition, ConditionKind},
     replication::{Partitions, SlotId, Tiers},
+    sorted::SortedMap,
 };
 
 const LOSSES_MAX: usize = 10_000;
@@ -39,7 +37,7 @@ impl Audit {
         &mut self,
         rng: &mut impl Rng,
         partitions: &Partitions,
-        leaders: &BTreeMap<SlotId, T>,
+        leaders: &SortedMap<SlotId, T>,
     ) {
         if leaders.is_empty() || std::mem::replace(&mut self.has_begun, true) {
             return;
@@ -122,7 +120,7 @@ struct Loss {
 /// The segments with a missing or corrupt object, by partition and base offset.
 #[derive(Debug, Default)]
 pub(super) struct Losses {
-    all: BTreeMap<Position, Loss>,
+    all: SortedMap<Position, Loss>,
     rechecks: usize,
     has_changed: bool,
 }

@@ -1,6 +1,6 @@
 //! Uploads what a restore needs besides the records: the metadata without its secrets, the manifests, the offsets of groups, and the schemas.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 use bytes::Bytes;
 
@@ -25,6 +25,7 @@ use crate::{
     },
     replica_manager::Env,
     replication::Partitions,
+    sorted::{SortedMap, SortedSet},
 };
 
 /// Brokers other than the housekeeper back the metadata up once in this many ticks, in case that one cannot.
@@ -52,7 +53,7 @@ enum Series {
 pub(super) struct Backups {
     due: VecDeque<Series>,
     uploading: Option<PendingUpload>,
-    uploaded: BTreeMap<Series, String>,
+    uploaded: SortedMap<Series, String>,
     /// The metadata's end at its last backup, not counting claims, which no backup has.
     metadata_end: Option<u64>,
     /// One backup per tick is read back, so that a lost one is uploaded again.
@@ -61,13 +62,13 @@ pub(super) struct Backups {
     is_check_due: bool,
     ticks: u64,
     /// The tiered partitions in this broker's last metadata backup, and in the one that it is uploading.
-    covered: [BTreeSet<TopicIdPartition>; 2],
+    covered: [SortedSet<TopicIdPartition>; 2],
     /// An upload has asked for a metadata backup since the last tick.
     is_demanded: bool,
     /// The generation, the start and the last base of the manifests of the partitions that this broker leads.
-    manifests: BTreeMap<TopicIdPartition, (u32, Offset, Option<Offset>)>,
+    manifests: SortedMap<TopicIdPartition, (u32, Offset, Option<Offset>)>,
     /// Those that are uploaded now, and after the next tick.
-    changed: [BTreeSet<TopicIdPartition>; 2],
+    changed: [SortedSet<TopicIdPartition>; 2],
     retained: Retained,
     /// Where the remote log starts in the manifest that is being uploaded.
     next_start: Offset,
@@ -325,7 +326,7 @@ fn manifest(image: &MetadataImage, partition: TopicIdPartition) -> Option<Vec<By
     Some(fields)
 }
 
-fn metadata(cluster: &Cluster, tiered: &mut BTreeSet<TopicIdPartition>) -> Vec<Bytes> {
+fn metadata(cluster: &Cluster, tiered: &mut SortedSet<TopicIdPartition>) -> Vec<Bytes> {
     let (image, mut fields) = (cluster.image(), Vec::new());
     tiered.clear();
     image.for_each_but_segments(&mut |mut record| {

@@ -1,9 +1,6 @@
 //! Reads remote segments back, before their local deletion and in the background audit, and uploads lost ones again.
 
-use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
-    ops::Bound,
-};
+use std::{collections::VecDeque, ops::Bound};
 
 use super::{
     audit::{Audit, Losses},
@@ -21,6 +18,7 @@ use crate::{
     remote::StoreResult,
     replica_manager::Env,
     replication::{Partition, Partitions, SlotId, Tiers},
+    sorted::{SortedMap, SortedSet},
     time::Instant,
 };
 
@@ -53,14 +51,14 @@ struct Check {
 
 #[derive(Debug, Default)]
 pub(super) struct Checks {
-    due: BTreeMap<SlotId, Due>,
+    due: SortedMap<SlotId, Due>,
     /// The partitions whose next segment awaits its check, in turn.
     queue: VecDeque<SlotId>,
     /// Those that are queued, or whose check runs or has failed since the last tick.
-    busy: BTreeSet<SlotId>,
+    busy: SortedSet<SlotId>,
     failed: Vec<SlotId>,
     /// By partition and base offset.
-    running: BTreeMap<(SlotId, Offset), Check>,
+    running: SortedMap<(SlotId, Offset), Check>,
     pub(super) audit: Audit,
     pub(super) losses: Losses,
     rewritten: Vec<(SlotId, RemoteSegmentV1)>,
@@ -206,7 +204,7 @@ impl Checks {
         &mut self,
         env: &mut Env<'_>,
         partitions: &mut Partitions,
-        leaders: &BTreeMap<SlotId, Leader>,
+        leaders: &SortedMap<SlotId, Leader>,
         log_starts: &mut LogStarts<SlotId>,
     ) -> Vec<SlotId> {
         let mut reads: usize = self

@@ -1,6 +1,6 @@
 //! Reviews the partitions that this broker leads, and runs their uploads.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use super::{
     Env, Leader, Reviews, Tiering, leader,
@@ -13,6 +13,7 @@ use crate::{
     planted::Planted,
     remote::StoreOp,
     replication::{ByteRateLimiter, Partition, PartitionState, Partitions, SlotId, Tiers},
+    sorted::SortedMap,
 };
 
 const UPLOADS_MAX: usize = 4;
@@ -21,14 +22,14 @@ const UPLOADS_MAX: usize = 4;
 pub(super) struct Uploads {
     /// Partitions that wait to upload, in turn.
     queue: VecDeque<SlotId>,
-    pub(super) running: BTreeMap<SlotId, Upload>,
+    pub(super) running: SortedMap<SlotId, Upload>,
     throttle: ByteRateLimiter,
 }
 
 impl Uploads {
     pub(super) const NEW: Self = Self {
         queue: VecDeque::new(),
-        running: BTreeMap::new(),
+        running: SortedMap::new(),
         throttle: ByteRateLimiter::NEW,
     };
 }

@@ -18,7 +18,7 @@ mod settings;
 mod sweep;
 mod upload;
 
-use std::{collections::BTreeMap, ops::Bound};
+use std::ops::Bound;
 
 pub(crate) use self::backup::CoordinatorState;
 use self::{
@@ -40,6 +40,7 @@ use crate::{
     protocol::health::Condition,
     remote::{StoreResult, keys::Keys},
     replication::{Partitions, SlotId, Tiers},
+    sorted::SortedMap,
     time::Instant,
     work,
 };
@@ -52,7 +53,7 @@ pub(crate) struct Tiering {
     settings: Settings,
     /// `None` until the broker has a store or a tiered partition.
     next_tick: Option<Instant>,
-    leaders: BTreeMap<SlotId, Leader>,
+    leaders: SortedMap<SlotId, Leader>,
     to_review: Reviews,
     uploads: Uploads,
     proposals: Proposals,
@@ -72,7 +73,7 @@ impl Tiering {
         Self {
             settings: Settings::default(),
             next_tick: None,
-            leaders: BTreeMap::new(),
+            leaders: SortedMap::new(),
             to_review: Reviews::default(),
             uploads: Uploads::NEW,
             proposals: Proposals::default(),

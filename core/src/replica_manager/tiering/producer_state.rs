@@ -1,13 +1,12 @@
 //! Downloads the producer state for new leaders whose logs start at the end of the remote log.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 
 use super::Env;
 use crate::{
     remote::cache::{Miss, RETRY_MS},
     replication::{Partitions, SlotId, Tiers},
+    sorted::SortedMap,
     time::Instant,
 };
 
@@ -16,7 +15,7 @@ const WAIT_MS: u64 = 30_000;
 
 #[derive(Debug, Default)]
 pub(super) struct ProducerDownloads {
-    deadlines: BTreeMap<SlotId, Instant>,
+    deadlines: SortedMap<SlotId, Instant>,
     retry_at: Option<Instant>,
 }
 

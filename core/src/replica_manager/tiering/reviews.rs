@@ -1,16 +1,18 @@
 //! Which partitions need a review, and when. An idle one needs none until it changes or a segment expires.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use crate::{replication::SlotId, time::Timestamp};
+use crate::{
+    replication::SlotId,
+    sorted::{SortedMap, SortedSet},
+    time::Timestamp,
+};
 
 #[derive(Debug, Default)]
 pub(super) struct Reviews {
-    now: BTreeSet<SlotId>,
-    next_tick: BTreeSet<SlotId>,
+    now: SortedSet<SlotId>,
+    next_tick: SortedSet<SlotId>,
     /// By the wall clock, which the time of retention never passes.
-    by_expiry: BTreeSet<(i64, SlotId)>,
-    expiries: BTreeMap<SlotId, i64>,
+    by_expiry: SortedSet<(i64, SlotId)>,
+    expiries: SortedMap<SlotId, i64>,
 }
 
 impl Reviews {
@@ -43,7 +45,7 @@ impl Reviews {
     }
 
     /// Returns the partitions that are due.
-    pub(super) fn tick(&mut self, now: Timestamp) -> &BTreeSet<SlotId> {
+    pub(super) fn tick(&mut self, now: Timestamp) -> &SortedSet<SlotId> {
         self.now.append(&mut self.next_tick);
         let expired = self
             .by_expiry

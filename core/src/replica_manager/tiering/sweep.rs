@@ -1,7 +1,5 @@
 //! Lists objects, and deletes those that no present or future metadata can refer to.
 
-use std::collections::BTreeSet;
-
 use super::backup::Backups;
 use crate::{
     controller::image::MetadataImage,
@@ -10,6 +8,7 @@ use crate::{
         Store, StoreOp, StoreResult,
         keys::{Keys, backup_series, manifest_topic},
     },
+    sorted::SortedSet,
     time::Instant,
 };
 
@@ -35,13 +34,13 @@ struct Sweep {
 
 #[derive(Debug, Default)]
 pub(super) struct Sweeper {
-    prefixes: BTreeSet<String>,
+    prefixes: SortedSet<String>,
     /// Retried or resumed at the next tick.
-    failed: BTreeSet<String>,
+    failed: SortedSet<String>,
     current: Sweep,
     /// The last key of the full sweep, if that has yielded.
     resume_after: String,
-    deletes: BTreeSet<u64>,
+    deletes: SortedSet<u64>,
     next_full_sweep: Instant,
     /// Failures in a row. Sporadic ones must not limit the work of a tick.
     failed_lists: usize,

@@ -2,8 +2,6 @@
 
 mod straggling;
 
-use std::collections::BTreeMap;
-
 use super::{
     FlushPolicy, FollowerFetch, FollowerProgress, IsrMember, IsrProposal, IsrResponse,
     KnownBrokers, ProposalId, isr::Isr, stragglers::Straggler,
@@ -11,6 +9,7 @@ use super::{
 use crate::{
     ids::{Epoch, NodeId, Offset},
     planted::{Planted, PlantedSet},
+    sorted::SortedMap,
     time::Instant,
 };
 
@@ -68,7 +67,7 @@ pub struct Leadership {
     epoch_start: Offset,
     replication_factor: usize,
     isr: Isr,
-    followers: BTreeMap<NodeId, FollowerProgress>,
+    followers: SortedMap<NodeId, FollowerProgress>,
     /// The end of the records that the leader has stored as its flush policy requires.
     stored_end: Option<Offset>,
     /// The end of the records that followers may read.

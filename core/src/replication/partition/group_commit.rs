@@ -1,9 +1,6 @@
 //! Routes each dirty log to the journal or to an fsync in place, and runs the journal's checkpoints.
 
-use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
-    mem::take,
-};
+use std::{collections::VecDeque, mem::take};
 
 use super::{Partition, PartitionState};
 use crate::{
@@ -12,6 +9,7 @@ use crate::{
     logdir::{Flusher, Journal, JournalConfig, JournalEvent},
     planted::PlantedSet,
     replication::{Effects, SlotId},
+    sorted::{SortedMap, SortedSet},
     storage::{OpId, Owner, StorageFault, StorageQueue},
     time::Instant,
 };
@@ -41,10 +39,10 @@ pub(crate) struct GroupCommit {
     /// Whether each slot is in the queue.
     is_queued: Vec<bool>,
     /// Logs whose next batches can be journaled only after their fsync in flight.
-    after_fsync: BTreeSet<SlotId>,
+    after_fsync: SortedSet<SlotId>,
     committing: Vec<(SlotId, PendingCommit)>,
     /// Deleted partitions that the journal holds. A replay must not find a successor under their names.
-    unlinked: BTreeMap<SlotId, TopicPartition>,
+    unlinked: SortedMap<SlotId, TopicPartition>,
     is_closing: bool,
 }
 
@@ -56,9 +54,9 @@ impl GroupCommit {
             journal: None,
             queue: VecDeque::new(),
             is_queued: Vec::new(),
-            after_fsync: BTreeSet::new(),
+            after_fsync: SortedSet::new(),
             committing: Vec::new(),
-            unlinked: BTreeMap::new(),
+            unlinked: SortedMap::new(),
             is_closing: false,
         }
     }

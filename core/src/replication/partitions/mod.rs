@@ -8,7 +8,7 @@ mod stragglers;
 mod timers;
 
 use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeSet, VecDeque},
     sync::Arc,
 };
 
@@ -29,6 +29,7 @@ use crate::{
     index_set::IndexSet,
     log::Log,
     planted::{Planted, PlantedSet},
+    sorted::SortedMap,
     storage::{Completion, FilePath, OpId, Owner, StorageFault, StorageQueue},
     time::{Instant, Now},
     work::visited,
@@ -55,8 +56,8 @@ struct TopicEntry {
 #[derive(Debug)]
 pub struct Partitions {
     slots: Vec<Option<Box<Partition>>>,
-    topics: BTreeMap<TopicName, TopicEntry>,
-    names: BTreeMap<Uuid, TopicName>,
+    topics: SortedMap<TopicName, TopicEntry>,
+    names: SortedMap<Uuid, TopicName>,
     group_commit: GroupCommit,
     opening: opening::OpenQueue,
     timers: timers::Timers,
@@ -77,8 +78,8 @@ impl Partitions {
     pub fn new(flush_owner: Owner) -> Self {
         Self {
             slots: Vec::new(),
-            topics: BTreeMap::new(),
-            names: BTreeMap::new(),
+            topics: SortedMap::new(),
+            names: SortedMap::new(),
             group_commit: GroupCommit::new(flush_owner),
             opening: opening::OpenQueue::default(),
             timers: timers::Timers::default(),

@@ -1,11 +1,12 @@
 //! Limits how many logs recover at once. One request can name every partition, and each recovery holds buffers and file descriptors.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 use super::{Context, Partitions};
 use crate::{
     planted::PlantedSet,
     replication::{Partition, PartitionState, SlotId},
+    sorted::SortedSet,
 };
 
 /// Large enough for the fsyncs of the recoveries to overlap.
@@ -13,7 +14,7 @@ const CONCURRENT_MAX: usize = 128;
 
 #[derive(Debug, Default)]
 pub(super) struct OpenQueue {
-    running: BTreeSet<SlotId>,
+    running: SortedSet<SlotId>,
     waiting: VecDeque<SlotId>,
 }
 

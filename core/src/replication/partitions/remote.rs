@@ -1,6 +1,6 @@
 //! Extends the reads and lookups of the partition table to the remote tier.
 
-use std::{collections::BTreeMap, ops::Range};
+use std::ops::Range;
 
 use bytes::Bytes;
 
@@ -14,6 +14,7 @@ use crate::{
     planted::Planted,
     remote::{Store, StoreResult, StoreStatus, cache::Miss},
     replication::{Outcome, Partition, RateLimit, SlotId, Tiers, remote_reader::RemoteReader},
+    sorted::SortedMap,
     time::Instant,
 };
 
@@ -37,7 +38,7 @@ pub(super) struct Remote {
     reader: RemoteReader,
     /// The offsets and aborted transactions of the last remote read.
     served: Option<(SlotId, Range<Offset>, Vec<AbortedTxn>)>,
-    lookups: BTreeMap<(SlotId, ReadId), Lookup>,
+    lookups: SortedMap<(SlotId, ReadId), Lookup>,
     lookup_timeout_ms: u64,
     retry_at: Option<Instant>,
     /// The offsets of DeleteRecords requests, with the leader epochs in which they were valid.
@@ -49,7 +50,7 @@ impl Remote {
         Self {
             reader: RemoteReader::new(),
             served: None,
-            lookups: BTreeMap::new(),
+            lookups: SortedMap::new(),
             lookup_timeout_ms: 0,
             retry_at: None,
             deletions: Vec::new(),

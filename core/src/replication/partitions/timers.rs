@@ -1,12 +1,10 @@
 //! The deadline of each partition.
 
-use std::collections::BTreeSet;
-
-use crate::{replication::SlotId, time::Instant};
+use crate::{replication::SlotId, sorted::SortedSet, time::Instant};
 
 #[derive(Debug, Default)]
 pub(super) struct Timers {
-    by_time: BTreeSet<(Instant, SlotId)>,
+    by_time: SortedSet<(Instant, SlotId)>,
     by_slot: Vec<Option<Instant>>,
 }
 

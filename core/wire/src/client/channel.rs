@@ -7,12 +7,13 @@
 //! | negotiating | ApiVersions is in flight | ready, down |
 //! | ready | requests may be sent | down |
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use super::Address;
 use crate::{
     ids::ConnectionId,
     protocol::{ApiKey, VersionRange},
+    sorted::SortedMap,
     time::Instant,
 };
 
@@ -40,7 +41,7 @@ enum State {
     },
     Ready {
         connection: ConnectionId,
-        versions: BTreeMap<ApiKey, VersionRange>,
+        versions: SortedMap<ApiKey, VersionRange>,
     },
 }
 
@@ -79,7 +80,7 @@ impl<T> BrokerChannel<T> {
         self.state = State::Negotiating { connection };
     }
 
-    pub(super) fn negotiated(&mut self, versions: BTreeMap<ApiKey, VersionRange>) {
+    pub(super) fn negotiated(&mut self, versions: SortedMap<ApiKey, VersionRange>) {
         if let State::Negotiating { connection } = self.state {
             self.failures = 0;
             self.state = State::Ready {

@@ -22,6 +22,7 @@ use crate::{
             },
         },
     },
+    sorted::SortedMap,
     time::Instant,
 };
 
@@ -101,7 +102,7 @@ pub fn coordinator(response: &FindCoordinatorResponseData) -> Result<(NodeId, Ad
 
 /// Builds a commit from outside the group; a member adds its id and generation.
 pub(super) fn commit_offsets(group: &str, offsets: &Offsets) -> OffsetCommitRequestData {
-    let mut topics: BTreeMap<&str, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
+    let mut topics: SortedMap<&str, Vec<OffsetCommitRequestPartition>> = SortedMap::new();
     for (partition, offset) in offsets {
         topics
             .entry(partition.topic.as_str())
@@ -225,7 +226,7 @@ pub(super) fn assigned_partitions(bytes: &Bytes) -> Option<BTreeSet<TopicPartiti
 pub(super) fn by_topic(
     partitions: &BTreeSet<TopicPartition>,
 ) -> impl Iterator<Item = (KafkaString, Vec<i32>)> {
-    let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
+    let mut topics: SortedMap<&str, Vec<i32>> = SortedMap::new();
     for partition in partitions {
         topics
             .entry(partition.topic.as_str())

@@ -1,14 +1,12 @@
 //! Paces a repeatable request that any broker can serve: retries rotate between brokers, and a slow broker is not waited for.
 
-use std::collections::BTreeSet;
-
 use super::network::{Network, Peer};
-use crate::time::Instant;
+use crate::{sorted::SortedSet, time::Instant};
 
 #[derive(Debug, Default)]
 pub(super) struct Hedge {
-    tried: BTreeSet<Peer>,
-    in_flight: BTreeSet<Peer>,
+    tried: SortedSet<Peer>,
+    in_flight: SortedSet<Peer>,
     not_before: Option<Instant>,
     failures: u32,
 }

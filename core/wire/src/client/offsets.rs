@@ -1,7 +1,5 @@
 //! ListOffsets requests and results, shared by the consumer and the admin client.
 
-use std::collections::BTreeMap;
-
 use crate::{
     ids::{Epoch, Offset, TopicName, TopicPartition},
     protocol::{
@@ -10,6 +8,7 @@ use crate::{
             ListOffsetsPartition, ListOffsetsRequestData, ListOffsetsResponseData, ListOffsetsTopic,
         },
     },
+    sorted::SortedMap,
     time::Timestamp,
 };
 
@@ -64,7 +63,7 @@ pub(super) fn request<'a>(
     partitions: impl Iterator<Item = (&'a TopicPartition, Option<Epoch>, OffsetSpec)>,
     timeout_ms: u64,
 ) -> ListOffsetsRequestData {
-    let mut topics: BTreeMap<&str, ListOffsetsTopic> = BTreeMap::new();
+    let mut topics: SortedMap<&str, ListOffsetsTopic> = SortedMap::new();
     for (partition, epoch, spec) in partitions {
         let name = partition.topic.as_str();
         let topic = topics.entry(name).or_insert_with(|| ListOffsetsTopic {
@@ -86,8 +85,10 @@ pub(super) fn request<'a>(
     }
 }
 
-pub(super) fn results(response: ListOffsetsResponseData) -> BTreeMap<TopicPartition, ListedOffset> {
-    let mut listed = BTreeMap::new();
+pub(super) fn results(
+    response: ListOffsetsResponseData,
+) -> SortedMap<TopicPartition, ListedOffset> {
+    let mut listed = SortedMap::new();
     for topic in response.topics {
         let name = TopicName::new(topic.name.as_str());
         for partition in topic.partitions {

@@ -1,7 +1,5 @@
 //! A broker's client of another cluster. Every connection must show the expected cluster id before it carries a request.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 
 pub use super::group_requests::{coordinator, fetch_offsets};
@@ -12,6 +10,7 @@ use super::{
 use crate::{
     ids::{ConnectionId, NodeId, TopicName, TopicPartition},
     protocol::{ApiKey, ClientRequest, decode_response, messages::MetadataRequestData},
+    sorted::SortedMap,
     time::Instant,
 };
 
@@ -55,7 +54,7 @@ pub struct SourceClient {
     first: ConnectionId,
     /// Without a pinned id, the first one that the source shows.
     cluster_id: Option<String>,
-    checked: BTreeMap<Peer, ConnectionId>,
+    checked: SortedMap<Peer, ConnectionId>,
     last_ticket: u64,
     is_foreign: bool,
     error: Option<String>,
@@ -72,7 +71,7 @@ impl SourceClient {
             network,
             first,
             cluster_id,
-            checked: BTreeMap::new(),
+            checked: SortedMap::new(),
             last_ticket: 0,
             is_foreign: false,
             error: None,

@@ -8,8 +8,6 @@
 mod join;
 mod rebalance;
 
-use std::collections::{BTreeMap, BTreeSet};
-
 pub(super) use self::{join::Join, rebalance::check_sync_protocol};
 use super::{
     ENTRY_BYTES, Id,
@@ -24,6 +22,7 @@ use crate::{
     coordinator::shard::ReplyToken,
     planted::Planted,
     protocol::{ErrorCode, consumer},
+    sorted::{SortedMap, SortedSet},
 };
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -45,16 +44,16 @@ pub(super) struct ClassicGroup {
     state: State,
     metadata: GroupMetadata,
     /// Member ids by instance id.
-    instances: BTreeMap<Id, Id>,
+    instances: SortedMap<Id, Id>,
     protocols: Counts<Id>,
     /// Ids that were returned with MEMBER_ID_REQUIRED and have not been used yet.
-    pending: BTreeSet<Id>,
+    pending: SortedSet<Id>,
     /// Members that have not completed a join phase yet.
-    newcomers: BTreeSet<Id>,
+    newcomers: SortedSet<Id>,
     /// Members that have not sent SyncGroup in this generation.
-    unsynced: BTreeSet<Id>,
-    held_joins: BTreeMap<Id, ReplyToken>,
-    held_syncs: BTreeMap<Id, ReplyToken>,
+    unsynced: SortedSet<Id>,
+    held_joins: SortedMap<Id, ReplyToken>,
+    held_syncs: SortedMap<Id, ReplyToken>,
     member_bytes: usize,
 }
 
@@ -137,11 +136,11 @@ impl ClassicGroup {
     }
 
     /// Returns the topics that members subscribe to, or `None` if their metadata does not say.
-    pub(super) fn subscribed_topics(&self) -> Option<BTreeSet<Id>> {
+    pub(super) fn subscribed_topics(&self) -> Option<SortedSet<Id>> {
         if !self.is_empty() && !self.has_consumers() {
             return None;
         }
-        let mut topics = BTreeSet::new();
+        let mut topics = SortedSet::new();
         for member in self.metadata.members.values() {
             let metadata = member.protocols.metadata(self.metadata.protocol.as_deref());
             let names = consumer::decode_subscribed_topics(&metadata).ok()?;
@@ -287,7 +286,7 @@ impl ClassicGroup {
 
 /// Selects the protocol that most members prefer among those that all of them support.
 pub(super) fn select_protocol(
-    members: &BTreeMap<Id, ClassicMember>,
+    members: &SortedMap<Id, ClassicMember>,
     supported: &Counts<Id>,
 ) -> Option<Id> {
     let mut votes = Counts::default();

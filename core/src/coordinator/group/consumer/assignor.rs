@@ -1,10 +1,11 @@
 //! The server-side assignors. Members are indexes into the list of previous targets.
 
-use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
+use std::collections::BinaryHeap;
 
 use crate::{
     coordinator::group::records::Partitions,
     ids::{TopicIdPartition, Uuid},
+    sorted::{SortedMap, SortedSet},
 };
 
 /// Bounds the balancing of overlapping subscriptions. Equal subscriptions need one pass.
@@ -74,13 +75,13 @@ fn range(topics: &[Topic], members: usize) -> Vec<Partitions> {
 }
 
 fn uniform(topics: &[Topic], previous: &[&Partitions]) -> Vec<Partitions> {
-    let mut owners: BTreeMap<TopicIdPartition, usize> = BTreeMap::new();
+    let mut owners: SortedMap<TopicIdPartition, usize> = SortedMap::new();
     for (member, target) in previous.iter().enumerate() {
         owners.extend(target.iter().map(|partition| (*partition, member)));
     }
     let mut loads = vec![0; previous.len()];
     // Pools with few subscribers come first, because they have the least choice.
-    let mut pools: BTreeMap<(usize, &[usize]), Pool> = BTreeMap::new();
+    let mut pools: SortedMap<(usize, &[usize]), Pool> = SortedMap::new();
     for topic in topics {
         let key = (topic.subscribers.len(), &*topic.subscribers);
         let pool = pools
@@ -116,7 +117,7 @@ fn uniform(topics: &[Topic], previous: &[&Partitions]) -> Vec<Partitions> {
 
 /// The partitions of all topics with the same subscribers, which are interchangeable.
 struct Pool {
-    held: BTreeMap<usize, Vec<TopicIdPartition>>,
+    held: SortedMap<usize, Vec<TopicIdPartition>>,
     unassigned: Vec<TopicIdPartition>,
 }
 
@@ -145,7 +146,7 @@ impl Pool {
 
     /// Gives each unassigned partition to the least loaded subscriber.
     fn distribute(&mut self, loads: &mut [usize]) {
-        let mut receivers: BTreeSet<(usize, usize)> = self.by_load(loads);
+        let mut receivers: SortedSet<(usize, usize)> = self.by_load(loads);
         for partition in std::mem::take(&mut self.unassigned) {
             let (load, member) = receivers.pop_first().expect("a topic has subscribers");
             self.give(member, partition, loads);
@@ -156,7 +157,7 @@ impl Pool {
     /// Moves partitions from the most to the least loaded subscriber until they differ by at most
     /// one. Returns the number of moves.
     fn balance(&mut self, loads: &mut [usize]) -> usize {
-        let mut receivers: BTreeSet<(usize, usize)> = self.by_load(loads);
+        let mut receivers: SortedSet<(usize, usize)> = self.by_load(loads);
         let mut donors: BinaryHeap<(usize, usize)> = self.by_load(loads);
         let mut moves = 0;
         while let Some((most, donor)) = donors.pop()

@@ -2,12 +2,14 @@
 //!
 //! The lazy DFA of `regex-automata` limits memory but does not report time, and this runs on the event loop.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 use regex_automata::{
     nfa::thompson::{NFA, State},
     util::primitives::StateID,
 };
+
+use crate::sorted::SortedMap;
 
 /// The states are discarded beyond this size, and built again as needed.
 const CACHE_BYTES_MAX: usize = 4 << 20;
@@ -26,7 +28,7 @@ pub(super) struct Automaton {
 
 #[derive(Debug, Default)]
 struct Cache {
-    rows: BTreeMap<Subset, u32>,
+    rows: SortedMap<Subset, u32>,
     subsets: Vec<Subset>,
     /// One row per state: the next state for each byte class, then whether it accepts.
     table: Vec<u32>,

@@ -1,7 +1,5 @@
 //! Translates between classic and consumer groups.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 
 use super::{ConsumerGroup, roster::Member};
@@ -22,6 +20,7 @@ use crate::{
     },
     ids::TopicIdPartition,
     protocol::{ErrorCode, KafkaString, consumer},
+    sorted::SortedMap,
 };
 
 /// The newest version of the assignment that SyncGroup carries.
@@ -126,7 +125,7 @@ impl ConsumerGroup {
     }
 
     fn to_classic(&self, step: &Step<'_>) -> Option<GroupMetadata> {
-        let mut members = BTreeMap::new();
+        let mut members = SortedMap::new();
         for (
             id,
             Member {

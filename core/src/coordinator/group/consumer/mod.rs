@@ -18,8 +18,6 @@ mod regex;
 mod roster;
 mod target;
 
-use std::collections::{BTreeMap, BTreeSet};
-
 pub(crate) use self::regex::Matcher;
 pub(super) use self::{assignor::Assignor, heartbeat::validate_heartbeat};
 use self::{
@@ -35,7 +33,12 @@ use super::{
     step::Step,
     timers::Timer,
 };
-use crate::{ids::TopicIdPartition, protocol::ErrorCode, time::Instant};
+use crate::{
+    ids::TopicIdPartition,
+    protocol::ErrorCode,
+    sorted::{SortedMap, SortedSet},
+    time::Instant,
+};
 
 /// The epoch of a static member that has left and is expected back.
 const STATIC_LEAVE_EPOCH: i32 = -2;
@@ -45,10 +48,10 @@ const STATIC_LEAVE_EPOCH: i32 = -2;
 pub(super) struct ConsumerRecords {
     pub(super) epoch: Option<GroupEpoch>,
     pub(super) target_epoch: Option<TargetEpoch>,
-    pub(super) members: BTreeMap<Id, MemberMetadata>,
-    pub(super) targets: BTreeMap<Id, Partitions>,
-    pub(super) currents: BTreeMap<Id, CurrentAssignment>,
-    pub(super) regexes: BTreeMap<Id, ResolvedRegex>,
+    pub(super) members: SortedMap<Id, MemberMetadata>,
+    pub(super) targets: SortedMap<Id, Partitions>,
+    pub(super) currents: SortedMap<Id, CurrentAssignment>,
+    pub(super) regexes: SortedMap<Id, ResolvedRegex>,
 }
 
 impl ConsumerRecords {
@@ -69,7 +72,7 @@ pub(super) struct ConsumerGroup {
     roster: Roster,
     regexes: Regexes,
     /// Ids that were returned with MEMBER_ID_REQUIRED and have not been used yet.
-    pending: BTreeSet<Id>,
+    pending: SortedSet<Id>,
     /// The topics version that the metadata hash was last compared with.
     topics_version: Option<u64>,
     assigned_at: Option<Instant>,
@@ -148,7 +151,7 @@ impl ConsumerGroup {
         self.target.timestamp
     }
 
-    pub(super) fn subscribed_topics(&self) -> BTreeSet<Id> {
+    pub(super) fn subscribed_topics(&self) -> SortedSet<Id> {
         let matched = self
             .roster
             .regexes

@@ -2,10 +2,7 @@
 //!
 //! Matching takes linear time, and one heartbeat does a bounded part of it. Topic names are ASCII, so Unicode support is off.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    error::Error,
-};
+use std::error::Error;
 
 use regex_automata::{nfa::thompson, util::syntax};
 
@@ -20,6 +17,7 @@ use crate::{
         step::Step,
     },
     protocol::ErrorCode,
+    sorted::{SortedMap, SortedSet},
 };
 
 const MAX_NFA_BYTES: usize = 1 << 20;
@@ -95,7 +93,7 @@ impl Matcher {
 struct Entry {
     /// After a load, compiled on first use.
     matcher: Option<Matcher>,
-    topics: BTreeSet<Id>,
+    topics: SortedSet<Id>,
     /// The topics version and ACL fingerprint that `topics` reflects.
     version: Option<(u64, u64)>,
     scan: Option<Scan>,
@@ -107,7 +105,7 @@ struct Scan {
     /// The topics version and ACL fingerprint when the scan started.
     version: Option<(u64, u64)>,
     next: String,
-    matches: BTreeSet<Id>,
+    matches: SortedSet<Id>,
 }
 
 impl Entry {
@@ -163,14 +161,14 @@ impl Entry {
 /// The regexes of a group and the topics that they match.
 #[derive(Debug, Default)]
 pub(super) struct Regexes {
-    entries: BTreeMap<Id, Entry>,
+    entries: SortedMap<Id, Entry>,
     bytes: usize,
 }
 
 impl Regexes {
     pub(super) fn restore(
         step: &mut Step<'_>,
-        mut stored: BTreeMap<Id, ResolvedRegex>,
+        mut stored: SortedMap<Id, ResolvedRegex>,
         used: &Counts<Id>,
     ) -> Self {
         let mut regexes = Self::default();
@@ -194,8 +192,8 @@ impl Regexes {
         self.bytes
     }
 
-    pub(super) fn topics(&self, regex: &str) -> &BTreeSet<Id> {
-        static NONE: BTreeSet<Id> = BTreeSet::new();
+    pub(super) fn topics(&self, regex: &str) -> &SortedSet<Id> {
+        static NONE: SortedSet<Id> = SortedSet::new();
         self.entries.get(regex).map_or(&NONE, |entry| &entry.topics)
     }
 

@@ -1,7 +1,5 @@
 //! The members of a consumer group, with the indexes that keep a heartbeat from scanning them.
 
-use std::collections::BTreeMap;
-
 use crate::{
     coordinator::group::{
         Id,
@@ -9,6 +7,7 @@ use crate::{
         records::{CurrentAssignment, MemberMetadata, Partitions},
     },
     ids::TopicIdPartition,
+    sorted::SortedMap,
 };
 
 /// The estimated memory of one partition of an assignment.
@@ -32,9 +31,9 @@ impl Member {
 /// Only the methods below change the fields.
 #[derive(Debug, Default)]
 pub(super) struct Roster {
-    pub(super) members: BTreeMap<Id, Member>,
+    pub(super) members: SortedMap<Id, Member>,
     /// Member ids by instance id.
-    pub(super) instances: BTreeMap<Id, Id>,
+    pub(super) instances: SortedMap<Id, Id>,
     pub(super) topics: Counts<Id>,
     pub(super) regexes: Counts<Id>,
     /// The partitions that a member is assigned or is still revoking.

@@ -1,7 +1,5 @@
 //! The group epoch and the target assignment.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use super::{
     Assignor, ConsumerGroup,
     assignor::Topic,
@@ -18,6 +16,7 @@ use crate::{
         step::Step,
     },
     ids::{TopicIdPartition, Uuid},
+    sorted::{SortedMap, SortedSet},
 };
 
 impl ConsumerGroup {
@@ -99,7 +98,7 @@ impl ConsumerGroup {
             .union(self.regexes.topics(&member.metadata.regex))
     }
 
-    pub(super) fn subscribed_ids(&self, image: &MetadataImage, member: &Member) -> BTreeSet<Uuid> {
+    pub(super) fn subscribed_ids(&self, image: &MetadataImage, member: &Member) -> SortedSet<Uuid> {
         self.subscription(member)
             .filter_map(|name| Some(image.topic(name)?.id()))
             .collect()
@@ -147,7 +146,7 @@ impl ConsumerGroup {
                 &member.metadata.instance_id,
             )
         });
-        let mut subscribers: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
+        let mut subscribers: SortedMap<&str, Vec<usize>> = SortedMap::new();
         for (index, (_, member)) in members.iter().enumerate() {
             for name in self.subscription(member) {
                 subscribers.entry(name).or_default().push(index);

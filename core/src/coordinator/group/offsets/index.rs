@@ -1,18 +1,18 @@
 //! Finds the groups with offsets of a topic, so that its deletion costs nothing for the others.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    ops::Bound,
-};
+use std::ops::Bound;
 
 use super::{Id, Offsets};
-use crate::work::visited;
+use crate::{
+    sorted::{SortedMap, SortedSet},
+    work::visited,
+};
 
 #[derive(Debug, Default)]
 pub(in crate::coordinator::group) struct TopicIndex {
-    groups: BTreeMap<Id, BTreeSet<Id>>,
+    groups: SortedMap<Id, SortedSet<Id>>,
     /// The deleted topics with groups left to visit, and the last group that was.
-    deletions: BTreeMap<Id, Bound<Id>>,
+    deletions: SortedMap<Id, Bound<Id>>,
 }
 
 impl TopicIndex {

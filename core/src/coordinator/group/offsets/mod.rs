@@ -9,8 +9,6 @@ mod pending;
 mod removal;
 mod txn_commit;
 
-use std::collections::{BTreeMap, BTreeSet};
-
 pub(crate) use self::txn_commit::txn_commit_error;
 pub(super) use self::{
     commit::{commit, commit_error},
@@ -28,15 +26,16 @@ use super::{
 use crate::{
     controller::image::MetadataImage,
     ids::{Offset, TopicName, TopicPartition, Uuid},
+    sorted::{SortedMap, SortedSet},
 };
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Offsets {
-    topics: BTreeMap<Id, BTreeMap<i32, CommittedOffset>>,
+    topics: SortedMap<Id, SortedMap<i32, CommittedOffset>>,
     /// The commits of open transactions by partition, in log order.
-    pending: BTreeMap<(Id, i32), Vec<pending::PendingOffset>>,
+    pending: SortedMap<(Id, i32), Vec<pending::PendingOffset>>,
     /// The topics that may have been added or removed since [`TopicIndex::update`].
-    changed_topics: BTreeSet<Id>,
+    changed_topics: SortedSet<Id>,
     len: usize,
     bytes: usize,
 }

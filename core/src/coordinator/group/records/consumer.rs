@@ -1,7 +1,5 @@
 //! The records of a KIP-848 group.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use bytes::Bytes;
 
 use super::{Decoded, Protocols, Reader, Value, Writer};
@@ -11,15 +9,16 @@ use crate::{
         shard::CorruptRecord,
     },
     ids::{TopicIdPartition, Uuid},
+    sorted::{SortedMap, SortedSet},
 };
 
 /// As a record, `ConsumerGroupTargetAssignmentMemberValue`.
-pub(crate) type Partitions = BTreeSet<TopicIdPartition>;
+pub(crate) type Partitions = SortedSet<TopicIdPartition>;
 
 pub(crate) fn by_topic<'set>(
     partitions: impl IntoIterator<Item = &'set TopicIdPartition>,
-) -> BTreeMap<Uuid, Vec<i32>> {
-    let mut topics: BTreeMap<Uuid, Vec<i32>> = BTreeMap::new();
+) -> SortedMap<Uuid, Vec<i32>> {
+    let mut topics: SortedMap<Uuid, Vec<i32>> = SortedMap::new();
     for TopicIdPartition {
         topic_id: topic,
         partition: index,
@@ -121,7 +120,7 @@ pub(crate) struct MemberMetadata {
     pub(crate) rack_id: Option<Id>,
     pub(crate) client_id: Id,
     pub(crate) client_host: Id,
-    pub(crate) topics: BTreeSet<Id>,
+    pub(crate) topics: SortedSet<Id>,
     /// Empty if there is none.
     pub(crate) regex: Id,
     pub(crate) rebalance_timeout_ms: i32,
@@ -216,8 +215,8 @@ pub(crate) struct CurrentAssignment {
     pub(crate) previous_epoch: i32,
     pub(crate) state: MemberState,
     /// Each partition with the epoch in which the member received it.
-    pub(crate) assigned: BTreeMap<TopicIdPartition, i32>,
-    pub(crate) revoking: BTreeMap<TopicIdPartition, i32>,
+    pub(crate) assigned: SortedMap<TopicIdPartition, i32>,
+    pub(crate) revoking: SortedMap<TopicIdPartition, i32>,
 }
 
 impl CurrentAssignment {
@@ -287,7 +286,7 @@ impl Value for CurrentAssignment {
 /// `ConsumerGroupRegularExpressionValue`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ResolvedRegex {
-    pub(crate) topics: BTreeSet<Id>,
+    pub(crate) topics: SortedSet<Id>,
     /// Kafka's metadata offset. Written as 0: a regex is resolved again after every load.
     pub(crate) version: i64,
     pub(crate) timestamp: i64,

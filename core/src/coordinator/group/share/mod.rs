@@ -14,8 +14,6 @@ mod jobs;
 pub(super) mod offsets;
 mod pending;
 
-use std::collections::BTreeMap;
-
 pub(crate) use self::jobs::StateJob;
 use self::jobs::{Jobs, Purpose};
 pub(super) use self::pending::PendingResponses;
@@ -43,6 +41,7 @@ use crate::{
         },
     },
     share::is_valid_member_id,
+    sorted::SortedMap,
     time::Instant,
 };
 
@@ -55,7 +54,7 @@ const PENDING_INTERVAL_MS: i32 = 100;
 #[derive(Debug, Default)]
 pub(super) struct ShareRecords {
     pub(super) epoch: Option<ShareEpoch>,
-    pub(super) members: BTreeMap<Id, ShareMember>,
+    pub(super) members: SortedMap<Id, ShareMember>,
     pub(super) topics: Option<StateTopics>,
 }
 
@@ -77,7 +76,7 @@ struct Member {
 #[derive(Debug)]
 pub(super) struct ShareGroup {
     epoch: i32,
-    members: BTreeMap<Id, Member>,
+    members: SortedMap<Id, Member>,
     subscribed: Counts<Id>,
     member_bytes: usize,
     assignment_epoch: i32,
@@ -90,7 +89,7 @@ impl Default for ShareGroup {
     fn default() -> Self {
         Self {
             epoch: 1,
-            members: BTreeMap::new(),
+            members: SortedMap::new(),
             subscribed: Counts::default(),
             member_bytes: 0,
             assignment_epoch: 1,
@@ -388,7 +387,7 @@ impl ShareGroup {
     /// Assigns the topics that have the same subscribers together.
     fn assign(&mut self, image: &MetadataImage) {
         let members: Vec<&Member> = self.members.values().collect();
-        let mut subscribers: BTreeMap<&Id, Vec<usize>> = BTreeMap::new();
+        let mut subscribers: SortedMap<&Id, Vec<usize>> = SortedMap::new();
         for (at, member) in members.iter().enumerate() {
             member
                 .metadata
@@ -396,7 +395,7 @@ impl ShareGroup {
                 .iter()
                 .for_each(|name| subscribers.entry(name).or_default().push(at));
         }
-        let mut classes: BTreeMap<Vec<usize>, Vec<TopicIdPartition>> = BTreeMap::new();
+        let mut classes: SortedMap<Vec<usize>, Vec<TopicIdPartition>> = SortedMap::new();
         for (name, subscribers) in subscribers {
             let topic = image.topic(name).map(|topic| topic.id());
             classes

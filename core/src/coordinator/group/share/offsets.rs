@@ -3,8 +3,6 @@
 //! Each builds the response of a success, and starts the jobs whose outcomes complete it. They check the ACLs of topics
 //! themselves, since a request need not name its topics.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use super::{Purpose, ShareGroup, StateJob};
 use crate::{
     acl::{Operation, Resource},
@@ -39,6 +37,7 @@ use crate::{
         },
     },
     share::{RESET, StateOp, UNSET},
+    sorted::{SortedMap, SortedSet},
 };
 
 pub(super) const NO_LAG: i64 = -1;
@@ -98,7 +97,7 @@ pub(in crate::coordinator::group) fn describe(
                 .iter()
                 .map(|it| TopicIdPartition::new(Uuid::from(topic.topic_id), it.partition_index))
         });
-        let stored: BTreeSet<_> = named
+        let stored: SortedSet<_> = named
             .filter(|partition| group.is_some_and(|group| group.jobs.is_initialized(*partition)))
             .collect();
         if !stored.is_empty() {
@@ -177,7 +176,7 @@ pub(in crate::coordinator::group) fn alter(
     caller: &Caller<'_>,
     request: &AlterShareGroupOffsetsRequestData,
 ) -> AlterShareGroupOffsetsResponseData {
-    let mut starts = BTreeMap::new();
+    let mut starts = SortedMap::new();
     let topics = request.topics.iter().map(|topic| {
         let id = resolve(
             step.image,
@@ -246,7 +245,7 @@ pub(in crate::coordinator::group) fn delete(
 ) -> DeleteShareGroupOffsetsResponseData {
     let delete = |group: &mut ShareGroup, step: &mut Step<'_>| {
         group.check_idle(step)?;
-        let mut ids = BTreeSet::new();
+        let mut ids = SortedSet::new();
         let topics = request.topics.iter().map(|topic| {
             let id = resolve(
                 step.image,

@@ -1,7 +1,5 @@
 //! Responses that wait for the share coordinators, and how the outcomes of jobs complete them.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use super::{
     Purpose, StateJob,
     jobs::Outcomes,
@@ -18,6 +16,7 @@ use crate::{
         messages::describe_share_group_offsets_response::DescribeShareGroupOffsetsResponseGroup,
     },
     share::{StateOp, UNSET},
+    sorted::{SortedMap, SortedSet},
     time::Instant,
 };
 
@@ -36,9 +35,9 @@ struct Pending {
 
 #[derive(Debug, Default)]
 pub(crate) struct PendingResponses {
-    waiting: BTreeMap<ReplyToken, Pending>,
+    waiting: SortedMap<ReplyToken, Pending>,
     /// Of those that have not been sent. An expired response still counts until its jobs end.
-    deadlines: BTreeSet<(Instant, ReplyToken)>,
+    deadlines: SortedSet<(Instant, ReplyToken)>,
     entries: usize,
 }
 
@@ -243,8 +242,8 @@ fn complete(
 fn add_start_offsets(
     group: &mut DescribeShareGroupOffsetsResponseGroup,
     outcomes: &Outcomes,
-) -> BTreeMap<TopicIdPartition, i64> {
-    let mut done = BTreeMap::new();
+) -> SortedMap<TopicIdPartition, i64> {
+    let mut done = SortedMap::new();
     for topic in &mut group.topics {
         for partition in &mut topic.partitions {
             let id = TopicIdPartition::new(Uuid::from(topic.topic_id), partition.partition_index);

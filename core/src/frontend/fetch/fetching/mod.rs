@@ -2,8 +2,6 @@
 
 mod long_poll;
 
-use std::collections::BTreeMap;
-
 use std::sync::Arc;
 
 use super::{Key, NodeId, PartitionFetch, READ_COMMITTED, empty_batches, preferred};
@@ -17,6 +15,7 @@ use crate::{
         ByteRateLimiter, FetchContext, FetchGrant, FetchSessions, FollowerFetch, PartitionState,
         RateLimit, Reader, SlotId, Tiers,
     },
+    sorted::SortedMap,
     storage::Part,
     time::Instant,
 };
@@ -106,7 +105,7 @@ pub(super) struct Fetching {
     pub(super) context: FetchContext<Key, FetchPartition>,
     pub(super) entries: Vec<PartitionFetch>,
     /// Positions in `entries`; built on the first partition update while the request is parked.
-    by_slot: BTreeMap<SlotId, usize>,
+    by_slot: SortedMap<SlotId, usize>,
     pub(super) deadline: Instant,
     /// The long poll has ended, so the response is sent regardless of `min_bytes`.
     pub(super) last_round: bool,
@@ -140,7 +139,7 @@ impl Fetching {
             sender,
             context,
             entries: Vec::new(),
-            by_slot: BTreeMap::new(),
+            by_slot: SortedMap::new(),
             deadline,
             last_round,
             is_position_recorded: false,

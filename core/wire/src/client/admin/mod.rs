@@ -10,7 +10,7 @@ mod describe;
 mod requests;
 mod responses;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
 pub use self::call::{
     AdminCall, AdminError, AdminEvent, AdminResult, ApiError, CallId, ConfigChange, ConfigEntry,
@@ -24,6 +24,7 @@ use super::{
 use crate::{
     ids::{NodeId, TopicName, TopicPartition},
     protocol::{ApiKey, ErrorCode, health::HealthReport},
+    sorted::{SortedMap, SortedSet},
     time::{Instant, Now},
 };
 
@@ -49,17 +50,17 @@ enum Route {
 struct InFlightRequest {
     call: CallId,
     api: ApiKey,
-    units: BTreeSet<Unit>,
+    units: SortedSet<Unit>,
 }
 
 /// A call in progress.
 #[derive(Debug)]
 struct PendingCall {
     call: AdminCall,
-    left: BTreeSet<Unit>,
-    in_flight: BTreeSet<Unit>,
+    left: SortedSet<Unit>,
+    in_flight: SortedSet<Unit>,
     /// The brokers tried so far; cleared once all have been.
-    tried: BTreeSet<Peer>,
+    tried: SortedSet<Peer>,
     /// When to send a hedged request to another broker.
     hedge_at: Instant,
     result: AdminResult,
@@ -75,7 +76,7 @@ struct PendingCall {
 pub struct Admin {
     network: Network<InFlightRequest>,
     timeout_ms: u64,
-    calls: BTreeMap<CallId, PendingCall>,
+    calls: SortedMap<CallId, PendingCall>,
     events: VecDeque<AdminEvent>,
     next_call: u64,
     needs_pump: bool,
@@ -94,7 +95,7 @@ impl Admin {
         Self {
             network: Network::new(client),
             timeout_ms,
-            calls: BTreeMap::new(),
+            calls: SortedMap::new(),
             events: VecDeque::new(),
             health: HealthReport::default(),
             next_call: 0,
@@ -118,8 +119,8 @@ impl Admin {
             result: empty_result(&call),
             call,
             left,
-            in_flight: BTreeSet::new(),
-            tried: BTreeSet::new(),
+            in_flight: SortedSet::new(),
+            tried: SortedSet::new(),
             hedge_at: Instant::NEVER,
             deadline: self.now.plus_millis(self.timeout_ms),
             not_before: Instant::ORIGIN,
@@ -182,7 +183,7 @@ impl Admin {
         let Some(open) = open.filter(|open| now >= open.not_before) else {
             return;
         };
-        let mut by_route: BTreeMap<Route, BTreeSet<Unit>> = BTreeMap::new();
+        let mut by_route: SortedMap<Route, SortedSet<Unit>> = SortedMap::new();
         let mut leaderless = false;
         for unit in &open.left {
             match route(&open.call, unit, &self.network.cluster) {
@@ -209,7 +210,7 @@ impl Admin {
         };
         let cluster = &self.network.cluster;
         let is_for_any = |unit: &&Unit| route(&open.call, unit, cluster) == Some(Route::Any);
-        let units: BTreeSet<Unit> = open.in_flight.iter().filter(is_for_any).cloned().collect();
+        let units: SortedSet<Unit> = open.in_flight.iter().filter(is_for_any).cloned().collect();
         if units.is_empty() {
             return;
         }
@@ -350,7 +351,7 @@ impl ClientMachine for Admin {
     }
 }
 
-fn units(call: &AdminCall) -> BTreeSet<Unit> {
+fn units(call: &AdminCall) -> SortedSet<Unit> {
     match call {
         AdminCall::CreateTopics { topics, .. } => topics
             .iter()

@@ -1,6 +1,6 @@
 //! Builds and sends the requests for admin calls.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use super::{
     Admin, AdminCall, AdminError, CallId, ConfigChange, ConfigResource, InFlightRequest, NewTopic,
@@ -20,6 +20,7 @@ use crate::{
             IncrementalAlterConfigsRequestData, MetadataRequestData, MetadataRequestTopic,
         },
     },
+    sorted::{SortedMap, SortedSet},
     time::Instant,
 };
 
@@ -29,7 +30,7 @@ impl Admin {
         now: Instant,
         id: CallId,
         peer: Peer,
-        units: BTreeSet<Unit>,
+        units: SortedSet<Unit>,
     ) {
         let Some(open) = self.calls.get(&id) else {
             return;
@@ -106,7 +107,7 @@ impl Admin {
     fn send_list_offsets(
         &mut self,
         now: Instant,
-        to: (CallId, Peer, BTreeSet<Unit>),
+        to: (CallId, Peer, SortedSet<Unit>),
         mut specs: BTreeMap<TopicPartition, OffsetSpec>,
     ) {
         specs.retain(|partition, _| to.2.contains(&Unit::Partition(partition.clone())));
@@ -123,7 +124,7 @@ impl Admin {
     fn send_request<R: ClientRequest>(
         &mut self,
         now: Instant,
-        (id, peer, units): (CallId, Peer, BTreeSet<Unit>),
+        (id, peer, units): (CallId, Peer, SortedSet<Unit>),
         version_min: i16,
         request: impl FnOnce(i16) -> R,
     ) {
@@ -157,7 +158,7 @@ impl Admin {
     }
 }
 
-fn topics(units: &BTreeSet<Unit>) -> Vec<TopicName> {
+fn topics(units: &SortedSet<Unit>) -> Vec<TopicName> {
     let topics = units.iter().filter_map(|unit| match unit {
         Unit::Topic(topic) => Some(topic.clone()),
         Unit::Whole | Unit::Partition(_) | Unit::Resource(_) => None,
@@ -167,7 +168,7 @@ fn topics(units: &BTreeSet<Unit>) -> Vec<TopicName> {
 
 fn create_topics(
     topics: &[NewTopic],
-    units: &BTreeSet<Unit>,
+    units: &SortedSet<Unit>,
     timeout_ms: i32,
     validate_only: bool,
 ) -> CreateTopicsRequestData {
@@ -209,7 +210,7 @@ fn create_topics(
 
 fn create_partitions(
     totals: &BTreeMap<TopicName, i32>,
-    units: &BTreeSet<Unit>,
+    units: &SortedSet<Unit>,
     timeout_ms: i32,
     validate_only: bool,
 ) -> CreatePartitionsRequestData {
@@ -272,7 +273,7 @@ fn resource_key(resource: &ConfigResource) -> (i8, KafkaString) {
     }
 }
 
-fn describe_configs(units: &BTreeSet<Unit>) -> DescribeConfigsRequestData {
+fn describe_configs(units: &SortedSet<Unit>) -> DescribeConfigsRequestData {
     let resources = units.iter().filter_map(|unit| {
         let Unit::Resource(resource) = unit else {
             return None;
@@ -293,7 +294,7 @@ fn describe_configs(units: &BTreeSet<Unit>) -> DescribeConfigsRequestData {
 
 fn alter_configs(
     changes: &BTreeMap<ConfigResource, Vec<(String, ConfigChange)>>,
-    units: &BTreeSet<Unit>,
+    units: &SortedSet<Unit>,
     validate_only: bool,
 ) -> IncrementalAlterConfigsRequestData {
     let changes = changes
@@ -331,10 +332,10 @@ fn alter_configs(
 
 fn delete_records(
     before: &BTreeMap<TopicPartition, Offset>,
-    units: &BTreeSet<Unit>,
+    units: &SortedSet<Unit>,
     timeout_ms: i32,
 ) -> DeleteRecordsRequestData {
-    let mut topics: BTreeMap<&str, DeleteRecordsTopic> = BTreeMap::new();
+    let mut topics: SortedMap<&str, DeleteRecordsTopic> = SortedMap::new();
     for (partition, offset) in before {
         if !units.contains(&Unit::Partition(partition.clone())) {
             continue;

@@ -1,7 +1,5 @@
 //! Turns admin responses into call results and retries.
 
-use std::collections::BTreeSet;
-
 use bytes::Bytes;
 
 use super::{
@@ -24,6 +22,7 @@ use crate::{
         },
         private::Carrier,
     },
+    sorted::SortedSet,
 };
 
 /// The per-unit results of one response; the error code decides whether to retry.
@@ -91,7 +90,7 @@ impl Admin {
         let Some(open) = self.calls.get_mut(&request.call) else {
             return;
         };
-        let mut retry: BTreeSet<Unit> = request.units;
+        let mut retry: SortedSet<Unit> = request.units;
         // A hedged request to another broker may have completed first.
         retry.retain(|unit| open.in_flight.contains(unit) || open.left.contains(unit));
         let mut error = None;

@@ -1,7 +1,5 @@
 //! Sends the consumer's Fetch requests and handles their responses.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use bytes::Bytes;
 
 use super::{
@@ -23,6 +21,7 @@ use crate::{
         },
         private::HighWatermarkBound,
     },
+    sorted::{SortedMap, SortedSet},
     time::Instant,
 };
 
@@ -44,10 +43,10 @@ impl Consumer {
     pub(super) fn fetch(&mut self, now: Instant) {
         // A fetch without the buffered partitions may be a long poll on idle ones, and would hold up the busy ones every time.
         let buffered = self.fetched.iter();
-        let draining: BTreeSet<NodeId> = buffered
+        let draining: SortedSet<NodeId> = buffered
             .filter_map(|fetched| self.network.cluster.leader(&fetched.partition))
             .collect();
-        let mut by_leader: BTreeMap<NodeId, Vec<(u64, InFlightFetch)>> = BTreeMap::new();
+        let mut by_leader: SortedMap<NodeId, Vec<(u64, InFlightFetch)>> = SortedMap::new();
         for (partition, assigned) in &self.assigned {
             let Position::At(offset) = assigned.position else {
                 continue;
@@ -173,7 +172,7 @@ impl Consumer {
         let whole = ErrorCode::from_code(response.error_code);
         let whole = whole.unwrap_or(ErrorCode::UnknownServerError);
         let by_id = version > LAST_VERSION_BY_NAME;
-        let mut results: BTreeMap<(Bytes, i32), PartitionData> = BTreeMap::new();
+        let mut results: SortedMap<(Bytes, i32), PartitionData> = SortedMap::new();
         for topic in response.responses {
             let key = if by_id {
                 Bytes::copy_from_slice(&Uuid::from(topic.topic_id).0)

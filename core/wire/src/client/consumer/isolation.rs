@@ -1,8 +1,10 @@
 //! `read_committed`: a broker returns aborted batches too, with a list from which the consumer recognises them.
 
-use std::{cmp::Reverse, collections::BTreeSet};
+use std::cmp::Reverse;
 
-use crate::{batch::BatchView, protocol::messages::fetch_response::AbortedTransaction};
+use crate::{
+    batch::BatchView, protocol::messages::fetch_response::AbortedTransaction, sorted::SortedSet,
+};
 
 /// Which transactional records a consumer returns (`isolation.level`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -30,7 +32,7 @@ pub(super) struct AbortedFilter {
     /// Those not reached yet, the earliest last.
     ahead: Vec<AbortedTransaction>,
     /// The producers that are inside one.
-    producers: BTreeSet<i64>,
+    producers: SortedSet<i64>,
 }
 
 impl AbortedFilter {
@@ -38,7 +40,7 @@ impl AbortedFilter {
         ahead.sort_by_key(|aborted| Reverse(aborted.first_offset));
         Self {
             ahead,
-            producers: BTreeSet::new(),
+            producers: SortedSet::new(),
         }
     }
 

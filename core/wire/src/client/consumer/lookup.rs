@@ -1,7 +1,5 @@
 //! Resolves the consumer's start and reset positions with ListOffsets.
 
-use std::collections::BTreeMap;
-
 use super::{Consumer, ConsumerEvent, InFlightRequest, Position, StartAt};
 use crate::{
     client::{
@@ -10,6 +8,7 @@ use crate::{
     },
     ids::{NodeId, TopicPartition},
     protocol::{ApiKey, ErrorCode, messages::ListOffsetsResponseData},
+    sorted::SortedMap,
     time::Instant,
 };
 
@@ -24,7 +23,7 @@ pub(super) struct InFlightLookup {
 impl Consumer {
     /// Sends ListOffsets for partitions with an unknown position.
     pub(super) fn look_up(&mut self, now: Instant) {
-        let mut by_leader: BTreeMap<NodeId, Vec<InFlightLookup>> = BTreeMap::new();
+        let mut by_leader: SortedMap<NodeId, Vec<InFlightLookup>> = SortedMap::new();
         for (partition, assigned) in &self.assigned {
             let Position::Unknown(start) = assigned.position else {
                 continue;

@@ -22,7 +22,7 @@ mod isolation;
 mod lookup;
 mod topics;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 use self::{
     assigned::{Assigned, Position},
@@ -46,6 +46,7 @@ use crate::{
         ErrorCode,
         messages::{FetchRequestData, ListOffsetsRequestData},
     },
+    sorted::{SortedMap, SortedSet},
     time::{Instant, Now},
 };
 
@@ -62,11 +63,11 @@ pub struct Consumer {
     config: ConsumerConfig,
     isolation: IsolationLevel,
     network: Network<InFlightRequest>,
-    assigned: BTreeMap<TopicPartition, Assigned>,
+    assigned: SortedMap<TopicPartition, Assigned>,
     /// The identity of each topic when it was first seen.
-    found: BTreeMap<TopicName, TopicIdentity>,
+    found: SortedMap<TopicName, TopicIdentity>,
     /// Brokers with a fetch in flight.
-    fetching: BTreeSet<NodeId>,
+    fetching: SortedSet<NodeId>,
     fetched: VecDeque<Fetched>,
     events: VecDeque<ConsumerEvent>,
     next_generation: u64,
@@ -83,9 +84,9 @@ impl Consumer {
             config,
             isolation: IsolationLevel::default(),
             network: Network::new(client),
-            assigned: BTreeMap::new(),
-            found: BTreeMap::new(),
-            fetching: BTreeSet::new(),
+            assigned: SortedMap::new(),
+            found: SortedMap::new(),
+            fetching: SortedSet::new(),
             fetched: VecDeque::new(),
             events: VecDeque::new(),
             next_generation: 0,

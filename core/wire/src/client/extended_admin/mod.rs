@@ -5,7 +5,7 @@ mod messages;
 mod raw;
 mod share;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 pub use self::api::{
     AdminCompletion, AdminRequest, AdminResponse, BrokerFeatures, GroupDescription, GroupListing,
@@ -22,6 +22,7 @@ use super::{
 use crate::{
     ids::NodeId,
     protocol::{ApiKey, ErrorCode, messages::FindCoordinatorRequestData},
+    sorted::SortedMap,
     time::{Instant, Now},
 };
 
@@ -32,7 +33,7 @@ use crate::{
 pub struct ExtendedAdmin {
     network: Network<Tag>,
     timeout_ms: u64,
-    calls: BTreeMap<CallId, Call>,
+    calls: SortedMap<CallId, Call>,
     completions: VecDeque<AdminCompletion>,
     next_call: u64,
     needs_pump: bool,
@@ -77,7 +78,7 @@ impl ExtendedAdmin {
         Self {
             network: Network::new(client),
             timeout_ms,
-            calls: BTreeMap::new(),
+            calls: SortedMap::new(),
             completions: VecDeque::new(),
             next_call: 0,
             needs_pump: false,

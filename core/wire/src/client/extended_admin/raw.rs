@@ -1,6 +1,6 @@
 //! Requests of any API, for tools that read the response themselves.
 
-use std::{collections::BTreeMap, fmt};
+use std::fmt;
 
 use bytes::Bytes;
 
@@ -8,6 +8,7 @@ use crate::{
     client::RequestError,
     ids::NodeId,
     protocol::{ApiKey, ClientRequest, ErrorCode, decode_response, encode_body},
+    sorted::SortedMap,
 };
 
 /// A request, encoded in each version that can express it.
@@ -15,7 +16,7 @@ use crate::{
 pub struct RawRequest {
     pub(super) broker: Option<NodeId>,
     pub(super) api: ApiKey,
-    pub(super) bodies: BTreeMap<i16, Bytes>,
+    pub(super) bodies: SortedMap<i16, Bytes>,
 }
 
 impl RawRequest {

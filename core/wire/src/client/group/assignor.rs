@@ -1,6 +1,6 @@
 //! The partition assignment that a member computes when it leads its group.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use super::sticky::{self, Claim};
 use crate::{
@@ -11,6 +11,7 @@ use crate::{
         consumer::{self, AssignedPartitions, Assignment},
         messages::{JoinGroupResponseData, sync_group_request::SyncGroupRequestAssignment},
     },
+    sorted::{SortedMap, SortedSet},
 };
 
 const ROUND_ROBIN: &str = "roundrobin";
@@ -19,7 +20,7 @@ pub(super) const COOPERATIVE_STICKY: &str = "cooperative-sticky";
 /// The assignors of an eager member, preferred first.
 pub(super) const EAGER: &[&str] = &["range", ROUND_ROBIN];
 
-pub(super) type PartitionCounts = BTreeMap<TopicName, usize>;
+pub(super) type PartitionCounts = SortedMap<TopicName, usize>;
 
 /// The members of a generation with their subscriptions, in assignment order.
 #[derive(Debug)]
@@ -61,7 +62,7 @@ impl Assignor {
         }
     }
 
-    pub(super) fn topics(&self) -> BTreeSet<&TopicName> {
+    pub(super) fn topics(&self) -> SortedSet<&TopicName> {
         self.members.iter().flat_map(|(_, topics)| topics).collect()
     }
 

@@ -1,6 +1,6 @@
 //! The `cooperative-sticky` assignor (KIP-429). It moves few partitions, and assigns one that moves only after its owner has released it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
@@ -9,6 +9,7 @@ use crate::{
     client::group_requests::{partition, partitions},
     ids::{TopicName, TopicPartition},
     protocol::consumer,
+    sorted::SortedMap,
 };
 
 type Assignment = BTreeSet<TopicPartition>;
@@ -77,8 +78,8 @@ pub(super) fn assign(
 }
 
 /// The claim of the latest generation wins. After a tie the owner is `None`, and every claimant must release the partition.
-fn owners(claims: &[Claim]) -> BTreeMap<&TopicPartition, Option<usize>> {
-    let mut latest = BTreeMap::new();
+fn owners(claims: &[Claim]) -> SortedMap<&TopicPartition, Option<usize>> {
+    let mut latest = SortedMap::new();
     for (member, claim) in claims.iter().enumerate() {
         for partition in &claim.owned {
             let owner = match latest.get(partition) {

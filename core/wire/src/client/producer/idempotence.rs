@@ -1,7 +1,5 @@
 //! The idempotent producer's id, and the start of each partition's epochs.
 
-use std::collections::BTreeMap;
-
 use super::{Acks, Failure, Producer, ProducerConfig, Request, queue::Queue, sequencer::Sequencer};
 use crate::{
     batch::ProducerState,
@@ -12,6 +10,7 @@ use crate::{
         ErrorCode,
         messages::{InitProducerIdRequestData, InitProducerIdResponseData},
     },
+    sorted::SortedMap,
     time::Instant,
 };
 
@@ -37,7 +36,7 @@ pub(super) struct IdempotentState {
     /// The state in which a partition starts, once the cluster has assigned an id.
     initial: Option<ProducerState>,
     hedge: Hedge,
-    sequencers: BTreeMap<TopicPartition, Sequencer>,
+    sequencers: SortedMap<TopicPartition, Sequencer>,
 }
 
 impl IdempotentState {
@@ -99,7 +98,7 @@ impl Producer {
             mode,
             initial: None,
             hedge: Hedge::default(),
-            sequencers: BTreeMap::new(),
+            sequencers: SortedMap::new(),
         };
         Ok(Self {
             idempotent: Some(state),

@@ -1,6 +1,6 @@
 //! The batches of one partition: the one being filled, those ready to be sent, those in flight.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use bytes::Bytes;
 
@@ -8,6 +8,7 @@ use super::{ProduceRecord, Sent, sequencer::Stamp};
 use crate::{
     batch::{BatchBuilder, BuildError, Compression, NewRecord, RecordHeader, Records},
     protocol::ErrorCode,
+    sorted::SortedMap,
     time::{Instant, Timestamp},
 };
 
@@ -119,7 +120,7 @@ pub(super) enum Added {
 pub(super) struct Queue {
     pub(super) open: Option<Open>,
     pub(super) ready: VecDeque<Sealed>,
-    pub(super) in_flight: BTreeMap<u64, Sealed>,
+    pub(super) in_flight: SortedMap<u64, Sealed>,
     /// The error and message of the last rejected batch.
     pub(super) rejection: Option<(ErrorCode, Option<Box<str>>)>,
 }

@@ -23,6 +23,7 @@ use crate::{
             },
         },
     },
+    sorted::SortedMap,
 };
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -146,7 +147,7 @@ impl TransactionalProducer {
             .offsets
             .first_key_value()
             .expect("a group has offsets to commit");
-        let mut topics: BTreeMap<&str, Vec<TxnOffsetCommitRequestPartition>> = BTreeMap::new();
+        let mut topics: SortedMap<&str, Vec<TxnOffsetCommitRequestPartition>> = SortedMap::new();
         for (partition, offset) in offsets {
             topics.entry(partition.topic.as_str()).or_default().push(
                 TxnOffsetCommitRequestPartition {

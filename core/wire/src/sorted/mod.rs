@@ -1,0 +1,23 @@
+//! An ordered map and set that are quick to compile.
+//!
+//! The compiler generates about 7,000 lines of LLVM IR for each type of `BTreeMap`, and the core has over 300 types of maps and sets.
+//! [`SortedMap`] and [`SortedSet`] need a fraction of that. Their methods behave as those of `BTreeMap` and `BTreeSet`, which released
+//! signatures keep.
+//!
+//! The entries are in a list of short, sorted chunks, which is a B-tree of two levels. A lookup is two binary searches, and a change
+//! shifts the entries of one chunk. A chunk that splits or merges also shifts the list, which has about one byte per entry. So a map
+//! of more than a few million entries should be a `BTreeMap`.
+
+mod chunks;
+mod entry;
+pub mod iter;
+mod map;
+mod set;
+#[cfg(test)]
+mod tests;
+
+pub use self::{
+    entry::{Entry, OccupiedEntry, VacantEntry},
+    map::SortedMap,
+    set::SortedSet,
+};
