@@ -11,7 +11,6 @@
 //! ```
 
 use std::{
-    collections::BTreeMap,
     io,
     net::{SocketAddr, TcpListener},
     path::Path,
@@ -23,7 +22,7 @@ use std::{
     time::Duration,
 };
 
-use seedlog_core::{broker::Voter, ids::NodeId};
+use seedlog_core::{broker::Voter, ids::NodeId, sorted::SortedMap};
 use tempfile::TempDir;
 use tokio::net::TcpSocket;
 
@@ -363,7 +362,7 @@ fn config(
         ("transaction.state.log.replication.factor", &replicas),
         ("transaction.state.log.min.isr", min_isr),
     ];
-    let settings: BTreeMap<&str, &str> = defaults
+    let settings: SortedMap<&str, &str> = defaults
         .iter()
         .chain(&protocols)
         .chain(properties)

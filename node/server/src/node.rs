@@ -59,8 +59,6 @@ pub fn run<M: Machine + 'static>(
 }
 
 /// Like [`run`] for a broker, with [`Bound::kill`].
-///
-/// The command line calls only functions without type parameters, since it would compile a generic event loop unoptimised.
 pub fn run_broker(
     config: &NodeConfig,
     stop: Stop,

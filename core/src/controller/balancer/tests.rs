@@ -1,3 +1,5 @@
+use std::collections::{BTreeMap, BTreeSet};
+
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha12Rng;
 
@@ -5,7 +7,7 @@ use super::{
     layout::{Assignment, Layout},
     *,
 };
-use crate::ids::TopicIdPartition;
+use crate::ids::{TopicIdPartition, Uuid};
 
 type Partitions = BTreeMap<TopicIdPartition, Vec<NodeId>>;
 

@@ -335,7 +335,7 @@ mod tests {
     use rand::{Rng, SeedableRng};
 
     use super::*;
-    use crate::remote::tests::index;
+    use crate::{ids::Uuid, remote::tests::index};
 
     #[test]
     fn packed_segments_keep_their_bytes() {

@@ -225,7 +225,11 @@ fn in_sync_index_follows_every_change() {
     };
     assert_eq!(
         of(&image, 2),
-        [(topic_id(1), 0), (topic_id(1), 1), (topic_id(2), 0)]
+        [
+            TopicIdPartition::new(topic_id(1), 0),
+            TopicIdPartition::new(topic_id(1), 1),
+            TopicIdPartition::new(topic_id(2), 0)
+        ]
     );
     let change = PartitionChangeV1 {
         isr: Some(vec![NodeId(2)]),

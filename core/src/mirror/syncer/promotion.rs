@@ -314,7 +314,7 @@ mod tests {
             offset: end,
             epoch: Epoch(0),
         };
-        let offsets = SortedMap::from([(TopicPartition::new("t", 0), committed)]);
+        let offsets = BTreeMap::from([(TopicPartition::new("t", 0), committed)]);
         SourceState {
             ends: SortedMap::from([(TopicIdPartition::new(Uuid::ZERO, 0), end)]),
             offsets: SortedMap::from([("g".to_owned(), offsets)]),

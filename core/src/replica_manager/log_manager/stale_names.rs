@@ -194,6 +194,7 @@ impl Stale {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ids::Uuid;
 
     #[test]
     fn successor_waits_for_all_checkpoints_and_the_directory() {

@@ -180,7 +180,7 @@ impl AwaitedCheckpoint {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::storage::Owner;
+    use crate::{ids::Uuid, storage::Owner};
 
     fn slot(at: u32) -> SlotId {
         SlotId::of(Owner(64 + at)).unwrap()

@@ -52,7 +52,14 @@ pub fn split_answer(
     (api_key, version): (i16, i16),
     frame: &Bytes,
 ) -> Result<(i32, Bytes), ResponseError> {
-    let tagged = header_versions(api_key, version).1 == 1;
+    split_response(header_versions(api_key, version).1, frame)
+}
+
+pub(super) fn split_response(
+    header_version: i16,
+    frame: &Bytes,
+) -> Result<(i32, Bytes), ResponseError> {
+    let tagged = header_version == 1;
     let limits = DecodeLimits::new(Listener::Broker);
     let mut reader = Reader::new(frame, 0, tagged, &limits);
     let header = reader.i32("CorrelationId").and_then(|id| {

@@ -3,23 +3,31 @@
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::{
-    ApiKey, CodecFault, DecodeLimits, EncodeError, ErrorCode, FRAME_PREFIX_BYTES, Listener,
-    ResponseError, extended::Codec, messages, reader::Reader, table::from_table,
+    ApiKey, CodecFault, EncodeError, ErrorCode, FRAME_PREFIX_BYTES, ResponseError,
+    call::split_response, extended::Codec, messages, table::from_table,
 };
 
 mod sealed {
     use bytes::{Bytes, BytesMut};
     use kacrab_protocol::Result;
 
-    /// The codec of a request; implemented only for the wire crate's messages.
+    /// The encoder of a request. As a trait object, it lets all APIs share the framing code.
     #[expect(
         unnameable_types,
         reason = "sealed: nobody else implements or calls it"
     )]
-    pub trait Wire {
-        type Decoded;
+    pub trait Encode {
         fn len(&self, version: i16) -> Result<usize>;
         fn put(&self, buffer: &mut BytesMut, version: i16) -> Result<()>;
+    }
+
+    /// The decoder of its response.
+    #[expect(
+        unnameable_types,
+        reason = "sealed: nobody else implements or calls it"
+    )]
+    pub trait Wire: Encode {
+        type Decoded;
         fn decode_response_body(buffer: &mut Bytes, version: i16) -> Result<Self::Decoded>;
     }
 }
@@ -39,9 +47,7 @@ macro_rules! client_requests {
             type Response = messages::$response;
         }
 
-        impl sealed::Wire for messages::$request {
-            type Decoded = messages::$response;
-
+        impl sealed::Encode for messages::$request {
             fn len(&self, version: i16) -> kacrab_protocol::Result<usize> {
                 self.size(version)
             }
@@ -49,6 +55,10 @@ macro_rules! client_requests {
             fn put(&self, buffer: &mut BytesMut, version: i16) -> kacrab_protocol::Result<()> {
                 self.encode(buffer, version)
             }
+        }
+
+        impl sealed::Wire for messages::$request {
+            type Decoded = messages::$response;
 
             fn decode_response_body(buffer: &mut Bytes, version: i16) -> kacrab_protocol::Result<messages::$response> {
                 messages::$response::decode(buffer, version)
@@ -66,6 +76,8 @@ macro_rules! any_response {
         /// # Errors
         ///
         /// As [`decode_response`].
+        // Only its callers compile the `Debug` code of every response.
+        #[inline]
         pub fn decode_any_response(
             api: ApiKey,
             version: i16,
@@ -92,7 +104,16 @@ pub fn encode_request<R: ClientRequest>(
     client_id: &str,
     request: &R,
 ) -> Result<Bytes, EncodeError> {
-    let api = R::API;
+    request_frame(R::API, version, correlation_id, client_id, request)
+}
+
+fn request_frame(
+    api: ApiKey,
+    version: i16,
+    correlation_id: i32,
+    client_id: &str,
+    request: &dyn sealed::Encode,
+) -> Result<Bytes, EncodeError> {
     if !api.serves(version) {
         return Err(EncodeError::Version { api, version });
     }
@@ -137,17 +158,8 @@ pub fn decode_response<R: ClientRequest>(
     version: i16,
     frame: &Bytes,
 ) -> Result<(i32, R::Response), ResponseError> {
-    let api = R::API;
-    let tagged = api.response_header_version(version) == 1;
-    let limits = DecodeLimits::new(Listener::Broker);
-    let mut reader = Reader::new(frame, 0, tagged, &limits);
-    let header = reader.i32("CorrelationId").and_then(|id| {
-        reader.skip_tags()?;
-        Ok(id)
-    });
-    let correlation_id = header.map_err(|fault| ResponseError::Header { fault: fault.fault })?;
-    let body = frame.slice(reader.position()..);
-    let version = if api == ApiKey::ApiVersions && is_unsupported_version(&body) {
+    let (correlation_id, body) = split_response(R::API.response_header_version(version), frame)?;
+    let version = if R::API == ApiKey::ApiVersions && is_unsupported_version(&body) {
         0
     } else {
         version
@@ -162,7 +174,14 @@ pub fn decode_response<R: ClientRequest>(
 /// Returns an [`EncodeError`] for an unknown version, a value too long for the wire, or a field
 /// set that `version` lacks.
 pub fn encode_body<R: ClientRequest>(version: i16, request: &R) -> Result<Bytes, EncodeError> {
-    let api = R::API;
+    request_body(R::API, version, request)
+}
+
+fn request_body(
+    api: ApiKey,
+    version: i16,
+    request: &dyn sealed::Encode,
+) -> Result<Bytes, EncodeError> {
     if !api.serves(version) {
         return Err(EncodeError::Version { api, version });
     }

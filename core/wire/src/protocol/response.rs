@@ -95,8 +95,8 @@ macro_rules! bodies {
                     )?
                     let around = ResponseFraming { api: ApiKey::$name, version, correlation_id };
                     around.frame(
-                        || body.size(version),
-                        |buffer| body.encode(buffer, version),
+                        &|| body.size(version),
+                        &|buffer| body.encode(buffer, version),
                     )
                 })*
             }
@@ -114,10 +114,11 @@ struct ResponseFraming {
 }
 
 impl ResponseFraming {
+    /// Takes trait objects, so that it is not compiled again for each API.
     fn frame(
         &self,
-        body_len: impl FnOnce() -> kacrab_protocol::Result<usize>,
-        write: impl FnOnce(&mut BytesMut) -> kacrab_protocol::Result<()>,
+        body_len: &dyn Fn() -> kacrab_protocol::Result<usize>,
+        write: &dyn Fn(&mut BytesMut) -> kacrab_protocol::Result<()>,
     ) -> Result<Bytes, EncodeError> {
         let Self {
             api,

@@ -127,16 +127,21 @@ impl Schema {
         version: i16,
         read: fn(&mut Bytes, i16) -> kacrab_protocol::Result<T>,
     ) -> Read<T> {
-        let mut start = reader.clone();
-        check_struct(self.fields, reader, version)?;
-        let mut bytes = if reader.is_irregular() {
-            canonical::rewrite(self.fields, &mut start, version)?
-        } else {
-            reader.read_since(start.position())
-        };
+        let mut bytes = self.check(reader, version)?;
         match read(&mut bytes, version) {
             Ok(message) if bytes.is_empty() => Ok(message),
             _ => Err(FieldFault::new("message", Fault::Codec)),
+        }
+    }
+
+    /// Returns the body in its canonical form.
+    fn check(&self, reader: &mut Reader<'_>, version: i16) -> Read<Bytes> {
+        let mut start = reader.clone();
+        check_struct(self.fields, reader, version)?;
+        if reader.is_irregular() {
+            canonical::rewrite(self.fields, &mut start, version)
+        } else {
+            Ok(reader.read_since(start.position()))
         }
     }
 }

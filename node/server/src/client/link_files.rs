@@ -4,7 +4,6 @@
 //! anew. When its SASL session expires, the source closes it and the link opens another.
 
 use std::{
-    collections::BTreeSet,
     io,
     path::PathBuf,
     sync::{Arc, Mutex, PoisonError},
@@ -16,6 +15,7 @@ use seedlog_core::{
     config::{OverrideMap, parse_properties},
     ids::ConnectionId,
     security::{Authenticated, UNAUTHENTICATED_FRAME_BYTES_MAX, jaas_options},
+    sorted::SortedSet,
     time::{Instant, Now},
 };
 use tokio::task::spawn_blocking;
@@ -30,7 +30,7 @@ const SERVERS: &str = "bootstrap.servers";
 pub(crate) struct LinkFiles {
     directory: Option<PathBuf>,
     /// The links and properties that a warning has named.
-    ignored: Arc<Mutex<BTreeSet<(String, String)>>>,
+    ignored: Arc<Mutex<SortedSet<(String, String)>>>,
 }
 
 impl LinkFiles {

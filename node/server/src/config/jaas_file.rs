@@ -2,11 +2,12 @@
 //!
 //! No error quotes the file, since it holds passwords.
 
-use std::{collections::BTreeMap, env, iter, path::Path, str::Chars};
+use std::{env, iter, path::Path, str::Chars};
 
 use seedlog_core::{
     config::OverrideMap,
     security::{SecurityProtocol, jaas_options, listener_setting},
+    sorted::SortedMap,
 };
 
 use super::{formatting::unquoted, items, read_text};
@@ -29,7 +30,7 @@ const MODULES: [(&str, &str); 4] = [
 /// The sections of a JAAS file by name, each with the text of its entries.
 #[derive(Default)]
 struct JaasFile {
-    sections: BTreeMap<String, Vec<String>>,
+    sections: SortedMap<String, Vec<String>>,
     /// The `-D` options, which `${name}` in a value stands for.
     properties: OverrideMap,
 }
@@ -198,8 +199,8 @@ fn quoted(text: &str) -> String {
 }
 
 /// Splits `NAME { ENTRY; ENTRY; };`, and drops the comments.
-fn sections(text: &str) -> Result<BTreeMap<String, Vec<String>>, String> {
-    let mut sections = BTreeMap::new();
+fn sections(text: &str) -> Result<SortedMap<String, Vec<String>>, String> {
+    let mut sections = SortedMap::new();
     let (mut chars, mut pending, mut open) =
         (text.chars(), String::new(), None::<(String, Vec<String>)>);
     let fail = |rest: &Chars<'_>, problem: &str| {

@@ -1,12 +1,6 @@
 //! Stands between a broker and its sockets, and drops or holds frames as the faults demand.
 
-use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
-    mem::take,
-    sync::Arc,
-    thread,
-    time::Duration,
-};
+use std::{collections::VecDeque, mem::take, sync::Arc, thread, time::Duration};
 
 use bytes::Bytes;
 use seedlog_core::{
@@ -16,6 +10,7 @@ use seedlog_core::{
     protocol::Listener,
     recording::Call,
     remote::StoreRequest,
+    sorted::{SortedMap, SortedSet},
     storage::Frame,
     time::{Instant, Now},
 };
@@ -40,9 +35,9 @@ pub(super) struct Injector {
     broker: RecordedBroker,
     registry: Registry,
     observer: Option<Arc<dyn Observer>>,
-    connections: BTreeMap<ConnectionId, Connection>,
+    connections: SortedMap<ConnectionId, Connection>,
     /// The connections that hold frames.
-    holding: BTreeSet<ConnectionId>,
+    holding: SortedSet<ConnectionId>,
     /// These go to the driver before the broker's next output.
     outputs: VecDeque<Output>,
     now: Now,
@@ -87,8 +82,8 @@ impl Injector {
             broker,
             registry,
             observer,
-            connections: BTreeMap::new(),
-            holding: BTreeSet::new(),
+            connections: SortedMap::new(),
+            holding: SortedSet::new(),
             outputs: VecDeque::new(),
             now,
             next_poll: now.instant,

@@ -1,7 +1,7 @@
 //! Maps file ids to paths, and caches their descriptors.
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::VecDeque,
     fs::File,
     io,
     path::{Path, PathBuf},
@@ -12,7 +12,10 @@ use std::{
 };
 
 use rustc_hash::FxHashMap;
-use seedlog_core::storage::{FileId, FilePath, LogDirId};
+use seedlog_core::{
+    sorted::SortedMap,
+    storage::{FileId, FilePath, LogDirId},
+};
 
 use super::{
     descriptors::{OpenFile, is_shortage, wait_for_descriptors},
@@ -27,7 +30,7 @@ pub(crate) struct Table {
     dirs: Vec<PathBuf>,
     entries: FxHashMap<FileId, Entry>,
     /// Ids by path, for renames and removals; several ids may name one path.
-    by_path: BTreeMap<FilePath, Vec<FileId>>,
+    by_path: SortedMap<FilePath, Vec<FileId>>,
     /// Ids that may hold a descriptor, in the order in which they are considered for closing.
     ring: VecDeque<FileId>,
     /// The number of open files, including those referenced only outside the table.
@@ -100,7 +103,7 @@ impl Table {
         Self {
             dirs,
             entries: FxHashMap::default(),
-            by_path: BTreeMap::new(),
+            by_path: SortedMap::new(),
             ring: VecDeque::new(),
             open: Arc::default(),
             open_max,

@@ -4,14 +4,13 @@
 //! path all hold its lock.
 
 use std::{
-    collections::BTreeMap,
     fs::File,
     io,
     path::PathBuf,
     sync::{Arc, Mutex},
 };
 
-use seedlog_core::storage::FilePath;
+use seedlog_core::{sorted::SortedMap, storage::FilePath};
 
 use super::{descriptors::retry_on_shortage, workers::locked};
 
@@ -37,7 +36,7 @@ impl TrackedPath {
 
 #[derive(Debug, Default)]
 pub(super) struct TrackedPaths {
-    by_path: BTreeMap<FilePath, Arc<TrackedPath>>,
+    by_path: SortedMap<FilePath, Arc<TrackedPath>>,
     /// At this size, unreferenced entries are pruned.
     prune_at: usize,
 }
@@ -115,7 +114,7 @@ impl TrackedPaths {
 }
 
 pub(super) fn at_or_below<'m, T>(
-    map: &'m BTreeMap<FilePath, T>,
+    map: &'m SortedMap<FilePath, T>,
     path: &FilePath,
 ) -> impl Iterator<Item = (&'m FilePath, &'m T)> {
     // The trailing slash excludes siblings with the same prefix.

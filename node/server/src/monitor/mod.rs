@@ -10,9 +10,7 @@ mod lag;
 mod meters;
 mod page;
 
-use std::{
-    collections::BTreeMap, io, net::TcpListener, sync::Arc, thread::JoinHandle, time::Duration,
-};
+use std::{io, net::TcpListener, sync::Arc, thread::JoinHandle, time::Duration};
 
 use seedlog_core::{
     broker::{LimitUsage, Status},
@@ -20,6 +18,7 @@ use seedlog_core::{
     ids::ConnectionId,
     protocol::{health::Condition, private::linking::LinkStatus},
     remote::StoreStatus,
+    sorted::SortedMap,
     time::Instant,
 };
 use tokio::sync::{mpsc, oneshot};
@@ -36,7 +35,7 @@ use crate::{client::ClientSecurity, files::Space};
 pub(crate) struct Monitor {
     log: Option<EventLog>,
     /// When the next warning about each resource is due.
-    next_warnings: BTreeMap<&'static str, Instant>,
+    next_warnings: SortedMap<&'static str, Instant>,
     pub(crate) recorder: Option<Recorder>,
     pub(crate) queries: Option<mpsc::Receiver<Query>>,
 }

@@ -38,6 +38,8 @@ pub struct RecordedBroker {
 }
 
 impl fmt::Debug for RecordedBroker {
+    // Only its callers compile the `Debug` code of the whole broker.
+    #[inline]
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.broker.fmt(f)
     }

@@ -14,6 +14,7 @@ use super::{
     logins::Login,
     security::handshake,
     socket::{Origin, Socket},
+    tasks::spawn,
 };
 use crate::{machine::Machine, tls::Tls};
 
@@ -26,11 +27,7 @@ pub(super) struct Accepted {
     throttled: Permit,
 }
 
-pub(super) async fn accept<M: Machine + 'static>(
-    shard: Rc<RefCell<Shard<M>>>,
-    listener: TcpListener,
-    number: u16,
-) {
+pub(super) async fn accept(shard: Rc<RefCell<Shard>>, listener: TcpListener, number: u16) {
     let mut warned: Option<std::time::Instant> = None;
     loop {
         let limit = shard.borrow_mut().reached_limit(number);
@@ -59,12 +56,7 @@ pub(super) async fn accept<M: Machine + 'static>(
     }
 }
 
-fn admit<M: Machine + 'static>(
-    shard: &Rc<RefCell<Shard<M>>>,
-    stream: TcpStream,
-    peer: SocketAddr,
-    listener: u16,
-) {
+fn admit(shard: &Rc<RefCell<Shard>>, stream: TcpStream, peer: SocketAddr, listener: u16) {
     if !shard.borrow().has_slot_for(peer, listener) {
         shard.borrow_mut().reject(peer, "max.connections.per.ip");
         return;
@@ -87,7 +79,7 @@ fn admit<M: Machine + 'static>(
     };
     shard.borrow_mut().logins.handshakes += 1;
     let shard = Rc::clone(shard);
-    tokio::task::spawn_local(async move {
+    spawn(async move {
         let tls = handshake(&shard, &acceptor, &mut stream, peer).await;
         shard.borrow_mut().logins.handshakes -= 1;
         match tls {
@@ -98,8 +90,8 @@ fn admit<M: Machine + 'static>(
 }
 
 /// Closes a connection that exceeds `connection_creation_rate`, after a delay that slows its client's retries.
-fn unless_throttled<M: Machine>(
-    shard: &mut Shard<M>,
+fn unless_throttled(
+    shard: &mut Shard,
     stream: TcpStream,
     peer: SocketAddr,
     listener: u16,
@@ -115,7 +107,7 @@ fn unless_throttled<M: Machine>(
     shard.reject(peer, "connection_creation_rate");
     if Rc::strong_count(&shard.accepted.throttled) <= THROTTLED_MAX {
         let held = (stream, Rc::clone(&shard.accepted.throttled));
-        tokio::task::spawn_local(async move {
+        spawn(async move {
             tokio::time::sleep(delay).await;
             drop(held);
         });
@@ -123,8 +115,8 @@ fn unless_throttled<M: Machine>(
     None
 }
 
-fn serve<M: Machine + 'static>(
-    shard: &Rc<RefCell<Shard<M>>>,
+fn serve(
+    shard: &Rc<RefCell<Shard>>,
     stream: TcpStream,
     peer: SocketAddr,
     (listener, permit): (u16, Permit),
@@ -155,13 +147,13 @@ fn serve<M: Machine + 'static>(
         id
     });
     let shard = Rc::clone(shard);
-    tokio::task::spawn_local(async move {
+    spawn(async move {
         poll_fn(|context| shard.borrow_mut().poll_connection(id, context)).await;
         drop(permit);
     });
 }
 
-impl<M: Machine> Shard<M> {
+impl Shard {
     /// Returns the limit that keeps a listener from accepting.
     fn reached_limit(&mut self, listener: u16) -> Option<&'static str> {
         let held = self.connections.len() + self.logins.handshakes;

@@ -9,7 +9,7 @@ use seedlog_core::{
 use super::{Shard, connection::Place};
 use crate::machine::Machine;
 
-impl<M: Machine> Shard<M> {
+impl Shard {
     /// Closes a connection whose response cannot be read from disk; the peer would otherwise wait forever.
     pub(super) fn on_unreadable(&mut self, id: ConnectionId, file: FileId, fault: StorageFault) {
         tracing::warn!(%fault, connection = id.0, "closed connection: cannot read the records of a Fetch response");

@@ -147,7 +147,7 @@ impl Connection {
     }
 }
 
-impl<M: Machine> Shard<M> {
+impl Shard {
     /// Runs one turn of a connection's task. Returns `Ready` once it is closed.
     pub(super) fn poll_connection(
         &mut self,

@@ -18,15 +18,13 @@ use seedlog_core::{
     ids::ConnectionId,
     recording::Call,
 };
-use tokio::{
-    net::TcpStream,
-    task::{AbortHandle, spawn_local},
-};
+use tokio::{net::TcpStream, task::AbortHandle};
 
 use super::{
     Shard,
     connection::Connection,
     socket::{Origin, Socket},
+    tasks::spawn,
 };
 use crate::{
     client::LinkFiles,
@@ -54,17 +52,17 @@ pub(super) struct Dials {
 }
 
 /// Spawns a task per requested connection, which connects and then serves it. The machine enforces the connect timeout.
-pub(super) async fn dial<M: Machine + 'static>(shard: Rc<RefCell<Shard<M>>>) {
+pub(super) async fn dial(shard: Rc<RefCell<Shard>>) {
     loop {
         let request = poll_fn(|context| shard.borrow_mut().dials.poll_dial_request(context)).await;
         let id = request.id;
-        let task = spawn_local(connect(Rc::clone(&shard), request));
+        let task = spawn(connect(Rc::clone(&shard), request));
         let mut shard = shard.borrow_mut();
         shard.dials.under_way.insert(id, task.abort_handle());
     }
 }
 
-async fn connect<M: Machine + 'static>(shard: Rc<RefCell<Shard<M>>>, request: DialRequest) {
+async fn connect(shard: Rc<RefCell<Shard>>, request: DialRequest) {
     let id = request.id;
     let connected = open(&request).await;
     let admitted = connected.and_then(|(stream, tls)| admit(&shard, stream, tls, &request));
@@ -104,8 +102,8 @@ async fn open(request: &DialRequest) -> io::Result<(TcpStream, Option<Box<Tls>>)
     Ok((stream, tls))
 }
 
-fn admit<M: Machine + 'static>(
-    shard: &Rc<RefCell<Shard<M>>>,
+fn admit(
+    shard: &Rc<RefCell<Shard>>,
     stream: TcpStream,
     tls: Option<Box<Tls>>,
     request: &DialRequest,
@@ -134,7 +132,7 @@ impl Dials {
     }
 }
 
-impl<M: Machine> Shard<M> {
+impl Shard {
     pub(super) fn on_dial(
         &mut self,
         id: ConnectionId,

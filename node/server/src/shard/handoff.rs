@@ -23,7 +23,7 @@ use super::{
         self, Command, FRAMES_IN_TRANSIT_MAX, Outcome, Reason, Report, Reporter, Returned, Task,
     },
 };
-use crate::{files::Files, machine::Machine};
+use crate::files::Files;
 
 /// A connection without a large frame for this long returns to the event loop.
 const QUIET_AFTER: Duration = Duration::from_secs(1);
@@ -96,8 +96,8 @@ impl OnThread {
 }
 
 /// Feeds the reports of the I/O threads. Those that have queued up share a turn, and so their writes share a job.
-pub(super) async fn feed_reports<M: Machine>(
-    shard: Rc<RefCell<Shard<M>>>,
+pub(super) async fn feed_reports(
+    shard: Rc<RefCell<Shard>>,
     mut reports: UnboundedReceiver<Report>,
 ) {
     while let Some(first) = reports.recv().await {
@@ -121,7 +121,7 @@ pub(super) async fn feed_reports<M: Machine>(
     }
 }
 
-impl<M: Machine> Shard<M> {
+impl Shard {
     /// To be called between turns.
     pub(super) fn hand_off_if_busy(&mut self, id: ConnectionId) {
         let Some(connection) = self.connections.get_mut(&id).filter(|it| it.is_busy) else {

@@ -75,7 +75,7 @@ impl Logins {
 }
 
 /// Runs once a second.
-pub(super) fn drop_stalled<M: Machine>(shard: &mut Shard<M>) {
+pub(super) fn drop_stalled(shard: &mut Shard) {
     let pending = shard.connections.iter().filter_map(|(id, connection)| {
         let login = connection
             .login

@@ -1,7 +1,6 @@
 //! Applies the core's [admission](seedlog_core::admission) to the sockets of all threads.
 
 use std::{
-    collections::BTreeMap,
     sync::{Arc, Mutex, PoisonError},
     task::Waker,
 };
@@ -11,6 +10,7 @@ use seedlog_core::{
     broker::mirroring::is_source,
     ids::ConnectionId,
     planted::PlantedSet,
+    sorted::SortedMap,
 };
 
 use super::{READ_BYTES, Shard, write_backlog::UNBUDGETED_BYTES_MAX};
@@ -30,10 +30,10 @@ struct State {
     /// The frames on their way from an I/O thread to the machine.
     transit_bytes: usize,
     /// The frames above [`READ_BYTES`] that are arriving, as of their last read.
-    large_frames: BTreeMap<ConnectionId, PartialFrame>,
+    large_frames: SortedMap<ConnectionId, PartialFrame>,
     /// The connections that were refused memory, each with its task's waker until it is woken. One stays here until its task has
     /// run again, because that can take several sweeps on a busy thread, and its peer is not to blame.
-    refused: BTreeMap<ConnectionId, Option<Waker>>,
+    refused: SortedMap<ConnectionId, Option<Waker>>,
 }
 
 /// One connection's part of the memory, which is freed with it.
@@ -81,8 +81,8 @@ impl RequestMemory {
             held_bytes: 0,
             unbudgeted_bytes: 0,
             transit_bytes: 0,
-            large_frames: BTreeMap::new(),
-            refused: BTreeMap::new(),
+            large_frames: SortedMap::new(),
+            refused: SortedMap::new(),
         })))
     }
 
@@ -194,7 +194,7 @@ impl Drop for InTransit {
     }
 }
 
-impl<M: Machine> Shard<M> {
+impl Shard {
     pub(super) fn report_held_bytes(&self) {
         let requests = self.machine.pending_produce_bytes();
         (self.memory).set_held_bytes(requests, self.files.write_backlog());

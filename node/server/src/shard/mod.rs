@@ -84,6 +84,18 @@ pub fn serve<M: Machine + 'static>(
     observer: Observer,
     stop: Stop,
 ) -> io::Result<Exit> {
+    serve_boxed(ground, limits, clock, Box::new(machine), observer, stop)
+}
+
+/// Has no type parameter, so that the event loop is compiled once, and in this optimised crate.
+fn serve_boxed(
+    ground: ShardResources,
+    limits: Limits,
+    clock: Clock,
+    machine: Box<dyn Machine>,
+    observer: Observer,
+    stop: Stop,
+) -> io::Result<Exit> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_io()
         .enable_time()
@@ -161,11 +173,11 @@ struct Queues {
     schemas: schemas::SchemaCommands,
 }
 
-struct Shard<M> {
+struct Shard {
     clock: Clock,
     /// Both clocks at the start of the turn.
     now: Now,
-    machine: M,
+    machine: Box<dyn Machine>,
     files: Files,
     limits: Limits,
     /// The descriptor budget for connections.
@@ -206,7 +218,7 @@ struct Shard<M> {
     peer_logs: PeerLogs,
 }
 
-impl<M: Machine> Shard<M> {
+impl Shard {
     /// Runs one turn: `act` feeds the machine, then its outputs are sent.
     fn turn<T>(&mut self, act: impl FnOnce(&mut Self) -> T) -> T {
         self.now = self.clock.now();
@@ -224,8 +236,8 @@ impl<M: Machine> Shard<M> {
             self.settle();
         }
         self.report_held_bytes();
-        self.queues.store.take_requests(&mut self.machine);
-        self.queues.schemas.take_outcomes(&mut self.machine);
+        self.queues.store.take_requests(&mut *self.machine);
+        self.queues.schemas.take_outcomes(&mut *self.machine);
         self.wake_timer();
         if self.deferred.is_ready(&mut self.files)
             && let Some(waker) = self.later.take()

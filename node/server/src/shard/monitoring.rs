@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// Responds to the HTTP thread, if there is one.
-pub(super) async fn serve_queries<M: Machine>(shard: Rc<RefCell<Shard<M>>>) {
+pub(super) async fn serve_queries(shard: Rc<RefCell<Shard>>) {
     let Some(mut queries) = shard.borrow_mut().monitor.queries.take() else {
         return;
     };
@@ -41,7 +41,7 @@ pub(super) async fn serve_queries<M: Machine>(shard: Rc<RefCell<Shard<M>>>) {
     }
 }
 
-impl<M: Machine> Shard<M> {
+impl Shard {
     pub(super) fn start_monitoring(&mut self) {
         if let Some(recorder) = &self.monitor.recorder {
             self.files.time_fsyncs(recorder.fsyncs());

@@ -6,9 +6,8 @@
 use seedlog_core::ids::ConnectionId;
 
 use super::Shard;
-use crate::machine::Machine;
 
-impl<M: Machine> Shard<M> {
+impl Shard {
     /// Returns whether any bytes arrived.
     pub(super) fn read_before_fsync(&mut self, id: ConnectionId, total: usize) -> bool {
         if !self.files.can_batch_writes() {

@@ -1,11 +1,12 @@
 //! The event loop's side of the schema registry's REST thread.
 
-use std::{cell::RefCell, collections::BTreeMap, rc::Rc};
+use std::{cell::RefCell, rc::Rc};
 
 use seedlog_core::{
     broker::schemas::{Access, poll_outcome},
     recording::Call,
     registry::Outcome,
+    sorted::SortedMap,
 };
 use tokio::sync::{mpsc, oneshot};
 
@@ -14,10 +15,10 @@ use crate::{machine::Machine, registry::Message};
 
 /// The commands that wait for their outcomes, by id.
 #[derive(Default)]
-pub(super) struct SchemaCommands(BTreeMap<u64, oneshot::Sender<Outcome>>);
+pub(super) struct SchemaCommands(SortedMap<u64, oneshot::Sender<Outcome>>);
 
 impl SchemaCommands {
-    pub(super) fn take_outcomes(&mut self, machine: &mut impl Machine) {
+    pub(super) fn take_outcomes(&mut self, machine: &mut dyn Machine) {
         while !self.0.is_empty()
             && let Some((id, outcome)) = machine.as_broker().and_then(poll_outcome)
         {
@@ -31,10 +32,7 @@ impl SchemaCommands {
     }
 }
 
-pub(super) async fn run<M: Machine>(
-    shard: Rc<RefCell<Shard<M>>>,
-    mut messages: mpsc::Receiver<Message>,
-) {
+pub(super) async fn run(shard: Rc<RefCell<Shard>>, mut messages: mpsc::Receiver<Message>) {
     let mut id = 0;
     while let Some(message) = messages.recv().await {
         shard.borrow_mut().turn(|shard| match message {

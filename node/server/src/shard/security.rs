@@ -12,11 +12,11 @@ use seedlog_core::recording::Call;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
-    task::{spawn_blocking, spawn_local},
+    task::spawn_blocking,
     time::{sleep, timeout},
 };
 
-use super::Shard;
+use super::{Shard, tasks::spawn};
 use crate::{
     machine::Machine,
     tls::{Acceptor, HandshakeStep, Tls, is_rejection},
@@ -28,8 +28,8 @@ const ALERT_LINGER: Duration = Duration::from_secs(1);
 const ALERT_DRAIN_BYTES: u64 = 64 * 1024;
 
 /// Returns the session and the peer's principal.
-pub(super) async fn handshake<M: Machine>(
-    shard: &RefCell<Shard<M>>,
+pub(super) async fn handshake(
+    shard: &RefCell<Shard>,
     acceptor: &Acceptor,
     stream: &mut TcpStream,
     peer: SocketAddr,
@@ -79,7 +79,7 @@ pub(super) async fn handshake<M: Machine>(
     None
 }
 
-pub(super) async fn reload_certificates<M: Machine>(shard: Rc<RefCell<Shard<M>>>) {
+pub(super) async fn reload_certificates(shard: Rc<RefCell<Shard>>) {
     while shard.borrow().security.uses_tls() {
         sleep(RELOAD_INTERVAL).await;
         let security = shard.borrow().security.clone();
@@ -94,7 +94,7 @@ pub(super) async fn reload_certificates<M: Machine>(shard: Rc<RefCell<Shard<M>>>
 }
 
 /// Starts one task for each OAUTHBEARER listener, which gives the broker its issuer's keys.
-pub(super) fn follow_issuers<M: Machine + 'static>(shard: &Rc<RefCell<Shard<M>>>) {
+pub(super) fn follow_issuers(shard: &Rc<RefCell<Shard>>) {
     for (listener, issuer) in shard.borrow().security.issuers().iter().cloned() {
         let shard = Rc::clone(shard);
         let apply = move |keys| {
@@ -103,11 +103,11 @@ pub(super) fn follow_issuers<M: Machine + 'static>(shard: &Rc<RefCell<Shard<M>>>
                 .machine
                 .update(Call::TokenKeys(shard.clock.instant(), listener, keys));
         };
-        spawn_local(async move { issuer.follow(apply).await });
+        spawn(async move { issuer.follow(apply).await });
     }
 }
 
-impl<M: Machine> Shard<M> {
+impl Shard {
     /// Logs an error if it is a TLS rejection.
     pub(super) fn log_tls_failure(
         &mut self,

@@ -8,10 +8,10 @@ use seedlog_core::{
 };
 use tokio::{
     sync::mpsc::{UnboundedSender, unbounded_channel},
-    task::{LocalSet, spawn_blocking, spawn_local},
+    task::{LocalSet, spawn_blocking},
 };
 
-use super::Shard;
+use super::{Shard, tasks::spawn};
 use crate::{machine::Machine, remote::ObjectStore};
 
 /// The queue to the task that starts requests. Neither exists without tiered storage.
@@ -19,7 +19,7 @@ use crate::{machine::Machine, remote::ObjectStore};
 pub(super) struct StoreQueue(Option<UnboundedSender<StoreRequest>>);
 
 impl StoreQueue {
-    pub(super) fn take_requests(&self, machine: &mut impl Machine) {
+    pub(super) fn take_requests(&self, machine: &mut dyn Machine) {
         while let Some(sender) = &self.0
             && let Some(request) = machine.poll_store_request()
         {
@@ -29,27 +29,19 @@ impl StoreQueue {
     }
 }
 
-pub(super) fn start<M: Machine + 'static>(
-    tasks: &LocalSet,
-    shard: &Rc<RefCell<Shard<M>>>,
-    store: Option<ObjectStore>,
-) {
+pub(super) fn start(tasks: &LocalSet, shard: &Rc<RefCell<Shard>>, store: Option<ObjectStore>) {
     let Some(store) = store else { return };
     let (sender, mut requests) = unbounded_channel();
     shard.borrow_mut().queues.store = StoreQueue(Some(sender));
     let shard = Rc::clone(shard);
     tasks.spawn_local(async move {
         while let Some(request) = requests.recv().await {
-            spawn_local(perform(Rc::clone(&shard), store.clone(), request));
+            spawn(perform(Rc::clone(&shard), store.clone(), request));
         }
     });
 }
 
-async fn perform<M: Machine>(
-    shard: Rc<RefCell<Shard<M>>>,
-    store: ObjectStore,
-    request: StoreRequest,
-) {
+async fn perform(shard: Rc<RefCell<Shard>>, store: ObjectStore, request: StoreRequest) {
     let StoreRequest { id, op } = request;
     let result = spawn_blocking(move || store.perform(&op))
         .await

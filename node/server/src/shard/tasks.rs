@@ -5,7 +5,7 @@ use std::{
     future::{Future, poll_fn},
     io,
     net::TcpListener,
-    pin::pin,
+    pin::{Pin, pin},
     rc::Rc,
     task::{Context, Poll},
     time::Duration,
@@ -14,7 +14,7 @@ use std::{
 use seedlog_core::{broker::Input, ids::ConnectionId, time::Instant};
 use tokio::{
     sync::mpsc::{UnboundedReceiver, unbounded_channel},
-    task::spawn_local,
+    task::JoinHandle,
     time::{Sleep, sleep_until},
 };
 
@@ -49,11 +49,17 @@ pub enum Exit {
     Forced,
 }
 
-type Shared<M> = Rc<RefCell<Shard<M>>>;
+type Shared = Rc<RefCell<Shard>>;
+
+/// Starts a task of the event loop. The box spares a copy of tokio's task code for each type of future.
+pub(super) fn spawn(task: impl Future<Output = ()> + 'static) -> JoinHandle<()> {
+    let task: Pin<Box<dyn Future<Output = ()>>> = Box::pin(task);
+    tokio::task::spawn_local(task)
+}
 
 /// Runs everything until the machine has stopped.
-pub(super) async fn run<M: Machine + 'static>(
-    shard: Shared<M>,
+pub(super) async fn run(
+    shard: Shared,
     listeners: Vec<TcpListener>,
     done: UnboundedReceiver<Done>,
     stop: Stop,
@@ -64,16 +70,16 @@ pub(super) async fn run<M: Machine + 'static>(
         listener.set_nonblocking(true)?;
         let listener = tokio::net::TcpListener::from_std(listener)?;
         let number = u16::try_from(number).unwrap_or(u16::MAX);
-        accepting.push(spawn_local(accept(Rc::clone(&shard), listener, number)));
+        accepting.push(spawn(accept(Rc::clone(&shard), listener, number)));
     }
-    spawn_local(completions(Rc::clone(&shard), done));
-    spawn_local(timer(Rc::clone(&shard)));
-    spawn_local(deferred(Rc::clone(&shard)));
-    spawn_local(dial(Rc::clone(&shard)));
-    spawn_local(reload_certificates(Rc::clone(&shard)));
+    spawn(completions(Rc::clone(&shard), done));
+    spawn(timer(Rc::clone(&shard)));
+    spawn(deferred(Rc::clone(&shard)));
+    spawn(dial(Rc::clone(&shard)));
+    spawn(reload_certificates(Rc::clone(&shard)));
     follow_issuers(&shard);
-    spawn_local(sweep(Rc::clone(&shard)));
-    spawn_local(serve_queries(Rc::clone(&shard)));
+    spawn(sweep(Rc::clone(&shard)));
+    spawn(serve_queries(Rc::clone(&shard)));
     shard.borrow_mut().start_monitoring();
     shard.borrow_mut().turn(Shard::process_outputs);
 
@@ -126,8 +132,8 @@ enum End {
     ShutdownRequested,
 }
 
-fn poll_end<M: Machine>(
-    shard: &Shared<M>,
+fn poll_end(
+    shard: &Shared,
     stop: &mut UnboundedReceiver<()>,
     context: &mut Context<'_>,
 ) -> Poll<End> {
@@ -144,7 +150,7 @@ fn poll_end<M: Machine>(
 }
 
 /// Waits briefly for the last responses to be sent.
-async fn drain<M: Machine>(shard: &Shared<M>) {
+async fn drain(shard: &Shared) {
     for _ in 0..DRAIN_STEPS {
         if shard.borrow().is_drained() {
             return;
@@ -160,7 +166,7 @@ fn shutdown_requests(stop: Stop) -> io::Result<UnboundedReceiver<()>> {
         Stop::Signals => StopSignals::listen()?,
     };
     let (sender, requests) = unbounded_channel();
-    spawn_local(async move {
+    spawn(async move {
         loop {
             signals.recv().await;
             if sender.send(()).is_err() {
@@ -172,7 +178,7 @@ fn shutdown_requests(stop: Stop) -> io::Result<UnboundedReceiver<()>> {
 }
 
 /// Feeds the results of the disk threads.
-async fn completions<M: Machine>(shard: Shared<M>, mut done: UnboundedReceiver<Done>) {
+async fn completions(shard: Shared, mut done: UnboundedReceiver<Done>) {
     while let Some(first) = done.recv().await {
         let is_long = shard.borrow_mut().turn(|shard| {
             shard.on_done(first);
@@ -191,7 +197,7 @@ async fn completions<M: Machine>(shard: Shared<M>, mut done: UnboundedReceiver<D
 }
 
 /// Runs deferred storage operations, one time slice per turn.
-async fn deferred<M: Machine>(shard: Shared<M>) {
+async fn deferred(shard: Shared) {
     loop {
         poll_fn(|context| {
             let shard = &mut *shard.borrow_mut();
@@ -218,7 +224,7 @@ pub(super) fn wake_after_io(context: &mut Context<'_>) {
 }
 
 /// Feeds timeouts. The sleep only triggers a check; the clock decides whether one is due.
-async fn timer<M: Machine>(shard: Shared<M>) {
+async fn timer(shard: Shared) {
     let far = shard.borrow().clock.to_std(Instant::NEVER);
     let mut sleep = pin!(sleep_until(far.into()));
     poll_fn(|context| -> Poll<()> {
@@ -247,7 +253,7 @@ async fn timer<M: Machine>(shard: Shared<M>) {
 }
 
 /// Periodically closes idle connections and frees unused memory.
-async fn sweep<M: Machine>(shard: Shared<M>) {
+async fn sweep(shard: Shared) {
     for round in 1_u64.. {
         tokio::time::sleep(SWEEP).await;
         let mut shard = shard.borrow_mut();
@@ -267,7 +273,7 @@ async fn sweep<M: Machine>(shard: Shared<M>) {
     }
 }
 
-impl<M: Machine> Shard<M> {
+impl Shard {
     fn is_drained(&self) -> bool {
         !self.connections.values().any(Connection::has_unsent)
     }

@@ -27,7 +27,7 @@ impl WriteWaits {
     }
 }
 
-impl<M: Machine> Shard<M> {
+impl Shard {
     fn is_behind_with_writes(&self) -> bool {
         self.files.write_backlog() > UNBUDGETED_BYTES_MAX + self.machine.pending_produce_bytes()
     }

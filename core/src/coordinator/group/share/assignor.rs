@@ -80,7 +80,8 @@ mod tests {
                 // Of two members that have shared a partition, only one can keep it.
                 if sharing == 1 && held.len() == SortedSet::from_iter(&held).len() {
                     for (before, after) in current.iter().zip(&next) {
-                        assert!(before.intersection(after).count() >= before.len().min(least));
+                        let kept = before.len() - before.difference(after).count();
+                        assert!(kept >= before.len().min(least));
                     }
                 }
                 current = next;
