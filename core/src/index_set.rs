@@ -1,5 +1,7 @@
 //! A set of small indexes for the paths that run once per batch, where a B-tree costs too much.
 
+use crate::sorted::StableSort;
+
 /// Insertion takes amortised constant time, and emptying the set visits only its members.
 #[derive(Debug, Default)]
 pub(crate) struct IndexSet {
@@ -36,7 +38,7 @@ impl IndexSet {
         for index in &members {
             self.is_member[*index] = false;
         }
-        members.sort_unstable();
+        members.stable_sort();
         members
     }
 }

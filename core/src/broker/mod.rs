@@ -20,6 +20,7 @@
 //! After every [`Broker::handle`] the driver takes all outputs. It may delay or fail any storage operation, since the broker
 //! itself holds back dependent work. It calls `handle` with [`Input::Timeout`] at [`Broker::deadline`] or later.
 
+mod boxed;
 mod configs;
 mod coordinating;
 mod coordinator_calls;
@@ -51,6 +52,8 @@ use rand_chacha::ChaCha12Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};
 pub use status::{LimitUsage, ReplicaStatus, ShareStatus, Status};
 
+#[doc(hidden)]
+pub use self::boxed::BoxedBroker;
 use self::{
     coordinating::Coordinators, outbound::Outbound, peer_logins::PeerLogins, stopping::Stopping,
 };

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use crate::{config::OverrideMap, ids::Offset};
+use crate::{config::OverrideMap, ids::Offset, sorted::StableSort};
 
 pub(crate) const SKIP: &str = "seedlog.remote.skip.offsets";
 
@@ -30,7 +30,7 @@ pub(crate) fn of_partition(configs: &OverrideMap, partition: i32) -> Vec<Range<O
 /// Sorts ranges, and joins those that touch.
 pub(crate) fn merged(mut ranges: Vec<Range<Offset>>) -> Vec<Range<Offset>> {
     ranges.retain(|it| !it.is_empty());
-    ranges.sort_by_key(|it| it.start);
+    ranges.stable_sort_by_key(|it| it.start);
     ranges.dedup_by(|next, last| {
         let touches = next.start <= last.end;
         if touches {

@@ -13,7 +13,7 @@ use crate::{
             OffsetFetchRequestData, ShareGroupDescribeRequestData,
         },
     },
-    sorted::{SortedMap, SortedSet},
+    sorted::{SortedMap, SortedSet, StableSort},
 };
 
 /// From this version OffsetFetch names several groups.
@@ -282,6 +282,6 @@ impl Order {
     }
 
     fn sort<T>(&self, groups: &mut [T], id: fn(&T) -> &KafkaString) {
-        groups.sort_by_cached_key(|group| self.0.get(id(group).as_str()).copied());
+        groups.stable_sort_by_key(|group| self.0.get(id(group).as_str()).copied());
     }
 }

@@ -20,7 +20,7 @@ use crate::{
             MetadataResponseTopic,
         },
     },
-    sorted::{SortedMap, SortedSet},
+    sorted::{SortedMap, SortedSet, StableSort},
 };
 
 /// Operations on a topic that a client may do without an authorizer: all that Kafka knows for topics (KIP-430).
@@ -158,7 +158,7 @@ fn missing_topics(cluster: &Cluster, call: Call, request: &MetadataRequestData) 
         .map(|name| name.as_str().to_owned())
         .filter(|name| cluster.image().topic(name).is_none())
         .collect();
-    missing.sort_unstable();
+    missing.stable_sort();
     missing.dedup();
     missing
 }

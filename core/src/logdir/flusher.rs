@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use crate::{
     log::FlushSet,
     planted::PlantedSet,
-    sorted::SortedSet,
+    sorted::{SortedSet, StableSort},
     storage::{OpId, Owner, StorageQueue},
 };
 
@@ -89,7 +89,7 @@ impl<K: Ord + Copy, M> Flusher<K, M> {
             return;
         }
         self.busy.extend(tokens.iter().map(|(log, _)| *log));
-        set.dirs.sort_unstable();
+        set.dirs.stable_sort();
         set.dirs.dedup();
         let op = storage.submit(self.owner, set.into_op());
         self.in_flight.push_back((op, tokens));

@@ -11,6 +11,7 @@ use super::{
 use crate::{
     log::is_log_file,
     planted::PlantedSet,
+    sorted::StableSort,
     storage::{
         Completion, DirEntry, EntryKind, FileOp, FilePath, OpId, OpResult, Owner, ReadFile,
         ReadProgress, StorageFault, StorageQueue,
@@ -195,7 +196,7 @@ impl Startup {
     ) -> Result<Option<Found>, StartError> {
         match completion.result {
             Ok(OpResult::Listing(mut entries)) => {
-                entries.sort_by(|one, other| one.name.cmp(&other.name));
+                entries.stable_sort_by(|one, other| one.name.cmp(&other.name));
                 self.found.entries = entries;
             }
             Ok(_) => {}

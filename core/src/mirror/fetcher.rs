@@ -24,7 +24,7 @@ use crate::{
         source_fetch::{SourceFetch, TOPIC_ID_SINCE},
     },
     replication::SlotId,
-    sorted::SortedMap,
+    sorted::{SortedMap, StableSort},
     time::Instant,
 };
 
@@ -136,7 +136,7 @@ impl Fetcher {
         };
         // Under a rate limit, the broker that has waited longest goes first.
         let mut needs = Vec::from_iter(needs);
-        needs.sort_by_cached_key(|(_, needs)| {
+        needs.stable_sort_by_key(|(_, needs)| {
             let feeds = needs.iter().map(|need| &self.feeds[&need.slot]);
             feeds.map(Feed::served_at).max()
         });
@@ -251,7 +251,7 @@ impl Fetcher {
         let mut slots =
             Vec::from_iter(ready.filter_map(|(slot, stage)| (stage == chosen).then_some(slot)));
         // A broker fills its response in the order of the request.
-        slots.sort_by_key(|slot| self.feeds[slot].served_at());
+        slots.stable_sort_by_key(|slot| self.feeds[slot].served_at());
         Some((chosen, slots))
     }
 

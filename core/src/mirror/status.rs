@@ -14,6 +14,7 @@ use crate::{
         OpenTransaction, Phase,
     },
     replication::{Partition, Partitions, Tiers},
+    sorted::StableSort,
     time::Now,
 };
 
@@ -46,7 +47,7 @@ impl Mirrors {
             };
             view.link(query)
         }));
-        links.sort_by(|one, other| one.name.cmp(&other.name));
+        links.stable_sort_by(|one, other| one.name.cmp(&other.name));
         LinkReport {
             metadata_offset: cluster.committed_end(),
             links,
@@ -68,7 +69,7 @@ impl View<'_> {
                 );
                 partitions.extend(all.filter(|status| !query.only_led || status.leader.is_some()));
             }
-            partitions.sort_by(|one, other| one.topic.cmp(&other.topic));
+            partitions.stable_sort_by(|one, other| one.topic.cmp(&other.topic));
             notes.extend(
                 syncer
                     .iter()

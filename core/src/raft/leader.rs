@@ -2,7 +2,7 @@
 
 use crate::{
     ids::{Epoch, NodeId, Offset, Uuid},
-    sorted::SortedMap,
+    sorted::{SortedMap, StableSort},
     time::{Instant, Timestamp},
 };
 
@@ -240,7 +240,7 @@ impl Leader {
                 (end, voter.key())
             })
             .collect();
-        keys.sort_unstable_by_key(|(end, key)| (std::cmp::Reverse(*end), key.id));
+        keys.stable_sort_by_key(|(end, key)| (std::cmp::Reverse(*end), key.id));
         keys.into_iter().map(|(_, key)| key).collect()
     }
 

@@ -12,6 +12,7 @@ use bytes::Bytes;
 
 use crate::{
     ids::{Epoch, Offset},
+    sorted::StableSort,
     storage::{
         Completion, DirEntry, EntryKind, FaultKind, FileOp, OpId, OpResult, ReadFile, ReadProgress,
         StorageFault,
@@ -421,6 +422,6 @@ fn snapshots_among(entries: &[DirEntry]) -> Vec<(SnapshotId, u64)> {
             SnapshotId::from_file_name(&entry.name).map(|id| (id, len))
         })
         .collect();
-    found.sort_unstable();
+    found.stable_sort();
     found
 }

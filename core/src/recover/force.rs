@@ -21,7 +21,7 @@ use crate::{
     deletion::{RESTORED, TAKEOVER},
     ids::{Epoch, NodeId},
     raft::Voter,
-    sorted::SortedSet,
+    sorted::{SortedSet, StableSort},
 };
 
 const TIERED: &str = "Tiered partitions keep their remote records up to the end of their local logs, and later uploads are deleted. \
@@ -243,7 +243,7 @@ impl StoppedNode {
         }
         if !self.image.supports(Capability::LogComparison) {
             // The controller cannot compare logs, and elects the only member.
-            candidates.sort_by_key(|id| {
+            candidates.stable_sort_by_key(|id| {
                 (
                     disks.restored == Some(*id),
                     !was_in_sync(id),

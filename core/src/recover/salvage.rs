@@ -18,7 +18,7 @@ use crate::{
         names::{self, METADATA_LOG},
     },
     raft::{SnapshotId, StoredLog},
-    sorted::SortedMap,
+    sorted::{SortedMap, StableSort},
     storage::{EntryKind, FileOp, OpResult, StorageFault},
     time::Now,
 };
@@ -159,7 +159,7 @@ impl StoppedNode {
             .filter_map(|name| names::partition(name))
             .filter(|name| name.partition < PARTITIONS_MAX)
             .collect();
-        found.sort();
+        found.stable_sort();
         let mut adopted = PartitionList::new();
         for name in found {
             let dir = root().join(&name.to_string());

@@ -7,7 +7,7 @@ use super::{format::Index, keys::ObjectName};
 use crate::{
     controller::records::{RemoteLogV1, RemoteSegmentV1},
     ids::Offset,
-    sorted::SortedSet,
+    sorted::{SortedSet, StableSort},
 };
 
 #[derive(Debug)]
@@ -27,7 +27,7 @@ impl Chain {
             .filter(|it| it.is_index && it.generation == header.generation)
             .copied()
             .collect();
-        candidates.sort_by_key(|it| (it.upload_epoch, it.offset));
+        candidates.stable_sort_by_key(|it| (it.upload_epoch, it.offset));
         Self {
             header,
             listed,

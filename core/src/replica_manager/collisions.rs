@@ -15,7 +15,7 @@ use crate::{
     ids::{TopicName, TopicPartition, Uuid},
     protocol::health::{Condition, ConditionKind},
     replication::{ForeignDirectory, Partition, SlotId, TopicIdPartition},
-    sorted::{SortedMap, SortedSet},
+    sorted::{SortedMap, SortedSet, StableSort},
 };
 
 #[derive(Debug, Default)]
@@ -57,7 +57,7 @@ pub(super) fn owners_first(
     replicas.collisions.ignores_case = env.cluster().ignores_case();
     let mut partitions: Vec<_> = partitions.collect();
     if replicas.collisions.ignores_case {
-        partitions.sort_by_cached_key(
+        partitions.stable_sort_by_key(
             |&TopicIdPartition {
                  topic_id,
                  partition: index,

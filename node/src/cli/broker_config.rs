@@ -7,6 +7,7 @@ use seedlog_core::{
     client::{AdminCall, AdminResult, ConfigChange, ConfigResource, RequestError},
     config::{broker_key, parse_properties},
     ids::NodeId,
+    sorted::StableSort,
 };
 
 use super::{
@@ -166,7 +167,7 @@ async fn list(listing: &Listing, scope: &Scope, all: bool) -> Result<(), Command
     };
     let result = results.into_values().next().ok_or_else(unexpected)?;
     let mut entries = result.map_err(RequestError::from)?;
-    entries.sort_by(|one, other| one.name.cmp(&other.name));
+    entries.stable_sort_by(|one, other| one.name.cmp(&other.name));
     let rows = entries.into_iter().filter_map(|entry| {
         let source = match entry.source {
             2 => "broker",

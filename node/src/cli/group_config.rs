@@ -7,6 +7,7 @@ use seedlog_core::{
         describe_configs_request::DescribeConfigsResource,
         incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
     },
+    sorted::StableSort,
 };
 
 use super::{
@@ -61,7 +62,7 @@ pub(super) async fn list(listing: &Listing, group: &str, all: bool) -> Result<()
         })
         .await?;
     let mut configs: Vec<_> = response.results.iter().flat_map(|it| &it.configs).collect();
-    configs.sort_by_key(|it| it.name.as_str());
+    configs.stable_sort_by_key(|it| it.name.as_str());
     let rows = configs.into_iter().filter_map(|it| {
         let source = if it.config_source == GROUP_SOURCE {
             "group"

@@ -1,5 +1,6 @@
 //! Expands a directory on the command line to its files.
 
+use seedlog_core::sorted::StableSort;
 use std::{
     fs, io,
     path::{Path, PathBuf},
@@ -13,7 +14,7 @@ pub(super) fn files(path: &Path, extension: &str) -> io::Result<Vec<PathBuf>> {
     let entries = fs::read_dir(path)?.map(|entry| Ok(entry?.path()));
     let mut files = entries.collect::<io::Result<Vec<PathBuf>>>()?;
     files.retain(|it| it.extension().is_some_and(|it| it == extension));
-    files.sort();
+    files.stable_sort();
     if files.is_empty() {
         return Err(io::Error::other(format!(
             "the directory has no .{extension} file"

@@ -1,14 +1,17 @@
 //! `seedlog quota`: set, delete and list client quotas.
 
 use clap::Subcommand;
-use seedlog_core::protocol::{
-    KafkaString,
-    messages::{
-        AlterClientQuotasRequestData, DescribeClientQuotasRequestData,
-        DescribeClientQuotasResponseData,
-        alter_client_quotas_request::{EntityData, EntryData, OpData},
-        describe_client_quotas_request::ComponentData,
+use seedlog_core::{
+    protocol::{
+        KafkaString,
+        messages::{
+            AlterClientQuotasRequestData, DescribeClientQuotasRequestData,
+            DescribeClientQuotasResponseData,
+            alter_client_quotas_request::{EntityData, EntryData, OpData},
+            describe_client_quotas_request::ComponentData,
+        },
     },
+    sorted::StableSort,
 };
 use serde_json::Value;
 
@@ -211,6 +214,6 @@ async fn list(listing: &Listing, entity: &Entity) -> Result<(), CommandError> {
             ]
         }));
     }
-    rows.sort_by_cached_key(|row| row.each_ref().map(Value::to_string));
+    rows.stable_sort_by_key(|row| row.each_ref().map(Value::to_string));
     print_listing(listing, ["user", "client_id", "ip", "quota", "value"], rows)
 }

@@ -17,6 +17,7 @@ use seedlog_core::{
             write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic},
         },
     },
+    sorted::StableSort,
 };
 use serde_json::Value;
 
@@ -398,7 +399,7 @@ impl<'a> TransactionQueries<'a> {
                 );
             }
         }
-        all.sort_by(|(_, one), (_, other)| {
+        all.stable_sort_by(|(_, one), (_, other)| {
             one.transactional_id
                 .as_str()
                 .cmp(other.transactional_id.as_str())

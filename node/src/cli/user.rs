@@ -13,6 +13,7 @@ use seedlog_core::{
         alter_user_scram_credentials_request::{ScramCredentialDeletion, ScramCredentialUpsertion},
     },
     security::salted_password,
+    sorted::StableSort,
 };
 
 use super::{
@@ -223,6 +224,6 @@ async fn credentials(
         infos.map(|info| (result.user.to_string(), info.mechanism, info.iterations))
     });
     let mut all: Vec<_> = all.collect();
-    all.sort();
+    all.stable_sort();
     Ok(all)
 }

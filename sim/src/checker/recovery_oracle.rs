@@ -210,14 +210,9 @@ impl RecoveryOracle {
         // The journal may restore a batch that its segment never kept.
         now.retain(|batch| !model.was_appended(node, place, batch.digest));
         invented(left, &now, (start, end), |batch| {
-            verdict.fail_at(
-                batch.base,
-                "a log opens with nothing that was not written",
-                format!(
-                    "node {node} {name}: offsets {}..={} were never there",
-                    batch.base, batch.last
-                ),
-            );
+            let (base, last) = (batch.base, batch.last);
+            let seen = format!("node {node} {name}: offsets {base}..={last} were never there");
+            verdict.fail_at(base, "a log opens with nothing that was not written", seen);
         });
     }
 }

@@ -12,6 +12,7 @@ use crate::{
     },
     ids::NodeId,
     protocol::balancing::{BalanceCommand, BalanceReport, PlannedMove},
+    sorted::StableSort,
 };
 
 impl Balancer {
@@ -101,7 +102,7 @@ impl Balancer {
             .extend(listed.map(|it| PlannedMove::new(name(image, it.key), it.from, it.to)));
         reply
             .moves
-            .sort_by(|one, other| one.partition.cmp(&other.partition));
+            .stable_sort_by(|one, other| one.partition.cmp(&other.partition));
         reply
     }
 

@@ -4,7 +4,7 @@ use std::{cmp::Reverse, collections::VecDeque};
 
 use crate::{
     ids::{NodeId, TopicIdPartition, Uuid},
-    sorted::{SortedMap, SortedSet},
+    sorted::{SortedMap, SortedSet, StableSort},
 };
 
 /// The number of candidate partitions compared for one move, which keeps a move's cost independent of the cluster's size.
@@ -63,7 +63,7 @@ impl<'racks> Layout<'racks> {
         racks: SortedMap<NodeId, &'racks str>,
     ) -> Self {
         // A fixed shuffle, so that every sample mixes topics.
-        assignments.sort_by_cached_key(
+        assignments.stable_sort_by_key(
             |Assignment {
                  key:
                      TopicIdPartition {
@@ -200,7 +200,7 @@ impl<'racks> Layout<'racks> {
             .filter(|(_, it)| it.is_movable)
             .collect();
         // Redirecting a replica that moves anyway is free.
-        movable.sort_by_key(|(_, assignment)| assignment.from == assignment.to);
+        movable.stable_sort_by_key(|(_, assignment)| assignment.from == assignment.to);
         for (at, assignment) in movable {
             for broker in &assignment.to {
                 hosted.entry(*broker).or_default().push_back(at);
@@ -259,7 +259,7 @@ impl<'racks> Layout<'racks> {
             .iter()
             .map(|id| (counts.of(*id), *id))
             .collect();
-        ranked.sort_unstable();
+        ranked.stable_sort();
         ranked
     }
 

@@ -173,16 +173,10 @@ impl MetadataImage {
             Record::Partition(record) => self.replay_partition(record),
             Record::PartitionChange(record) => self.replay_partition_change(record),
             Record::LeaderRecovery(record) => Ok(self.recoveries.set(*record)),
-            Record::RemoteLog(it) => Ok(self
-                .remote
-                .replay(TopicIdPartition::new(it.topic_id, it.partition_id), |to| {
-                    to.apply(it)
-                })),
-            Record::RemoteSegments(it) => Ok(self
-                .remote
-                .replay(TopicIdPartition::new(it.topic_id, it.partition_id), |to| {
-                    to.apply_packed(it)
-                })),
+            Record::RemoteLog(it) => Ok(self.remote.replay(it.key(), |to| to.apply(it))),
+            Record::RemoteSegments(it) => {
+                Ok(self.remote.replay(it.key(), |to| to.apply_packed(it)))
+            }
             Record::RemoteTombstone(record) => Ok(self.remote.add_tombstone(record.topic_id)),
             Record::ManualAssignment(record) => Ok(self.balancing.mark(record)),
             Record::Balancing(record) => Ok(self.balancing.set_goals(record)),

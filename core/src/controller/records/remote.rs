@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::ids::{Epoch, Offset, Uuid};
+use crate::ids::{Epoch, Offset, TopicIdPartition, Uuid};
 
 /// A change of a partition's remote log. The fields apply in their order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,6 +19,12 @@ pub struct RemoteLogV1 {
     pub segment: Option<RemoteSegmentV1>,
     /// The log start offset, which only rises. Segments that end at or below it are dropped.
     pub start: Offset,
+}
+
+impl RemoteLogV1 {
+    pub(crate) const fn key(&self) -> TopicIdPartition {
+        TopicIdPartition::new(self.topic_id, self.partition_id)
+    }
 }
 
 /// Uploaded batches of one leader epoch.
@@ -70,6 +76,12 @@ pub struct RemoteSegmentsV1 {
     pub partition_id: i32,
     /// Each segment as its differences from the one before it.
     pub packed: Bytes,
+}
+
+impl RemoteSegmentsV1 {
+    pub(crate) const fn key(&self) -> TopicIdPartition {
+        TopicIdPartition::new(self.topic_id, self.partition_id)
+    }
 }
 
 /// A deleted topic whose objects may be deleted. Only snapshots have this record.

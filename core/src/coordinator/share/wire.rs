@@ -19,7 +19,7 @@ use crate::{
         private::{Carrier, LeaderEpochs},
     },
     share::{Progress, StateBatch, StateOp, StateResult},
-    sorted::SortedMap,
+    sorted::{SortedMap, StableSort},
 };
 
 pub(crate) type Outcome = Result<StateResult, ErrorCode>;
@@ -399,6 +399,6 @@ pub(super) fn split(
 /// Adds one shard's response to those of the others.
 pub(super) fn merge(whole: &mut ResponseBody, part: &ResponseBody) {
     let mut all = [outcomes(whole), outcomes(part)].concat();
-    all.sort_by_key(|(partition, _)| *partition);
+    all.stable_sort_by_key(|(partition, _)| *partition);
     *whole = response(whole.api(), &all);
 }

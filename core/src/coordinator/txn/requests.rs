@@ -46,6 +46,17 @@ pub(super) fn transactional_id(request: &RequestBody) -> &str {
     }
 }
 
+/// `RequestBody::clone` would compile the code that clones every other request too.
+pub(super) fn copy(request: &RequestBody) -> RequestBody {
+    match request {
+        RequestBody::InitProducerId(body) => RequestBody::InitProducerId(body.clone()),
+        RequestBody::AddPartitionsToTxn(body) => RequestBody::AddPartitionsToTxn(body.clone()),
+        RequestBody::AddOffsetsToTxn(body) => RequestBody::AddOffsetsToTxn(body.clone()),
+        RequestBody::EndTxn(body) => RequestBody::EndTxn(body.clone()),
+        other => unreachable!("{:?} has no transactional id", other.api()),
+    }
+}
+
 /// Returns the id and epoch with which an InitProducerId continues an earlier session (KIP-360).
 pub(super) const fn resumed_producer(request: &RequestBody) -> Option<Producer> {
     match request {

@@ -421,7 +421,7 @@ impl Shard for TransactionShard {
                 let call = Waiting {
                     token: caller.token,
                     version: caller.version,
-                    request: request.clone(),
+                    request: requests::copy(request),
                     deadline: context.now.instant.plus_millis(wait_ms),
                 };
                 return self.execute(

@@ -2,7 +2,7 @@
 
 use crate::{
     ids::Offset,
-    sorted::{SortedMap, SortedSet},
+    sorted::{SortedMap, SortedSet, StableSort},
     storage::{DirEntry, EntryKind},
 };
 
@@ -104,8 +104,8 @@ pub(super) fn plan(entries: &[DirEntry], log_start: Offset, mut is_compacted: bo
             Some(_) | None => plan.remove_first.extend(files.names(base)),
         }
     }
-    plan.remove_first.sort();
-    plan.remove_last.sort();
+    plan.remove_first.stable_sort();
+    plan.remove_last.stable_sort();
     plan
 }
 

@@ -18,6 +18,7 @@ use crate::{
     ids::{Offset, Uuid},
     log::JournalEntry,
     logdir::names,
+    sorted::StableSort,
 };
 
 /// A record never shares a page with another, so writing it reads nothing and cannot tear a durable record.
@@ -150,7 +151,7 @@ pub(super) fn parse(file: &Bytes) -> Contents {
         });
         records.extend(record);
     }
-    records.sort_by_key(|(sequence, _)| *sequence);
+    records.stable_sort_by_key(|(sequence, _)| *sequence);
     let mut contents = Contents::default();
     for (index, (sequence, mut entries)) in (0..).zip(records) {
         contents.is_corrupt |= sequence - header.first != index;

@@ -21,7 +21,7 @@ use crate::{
         private::linking::{LinkChange, NoteKind, Phase, SourceTopic},
     },
     registry,
-    sorted::SortedMap,
+    sorted::{SortedMap, StableSort},
 };
 
 const TOPICS_PER_REQUEST: usize = 200;
@@ -266,7 +266,7 @@ impl Found {
     ) -> Option<Self> {
         topic
             .partitions
-            .sort_by_key(|partition| partition.partition_index);
+            .stable_sort_by_key(|partition| partition.partition_index);
         let (name, partitions) = (name_of(&topic).to_owned(), &topic.partitions);
         let indexes = partitions.iter().map(|partition| partition.partition_index);
         if topic.error_code != 0

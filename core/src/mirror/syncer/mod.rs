@@ -31,7 +31,7 @@ use crate::{
         ResponseBody,
         private::linking::{FailureKind, LinkChange, Note, NoteKind, SyncStatus},
     },
-    sorted::SortedMap,
+    sorted::{SortedMap, StableSort},
     time::Instant,
 };
 
@@ -207,7 +207,7 @@ impl Syncer {
         let [groups, changes] = self.promotion.obstacles();
         let lists = [&self.stored, groups, changes, &self.waiting];
         let mut notes = Vec::from_iter(self.surveyed.iter().chain(lists).flat_map(Notes::list));
-        notes.sort();
+        notes.stable_sort();
         if let Some(mut text) = self.freshness.staleness(now) {
             let causes = [
                 NoteKind::Unreachable,

@@ -33,7 +33,7 @@ use crate::{
         StoreOp, StoreResult,
         keys::{Keys, RestorePointer},
     },
-    sorted::SortedSet,
+    sorted::{SortedSet, StableSort},
     time::Timestamp,
 };
 
@@ -283,7 +283,7 @@ fn load(
         problems.clear();
         problems.push("no backup of the metadata is intact, so only tiered topics are restored, without ACLs, group offsets or schemas".to_owned());
     }
-    backups.sort_by(|a, b| a.version.cmp(&b.version));
+    backups.stable_sort_by(|a, b| a.version.cmp(&b.version));
     for backup in backups {
         let records = records(&backup.fields)?;
         let own = manifests_of(&records);

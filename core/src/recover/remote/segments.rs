@@ -15,7 +15,7 @@ use crate::{
         format::{INDEX_RANGE, Index},
         keys::{Keys, ObjectName},
     },
-    sorted::{SortedMap, SortedSet},
+    sorted::{SortedMap, SortedSet, StableSort},
     time::Timestamp,
 };
 
@@ -119,7 +119,7 @@ fn extend(
     };
     manifest.apply(&header);
     let mut found = Vec::from_iter(chain.segments().chain(last));
-    found.sort_by_key(|it| (it.base, it.end));
+    found.stable_sort_by_key(|it| (it.base, it.end));
     for next in found {
         for segment in without_index(manifest, &next, listed)
             .into_iter()
@@ -169,7 +169,7 @@ fn without_index(
             .filter(|it| gap.contains(&it.offset) && it.upload_epoch <= next.upload_epoch),
     );
     // Of the uploads from one base, the longest of the latest leader was committed.
-    chunks.sort_by_key(|it| std::cmp::Reverse((it.base, it.upload_epoch, it.offset)));
+    chunks.stable_sort_by_key(|it| std::cmp::Reverse((it.base, it.upload_epoch, it.offset)));
     chunks.dedup_by_key(|it| it.base);
     let (epoch, mut end) = (manifest.last().map_or(Epoch(0), |it| it.epoch), gap.end);
     let mut segments = Vec::from_iter(chunks.into_iter().map(

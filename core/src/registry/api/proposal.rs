@@ -13,9 +13,12 @@ use super::{
     resolver::{Resolver, check_references, invalid, missing},
     routes::VersionNumber,
 };
-use crate::registry::{
-    Code, Command, Compatibility, Content, Digest, Mode, Registration, Reply, Subject, Version,
-    annotations, contexts::unqualified, unsupported::unsupported_settings,
+use crate::{
+    registry::{
+        Code, Command, Compatibility, Content, Digest, Mode, Registration, Reply, Subject, Version,
+        annotations, contexts::unqualified, unsupported::unsupported_settings,
+    },
+    sorted::StableSort,
 };
 
 /// The fields of a request that edit the schema in Confluent's registry.
@@ -214,7 +217,7 @@ impl<'a, H: Host> Proposal<'a, H> {
         if normalize {
             content
                 .references
-                .sort_by(|left, right| left.name.cmp(&right.name));
+                .stable_sort_by(|left, right| left.name.cmp(&right.name));
         }
         let (mut resolver, mut references) = (Resolver::new(request), Vec::new());
         for reference in &mut content.references {

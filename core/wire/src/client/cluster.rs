@@ -9,6 +9,7 @@ use crate::{
         ErrorCode,
         messages::{MetadataResponseData, MetadataResponsePartition, MetadataResponseTopic},
     },
+    sorted::CollectMap,
 };
 
 /// The brokers, topics and leaders from the latest Metadata responses.
@@ -102,7 +103,7 @@ impl Cluster {
                     )
                 })
             })
-            .collect();
+            .collect_map();
         self.controller =
             Some(NodeId(response.controller_id)).filter(|id| self.brokers.contains_key(id));
         for topic in response.topics {
@@ -158,7 +159,7 @@ impl Cluster {
                 };
                 (number, newest)
             })
-            .collect();
+            .collect_map();
         let topic = TopicMetadata {
             id,
             error: ErrorCode::from_code(response.error_code)

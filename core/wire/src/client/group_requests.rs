@@ -22,7 +22,7 @@ use crate::{
             },
         },
     },
-    sorted::SortedMap,
+    sorted::{CollectMap, SortedMap},
     time::Instant,
 };
 
@@ -136,7 +136,7 @@ pub(super) fn commit_results(
     let mut results: BTreeMap<TopicPartition, ErrorCode> = offsets
         .keys()
         .map(|partition| (partition.clone(), ErrorCode::UnknownServerError))
-        .collect();
+        .collect_map();
     for topic in &response.topics {
         let name = TopicName::new(topic.name.as_str());
         for row in &topic.partitions {

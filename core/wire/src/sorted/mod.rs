@@ -1,4 +1,4 @@
-//! An ordered map and set that are quick to compile.
+//! An ordered map, a set and sorts that are quick to compile.
 //!
 //! The compiler generates about 7,000 lines of LLVM IR for each type of `BTreeMap`, and the core has over 300 types of maps and sets.
 //! [`SortedMap`] and [`SortedSet`] need a fraction of that. Their methods behave as those of `BTreeMap` and `BTreeSet`, which released
@@ -13,6 +13,7 @@ mod entry;
 pub mod iter;
 mod map;
 mod set;
+mod sorting;
 #[cfg(test)]
 mod tests;
 
@@ -20,4 +21,5 @@ pub use self::{
     entry::{Entry, OccupiedEntry, VacantEntry},
     map::SortedMap,
     set::SortedSet,
+    sorting::{CollectMap, StableSort},
 };

@@ -170,3 +170,20 @@ fn sets_combine_as_b_tree_sets() {
         ));
     }
 }
+
+#[test]
+fn sorts_keep_the_order_of_equal_keys() {
+    let mut rng = ChaCha8Rng::seed_from_u64(0);
+    for len in 0..200 {
+        let mut expected = Vec::from_iter((0..len).map(|index| (rng.random_range(0..9), index)));
+        assert_eq!(
+            expected.iter().copied().collect_map(),
+            BTreeMap::from_iter(expected.clone())
+        );
+        let (mut by_key, mut by_comparison) = (expected.clone(), expected.clone());
+        expected.sort_by_key(|(key, _)| *key);
+        by_key.stable_sort_by_key(|(key, _)| *key);
+        by_comparison.stable_sort_by(|a, b| a.0.cmp(&b.0));
+        assert_eq!((&by_key, &by_comparison), (&expected, &expected));
+    }
+}

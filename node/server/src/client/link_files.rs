@@ -15,7 +15,7 @@ use seedlog_core::{
     config::{OverrideMap, parse_properties},
     ids::ConnectionId,
     security::{Authenticated, UNAUTHENTICATED_FRAME_BYTES_MAX, jaas_options},
-    sorted::SortedSet,
+    sorted::{CollectMap, SortedSet},
     time::{Instant, Now},
 };
 use tokio::task::spawn_blocking;
@@ -68,7 +68,7 @@ impl LinkFiles {
                 Ok(parse_properties(&text)
                     .into_iter()
                     .map(|it| (it.name, it.value))
-                    .collect())
+                    .collect_map())
             }
             (None, true) => Err(format!(
                 "a link without --source needs {name} in {DIRECTORY}, which is not set"

@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeMap, env, path::Path};
 
-use seedlog_core::config::{OverrideMap, parse_properties};
+use seedlog_core::{
+    config::{OverrideMap, parse_properties},
+    sorted::CollectMap,
+};
 
 use super::{
     NodeConfig, Problems, SettingsError,
@@ -40,7 +43,9 @@ pub(super) fn variables() -> BTreeMap<String, String> {
             value.to_string_lossy().into_owned(),
         )
     });
-    let mut variables: BTreeMap<_, _> = all.filter(|(name, _)| name.starts_with(PREFIX)).collect();
+    let mut variables: BTreeMap<_, _> = all
+        .filter(|(name, _)| name.starts_with(PREFIX))
+        .collect_map();
     // Kubernetes injects variables for each Service, such as KAFKA_SSL_PORT for one named kafka-ssl.
     let services = variables
         .keys()
@@ -198,7 +203,7 @@ fn rename_bitnami_settings(
     }
     let prefixed: OverrideMap = settings
         .extract_if(.., |name, _| name.starts_with("cfg."))
-        .collect();
+        .collect_map();
     for (name, value) in prefixed {
         let name = name["cfg.".len()..]
             .replace("sasl.ssl", "sasl_ssl")

@@ -17,6 +17,7 @@ use seedlog_core::{
         files::{META_PROPERTIES, MetaProperties},
     },
     security::without_passwords,
+    sorted::CollectMap,
 };
 
 use super::{Problems, items, quorum, read_text};
@@ -136,7 +137,7 @@ impl Format {
         let text =
             read_text(&path).map_err(|it| format!("cannot read {}: {it}", path.display()))?;
         let properties = parse_properties(&text).into_iter();
-        let mut settings: OverrideMap = properties.map(|it| (it.name, it.value)).collect();
+        let mut settings: OverrideMap = properties.map(|it| (it.name, it.value)).collect_map();
         if settings.remove("version").as_deref() != Some(VERSION) {
             return Err(format!(
                 "{} does not have version {VERSION}; remove it, and repeat kafka-storage format",

@@ -8,7 +8,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use seedlog_core::config::OverrideMap;
+use seedlog_core::{config::OverrideMap, sorted::StableSort};
 
 use super::{Problems, file::read_properties, misspelt};
 use crate::files::access_remedy;
@@ -321,7 +321,7 @@ fn holds_data(dir: &Path) -> bool {
 
 fn distinct(paths: impl Iterator<Item = PathBuf>) -> Vec<PathBuf> {
     let mut paths: Vec<PathBuf> = paths.collect();
-    paths.sort();
+    paths.stable_sort();
     paths.dedup();
     paths
 }

@@ -7,7 +7,7 @@ use std::{env, iter, path::Path, str::Chars};
 use seedlog_core::{
     config::OverrideMap,
     security::{SecurityProtocol, jaas_options, listener_setting},
-    sorted::SortedMap,
+    sorted::{CollectMap, SortedMap},
 };
 
 use super::{formatting::unquoted, items, read_text};
@@ -105,7 +105,7 @@ fn java_properties() -> OverrideMap {
     let pairs = words.filter_map(|it| unquoted(it).strip_prefix("-D")?.split_once('='));
     pairs
         .map(|(name, value)| (name.to_owned(), unquoted(value).to_owned()))
-        .collect()
+        .collect_map()
 }
 
 fn setting_name(listener: &str, mechanism: &str) -> String {

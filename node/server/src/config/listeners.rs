@@ -10,6 +10,7 @@ use rustix::net::sockopt;
 use seedlog_core::{
     config::{OverrideMap, StaticConfig},
     protocol,
+    sorted::CollectMap,
 };
 
 use super::{
@@ -354,7 +355,7 @@ fn check_protocols(
                     let name = name.trim().to_ascii_uppercase();
                     (name, protocol.trim().to_ascii_uppercase())
                 })
-                .collect()
+                .collect_map()
         });
     let elsewhere = controller.iter().filter(|name| !is_named(bound, name));
     let names = bound.iter().map(|endpoint| &endpoint.name);

@@ -3,7 +3,7 @@
 use std::{env, path::Path};
 
 use regex_lite::{Captures, Regex};
-use seedlog_core::config::OverrideMap;
+use seedlog_core::{config::OverrideMap, sorted::CollectMap};
 
 use super::{Problems, file::read_properties, items, read_text};
 
@@ -23,7 +23,7 @@ pub(super) fn resolve(
                 settings.remove(&format!("config.providers.{alias}.class"))?,
             ))
         })
-        .collect();
+        .collect_map();
     for (name, value) in settings
         .iter_mut()
         .filter(|(_, value)| value.contains("${"))

@@ -11,6 +11,7 @@ use seedlog_core::{
     controller::image::NO_LEADER,
     ids::{NodeId, Offset, TopicPartition},
     replication::PartitionState,
+    sorted::{CollectMap, SortedMap},
 };
 
 use crate::client::{ClientSecurity, Driver, DriverEvent};
@@ -40,7 +41,7 @@ impl Group {
 /// Groups, and the high watermarks of their partitions as far as they are known.
 #[derive(Debug)]
 pub(super) struct Lags {
-    pub(super) groups: BTreeMap<Arc<str>, Group>,
+    pub(super) groups: SortedMap<Arc<str>, Group>,
     /// Whether these are all groups of the cluster.
     pub(super) is_complete: bool,
     high_watermarks: BTreeMap<TopicPartition, Offset>,
@@ -72,7 +73,7 @@ impl Lags {
                     .all(|broker| broker.id == status.node_id),
             high_watermarks: replicas
                 .map(|replica| (replica.name.clone(), replica.high_watermark))
-                .collect(),
+                .collect_map(),
         }
     }
 
@@ -102,7 +103,7 @@ impl Lags {
         };
         listed.retain(|id, _| !self.groups.contains_key(id.as_str()));
         self.is_complete = listed.len() <= REMOTE_GROUPS_MAX;
-        let mut calls = BTreeMap::new();
+        let mut calls = SortedMap::new();
         for (id, listing) in listed.into_iter().take(REMOTE_GROUPS_MAX) {
             let (admin, now) = driver.machine_now();
             let group = id.clone();
@@ -127,7 +128,7 @@ impl Lags {
                     share_lags: offsets
                         .iter()
                         .filter_map(|(partition, it)| Some((partition.clone(), it.lag?)))
-                        .collect(),
+                        .collect_map(),
                     offsets: offsets
                         .into_iter()
                         .map(|(partition, it)| (partition, it.start_offset))
@@ -148,7 +149,8 @@ impl Lags {
         status: &Status,
         security: &ClientSecurity,
     ) {
-        let mut by_leader: BTreeMap<NodeId, BTreeMap<TopicPartition, OffsetSpec>> = BTreeMap::new();
+        let mut by_leader: SortedMap<NodeId, BTreeMap<TopicPartition, OffsetSpec>> =
+            SortedMap::new();
         let committed = self
             .groups
             .values()

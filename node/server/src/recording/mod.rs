@@ -9,7 +9,8 @@ use std::{collections::VecDeque, fmt, sync::Arc};
 
 use seedlog_core::{
     broker::{
-        Broker, BrokerConfig, CompressedProduce, Identity, Input, Output, mirroring, schemas,
+        BoxedBroker, Broker, BrokerConfig, CompressedProduce, Identity, Input, Output, mirroring,
+        schemas,
     },
     config::OverrideMap,
     ids::ConnectionId,
@@ -29,7 +30,7 @@ use crate::{Machine, oidc::KeySet};
 ///
 /// A change through [`Machine::as_broker`] is not recorded.
 pub struct RecordedBroker {
-    broker: Broker,
+    broker: BoxedBroker,
     recorder: Option<Recorder>,
     digest: Digest,
     /// Outputs that the digest covers and the driver has not taken.
@@ -41,7 +42,7 @@ impl fmt::Debug for RecordedBroker {
     // Only its callers compile the `Debug` code of the whole broker.
     #[inline]
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.broker.fmt(f)
+        Broker::fmt(&self.broker, f)
     }
 }
 
@@ -56,7 +57,7 @@ impl RecordedBroker {
                 Entry::Start(Box::new(config.clone()), identity, now).encode(buffer)
             })
         });
-        let broker = Broker::new(config, identity, now);
+        let broker = BoxedBroker::new(Broker::new(config, identity, now));
         let mut machine = Self {
             broker,
             recorder,

@@ -11,6 +11,7 @@ use seedlog_core::{
         create_acls_request::AclCreation, delete_acls_request::DeleteAclsFilter,
     },
     registry::ACL_PREFIX,
+    sorted::StableSort,
 };
 
 use super::{
@@ -297,7 +298,7 @@ pub(super) async fn add_missing(
         (_, DENY) => 0,
         _ => 1,
     };
-    acls.sort_by_key(|acl| (turn(acl), acl.permission_type != DENY));
+    acls.stable_sort_by_key(|acl| (turn(acl), acl.permission_type != DENY));
     let verb = if is_dry_run { "Would add" } else { "Added" };
     let turns = acls.chunk_by(|one, next| turn(one) == turn(next));
     for chunk in turns.flat_map(|turn| turn.chunks(PER_REQUEST)) {

@@ -11,6 +11,7 @@ use seedlog_core::{
             DescribeClusterResponseData, UnregisterBrokerRequestData,
         },
     },
+    sorted::StableSort,
 };
 
 use super::{
@@ -71,7 +72,7 @@ pub(super) fn describe(
         Ok(response)
     }))?;
     check(response.error_code, response.error_message.as_ref())?;
-    response.brokers.sort_by_key(|it| it.broker_id);
+    response.brokers.stable_sort_by_key(|it| it.broker_id);
     Ok(response)
 }
 
@@ -86,7 +87,7 @@ pub(super) fn controllers(target: &Target, only: Option<i32>) -> Result<Vec<Addr
     }
     cluster
         .brokers
-        .sort_by_key(|it| it.broker_id != cluster.controller_id);
+        .stable_sort_by_key(|it| it.broker_id != cluster.controller_id);
     let given = target.bootstrap.bootstrap_server.addresses.iter().cloned();
     Ok(cluster.brokers.iter().map(address).chain(given).collect())
 }
@@ -127,7 +128,7 @@ fn print_apis(node: &str, apis: &[ApiVersion]) -> io::Result<()> {
     let mut lines = Vec::from_iter(
         served.chain(missing.map(|(key, name)| (key, format!("{name}({key}): UNSUPPORTED")))),
     );
-    lines.sort();
+    lines.stable_sort();
     print(format_args!("{node} -> ("))?;
     for (at, (_, line)) in lines.iter().enumerate() {
         let comma = if at + 1 < lines.len() { "," } else { "" };

@@ -7,6 +7,7 @@ use seedlog_core::{
     client::OffsetSpec,
     ids::TopicPartition,
     protocol::messages::{ListOffsetsPartition, ListOffsetsRequestData, ListOffsetsTopic},
+    sorted::StableSort,
     time::Timestamp,
 };
 
@@ -95,7 +96,7 @@ fn run(mut flags: Flags) -> Result<(), ToolError> {
     }?;
     // Kafka sorts them as text.
     let mut partitions = Vec::from_iter(partitions);
-    partitions.sort_by_cached_key(ToString::to_string);
+    partitions.stable_sort_by_key(ToString::to_string);
     for partition in partitions {
         match offsets.get(&partition) {
             None => print_note(format_args!(

@@ -21,6 +21,7 @@ use crate::{
     client::schemas::{Definition, Reference, RegistryClient},
     config::read_text,
 };
+use seedlog_core::sorted::StableSort;
 
 pub(super) const URL_VARIABLE: &str = "SCHEMA_REGISTRY_URL";
 const DEFAULT_URL: &str = "http://localhost:8081";
@@ -194,7 +195,7 @@ fn list(subject: Option<&str>, options: &Options) -> Result<(), CommandError> {
         );
     }
     let mut subjects = client.subjects()?;
-    subjects.sort();
+    subjects.stable_sort();
     let rows = subjects
         .iter()
         .map(|it| serde_json::json!({ "subject": it }));

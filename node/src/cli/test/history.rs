@@ -1,8 +1,8 @@
 //! The application's writes, fetches and commits, as the brokers saw them.
 
 use super::{incarnation::Incarnation, judge::Library};
+use seedlog_core::sorted::{SortedMap, SortedSet};
 use std::{
-    collections::{BTreeMap, BTreeSet},
     fmt,
     hash::{DefaultHasher, Hash, Hasher},
     ops::Range,
@@ -81,7 +81,7 @@ impl Content {
         key.hash(&mut hasher);
         let key_hash = key.map(|_| hasher.finish());
         value.hash(&mut hasher);
-        let ids: BTreeSet<Id> = key
+        let ids: SortedSet<Id> = key
             .into_iter()
             .chain(value)
             .chain(headers)
@@ -187,21 +187,21 @@ pub(super) enum Event {
 pub(super) struct Consumption {
     /// The lowest fetch offset, and the latest of each instance.
     pub(super) start: Option<i64>,
-    pub(super) positions: BTreeMap<u16, i64>,
+    pub(super) positions: SortedMap<u16, i64>,
     pub(super) fetches: Vec<Fetch>,
     pub(super) commits: Vec<Commit>,
     /// The latest committed offset of each group.
-    pub(super) groups: BTreeMap<String, i64>,
+    pub(super) groups: SortedMap<String, i64>,
 }
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct History {
     pub(super) writes: Vec<Write>,
-    pub(super) consumed: BTreeMap<Partition, Consumption>,
+    pub(super) consumed: SortedMap<Partition, Consumption>,
     /// The instances that have sent a request.
-    pub(super) connected: BTreeSet<u16>,
+    pub(super) connected: SortedSet<u16>,
     /// The APIs that they have called.
-    pub(super) apis: BTreeSet<&'static str>,
+    pub(super) apis: SortedSet<&'static str>,
     /// Whether a consumer has joined a group or looked up its offsets.
     pub(super) uses_groups: bool,
     /// The time and the instance of each exit or kill.
@@ -209,13 +209,13 @@ pub(super) struct History {
     pub(super) events: Vec<(Duration, u16, Event)>,
     /// Writes that a fault kept from the broker. Those that it delivered later are in `writes` too.
     pub(super) held: Vec<Write>,
-    pub(super) incarnations: BTreeMap<u16, Incarnation>,
-    pub(super) share_groups: BTreeSet<String>,
+    pub(super) incarnations: SortedMap<u16, Incarnation>,
+    pub(super) share_groups: SortedSet<String>,
     /// The API in which a share consumer last acknowledged records.
     pub(super) share_commit_api: Option<&'static str>,
     /// Each group's generations or epochs in which a member got an assignment.
-    pub(super) generations: BTreeSet<(String, i32)>,
-    pub(super) libraries: BTreeSet<Library>,
+    pub(super) generations: SortedSet<(String, i32)>,
+    pub(super) libraries: SortedSet<Library>,
 }
 
 impl History {
@@ -255,7 +255,7 @@ impl History {
     }
 
     /// Returns the groups of the processes that run.
-    pub(super) fn live_groups(&self) -> BTreeSet<String> {
+    pub(super) fn live_groups(&self) -> SortedSet<String> {
         self.incarnations
             .values()
             .flat_map(|it| it.groups.clone())
@@ -333,7 +333,7 @@ impl History {
     pub(super) fn identity(
         &self,
     ) -> impl Fn(&Partition, &Content) -> (Partition, u64, Option<i64>) {
-        let mut is_acknowledged = BTreeMap::new();
+        let mut is_acknowledged = SortedMap::new();
         for write in &self.writes {
             is_acknowledged
                 .entry((write.partition.clone(), write.content.hash))
@@ -362,7 +362,7 @@ impl History {
             .any(|write| write.producer == Producer::Transactional)
     }
 
-    pub(super) fn topics(&self) -> BTreeSet<Arc<str>> {
+    pub(super) fn topics(&self) -> SortedSet<Arc<str>> {
         let partitions = self
             .writes
             .iter()

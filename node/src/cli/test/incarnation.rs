@@ -1,6 +1,7 @@
 //! Tracks the requests and connections of an instance's current process.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use seedlog_core::sorted::SortedSet;
+use std::{sync::Arc, time::Duration};
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Incarnation {
@@ -8,14 +9,14 @@ pub(super) struct Incarnation {
     pub(super) since: Duration,
     /// Each of its open connections holds a clone.
     pub(super) connections: Arc<()>,
-    pub(super) groups: BTreeSet<String>,
-    pub(super) members: BTreeSet<Member>,
+    pub(super) groups: SortedSet<String>,
+    pub(super) members: SortedSet<Member>,
     /// Its last request, apart from those that a client library sends in the background.
     pub(super) last_request: Option<(Duration, &'static str)>,
     /// Its last fetch or successful heartbeat: a member without partitions has only the latter.
     pub(super) last_poll: Option<Duration>,
     /// The groups in which it waits for the other members.
-    pub(super) joining: BTreeSet<String>,
+    pub(super) joining: SortedSet<String>,
     /// When it last sent records or offsets, and how often it has.
     pub(super) last_output: Duration,
     pub(super) outputs: usize,

@@ -1,15 +1,12 @@
 //! Reads the topics' records at the end of a run.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use tokio::time::{self, Instant};
 
 use super::history::{Content, History, Partition};
 use crate::client::{Client, ErrorCode, Message, Result};
+use seedlog_core::sorted::{SortedMap, SortedSet};
 
 /// How long the followers get to replicate the last writes with `acks=1`.
 const REPLICATION_TIMEOUT: Duration = Duration::from_secs(3);
@@ -17,7 +14,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Log {
-    pub(super) records: BTreeMap<i64, Stored>,
+    pub(super) records: SortedMap<i64, Stored>,
     /// The high watermark.
     pub(super) end: i64,
 }
@@ -35,7 +32,7 @@ impl Log {
     }
 }
 
-pub(super) type Logs = BTreeMap<Partition, Log>;
+pub(super) type Logs = SortedMap<Partition, Log>;
 
 /// Reads the topics that still exist, at least as far as the history reaches.
 pub(super) async fn read(
@@ -111,7 +108,7 @@ async fn read_topic(client: &Client, topic: &Arc<str>, history: &History) -> Res
             .with("isolation.level", "read_uncommitted")
             .read_to_end(topic)
             .await?;
-        let left: BTreeSet<_> = left.iter().map(|it| (it.partition, it.offset)).collect();
+        let left: SortedSet<_> = left.iter().map(|it| (it.partition, it.offset)).collect();
         for (partition, log) in &mut logs {
             log.records
                 .retain(|offset, it| !it.is_aborted || left.contains(&(partition.index, *offset)));

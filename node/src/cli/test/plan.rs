@@ -1,6 +1,6 @@
 //! Chooses the faults of a run from the table, and their order and details from the seed.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::time::Duration;
 
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
@@ -9,6 +9,7 @@ use super::{
     TestArgs,
     table::{Entry, Priority, Selector},
 };
+use seedlog_core::sorted::SortedSet;
 
 /// The estimated time of all faults of a run with --quick.
 const QUICK_BUDGET: Duration = Duration::from_secs(56);
@@ -21,8 +22,8 @@ const LATER_BUDGET: Duration = Duration::from_secs(200);
 #[derive(Clone, Debug, Default)]
 pub(super) struct Coverage {
     /// Since the table was last exhausted.
-    attempted: BTreeSet<Selector>,
-    fired: BTreeSet<Selector>,
+    attempted: SortedSet<Selector>,
+    fired: SortedSet<Selector>,
 }
 
 impl Coverage {

@@ -1,6 +1,6 @@
 //! The verdict as text, JSON and JUnit XML.
 
-use std::{collections::BTreeSet, fmt, ops::Range, path::PathBuf, time::Duration};
+use std::{fmt, ops::Range, path::PathBuf, time::Duration};
 
 use serde_json::{Value, json};
 
@@ -16,6 +16,7 @@ use super::{
     untried::Untried,
 };
 use crate::cli::output::escaped;
+use seedlog_core::sorted::SortedSet;
 
 /// Ordered by which one decides the verdict of several runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -54,9 +55,9 @@ pub(super) struct FaultReport {
     /// The ids that it fed a second time.
     pub(super) duplicates: Vec<Id>,
     /// The ids in the requests that a proxy refused.
-    pub(super) refused: BTreeSet<Id>,
+    pub(super) refused: SortedSet<Id>,
     /// The instances whose calls it hit.
-    pub(super) victims: BTreeSet<u16>,
+    pub(super) victims: SortedSet<u16>,
     pub(super) aftermath: Aftermath,
     pub(super) detail: String,
     pub(super) time: Range<Duration>,
@@ -125,7 +126,7 @@ pub(super) struct RunReport {
     pub(super) coverage: Coverage,
     pub(super) untried: Untried,
     pub(super) wait: Option<Wait>,
-    pub(super) libraries: BTreeSet<Library>,
+    pub(super) libraries: SortedSet<Library>,
     pub(super) activity: Activity,
     pub(super) exits: Vec<(u16, Exits)>,
     /// Holds the instances' output and the brokers' recordings, unless the run passed without --keep.

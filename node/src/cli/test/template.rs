@@ -1,6 +1,6 @@
 //! The values of the built-in input: --template, encoded with --schema.
 
-use std::{collections::BTreeMap, ops::RangeInclusive, str::FromStr, sync::Arc, time::Duration};
+use std::{ops::RangeInclusive, str::FromStr, sync::Arc, time::Duration};
 
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
@@ -11,6 +11,7 @@ use crate::{
     client::schemas::{RegistryClient, RegistrySettings},
     embedded::Cluster,
 };
+use seedlog_core::sorted::SortedMap;
 
 const REGISTRY_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -18,7 +19,7 @@ const REGISTRY_TIMEOUT: Duration = Duration::from_secs(30);
 pub(super) struct Template {
     text: Text,
     /// By input topic.
-    encoders: BTreeMap<String, Arc<Encoder>>,
+    encoders: SortedMap<String, Arc<Encoder>>,
 }
 
 impl Template {
@@ -30,7 +31,7 @@ impl Template {
         let workload = &args.workload;
         let mut template = Self {
             text: workload.template.clone(),
-            encoders: BTreeMap::new(),
+            encoders: SortedMap::new(),
         };
         // The client blocks the proxy's thread, so it connects to the brokers.
         let Some(urls) = cluster.schema_registry_url() else {
@@ -149,7 +150,7 @@ fn placeholder(piece: &str) -> Result<Option<(Part, &str)>, &'static str> {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
+    use seedlog_core::sorted::SortedSet;
 
     use super::*;
 
@@ -158,7 +159,7 @@ mod tests {
         let text: Text = r#"{"a":{"id":"{id}"},"n":{int:-1..1},"c":"{one-of:x|y}",{int:7}}"#
             .parse()
             .unwrap();
-        let ends = BTreeSet::from_iter((1..100).map(|id| {
+        let ends = SortedSet::from_iter((1..100).map(|id| {
             let value = text.fill(Id(id));
             assert_eq!(value, text.fill(Id(id)));
             value

@@ -1,13 +1,9 @@
 //! What a quiet application does, and how often. The faults scale their waits to it.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    fmt,
-    sync::Arc,
-    time::Duration,
-};
+use std::{fmt, sync::Arc, time::Duration};
 
 use super::history::{History, Id, Partition};
+use seedlog_core::sorted::{SortedMap, SortedSet};
 
 /// Requests within this time may belong to one turn of a timer.
 const TURN: Duration = Duration::from_secs(1);
@@ -21,7 +17,7 @@ pub(super) struct Timing {
     /// An upper bound on an instance's time per input record.
     pub(super) work: Option<Duration>,
     /// The records per second of each topic that was written more than once.
-    pub(super) topics: BTreeMap<Arc<str>, f64>,
+    pub(super) topics: SortedMap<Arc<str>, f64>,
     /// The ids that give every instance a backlog of a few seconds.
     pub(super) burst: u32,
 }
@@ -29,7 +25,7 @@ pub(super) struct Timing {
 impl Timing {
     pub(super) fn between(history: &History, since: Duration, now: Duration) -> Self {
         let writes = || history.acknowledged_since(since);
-        let mut counts: BTreeMap<_, u32> = BTreeMap::new();
+        let mut counts: SortedMap<_, u32> = SortedMap::new();
         writes().for_each(|it| *counts.entry(Arc::clone(&it.partition.topic)).or_default() += 1);
         let topics = counts.into_iter().filter(|(_, count)| *count > 1);
         Self {
@@ -75,7 +71,7 @@ impl fmt::Display for Timing {
 
 /// Returns the longest pause of an instance, once one has shown more than a turn.
 fn interval(events: impl Iterator<Item = (u16, Duration)>) -> Option<Duration> {
-    let events = Vec::from_iter(BTreeSet::from_iter(events));
+    let events = Vec::from_iter(SortedSet::from_iter(events));
     let instances = events
         .chunk_by(|a, b| a.0 == b.0)
         .filter(|it| it[it.len() - 1].1 - it[0].1 >= TURN);
@@ -88,13 +84,13 @@ fn interval(events: impl Iterator<Item = (u16, Duration)>) -> Option<Duration> {
 pub(super) struct Burst {
     pub(super) at: Duration,
     pub(super) last_id: Id,
-    pub(super) ends: BTreeMap<Partition, i64>,
+    pub(super) ends: SortedMap<Partition, i64>,
 }
 
 impl Burst {
     /// Returns the least time per record that an instance has shown. Writes decide, because a commit may precede its work.
     pub(super) fn work(&self, history: &History) -> Option<Duration> {
-        let mut ids = BTreeSet::new();
+        let mut ids = SortedSet::new();
         let writes = history
             .writes
             .iter()
@@ -125,7 +121,7 @@ impl Burst {
     /// Each step has its time, its instance and the records that it finished.
     fn least_time(&self, mut steps: Vec<(Duration, u16, i64)>) -> Option<Duration> {
         steps.sort_unstable();
-        let mut totals: BTreeMap<u16, u32> = BTreeMap::new();
+        let mut totals: SortedMap<u16, u32> = SortedMap::new();
         let times = steps.into_iter().filter_map(|(at, instance, records)| {
             let total = totals.entry(instance).or_default();
             *total = total.checked_add(records.try_into().ok()?)?;

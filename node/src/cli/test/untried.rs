@@ -1,7 +1,5 @@
 //! What a run did not show: the faults that it left out, and why it was weaker than usual.
 
-use std::collections::BTreeMap;
-
 use serde_json::{Value, json};
 
 use super::{
@@ -11,6 +9,7 @@ use super::{
     table::{Entry, Selector},
     timing::Timing,
 };
+use seedlog_core::sorted::SortedMap;
 
 /// With fewer records for each partition, a backlog is about one poll.
 const BURST_PER_PARTITION_MIN: u32 = 10;
@@ -18,7 +17,7 @@ const BURST_PER_PARTITION_MIN: u32 = 10;
 #[derive(Debug, Default)]
 pub(super) struct Untried {
     faults: Vec<Selector>,
-    calls: BTreeMap<String, FaultCount>,
+    calls: SortedMap<String, FaultCount>,
     /// The long faults that ended without a reaction.
     outlasted: Vec<String>,
     weaknesses: Vec<String>,

@@ -9,7 +9,7 @@ use regex_automata::{
     util::primitives::StateID,
 };
 
-use crate::sorted::SortedMap;
+use crate::sorted::{SortedMap, StableSort};
 
 /// The states are discarded beyond this size, and built again as needed.
 const CACHE_BYTES_MAX: usize = 4 << 20;
@@ -136,7 +136,7 @@ impl Automaton {
             }
             Some(_) => b'-',
         };
-        targets.sort_unstable();
+        targets.stable_sort();
         targets.dedup();
         targets.shrink_to_fit();
         self.steps += 16 + targets.len();

@@ -16,7 +16,7 @@ use crate::{
         step::Step,
     },
     ids::{TopicIdPartition, Uuid},
-    sorted::{SortedMap, SortedSet},
+    sorted::{SortedMap, SortedSet, StableSort},
 };
 
 impl ConsumerGroup {
@@ -140,7 +140,7 @@ impl ConsumerGroup {
     fn assign(&mut self, step: &mut Step<'_>) -> Result<(), Rejection> {
         // Ordering static members by instance id keeps their ranges across restarts.
         let mut members: Vec<(&Id, &Member)> = self.roster.members.iter().collect();
-        members.sort_by_key(|(_, member)| {
+        members.stable_sort_by_key(|(_, member)| {
             (
                 member.metadata.instance_id.is_none(),
                 &member.metadata.instance_id,

@@ -88,10 +88,21 @@ impl PendingResponses {
     pub(crate) fn expire(&mut self, now: Instant, effects: &mut Effects) {
         while let Some(&(at, token)) = self.deadlines.first().filter(|(at, _)| *at <= now) {
             self.deadlines.remove(&(at, token));
-            let mut response = self.waiting[&token].response.clone();
+            let mut response = copy(&self.waiting[&token].response);
             fail(&mut response, ErrorCode::CoordinatorNotAvailable);
             effects.responses.push((token, response));
         }
+    }
+}
+
+/// `ResponseBody::clone` would compile the code that clones every other response too.
+fn copy(response: &ResponseBody) -> ResponseBody {
+    match response {
+        ResponseBody::DescribeShareGroupOffsets(body) => body.clone().into(),
+        ResponseBody::AlterShareGroupOffsets(body) => body.clone().into(),
+        ResponseBody::DeleteShareGroupOffsets(body) => body.clone().into(),
+        ResponseBody::DeleteGroups(body) => body.clone().into(),
+        other => unreachable!("{} starts no job", other.api()),
     }
 }
 

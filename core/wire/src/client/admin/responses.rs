@@ -22,7 +22,7 @@ use crate::{
         },
         private::Carrier,
     },
-    sorted::SortedSet,
+    sorted::{CollectMap, SortedSet},
 };
 
 /// The per-unit results of one response; the error code decides whether to retry.
@@ -288,7 +288,7 @@ fn cluster(response: DescribeClusterResponseData) -> UnitResults {
                     Address::new(broker.host.as_str(), port),
                 ))
             });
-            cluster.brokers = brokers.collect();
+            cluster.brokers = brokers.collect_map();
             let controller = NodeId(response.controller_id);
             cluster.controller = Some(controller).filter(|id| cluster.brokers.contains_key(id));
         }

@@ -27,6 +27,7 @@ use crate::{
             update_features_request::FeatureUpdateKey,
         },
     },
+    sorted::CollectMap,
     time::Instant,
 };
 
@@ -227,7 +228,7 @@ fn groups(response: &ListGroupsResponseData) -> Result<AdminResponse, ApiError> 
         };
         (group.group_id.to_string(), listing)
     });
-    Ok(AdminResponse::Groups(groups.collect()))
+    Ok(AdminResponse::Groups(groups.collect_map()))
 }
 
 fn classic_group(
@@ -309,8 +310,8 @@ fn features(broker: NodeId, response: &ApiVersionsResponseData) -> Result<AdminR
         .iter()
         .map(|feature| (feature.name.to_string(), feature.max_version_level));
     let features = BrokerFeatures {
-        supported: supported.collect(),
-        finalized: finalized.collect(),
+        supported: supported.collect_map(),
+        finalized: finalized.collect_map(),
         epoch: response.finalized_features_epoch,
     };
     Ok(AdminResponse::Features([(broker, features)].into()))

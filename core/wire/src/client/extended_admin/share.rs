@@ -21,6 +21,7 @@ use crate::{
             describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup,
         },
     },
+    sorted::CollectMap,
 };
 
 pub(super) fn group(
@@ -120,5 +121,5 @@ pub(super) fn altered(
             )
         })
     });
-    Ok(AdminResponse::Committed(results.collect()))
+    Ok(AdminResponse::Committed(results.collect_map()))
 }

@@ -11,7 +11,7 @@ use crate::{
         consumer::{self, AssignedPartitions, Assignment},
         messages::{JoinGroupResponseData, sync_group_request::SyncGroupRequestAssignment},
     },
-    sorted::{SortedMap, SortedSet},
+    sorted::{SortedMap, SortedSet, StableSort},
 };
 
 const ROUND_ROBIN: &str = "roundrobin";
@@ -35,7 +35,7 @@ impl Assignor {
     pub(super) fn new(response: &JoinGroupResponseData) -> Self {
         let mut members: Vec<_> = response.members.iter().collect();
         // Static members sort by instance id, so that they keep their partitions across restarts.
-        members.sort_by_key(|member| {
+        members.stable_sort_by_key(|member| {
             let instance = member.group_instance_id.as_ref().map(KafkaString::as_str);
             (instance.is_none(), instance, member.member_id.as_str())
         });

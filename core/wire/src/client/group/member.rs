@@ -23,6 +23,7 @@ use crate::{
             leave_group_request::MemberIdentity,
         },
     },
+    sorted::CollectMap,
     time::Instant,
 };
 
@@ -237,7 +238,7 @@ impl Member {
                 self.phase = Phase::FetchingOffsets { added, revoked };
             } else {
                 let added = added.into_iter().map(|partition| (partition, None));
-                self.complete_rebalance(now, added.collect(), revoked);
+                self.complete_rebalance(now, added.collect_map(), revoked);
             }
         }
         if !matches!(self.phase, Phase::Closed) && self.has_group() {

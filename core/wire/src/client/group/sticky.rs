@@ -9,7 +9,7 @@ use crate::{
     client::group_requests::{partition, partitions},
     ids::{TopicName, TopicPartition},
     protocol::consumer,
-    sorted::SortedMap,
+    sorted::{SortedMap, StableSort},
 };
 
 type Assignment = BTreeSet<TopicPartition>;
@@ -102,7 +102,7 @@ fn next_move(
     shares: &[Assignment],
 ) -> Option<(TopicPartition, usize, usize)> {
     let mut members: Vec<usize> = (0..shares.len()).collect();
-    members.sort_by_key(|member| shares[*member].len());
+    members.stable_sort_by_key(|member| shares[*member].len());
     members.iter().rev().find_map(|&from| {
         let mut smaller = members
             .iter()

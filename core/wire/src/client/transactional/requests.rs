@@ -23,7 +23,7 @@ use crate::{
             },
         },
     },
-    sorted::SortedMap,
+    sorted::{SortedMap, StableSort},
 };
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -301,7 +301,9 @@ impl TransactionalProducer {
 
 /// Checks the error codes of `expected` partitions. OPERATION_NOT_ATTEMPTED only accompanies another partition's error.
 fn check_all(mut codes: Vec<i16>, expected: usize) -> Result<(), ApiError> {
-    codes.sort_by_key(|code| ErrorCode::from_code(*code) == Some(ErrorCode::OperationNotAttempted));
+    codes.stable_sort_by_key(|code| {
+        ErrorCode::from_code(*code) == Some(ErrorCode::OperationNotAttempted)
+    });
     codes.iter().try_for_each(|code| check(*code, None))?;
     if codes.len() == expected {
         Ok(())

@@ -10,6 +10,7 @@ use seedlog_core::{
         DescribeConfigsResourceResult, IncrementalAlterConfigsRequestData,
         ListConfigResourcesRequestData,
     },
+    sorted::StableSort,
 };
 
 use super::{Changes, Entity};
@@ -114,7 +115,7 @@ pub(in crate::cli::kafka) fn fetch(
         {
             result
                 .configs
-                .sort_by(|one, other| one.name.as_str().cmp(other.name.as_str()));
+                .stable_sort_by(|one, other| one.name.as_str().cmp(other.name.as_str()));
             let configs =
                 check(result.error_code, result.error_message.as_ref()).map(|()| result.configs);
             all.insert(result.resource_name.to_string(), configs);

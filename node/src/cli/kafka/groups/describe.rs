@@ -13,6 +13,7 @@ use seedlog_core::{
         consumer_group_describe_response::DescribedGroup,
         offset_fetch_request::OffsetFetchRequestGroup,
     },
+    sorted::StableSort,
 };
 
 use super::{
@@ -142,7 +143,7 @@ fn print_group_offsets(
     is_verbose: bool,
 ) -> Result<(), ToolError> {
     let mut members = Vec::from_iter(&group.members);
-    members.sort_by_key(|it| Reverse(it.partitions.len()));
+    members.stable_sort_by_key(|it| Reverse(it.partitions.len()));
     let assigned = members
         .iter()
         .flat_map(|member| member.partitions.iter().map(|it| (it, Some(*member))));

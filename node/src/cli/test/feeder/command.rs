@@ -1,7 +1,6 @@
 //! The input of --feed: a command that reads ids, and prints those that were accepted.
 
 use std::{
-    collections::BTreeSet,
     fs::{self, File},
     io::{self, PipeReader, PipeWriter, Write},
     path::PathBuf,
@@ -22,6 +21,7 @@ use super::{
     },
     Pace, check_limits,
 };
+use seedlog_core::sorted::SortedSet;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
@@ -59,7 +59,7 @@ impl Feed {
         mut pace: Pace,
         mut stopped: Receiver<()>,
         timeout: Duration,
-    ) -> Result<BTreeSet<Id>, String> {
+    ) -> Result<SortedSet<Id>, String> {
         let failure = |what: String| {
             [vec![format!("--feed {what}")], tail(&self.log)]
                 .concat()
@@ -101,7 +101,7 @@ impl Feed {
             0,
             fs::metadata(&self.accepted).map_err(io_error)?.len() as usize,
         )?;
-        let ids: BTreeSet<Id> = Id::all_in(&fs::read(&self.accepted).map_err(io_error)?)
+        let ids: SortedSet<Id> = Id::all_in(&fs::read(&self.accepted).map_err(io_error)?)
             .filter(|id| *id <= last)
             .collect();
         if ids.is_empty() {

@@ -5,7 +5,7 @@ mod load;
 mod pace;
 mod records;
 
-use std::{collections::BTreeSet, process::Command, sync::Arc};
+use std::{process::Command, sync::Arc};
 
 use tokio::{sync::oneshot, task::JoinHandle};
 
@@ -13,6 +13,7 @@ pub(super) use self::load::Load;
 use self::{command::Feed, pace::Pace, records::Source};
 use super::{TestArgs, history::Id, instances::Directory, recorder::Recorder, template::Template};
 use crate::client::Client;
+use seedlog_core::sorted::SortedSet;
 
 /// Bounds the memory that the verdict needs for the input.
 const RECORDS_MAX: u32 = 1_000_000;
@@ -24,7 +25,7 @@ pub(super) struct Feeder {
     pub(super) source: Option<Source>,
     /// Dropped to end the task.
     running: oneshot::Sender<()>,
-    task: JoinHandle<Result<BTreeSet<Id>, String>>,
+    task: JoinHandle<Result<SortedSet<Id>, String>>,
 }
 
 impl Feeder {
@@ -65,7 +66,7 @@ impl Feeder {
     }
 
     /// Waits until every record is acknowledged. Returns the ids that --feed has printed.
-    pub(super) async fn finish(self) -> Result<BTreeSet<Id>, String> {
+    pub(super) async fn finish(self) -> Result<SortedSet<Id>, String> {
         drop(self.running);
         let result = self
             .task

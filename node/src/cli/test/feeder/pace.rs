@@ -1,10 +1,6 @@
 //! Slows the input down to the application's pace. It never stops, because faults need requests to aim at.
 
-use std::{
-    collections::{BTreeSet, VecDeque},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use super::super::{
     args::{Topics, Workload},
@@ -12,6 +8,7 @@ use super::super::{
     history::{Consumption, History, Id},
     recorder::Recorder,
 };
+use seedlog_core::sorted::SortedSet;
 
 /// The backlog may be the work of this long, which is just above the default of `auto.commit.interval.ms`.
 const HORIZON: Duration = Duration::from_secs(6);
@@ -36,7 +33,7 @@ pub(super) struct Pace {
     /// Samples of the time and the number of finished ids.
     progress: VecDeque<(Duration, i64)>,
     /// The ids among the first `writes_seen` writes. They show progress between rare commits.
-    written: BTreeSet<Id>,
+    written: SortedSet<Id>,
     writes_seen: usize,
 }
 
@@ -58,7 +55,7 @@ impl Pace {
             fed: 0,
             capacity: 0,
             progress: [(start, 0)].into(),
-            written: BTreeSet::new(),
+            written: SortedSet::new(),
             writes_seen: 0,
         }
     }

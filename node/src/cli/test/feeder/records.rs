@@ -1,7 +1,6 @@
 //! The built-in input: records with unique ids.
 
 use std::{
-    collections::BTreeSet,
     sync::{
         Arc,
         atomic::{AtomicU32, Ordering},
@@ -20,6 +19,7 @@ use super::{
     Pace, check_limits,
 };
 use crate::client::{Client, Record, Result};
+use seedlog_core::sorted::SortedSet;
 
 #[derive(Clone, Debug)]
 pub(in super::super) struct Source {
@@ -139,7 +139,7 @@ impl Source {
         self,
         mut pace: Pace,
         mut stopped: oneshot::Receiver<()>,
-    ) -> Result<BTreeSet<Id>, String> {
+    ) -> Result<SortedSet<Id>, String> {
         let producer = self.client.producer().map_err(|error| error.to_string())?;
         // One task per record, so that a partition without a leader does not hold up the others.
         let mut sends = JoinSet::new();
@@ -159,7 +159,7 @@ impl Source {
                 Some(sent) = sends.join_next() => {
                     sent.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
                 }
-                else => return Ok(BTreeSet::new()),
+                else => return Ok(SortedSet::new()),
             }
         }
     }

@@ -1,8 +1,7 @@
 //! Words a fix in the terms of the application's client library.
 
-use std::collections::BTreeSet;
-
 use super::{Cause, Finding, Symptom};
+use seedlog_core::sorted::SortedSet;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(in super::super) enum Library {
@@ -95,7 +94,7 @@ impl Library {
 
 impl Finding {
     /// Returns the name of its cause, what the application does wrong, and the fix.
-    pub(in super::super) fn describe(&self, libraries: &BTreeSet<Library>) -> [&'static str; 3] {
+    pub(in super::super) fn describe(&self, libraries: &SortedSet<Library>) -> [&'static str; 3] {
         let [name, mut explanation, mut fix] = self.cause.describe();
         match (self.cause, self.symptom) {
             (_, Symptom::Check(Some(Cause::CommitBeforeOutput))) => {

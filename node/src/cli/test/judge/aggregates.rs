@@ -1,8 +1,7 @@
 //! Output records that hold several ids.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use super::{super::history::Event, Evidence, Guarantee, Id, Position, Positions};
+use seedlog_core::sorted::{SortedMap, SortedSet};
 
 /// Fewer growing records could be replays of a batch.
 const UPDATES_MIN: usize = 20;
@@ -11,11 +10,11 @@ const RESETS_MIN: usize = 3;
 
 /// If most records extend the previous one of their key, the output is a changelog. Returns the records that such an update
 /// replaces. If a key starts anew only when its process changes, that is no window but lost state, and it replaces one too.
-pub(super) fn replaced<'a>(evidence: &Evidence<'a>, topics: &[String]) -> BTreeSet<Position<'a>> {
-    let (mut replaced, mut updates, mut grown) = (BTreeSet::new(), 0, 0);
-    let mut resets: BTreeMap<_, Vec<_>> = BTreeMap::new();
+pub(super) fn replaced<'a>(evidence: &Evidence<'a>, topics: &[String]) -> SortedSet<Position<'a>> {
+    let (mut replaced, mut updates, mut grown) = (SortedSet::new(), 0, 0);
+    let mut resets: SortedMap<_, Vec<_>> = SortedMap::new();
     for (partition, log) in evidence.logs_of(topics) {
-        let mut last = BTreeMap::new();
+        let mut last = SortedMap::new();
         for (offset, content) in log.committed().filter(|(_, it)| it.key_hash.is_some()) {
             let Some((at, ids)) = last.insert(content.key_hash, (offset, &content.ids)) else {
                 continue;
@@ -33,10 +32,10 @@ pub(super) fn replaced<'a>(evidence: &Evidence<'a>, topics: &[String]) -> BTreeS
         }
     }
     if grown < UPDATES_MIN || 2 * grown < updates {
-        return BTreeSet::new();
+        return SortedSet::new();
     }
     let history = evidence.history;
-    let writes = BTreeMap::from_iter(
+    let writes = SortedMap::from_iter(
         history
             .writes
             .iter()
@@ -64,8 +63,8 @@ pub(super) fn counted_twice(
     evidence: &Evidence<'_>,
     input: &Positions<'_>,
     output: &Positions<'_>,
-) -> BTreeSet<Id> {
-    let (mut usual, mut suspects) = (BTreeMap::new(), Vec::new());
+) -> SortedSet<Id> {
+    let (mut usual, mut suspects) = (SortedMap::new(), Vec::new());
     for (id, positions) in output {
         let Some(sources) = input.get(id) else {
             continue;

@@ -1,11 +1,12 @@
 //! Explains a failed --check by the input ids that it printed.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
 use super::{
     super::table::{Call, Outcome},
     Cause, Evidence, FaultReport, Finding, Id, Position, Story, Symptom,
 };
+use seedlog_core::sorted::SortedMap;
 
 const SAMPLE_MAX: usize = 200;
 /// Work that is committed this long before a crash has usually ended.
@@ -18,7 +19,7 @@ impl Evidence<'_> {
         output: Vec<String>,
         ids: &[Id],
     ) -> Finding {
-        let (input, mut causes) = (self.input_ids(), BTreeMap::<_, Vec<_>>::new());
+        let (input, mut causes) = (self.input_ids(), SortedMap::<_, Vec<_>>::new());
         let sample = ids.iter().step_by(ids.len() / SAMPLE_MAX + 1);
         for id in sample.clone() {
             let position = input.get(id).and_then(|it| it.first().copied());

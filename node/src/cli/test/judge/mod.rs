@@ -9,10 +9,7 @@ mod output;
 #[cfg(test)]
 mod tests;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::time::Duration;
 
 pub(super) use self::{advice::Library, cause::Cause};
 use self::{blame::Blame, output::Output};
@@ -24,10 +21,11 @@ use super::{
     report::FaultReport,
     story::Story,
 };
+use seedlog_core::sorted::{SortedMap, SortedSet};
 
 /// A partition and an offset.
 pub(super) type Position<'a> = (&'a Partition, i64);
-type Positions<'a> = BTreeMap<Id, Vec<Position<'a>>>;
+type Positions<'a> = SortedMap<Id, Vec<Position<'a>>>;
 
 #[derive(Clone, Debug)]
 pub(super) struct Finding {
@@ -110,7 +108,7 @@ pub(super) struct Evidence<'a> {
     pub(super) inputs: &'a [String],
     pub(super) outputs: &'a [Topics],
     /// The ids that --feed has printed.
-    pub(super) accepted: &'a BTreeSet<Id>,
+    pub(super) accepted: &'a SortedSet<Id>,
     pub(super) guarantee: Option<Guarantee>,
     pub(super) is_ordered: bool,
     /// Describes the unconsumed input.
@@ -329,7 +327,7 @@ impl<'a> Evidence<'a> {
     /// Returns the writes without a response that were sent again, and that the log holds more often than they were acknowledged.
     fn duplicated_retries(&self) -> Vec<&'a Write> {
         let identity = self.history.identity();
-        let mut attempts: BTreeMap<_, Vec<&Write>> = BTreeMap::new();
+        let mut attempts: SortedMap<_, Vec<&Write>> = SortedMap::new();
         for write in self
             .history
             .writes
@@ -341,7 +339,7 @@ impl<'a> Evidence<'a> {
                 .or_default()
                 .push(write);
         }
-        let mut occurrences: BTreeMap<_, usize> = BTreeMap::new();
+        let mut occurrences: SortedMap<_, usize> = SortedMap::new();
         for (partition, log) in self.logs {
             log.committed()
                 .for_each(|(_, it)| *occurrences.entry(identity(partition, it)).or_default() += 1);

@@ -1,11 +1,10 @@
 //! Compares one --output with the input.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use super::{
     Blame, Cause, Evidence, Finding, Guarantee, Id, Partition, Position, Positions, Story, Symptom,
     aggregates, finding,
 };
+use seedlog_core::sorted::{SortedMap, SortedSet};
 
 pub(super) struct Output<'a> {
     evidence: &'a Evidence<'a>,
@@ -81,7 +80,7 @@ impl<'a> Output<'a> {
         let (diverted, is_repeated) = (self.diverted(), self.repetition());
         let counted_twice = aggregates::counted_twice(evidence, self.input, &self.ids);
         let is_throughout = self.is_missing_throughout();
-        let mut violations: BTreeMap<(Cause, &str), Vec<_>> = BTreeMap::new();
+        let mut violations: SortedMap<(Cause, &str), Vec<_>> = SortedMap::new();
         for (id, inputs) in self
             .input
             .iter()
@@ -151,11 +150,11 @@ impl<'a> Output<'a> {
     }
 
     /// Returns the missing ids that went to a dead-letter topic or the like. Unlike an audit log, that has few of the other ids.
-    fn diverted(&self) -> BTreeMap<Id, String> {
+    fn diverted(&self) -> SortedMap<Id, String> {
         let Evidence {
             history, outputs, ..
         } = self.evidence;
-        let (outputs, mut diverted) = (outputs.concat(), BTreeMap::new());
+        let (outputs, mut diverted) = (outputs.concat(), SortedMap::new());
         for topic in history.topics().iter().map(|it| [it.to_string()]) {
             let may_lag = self.evidence.lag.is_some() && history.of_topics(&topic).next().is_some();
             if may_lag || outputs.contains(&topic[0]) || self.evidence.inputs.contains(&topic[0]) {
@@ -179,7 +178,7 @@ impl<'a> Output<'a> {
     /// equal or all such ids were redelivered.
     fn repetition(&self) -> impl Fn(&[Position<'a>], &[Position<'a>]) -> bool {
         let writes = self.evidence.history.writes.iter();
-        let transactions: BTreeMap<_, _> = writes
+        let transactions: SortedMap<_, _> = writes
             .filter_map(|it| Some(((&it.partition, it.acknowledged?), it.transaction?)))
             .collect();
         let (logs, usual) = (
@@ -211,11 +210,11 @@ impl<'a> Output<'a> {
                 .map(<[_]>::len)
                 .max()
                 .unwrap_or(1);
-            let units: BTreeSet<_> = outputs
+            let units: SortedSet<_> = outputs
                 .iter()
                 .map(|at| transactions.get(at).ok_or(at))
                 .collect();
-            let distinct: BTreeSet<_> = outputs
+            let distinct: SortedSet<_> = outputs
                 .iter()
                 .map(|(partition, offset)| {
                     (
@@ -238,7 +237,7 @@ impl<'a> Output<'a> {
         let (mut late, mut has_compared) = (Vec::new(), false);
         for (source, log) in self.evidence.logs_of(self.evidence.inputs) {
             // By key and output topic.
-            let mut last: BTreeMap<(u64, &str), (Id, &Partition, i64)> = BTreeMap::new();
+            let mut last: SortedMap<(u64, &str), (Id, &Partition, i64)> = SortedMap::new();
             for (offset, content) in log.committed() {
                 let Some((key, id)) = content.key_hash.zip(content.ids.first()) else {
                     continue;

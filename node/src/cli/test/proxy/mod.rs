@@ -9,7 +9,6 @@ mod steps;
 mod tests;
 
 use std::{
-    collections::BTreeSet,
     io,
     net::SocketAddr,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -20,6 +19,7 @@ use tokio::{net::TcpListener, task::JoinSet, time};
 
 use self::steps::{Request, Shape, Steps};
 use super::{history::Id, table::ProxyStep};
+use seedlog_core::sorted::SortedSet;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 const REFUSED_IDS_MAX: usize = 10_000;
@@ -51,7 +51,7 @@ struct State {
     /// The number of faults so far, which identifies the current one.
     serial: u64,
     /// The faults whose held bytes must not arrive.
-    discarded: BTreeSet<u64>,
+    discarded: SortedSet<u64>,
 }
 
 /// Where a fault hits.
@@ -72,7 +72,7 @@ struct Fault {
     aim: Aim,
     shape: Shape,
     victim: Option<u16>,
-    refused_ids: BTreeSet<Id>,
+    refused_ids: SortedSet<Id>,
 }
 
 impl Proxy {
@@ -132,7 +132,7 @@ impl Proxy {
             shape: state.steps.shape(aim.step),
             aim,
             victim: None,
-            refused_ids: BTreeSet::new(),
+            refused_ids: SortedSet::new(),
         });
     }
 
@@ -141,7 +141,7 @@ impl Proxy {
     }
 
     /// Ends the fault, and delivers what it holds. Returns the input ids in the requests that it refused.
-    pub(super) fn heal(&self) -> BTreeSet<Id> {
+    pub(super) fn heal(&self) -> SortedSet<Id> {
         let fault = self.lock().fault.take();
         fault.map(|it| it.refused_ids).unwrap_or_default()
     }

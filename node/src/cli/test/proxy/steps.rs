@@ -1,11 +1,9 @@
 //! Tells the steps of a conversation apart.
 
-use std::{
-    collections::BTreeMap,
-    hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash},
-};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 
 use super::super::table::{ProxyStep, REGISTRY, STEPS_MAX};
+use seedlog_core::sorted::SortedMap;
 
 const SHAPES_MAX: usize = 4096;
 
@@ -41,7 +39,7 @@ impl Request {
 #[derive(Debug, Default)]
 pub(super) struct Steps {
     exchanges: u64,
-    seen: BTreeMap<Shape, Seen>,
+    seen: SortedMap<Shape, Seen>,
     /// In the order of their numbers, each with whether it carries ids.
     numbered: Vec<(Shape, bool)>,
 }

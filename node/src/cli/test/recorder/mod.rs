@@ -4,7 +4,6 @@ mod groups;
 mod share;
 
 use std::{
-    collections::BTreeMap,
     ops::Range,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::{Duration, Instant},
@@ -18,6 +17,7 @@ use seedlog_core::{
         ProduceRequest, RequestBody, decode_request, decode_response,
         messages::{self, wire},
     },
+    sorted::SortedMap,
 };
 
 use super::{
@@ -47,9 +47,9 @@ struct State {
     /// Newer requests name a topic only by the id that Metadata returned.
     topics: Vec<(KafkaUuid, Arc<str>)>,
     /// By producer id.
-    ended_transactions: BTreeMap<i64, u64>,
+    ended_transactions: SortedMap<i64, u64>,
     /// When each producer added offsets to its open transaction.
-    open_commits: BTreeMap<i64, Vec<Duration>>,
+    open_commits: SortedMap<i64, Vec<Duration>>,
     events: usize,
     record_bytes: usize,
 }
@@ -233,9 +233,9 @@ impl Recorder {
         state: &mut State,
         origin: Origin,
         request: &ProduceRequest,
-    ) -> BTreeMap<Partition, Range<usize>> {
+    ) -> SortedMap<Partition, Range<usize>> {
         let at = self.now();
-        let mut batches: BTreeMap<Partition, Range<usize>> = BTreeMap::new();
+        let mut batches: SortedMap<Partition, Range<usize>> = SortedMap::new();
         for (topic, data) in request
             .topics
             .iter()
@@ -325,7 +325,7 @@ impl Recorder {
 
     fn on_fetch(self: Arc<Self>, origin: Origin, request: &FetchRequest) -> OnResponse {
         let mut state = self.lock();
-        let mut requested = BTreeMap::new();
+        let mut requested = SortedMap::new();
         for (topic, fetch) in request
             .topics
             .iter()

@@ -1,10 +1,13 @@
 //! Records share groups: acquired records are a fetch, and accepted or rejected ones are a commit.
 
-use std::{collections::BTreeMap, ops::RangeInclusive, sync::Arc, time::Duration};
+use std::{ops::RangeInclusive, sync::Arc, time::Duration};
 
-use seedlog_core::protocol::{
-    KafkaString, KafkaUuid,
-    messages::{ShareAcknowledgeRequestData, ShareFetchRequestData},
+use seedlog_core::{
+    protocol::{
+        KafkaString, KafkaUuid,
+        messages::{ShareAcknowledgeRequestData, ShareFetchRequestData},
+    },
+    sorted::SortedMap,
 };
 
 use super::{
@@ -21,7 +24,7 @@ struct Finished {
     origin: Origin,
     group: KafkaString,
     api: &'static str,
-    ranges: BTreeMap<Partition, Vec<RangeInclusive<i64>>>,
+    ranges: SortedMap<Partition, Vec<RangeInclusive<i64>>>,
 }
 
 impl Finished {
@@ -30,7 +33,7 @@ impl Finished {
             origin,
             group: group.unwrap_or_default(),
             api,
-            ranges: BTreeMap::new(),
+            ranges: SortedMap::new(),
         }
     }
 

@@ -1,15 +1,12 @@
 //! Waits until every group has consumed every topic that it reads.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use super::{
     super::{brokers, history::History, logs},
     POLL_INTERVAL, Result, Run, SHORT_TIMEOUT,
 };
+use seedlog_core::sorted::{SortedMap, SortedSet};
 
 /// The application has finished when it neither writes nor receives a record for this long.
 const QUIET: Duration = Duration::from_secs(1);
@@ -17,7 +14,7 @@ const QUIET: Duration = Duration::from_secs(1);
 const QUIET_BEFORE_CHECK: Duration = Duration::from_secs(6);
 
 /// One past the last committed record, by topic and partition.
-type Ends = BTreeMap<Arc<str>, BTreeMap<i32, i64>>;
+type Ends = SortedMap<Arc<str>, BTreeMap<i32, i64>>;
 
 impl Run<'_> {
     /// Returns a description of the lag if the application did not finish in time.
@@ -75,7 +72,7 @@ impl Run<'_> {
 
     async fn consumed_ends(&mut self) -> Result<Ends> {
         let (inputs, client) = (self.args.workload.input_topics(), self.client.clone());
-        let topics: BTreeSet<_> = self.recorder.read(|history| {
+        let topics: SortedSet<_> = self.recorder.read(|history| {
             let consumed = history
                 .consumed
                 .iter()
@@ -117,7 +114,7 @@ impl Run<'_> {
 
     /// Returns the offsets of each group that reads a topic, or the fetch offsets if none does.
     async fn offsets(&self, topic: &str) -> Vec<(String, BTreeMap<i32, i64>)> {
-        let (groups, positions): (BTreeSet<_>, _) = self.recorder.read(|history| {
+        let (groups, positions): (SortedSet<_>, _) = self.recorder.read(|history| {
             let partitions = || {
                 history
                     .consumed

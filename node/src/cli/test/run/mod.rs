@@ -11,7 +11,6 @@ mod verdict;
 
 use std::{
     cell::Cell,
-    collections::BTreeMap,
     fmt::Display,
     pin::pin,
     process::{Command, ExitStatus},
@@ -42,6 +41,7 @@ use crate::{
     client::{Admin, Client, connect},
     embedded::Cluster,
 };
+use seedlog_core::sorted::SortedMap;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The longest time without a line of progress.
@@ -65,7 +65,7 @@ pub(super) struct Run<'a> {
     instances: Vec<Instance>,
     pub(super) input: Input,
     pub(super) timing: Timing,
-    pub(super) proxies: BTreeMap<String, Arc<Proxy>>,
+    pub(super) proxies: SortedMap<String, Arc<Proxy>>,
     wait: Option<Wait>,
     client: Client,
     admin: Admin,

@@ -1,10 +1,6 @@
 //! Detects when the application works again after a fault, and which instance hangs if it does not.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use super::{
     super::{
@@ -15,6 +11,7 @@ use super::{
     POLL_INTERVAL, Result, Run, SHORT_TIMEOUT,
 };
 use crate::client;
+use seedlog_core::sorted::{SortedMap, SortedSet};
 
 /// An instance that has sent records or offsets this often is expected to go on.
 const REGULAR_OUTPUTS: usize = 5;
@@ -62,7 +59,7 @@ impl Progress<'_> {
             .then_some(("writing and committing", at))
     }
 
-    fn has_recovered(&self, ends: &BTreeMap<Partition, i64>) -> bool {
+    fn has_recovered(&self, ends: &SortedMap<Partition, i64>) -> bool {
         let Self {
             history,
             since,
@@ -100,7 +97,7 @@ impl Run<'_> {
     pub(in super::super) async fn await_recovery(&mut self, is_thorough: bool) -> Result<bool> {
         self.await_closed_connections().await?;
         let deadline = self.now() + self.args.timeout() + self.timing.period();
-        let topics: BTreeSet<_> = self
+        let topics: SortedSet<_> = self
             .args
             .workload
             .all_topics()
@@ -171,7 +168,7 @@ impl Run<'_> {
                     format!("its last request apart from fetches and heartbeats: {api}"),
                 )
             });
-            let events: BTreeSet<_> = request
+            let events: SortedSet<_> = request
                 .into_iter()
                 .chain(fault.map(|it| line(it.time.start, format!("fault {it}"))))
                 .collect();
@@ -225,8 +222,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    pub(in super::super) async fn input_ends(&self) -> client::Result<BTreeMap<Partition, i64>> {
-        let mut ends = BTreeMap::new();
+    pub(in super::super) async fn input_ends(&self) -> client::Result<SortedMap<Partition, i64>> {
+        let mut ends = SortedMap::new();
         for topic in self.args.workload.input_topics() {
             for (index, end) in self.admin.end_offsets(&topic).await? {
                 ends.insert(
@@ -241,7 +238,7 @@ impl Run<'_> {
         Ok(ends)
     }
 
-    async fn is_replicated(&self, topics: &BTreeSet<Arc<str>>) -> bool {
+    async fn is_replicated(&self, topics: &SortedSet<Arc<str>>) -> bool {
         for topic in topics {
             // An error means that the application has deleted the topic.
             let partitions = self.admin.partitions(topic).await.unwrap_or_default();

@@ -1,11 +1,6 @@
 //! Prepares the topics, and detects from its requests when the application has started.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    io,
-    sync::Arc,
-    time::Duration,
-};
+use std::{io, sync::Arc, time::Duration};
 
 use tokio::{
     net::{TcpListener, TcpStream},
@@ -29,6 +24,7 @@ use crate::{
     embedded::Cluster,
     faults::schema_proxy,
 };
+use seedlog_core::sorted::{SortedMap, SortedSet};
 
 /// An instance that exits this often before it does any work crashes at every start.
 const CRASHES_MAX: u32 = 5;
@@ -40,8 +36,8 @@ pub(super) async fn proxies(
     args: &TestArgs,
     directory: &mut Directory,
     tasks: &mut JoinSet<()>,
-) -> io::Result<BTreeMap<String, Arc<Proxy>>> {
-    let mut proxies = BTreeMap::new();
+) -> io::Result<SortedMap<String, Arc<Proxy>>> {
+    let mut proxies = SortedMap::new();
     for (name, target) in &args.faults.proxies {
         let proxy = Proxy::new(name, target);
         directory.proxies.push((0, name.clone(), target.clone()));
@@ -122,7 +118,7 @@ impl<'a> Run<'a> {
             .with("request.timeout.ms", 30_000)
             .admin()
             .map_err(|error| error.to_string())?;
-        for topic in BTreeSet::from_iter(self.args.workload.all_topics()) {
+        for topic in SortedSet::from_iter(self.args.workload.all_topics()) {
             if let Err(error) = admin
                 .create_topic(Topic::new(topic, self.args.workload.partitions))
                 .await

@@ -1,6 +1,6 @@
 //! Takes a run through its faults, and gathers the evidence for its verdict.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use super::{
     super::{
@@ -13,6 +13,7 @@ use super::{
     },
     Result, Run, SHORT_TIMEOUT,
 };
+use seedlog_core::sorted::SortedSet;
 
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -22,7 +23,7 @@ pub(super) struct Ending {
     history: History,
     logs: Logs,
     inputs: Vec<String>,
-    accepted: BTreeSet<Id>,
+    accepted: SortedSet<Id>,
     lag: Option<String>,
     hung: Vec<Finding>,
 }
@@ -144,7 +145,7 @@ impl Run<'_> {
         ending.history = self.recorder.read(History::clone);
         let named = self.args.workload.all_topics().map(Arc::from);
         let (topics, client) = (
-            BTreeSet::from_iter(named.chain(ending.history.topics())),
+            SortedSet::from_iter(named.chain(ending.history.topics())),
             self.client.clone(),
         );
         let logs = self

@@ -6,7 +6,7 @@ mod input;
 mod processes;
 mod trap;
 
-use std::{collections::BTreeSet, time::Duration};
+use std::time::Duration;
 
 use super::{
     brokers::listener,
@@ -17,6 +17,7 @@ use super::{
     table::{Entry, Incident, Kind},
 };
 use crate::faults::{Action, Fault, FaultId};
+use seedlog_core::sorted::SortedSet;
 
 /// Enough for an application that acts on each batch.
 const REACTION_TIME: Duration = Duration::from_secs(1);
@@ -39,13 +40,13 @@ struct Scenario<'r, 'a> {
     is_required: bool,
     /// The application no longer works.
     is_stuck: bool,
-    victims: BTreeSet<u16>,
+    victims: SortedSet<u16>,
     aftermath: Aftermath,
     /// Why the trigger did not come.
     miss: String,
     kills: usize,
     duplicates: Vec<Id>,
-    refused: BTreeSet<Id>,
+    refused: SortedSet<Id>,
 }
 
 /// Injects a fault and heals it. Also returns whether the application is stuck.
@@ -68,12 +69,12 @@ pub(super) async fn perform(
         is_retry,
         is_required: entry.is_required,
         is_stuck: false,
-        victims: BTreeSet::new(),
+        victims: SortedSet::new(),
         aftermath: Aftermath::default(),
         miss: "its trigger did not come".to_owned(),
         kills: 0,
         duplicates: Vec::new(),
-        refused: BTreeSet::new(),
+        refused: SortedSet::new(),
     };
     let detail = match &entry.kind {
         Kind::Cell(cell) => it.at_call(cell).await?,

@@ -1,10 +1,6 @@
 //! Kills, pauses and restarts an instance at one of its requests.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Weak,
-    time::Duration,
-};
+use std::{sync::Weak, time::Duration};
 
 use rustix::process::Signal;
 
@@ -17,6 +13,7 @@ use super::{
     Action, Detail, Fault, History, REACTION_TIME, Result, Run, SHORT_TIMEOUT, Scenario, listener,
     trap::Trap,
 };
+use seedlog_core::sorted::{SortedMap, SortedSet};
 
 /// Just above the default of `heartbeat.interval.ms`, with which a member learns of a rebalance.
 const HEARTBEAT_TIME: Duration = Duration::from_millis(3200);
@@ -24,7 +21,7 @@ const HEARTBEAT_TIME: Duration = Duration::from_millis(3200);
 impl Scenario<'_, '_> {
     pub(super) async fn kill_before_first_commit(&mut self) -> Result<Detail> {
         let (preferred, instances) = (self.victim, 1..=self.run.args.instances);
-        let holds = BTreeMap::from_iter(instances.clone().map(|instance| {
+        let holds = SortedMap::from_iter(instances.clone().map(|instance| {
             let hold = Fault::new(Action::HoldRequest).listener(listener(instance));
             (
                 instance,
@@ -196,7 +193,7 @@ impl Scenario<'_, '_> {
         ))
     }
 
-    fn members(&self, instance: u16) -> BTreeSet<Member> {
+    fn members(&self, instance: u16) -> SortedSet<Member> {
         self.run
             .recorder
             .read(|it| Some(it.incarnations.get(&instance)?.members.clone()))

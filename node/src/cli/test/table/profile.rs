@@ -1,9 +1,6 @@
 //! What the application was seen to do, which decides the rows of the table.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::time::Duration;
 
 use super::{
     super::{
@@ -14,6 +11,7 @@ use super::{
     Call, ProxyStep, Role, Selector,
     cell::APIS,
 };
+use seedlog_core::sorted::{SortedMap, SortedSet};
 
 const TOPICS_MAX: usize = 8;
 
@@ -22,7 +20,7 @@ pub(in super::super) struct Profile {
     /// The written topics: the outputs, and then the rarest.
     pub(super) topics: Vec<String>,
     /// Those that the quiet application wrote. The others may need an error or a restart.
-    pub(super) regular_topics: BTreeSet<String>,
+    pub(super) regular_topics: SortedSet<String>,
     pub(super) writes_regularly: bool,
     pub(super) has_weak_acks: bool,
     pub(super) has_plain_producer: bool,
@@ -30,7 +28,7 @@ pub(in super::super) struct Profile {
     pub(super) uses_groups: bool,
     /// The API that commits its offsets.
     pub(super) commit: Option<&'static str>,
-    pub(super) apis: BTreeSet<&'static str>,
+    pub(super) apis: SortedSet<&'static str>,
     pub(super) steps: Vec<ProxyStep>,
 }
 
@@ -126,7 +124,7 @@ impl Profile {
 }
 
 fn topics(history: &History, args: &TestArgs) -> Vec<String> {
-    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+    let mut counts: SortedMap<&str, usize> = SortedMap::new();
     for write in history.acknowledged_since(Duration::ZERO) {
         *counts.entry(&write.partition.topic).or_default() += 1;
     }

@@ -1,11 +1,10 @@
-use std::collections::BTreeSet;
-
 use clap::{Args, FromArgMatches};
 
 use super::{
     super::plan::{self, Coverage},
     *,
 };
+use seedlog_core::sorted::SortedSet;
 
 fn args(options: &str) -> TestArgs {
     let words = format!("test --input in --output out {options} -- app");
@@ -36,7 +35,7 @@ fn sink() -> Profile {
     };
     Profile {
         topics: Vec::new(),
-        regular_topics: BTreeSet::new(),
+        regular_topics: SortedSet::new(),
         writes_regularly: false,
         steps: vec![step(1), step(2)],
         ..copier()
@@ -122,7 +121,7 @@ fn a_released_name_means_the_cell_that_suits_the_application() {
         ["kill-before:Produce/out"; 2]
     );
     assert_eq!(
-        BTreeSet::from_iter(cells(&sink(), "--only proxy-kill:DB")),
+        SortedSet::from_iter(cells(&sink(), "--only proxy-kill:DB")),
         ["kill-after:DB/1", "kill-after:DB/2"]
             .map(String::from)
             .into()
@@ -177,7 +176,7 @@ fn later_runs_try_every_fault_once_and_then_start_again() {
             coverage.wrap_around(&table, &args);
         }
         assert_eq!(
-            (names.len(), BTreeSet::from_iter(&names).len()),
+            (names.len(), SortedSet::from_iter(&names).len()),
             (table.len(), table.len())
         );
     }

@@ -7,7 +7,10 @@ use std::{collections::BTreeMap, fmt};
 use serde::{Deserialize, Serialize};
 
 use super::{Checkpoint, LinkSpec, Note, json_payload};
-use crate::ids::{Epoch, Offset, Uuid};
+use crate::{
+    ids::{Epoch, Offset, Uuid},
+    sorted::StableSort,
+};
 
 /// A partition under load always lags a little.
 const CAUGHT_UP_MS: i64 = 5_000;
@@ -362,7 +365,7 @@ impl LinkReport {
             };
             link.sync = link.sync.or(theirs.sync);
             link.notes.extend(theirs.notes);
-            link.notes.sort();
+            link.notes.stable_sort();
             link.notes.dedup();
             let key = |it: &MirrorStatus| (it.topic_id, it.partition);
             let mut known =
