@@ -73,10 +73,12 @@ impl CrossCheck {
     fn confirmed_start(&self, plan: &super::plan::Plan, hinted: Offset, flushed: Offset) -> Offset {
         let bases = plan.segments.iter().map(|it| it.base);
         let Some(first) = plan.segments.first() else {
-            // A follower that restarted at its leader's log start has no segment yet. No epoch means that none is lost.
-            let is_emptied = self.has_checksum && self.start().is_none() && plan.orphans.is_empty();
+            // A follower that restarted at its leader's log start has no segment yet. None is lost unless an epoch
+            // begins below the flushed offset. If it has led since, its epoch begins at its log start.
+            let start = self.start().unwrap_or(flushed);
+            let is_emptied = self.has_checksum && start >= flushed && plan.orphans.is_empty();
             return if is_emptied && hinted == 0 {
-                flushed
+                start
             } else {
                 hinted
             };

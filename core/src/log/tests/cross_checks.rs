@@ -93,15 +93,21 @@ fn emptied_log_opens_without_the_log_start_checkpoint() {
         is_start_unverified: true,
         ..Integrity::default()
     };
-    let (disk, hint) = stopped(integrity);
-    let mut host = open(disk, hint, integrity);
-    host.with(|log, cx| log.truncate_fully_and_start_at(cx, 500));
-    host.flush_all();
-    let (disk, mut hint) = host.stop();
-    (hint.fresh, hint.shared_name, hint.log_start) = (Some(TOPIC_ID), true, 0);
-    let host = open(disk, hint, integrity);
-    assert!(host.log.is_open());
-    assert_eq!((host.log.start(), host.log.end()), (500, 500));
+    // Cluster seed 0xc102905 had a replica that led.
+    for has_led in [false, true] {
+        let (disk, hint) = stopped(integrity);
+        let mut host = open(disk, hint, integrity);
+        host.with(|log, cx| log.truncate_fully_and_start_at(cx, 500));
+        if has_led {
+            host.with(|log, cx| log.start_leader_epoch(cx, Epoch(9)));
+        }
+        host.flush_all();
+        let (disk, mut hint) = host.stop();
+        (hint.fresh, hint.shared_name, hint.log_start) = (Some(TOPIC_ID), true, 0);
+        let host = open(disk, hint, integrity);
+        assert!(host.log.is_open());
+        assert_eq!((host.log.start(), host.log.end()), (500, 500));
+    }
 }
 
 #[test]
