@@ -55,6 +55,17 @@ impl Membership {
         }
     }
 
+    /// Returns the epoch or generation from which an empty group continues in the other protocol.
+    ///
+    /// A KIP-848 client keeps its member id when it rejoins, so a repeated epoch would let its late commit through.
+    fn last_epoch(&self) -> i32 {
+        match self {
+            Self::Absent | Self::Share(_) => 0,
+            Self::Classic(group) => group.metadata().generation,
+            Self::Consumer(group) => group.epoch(),
+        }
+    }
+
     pub(super) fn delete(&mut self, step: &mut Step<'_>) {
         match mem::take(self) {
             Self::Absent => {}
@@ -93,8 +104,9 @@ impl Membership {
             _ if !request.member_id.is_empty() => Err(ErrorCode::UnknownMemberId),
             _ => {
                 step.check_room(ENTRY_BYTES + step.group.len())?;
+                let generation = self.last_epoch();
                 self.delete(step);
-                let mut group = ClassicGroup::create(step);
+                let mut group = ClassicGroup::create(step, generation);
                 let result = group.join(step, join);
                 *self = Self::Classic(group.into());
                 result
@@ -201,7 +213,9 @@ impl Membership {
                 return Err(Rejection::wrong_type(step.group, "consumer"));
             }
             Self::Classic(classic) if !classic.is_empty() => ConsumerGroup::upgrade(step, classic)?,
-            Self::Absent | Self::Classic(_) => (ConsumerGroup::default(), Vec::new()),
+            Self::Absent | Self::Classic(_) => {
+                (ConsumerGroup::after(self.last_epoch()), Vec::new())
+            }
         };
         // A rejected member must not convert the group.
         let admission = group.admit_heartbeat(step, caller, request)?;

@@ -58,8 +58,9 @@ pub(super) struct ClassicGroup {
 }
 
 impl ClassicGroup {
-    pub(super) fn create(step: &mut Step<'_>) -> Self {
+    pub(super) fn create(step: &mut Step<'_>, generation: i32) -> Self {
         let mut group = Self::default();
+        group.metadata.generation = generation;
         group.enter(step, State::Empty);
         step.write(Key::GroupMetadata, &group.metadata);
         group

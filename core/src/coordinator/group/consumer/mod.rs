@@ -83,6 +83,17 @@ pub(super) struct ConsumerGroup {
 }
 
 impl ConsumerGroup {
+    /// Returns an empty group whose first epoch will follow `epoch`.
+    pub(super) fn after(epoch: i32) -> Self {
+        let mut group = Self::default();
+        group.group.epoch = epoch.max(group.group.epoch);
+        group
+    }
+
+    pub(super) const fn epoch(&self) -> i32 {
+        self.group.epoch
+    }
+
     pub(super) fn restore(step: &mut Step<'_>, mut records: ConsumerRecords) -> Self {
         let mut group = Self {
             group: records.epoch.unwrap_or_default(),

@@ -83,6 +83,20 @@ fn empty_group_changes_protocol_whatever_the_policy() {
     assert_eq!(world.offsets(), [(0, 5)]);
 }
 
+/// Cluster seed 0xc102b13.
+#[test]
+fn late_commit_stays_fenced_after_an_empty_group_changed_its_protocol() {
+    let mut world = World::new(&[]);
+    let (old, _) = world.beat(&beat("b", 0, &[])).unwrap();
+    assert_eq!(world.commit("b", old, 0, 9), E::None);
+    world.beat(&beat("b", -1, &[])).unwrap();
+    assert_eq!(world.join(&join("")), Err(E::MemberIdRequired));
+    world.fail_over();
+    world.beat(&beat("b", 0, &[])).unwrap();
+    assert_eq!(world.commit("b", old, 0, 5), E::StaleMemberEpoch);
+    assert_eq!(world.offsets(), [(0, 9)]);
+}
+
 /// Single seed 0x83005c.
 #[test]
 fn classic_member_learns_that_its_delayed_join_released_partitions() {

@@ -190,11 +190,12 @@ impl World {
         } else {
             3
         };
-        let id = self.call(version, request).member_id.to_string();
+        let joined = self.call(version, request);
+        let id = joined.member_id.to_string();
         assert_eq!(
             self.sync(&Sync {
                 protocol_type: Some(request.protocol_type.clone()),
-                ..sync(&id, 1, &[(&id, vec![0, 1, 2, 3])])
+                ..sync(&id, joined.generation_id, &[(&id, vec![0, 1, 2, 3])])
             }),
             Ok(vec![0, 1, 2, 3])
         );
