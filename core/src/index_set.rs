@@ -1,6 +1,4 @@
-//! A set of small indexes for the paths that run once per batch, where a B-tree costs too much.
-
-use crate::sorted::StableSort;
+//! A set of small indexes for the paths that run once per batch, where a `SortedSet` costs too much.
 
 /// Insertion takes amortised constant time, and emptying the set visits only its members.
 #[derive(Debug, Default)]
@@ -38,7 +36,7 @@ impl IndexSet {
         for index in &members {
             self.is_member[*index] = false;
         }
-        members.stable_sort();
+        members.sort_unstable();
         members
     }
 }

@@ -15,7 +15,7 @@ use crate::{
     protocol::{
         ErrorCode, KafkaString,
         messages::registration::{Feature, Listener},
-        private::{BrokerHealth, Carrier, ReplacedEpoch},
+        private::{BrokerHealth, Carrier, CurrentEpoch, ReplacedEpoch},
     },
     security::SecurityProtocol,
     time::Instant,
@@ -155,8 +155,8 @@ impl Registration {
                 Ok(false)
             }
             Some(ErrorCode::StaleBrokerEpoch) => {
-                self.request
-                    .set_payload(&ReplacedEpoch(response.broker_epoch));
+                let CurrentEpoch(epoch) = CurrentEpoch::read(response);
+                self.request.set_payload(&ReplacedEpoch(epoch));
                 Ok(true)
             }
             Some(ErrorCode::DuplicateBrokerRegistration) => {

@@ -110,7 +110,7 @@ impl PendingOps {
         })
     }
 
-    /// An emptied B-tree keeps its root node, which is larger than the rest of the log's state.
+    /// An emptied map keeps its last chunk, which can be larger than the rest of the log's state.
     pub(super) fn free_if_empty(&mut self) {
         if self.0.is_empty() {
             self.0.clear();

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use crate::{
     log::FlushSet,
     planted::PlantedSet,
-    sorted::{SortedSet, StableSort},
+    sorted::SortedSet,
     storage::{OpId, Owner, StorageQueue},
 };
 
@@ -89,7 +89,7 @@ impl<K: Ord + Copy, M> Flusher<K, M> {
             return;
         }
         self.busy.extend(tokens.iter().map(|(log, _)| *log));
-        set.dirs.stable_sort();
+        set.dirs.sort_unstable();
         set.dirs.dedup();
         let op = storage.submit(self.owner, set.into_op());
         self.in_flight.push_back((op, tokens));

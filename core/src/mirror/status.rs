@@ -62,11 +62,9 @@ impl View<'_> {
         let (mut partitions, mut notes) = (Vec::new(), Vec::new());
         if !query.is_brief {
             for topic in self.image.links.topics_of(link.id) {
-                let all = topic.partitions().filter_map(
-                    |TopicIdPartition {
-                         partition: index, ..
-                     }| self.partition(topic, index),
-                );
+                let all = topic
+                    .partitions()
+                    .filter_map(|key| self.partition(topic, key.partition));
                 partitions.extend(all.filter(|status| !query.only_led || status.leader.is_some()));
             }
             partitions.stable_sort_by(|one, other| one.topic.cmp(&other.topic));

@@ -6,7 +6,6 @@
 //! | `acknowledgement` | a member's verdicts on its records |
 //! | `claim` | the records that one fetch may take from the window |
 //! | `progress` | the part of the window which the share coordinator stores |
-//! | `position` | orders the creation and deletion of that state |
 //! | `settings` | the group configs that a leader applies |
 
 mod acknowledgement;

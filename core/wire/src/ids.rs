@@ -194,7 +194,7 @@ impl fmt::Display for TopicPartition {
 }
 
 /// Identifies a partition by topic id, which a recreated topic never reuses (KIP-516).
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TopicIdPartition {
     /// The topic's id.
     pub topic_id: Uuid,
@@ -217,6 +217,13 @@ impl TopicIdPartition {
     #[must_use]
     pub const fn all_of(topic_id: Uuid) -> RangeInclusive<Self> {
         Self::new(topic_id, i32::MIN)..=Self::new(topic_id, i32::MAX)
+    }
+}
+
+/// A pair, which is how `seedlog dump` prints the assignments of groups.
+impl fmt::Debug for TopicIdPartition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        (self.topic_id, self.partition).fmt(f)
     }
 }
 

@@ -139,10 +139,8 @@ fn decide_each(
     propose: impl for<'p> Fn(Proposal<'p>, &PartitionImage) -> Option<Proposal<'p>>,
 ) -> Vec<Record> {
     let mut election_config = ElectionConfigReader::new(image, context);
-    let mut decide = |TopicIdPartition {
-                          topic_id,
-                          partition: partition_id,
-                      }: TopicIdPartition| {
+    let mut decide = |key: TopicIdPartition| {
+        let (topic_id, partition_id) = (key.topic_id, key.partition);
         let topic = image.topic_by_id(topic_id)?;
         let partition = topic.partition(partition_id)?;
         let may_lead = |id| may_lead(image, context, partition, id);

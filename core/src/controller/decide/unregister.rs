@@ -10,7 +10,7 @@ use crate::{
         image::MetadataImage,
         records::{Record, UnregisterBrokerV1},
     },
-    ids::{NodeId, TopicIdPartition},
+    ids::NodeId,
 };
 
 /// Removes a broker from every ISR and ELR, then unregisters it. Any prefix of the records is a valid state.
@@ -29,27 +29,23 @@ pub(in crate::controller) fn unregister_broker(
     let keys = image
         .partitions_in_sync_with(broker_id)
         .chain(image.partitions_eligible_for(broker_id));
-    let changes = keys.filter_map(
-        |TopicIdPartition {
-             topic_id,
-             partition: index,
-         }| {
-            let topic = image.topic_by_id(topic_id)?;
-            let partition = topic.partition(index)?;
-            let may_lead = |id| id != broker_id && may_lead(image, context, partition, id);
-            // Without the registration, nothing will show whether its next start is clean.
-            let proposal = Proposal {
-                restarted_uncleanly: Some(broker_id),
-                ..Proposal::new(
-                    (image, context),
-                    partition,
-                    election_config.of(topic),
-                    &may_lead,
-                )
-            };
-            proposal.decide(topic_id, index).map(Record::from)
-        },
-    );
+    let changes = keys.filter_map(|key| {
+        let (topic_id, index) = (key.topic_id, key.partition);
+        let topic = image.topic_by_id(topic_id)?;
+        let partition = topic.partition(index)?;
+        let may_lead = |id| id != broker_id && may_lead(image, context, partition, id);
+        // Without the registration, nothing will show whether its next start is clean.
+        let proposal = Proposal {
+            restarted_uncleanly: Some(broker_id),
+            ..Proposal::new(
+                (image, context),
+                partition,
+                election_config.of(topic),
+                &may_lead,
+            )
+        };
+        proposal.decide(topic_id, index).map(Record::from)
+    });
     let last = UnregisterBrokerV1 {
         broker_id,
         broker_epoch: broker.epoch,

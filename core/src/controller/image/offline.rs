@@ -1,7 +1,10 @@
 //! How the metadata records an offline replica.
 
 use super::{MetadataImage, PartitionImage};
-use crate::ids::{NodeId, Uuid};
+use crate::{
+    ids::{NodeId, Uuid},
+    protocol::private::IoErrorMarker,
+};
 
 /// The directory that a broker assigns an offline replica to.
 pub(crate) const LOST_DIRECTORY: Uuid = Uuid(2_u128.to_be_bytes());
@@ -12,9 +15,9 @@ pub(crate) const fn offline_marker(directory: Uuid) -> Uuid {
     Uuid((!u128::from_be_bytes(directory.0)).to_be_bytes())
 }
 
-/// Like [`offline_marker`], for a replica that had an I/O error and so probably has all its records. Needs feature level 4.
+/// Like [`offline_marker`], for a replica that had an I/O error.
 pub(crate) const fn io_error_marker(directory: Uuid) -> Uuid {
-    Uuid((!u128::from_be_bytes(directory.0) ^ 1).to_be_bytes())
+    IoErrorMarker { directory }.encode()
 }
 
 /// Returns whether `assigned` marks an offline replica in `directory`.

@@ -16,10 +16,7 @@ use crate::{
         request::{ControllerReply, Ticket},
     },
     ids::NodeId,
-    protocol::{
-        ErrorCode,
-        private::{BrokerHealth, Carrier, ReplacedEpoch},
-    },
+    protocol::private::{BrokerHealth, Carrier, CurrentEpoch, ReplacedEpoch},
     time::Instant,
 };
 
@@ -190,11 +187,5 @@ fn reject_if_late(
     let ReplacedEpoch(replaced) = request.payload()?;
     let is_late =
         replaced != known.epoch && from_wire_uuid(request.incarnation_id) != known.incarnation_id;
-    is_late.then(|| {
-        ControllerReply::RegisterBroker(BrokerRegistrationResponseData {
-            error_code: ErrorCode::StaleBrokerEpoch.code(),
-            broker_epoch: known.epoch,
-            ..BrokerRegistrationResponseData::default()
-        })
-    })
+    is_late.then(|| ControllerReply::RegisterBroker(CurrentEpoch(known.epoch).to_response()))
 }

@@ -64,7 +64,7 @@ impl Loader {
         self.records
     }
 
-    /// Returns whether only the replay_budget holds the load up.
+    /// Returns whether only the replay budget holds the load up.
     pub(super) const fn is_throttled(&self) -> bool {
         matches!(self.read, Read::Done(_))
     }

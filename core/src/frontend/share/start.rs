@@ -272,13 +272,10 @@ impl ShareRequests {
                 .map(|index| TopicIdPartition::new(topic.topic_id.into(), *index))
         });
         let added = self.sessions.update(session, named, forgotten)?;
-        let is_readable = |TopicIdPartition {
-                               topic_id: topic,
-                               partition: index,
-                           }: &TopicIdPartition| {
-            let found = services.cluster.image().topic_by_id(*topic);
-            found.is_some_and(|topic| topic.partition(*index).is_some())
-                && authorize(services, context, *topic).is_ok()
+        let is_readable = |key: &TopicIdPartition| {
+            let found = services.cluster.image().topic_by_id(key.topic_id);
+            found.is_some_and(|topic| topic.partition(key.partition).is_some())
+                && authorize(services, context, key.topic_id).is_ok()
         };
         if !added.is_empty()
             && self

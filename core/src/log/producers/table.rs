@@ -114,7 +114,7 @@ pub(crate) enum SequenceError {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ProducerTable {
-    /// Boxed, because most partitions have few producers and a B-tree node allocates eleven slots.
+    /// Boxed, because most partitions have few producers and the map allocates spare slots.
     entries: SortedMap<i64, Box<ProducerEntry>>,
     pub(super) unstable: Unstable,
     /// The highest [`ProducerEntry::marker_offset`] of the producers that were expired or evicted.

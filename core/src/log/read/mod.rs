@@ -278,7 +278,7 @@ impl Reader {
         self.verified.clear();
     }
 
-    /// An emptied B-tree keeps its root node, which is larger than the rest of the log's state.
+    /// An emptied map keeps its last chunk, which can be larger than the rest of the log's state.
     pub(super) fn free_if_empty(&mut self) {
         if self.jobs.is_empty() {
             self.jobs.clear();

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::{Context, Partitions};
 use crate::{
-    ids::{Epoch, Offset, TopicIdPartition},
+    ids::{Epoch, Offset},
     log::{
         AbortedTxn, FetchSlice, FoundOffset, LookupOutcome, LookupTarget, ReadError, ReadId,
         ReadOutcome, ReadRequest,
@@ -291,12 +291,9 @@ impl Partitions {
             .reader
             .on_result(now, id, result)
             .map(|it| it.partition);
-        let Some(slot) = downloaded.and_then(
-            |TopicIdPartition {
-                 topic_id,
-                 partition: index,
-             }| self.slot(self.topic_name(topic_id)?.as_str(), index),
-        ) else {
+        let Some(slot) = downloaded
+            .and_then(|key| self.slot(self.topic_name(key.topic_id)?.as_str(), key.partition))
+        else {
             return;
         };
         self.wake(slot);

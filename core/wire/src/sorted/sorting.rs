@@ -22,6 +22,9 @@ pub trait StableSort<T> {
 
 impl<T> StableSort<T> for [T] {
     fn stable_sort_by(&mut self, mut compare: impl FnMut(&T, &T) -> Ordering) {
+        if self.len() < 2 {
+            return;
+        }
         let order = sorted_indexes(self.len(), &mut |a, b| compare(&self[a], &self[b]));
         rearrange(order, &mut |a, b| self.swap(a, b));
     }

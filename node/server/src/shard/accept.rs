@@ -16,7 +16,7 @@ use super::{
     socket::{Origin, Socket},
     tasks::spawn,
 };
-use crate::{machine::Machine, tls::Tls};
+use crate::tls::Tls;
 
 /// The accepted connections, as the limits count them.
 #[derive(Default)]

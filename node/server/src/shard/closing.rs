@@ -7,7 +7,6 @@ use seedlog_core::{
 };
 
 use super::{Shard, connection::Place};
-use crate::machine::Machine;
 
 impl Shard {
     /// Closes a connection whose response cannot be read from disk; the peer would otherwise wait forever.

@@ -24,7 +24,6 @@ use super::{
     socket::{Origin, Received, SHARE_BYTES, Socket, Trust},
     tasks::wake_after_io,
 };
-use crate::machine::Machine;
 
 /// The most frames fed per turn.
 const FRAMES_MAX: usize = 64;

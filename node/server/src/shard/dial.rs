@@ -28,7 +28,6 @@ use super::{
 };
 use crate::{
     client::LinkFiles,
-    machine::Machine,
     resolver,
     tls::{Connector, Tls},
 };

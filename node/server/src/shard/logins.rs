@@ -7,7 +7,6 @@ use std::{net::SocketAddr, time::Duration};
 use seedlog_core::{ids::ConnectionId, time::Instant};
 
 use super::{LogLimiter, Shard};
-use crate::machine::Machine;
 
 /// For the first message, and for each further one while connections are scarce.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);

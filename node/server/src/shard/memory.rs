@@ -14,7 +14,6 @@ use seedlog_core::{
 };
 
 use super::{READ_BYTES, Shard, write_backlog::UNBUDGETED_BYTES_MAX};
-use crate::machine::Machine;
 
 /// The memory for requests. Its clones share it, and lock it only for bookkeeping.
 #[derive(Clone, Debug)]

@@ -8,10 +8,7 @@ use seedlog_core::{
 };
 
 use super::Shard;
-use crate::{
-    machine::Machine,
-    monitor::{Query, Snapshot},
-};
+use crate::monitor::{Query, Snapshot};
 
 /// Responds to the HTTP thread, if there is one.
 pub(super) async fn serve_queries(shard: Rc<RefCell<Shard>>) {

@@ -17,10 +17,7 @@ use tokio::{
 };
 
 use super::{Shard, tasks::spawn};
-use crate::{
-    machine::Machine,
-    tls::{Acceptor, HandshakeStep, Tls, is_rejection},
-};
+use crate::tls::{Acceptor, HandshakeStep, Tls, is_rejection};
 
 const TICK: Duration = Duration::from_secs(1);
 const RELOAD_INTERVAL: Duration = Duration::from_secs(1);

@@ -26,7 +26,7 @@ use super::{
     monitoring::serve_queries,
     security::{follow_issuers, reload_certificates},
 };
-use crate::{files::Done, machine::Machine, signals::StopSignals};
+use crate::{files::Done, signals::StopSignals};
 
 /// The source of shutdown requests. The first starts a controlled shutdown, and the second forces an exit.
 #[derive(Debug, Default)]

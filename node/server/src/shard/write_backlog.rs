@@ -5,7 +5,6 @@ use std::{collections::VecDeque, mem::take};
 use seedlog_core::{ids::ConnectionId, time::Instant};
 
 use super::Shard;
-use crate::machine::Machine;
 
 /// The unfinished writes that may exceed the pending Produce requests. Nothing else slows an `acks=0` producer.
 pub(super) const UNBUDGETED_BYTES_MAX: usize = 8 << 20;

@@ -62,13 +62,10 @@ impl ConsumerGroup {
         let subscribed = self.subscribed_ids(step.image, member);
         let mut next = current.clone();
         if still_owns(&current.revoking) {
-            next.revoking.extend(next.assigned.extract_if(
-                ..,
-                |TopicIdPartition {
-                     topic_id: topic, ..
-                 },
-                 _| !subscribed.contains(topic),
-            ));
+            next.revoking.extend(
+                next.assigned
+                    .extract_if(.., |key, _| !subscribed.contains(&key.topic_id)),
+            );
             return next;
         }
         let wanted = |partition: &TopicIdPartition| {

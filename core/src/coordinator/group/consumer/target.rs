@@ -108,11 +108,12 @@ impl ConsumerGroup {
         let mut covered = Partitions::new();
         for member in self.roster.members.values() {
             let subscribed = self.subscribed_ids(image, member);
-            covered.extend(member.target.iter().filter(
-                |TopicIdPartition {
-                     topic_id: topic, ..
-                 }| subscribed.contains(topic),
-            ));
+            covered.extend(
+                member
+                    .target
+                    .iter()
+                    .filter(|key| subscribed.contains(&key.topic_id)),
+            );
         }
         let names = self.subscribed_topics();
         let mut topics = names.iter().filter_map(|name| image.topic(name));

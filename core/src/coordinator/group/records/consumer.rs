@@ -19,12 +19,8 @@ pub(crate) fn by_topic<'set>(
     partitions: impl IntoIterator<Item = &'set TopicIdPartition>,
 ) -> SortedMap<Uuid, Vec<i32>> {
     let mut topics: SortedMap<Uuid, Vec<i32>> = SortedMap::new();
-    for TopicIdPartition {
-        topic_id: topic,
-        partition: index,
-    } in partitions
-    {
-        topics.entry(*topic).or_default().push(*index);
+    for key in partitions {
+        topics.entry(key.topic_id).or_default().push(key.partition);
     }
     topics
 }

@@ -156,11 +156,7 @@ fn described_topics(
             let indexes: Vec<i32> = group
                 .jobs
                 .initialized(id)
-                .map(
-                    |TopicIdPartition {
-                         partition: index, ..
-                     }| index,
-                )
+                .map(|key| key.partition)
                 .collect();
             let is_shown =
                 !indexes.is_empty() && resolve(image, caller, Operation::Describe, name).is_ok();

@@ -167,3 +167,9 @@ fn unknown_record_type_is_skipped_but_unknown_version_fails_the_load() {
     value[1] = 5;
     assert!(shard.replay(&key, Some(&value)).is_err());
 }
+
+#[test]
+fn assignment_prints_as_pairs() {
+    let target = Partitions::from([TopicIdPartition::new(T, 3)]);
+    assert_eq!(format!("{target:?}"), format!("{{({T:?}, 3)}}"));
+}

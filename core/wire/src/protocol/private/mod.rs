@@ -10,6 +10,7 @@ mod clock;
 mod encoding;
 mod fetch;
 pub(super) mod health;
+mod io_error;
 pub mod linking;
 mod log_report;
 mod registration;
@@ -28,8 +29,9 @@ pub use self::{
     clock::{ClockReading, LeaderTime, MajorityTime},
     fetch::{HighWatermarkBound, NodeReport, RemovalOffset},
     health::{BrokerHealth, BrokerReport, RelayedDefaults},
+    io_error::IoErrorMarker,
     log_report::LogReport,
-    registration::ReplacedEpoch,
+    registration::{CurrentEpoch, ReplacedEpoch},
     registry::{Hop, RegistryRequest, RegistryResponse},
     release::{Release, ReleaseQuery, ReleaseReport},
     share::{JobPosition, LeaderEpochs},

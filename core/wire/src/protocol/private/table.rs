@@ -82,6 +82,7 @@ macro_rules! payloads {
 macro_rules! return_permission {
     (Fetch $part:ident, $($row:tt)*) => { return_permission!(@unsearched $($row)*) };
     ($api:ident request_partition, $($row:tt)*) => { return_permission!(@unsearched $($row)*) };
+    ($api:ident request_directory, $($row:tt)*) => { return_permission!(@unsearched $($row)*) };
     ($api:ident request, $body:ident, $payload:ident, $permission:expr) => {
         if !matches!($permission, Api(_))
             && let RequestBody::$api(request) = $body
@@ -111,10 +112,14 @@ payloads! {
 
     /// The broker epoch that a registration replaces
     ReplacedEpoch in BrokerRegistration request (m::BrokerRegistrationRequestData), 21324, Api("ClusterAction"), "0.2.0";
+    /// With `STALE_BROKER_EPOCH`, the epoch that the next registration must replace
+    CurrentEpoch in BrokerRegistration response, BrokerEpoch, Api("ClusterAction"), "0.2.0";
     /// A stalled disk; from 0.2.0 also the broker's defaults and conditions
     BrokerHealth in BrokerHeartbeat request (m::BrokerHeartbeatRequestData), 21324, Api("ClusterAction"), "f3a7a41";
     /// The defaults of all brokers, until the feature level lets the metadata hold them
     RelayedDefaults in BrokerHeartbeat response (m::BrokerHeartbeatResponseData), 21324, Api("ClusterAction"), "0.2.0";
+    /// A replica is offline after an I/O error, but not lost
+    IoErrorMarker in AssignReplicasToDirs request_directory, Id, Api("ClusterAction"), "f3a7a41";
     /// A replica's log, for the election in a partition without a leader
     LogReport in AssignReplicasToDirs request_partition (m::assign_replicas_to_dirs_request::PartitionData),
         21324, Api("ClusterAction"), "f3a7a41";
@@ -172,7 +177,9 @@ payloads! {
     /// The copied offsets that were rejected, because the group is in use here
     OffsetConflicts in OffsetCommit response (m::OffsetCommitResponseData), 21325, ClusterAction, "unreleased";
     /// Limits the list to the groups whose offsets a cluster link has stored
-    GroupsOfLink in ListGroups request (m::ListGroupsRequestData), 21325, ClusterActionOrApi("Describe on each group"), "unreleased";
+    GroupsOfLink in ListGroups request (m::ListGroupsRequestData),
+        21325, ClusterActionOrApi("Describe on the cluster or each group"), "unreleased";
     /// Confirms that the list is limited
-    GroupsOfLink in ListGroups response (m::ListGroupsResponseData), 21325, ClusterActionOrApi("Describe on each group"), "unreleased";
+    GroupsOfLink in ListGroups response (m::ListGroupsResponseData),
+        21325, ClusterActionOrApi("Describe on the cluster or each group"), "unreleased";
 }

@@ -80,6 +80,10 @@ pub(super) fn health(pinned: &mut Pinned) {
         releases: None,
     };
     pinned.hex(TAG, &ReplacedEpoch(5), "0000000000000005");
+    let stale = CurrentEpoch(5).to_response();
+    assert_eq!((stale.error_code, stale.broker_epoch), (77, 5));
+    assert_eq!(CurrentEpoch::read(&stale), CurrentEpoch(5));
+    pinned.note::<CurrentEpoch>("BrokerEpoch");
     pinned.hex(TAG, &BrokerHealth::STALLED_DISK, "01");
     pinned.hex(
         TAG,
@@ -157,6 +161,11 @@ pub(super) fn logs(pinned: &mut Pinned) {
         &log,
         "00000009 0000000000000002 0000000000000004 0000000000000003 01 00000001 0000000000000002",
     );
+
+    let directory = Uuid([0x0f; 16]);
+    let marker = u128::from_be_bytes(IoErrorMarker { directory }.encode().0);
+    assert_eq!(marker, 0xf0f0_f0f0_f0f0_f0f0_f0f0_f0f0_f0f0_f0f1);
+    pinned.note::<IoErrorMarker>("Id");
 
     let change = RemoteLogChange {
         leader_epoch: Epoch(3),
