@@ -147,9 +147,10 @@ impl Machine for RecordedBroker {
     }
 
     fn poll_output(&mut self) -> Option<Output> {
-        self.outputs
-            .pop_front()
-            .or_else(|| self.broker.poll_output())
+        if self.outputs.is_empty() {
+            return self.broker.poll_output();
+        }
+        self.outputs.pop_front()
     }
 
     /// While a recording runs, its digest has taken every output already.
