@@ -15,6 +15,12 @@ use crate::{
     sorted::{SortedMap, SortedSet},
 };
 
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct VolumeSize {
+    pub(crate) total_bytes: u64,
+    pub(crate) usable_bytes: u64,
+}
+
 /// Returns the local replicas that a request names; null names all.
 pub(super) fn slots(
     partitions: &Partitions,

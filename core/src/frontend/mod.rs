@@ -73,6 +73,7 @@ pub use crate::request::RequestToken;
 use crate::request::{Call, RequestContext};
 pub(crate) use authentication::Authenticator;
 pub use connection::{Budget, Connections};
+pub(crate) use log_dirs::VolumeSize;
 pub use produce::{CompressedProduce, Prevalidation};
 pub(crate) use services::{Services, TopicRef};
 pub(crate) use session_ids::SessionIds;
@@ -108,12 +109,6 @@ pub(crate) struct Frontend {
     verifications: verification::Verifications,
     markers: markers::PendingMarkers,
     local: local::LocalCalls,
-}
-
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct VolumeSize {
-    pub(crate) total_bytes: u64,
-    pub(crate) usable_bytes: u64,
 }
 
 impl Frontend {

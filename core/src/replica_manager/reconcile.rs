@@ -54,12 +54,8 @@ impl ReplicaManager {
         } else {
             Provenance::UncleanStart
         };
-        for TopicIdPartition {
-            topic_id,
-            partition: partition_id,
-        } in owners_first(self, env, all_partitions(cluster.image()))
-        {
-            self.add_partition(env, topic_id, partition_id, provenance);
+        for key in owners_first(self, env, all_partitions(cluster.image())) {
+            self.add_partition(env, key.topic_id, key.partition, provenance);
         }
         if has_marker {
             env.emit(Event::CleanShutdown { found: clean });
@@ -82,12 +78,8 @@ impl ReplicaManager {
         }
         // Configs first: an ISR is judged by the settings that came with it.
         self.apply_config(env, &ConfigResource::all_brokers());
-        for TopicIdPartition {
-            topic_id,
-            partition: partition_id,
-        } in all_partitions(image)
-        {
-            self.reassign(env, topic_id, partition_id);
+        for key in all_partitions(image) {
+            self.reassign(env, key.topic_id, key.partition);
         }
     }
 
@@ -135,12 +127,8 @@ impl ReplicaManager {
             }
             Change::FeatureLevel(_) => {
                 self.enable_journal(env);
-                for TopicIdPartition {
-                    topic_id,
-                    partition: partition_id,
-                } in all_partitions(env.cluster().image())
-                {
-                    self.reassign(env, topic_id, partition_id);
+                for key in all_partitions(env.cluster().image()) {
+                    self.reassign(env, key.topic_id, key.partition);
                 }
             }
             Change::None | Change::ClusterId | Change::Voters | Change::TopicCreated(_) => {}

@@ -135,6 +135,7 @@ impl<K: Ord, V> SortedMap<K, V> {
         self.0.search(key).is_ok()
     }
 
+    #[inline]
     pub fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&V>
     where
         K: Borrow<Q>,
@@ -145,6 +146,7 @@ impl<K: Ord, V> SortedMap<K, V> {
         Some(&self.0.get(at).1)
     }
 
+    #[inline]
     pub fn get_mut<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<&mut V>
     where
         K: Borrow<Q>,
