@@ -11,7 +11,7 @@ use crate::{
         ClientRequest, ErrorCode, ProducePartitionResponse, ProduceRequest, ProduceResponse,
         ProduceTopicResponse, RequestBody, ResponseBody, decode_body, encode_body,
         messages::produce_request::{PartitionProduceData, ProduceRequestData, TopicProduceData},
-        private::Hop,
+        private::{CoordinatorClientId, Hop},
     },
     registry::carried,
     sorted::SortedMap,
@@ -45,8 +45,7 @@ impl CoordinatorCalls {
     pub(super) fn new(node: NodeId, seed: u64) -> Self {
         Self {
             peers: Peers::new(
-                // The quotas recognise this client id.
-                PeerConfig::new(&format!("broker-{node}-txn")),
+                PeerConfig::new(&CoordinatorClientId(node).encode()),
                 seed,
                 FIRST_CONNECTION,
             ),

@@ -30,11 +30,11 @@ pub(crate) use self::{
 };
 use crate::{
     ids::{Epoch, Offset, TopicIdPartition, Uuid},
-    protocol::private::JobPosition,
+    protocol::private::{JobPosition, ShareStateReset},
 };
 
 /// The start offset with which [`StateOp::Initialize`] replaces a state by one without a start offset.
-pub(crate) const RESET: Offset = -2;
+pub(crate) const RESET: Offset = ShareStateReset::START_OFFSET;
 
 /// Kafka counts UTF-16 units.
 pub(crate) fn is_valid_member_id(id: &str) -> bool {

@@ -12,6 +12,12 @@ const CARRIER_FIELDS: &[(&str, &[&str])] = &[
         &["core/wire/src/protocol/extended/"],
     ),
     (
+        "with_snapshot_id(",
+        &["core/wire/src/protocol/", "core/src/raft/wire/"],
+    ),
+    (".rack_id = ", &["core/wire/src/protocol/tests/"]),
+    ("with_rack_id(", &["core/wire/src/protocol/tests/"]),
+    (
         ".snapshot_id",
         &[
             "core/wire/src/protocol/",
@@ -52,6 +58,11 @@ fn every_private_payload_is_in_the_table() {
     let (mut faults, mut count) = (Faults::default(), 0);
     for source in rust_sources().filter(|source| !source.is_tidy() && source.name != table_name) {
         let is_at_home = source.name.starts_with(HOME);
+        let openings = if source.name == format!("{HOME}reused.rs") {
+            ["pub struct ", "pub enum "]
+        } else {
+            ["impl Payload for ", "json_payload!("]
+        };
         for (number, line) in source.code() {
             if line.starts_with("impl") && line.contains("CarriedBy<") {
                 faults.add(&source.name, number, "add a row to the table instead");
@@ -64,9 +75,9 @@ fn every_private_payload_is_in_the_table() {
             {
                 faults.add(&source.name, number, "use `Carrier`");
             }
-            let mut openings = ["impl Payload for ", "json_payload!("].into_iter();
-            let Some(payload) =
-                openings.find_map(|opening| identifiers(line.strip_prefix(opening)?).next())
+            let Some(payload) = openings
+                .iter()
+                .find_map(|opening| identifiers(line.strip_prefix(opening)?).next())
             else {
                 continue;
             };

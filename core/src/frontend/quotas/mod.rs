@@ -17,6 +17,7 @@ use crate::{
     config::StaticConfig,
     controller::image::{MetadataImage, QuotaKey},
     event::Event,
+    protocol::private::CoordinatorClientId,
     time::Instant,
 };
 
@@ -139,8 +140,7 @@ fn delay(frontend: &mut Frontend, services: &mut Services<'_>, call: Call, time:
 /// Returns whether a client id is that of a broker that looks up offsets or writes dead letters. With ClusterAction it is exempt,
 /// because its connection serves all clients.
 fn has_broker_id(context: &RequestContext) -> bool {
-    let id = context.client_id.as_bytes();
-    id.starts_with(b"broker-") && id.ends_with(b"-txn")
+    CoordinatorClientId::matches(context.client_id.as_bytes())
 }
 
 /// Returns false if the request is dropped. One with acks=0 never is: its client would not retry.

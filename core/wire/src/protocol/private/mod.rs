@@ -8,14 +8,13 @@
 pub(super) mod balancing;
 mod clock;
 mod encoding;
-mod fetch;
 pub(super) mod health;
-mod io_error;
 pub mod linking;
 mod log_report;
 mod registration;
 mod registry;
 mod release;
+mod reused;
 mod share;
 mod table;
 #[cfg(test)]
@@ -27,13 +26,15 @@ use kacrab_protocol::RawTaggedField;
 
 pub use self::{
     clock::{ClockReading, LeaderTime, MajorityTime},
-    fetch::{HighWatermarkBound, NodeReport, RemovalOffset},
     health::{BrokerHealth, BrokerReport, RelayedDefaults},
-    io_error::IoErrorMarker,
     log_report::LogReport,
-    registration::{CurrentEpoch, ReplacedEpoch},
+    registration::ReplacedEpoch,
     registry::{Hop, RegistryRequest, RegistryResponse},
     release::{Release, ReleaseQuery, ReleaseReport},
+    reused::{
+        CoordinatorClientId, CurrentEpoch, HighWatermarkBound, IoErrorMarker, NodeReport,
+        RemovalOffset, ShareStateReset,
+    },
     share::{JobPosition, LeaderEpochs},
     table::{Permission, request_permission},
     tiering::{ProducerState, RemoteLogChange, RemoteLogChanges, RemoteLogStatus},

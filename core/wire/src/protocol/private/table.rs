@@ -62,7 +62,7 @@ macro_rules! payloads {
 
         /// Returns the permission of a request's payload, unless Kafka's rule alone decides.
         pub fn request_permission(body: &RequestBody) -> Option<Permission> {
-            $(return_permission!($api $part, body, $payload, $permission);)*
+            $(return_permission!($api $part $field, body, $payload, $permission);)*
             None
         }
 
@@ -80,10 +80,9 @@ macro_rules! payloads {
 
 /// Returns a row's own permission if the request `$body` has its payload.
 macro_rules! return_permission {
-    (Fetch $part:ident, $($row:tt)*) => { return_permission!(@unsearched $($row)*) };
-    ($api:ident request_partition, $($row:tt)*) => { return_permission!(@unsearched $($row)*) };
-    ($api:ident request_directory, $($row:tt)*) => { return_permission!(@unsearched $($row)*) };
-    ($api:ident request, $body:ident, $payload:ident, $permission:expr) => {
+    ($api:ident $part:ident $reused_field:ident, $($row:tt)*) => { return_permission!(@unsearched $($row)*) };
+    ($api:ident request_partition $tag:literal, $($row:tt)*) => { return_permission!(@unsearched $($row)*) };
+    ($api:ident request $tag:literal, $body:ident, $payload:ident, $permission:expr) => {
         if !matches!($permission, Api(_))
             && let RequestBody::$api(request) = $body
             && request.has_payload::<$payload>()
@@ -92,8 +91,8 @@ macro_rules! return_permission {
         }
     };
     // The handler checks `CarriedBy::permission`, unless the request needed the same.
-    ($api:ident response, $($row:tt)*) => {};
-    ($api:ident response_partition, $($row:tt)*) => {};
+    ($api:ident response $tag:literal, $($row:tt)*) => {};
+    ($api:ident response_partition $tag:literal, $($row:tt)*) => {};
     (@unsearched $body:ident, $payload:ident, $permission:expr) => {
         const { assert!(matches!($permission, Api(_)), "nothing would enforce this permission") }
     };
@@ -154,6 +153,12 @@ payloads! {
     /// Fences a late deletion of a share group's state
     JobPosition in DeleteShareGroupState request_partition (m::delete_share_group_state_request::PartitionData),
         21324, Api("ClusterAction"), "f3a7a41";
+    /// Removes a share partition's start offset
+    ShareStateReset in InitializeShareGroupState request_partition, StartOffset, Api("ClusterAction"), "f3a7a41";
+    /// With ClusterAction, exempts a broker's dead letters from quotas
+    CoordinatorClientId in Produce request, ClientId, Api("Write on the topic"), "0.2.0";
+    /// With ClusterAction, exempts a broker's offset lookups from quotas
+    CoordinatorClientId in ListOffsets request, ClientId, Api("Describe on the topic"), "0.2.0";
 
     /// A schema registry command for the leader of `_schemas`
     RegistryRequest in ReadShareGroupState request (m::ReadShareGroupStateRequestData), 21324, Api("ClusterAction"), "28cdd211";

@@ -206,6 +206,12 @@ pub(super) fn coordinators(pinned: &mut Pinned) {
         &position,
         "08080808080808080808080808080808 00000001 00000002 0000000000000003",
     );
+    assert_eq!(ShareStateReset::START_OFFSET, -2);
+    pinned.note::<ShareStateReset>("StartOffset");
+    assert_eq!(CoordinatorClientId(NodeId(3)).encode(), "broker-3-txn");
+    assert!(CoordinatorClientId::matches(b"broker-3-txn"));
+    assert!(!CoordinatorClientId::matches(b"broker-3"));
+    pinned.note::<CoordinatorClientId>("ClientId");
     // The core's tests pin the JSON inside these two.
     for (hop, bytes) in [
         (Hop::Forward, b"\0{}"),

@@ -1,13 +1,15 @@
-//! The payloads that reuse a field of Fetch where Kafka leaves it unused.
+//! The payloads that reuse one of Kafka's own fields. Each type here has a row in the table. Add none: use a tagged field or an API key.
 //!
-//! Kafka reads no `RackId` for the metadata log, and writes `SnapshotId` only for that log.
+//! In a Fetch, Kafka reads no `RackId` for the metadata log, and writes `SnapshotId` only for that log.
 
 use super::{ClockReading, Release};
 use crate::{
-    ids::Offset,
+    ids::{NodeId, Offset, Uuid},
     protocol::{
-        FetchPartitionResponse, FetchRequest, SnapshotId,
-        messages::{FetchRequestData, wire::fetch_response::PartitionData},
+        ErrorCode, FetchPartitionResponse, FetchRequest, SnapshotId,
+        messages::{
+            BrokerRegistrationResponseData, FetchRequestData, wire::fetch_response::PartitionData,
+        },
     },
 };
 
@@ -96,4 +98,59 @@ impl HighWatermarkBound {
         let bound = response.snapshot_id.end_offset;
         (bound >= 0).then_some(Self(bound))
     }
+}
+
+/// The epoch that a rejected registration must name as its [`ReplacedEpoch`](super::ReplacedEpoch). Kafka sets no `BrokerEpoch` beside an error.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CurrentEpoch(pub i64);
+
+impl CurrentEpoch {
+    pub fn to_response(self) -> BrokerRegistrationResponseData {
+        BrokerRegistrationResponseData::default()
+            .with_error_code(ErrorCode::StaleBrokerEpoch.code())
+            .with_broker_epoch(self.0)
+    }
+
+    /// Reads a response that has the error STALE_BROKER_EPOCH.
+    pub const fn read(response: &BrokerRegistrationResponseData) -> Self {
+        Self(response.broker_epoch)
+    }
+}
+
+/// Stands for a directory in which a replica had an I/O error, and so probably has all its records. Needs feature level 4.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct IoErrorMarker {
+    pub directory: Uuid,
+}
+
+impl IoErrorMarker {
+    /// Returns the id that replaces the directory's in the request, and then in the metadata. Encoding that id gives the directory back.
+    pub const fn encode(self) -> Uuid {
+        Uuid((!u128::from_be_bytes(self.directory.0) ^ 1).to_be_bytes())
+    }
+}
+
+/// The client id with which a broker's coordinators call other brokers, for example to look up offsets or write dead letters.
+///
+/// Any client can choose this id, so it grants nothing without ClusterAction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CoordinatorClientId(pub NodeId);
+
+impl CoordinatorClientId {
+    pub fn encode(self) -> String {
+        format!("broker-{}-txn", self.0)
+    }
+
+    #[inline]
+    pub fn matches(client_id: &[u8]) -> bool {
+        client_id.starts_with(b"broker-") && client_id.ends_with(b"-txn")
+    }
+}
+
+/// Replaces the state of a share partition by one without a start offset. Kafka's -1 keeps an existing state here.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ShareStateReset;
+
+impl ShareStateReset {
+    pub const START_OFFSET: Offset = -2;
 }
