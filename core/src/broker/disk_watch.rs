@@ -12,7 +12,7 @@ use crate::{
     event::Event,
     ids::ConnectionId,
     planted::Planted,
-    replica_manager::{DiskSpace, collisions},
+    replica_manager::DiskSpace,
     storage::{FileOp, OpId, StorageOp},
     time::Instant,
 };
@@ -169,7 +169,7 @@ impl Broker {
             cluster.conditions.set(Source::FullDisk, conditions);
             cluster.set_follower_disk_full(now, space == DiskSpace::FullForFollower);
         }
-        if let Some(conditions) = collisions::take_conditions(&mut self.replicas) {
+        if let Some(conditions) = self.replicas.take_collision_conditions() {
             cluster.conditions.set(Source::Names, conditions);
         }
     }

@@ -1,4 +1,4 @@
-//! The broker's interface to a driver that terminates TLS, and the routing of SASL steps on links.
+//! The broker's interface to a driver that terminates TLS, and the routing of SASL steps on connections to other nodes.
 
 use std::sync::Arc;
 

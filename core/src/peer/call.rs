@@ -54,7 +54,7 @@ pub enum CallError {
     /// The node has no known address; the call was not sent.
     #[error("the node has no address for this listener")]
     NoAddress,
-    /// The link's queue is full; the call was not sent.
+    /// The connection's queue is full; the call was not sent.
     #[error("too many pending requests to the node")]
     Overloaded,
     /// The request does not fit a frame; it was not sent.

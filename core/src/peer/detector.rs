@@ -20,7 +20,7 @@ use crate::{
     time::Instant,
 };
 
-/// Keeps the connection ids apart from those of the broker's other links.
+/// Keeps the connection ids apart from those of the broker's other connections.
 const FIRST_CONNECTION: u64 = 1 << 41;
 const CONNECT_TIMEOUT_MS: u64 = 10_000;
 /// A connection is replaced before a TLS or SASL listener closes it as unauthenticated.
@@ -31,7 +31,7 @@ const STABLE_MS: u64 = 1_000;
 const IMMEDIATE_RETRIES: u32 = 3;
 const BACKOFF_MS: u64 = 100;
 const BACKOFF_MAX_MS: u64 = 10_000;
-/// One process is declared dead at most once in this time, which bounds the elections that a flapping link can cause.
+/// One process is declared dead at most once in this time, which bounds the elections that a flapping connection can cause.
 const HOLD_DOWN_MS: u64 = 30_000;
 
 /// The process to watch.

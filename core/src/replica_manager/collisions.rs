@@ -48,130 +48,133 @@ impl Collisions {
     }
 }
 
-/// Orders the partitions at startup so that a directory goes to the replica whose records it holds.
-pub(super) fn owners_first(
-    replicas: &mut ReplicaManager,
-    env: &Env<'_>,
-    partitions: impl Iterator<Item = TopicIdPartition>,
-) -> Vec<TopicIdPartition> {
-    replicas.collisions.ignores_case = env.cluster().ignores_case();
-    let mut partitions: Vec<_> = partitions.collect();
-    if replicas.collisions.ignores_case {
-        partitions.stable_sort_by_key(
-            |&TopicIdPartition {
-                 topic_id,
-                 partition: index,
-             }| {
-                let topic = env.cluster().image().topic_by_id(topic_id);
-                let name = topic.map(|topic| TopicPartition::new(topic.name().as_str(), index));
-                let is_listed = name.is_some_and(|name| replicas.logs.was_found(&name));
-                Reverse((
-                    replicas
-                        .logs
-                        .has_flushed(TopicIdPartition::new(topic_id, index)),
-                    is_listed,
-                ))
-            },
-        );
-    }
-    partitions
-}
-
-/// Decides whether a new replica may use the directory of its name, and has an unowned one renamed.
-pub(super) fn claim_directory(
-    replicas: &mut ReplicaManager,
-    env: &mut Env<'_>,
-    name: &TopicPartition,
-    topic_id: Uuid,
-) -> DirectoryClaim {
-    if let Some(holder) = other_holder(replicas, name) {
-        return DirectoryClaim::HeldBy(holder);
-    }
-    if replicas.collisions.ignores_case {
-        if replicas.logs.vacate_other_cases(env, name) {
-            replicas.collisions.waiting.insert(TopicIdPartition {
-                topic_id,
-                partition: name.partition,
-            });
-            return DirectoryClaim::Postponed;
+impl ReplicaManager {
+    /// Orders the partitions at startup so that a directory goes to the replica whose records it holds.
+    pub(super) fn directory_owners_first(
+        &mut self,
+        env: &Env<'_>,
+        partitions: impl Iterator<Item = TopicIdPartition>,
+    ) -> Vec<TopicIdPartition> {
+        self.collisions.ignores_case = env.cluster().ignores_case();
+        let mut partitions: Vec<_> = partitions.collect();
+        if self.collisions.ignores_case {
+            partitions.stable_sort_by_key(
+                |&TopicIdPartition {
+                     topic_id,
+                     partition: index,
+                 }| {
+                    let topic = env.cluster().image().topic_by_id(topic_id);
+                    let name = topic.map(|topic| TopicPartition::new(topic.name().as_str(), index));
+                    let is_listed = name.is_some_and(|name| self.logs.was_found(&name));
+                    Reverse((
+                        self.logs
+                            .has_flushed(TopicIdPartition::new(topic_id, index)),
+                        is_listed,
+                    ))
+                },
+            );
         }
-        replicas.logs.list_in_own_case(name);
-        (replicas.collisions.holders).insert(lower_case(name), name.clone());
+        partitions
     }
-    replicas.logs.vacate(env, name);
-    DirectoryClaim::Granted
-}
 
-/// Takes a new replica offline before its log opens.
-pub(super) fn block(
-    replicas: &mut ReplicaManager,
-    env: &mut Env<'_>,
-    slot: SlotId,
-    holder: TopicPartition,
-) {
-    (replicas.partitions).with(&mut env.io, slot, Partition::deny_directory);
-    replicas.collisions.blocked.insert(slot, holder);
-    replicas.collisions.has_changed = true;
-}
+    /// Decides whether a new replica may use the directory of its name, and has an unowned one renamed.
+    pub(super) fn claim_directory(
+        &mut self,
+        env: &mut Env<'_>,
+        name: &TopicPartition,
+        topic_id: Uuid,
+    ) -> DirectoryClaim {
+        if let Some(holder) = self.other_directory_holder(name) {
+            return DirectoryClaim::HeldBy(holder);
+        }
+        if self.collisions.ignores_case {
+            if self.logs.vacate_other_cases(env, name) {
+                self.collisions.waiting.insert(TopicIdPartition {
+                    topic_id,
+                    partition: name.partition,
+                });
+                return DirectoryClaim::Postponed;
+            }
+            self.logs.list_in_own_case(name);
+            self.collisions
+                .holders
+                .insert(lower_case(name), name.clone());
+        }
+        self.logs.vacate(env, name);
+        DirectoryClaim::Granted
+    }
 
-/// Handles a log that found the topic id of another replica whose name differs only in case: that directory is in use, and
-/// must not become a stray. Returns false if it has another owner.
-pub(super) fn yields_to_owner(replicas: &mut ReplicaManager, directory: &ForeignDirectory) -> bool {
-    let owner = (directory.owner)
-        .and_then(|topic_id| replicas.slot_of(topic_id, directory.name.partition))
-        .and_then(|slot| replicas.partitions.get(slot))
-        .map(Partition::name);
-    let key = lower_case(&directory.name);
-    let Some(owner) = owner.filter(|owner| lower_case(owner) == key) else {
-        return false;
-    };
-    replicas.collisions.holders.insert(key, owner.clone());
-    replicas.collisions.waiting.insert(directory.wanted_by);
-    true
-}
+    /// Takes a new replica offline before its log opens.
+    pub(super) fn block_replica(
+        &mut self,
+        env: &mut Env<'_>,
+        slot: SlotId,
+        holder: TopicPartition,
+    ) {
+        self.partitions
+            .with(&mut env.io, slot, Partition::deny_directory);
+        self.collisions.blocked.insert(slot, holder);
+        self.collisions.has_changed = true;
+    }
 
-/// Replaces each blocked replica whose directory has lost its holder.
-pub(super) fn review_blocked(replicas: &mut ReplicaManager, env: &mut Env<'_>) {
-    let slots: Vec<SlotId> = replicas.collisions.blocked.keys().copied().collect();
-    for slot in slots {
-        let Some(replica) = replicas.partitions.get(slot) else {
-            continue;
+    /// Handles a log that found the topic id of another replica whose name differs only in case: that directory is in use, and
+    /// must not become a stray. Returns false if it has another owner.
+    pub(super) fn yields_to_owner(&mut self, directory: &ForeignDirectory) -> bool {
+        let owner = (directory.owner)
+            .and_then(|topic_id| self.slot_of(topic_id, directory.name.partition))
+            .and_then(|slot| self.partitions.get(slot))
+            .map(Partition::name);
+        let key = lower_case(&directory.name);
+        let Some(owner) = owner.filter(|owner| lower_case(owner) == key) else {
+            return false;
         };
-        let (topic_id, partition) = (replica.topic_id(), replica.name().partition);
-        if other_holder(replicas, replica.name()).is_some()
-            || replicas
-                .logs
-                .is_removing(TopicIdPartition::new(topic_id, partition))
-        {
-            continue;
+        self.collisions.holders.insert(key, owner.clone());
+        self.collisions.waiting.insert(directory.wanted_by);
+        true
+    }
+
+    /// Replaces each blocked replica whose directory has lost its holder.
+    pub(super) fn review_blocked_replicas(&mut self, env: &mut Env<'_>) {
+        let slots: Vec<SlotId> = self.collisions.blocked.keys().copied().collect();
+        for slot in slots {
+            let Some(replica) = self.partitions.get(slot) else {
+                continue;
+            };
+            let (topic_id, partition) = (replica.topic_id(), replica.name().partition);
+            if self.other_directory_holder(replica.name()).is_some()
+                || self
+                    .logs
+                    .is_removing(TopicIdPartition::new(topic_id, partition))
+            {
+                continue;
+            }
+            // Its log has no directory, so nothing is renamed.
+            let unused = replica.log().dir().clone();
+            self.forget(slot);
+            self.partitions.remove(&mut env.io, slot, unused);
+            self.collisions.waiting.insert(TopicIdPartition {
+                topic_id,
+                partition,
+            });
         }
-        // Its log has no directory, so nothing is renamed.
-        let unused = replica.log().dir().clone();
-        replicas.forget(slot);
-        replicas.partitions.remove(&mut env.io, slot, unused);
-        replicas.collisions.waiting.insert(TopicIdPartition {
-            topic_id,
-            partition,
-        });
     }
-}
 
-pub(super) fn retry_waiting(replicas: &mut ReplicaManager, env: &mut Env<'_>) {
-    if replicas.collisions.waiting.is_empty() {
-        return;
+    pub(super) fn add_waiting_replicas(&mut self, env: &mut Env<'_>) {
+        if self.collisions.waiting.is_empty() {
+            return;
+        }
+        for log in take(&mut self.collisions.waiting) {
+            self.add_partition(env, log.topic_id, log.partition, Provenance::Created);
+        }
     }
-    for log in take(&mut replicas.collisions.waiting) {
-        replicas.add_partition(env, log.topic_id, log.partition, Provenance::Created);
-    }
-}
 
-/// Returns the condition for the blocked replicas, if they have changed. It names one, to keep heartbeats small.
-pub(crate) fn take_conditions(replicas: &mut ReplicaManager) -> Option<Vec<Condition>> {
-    if !take(&mut replicas.collisions.has_changed) {
-        return None;
-    }
-    let blocked = &replicas.collisions.blocked;
-    let first = blocked.first_key_value().and_then(|(slot, holder)| {
+    /// Returns the condition for the blocked replicas, if they have changed. It names one, to keep heartbeats small.
+    pub(crate) fn take_collision_conditions(&mut self) -> Option<Vec<Condition>> {
+        if !take(&mut self.collisions.has_changed) {
+            return None;
+        }
+        let blocked = &self.collisions.blocked;
+        let first = blocked.first_key_value().and_then(|(slot, holder)| {
         let others = match blocked.len() - 1 {
             0 => String::new(),
             count => format!(" (and {count} more)"),
@@ -179,30 +182,31 @@ pub(crate) fn take_conditions(replicas: &mut ReplicaManager) -> Option<Vec<Condi
         let message = format!(
             "replica {}{others} is offline on broker {}, whose file system ignores case and cannot tell its directory from \
              that of {holder}; delete one of the topics, or reassign its replicas to other brokers",
-            replicas.partitions.get(*slot)?.name(),
-            replicas.node_id,
+            self.partitions.get(*slot)?.name(),
+            self.node_id,
         );
         Some(Condition::new(ConditionKind::NamesCollide, message))
     });
-    Some(first.into_iter().collect())
-}
+        Some(first.into_iter().collect())
+    }
 
-/// Returns the partition that uses the directory of `name` under another spelling.
-fn other_holder(replicas: &ReplicaManager, name: &TopicPartition) -> Option<TopicPartition> {
-    let Collisions {
-        ignores_case,
-        holders,
-        ..
-    } = &replicas.collisions;
-    if !ignores_case && holders.is_empty() {
-        return None;
+    /// Returns the partition that uses the directory of `name` under another spelling.
+    fn other_directory_holder(&self, name: &TopicPartition) -> Option<TopicPartition> {
+        let Collisions {
+            ignores_case,
+            holders,
+            ..
+        } = &self.collisions;
+        if !ignores_case && holders.is_empty() {
+            return None;
+        }
+        let key = lower_case(name);
+        if *ignores_case && key == metadata_log() {
+            return Some(key);
+        }
+        let holder = holders.get(&key).filter(|holder| *holder != name)?;
+        (self.logs.is_owned(&self.partitions, holder)).then(|| holder.clone())
     }
-    let key = lower_case(name);
-    if *ignores_case && key == metadata_log() {
-        return Some(key);
-    }
-    let holder = holders.get(&key).filter(|holder| *holder != name)?;
-    (replicas.logs.is_owned(&replicas.partitions, holder)).then(|| holder.clone())
 }
 
 fn lower_case(name: &TopicPartition) -> TopicPartition {

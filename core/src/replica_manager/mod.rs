@@ -3,7 +3,7 @@
 //! [`ReplicaManager`] reconciles the local partitions with the committed metadata, runs the follower fetchers, proposes ISR
 //! changes, and serves appends and reads. Its [`LogManager`] owns the files that all logs of the directory share.
 
-pub(crate) mod collisions;
+mod collisions;
 mod event;
 mod fetchers;
 mod full_disk;
@@ -206,7 +206,7 @@ impl ReplicaManager {
     /// Runs retention and periodic checkpoints, and retries writes that found the disk full.
     pub(crate) fn run_housekeeping(&mut self, env: &mut Env<'_>) {
         self.logs.on_timeout(env, &mut self.partitions);
-        collisions::review_blocked(self, env);
+        self.review_blocked_replicas(env);
     }
 
     pub(crate) fn deadline(&self) -> Option<Instant> {
@@ -265,7 +265,7 @@ impl ReplicaManager {
                 Outcome::Unlinked(name) => self.logs.on_unlinked(&name),
                 Outcome::Foreign(slot, directory) => {
                     self.forget(slot);
-                    if !collisions::yields_to_owner(self, &directory) {
+                    if !self.yields_to_owner(&directory) {
                         self.logs.on_foreign(env, directory);
                     }
                 }
@@ -354,7 +354,7 @@ impl ReplicaManager {
         {
             self.add_partition(env, topic_id, partition_id, Provenance::Created);
         }
-        collisions::retry_waiting(self, env);
+        self.add_waiting_replicas(env);
         self.logs.end_turn(env, &mut self.partitions);
         self.flush(env);
     }

@@ -3,9 +3,7 @@
 use std::sync::Arc;
 
 use super::{
-    Env, Provenance, ReplicaManager,
-    collisions::{DirectoryClaim, block, claim_directory, owners_first},
-    mirroring::update_mirror,
+    Env, Provenance, ReplicaManager, collisions::DirectoryClaim, mirroring::update_mirror,
     random_id,
 };
 use crate::{
@@ -54,7 +52,7 @@ impl ReplicaManager {
         } else {
             Provenance::UncleanStart
         };
-        for key in owners_first(self, env, all_partitions(cluster.image())) {
+        for key in self.directory_owners_first(env, all_partitions(cluster.image())) {
             self.add_partition(env, key.topic_id, key.partition, provenance);
         }
         if has_marker {
@@ -169,7 +167,7 @@ impl ReplicaManager {
         if !(is_assigned || is_left_over) || self.slot_of(topic_id, partition_id).is_some() {
             return;
         }
-        let holder = match claim_directory(self, env, &name, topic_id) {
+        let holder = match self.claim_directory(env, &name, topic_id) {
             DirectoryClaim::Granted => None,
             DirectoryClaim::HeldBy(holder) => Some(holder),
             DirectoryClaim::Postponed => return,
@@ -211,7 +209,7 @@ impl ReplicaManager {
         self.note_throttle(env, slot, name.topic.as_str());
         self.repairs.review(slot);
         if let Some(holder) = holder {
-            block(self, env, slot, holder);
+            self.block_replica(env, slot, holder);
         }
         // By its first write, the leader may no longer reach a controller.
         let must_confirm_isr = elections.is_isr_unconfirmed && partition.leader == self.node_id;

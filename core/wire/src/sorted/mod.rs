@@ -2,7 +2,8 @@
 //!
 //! The compiler generates about 7,000 lines of LLVM IR for each type of `BTreeMap`, and the core has over 300 types of maps and sets.
 //! [`SortedMap`] and [`SortedSet`] need a fraction of that. Their methods behave as those of `BTreeMap` and `BTreeSet`, which released
-//! signatures keep.
+//! signatures keep. There are three differences: `collect` keeps the first of two equal keys with the last value, a reversed range is
+//! empty instead of a panic, and `min` and `max` of an iterator visit every entry.
 //!
 //! The entries are in a list of short, sorted chunks, which is a B-tree of two levels. A lookup is two binary searches, and a change
 //! shifts the entries of one chunk. A chunk that splits or merges also shifts the list, which has about one byte per entry. So a map
