@@ -3,7 +3,7 @@
 use seedlog_chaos_tests::seeds::{check, effective};
 use seedlog_sim::{
     history::Acks,
-    plan::{Audit, ClockFault, Fault, OperatorFault},
+    plan::{Audit, ClockFault, Cutover, Fault, OperatorFault},
     scenario::{FlushPolicy, Producers, Scenario},
 };
 
@@ -46,6 +46,17 @@ fn drifting_or_frozen_clock_only_delays() {
         .fault_at(4_000, clock(ClockFault::Stall { for_ms: 2_000 }))
         .fault_at(7_000, clock(ClockFault::Drift { ppm: -80_000 }));
     let reports = check(6, &scenario);
+    assert_eq!(effective(&reports, "clock-stall"), reports.len() as u64);
+}
+
+/// No broker can notice a stall, so a long one would make a green link's offsets older than it says. Found by seed 0xd20006c.
+#[test]
+fn only_short_stalls_meet_a_cluster_link() {
+    let scenario = scenario("only_short_stalls_meet_a_cluster_link")
+        .cluster_link(Cutover::Failover, 9_000)
+        .fault_at(3_000, clock(ClockFault::Stall { for_ms: 250 }))
+        .fault_at(4_000, clock(ClockFault::Stall { for_ms: 4_500 }));
+    let reports = check(1, &scenario);
     assert_eq!(effective(&reports, "clock-stall"), reports.len() as u64);
 }
 

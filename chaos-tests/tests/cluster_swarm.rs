@@ -104,6 +104,13 @@ fn follower_keeps_no_diverged_record_below_the_log_start() {
     check_regression(0x86031c);
 }
 
+/// The mirrors are created before the cluster grows, and the disk of their only replica lies.
+#[test]
+#[ignore = "slow: .ci/long slow-tests"]
+fn mirror_with_one_replica_has_the_budget_of_one_disk() {
+    drill::run(Family::Cluster, 0xd20005c, None).assert_ok();
+}
+
 #[test]
 fn tiered_seeds_restore_adopt_and_disable() {
     let mut left = vec!["store-restore", "upload-adoption", "tiering-disabled"];

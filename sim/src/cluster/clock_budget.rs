@@ -29,6 +29,9 @@ pub(super) struct ClockBudget {
 /// Healthy nodes fetch the metadata log, which carries the clocks, several times in this period.
 const COMPARISON_MS: u64 = 2_000;
 
+/// A link measures the age of its group offsets by a broker's clocks, and a stall stops both. The checker's slack covers a few of these.
+const STALL_BESIDE_LINK_MS_MAX: u64 = 250;
+
 fn exceeds_tolerance(cluster: &Cluster, by_ms: i64) -> bool {
     by_ms.abs() > cluster.checkers.ghost().health.clocks.tolerance_ms
 }
@@ -46,6 +49,11 @@ pub(super) fn claim(cluster: &mut Cluster, node: usize, off_ms: i64) -> bool {
     }
     model.health.clocks.see_wrong_clock();
     true
+}
+
+/// Returns whether the budget allows a stall of this length.
+pub(super) fn allows_stall(cluster: &Cluster, for_ms: u64) -> bool {
+    for_ms <= STALL_BESIDE_LINK_MS_MAX || cluster.source().is_none()
 }
 
 /// Steps a wall clock, once or back and forth. Returns whether the budget allows it.

@@ -86,6 +86,11 @@ impl Cluster {
     pub(super) fn upset_clock(&mut self, node: usize, fault: ClockFault) -> Effect {
         let now = self.engine.now();
         let is_running = self.hosts[node].is_running();
+        if let ClockFault::Stall { for_ms } = fault
+            && !super::clock_budget::allows_stall(self, for_ms)
+        {
+            return Effect::None;
+        }
         if !super::clock_budget::step(self, node, fault) {
             return Effect::None;
         }

@@ -41,13 +41,28 @@ impl ReferenceModel {
 
     /// Whether two disks, or the only one, have lost segments. This bounds the audits' topics, which have no model.
     pub(crate) fn has_exceeded_one_disk(&self) -> bool {
-        let is_hit = |node: &usize| {
-            let health = self.health.of(*node);
-            health.was_wiped
-                || self.has_lied(*node)
-                || health.corrupted.iter().any(|it| it.ends_with(".log"))
+        let hit = (0..self.nodes()).filter(|node| self.has_lost_segments(*node));
+        !self.is_strict() && hit.count() >= self.nodes().min(2)
+    }
+
+    /// Whether a partition of this topic has only one replica, and that disk has lost segments. A cluster that grew has such topics.
+    pub(crate) fn has_hit_only_replica(&self, topic: &str) -> bool {
+        let Some(topic) = self.metadata.image.topic(topic) else {
+            return false;
         };
-        !self.is_strict() && (0..self.nodes()).filter(is_hit).count() >= self.nodes().min(2)
+        let is_hit = |id| {
+            self.node(id)
+                .is_some_and(|node| self.has_lost_segments(node))
+        };
+        let mut partitions = topic.partitions().iter();
+        !self.is_strict() && partitions.any(|it| matches!(it.replicas[..], [only] if is_hit(only)))
+    }
+
+    fn has_lost_segments(&self, node: usize) -> bool {
+        let health = self.health.of(node);
+        health.was_wiped
+            || self.has_lied(node)
+            || health.corrupted.iter().any(|it| it.ends_with(".log"))
     }
 
     pub(crate) fn in_sync_at_last_commit(&self, place: Place) -> Vec<usize> {

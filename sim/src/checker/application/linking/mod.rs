@@ -10,8 +10,12 @@ mod tests;
 use self::history::History;
 use super::{Context, may_have_lost_data};
 use crate::{
-    checker::Violation, group::OFFSETS_TOPIC, linking::LinkObservation, model::ReferenceModel,
-    time::SimTime, transaction::STATE_TOPIC,
+    checker::Violation,
+    group::OFFSETS_TOPIC,
+    linking::{LinkObservation, PARTITIONS},
+    model::ReferenceModel,
+    time::SimTime,
+    transaction::STATE_TOPIC,
 };
 
 #[derive(Debug)]
@@ -62,7 +66,7 @@ impl ClusterLink {
     }
 
     pub(super) fn has_settled(&self, model: &ReferenceModel) -> bool {
-        self.awaited.is_none() || !model.is_whole() || model.has_exceeded_one_disk()
+        self.awaited.is_none() || !model.is_whole() || is_beyond_budget(model)
     }
 
     pub(super) fn judge(&self, context: &mut Context<'_>) {
@@ -74,6 +78,12 @@ impl ClusterLink {
             None => {}
         }
     }
+}
+
+/// Whether a mirror may have lost its last copy.
+fn is_beyond_budget(model: &ReferenceModel) -> bool {
+    let mut mirrors = PARTITIONS.iter();
+    model.has_exceeded_one_disk() || mirrors.any(|(topic, _)| model.has_hit_only_replica(topic))
 }
 
 fn report(context: &mut Context<'_>, violation: Violation) {
@@ -90,7 +100,7 @@ fn report(context: &mut Context<'_>, violation: Violation) {
         "MirrorReadOnly" => model.has_lost_majority(),
         // No lost disk explains these: they are about what the source and the operator did.
         "PromotionDeadline" | "GroupRepeats" | "SourceOffset" | "SourceRecord" => false,
-        _ if model.has_exceeded_one_disk() || model.has_lost_majority() => true,
+        _ if is_beyond_budget(model) || model.has_lost_majority() => true,
         "MovedGroup" | "GroupMoved" | "GroupSkips" | "LinkStatus" => is_lossy(OFFSETS_TOPIC),
         "G1a" | "TxnAtomic" | "TxnCompletes" => is_lossy(STATE_TOPIC),
         _ => false,
