@@ -111,6 +111,12 @@ fn mirror_with_one_replica_has_the_budget_of_one_disk() {
     drill::run(Family::Cluster, 0xd20005c, None).assert_ok();
 }
 
+/// Retention passes a lost object while uploads stand still, and the leader then frees the records of the next one.
+#[test]
+fn objects_after_an_expired_gap_count_as_copies() {
+    drill::run(Family::Cluster, 0xd2000e6, None).assert_ok();
+}
+
 #[test]
 fn tiered_seeds_restore_adopt_and_disable() {
     let mut left = vec!["store-restore", "upload-adoption", "tiering-disabled"];

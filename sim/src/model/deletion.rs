@@ -135,6 +135,7 @@ impl Deletion {
 
     fn allow(&mut self, offset: i64) {
         self.bound = self.bound.max(offset);
+        self.uploads.see_deletable(self.bound);
         let below = self.retained.range(..(offset, 0, 0));
         let deleted: Vec<_> = below
             .filter(|(_, batch)| batch.end <= offset)

@@ -41,6 +41,13 @@ impl Uploads {
         first_gap(self.objects.iter().chain(&self.lost), from)
     }
 
+    /// Once the records of a lost object may be deleted, the objects that follow it count again.
+    pub(super) fn see_deletable(&mut self, offset: i64) {
+        if offset > self.end && !self.objects.is_empty() {
+            self.end = self.first_missing(offset);
+        }
+    }
+
     pub(crate) fn segments(&self) -> impl DoubleEndedIterator<Item = &RemoteSegmentV1> {
         self.segments.values()
     }
