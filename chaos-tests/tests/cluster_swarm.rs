@@ -104,6 +104,12 @@ fn follower_keeps_no_diverged_record_below_the_log_start() {
     check_regression(0x86031c);
 }
 
+/// The last member of the ISR loses its disk. Of the other replicas, retention has emptied one, and one has missed a truncation.
+#[test]
+fn stale_replica_does_not_outrank_an_emptied_one() {
+    drill::run(Family::Cluster, 0xd20021f, None).assert_ok();
+}
+
 /// The mirrors are created before the cluster grows, and the disk of their only replica lies.
 #[test]
 #[ignore = "slow: .ci/long slow-tests"]

@@ -77,14 +77,20 @@ impl Epochs {
     }
 
     /// Trims the cache to the log's offsets, and writes it unless it equals `checkpointed`.
+    ///
+    /// An emptied log keeps an epoch up to `kept_max`. With its records gone, nothing else tells an election how recent it is.
     pub(super) fn finish_recovery(
         &mut self,
         env: &mut Env<'_>,
         log: Range<Offset>,
         checkpointed: Option<&EpochCache>,
+        kept_max: Option<Epoch>,
     ) {
+        let is_emptied = log.is_empty() && log.start > 0;
+        let keeps_epoch = is_emptied && self.epoch_for(log.end) <= kept_max;
+        let end = log.end + Offset::from(keeps_epoch);
         let is_trimmed =
-            self.cache.truncate_from_end(log.end) | self.cache.truncate_from_start(log.start);
+            self.cache.truncate_from_end(end) | self.cache.truncate_from_start(log.start);
         // An empty log needs no file before its first epoch.
         let is_current = match checkpointed {
             Some(checkpointed) => *checkpointed == self.cache,

@@ -168,7 +168,10 @@ fn best(
                     .epoch_before(committed)
                     .is_none_or(|it| it < unclean_epoch)
         });
-        let contained = || reports.iter().filter(|(_, other)| log.contains(other));
+        let contains = |other: &LogReport| {
+            log.contains(other) && (holders.contains(id) || !has_stale_tail(log, other))
+        };
+        let contained = || reports.iter().filter(|(_, other)| contains(other));
         let held = || contained().filter(|(id, _)| holders.contains(id));
         let durable = held().filter(|(_, other)| other.is_durable).count();
         // A former mirror's uncommitted tail would move the cutover offset that the operator was told.
@@ -191,6 +194,14 @@ fn best(
     let ranked = reports.iter().rev().map(|(id, log)| (*id, rank(id, log)));
     let (replica, (is_proven, ..)) = ranked.max_by_key(|(_, rank)| *rank)?;
     Some((replica, is_proven))
+}
+
+/// Returns whether `log` reaches beyond an emptied log only with uncommitted records of an earlier epoch. The two then have no
+/// record to compare, so the epoch alone shows that `log` has missed a truncation.
+fn has_stale_tail(log: &LogReport, emptied: &LogReport) -> bool {
+    emptied.start == emptied.end
+        && log.high_watermark < emptied.end
+        && log.latest_epoch() < emptied.latest_epoch()
 }
 
 #[cfg(test)]
@@ -241,6 +252,23 @@ mod tests {
         let retained = committed(reported_log(&[(1, 0)], 365), 365);
         let holder = reported_log(&[(1, 0), (4, 42)], 2_255);
         assert_eq!(winner(&[retained, holder], &[2], -1).0, 2);
+    }
+
+    #[test]
+    fn stale_tail_does_not_outrank_a_log_that_retention_has_emptied() {
+        let emptied = reported_log(&[(1, 20)], 20);
+        let stale = reported_log(&[(0, 0)], 158);
+        for (other, holders, expected) in [
+            (stale.clone(), &[][..], 1),
+            (stale.clone(), &[1], 1),
+            // Each of these may be the only copy of committed records.
+            (stale.clone(), &[2], 2),
+            (committed(stale, 20), &[], 2),
+            (reported_log(&[(0, 0), (1, 6)], 158), &[], 2),
+        ] {
+            let logs = [emptied.clone(), other];
+            assert_eq!(winner(&logs, holders, -1).0, expected, "{logs:?}");
+        }
     }
 
     #[test]

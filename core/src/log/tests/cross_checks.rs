@@ -87,6 +87,36 @@ fn unverified_log_start_offset_stays_inside_a_log_without_epochs() {
 }
 
 #[test]
+fn emptied_partition_keeps_a_checksummed_epoch_that_is_not_from_the_future() {
+    for (writes_checksums, leader_epoch, expected) in [
+        (true, Some(Epoch(1)), Some(Epoch(1))),
+        (true, Some(Epoch(9)), Some(Epoch(1))),
+        (true, Some(Epoch(0)), None),
+        (true, None, None),
+        (false, Some(Epoch(9)), None),
+    ] {
+        let integrity = Integrity {
+            writes_checksums,
+            ..Integrity::default()
+        };
+        let (disk, hint) = stopped(integrity);
+        let mut host = open(disk, hint, integrity);
+        host.with(|log, cx| log.delete_before(cx, 80, StartReason::DeleteRecords));
+        let (disk, hint) = host.stop();
+
+        let mut host = Host::on(disk, small_config(), hint);
+        host.log.integrity = integrity;
+        host.with(|log, cx| match leader_epoch {
+            Some(epoch) => log.open_in_epoch(cx, epoch),
+            None => log.open(cx),
+        });
+        host.run();
+        assert_eq!((host.log.start(), host.log.end()), (80, 80));
+        assert_eq!(host.log.latest_epoch(), expected, "{leader_epoch:?}");
+    }
+}
+
+#[test]
 fn emptied_log_opens_without_the_log_start_checkpoint() {
     let integrity = Integrity {
         writes_checksums: true,
