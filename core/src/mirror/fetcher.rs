@@ -9,6 +9,7 @@
 use super::{
     Host,
     feed::{Feed, Fetched, Need, Retention, Route, Stage},
+    offsets_poll::OffsetsPoll,
     requests::{self, EARLIEST, LATEST, ListedOffsets},
 };
 use crate::{
@@ -32,7 +33,7 @@ const LONG_POLL_MS: i32 = 500;
 const SHORT_POLL_MS: i32 = 10;
 const RESPONSE_BYTES_MAX: usize = 8 << 20;
 const THROTTLE_MS_MAX: i32 = 60_000;
-/// How often to ask the syncer for the age of the group offsets, while a feed holds a deletion back.
+/// How often to ask the syncer about the group offsets, while a feed holds a deletion back.
 const OFFSETS_POLL_MS: u64 = 1_000;
 
 #[derive(Debug)]
@@ -55,9 +56,7 @@ pub(super) struct Fetcher {
     in_flight: SortedMap<NodeId, InFlight>,
     throttled: SortedMap<NodeId, Instant>,
     last_stages: SortedMap<NodeId, Stage>,
-    /// The call to the syncer that is in flight, and when the last one was sent.
-    offsets_call: Option<u64>,
-    offsets_asked_at: Instant,
+    offsets_poll: OffsetsPoll,
 }
 
 impl Fetcher {
@@ -156,18 +155,19 @@ impl Fetcher {
         call: u64,
         response: Option<&ResponseBody>,
     ) -> bool {
-        if self.offsets_call.take_if(|own| *own == call).is_none() {
+        let Some(question) = self.offsets_poll.take_question(call) else {
             return false;
-        }
+        };
         if let Some(ResponseBody::ListPartitionReassignments(response)) = response
             && let Some(report) = response.payload::<LinkReport>()
             && let Some(sync) = report.links.first().and_then(|status| status.sync)
-            && let Some(age_ms) = sync.offsets_age_ms
+            && let Some(readings) = sync.readings
             // A reading from before a command may lack a partition that has resumed since.
             && sync.offsets_version.is_none_or(|version| version == link.version)
+            && let Some(time) = self.offsets_poll.on_answer(question, readings)
         {
             for feed in self.feeds.values_mut() {
-                feed.on_offsets_stored(self.offsets_asked_at, age_ms);
+                feed.on_offsets_read_after(time);
             }
         }
         true
@@ -220,8 +220,7 @@ impl Fetcher {
 
     fn maybe_ask_for_offsets(&mut self, host: &mut Host<'_, '_>, link: &LinkV1) {
         let pause_ms = host.shared.sync_interval_ms.min(OFFSETS_POLL_MS);
-        if self.offsets_call.is_none()
-            && self.offsets_asked_at.plus_millis(pause_ms) <= host.now()
+        if self.offsets_poll.is_due(host.now(), pause_ms)
             && self.feeds().any(Feed::holds_deletion)
             && let Some(syncer) = host.image().link_syncer()
         {
@@ -232,8 +231,8 @@ impl Fetcher {
                 ..LinkQuery::default()
             };
             let request = RequestBody::ListPartitionReassignments(query.to_request());
-            self.offsets_call = Some(host.shared.call(syncer, 0, request));
-            self.offsets_asked_at = host.now();
+            let call = host.shared.call(syncer, 0, request);
+            self.offsets_poll.on_asked(host.now(), syncer, call);
         }
     }
 

@@ -23,6 +23,7 @@ mod fetcher;
 mod host;
 mod link;
 mod notes;
+mod offsets_poll;
 mod patterns;
 mod requests;
 mod status;

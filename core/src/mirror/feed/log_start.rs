@@ -82,11 +82,9 @@ impl HeldStart {
 }
 
 impl Feed {
-    /// Takes the syncer's word that at `time`, the stored group offsets had been read at most `age_ms` earlier.
-    pub(in crate::mirror) fn on_offsets_stored(&mut self, time: Instant, age_ms: u64) {
-        // The age is rounded down.
-        self.held_start
-            .release_older(time, age_ms.saturating_add(1));
+    /// Takes the news that the stored group offsets were read from the source after `time`.
+    pub(in crate::mirror) fn on_offsets_read_after(&mut self, time: Instant) {
+        self.held_start.release_older(time, 0);
     }
 
     pub(in crate::mirror) const fn holds_deletion(&self) -> bool {

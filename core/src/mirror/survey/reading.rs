@@ -53,6 +53,8 @@ impl Gaps {
 pub(in crate::mirror) struct Reading {
     pub(in crate::mirror) stamp: SyncStamp,
     pub(in crate::mirror) began: Instant,
+    /// Its place among this syncer's readings, from 1.
+    pub(in crate::mirror) number: u64,
     /// By group.
     pub(in crate::mirror) offsets: SortedMap<String, GroupOffsets>,
     /// The groups with members. They are looked for only during a promotion and after a cutover.

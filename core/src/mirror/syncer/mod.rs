@@ -29,7 +29,7 @@ use crate::{
     planted::Planted,
     protocol::{
         ResponseBody,
-        private::linking::{FailureKind, LinkChange, Note, NoteKind, SyncStatus},
+        private::linking::{FailureKind, LinkChange, Note, NoteKind, Readings, SyncStatus},
     },
     sorted::{SortedMap, StableSort},
     time::Instant,
@@ -43,6 +43,7 @@ const HURRIED_MS: u64 = 500;
 struct Freshness {
     /// When this broker became the syncer. It knows nothing of earlier ones' readings.
     since: Instant,
+    readings_begun: u64,
     stored: Option<StoredReading>,
     /// `None` if no offsets are due, because the link has no mirrors.
     age_ms_max: Option<u64>,
@@ -50,6 +51,7 @@ struct Freshness {
 
 #[derive(Clone, Copy, Debug)]
 struct StoredReading {
+    number: u64,
     began: Instant,
     link_version: u32,
 }
@@ -104,6 +106,7 @@ impl Syncer {
             pending: None,
             freshness: Freshness {
                 since: now,
+                readings_begun: 0,
                 stored: None,
                 age_ms_max: None,
             },
@@ -150,6 +153,7 @@ impl Syncer {
         if self.survey.is_none() && self.survey_at <= host.now() {
             let exclusions = host.image().links.exclusions(link.id);
             self.survey = Some(Survey::new(host, client, exclusions, self.groups.clone()));
+            self.freshness.readings_begun += 1;
         }
         let Some(survey) = &mut self.survey else {
             return;
@@ -199,6 +203,10 @@ impl Syncer {
             has_surveyed: self.surveyed.is_some(),
             offsets_age_ms: self.freshness.age_ms(now),
             offsets_version: self.freshness.stored.map(|stored| stored.link_version),
+            readings: Some(Readings {
+                begun: self.freshness.readings_begun,
+                stored: self.freshness.stored.map_or(0, |stored| stored.number),
+            }),
         }
     }
 
@@ -236,6 +244,7 @@ impl Syncer {
         if ending == Ending::Stored {
             if !reading.lacks_groups && !reading.lacks_pending_offsets {
                 self.freshness.stored = Some(StoredReading {
+                    number: reading.number,
                     began: reading.began,
                     link_version: link.version,
                 });
@@ -247,6 +256,8 @@ impl Syncer {
 
     fn on_reading(&mut self, host: &Host<'_, '_>, link: &LinkV1, mut reading: Reading) {
         let (image, mut notes) = (host.image(), std::mem::take(&mut reading.notes));
+        // Only one survey runs at a time.
+        reading.number = self.freshness.readings_begun;
         self.cadences.on_reading(&reading);
         self.late_ends = late::review(image, link, &reading, &mut notes);
         let has_mirrors = keep_following(image, link, &mut reading, &mut notes);
@@ -356,6 +367,7 @@ mod tests {
         );
 
         syncer.freshness.stored = Some(StoredReading {
+            number: 1,
             began: at(120),
             link_version: 3,
         });

@@ -19,7 +19,7 @@ pub use self::{
     },
     status::{
         Cutover, Failure, FailureKind, LeaderStatus, LinkReport, LinkStatus, MirrorState,
-        MirrorStatus, OpenTransaction, Phase, Preview, Skipped, SyncStatus, TopicSize,
+        MirrorStatus, OpenTransaction, Phase, Preview, Readings, Skipped, SyncStatus, TopicSize,
     },
 };
 use super::{Carrier, encoding::json_payload};

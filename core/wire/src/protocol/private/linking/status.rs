@@ -266,6 +266,18 @@ pub struct SyncStatus {
     /// The link's version at that time.
     #[serde(default)]
     pub offsets_version: Option<u32>,
+    /// `None` from a release that does not count them.
+    #[serde(default)]
+    pub readings: Option<Readings>,
+}
+
+/// One broker's readings of the source's group offsets, numbered from 1.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Readings {
+    /// The number of the last one that has begun.
+    pub begun: u64,
+    /// The number of the last one whose offsets are all stored; 0 if there is none.
+    pub stored: u64,
 }
 
 /// The status of one link.

@@ -48,7 +48,7 @@ pub(super) fn reports(pinned: &mut Pinned) {
         "metadata_offset":1,
         "links":[{
             "name":"old", "spec":SPEC, "cluster_id":"c", "is_paused":false, "phase":"Mirroring",
-            "sync":{"has_surveyed":true, "offsets_age_ms":2, "offsets_version":3},
+            "sync":{"has_surveyed":true, "offsets_age_ms":2, "offsets_version":3, "readings":{"begun":5, "stored":4}},
             "notes":[{"kind":"Differs", "exact_kind":"Stale", "text":"x"}],
             "partitions":[{
                 "topic":"t", "topic_id":UUID, "source_id":UUID, "partition":0, "state":"Failed", "phase":"Promoted",
