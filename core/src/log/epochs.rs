@@ -36,6 +36,8 @@ pub(super) struct Epochs {
     /// The latest epoch is empty, and its first batch schedules the checkpoint.
     is_deferred: bool,
     is_file_missing: bool,
+    /// The epoch with which an emptied log opened.
+    kept: Option<Epoch>,
     /// A log start offset that takes effect once the file has it. Below feature level 5, recovery needs this second witness.
     pending_start: Option<(Offset, StartReason)>,
 }
@@ -91,6 +93,7 @@ impl Epochs {
         let end = log.end + Offset::from(keeps_epoch);
         let is_trimmed =
             self.cache.truncate_from_end(end) | self.cache.truncate_from_start(log.start);
+        self.kept = self.latest().filter(|_| keeps_epoch);
         // An empty log needs no file before its first epoch.
         let is_current = match checkpointed {
             Some(checkpointed) => *checkpointed == self.cache,
@@ -330,6 +333,12 @@ impl Log {
     #[must_use]
     pub fn epoch_end(&self, epoch: Epoch) -> Option<(Epoch, Offset)> {
         self.epochs().end_of(epoch, self.end())
+    }
+
+    /// Returns whether the log has no epoch, or only the one that it kept when it opened without records.
+    pub(crate) fn has_begun_no_epoch(&self) -> bool {
+        let epochs = self.epochs();
+        epochs.latest().is_none() || epochs.latest() == epochs.kept
     }
 
     pub(crate) fn epoch_entries(&self) -> &[(Epoch, Offset)] {

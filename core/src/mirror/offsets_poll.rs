@@ -50,7 +50,7 @@ impl OffsetsPoll {
     /// Returns a time after which the stored offsets were read, if the answer proves a new one.
     pub(super) fn on_answer(&mut self, question: Question, readings: Readings) -> Option<Instant> {
         let Readings { begun, stored } = readings;
-        // Two brokers' numbers do not compare. One broker's numbers restart with its syncer, whose readings are all later.
+        // Two brokers' numbers do not compare. A restarted syncer counts from 1 again, but all its readings began after the question.
         self.waiting
             .take_if(|earlier| earlier.question.syncer != question.syncer);
         let passed = self.waiting.take_if(|earlier| stored > earlier.begun);

@@ -196,8 +196,8 @@ fn best(
     Some((replica, is_proven))
 }
 
-/// Returns whether `log` reaches beyond an emptied log only with uncommitted records of an earlier epoch. The two then have no
-/// record to compare, so the epoch alone shows that `log` has missed a truncation.
+/// Returns whether `log` has probably missed a truncation below the end of an emptied log: its epoch is earlier, and it does not
+/// know that end to be committed. This is no proof, since the two logs have no record to compare.
 fn has_stale_tail(log: &LogReport, emptied: &LogReport) -> bool {
     emptied.start == emptied.end
         && log.high_watermark < emptied.end

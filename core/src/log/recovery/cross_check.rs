@@ -86,7 +86,7 @@ impl CrossCheck {
         let start = match self.start() {
             Some(witness) if self.has_checksum => witness,
             Some(witness) => witness.min(hinted),
-            // A log without records has no epochs, and starts where it ends.
+            // A log without epochs has no records, and starts where it ends.
             None => bases.fold(flushed, Offset::max).min(hinted),
         };
         // Deleted segments are a witness too.

@@ -389,7 +389,7 @@ impl Recovery {
         let is_current_format = self.check.has_checksum || !w.env.integrity.writes_checksums;
         let checkpointed = self.check.epochs.as_ref().filter(|_| is_current_format);
         // Only the opening of a partition has a leader epoch: a truncation or a Raft vote must not count an epoch without records.
-        let kept_max = self.leader_epoch.filter(|_| self.check.has_checksum);
+        let kept_max = self.leader_epoch;
         w.epochs
             .finish_recovery(&mut w.env, start..end, checkpointed, kept_max);
         if let Some(last) = w.segments.len().checked_sub(1) {

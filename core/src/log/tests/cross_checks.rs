@@ -87,13 +87,13 @@ fn unverified_log_start_offset_stays_inside_a_log_without_epochs() {
 }
 
 #[test]
-fn emptied_partition_keeps_a_checksummed_epoch_that_is_not_from_the_future() {
+fn emptied_partition_keeps_an_epoch_that_is_not_from_the_future() {
     for (writes_checksums, leader_epoch, expected) in [
         (true, Some(Epoch(1)), Some(Epoch(1))),
         (true, Some(Epoch(9)), Some(Epoch(1))),
         (true, Some(Epoch(0)), None),
         (true, None, None),
-        (false, Some(Epoch(9)), None),
+        (false, Some(Epoch(9)), Some(Epoch(1))),
     ] {
         let integrity = Integrity {
             writes_checksums,
@@ -113,6 +113,9 @@ fn emptied_partition_keeps_a_checksummed_epoch_that_is_not_from_the_future() {
         host.run();
         assert_eq!((host.log.start(), host.log.end()), (80, 80));
         assert_eq!(host.log.latest_epoch(), expected, "{leader_epoch:?}");
+        assert!(host.log.has_begun_no_epoch());
+        host.with(|log, cx| log.assign_epoch(cx, Epoch(10)));
+        assert!(!host.log.has_begun_no_epoch());
     }
 }
 

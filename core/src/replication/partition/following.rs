@@ -333,10 +333,12 @@ impl Partition {
         effects: &mut Effects,
     ) {
         if !response.records.is_empty() {
+            let is_empty = self.log.start() == self.log.end();
             let expected = Expected {
                 end: self.log.end(),
-                is_empty: self.log.start() == self.log.end(),
-                latest: self.log.latest_epoch(),
+                is_empty,
+                // No record confirms the epoch of an emptied log. If it were too high, it would reject every batch.
+                latest: self.log.latest_epoch().filter(|_| !is_empty),
                 leader_epoch: self.assignment.epoch,
                 // The topic may have been compacted under an earlier policy, but never above the high watermark.
                 gaps_below: if self.log.may_have_gaps() {

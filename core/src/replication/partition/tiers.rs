@@ -124,7 +124,7 @@ impl<'a> Tiers<'a> {
             .is_some_and(|it| it.producers_epoch != Some(assignment.epoch))
             && assignment.isr.len() == 1
             && log.needs_producers()
-            && log.epoch_entries().is_empty()
+            && log.has_begun_no_epoch()
             && self.manifest().last().is_some_and(|it| {
                 it.end == log.start()
                     && forced_recoveries(it.upload_epoch) == forced_recoveries(assignment.epoch)
