@@ -79,6 +79,9 @@ impl Partition {
         self.high_watermark = checkpointed
             .min(self.log.written_end())
             .max(self.log.start());
+        if checkpointed > self.log.end() {
+            self.guard.on_opened_short(self.high_watermark);
+        }
         self.log.settle_below(self.high_watermark);
         let integrity = &mut self.log.integrity;
         if std::mem::take(&mut integrity.is_start_unverified)

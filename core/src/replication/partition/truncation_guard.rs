@@ -25,6 +25,8 @@ pub(super) struct TruncationGuard {
     rejected_epoch: Option<Epoch>,
     /// The last leader epoch in which a fetch found this log to be a prefix of the leader's.
     matched_epoch: Option<Epoch>,
+    /// A high watermark that the checkpoint does not prove, until the log matches a leader's.
+    unproven_high_watermark: Option<Offset>,
     /// Outlives the follower role until the end of the step, which closes its file.
     pub(super) backup: Option<Box<super::truncated_tail::TailBackup>>,
 }
@@ -43,11 +45,19 @@ impl TruncationGuard {
         self.elections.is_isr_unconfirmed
     }
 
-    /// Returns whether the log may be truncated below its high watermark.
+    /// Notes that the log has opened shorter than its checkpointed high watermark. It may be an older copy of the directory, with a
+    /// tail that the replica had truncated since.
+    pub(super) const fn on_opened_short(&mut self, high_watermark: Offset) {
+        self.unproven_high_watermark = Some(high_watermark);
+    }
+
+    /// Returns whether the log may be truncated below its high watermark, after a backup.
     pub(super) fn may_truncate(&self, log: &Log, high_watermark: Offset) -> bool {
         let committed_in = epoch_at(log, high_watermark - 1);
         let unclean_epoch = self.elections.unclean_epoch;
-        self.allows_unclean_election || unclean_epoch.is_none_or(|epoch| committed_in < epoch)
+        self.allows_unclean_election
+            || self.unproven_high_watermark == Some(high_watermark)
+            || unclean_epoch.is_none_or(|epoch| committed_in < epoch)
     }
 
     pub(super) fn predates_recovery(&self, log: &Log, offset: Offset) -> bool {
@@ -74,6 +84,7 @@ impl TruncationGuard {
     pub(super) fn on_log_matched(&mut self, epoch: Epoch) {
         debug_assert!(self.matched_epoch <= Some(epoch), "the epoch went back");
         (self.matched_epoch, self.rejected_epoch) = (Some(epoch), None);
+        self.unproven_high_watermark = None;
     }
 
     pub(super) const fn on_tail_saved(&mut self) {

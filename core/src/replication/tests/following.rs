@@ -10,7 +10,10 @@ use crate::{
     batch::{Batch, BatchBuilder, Compression, NewRecord},
     event::Event,
     ids::{Epoch, NodeId, Offset},
-    log::{LogContext, Removals, tests::disk::Disk},
+    log::{
+        LogContext, Removals,
+        tests::disk::{Disk, Keep},
+    },
     planted::PlantedSet,
     protocol::ErrorCode,
     replication::{
@@ -71,17 +74,27 @@ pub(crate) struct Follower {
 impl Follower {
     /// Its log is empty.
     fn empty() -> Self {
+        Self::opened(Disk::default(), 0)
+    }
+
+    fn opened(mut disk: Disk, checkpointed_high_watermark: Offset) -> Self {
         let startup = Startup {
             id: LOCAL,
             epoch: 1,
             applied: 1,
             checkpoints: Checkpoints::default(),
         };
-        let (mut broker, mut disk) = (
-            Broker::new(&startup, &[assigned(EPOCH, 10)], &[LOCAL, LEADER]),
-            Disk::default(),
-        );
-        broker.open(0, &disk, 0);
+        let mut broker = Broker::new(&startup, &[assigned(EPOCH, 10)], &[LOCAL, LEADER]);
+        disk.crash(Keep::All);
+        broker.open(0, &disk, checkpointed_high_watermark);
+        while !broker.waiting.is_empty() {
+            broker.storage_step(0, &mut disk);
+        }
+        // A log that has opened short waits for a lower checkpoint.
+        broker.step(0, |partitions, context, slot| {
+            partitions.with(context, slot, Partition::high_watermark_is_durable)
+        });
+        broker.turn(0, &disk);
         let position = settle(&mut broker, &mut disk);
         // The test takes the fetcher's place.
         broker.fetchers.unfollow(broker.slot);
@@ -213,6 +226,20 @@ fn follower_truncates_to_the_end_of_the_last_epoch_that_both_may_have() {
         let seen = Follower::new(0).diverge(epoch, end_offset);
         assert_eq!(seen, reaction, "epoch {epoch} ends at {end_offset}");
     }
+}
+
+#[test]
+fn log_that_opens_below_its_checkpointed_high_watermark_gives_up_its_tail_until_it_has_matched() {
+    let restored = |checkpointed| {
+        Follower::opened(Follower::new(0).disk, checkpointed).after(elections(None, -1))
+    };
+    assert_eq!(restored(4).diverge(1, 2), Reaction::Rejects);
+    assert_eq!(restored(9).diverge(1, 2), Reaction::SavesTail);
+
+    let mut matched = restored(9);
+    matched.respond(matched.position, &records(4, &[], 4));
+    matched.position = settle(&mut matched.broker, &mut matched.disk);
+    assert_eq!(matched.diverge(1, 2), Reaction::Rejects);
 }
 
 #[test]
