@@ -13,7 +13,7 @@ use seedlog_core::protocol::{
 
 use super::{
     Auditor,
-    script::{Connection, Step, check, equal, expect_error, only, succeeded},
+    script::{Connection, Step, check, equal, expect_error, only, require, succeeded},
     text,
 };
 
@@ -233,12 +233,23 @@ async fn check_configs(broker: &Connection, name: &str, expected: &[&str]) -> St
 }
 
 async fn check_partitions(broker: &Connection, name: &str, factor: usize) -> Step {
+    // The balancer may move any topic, and a move adds a replica before it removes one.
+    broker
+        .until("a partition keeps too many replicas", async || {
+            let partitions = describe(broker, name).await?;
+            Ok(partitions.iter().all(|it| it.replica_nodes.len() <= factor))
+        })
+        .await?;
     let mut partitions = describe(broker, name).await?;
     partitions.sort_by_key(|partition| partition.partition_index);
     let mut cursor = None;
     for partition in partitions {
         let replicas: BTreeSet<i32> = partition.replica_nodes.iter().copied().collect();
-        equal(replicas.len(), factor, "replicas are on distinct brokers")?;
+        check(
+            replicas.len() == partition.replica_nodes.len() && replicas.len() >= factor,
+            "a partition has its replicas on distinct brokers",
+            &partition.replica_nodes,
+        )?;
         let topics = vec![message!(paged::TopicRequest { name: text(name) })];
         let request = message!(m::DescribeTopicPartitionsRequestData {
             topics,
@@ -247,6 +258,13 @@ async fn check_partitions(broker: &Connection, name: &str, factor: usize) -> Ste
         });
         let page = broker.call(0, &request).await?;
         let seen = only(only(page.topics)?.partitions)?;
+        require(
+            describe(broker, name).await?.iter().any(|it| {
+                it.partition_index == partition.partition_index
+                    && it.replica_nodes == partition.replica_nodes
+            }),
+            "the partition has moved meanwhile",
+        )?;
         equal(
             (seen.partition_index, seen.replica_nodes),
             (partition.partition_index, partition.replica_nodes),
