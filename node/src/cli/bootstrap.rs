@@ -1,6 +1,6 @@
 //! The connection options, admin sessions and errors that the client commands share.
 
-use std::{io, path::Path, process::ExitCode, time::Duration};
+use std::{io, path::Path, pin::Pin, process::ExitCode, time::Duration};
 
 use seedlog_core::{
     client::{
@@ -11,7 +11,10 @@ use seedlog_core::{
     ids::{TopicName, TopicPartition},
     protocol::ErrorCode,
 };
-use tokio::{runtime, time};
+use tokio::{
+    runtime::{self, Runtime},
+    time,
+};
 
 use super::{
     connect_errors::{ConnectErrors, cause_and_remedy},
@@ -431,10 +434,18 @@ pub(super) fn block_on<T>(
     let runtime = runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
-    let ended = runtime.block_on(command);
+    let ended = run_on(&runtime, command);
     // A DNS lookup cannot be cancelled, and dropping the runtime would wait for it.
     runtime.shutdown_background();
     ended
+}
+
+/// As [`Runtime::block_on`]. The box spares a copy of tokio's scheduler for each type of future.
+pub(super) fn run_on<T>(runtime: &Runtime, future: impl Future<Output = T>) -> T {
+    let mut output = None;
+    let task: Pin<Box<dyn Future<Output = ()>>> = Box::pin(async { output = Some(future.await) });
+    runtime.block_on(task);
+    output.expect("the future has ended")
 }
 
 /// Reports a command's error, if any.

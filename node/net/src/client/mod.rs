@@ -194,11 +194,7 @@ impl<M: ClientMachine> Driver<M> {
 
     fn fetch_token(&mut self) {
         if let Some(source) = self.tokens.take_if(|_| self.machine.wants_token()) {
-            let reporter = self.reporter.clone();
-            tokio::spawn(async move {
-                let token = source.token().await;
-                let _driver_is_gone = reporter.send(ConnectionEvent::Token(source, token)).await;
-            });
+            spawn_token_fetch(source, self.reporter.clone());
         }
     }
 
@@ -254,3 +250,11 @@ const SETTLING_MS: u64 = 200;
 
 /// The deadline is rechecked at least this often.
 const SLEEP_MAX: Duration = Duration::from_secs(3_600);
+
+/// Not a method of the generic driver, which would compile the task again for each machine.
+fn spawn_token_fetch(source: Arc<TokenSource>, reporter: mpsc::Sender<ConnectionEvent>) {
+    tokio::spawn(async move {
+        let token = source.token().await;
+        let _driver_is_gone = reporter.send(ConnectionEvent::Token(source, token)).await;
+    });
+}

@@ -26,15 +26,11 @@ pub fn end_on_panic() {
 /// Starts logging. `SEEDLOG_LOG` sets the levels (`info`, `debug`, `seedlog::shard=trace`), and `SEEDLOG_LOG_FORMAT=json` selects
 /// JSON.
 pub fn start() {
-    start_with(SystemTime);
+    start_with_clock(|line| SystemTime.format_time(line));
 }
 
 /// Like [`start`], with a function that writes each line's time.
 pub fn start_with_clock(clock: fn(&mut Writer<'_>) -> std::fmt::Result) {
-    start_with(clock);
-}
-
-fn start_with(clock: impl FormatTime + Send + Sync + 'static) {
     let filter = EnvFilter::builder()
         .with_env_var("SEEDLOG_LOG")
         .with_default_directive(LevelFilter::INFO.into())

@@ -12,6 +12,7 @@ use seedlog_core::{
     broker::BrokerConfig,
     config::{Layers, OverrideMap, StaticConfig},
     ids::NodeId,
+    sorted::StableSort,
     time::Timestamp,
 };
 
@@ -93,7 +94,7 @@ impl Settings {
                 ));
             }
         }
-        earlier.sort_unstable();
+        earlier.stable_sort();
         let mut total = self.file_bytes_max;
         for (_, path, len) in earlier.iter().rev() {
             total = total.saturating_add(*len);

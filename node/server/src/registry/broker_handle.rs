@@ -74,11 +74,15 @@ impl Workers {
         job: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T> {
         let permit = Arc::clone(&self.0).acquire_owned().await;
-        let job = spawn_blocking(move || {
+        let (sender, result) = oneshot::channel();
+        // The box spares a copy of tokio's task code for each type of job.
+        let job: Box<dyn FnOnce() + Send> = Box::new(move || {
             let _permit = permit;
-            job()
+            let _client_has_left = sender.send(job());
         });
-        job.await.map_err(|_| {
+        spawn_blocking(job);
+        // A job that panics drops the sender.
+        result.await.map_err(|_| {
             failure(
                 500,
                 "An internal error ended the request; see the node's log.",

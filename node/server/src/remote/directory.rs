@@ -10,7 +10,10 @@ use std::{
 };
 
 use bytes::Bytes;
-use seedlog_core::remote::{StoreError, StoreOp, StoreResult};
+use seedlog_core::{
+    remote::{StoreError, StoreOp, StoreResult},
+    sorted::StableSort,
+};
 
 use super::{failed, fill, is_name};
 use crate::files::private;
@@ -117,7 +120,7 @@ impl Directory {
                 }
             }
         }
-        keys.sort_unstable();
+        keys.stable_sort();
         for key in keys {
             if lines.len() == PAGE_KEYS {
                 break;

@@ -3,7 +3,7 @@
 use std::{cell::RefCell, future::poll_fn, io, net::SocketAddr, rc::Rc, time::Duration};
 
 use rustix::net::sockopt::set_socket_keepalive;
-use seedlog_core::{broker::Input, ids::ConnectionId};
+use seedlog_core::{broker::Input, ids::ConnectionId, sorted::StableSort};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::{
@@ -215,7 +215,7 @@ impl Shard {
         if own.len() < count / 2 {
             return;
         }
-        own.sort_unstable();
+        own.stable_sort();
         own.truncate((count / 4).min(EVICTIONS_MAX));
         tracing::warn!(%address, count, closed = own.len(), "one address has most connections at the limit of open files; set max.connections.per.ip");
         for (_, id) in own {

@@ -146,11 +146,13 @@ fn serve_boxed(
     };
     let shard = Rc::new(RefCell::new(shard));
     let tasks = tokio::task::LocalSet::new();
-    tasks.spawn_local(handoff::feed_reports(Rc::clone(&shard), reports));
-    store::start(&tasks, &shard, ground.store);
+    let spawner = tasks.enter();
+    tasks::spawn(handoff::feed_reports(Rc::clone(&shard), reports));
+    store::start(&shard, ground.store);
     if let Some(messages) = ground.schemas {
-        tasks.spawn_local(schemas::run(Rc::clone(&shard), messages));
+        tasks::spawn(schemas::run(Rc::clone(&shard), messages));
     }
+    drop(spawner);
     let run = tasks::run(Rc::clone(&shard), ground.listeners, ground.done, stop);
     // As a task, it is not polled at every wake-up of the thread.
     let run = tasks.spawn_local(run);
@@ -221,15 +223,24 @@ struct Shard {
 impl Shard {
     /// Runs one turn: `act` feeds the machine, then its outputs are sent.
     fn turn<T>(&mut self, act: impl FnOnce(&mut Self) -> T) -> T {
+        let begin = self.begin_turn();
+        let result = act(self);
+        self.end_turn(begin);
+        result
+    }
+
+    fn begin_turn(&mut self) -> Instant {
         self.now = self.clock.now();
-        let begin = self.now.instant;
         self.files.begin_turn();
         self.write_time = WriteTime::default();
         if self.files.has_copy_threads() != self.threads.takes_copies() {
             self.files.set_copy_threads(self.threads.for_copies());
         }
         self.files.set_single_client(self.is_single_client());
-        let result = act(self);
+        self.now.instant
+    }
+
+    fn end_turn(&mut self, begin: Instant) {
         self.settle();
         if !self.write_waits.is_empty() {
             self.end_write_waits();
@@ -255,7 +266,6 @@ impl Shard {
                 );
             }
         }
-        result
     }
 
     fn note_activity(&mut self, id: ConnectionId) {

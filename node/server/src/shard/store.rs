@@ -8,7 +8,7 @@ use seedlog_core::{
 };
 use tokio::{
     sync::mpsc::{UnboundedSender, unbounded_channel},
-    task::{LocalSet, spawn_blocking},
+    task::spawn_blocking,
 };
 
 use super::{Shard, tasks::spawn};
@@ -29,12 +29,12 @@ impl StoreQueue {
     }
 }
 
-pub(super) fn start(tasks: &LocalSet, shard: &Rc<RefCell<Shard>>, store: Option<ObjectStore>) {
+pub(super) fn start(shard: &Rc<RefCell<Shard>>, store: Option<ObjectStore>) {
     let Some(store) = store else { return };
     let (sender, mut requests) = unbounded_channel();
     shard.borrow_mut().queues.store = StoreQueue(Some(sender));
     let shard = Rc::clone(shard);
-    tasks.spawn_local(async move {
+    spawn(async move {
         while let Some(request) = requests.recv().await {
             spawn(perform(Rc::clone(&shard), store.clone(), request));
         }

@@ -23,7 +23,7 @@ use tokio::runtime::{self, Runtime};
 
 use super::{ToolError, cluster, direct, target::Target, usage};
 use crate::cli::{
-    bootstrap::{CallOutcome, unexpected},
+    bootstrap::{CallOutcome, run_on, unexpected},
     extended_session::{ExtendedSession, check, wire},
     group::Queries,
 };
@@ -61,18 +61,17 @@ impl<'a> Admin<'a> {
         error: impl Fn(&R::Response) -> Result<(), ApiError>,
     ) -> Result<R::Response, ToolError> {
         if !self.target.is_controller {
-            return Ok(self.runtime.block_on(self.session.request(
-                node.map(NodeId),
-                request,
-                error,
-            ))?);
+            return Ok(run_on(
+                self.runtime,
+                self.session.request(node.map(NodeId), request, error),
+            )?);
         }
         let mut bootstrap = self.target.bootstrap.clone();
         bootstrap.bootstrap_server.addresses = cluster::controllers(self.target, node)?;
         let version = R::API.spec().served.max;
-        let response = self
-            .runtime
-            .block_on(direct::retry(&bootstrap, async |to| {
+        let response = run_on(
+            self.runtime,
+            direct::retry(&bootstrap, async |to| {
                 let response = direct::request(&bootstrap, to, version, request).await?;
                 match error(&response) {
                     Err(error) if error.code == ErrorCode::NotController => {
@@ -80,20 +79,21 @@ impl<'a> Admin<'a> {
                     }
                     outcome => Ok(outcome.map(|()| response)),
                 }
-            }))?;
+            }),
+        )?;
         Ok(response?)
     }
 
     /// Makes a call that finds its coordinators itself.
     pub(super) fn group_call(&mut self, request: AdminRequest) -> Result<AdminResponse, ToolError> {
         self.require_brokers()?;
-        Ok(self.runtime.block_on(self.session.call(request))?)
+        Ok(run_on(self.runtime, self.session.call(request))?)
     }
 
     /// Makes a call that finds its leaders itself, or that counts its attempts.
     pub(super) fn call(&self, call: AdminCall) -> Result<CallOutcome, ToolError> {
         self.require_brokers()?;
-        Ok(self.runtime.block_on(self.target.bootstrap.call(call))?)
+        Ok(run_on(self.runtime, self.target.bootstrap.call(call))?)
     }
 
     /// Returns how long a broker may wait, so that its response arrives before the tool gives up.
@@ -121,7 +121,7 @@ impl<'a> Admin<'a> {
         partitions: &BTreeSet<TopicPartition>,
         spec: OffsetSpec,
     ) -> Result<ByPartition<i64>, ToolError> {
-        Ok(self.runtime.block_on(async {
+        Ok(run_on(self.runtime, async {
             Queries::new(&self.target.bootstrap)?
                 .log_offsets(partitions, spec)
                 .await

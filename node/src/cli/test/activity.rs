@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use seedlog_core::sorted::StableSort;
+
 use super::{
     TestArgs,
     history::{Event, History},
@@ -74,7 +76,7 @@ impl Activity {
                 .iter()
                 .filter(|(_, it)| !it.fetches.is_empty()),
         );
-        read.sort_by_key(|(partition, _)| !partition.is_in(&args.workload.input_topics()));
+        read.stable_sort_by_key(|(partition, _)| !partition.is_in(&args.workload.input_topics()));
         let owners = read.iter().take(PARTITIONS_MAX).map(|(partition, it)| {
             let mut lane = [0; SLICES];
             it.fetches

@@ -1,7 +1,7 @@
 //! The application's writes, fetches and commits, as the brokers saw them.
 
 use super::{incarnation::Incarnation, judge::Library};
-use seedlog_core::sorted::{SortedMap, SortedSet};
+use seedlog_core::sorted::{SortedMap, SortedSet, StableSort};
 use std::{
     fmt,
     hash::{DefaultHasher, Hash, Hasher},
@@ -88,7 +88,7 @@ impl Content {
             .flat_map(Id::all_in)
             .collect();
         let mut in_value = Vec::from_iter(Id::all_in(value.unwrap_or_default()));
-        in_value.sort_unstable();
+        in_value.stable_sort();
         Self {
             repeats: in_value
                 .chunk_by(Id::eq)
@@ -409,7 +409,7 @@ impl Consumption {
             .filter(|it| selects(it))
             .map(|it| it.offsets.clone())
             .collect();
-        ranges.sort_unstable_by_key(|range| range.start);
+        ranges.stable_sort_by_key(|range| range.start);
         // With the highest end so far in each range, the last that starts at or before an offset decides.
         for index in 1..ranges.len() {
             ranges[index].end = ranges[index].end.max(ranges[index - 1].end);

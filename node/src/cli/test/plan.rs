@@ -9,7 +9,7 @@ use super::{
     TestArgs,
     table::{Entry, Priority, Selector},
 };
-use seedlog_core::sorted::SortedSet;
+use seedlog_core::sorted::{SortedSet, StableSort};
 
 /// The estimated time of all faults of a run with --quick.
 const QUICK_BUDGET: Duration = Duration::from_secs(56);
@@ -59,7 +59,7 @@ pub(super) fn choose(
     earlier: &Coverage,
 ) -> Vec<Entry> {
     let mut entries = Vec::from_iter(table.iter().filter(|it| !args.skips(it)));
-    entries.sort_by_cached_key(|it| (it.priority, stream(seed, &it.name, 0).random::<u64>()));
+    entries.stable_sort_by_key(|it| (it.priority, stream(seed, &it.name, 0).random::<u64>()));
     if !args.faults.only.is_empty() {
         let named = args.faults.only.iter().flat_map(|it| named(&entries, it));
         return named.cloned().collect();

@@ -2,6 +2,8 @@
 
 use std::{fs, mem::discriminant};
 
+use seedlog_core::sorted::StableSort;
+
 use super::{
     TestArgs,
     plan::Coverage,
@@ -47,7 +49,7 @@ pub(super) async fn shrink(args: &TestArgs, failed: &RunReport) -> Result<Option
         );
     }
     let mut others = Vec::from_iter(failed.faults.iter().filter(|it| it.has_fired));
-    others.sort_by_key(|it| it.kills == 0);
+    others.stable_sort_by_key(|it| it.kills == 0);
     let suspected = candidates.len();
     candidates.extend(others.iter().map(|it| vec![it.entry.name.clone()]));
     let mut search = Search {

@@ -6,7 +6,7 @@ use super::{
     history::{CommitKind, Consumption, Content, Event, History, Id, Producer, Write},
     judge::{Evidence, Position},
 };
-use seedlog_core::protocol::ErrorCode;
+use seedlog_core::{protocol::ErrorCode, sorted::StableSort};
 
 /// A verdict fits one screen.
 const EVENTS_MAX: usize = 10;
@@ -153,7 +153,7 @@ impl Story {
 
     /// Adds the fault of the failure, or else the first during the story or the one before it, and the first event of each kind.
     fn with_fault(mut self, evidence: &Evidence<'_>) -> Self {
-        self.events.sort();
+        self.events.stable_sort();
         // A client's retries.
         self.events
             .dedup_by(|a, b| a.1 == b.1 && a.1.contains(" returned "));
@@ -198,7 +198,7 @@ impl Story {
                 .push((fault.time.start, format!("fault: {}", fault.detail)));
         }
         self.events.extend(steps.into_iter().flatten());
-        self.events.sort();
+        self.events.stable_sort();
         self
     }
 

@@ -3,7 +3,7 @@
 use std::{fmt, sync::Arc, time::Duration};
 
 use super::history::{History, Id, Partition};
-use seedlog_core::sorted::{SortedMap, SortedSet};
+use seedlog_core::sorted::{SortedMap, SortedSet, StableSort};
 
 /// Requests within this time may belong to one turn of a timer.
 const TURN: Duration = Duration::from_secs(1);
@@ -120,7 +120,7 @@ impl Burst {
 
     /// Each step has its time, its instance and the records that it finished.
     fn least_time(&self, mut steps: Vec<(Duration, u16, i64)>) -> Option<Duration> {
-        steps.sort_unstable();
+        steps.stable_sort();
         let mut totals: SortedMap<u16, u32> = SortedMap::new();
         let times = steps.into_iter().filter_map(|(at, instance, records)| {
             let total = totals.entry(instance).or_default();

@@ -4,7 +4,7 @@ use std::{cell::OnceCell, ops::Range, time::Duration};
 
 use seedlog_core::{
     protocol::ErrorCode,
-    sorted::{SortedMap, SortedSet},
+    sorted::{SortedMap, SortedSet, StableSort},
 };
 
 use super::{
@@ -61,7 +61,7 @@ impl<'a> Blame<'a> {
         }
         attempts
             .values_mut()
-            .for_each(|it| it.sort_by_key(|write| write.at));
+            .for_each(|it| it.stable_sort_by_key(|write| write.at));
         let mut commits = SortedMap::new();
         for (partition, consumption) in &history.consumed {
             let mut highest = 0;

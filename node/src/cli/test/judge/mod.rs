@@ -21,7 +21,7 @@ use super::{
     report::FaultReport,
     story::Story,
 };
-use seedlog_core::sorted::{SortedMap, SortedSet};
+use seedlog_core::sorted::{SortedMap, SortedSet, StableSort};
 
 /// A partition and an offset.
 pub(super) type Position<'a> = (&'a Partition, i64);
@@ -75,7 +75,7 @@ impl Finding {
                 .map(story),
         );
         let faults = Vec::from_iter(stories.iter().map(Story::fault));
-        stories.sort_by_key(|story| {
+        stories.stable_sort_by_key(|story| {
             (
                 faults.iter().filter(|it| **it != story.fault()).count(),
                 story.fault(),
@@ -167,7 +167,7 @@ impl<'a> Evidence<'a> {
         }
         self.explain_stall(&mut findings);
         doubt_shutdown(&mut findings);
-        findings.sort_by_key(|finding| finding.cause);
+        findings.stable_sort_by_key(|finding| finding.cause);
         Judgement {
             findings,
             doubt,
@@ -357,7 +357,7 @@ impl<'a> Evidence<'a> {
             (is_retried && *occurrences.get(record)? > acknowledged.count()).then_some(*first)
         });
         let mut retried: Vec<&Write> = retried.collect();
-        retried.sort_by_key(|write| write.at);
+        retried.stable_sort_by_key(|write| write.at);
         retried
     }
 

@@ -3,7 +3,7 @@
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 
 use super::super::table::{ProxyStep, REGISTRY, STEPS_MAX};
-use seedlog_core::sorted::SortedMap;
+use seedlog_core::sorted::{SortedMap, StableSort};
 
 const SHAPES_MAX: usize = 4096;
 
@@ -87,7 +87,7 @@ impl Steps {
             if shapes.is_empty() {
                 shapes.extend(self.seen.iter().max_by_key(|(_, it)| (it.count, it.last)));
             }
-            shapes.sort_by_key(|(_, it)| it.first);
+            shapes.stable_sort_by_key(|(_, it)| it.first);
             self.numbered.extend(
                 shapes
                     .into_iter()
@@ -111,9 +111,9 @@ impl Steps {
                 .iter()
                 .filter(|(shape, it)| is_usual(it) && is_new(shape)),
         );
-        new.sort_by_key(|(_, it)| u64::MAX - it.count);
+        new.stable_sort_by_key(|(_, it)| u64::MAX - it.count);
         new.truncate(STEPS_MAX - self.numbered.len());
-        new.sort_by_key(|(_, it)| it.first);
+        new.stable_sort_by_key(|(_, it)| it.first);
         self.numbered.extend(
             new.into_iter()
                 .map(|(shape, it)| (*shape, 2 * it.with_ids > it.count)),

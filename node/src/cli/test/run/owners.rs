@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use seedlog_core::sorted::StableSort;
+
 use super::{
     super::{
         brokers,
@@ -32,7 +34,7 @@ impl Run<'_> {
                 }
             });
         }
-        unfetched.sort();
+        unfetched.stable_sort();
         let (at, _) = *unfetched.first()?;
         let suspect = self
             .faults

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use rand::RngExt;
+use seedlog_core::sorted::StableSort;
 
 use super::{
     super::{
@@ -203,7 +204,7 @@ fn reaction(
         .commits_since(since)
         .filter(|it| it.instance == instance);
     let mut times = Vec::from_iter(commits.map(|it| it.at).chain([since]));
-    times.sort_unstable();
+    times.stable_sort();
     if history.has_event(instance, Event::Exit, time.clone()) {
         Some(Reaction::Exit)
     } else if history.has_event(instance, Event::Abort, time) {

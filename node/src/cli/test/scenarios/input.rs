@@ -1,6 +1,7 @@
 //! Faults that come with the input: bursts, and bad records.
 
 use rand::RngExt;
+use seedlog_core::sorted::StableSort;
 
 use super::{
     super::args::BadInput, Detail, History, REACTION_TIME, Result, SHORT_TIMEOUT, Scenario,
@@ -50,7 +51,7 @@ impl Scenario<'_, '_> {
                     it,
                 )
             }));
-            moments.sort_unstable();
+            moments.stable_sort();
             for (at, instance) in moments {
                 self.run.sleep(at.saturating_sub(self.run.now())).await?;
                 // A service that --feed calls may show nothing of its work for a while.

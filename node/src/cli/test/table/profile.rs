@@ -11,7 +11,7 @@ use super::{
     Call, ProxyStep, Role, Selector,
     cell::APIS,
 };
-use seedlog_core::sorted::{SortedMap, SortedSet};
+use seedlog_core::sorted::{SortedMap, SortedSet, StableSort};
 
 const TOPICS_MAX: usize = 8;
 
@@ -130,7 +130,7 @@ fn topics(history: &History, args: &TestArgs) -> Vec<String> {
     }
     let outputs = args.workload.output_topics();
     let mut topics = Vec::from_iter(counts.keys().map(ToString::to_string));
-    topics.sort_by_key(|it| (!outputs.contains(it), counts[&**it]));
+    topics.stable_sort_by_key(|it| (!outputs.contains(it), counts[&**it]));
     topics.truncate(TOPICS_MAX);
     for named in args.faults.only.iter().filter_map(Selector::topic) {
         if !topics.iter().any(|it| it == named) {
