@@ -4,6 +4,7 @@ cargo-semver-checks sees one crate at a time, and takes an item that has moved b
 """
 
 import argparse
+import gc
 import json
 from pathlib import Path
 from typing import Any
@@ -58,4 +59,6 @@ if __name__ == "__main__":
     parser.add_argument("crate")
     parser.add_argument("--unhide", action="store_true", help="drop #[doc(hidden)]")
     arguments = parser.parse_args()
+    # The cycle collector would scan millions of live objects again and again, and JSON has no cycles.
+    gc.disable()
     print(json.dumps(merge(arguments.directory, arguments.crate, arguments.unhide)))
