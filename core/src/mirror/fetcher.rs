@@ -155,7 +155,7 @@ impl Fetcher {
         call: u64,
         response: Option<&ResponseBody>,
     ) -> bool {
-        let Some(question) = self.offsets_poll.take_question(call) else {
+        let Some(request) = self.offsets_poll.take_request(call) else {
             return false;
         };
         if let Some(ResponseBody::ListPartitionReassignments(response)) = response
@@ -164,7 +164,7 @@ impl Fetcher {
             && let Some(readings) = sync.readings
             // A reading from before a command may lack a partition that has resumed since.
             && sync.offsets_version.is_none_or(|version| version == link.version)
-            && let Some(time) = self.offsets_poll.on_answer(question, readings)
+            && let Some(time) = self.offsets_poll.on_response(request, readings)
         {
             for feed in self.feeds.values_mut() {
                 feed.on_offsets_read_after(time);
@@ -232,7 +232,7 @@ impl Fetcher {
             };
             let request = RequestBody::ListPartitionReassignments(query.to_request());
             let call = host.shared.call(syncer, 0, request);
-            self.offsets_poll.on_asked(host.now(), syncer, call);
+            self.offsets_poll.on_sent(host.now(), syncer, call);
         }
     }
 

@@ -1,6 +1,6 @@
 //! The connection options, admin sessions and errors that the client commands share.
 
-use std::{io, path::Path, pin::Pin, process::ExitCode, time::Duration};
+use std::{io, path::Path, process::ExitCode, time::Duration};
 
 use seedlog_core::{
     client::{
@@ -11,12 +11,10 @@ use seedlog_core::{
     ids::{TopicName, TopicPartition},
     protocol::ErrorCode,
 };
-use tokio::{
-    runtime::{self, Runtime},
-    time,
-};
+use tokio::{runtime, time};
 
 use super::{
+    blocking::run_on,
     connect_errors::{ConnectErrors, cause_and_remedy},
     output::{print_error, print_note},
 };
@@ -438,14 +436,6 @@ pub(super) fn block_on<T>(
     // A DNS lookup cannot be cancelled, and dropping the runtime would wait for it.
     runtime.shutdown_background();
     ended
-}
-
-/// As [`Runtime::block_on`]. The box spares a copy of tokio's scheduler for each type of future.
-pub(super) fn run_on<T>(runtime: &Runtime, future: impl Future<Output = T>) -> T {
-    let mut output = None;
-    let task: Pin<Box<dyn Future<Output = ()>>> = Box::pin(async { output = Some(future.await) });
-    runtime.block_on(task);
-    output.expect("the future has ended")
 }
 
 /// Reports a command's error, if any.

@@ -15,6 +15,7 @@ use crate::{config::split_host_port, faults::http::loopback_address};
 mod acl;
 mod balance;
 mod bench;
+mod blocking;
 mod bootstrap;
 mod broker_config;
 mod cluster;

@@ -23,7 +23,8 @@ use tokio::runtime::{self, Runtime};
 
 use super::{ToolError, cluster, direct, target::Target, usage};
 use crate::cli::{
-    bootstrap::{CallOutcome, run_on, unexpected},
+    blocking::run_on,
+    bootstrap::{CallOutcome, unexpected},
     extended_session::{ExtendedSession, check, wire},
     group::Queries,
 };
