@@ -112,14 +112,12 @@ fn stale_replica_does_not_outrank_an_emptied_one() {
 
 /// A restored partition directory brings back a tail that the follower had truncated, below its checkpointed high watermark.
 #[test]
-#[ignore = "slow: .ci/long slow-tests"]
 fn follower_truncates_a_restored_tail() {
     drill::run(Family::Cluster, 0xd30029a, None).assert_ok();
 }
 
 /// The balancer moves an audit's topic to a broker that has just joined.
 #[test]
-#[ignore = "slow: .ci/long slow-tests"]
 fn audit_expects_an_extra_replica_during_a_move() {
     drill::run(Family::Cluster, 0xd300013, None).assert_ok();
 }

@@ -1,8 +1,8 @@
 //! The leader epoch cache: the start offset of each leader epoch (KIP-101).
 //!
 //! Epochs and offsets are strictly increasing. The cache must equal the one rebuilt from the batches, plus an entry for
-//! the current leader epoch, or for the last epoch of an emptied log. Every truncation and every change of the log start offset therefore trims it, even if no
-//! record is removed.
+//! the current leader epoch, or for the last epoch of an emptied log. Every truncation and every change of the log
+//! start offset therefore trims it, even if no record is removed.
 
 use crate::ids::{Epoch, Offset};
 
