@@ -10,8 +10,8 @@ use seedlog::shard::{Exit, Limits};
 use seedlog_core::protocol::FrameLimits;
 
 use super::toy::{
-    self, APPEND, APPEND_DURABLY, CLOSE, Client, ECHO, FILES_MADE, LATER, MAKE_FILES, READ_OFTEN,
-    READS_DONE, STALL, SYNCS, Server, TRUNCATE, ZEROS, frame,
+    self, APPEND, APPEND_DURABLY, CLOSE, Client, ECHO, LATER, MAKE_FILES, PROBE_ROUNDS, READ_OFTEN,
+    STALL, START_PROBE, SYNCS, Server, TRUNCATE, ZEROS, frame,
 };
 
 #[test]
@@ -285,43 +285,33 @@ fn pipelined_appends_share_an_fsync() {
     assert_eq!(silent.request(ECHO, b"again"), b"again");
 }
 
+/// Runs a long job, and returns how many requests of another connection were served meanwhile, each with a write to the log.
+fn requests_served_during(server: &Server, job: u8, count: u32) -> u32 {
+    let mut client = server.connect();
+    client.request(START_PROBE, &server.address.port().to_be_bytes());
+    client.request(job, &count.to_be_bytes());
+    u32::from_be_bytes(client.request(PROBE_ROUNDS, &[]).try_into().unwrap())
+}
+
 #[test]
 fn creating_many_files_blocks_no_connection() {
     let dir = tempfile::tempdir().unwrap();
-    let server = Server::start(dir.path());
-    let (mut maker, mut other) = (server.connect(), server.connect());
-    let count = 5000_u32;
-    maker.send(MAKE_FILES, &count.to_be_bytes());
-    let mut seen = Vec::new();
-    while seen.last() != Some(&u64::from(count)) {
-        let made = other.request(FILES_MADE, &[]);
-        seen.push(u64::from_be_bytes(made.try_into().unwrap()));
-        // Writes to another file do not wait for them either.
-        other.request(APPEND_DURABLY, b"x");
-    }
-    assert!(seen.len() > 5, "{seen:?}");
-    assert_eq!(maker.receive().unwrap(), b"made");
+    let server = Server::start_without_io_threads(dir.path());
+    let served = requests_served_during(&server, MAKE_FILES, 5000);
+    assert!(served > 5, "{served}");
     assert_eq!(server.stop(), Exit::Clean);
 }
 
 #[test]
 fn reading_a_whole_cached_log_blocks_no_connection() {
     let dir = tempfile::tempdir().unwrap();
-    let server = Server::start(dir.path());
-    let (mut reader, mut other) = (server.connect(), server.connect());
+    let server = Server::start_without_io_threads(dir.path());
+    let mut writer = server.connect();
     for _ in 0..20 {
-        reader.request(APPEND, &[b'x'; 100_000]);
+        writer.request(APPEND, &[b'x'; 100_000]);
     }
-    let count = 2000_u32;
-    reader.send(READ_OFTEN, &count.to_be_bytes());
-    let mut seen = Vec::new();
-    while seen.last() != Some(&count) {
-        let done = other.request(READS_DONE, &[]);
-        seen.push(u32::from_be_bytes(done.try_into().unwrap()));
-    }
-    seen.dedup();
-    assert!(seen.len() > 5, "{seen:?}");
-    assert_eq!(reader.receive().unwrap(), b"read");
+    let served = requests_served_during(&server, READ_OFTEN, 2000);
+    assert!(served > 5, "{served}");
 }
 
 #[test]

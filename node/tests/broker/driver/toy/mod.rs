@@ -2,21 +2,16 @@
 //!
 //! A frame is a command followed by its argument. Every command except `Close` gets a response, in request order.
 
+mod server;
+
 use std::{
     collections::{HashMap, VecDeque},
-    io::{self, Read, Write},
-    net::{SocketAddr, TcpListener, TcpStream},
-    path::{Path, PathBuf},
-    sync::mpsc,
-    thread::JoinHandle,
+    net::SocketAddr,
     time::Duration,
 };
 
 use bytes::{BufMut, Bytes, BytesMut};
-use seedlog::{
-    Clock, Machine,
-    shard::{Exit, Limits, ShardResources, Stop, serve},
-};
+use seedlog::Machine;
 use seedlog_core::{
     broker::{Input, Output},
     event::Event,
@@ -27,7 +22,8 @@ use seedlog_core::{
     },
     time::{Instant, Now},
 };
-use tokio::sync::mpsc::UnboundedSender;
+
+pub(crate) use self::server::{Client, Server, TIMEOUT, frame};
 
 pub(crate) const ECHO: u8 = b'e';
 pub(crate) const APPEND: u8 = b'a';
@@ -47,16 +43,26 @@ pub(crate) const SYNCS: u8 = b's';
 pub(crate) const STALL: u8 = b'w';
 /// Creates the given number of files (u32), then responds.
 pub(crate) const MAKE_FILES: u8 = b'm';
-/// Returns the number of files created so far (u64).
-pub(crate) const FILES_MADE: u8 = b'M';
 /// Reads the first MiB of the log the given number of times (u32), sequentially, then responds.
 pub(crate) const READ_OFTEN: u8 = b'o';
-/// Returns the number of those reads completed so far (u32).
-pub(crate) const READS_DONE: u8 = b'O';
+/// Starts a [`Probe`] of the given port (u16), which runs beside the next `MAKE_FILES` or `READ_OFTEN`.
+pub(crate) const START_PROBE: u8 = b'P';
+/// The probe's request: appends a byte to the log.
+const PROBE: u8 = b'p';
+/// Returns the number of the probe's round trips that ended while that job was under way (u32).
+pub(crate) const PROBE_ROUNDS: u8 = b'R';
 /// Reports a fatal error.
 pub(crate) const FAIL: u8 = b'f';
 /// Connects to the given port (u16), forwards the remaining bytes and relays the response, which is empty if the peer is gone.
 pub(crate) const DIAL: u8 = b'n';
+
+/// A second client, which the toy itself drives. Its next request is in the socket before the event loop polls again, so its round
+/// trips count the loop's turns. Those of a client on another thread would also depend on when that thread gets a core.
+#[derive(Debug)]
+struct Probe {
+    client: Client,
+    rounds: u32,
+}
 
 #[derive(Debug, Default)]
 pub(crate) struct Toy {
@@ -81,6 +87,7 @@ pub(crate) struct Toy {
     /// The requested number of reads, and the requester.
     reads_often: Option<(u32, ConnectionId)>,
     reads_done: u32,
+    probe: Option<Probe>,
     /// Never completes its shutdown, as if its disk hung.
     stuck: bool,
     ready: bool,
@@ -121,18 +128,9 @@ impl Toy {
         match command {
             ECHO => self.send(connection, whole(&argument)),
             APPEND | APPEND_DURABLY => {
-                let at = self.end;
-                self.end += argument.len() as u64;
-                let split = argument.len().min(10);
-                let data = WriteData {
-                    head: Head::new(&argument[..split]).unwrap(),
-                    body: argument.slice(split..),
-                    leaves_reserve: true,
-                };
-                let file = self.log.unwrap();
-                let id = self.storage.submit(OWNER, FileOp::Write { file, at, data });
+                let seq = self.append(OWNER, &argument);
                 self.waiting
-                    .push_back((id.seq, connection, command == APPEND_DURABLY));
+                    .push_back((seq, connection, command == APPEND_DURABLY));
             }
             RANGE => self.range(connection, &argument),
             ZEROS => {
@@ -153,13 +151,26 @@ impl Toy {
                 self.waiting.push_back((id.seq, connection, false));
             }
             MAKE_FILES => self.make_files(connection, &argument),
-            FILES_MADE => self.send(connection, whole(&self.files_made.to_be_bytes())),
             READ_OFTEN => {
                 let count = u32::from_be_bytes(argument[..4].try_into().unwrap());
                 self.reads_often = Some((count, connection));
                 self.read_on();
+                self.send_probe();
             }
-            READS_DONE => self.send(connection, whole(&self.reads_done.to_be_bytes())),
+            START_PROBE => {
+                let port = u16::from_be_bytes(argument[..2].try_into().unwrap());
+                let client = Client::connect(SocketAddr::from(([127, 0, 0, 1], port)));
+                self.probe = Some(Probe { client, rounds: 0 });
+                self.send(connection, whole(b""));
+            }
+            PROBE => {
+                let seq = self.append(PROBER, &argument);
+                self.waiting.push_back((seq, connection, false));
+            }
+            PROBE_ROUNDS => {
+                let rounds = self.probe.as_ref().unwrap().rounds;
+                self.send(connection, whole(&rounds.to_be_bytes()));
+            }
             SYNCS => self.send(connection, whole(&self.syncs.to_be_bytes())),
             STALL => {
                 let millis = u64::from_be_bytes(argument[..8].try_into().unwrap());
@@ -174,6 +185,39 @@ impl Toy {
                 self.outputs.push_back(Output::Stopped);
             }
             _ => self.outputs.push_back(Output::Close { connection }),
+        }
+    }
+
+    fn append(&mut self, owner: Owner, bytes: &Bytes) -> u64 {
+        let at = self.end;
+        self.end += bytes.len() as u64;
+        let split = bytes.len().min(10);
+        let data = WriteData {
+            head: Head::new(&bytes[..split]).unwrap(),
+            body: bytes.slice(split..),
+            leaves_reserve: true,
+        };
+        let file = self.log.unwrap();
+        let write = FileOp::Write { file, at, data };
+        self.storage.submit(owner, write).seq
+    }
+
+    fn send_probe(&mut self) {
+        if let Some(probe) = &mut self.probe {
+            probe.client.send(PROBE, b"x");
+        }
+    }
+
+    fn probe_appended(&mut self) {
+        let makes_files = self
+            .makes_files
+            .is_some_and(|(count, _)| self.files_made < count);
+        let reads = self
+            .reads_often
+            .is_some_and(|(count, _)| self.reads_done < count);
+        if makes_files || reads {
+            self.probe.as_mut().unwrap().rounds += 1;
+            self.send_probe();
         }
     }
 
@@ -245,6 +289,7 @@ impl Toy {
             self.storage.submit(MAKER, open);
             self.storage.submit(OWNER, FileOp::Close { file });
         }
+        self.send_probe();
     }
 
     fn made_file(&mut self) {
@@ -297,6 +342,7 @@ impl Toy {
         match completion.id.owner {
             MAKER => self.made_file(),
             READER => self.read(),
+            PROBER => self.probe_appended(),
             _ => {}
         }
         self.completed(completion.id.seq);
@@ -368,127 +414,8 @@ fn whole(body: &[u8]) -> Frame {
 const OWNER: Owner = Owner(1);
 const MAKER: Owner = Owner(2);
 const READER: Owner = Owner(3);
+const PROBER: Owner = Owner(4);
 const STOP: ConnectionId = ConnectionId(u64::MAX);
 
 /// The response size limit of outbound connections.
 pub(crate) const RESPONSE_BYTES_MAX: usize = 100_000;
-
-/// Runs the toy state machine on its own thread.
-pub(crate) struct Server {
-    pub(crate) address: SocketAddr,
-    stop: UnboundedSender<()>,
-    thread: JoinHandle<Exit>,
-}
-
-impl Server {
-    pub(crate) fn start(dir: &Path) -> Self {
-        Self::start_with(dir, Limits::default())
-    }
-
-    pub(crate) fn start_with(dir: &Path, limits: Limits) -> Self {
-        Self::launch(
-            dir,
-            limits,
-            seedlog_test_support::broker::forces_io_threads(),
-        )
-    }
-
-    /// For what only the event loop's own reads do.
-    pub(crate) fn start_without_io_threads(dir: &Path) -> Self {
-        Self::launch(dir, Limits::default(), false)
-    }
-
-    fn launch(dir: &Path, limits: Limits, has_io_threads: bool) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let address = listener.local_addr().unwrap();
-        let (stop, stop_receiver) = tokio::sync::mpsc::unbounded_channel();
-        let dirs: Vec<PathBuf> = vec![dir.to_owned()];
-        let (ready, is_ready) = mpsc::channel();
-        let thread = std::thread::spawn(move || {
-            let mut ground = ShardResources::prepare(&dirs, vec![listener]).unwrap();
-            if has_io_threads {
-                ground = ground.with_eager_handoff();
-            }
-            let observer = Box::new(move |event: &Event| {
-                if *event == Event::Ready {
-                    ready.send(()).unwrap();
-                }
-            });
-            let stop = Stop::Channel(stop_receiver);
-            serve(ground, limits, Clock::start(), Toy::start(), observer, stop).unwrap()
-        });
-        is_ready.recv_timeout(TIMEOUT).unwrap();
-        Self {
-            address,
-            stop,
-            thread,
-        }
-    }
-
-    pub(crate) fn connect(&self) -> Client {
-        Client::connect(self.address)
-    }
-
-    pub(crate) fn request_stop(&self) {
-        self.stop.send(()).unwrap();
-    }
-
-    pub(crate) fn ended(self) -> Exit {
-        self.thread.join().unwrap()
-    }
-
-    pub(crate) fn stop(self) -> Exit {
-        self.request_stop();
-        self.ended()
-    }
-}
-
-pub(crate) struct Client {
-    pub(crate) stream: TcpStream,
-}
-
-impl Client {
-    pub(crate) fn connect(address: SocketAddr) -> Self {
-        let stream = TcpStream::connect(address).unwrap();
-        stream.set_nodelay(true).unwrap();
-        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
-        Self { stream }
-    }
-
-    pub(crate) fn send(&mut self, command: u8, argument: &[u8]) {
-        self.stream.write_all(&frame(command, argument)).unwrap();
-    }
-
-    pub(crate) fn receive(&mut self) -> io::Result<Vec<u8>> {
-        let mut length = [0; 4];
-        self.stream.read_exact(&mut length)?;
-        let mut body = vec![0; u32::from_be_bytes(length) as usize];
-        self.stream.read_exact(&mut body)?;
-        Ok(body)
-    }
-
-    pub(crate) fn request(&mut self, command: u8, argument: &[u8]) -> Vec<u8> {
-        self.send(command, argument);
-        self.receive().unwrap()
-    }
-
-    pub(crate) fn range(&mut self, at: u64, len: u32) -> io::Result<Vec<u8>> {
-        self.send(RANGE, &[&at.to_be_bytes()[..], &len.to_be_bytes()].concat());
-        self.receive()
-    }
-
-    pub(crate) fn is_closed(&mut self) -> bool {
-        match self.stream.read(&mut [0; 64]) {
-            Ok(0) => true,
-            Ok(_) => false,
-            Err(error) => error.kind() == io::ErrorKind::ConnectionReset,
-        }
-    }
-}
-
-pub(crate) fn frame(command: u8, argument: &[u8]) -> Vec<u8> {
-    let length = u32::try_from(argument.len() + 1).unwrap();
-    [&length.to_be_bytes()[..], &[command], argument].concat()
-}
-
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
