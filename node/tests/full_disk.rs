@@ -309,7 +309,9 @@ fn fill_up(client: &mut Connection, written: &mut Vec<i64>) {
 
 /// Checks that the log from an offset on holds exactly the acknowledged records.
 fn check(client: &mut Connection, written: &[i64], from: i64) {
-    let found = client.read_all("bulk", 0, from).expect("a response");
+    let found = client
+        .read_after_start("bulk", 0, from)
+        .expect("a response");
     let acked = written.iter().enumerate();
     let acked: Vec<_> = acked.filter(|(_, offset)| **offset >= from).collect();
     assert_eq!(found.len(), acked.len());

@@ -287,7 +287,7 @@ fn verify(connection: &mut Connection, acknowledged: &Acknowledged) -> usize {
             .unwrap_or_default();
         let mut next = 0;
         for batch in connection
-            .read_all(&topic, partition, 0)
+            .read_after_start(&topic, partition, 0)
             .expect("the partition is readable")
         {
             assert_eq!(

@@ -30,7 +30,7 @@ fn site(name: &str) -> Site {
 /// Reads until the position equals the high watermark, and returns the offsets of the data records.
 fn offsets(client: &mut Connection, topic: &str) -> Vec<i64> {
     let mut offsets = Vec::new();
-    for batch in client.read_all(topic, 0, 0).unwrap() {
+    for batch in client.read_after_start(topic, 0, 0).unwrap() {
         let is_control = batch.bytes[22] & 0x20 != 0;
         let records = Records::open(&batch.bytes, 1 << 20).unwrap();
         offsets.extend(

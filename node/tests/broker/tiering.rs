@@ -116,7 +116,7 @@ fn assert_holds_from(process: &Process, start: i64) {
     let bounds = [EARLIEST, LATEST].map(|it| offset(process.addresses(), "t", it));
     assert_eq!(bounds, [start, END]);
     let batches = Connection::to(process.address())
-        .read_all("t", 0, start)
+        .read_after_start("t", 0, start)
         .unwrap();
     let found = batches.iter().map(|it| (it.base_offset(), it.values()));
     assert!(found.eq((start..END).map(|at| (at, vec![value(at)]))));

@@ -254,7 +254,7 @@ fn recovery_reports_a_missing_first_or_middle_segment_of_a_compacted_log() {
     let _broker = site.start();
     await_offline_count(&address, 0);
     let mut connection = Connection::to(site.address());
-    assert_eq!(connection.read_all("first", 0, 5).unwrap().len(), 5);
+    assert_eq!(connection.read_after_start("first", 0, 5).unwrap().len(), 5);
     assert_eq!(connection.append("first", b"new").unwrap(), 10);
     assert_eq!(connection.append("middle", b"new").unwrap(), 3);
 }

@@ -58,7 +58,10 @@ pub(super) fn force_quorum(site: &Site, process: Process) -> Process {
 
 fn offsets(address: SocketAddr) -> Vec<i64> {
     let mut offsets = Vec::new();
-    for batch in leader_of(TABLE, address, 0).read_all(TABLE, 0, 0).unwrap() {
+    for batch in leader_of(TABLE, address, 0)
+        .read_after_start(TABLE, 0, 0)
+        .unwrap()
+    {
         let records = Records::open(&batch.bytes, 1 << 20).unwrap();
         offsets.extend(records.iter().map(|record| record.unwrap().offset));
     }

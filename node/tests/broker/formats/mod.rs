@@ -257,7 +257,10 @@ fn observe(address: SocketAddr) -> String {
         lines.push(format!(
             "partition {partition}: start, end, by time {offsets:?}"
         ));
-        for batch in leader.read_all(TOPIC, partition, offsets[0]).unwrap() {
+        for batch in leader
+            .read_after_start(TOPIC, partition, offsets[0])
+            .unwrap()
+        {
             lines.push(format!(
                 "{} {} {:08x}",
                 batch.base_offset(),
@@ -288,7 +291,7 @@ fn verify(root: &Path, level: u16) {
         let expected = fs::read_to_string(dir.join("expected.txt")).unwrap();
         assert_eq!(observe(address), expected, "level {level}, {name}");
         if level >= 2 {
-            for batch in leader(address, 0).read_all(TOPIC, 0, 0).unwrap() {
+            for batch in leader(address, 0).read_after_start(TOPIC, 0, 0).unwrap() {
                 let mut retry = batch.clone();
                 retry.bytes[..8].fill(0);
                 assert_eq!(

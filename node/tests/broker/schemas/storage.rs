@@ -80,7 +80,7 @@ fn state_and_deleted_ids_survive_kills_and_compaction() {
     Client::of(&site).check(STATE);
     let mut connection = Connection::to(broker.address());
     let has_deleted_schema = |connection: &mut Connection| {
-        let batches = connection.read_all(TOPIC, 0, 0).unwrap();
+        let batches = connection.read_after_start(TOPIC, 0, 0).unwrap();
         batches
             .iter()
             .any(|it| String::from_utf8_lossy(&it.bytes).contains("boolean"))

@@ -22,6 +22,9 @@ pub use self::{
 };
 use crate::security::TlsStream;
 
+/// How [`Connection::read_all`] reports `NOT_LEADER_OR_FOLLOWER`. No socket has this error.
+const NOT_LEADER: io::ErrorKind = io::ErrorKind::ResourceBusy;
+
 /// The Fetch response for one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Fetched {
@@ -293,18 +296,35 @@ impl Connection {
         })
     }
 
-    /// All batches of a partition from an offset to its high watermark.
+    /// Like [`Self::read_all`], for a broker that has just started. That is no leader until its high watermark covers the recovered
+    /// records. Do not use it after a failover, where the wait would hide a slow one.
+    pub fn read_after_start(
+        &mut self,
+        topic: &str,
+        partition: i32,
+        from: i64,
+    ) -> io::Result<Vec<Batch>> {
+        let deadline = Instant::now() + Duration::from_secs(30);
+        loop {
+            match self.read_all(topic, partition, from) {
+                Err(error) if error.kind() == NOT_LEADER && Instant::now() < deadline => {
+                    std::thread::sleep(Duration::from_millis(10));
+                }
+                result => return result,
+            }
+        }
+    }
+
+    /// All batches of a partition from an offset to its high watermark. Fails at once if the broker is not ready to lead.
     pub fn read_all(&mut self, topic: &str, partition: i32, from: i64) -> io::Result<Vec<Batch>> {
         const NOT_LEADER_OR_FOLLOWER: i16 = 6;
-        let deadline = Instant::now() + Duration::from_secs(30);
         let mut batches: Vec<Batch> = Vec::new();
         let mut next = from;
         loop {
             let fetched = self.fetch(topic, partition, next, 0)?;
-            // A leader that has just started returns this until its high watermark covers the recovered records.
-            if fetched.error == NOT_LEADER_OR_FOLLOWER && Instant::now() < deadline {
-                std::thread::sleep(Duration::from_millis(10));
-                continue;
+            if fetched.error == NOT_LEADER_OR_FOLLOWER {
+                let message = format!("NOT_LEADER_OR_FOLLOWER for {topic}-{partition} at {next}");
+                return Err(io::Error::new(NOT_LEADER, message));
             }
             assert_eq!(
                 fetched.error, 0,

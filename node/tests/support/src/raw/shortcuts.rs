@@ -68,9 +68,9 @@ impl Connection {
         Ok(produced.base_offset)
     }
 
-    /// Reads every record's value by offset, and verifies the CRCs.
+    /// Reads every record's value by offset from a single broker, which may have just started, and verifies the CRCs.
     pub fn values(&mut self, topic: &str) -> BTreeMap<i64, Vec<u8>> {
-        let batches = self.read_all(topic, 0, 0).expect("Fetch responses");
+        let batches = self.read_after_start(topic, 0, 0).expect("Fetch responses");
         let records = |batch: &Batch| (batch.base_offset()..).zip(batch.values());
         batches.iter().flat_map(records).collect()
     }
