@@ -6,6 +6,7 @@ use seedlog_chaos_tests::{
 use seedlog_core::planted::PlantedSet;
 
 /// All checkers pass under any broker and network faults within the fault budget.
+/// The coverage assertions need the 20 seeds of `.ci/long slow-tests`.
 #[test]
 fn cluster_swarm_holds_every_promise() {
     let seeds = seeds::seeds(3);
