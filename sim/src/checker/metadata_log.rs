@@ -1,6 +1,6 @@
 //! Tracks each node's metadata log and the committed prefix by reading the disks.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, fmt};
 
 use super::NodeChange;
 use crate::{
@@ -17,6 +17,13 @@ pub(super) struct Held {
     pub(super) epoch: i32,
     pub(super) is_durable: bool,
     digest: u64,
+}
+
+impl fmt::Display for Held {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (last, epoch) = (self.last, self.epoch);
+        write!(out, "the entry of epoch {epoch} at offset {last}")
+    }
 }
 
 impl Held {

@@ -72,7 +72,7 @@ impl RaftSafety {
             self.newest = epoch;
             for batch in self.committed.from(probe.quorum.log_start) {
                 ensure!(self.logs.holds(node, batch), "LeaderCompleteness": "a new leader of the quorum has every committed entry",
-                    "it lacks {batch:?}");
+                    "it lacks {batch}");
             }
         }
         Ok(())
@@ -96,7 +96,7 @@ impl RaftSafety {
         // A follower may learn of a commit in the step in which it is elected.
         let has_led = self.led.get(&node) == Some(&Some(quorum.epoch));
         ensure!(!has_led || last.epoch == quorum.epoch.0, "CommitRule": "a leader of the quorum commits by an entry of its own epoch",
-            "it commits by {last:?}");
+            "it commits by {last}");
         if has_led || end > self.committed_end {
             self.committed_end = self.committed_end.max(end);
             let holders = self.logs.holders(last);
@@ -114,7 +114,7 @@ impl RaftSafety {
                 "CommitDurable"
             };
             ensure!(model.is_held_by_majority(end, |it| holders.contains(&it)), name: "a majority of the voters has fsynced what is committed",
-                "only {} replicas have fsynced {last:?}", holders.len());
+                "only {} replicas have fsynced {last}", holders.len());
         }
         Ok(())
     }
