@@ -68,7 +68,8 @@ pub(super) struct StatusArgs {
     /// or there is another warning
     #[arg(long)]
     check: bool,
-    /// Accept paused links, and defaults that differ between brokers, as they do during a rolling change of one
+    /// Accept what is normal during a rolling restart: defaults that differ between brokers, and links that are paused, behind or
+    /// incomplete
     #[arg(long)]
     rolling: bool,
     /// Print JSON
