@@ -180,11 +180,11 @@ payloads! {
     /// Marks offsets as copied by a cluster link, and orders the copies
     SyncStamp in OffsetCommit request (m::OffsetCommitRequestData), 21325, ClusterAction, "0.2.0";
     /// The copied offsets that were rejected, because the group is in use here
-    OffsetConflicts in OffsetCommit response (m::OffsetCommitResponseData), 21325, ClusterAction, "unreleased";
+    OffsetConflicts in OffsetCommit response (m::OffsetCommitResponseData), 21325, ClusterAction, "0.3.0";
     /// Limits the list to the groups whose offsets a cluster link has stored
     GroupsOfLink in ListGroups request (m::ListGroupsRequestData),
-        21325, ClusterActionOrApi("Describe on the cluster or each group"), "unreleased";
+        21325, ClusterActionOrApi("Describe on the cluster or each group"), "0.3.0";
     /// Confirms that the list is limited
     GroupsOfLink in ListGroups response (m::ListGroupsResponseData),
-        21325, ClusterActionOrApi("Describe on the cluster or each group"), "unreleased";
+        21325, ClusterActionOrApi("Describe on the cluster or each group"), "0.3.0";
 }
