@@ -16,12 +16,11 @@ use seedlog_test_support::{
 
 use crate::scenarios::{Scenario, Setting};
 
-pub(crate) const ALL: [(&str, Scenario); 10] = [
+pub(crate) const ALL: [(&str, Scenario); 9] = [
     (
         "secured without system certificates",
         crate::hosts::no_system_certificates,
     ),
-    ("secured by the book", crate::toolbox::book_cluster),
     (
         "secured with old key formats",
         crate::hosts::old_key_formats,

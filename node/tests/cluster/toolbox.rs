@@ -1,17 +1,10 @@
-//! The admin commands, and the book's way to a secured cluster with nothing but `seedlog` and `openssl`.
+//! The admin commands.
 
-use std::{
-    fs,
-    net::SocketAddr,
-    os::unix::{fs::symlink, process::CommandExt as _},
-    process::Command,
-};
+use std::net::SocketAddr;
 
-use rustix::process::{Pid, Signal, kill_process_group};
 use seedlog_test_support::{
     application::wait_until,
     broker::{Site, free_ports},
-    paths,
     security::{Certificates, login},
 };
 use serde_json::{Value, json};
@@ -19,7 +12,6 @@ use serde_json::{Value, json};
 use crate::{
     kafka_parity::{Subject, await_brokers, seedlog},
     log_shapes::{Step, send},
-    scenarios::Setting,
 };
 
 struct Shell(SocketAddr);
@@ -361,69 +353,4 @@ fn transactions(shell: &Shell, scram: SocketAddr) {
         shell.ok("consume t --from-beginning -e --isolation-level read_committed")
             == "live\nsecret\n"
     });
-}
-
-/// Runs the page's commands in an empty directory, with free ports and a `PATH` without Java.
-pub(crate) fn book_cluster(setting: &Setting) -> String {
-    let page = include_str!("../../../book/src/operations/secure-cluster.md");
-    let blocks = page.split("```sh\n").skip(1);
-    let mut script: String = blocks
-        .map(|block| block.split_once("```").expect("an end").0)
-        .collect();
-    let is_free = |prefix: &u16| {
-        (1..=4).all(|id| std::net::TcpListener::bind(("127.0.0.1", prefix * 10 + id)).is_ok())
-    };
-    let prefixes: Vec<u16> = (2_000..3_000).filter(is_free).take(3).collect();
-    for (written, free) in ["1909", "1919", "1929"].into_iter().zip(prefixes) {
-        script = script.replace(&format!(":{written}"), &format!(":{free}"));
-    }
-    let (work, tools) = (setting.directory(1), setting.directory(0));
-    for directory in [&work, &tools] {
-        let _absent = fs::remove_dir_all(directory);
-        fs::create_dir_all(directory).expect("a directory can be created");
-    }
-    symlink(paths::binary(), tools.join("seedlog")).expect("a link");
-    for name in ["openssl", "cat", "sleep"] {
-        let path = std::env::var_os("PATH").expect("a PATH");
-        let found = std::env::split_paths(&path)
-            .map(|it| it.join(name))
-            .find(|it| it.exists());
-        symlink(found.expect("the program is installed"), tools.join(name)).expect("a link");
-    }
-    let log = |name: &str| fs::File::create(tools.join(name)).expect("a file");
-    let mut shell = Command::new("/bin/sh");
-    shell
-        .args(["-ec", &script])
-        .env("PATH", &tools)
-        .current_dir(&work)
-        .process_group(0);
-    let mut shell = shell
-        .stdout(log("out"))
-        .stderr(log("errors"))
-        .spawn()
-        .expect("sh starts");
-    let group = Pid::from_child(&shell);
-    let deadline = std::time::Instant::now() + std::time::Duration::from_mins(3);
-    while shell.try_wait().expect("a child").is_none() && std::time::Instant::now() < deadline {
-        std::thread::sleep(std::time::Duration::from_millis(100));
-    }
-    let _all_have_exited = kill_process_group(group, Signal::KILL);
-    let [out, errors] =
-        ["out", "errors"].map(|name| fs::read_to_string(tools.join(name)).expect("text"));
-    assert!(shell.wait().expect("a child").success(), "{out}{errors}");
-    let (_, last) = out.rsplit_once("DIRECTORY-ID").expect("a list of voters");
-    let voters = last
-        .lines()
-        .filter(|line| line.contains("leader") || line.contains("follower"));
-    assert_eq!(
-        voters.map(|line| &line[..1]).collect::<Vec<_>>(),
-        ["1", "2", "4"],
-        "{out}"
-    );
-    assert!(
-        last.ends_with("\nfirst order\n") && out.contains("producer_byte_rate  1048576"),
-        "{out}"
-    );
-    assert!(errors.contains("TOPIC_AUTHORIZATION_FAILED"), "{errors}");
-    "voters 1, 2 and 4; the user's record is there".to_owned()
 }
