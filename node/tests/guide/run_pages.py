@@ -1,6 +1,6 @@
 """Runs the commands of Markdown pages in one shell, and compares their output with the pages. Run it with `.ci/long guide`.
 
-Usage: main.py PAGE...
+Usage: run_pages.py PAGE...
 
 | Code block | Meaning |
 | --- | --- |
