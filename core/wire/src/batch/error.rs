@@ -107,7 +107,7 @@ pub enum BatchError {
         fault: RecordFault,
     },
     /// Records are well formed but fail the topic's validation.
-    #[error("{} records were rejected", errors.len())]
+    #[error("{} records were rejected{}", errors.len(), first_reason(errors))]
     Rejected {
         /// Up to [`REJECTED_RECORDS_MAX`] of them, in order.
         errors: Vec<RejectedRecord>,
@@ -124,6 +124,12 @@ pub struct RejectedRecord {
     pub batch_index: i32,
     /// The check that failed.
     pub reason: RejectReason,
+}
+
+/// Most clients show only the batch's message, and not the errors of its records.
+fn first_reason(errors: &[RejectedRecord]) -> String {
+    let first = errors.first();
+    first.map_or_else(String::new, |first| format!(": {}", first.reason))
 }
 
 /// Why a record failed validation.
