@@ -39,6 +39,9 @@ metadata.log.max.snapshot.interval.ms=20000
 metadata.log.segment.ms=20000
 metadata.max.retention.ms=60000
 """
+# By default, glibc keeps freed buffers. The resident memory is then that of the largest burst so far, which grows on a busy machine and
+# has room for a leak. With these settings, it follows the memory in use.
+ALLOCATOR = {"MALLOC_MMAP_THRESHOLD_": "16384", "MALLOC_TRIM_THRESHOLD_": "16384", "MALLOC_TOP_PAD_": "0"}
 # From the third to the last fifth of the run. Steady growth from zero would be 1.8.
 GROWTH_MAX = {"memory KiB": 1.1, "descriptors": 1.2, "disk KiB": 1.2, "internal topics KiB": 1.4, "metadata KiB": 1.4}
 
@@ -55,7 +58,8 @@ class Node:
 
     def start(self):
         with open(self.log, "a") as log:
-            self.process = subprocess.Popen([SEEDLOG, "start", "--config", self.config], stdout=subprocess.PIPE, stderr=log)
+            command = [SEEDLOG, "start", "--config", self.config]
+            self.process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=log, env=os.environ | ALLOCATOR)
 
     def await_ready(self):
         assert self.process.stdout.readline().startswith(b"ready "), f"see {self.log}"
