@@ -154,6 +154,7 @@ impl<S: Shard> Coordinator<S> {
                 version: call.version,
                 client_id: context.client_id.clone(),
                 client: call.client,
+                connection: call.token.connection,
                 subject: context.subject.clone(),
                 guard,
             };

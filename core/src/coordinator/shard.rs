@@ -21,7 +21,7 @@ use crate::{
     config::Layers,
     controller::image::{Change, MetadataImage},
     event::Event,
-    ids::{NodeId, Offset},
+    ids::{ConnectionId, NodeId, Offset},
     planted::PlantedSet,
     protocol::{ApiKey, ErrorCode, RequestBody, ResponseBody},
     replication::Partition,
@@ -83,6 +83,7 @@ pub(crate) struct Caller<'request> {
     pub(crate) client_id: &'request str,
     /// As Kafka prints it: `/127.0.0.1`.
     pub(crate) client_host: &'request str,
+    pub(crate) connection: ConnectionId,
     pub(crate) subject: Option<&'request Subject>,
 }
 

@@ -203,7 +203,7 @@ impl Membership {
             }
             Self::Consumer(group) => {
                 let admission = group.admit_heartbeat(step, caller, request)?;
-                return group.heartbeat(step, admission, request);
+                return group.heartbeat(step, caller, admission, request);
             }
             Self::Absent if request.member_epoch != 0 => {
                 return Err(Rejection::not_found(step.group));
@@ -222,7 +222,7 @@ impl Membership {
         self.delete(step);
         step.append(records);
         group.start_timers(step);
-        let result = group.heartbeat(step, admission, request);
+        let result = group.heartbeat(step, caller, admission, request);
         *self = Self::Consumer(group.into());
         result
     }

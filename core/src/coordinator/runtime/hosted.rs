@@ -297,6 +297,7 @@ impl<S: Shard> Hosted<S> {
                 version: request.version,
                 client_id: &String::from_utf8_lossy(request.client_id.as_bytes()),
                 client_host: &format!("/{}", request.client.to_canonical()),
+                connection: request.connection,
             };
             writer.start(token);
             shard.handle(&context, &caller, &request.body, &mut self.effects);

@@ -18,7 +18,7 @@ use crate::{
     acl::Subject,
     batch::Compression,
     controller::{Capability, image::Change},
-    ids::{Epoch, Offset, Uuid},
+    ids::{ConnectionId, Epoch, Offset, Uuid},
     protocol::{ClientId, ErrorCode, RequestBody, ResponseBody},
     replica_manager::{Completed, Env, Origin, ReplicaManager},
     replication::{Partition, PartitionState, SlotId},
@@ -46,6 +46,7 @@ pub(super) struct Request {
     pub(super) version: i16,
     pub(super) client_id: ClientId,
     pub(super) client: IpAddr,
+    pub(super) connection: ConnectionId,
     pub(super) subject: Option<Arc<Subject>>,
     pub(super) guard: Option<VerificationGuard>,
 }

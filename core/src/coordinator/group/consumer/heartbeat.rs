@@ -133,6 +133,7 @@ impl ConsumerGroup {
     pub(crate) fn heartbeat(
         &mut self,
         step: &mut Step<'_>,
+        caller: &Caller<'_>,
         admission: Admission,
         request: &Request,
     ) -> Result<Response, Rejection> {
@@ -159,12 +160,21 @@ impl ConsumerGroup {
             && owned.is_some()
             && (request.subscribed_topic_names.is_some()
                 || request.subscribed_topic_regex.is_some());
+        // The last assignment may have answered a late request on a connection that the client had given up. The member's epoch does
+        // not show that, and nobody would ever consume the partitions that it missed.
+        let connection = Some(caller.connection);
+        let may_have_missed = self.roster.members[&id].assignment_sent_on != connection;
+        if may_have_missed {
+            self.roster
+                .update(&id, |member| member.assignment_sent_on = connection);
+        }
+        let sends_assignment = changed || full_request || may_have_missed;
         let current = &self.roster.members[&id].current;
         Ok(Response {
             member_id: Some(text(&id)),
             member_epoch: current.epoch,
             heartbeat_interval_ms: step.setting(&step.settings.consumer.heartbeat_interval),
-            assignment: (changed || full_request).then(|| assignment(current).into()),
+            assignment: sends_assignment.then(|| assignment(current).into()),
             ..Default::default()
         })
     }

@@ -80,6 +80,7 @@ impl ConsumerGroup {
                     metadata,
                     target,
                     current,
+                    assignment_sent_on: None,
                 },
             );
             claims.push((id, owned));

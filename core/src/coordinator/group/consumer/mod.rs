@@ -109,6 +109,7 @@ impl ConsumerGroup {
                     metadata,
                     target,
                     current,
+                    assignment_sent_on: None,
                 },
             );
         }

@@ -6,7 +6,7 @@ use crate::{
         counts::Counts,
         records::{CurrentAssignment, MemberMetadata, Partitions},
     },
-    ids::TopicIdPartition,
+    ids::{ConnectionId, TopicIdPartition},
     sorted::SortedMap,
 };
 
@@ -18,6 +18,8 @@ pub(super) struct Member {
     pub(super) metadata: MemberMetadata,
     pub(super) target: Partitions,
     pub(super) current: CurrentAssignment,
+    /// The connection that its assignment was last sent on. It is not stored.
+    pub(super) assignment_sent_on: Option<ConnectionId>,
 }
 
 impl Member {

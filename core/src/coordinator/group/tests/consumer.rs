@@ -93,6 +93,28 @@ fn late_join_that_releases_partitions_fences_earlier_epochs() {
     assert_eq!(world.commit("a", 3, 0, 9), E::None);
 }
 
+/// Found by seed 0x95 of the single-broker swarm.
+#[test]
+fn assignment_that_answered_a_late_request_is_sent_again() {
+    let minimal = Beat {
+        rebalance_timeout_ms: -1,
+        subscribed_topic_names: None,
+        topic_partitions: None,
+        ..beat("b", 3, &[])
+    };
+    for late in [beat("b", 0, &[]), minimal.clone()] {
+        let mut world = revoking();
+        assert_eq!(world.beat(&beat("a", 2, &[0, 1])), Ok((3, vec![0, 1])));
+        world.connection = ConnectionId(1);
+        assert_eq!(world.beat(&late), Ok((3, vec![2, 3])));
+        world.connection = ConnectionId(0);
+        assert_eq!(world.beat(&minimal), Ok((3, vec![2, 3])));
+        assert!(world.call(1, &minimal).assignment.is_none());
+        world.fail_over();
+        assert_eq!(world.beat(&minimal), Ok((3, vec![2, 3])));
+    }
+}
+
 #[test]
 fn member_that_heartbeats_but_never_revokes_is_removed() {
     let mut world = revoking();

@@ -24,7 +24,7 @@ use crate::{
     },
     coordinator::shard::{Caller, ReplyToken, Shard, ShardContext, ShardRecord},
     event::Event,
-    ids::{Epoch, NodeId, Uuid},
+    ids::{ConnectionId, Epoch, NodeId, Uuid},
     planted::PlantedSet,
     protocol::{
         ClientRequest, DecodeLimits, ErrorCode as E, Listener, RequestBody, ResponseBody,
@@ -47,6 +47,8 @@ struct World {
     log: Vec<ShardRecord>,
     events: Vec<Event>,
     tokens: u64,
+    /// The connection that requests arrive on.
+    connection: ConnectionId,
     /// The version of each request that awaits its response.
     held: BTreeMap<ReplyToken, i16>,
     responses: BTreeMap<ReplyToken, (i16, Bytes)>,
@@ -83,6 +85,7 @@ impl World {
             log: Vec::new(),
             events: Vec::new(),
             tokens,
+            connection: ConnectionId(0),
             held: BTreeMap::new(),
             responses: BTreeMap::new(),
         }
@@ -171,6 +174,7 @@ impl World {
             version,
             client_id: "app",
             client_host: "/127.0.0.1",
+            connection: self.connection,
         };
         self.step(|shard, context, effects| {
             shard.handle(context, &caller, &decoded(version, request), effects)
