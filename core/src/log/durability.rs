@@ -396,6 +396,10 @@ impl Durability {
         self.flushed.in_place
     }
 
+    pub(super) const fn has_undone_write(&self) -> bool {
+        self.flushed.has_undone_write
+    }
+
     pub(super) const fn truncations(&self) -> u64 {
         self.truncations
     }

@@ -110,6 +110,12 @@ impl PendingOps {
         })
     }
 
+    /// Returns whether the truncation of a failed write is in flight.
+    pub(super) fn is_undoing_write(&self) -> bool {
+        let mut ops = self.0.values();
+        ops.any(|op| matches!(op, Pending::Truncation(it) if it.undoes_write()))
+    }
+
     /// An emptied map keeps its last chunk, which can be larger than the rest of the log's state.
     pub(super) fn free_if_empty(&mut self) {
         if self.0.is_empty() {

@@ -9,6 +9,10 @@ impl Log {
         let is_live = matches!(self.state(), LogState::Open | LogState::Opening);
         let mut w = self.writer(cx);
         w.durability.end_flush(&mut w.env);
+        if w.env.pending.is_undoing_write() {
+            // A power loss could still bring the failed write back, in front of a later segment's records.
+            w.durability.invalidate_flushes();
+        }
         if is_live {
             w.durability.on_flushed(&mut w.env, w.segments, flush);
             w.journal_tail.evict_below(w.durability.flushed_end());
@@ -71,6 +75,11 @@ impl Log {
     #[must_use]
     pub fn needs_flush(&self) -> bool {
         self.durability().needs_flush(self.segments())
+    }
+
+    /// Returns whether no flush has covered the truncation of a failed write yet. Until one has, the flushed offset stays.
+    pub(crate) const fn has_undone_write(&self) -> bool {
+        self.durability().has_undone_write()
     }
 
     /// Returns whether `partition.metadata` is durable. Until then, a checkpoint entry for this partition could be attributed

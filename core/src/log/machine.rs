@@ -166,7 +166,7 @@ impl Log {
                 }
             }
             Pending::IndexWrite(write) => w.segments.on_index_written(&mut w.env, write, result)?,
-            Pending::Truncation(op) => w.segments.on_truncated(&w.env, op, result)?,
+            Pending::Truncation(op) => w.segments.on_truncated(&w.env, w.durability, op, result)?,
             Pending::Orphan(path, remover) => remover.remove(&mut w.env, path),
             Pending::Removal(path) => w.durability.on_removed(path, result)?,
             Pending::Job(id) => self.run_reader(cx, |reader, src| reader.on_read(src, id, result)),

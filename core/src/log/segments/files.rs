@@ -21,6 +21,12 @@ pub(in crate::log) struct Truncation {
     generation: u32,
 }
 
+impl Truncation {
+    pub(in crate::log) fn undoes_write(&self) -> bool {
+        self.kind == FileKind::Log
+    }
+}
+
 /// The component that waits for a file's removal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::log) enum Remover {
@@ -168,9 +174,14 @@ impl Segments {
     pub(in crate::log) fn on_truncated(
         &mut self,
         env: &Env<'_>,
+        durability: &mut Durability,
         op: Truncation,
         result: Result<OpResult, StorageFault>,
     ) -> Result<(), Failure> {
+        if op.undoes_write() {
+            // An fsync covers only what completed before its submission.
+            durability.invalidate_flushes();
+        }
         let index = self.find_mut(op.segment).and_then(Segment::memory_mut);
         match (result, index) {
             (Err(fault), _) if fault.kind != FaultKind::NotFound => {

@@ -362,9 +362,10 @@ fn truncation_that_a_crash_interrupted_is_durable_after_recovery() {
     }
 }
 
+/// Seed 0x84 of the single-broker swarm found a flush that began while the truncation was in flight.
 #[test]
 fn undone_write_does_not_return_in_front_of_the_next_segment() {
-    for seed in 0..40 {
+    for seed in 0..600 {
         let mut host = Host::opened(Disk::new(), small_config(), fresh());
         host.append(&batch(0)).unwrap();
         host.flush_all();
@@ -376,10 +377,19 @@ fn undone_write_does_not_return_in_front_of_the_next_segment() {
             host.step();
         }
         host.fail = None;
-        host.run();
+        host.order = Some(Draw(seed + 1));
+        if seed % 3 == 0 {
+            host.flush();
+        }
+        if seed % 3 != 2 {
+            host.run();
+        }
         host.append(&batch_of(&[1000; 34], 3, CompressionType::None))
             .unwrap();
-        host.flush_all();
+        while host.log.flushed_end() < host.log.end() {
+            host.flush();
+            host.step();
+        }
 
         host.disk.crash(Keep::Some(seed * 7_919));
         let files = host.files();

@@ -229,6 +229,7 @@ impl Partition {
     ) {
         self.flush.on_flushed();
         self.log.flush_done(log, flush);
+        effects.dirty |= self.log.is_open() && self.log.has_undone_write();
         self.settle(log, effects);
     }
 
