@@ -26,7 +26,7 @@ impl Log {
             return cx.events.push(LogEvent::Truncated { end });
         }
         w.epochs.cancel_start(&mut w.env, end);
-        let oldest_write = w.durability.write_segments().next();
+        let oldest_write = w.oldest_unsettled_write();
         let floor = self.end_after_truncation(offset, true);
         self.cancel_work(cx, offset);
         let mut w = self.writer(cx);
@@ -78,6 +78,15 @@ impl Writer<'_> {
             .chain(self.epochs.abandon());
         self.segments
             .delete_dir(&mut self.env, unlink, files.chain(metadata_file));
+    }
+
+    /// Returns an offset in the first segment that may have a write in flight, or a failed one whose truncation is not durable.
+    fn oldest_unsettled_write(&self) -> Option<Offset> {
+        if self.durability.has_undone_write() {
+            // The failed write's segment may end exactly at the fsynced offset.
+            return Some((self.durability.synced_end() - 1).max(self.segments.first()?.base));
+        }
+        self.durability.write_segments().next()
     }
 
     fn cancel_from(&mut self, offset: Offset) {

@@ -197,7 +197,7 @@ impl Recovery {
         recovery
     }
 
-    /// Starts a truncation to `offset`. `oldest_write` is the segment of the oldest write that was in flight.
+    /// Starts a truncation to `offset`. It reads and fsyncs the segments from the one that has the offset `oldest_write`.
     pub(super) fn truncate(
         w: &mut Writer<'_>,
         offset: Offset,

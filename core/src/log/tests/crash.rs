@@ -386,6 +386,14 @@ fn undone_write_does_not_return_in_front_of_the_next_segment() {
         }
         host.append(&batch_of(&[1000; 34], 3, CompressionType::None))
             .unwrap();
+        if seed % 2 == 1 {
+            // A follower's truncation ends with an fsync of its own.
+            let end = host.log.end();
+            host.append(&batch(4)).unwrap();
+            host.with(|log, cx| log.truncate_to(cx, end));
+            host.run();
+            assert_eq!(host.log.end(), end);
+        }
         while host.log.flushed_end() < host.log.end() {
             host.flush();
             host.step();
