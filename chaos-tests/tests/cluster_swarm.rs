@@ -1,9 +1,15 @@
 //! Random scenarios with three or five brokers: each seed selects topics, replicas, flush policies, clients and faults.
 
 use seedlog_chaos_tests::{
-    capsule::Capsule, drill, focused::PROFILES, seeds, swarm::Family, sweep::Sweep,
+    capsule::Capsule,
+    drill,
+    focused::PROFILES,
+    seeds,
+    swarm::Family,
+    sweep::{BUSY, Busy, Sweep},
 };
 use seedlog_core::planted::PlantedSet;
+use seedlog_sim::{plan::Fault, report::Report};
 
 /// All checkers pass under any broker and network faults within the fault budget.
 /// The coverage assertions need the 20 seeds of `.ci/long slow-tests`.
@@ -13,8 +19,13 @@ fn cluster_swarm_holds_every_promise() {
     let mut sweep = Sweep::default();
     for seed in &seeds {
         let began = std::time::Instant::now();
-        let report = drill::run(Family::Cluster, *seed, None);
+        let mut report = drill::run(Family::Cluster, *seed, None);
         report.assert_ok();
+        if !Busy::of(&report).reaches(&BUSY) {
+            println!("seed {seed:#x} is idle, and is repeated without a permanent crash");
+            report = run_without_permanent_crash(*seed);
+            report.assert_ok();
+        }
         sweep.add(&report, began.elapsed());
     }
     println!("{sweep}");
@@ -26,6 +37,14 @@ fn cluster_swarm_holds_every_promise() {
         assert!(sweep.effective(kind) > 0, "no {kind}: {sweep}");
     }
     assert!(sweep.moved() > 0, "leaders change: {sweep}");
+}
+
+/// A partition stays offline if the last member of its ISR never returns, as in seed 0xf. Any other idle run stays idle.
+fn run_without_permanent_crash(seed: u64) -> Report {
+    let mut capsule = Capsule::of(Family::Cluster, seed, None);
+    let faults = &mut capsule.plan.faults;
+    faults.retain(|fault| !matches!(fault.what, Fault::NeverReturn { .. }));
+    capsule.run(&seeds::watch())
 }
 
 #[test]
