@@ -54,6 +54,7 @@ pub fn create_topics(
         num_partitions: settings.num_partitions,
         replication_factor: settings.default_replication_factor,
         records: Vec::new(),
+        last_configs: None,
     };
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in wanted {
@@ -148,6 +149,16 @@ struct Creation<'request> {
     num_partitions: i32,
     replication_factor: i16,
     records: Vec<Record>,
+    /// Validating and describing configs resolves every default, which is most of a topic's cost. The topics of a large request
+    /// usually have the same overrides.
+    last_configs: Option<ValidConfigs>,
+}
+
+/// A topic's overrides, and the description of all its configs for the response.
+#[derive(Clone)]
+struct ValidConfigs {
+    overrides: OverrideMap,
+    described: Vec<CreatableTopicConfigs>,
 }
 
 impl Creation<'_> {
@@ -158,7 +169,7 @@ impl Creation<'_> {
     ) -> Result<CreatableTopicResult, ApiError> {
         let name = topic.name.as_str();
         self.check_name(name)?;
-        let overrides = self.check_configs(topic)?;
+        let configs = self.check_configs(topic)?;
         let topic_id = random_id(rng);
         let partitions = if topic.assignments.is_empty() {
             self.place(topic, topic_id, rng)?
@@ -179,7 +190,7 @@ impl Creation<'_> {
             topic_config_error_code: ErrorCode::None.code(),
             num_partitions: i32::try_from(partitions.len()).unwrap_or(i32::MAX),
             replication_factor,
-            configs: Some(self.described(&overrides)),
+            configs: Some(configs.described),
             ..CreatableTopicResult::default()
         };
         self.records.push(
@@ -190,7 +201,7 @@ impl Creation<'_> {
             .into(),
         );
         // Config records precede partition records, so that a broker opens each log with its config.
-        for (config, value) in overrides {
+        for (config, value) in configs.overrides {
             let record = ConfigV1 {
                 resource_type: ResourceKind::Topic.code(),
                 resource_name: name.to_owned(),
@@ -226,7 +237,7 @@ impl Creation<'_> {
     }
 
     /// Validates and returns the configs; the last value of a repeated name wins.
-    fn check_configs(&self, topic: &CreatableTopic) -> Result<OverrideMap, ApiError> {
+    fn check_configs(&mut self, topic: &CreatableTopic) -> Result<ValidConfigs, ApiError> {
         let mut overrides = OverrideMap::new();
         let mut nulls = Vec::new();
         for config in &topic.configs {
@@ -250,15 +261,25 @@ impl Creation<'_> {
         {
             return reject(super::alter_configs::VALUE_TOO_LONG);
         }
-        match validate_topic_overrides(&self.context.layers(self.image), &overrides) {
-            Ok(()) => super::alter_configs::check_topic_features(
-                self.image,
-                topic.name.as_str(),
-                &overrides,
-            )
-            .map(|()| overrides),
-            Err(error) => reject(error.message()),
+        let configs = self.validated(overrides)?;
+        let name = topic.name.as_str();
+        super::alter_configs::check_topic_features(self.image, name, &configs.overrides)?;
+        Ok(configs)
+    }
+
+    fn validated(&mut self, overrides: OverrideMap) -> Result<ValidConfigs, ApiError> {
+        if let Some(last) = &self.last_configs
+            && last.overrides == overrides
+        {
+            return Ok(last.clone());
         }
+        validate_topic_overrides(&self.context.layers(self.image), &overrides)
+            .map_err(|error| ApiError::new(ErrorCode::InvalidConfig, error.message()))?;
+        let configs = ValidConfigs {
+            described: self.described(&overrides),
+            overrides,
+        };
+        Ok(self.last_configs.insert(configs).clone())
     }
 
     fn assign(&self, topic: &CreatableTopic, topic_id: Uuid) -> Result<Vec<Record>, ApiError> {

@@ -616,3 +616,32 @@ fn request_that_gives_no_time_is_timed_out_unless_there_is_nothing_to_do() {
     }
     assert_eq!(fixture.image.partition_count(), 1);
 }
+
+#[test]
+fn each_topic_of_a_request_gets_its_own_configs() {
+    let retained = |name, millis| with_config(name, &[("retention.ms", Some(millis))]);
+    let topics = vec![
+        retained("a", "1"),
+        retained("b", "1"),
+        topic("c", 1, 1),
+        retained("d", "never"),
+        retained("e", "never"),
+        retained("f", "2"),
+    ];
+    let reply = create(&mut Fixture::alone(), topics);
+    let outcomes = reply.topics.iter().map(|result| {
+        let mut configs = result.configs.iter().flatten();
+        let retention = configs.find(|config| config.name.as_str() == "retention.ms");
+        let value = retention.and_then(|config| config.value.as_ref());
+        (result.error_code, value.map(|value| value.as_str()))
+    });
+    let expected = [
+        (0, Some("1")),
+        (0, Some("1")),
+        (0, Some("604800000")),
+        (40, None),
+        (40, None),
+        (0, Some("2")),
+    ];
+    assert_eq!(outcomes.collect::<Vec<_>>(), expected);
+}
