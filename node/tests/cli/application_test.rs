@@ -61,6 +61,31 @@ fn a_producer_loses_acknowledged_writes_only_with_acks_1() {
 }
 
 #[test]
+fn a_fault_at_produce_hits_the_only_instance_that_writes() {
+    let hits = |writer: u16| {
+        let consume = "$SEEDLOG consume in --group g --from-beginning -b {bootstrap}";
+        let produce = "$SEEDLOG produce -t out -b {bootstrap}";
+        let output = test(
+            "--seed 1 --input in --topic out --only drop-produce-response --json",
+            &format!(
+                "{consume} | if [ $SEEDLOG_INSTANCE = {writer} ]; then {produce}; else cat >/dev/null; fi"
+            ),
+        );
+        let run = only_run(&output);
+        assert_eq!(output.status.code(), Some(0), "{run}");
+        assert_eq!(
+            run["faults"][0]["detail"],
+            format!("dropped the response to one Produce of instance {writer}")
+        );
+    };
+    // The seed prefers one of the two.
+    std::thread::scope(|scope| {
+        scope.spawn(|| hits(1));
+        hits(2);
+    });
+}
+
+#[test]
 fn an_application_that_does_not_run_has_no_verdict() {
     for (options, script, expected) in [
         (

@@ -7,7 +7,7 @@ use super::{
         proxy::{Aim, Effect, Proxy},
         table::{Call, Cell, Outcome, Role},
     },
-    Action, Fault, FaultId, REACTION_TIME, Result, Run, SHORT_TIMEOUT, Scenario, listener,
+    Action, Fault, FaultId, History, REACTION_TIME, Result, Run, SHORT_TIMEOUT, Scenario, listener,
 };
 
 /// More input makes a rare write come sooner.
@@ -168,13 +168,20 @@ impl Scenario<'_, '_> {
         Trap::Brokers(instances.into_iter().map(inject).collect())
     }
 
-    /// A topic or a step may belong to one instance alone.
+    /// A call may belong to one instance alone, as every Produce does if an outbox has one relay.
     fn candidates(&self, call: &Call) -> Vec<u16> {
-        match call {
-            Call::Produce(Some(_)) | Call::Step(_) if !call.is_at_start() => {
-                (1..=self.run.args.instances).collect()
-            }
-            _ => vec![self.victim],
+        let has_written = |it: &History| it.writes.iter().any(|it| it.instance == self.victim);
+        let takes_any_instance = match call {
+            _ if call.is_at_start() => false,
+            _ if self.is_retry => true,
+            Call::Produce(None) => !self.run.recorder.read(has_written),
+            Call::Produce(Some(_)) | Call::Step(_) => true,
+            Call::Api(..) => false,
+        };
+        if takes_any_instance {
+            (1..=self.run.args.instances).collect()
+        } else {
+            vec![self.victim]
         }
     }
 
