@@ -28,7 +28,9 @@ impl Scenario<'_, '_> {
     }
 
     pub(super) async fn fail_over(&mut self, trap: &Trap) -> Result<String> {
-        let broker = trap.broker(self.run).expect("the fault has hit");
+        let broker = trap
+            .broker(self.run, self.victim)
+            .expect("the fault has hit");
         // Time to acknowledge the write, and for the application to commit its input.
         self.run
             .sleep(REACTION_TIME / 4 + self.choices.extra)

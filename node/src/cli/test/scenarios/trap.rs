@@ -42,14 +42,13 @@ impl Trap {
         }
     }
 
-    /// Returns the broker that got the call.
-    pub(super) fn broker(&self, run: &Run<'_>) -> Option<i32> {
+    /// Returns the broker that got the victim's call.
+    pub(super) fn broker(&self, run: &Run<'_>, victim: u16) -> Option<i32> {
         let Self::Brokers(faults) = self else {
             return None;
         };
-        faults
-            .iter()
-            .find_map(|(_, fault)| run.cluster.registry().status(*fault)?.broker)
+        let (_, fault) = faults.iter().find(|(instance, _)| *instance == victim)?;
+        run.cluster.registry().status(*fault)?.broker
     }
 }
 
@@ -168,9 +167,13 @@ impl Scenario<'_, '_> {
         Trap::Brokers(instances.into_iter().map(inject).collect())
     }
 
-    /// A call may belong to one instance alone, as every Produce does if an outbox has one relay.
+    /// A call may belong to one instance alone, as every Produce does if an outbox has one relay. A restart may move that role.
     fn candidates(&self, call: &Call) -> Vec<u16> {
-        let has_written = |it: &History| it.writes.iter().any(|it| it.instance == self.victim);
+        let has_written = |history: &History| {
+            let start = history.started(self.victim, self.run.now());
+            let last = history.writes.iter().rfind(|it| it.instance == self.victim);
+            last.is_some_and(|it| it.at >= start)
+        };
         let takes_any_instance = match call {
             _ if call.is_at_start() => false,
             _ if self.is_retry => true,
