@@ -38,6 +38,8 @@ mod acl;
 pub mod admission;
 mod boundary;
 pub mod broker;
+#[doc(hidden)]
+pub mod capacity;
 mod cluster;
 #[doc(hidden)]
 pub mod config;

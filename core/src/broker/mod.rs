@@ -173,7 +173,7 @@ impl Broker {
                 usize::try_from(session_slots).unwrap_or(0),
                 SessionIds::new(identity.seed),
             ),
-            replicas: ReplicaManager::new(config.node_id, root, memory),
+            replicas: ReplicaManager::new(config.node_id, root, memory, planted),
             fixed,
             reads_near: settings.reads_near_replicas,
             connection_limits: None,

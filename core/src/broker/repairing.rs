@@ -113,8 +113,12 @@ impl Broker {
     /// Reads the repaired directory.
     pub(super) fn start_over(&mut self) {
         let (root, config) = (FilePath::root(LogDirId(0)), &self.config);
-        self.replicas =
-            ReplicaManager::new(config.node_id, root.clone(), MemoryBudget::of(&self.fixed));
+        self.replicas = ReplicaManager::new(
+            config.node_id,
+            root.clone(),
+            MemoryBudget::of(&self.fixed),
+            config.planted,
+        );
         let startup = Startup::start(
             &mut self.storage,
             LOG_DIR,

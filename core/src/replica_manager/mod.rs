@@ -40,6 +40,7 @@ use crate::{
     ids::{Epoch, NodeId, Offset},
     log::{ReadId, ReadOutcome, ReadRequest},
     logdir::LogStarts,
+    planted::PlantedSet,
     protocol::health::Condition,
     remote::{StoreRequest, StoreResult},
     replication::{
@@ -107,10 +108,15 @@ pub(crate) struct ReplicaManager {
 }
 
 impl ReplicaManager {
-    pub(crate) fn new(node_id: NodeId, root: FilePath, memory: MemoryBudget) -> Self {
+    pub(crate) fn new(
+        node_id: NodeId,
+        root: FilePath,
+        memory: MemoryBudget,
+        planted: PlantedSet,
+    ) -> Self {
         Self {
             node_id,
-            partitions: Partitions::new(FLUSHER).within(memory),
+            partitions: Partitions::new(FLUSHER).within(memory, planted),
             logs: LogManager::new(root),
             throttle: throttling::FetchThrottle::NEW,
             repairs: repair::Repairs::default(),

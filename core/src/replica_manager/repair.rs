@@ -295,7 +295,8 @@ mod tests {
             FilePath::root(LogDirId(0)),
             MemoryBudget::of(&Default::default()),
         );
-        let replicas = ReplicaManager::new(NodeId(1), root, memory);
+        let replicas =
+            ReplicaManager::new(NodeId(1), root, memory, crate::planted::PlantedSet::NONE);
         (replicas, SlotId::of(Owner(64)).unwrap())
     }
 

@@ -4,9 +4,12 @@ use std::sync::Arc;
 
 use super::{ByteRateLimiter, Partition, RateLimit, Tiers};
 use crate::{
+    capacity::Capacity,
+    config::MemoryBudget,
     controller::records::RemoteSegmentV1,
     ids::Offset,
     log::{AbortedTxn, FetchSlice, FoundOffset, ReadRequest, tiering},
+    planted::PlantedSet,
     remote::{
         Store, StoreResult,
         cache::{Cache, CacheKey, Miss, RETRY_MS},
@@ -16,8 +19,6 @@ use crate::{
     time::Instant,
 };
 
-const BLOCK_CACHE_BYTES: usize = 24 << 20;
-const INDEX_CACHE_BYTES: usize = 8 << 20;
 /// A reader knows that a block is lost only while it knows that there is no repair copy.
 const LOST_INDEX_MS: u64 = 2_000;
 const READ_AHEAD_BLOCKS: usize = 8;
@@ -32,13 +33,13 @@ pub(super) struct RemoteReader {
 }
 
 impl RemoteReader {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(_: MemoryBudget, planted: PlantedSet) -> Self {
         Self {
             store: Store::default(),
             rate: None,
             throttle: ByteRateLimiter::NEW,
-            indexes: Cache::new(LOST_INDEX_MS, INDEX_CACHE_BYTES),
-            blocks: Cache::new(RETRY_MS, BLOCK_CACHE_BYTES),
+            indexes: Cache::new(LOST_INDEX_MS, Capacity::RemoteIndexCache.size(planted)),
+            blocks: Cache::new(RETRY_MS, Capacity::RemoteBlockCache.size(planted)),
         }
     }
 

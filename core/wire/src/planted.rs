@@ -207,9 +207,10 @@ planted! {
     B238 PROMOTION_OUTLIVES_DEADLINE "A promotion goes on after its deadline, unless its command cancels it.",
     B239 STALE_OFFSETS_ARE_GREEN "A link needs no attention, however old its group offsets are.",
     B240 WAITS_FOR_KEPT_PRODUCES "A large request is not read until other Produce requests are freed, although the broker keeps those.",
+    B241 READ_AHEAD_EVICTS_READ_BLOCK "A remote read expects its block in the cache, although its own read-ahead may have evicted it.",
 }
 
-/// The bugs switched on in one broker, and the cap on its internal limits.
+/// The bugs switched on in one broker, and the reductions of its internal limits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PlantedSet {
     #[cfg(feature = "planted-bugs")]
@@ -218,7 +219,27 @@ pub struct PlantedSet {
     limit: Option<std::num::NonZeroU8>,
     #[cfg(feature = "planted-bugs")]
     first_epoch: i32,
+    /// Two bits for each of the core's capacities.
+    #[cfg(feature = "planted-bugs")]
+    capacity_levels: [u8; 24],
+    #[cfg(feature = "planted-bugs")]
+    fill_observer: FillObserver,
 }
+
+/// Learns the number of each capacity that fills. It changes no decision, so all observers are equal.
+#[cfg(feature = "planted-bugs")]
+#[derive(Clone, Copy, Debug, Default)]
+struct FillObserver(Option<fn(usize)>);
+
+#[cfg(feature = "planted-bugs")]
+impl PartialEq for FillObserver {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+#[cfg(feature = "planted-bugs")]
+impl Eq for FillObserver {}
 
 impl PlantedSet {
     /// No bug: the only set of a release.
@@ -229,6 +250,10 @@ impl PlantedSet {
         limit: None,
         #[cfg(feature = "planted-bugs")]
         first_epoch: 0,
+        #[cfg(feature = "planted-bugs")]
+        capacity_levels: [0; 24],
+        #[cfg(feature = "planted-bugs")]
+        fill_observer: FillObserver(None),
     };
 
     /// Makes the set that holds one bug.
@@ -272,6 +297,53 @@ impl PlantedSet {
         return self.first_epoch;
         #[cfg(not(feature = "planted-bugs"))]
         0
+    }
+
+    /// Sets how far the core shrinks its capacity number `index`. The level is at most 3.
+    #[cfg(feature = "planted-bugs")]
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn with_capacity_level(mut self, index: usize, level: u8) -> Self {
+        let (levels, shift) = (&mut self.capacity_levels[index / 4], index % 4 * 2);
+        *levels = *levels & !(3 << shift) | (level & 3) << shift;
+        self
+    }
+
+    /// Returns the level of a capacity, which is 0 outside the simulator.
+    #[doc(hidden)]
+    #[must_use]
+    #[inline]
+    pub const fn capacity_level(self, index: usize) -> u8 {
+        #[cfg(feature = "planted-bugs")]
+        return self.capacity_levels[index / 4] >> (index % 4 * 2) & 3;
+        #[cfg(not(feature = "planted-bugs"))]
+        {
+            let _ = index;
+            0
+        }
+    }
+
+    /// Has `observer` called with the number of a capacity whenever that is full.
+    #[cfg(feature = "planted-bugs")]
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn with_fill_observer(self, observer: fn(usize)) -> Self {
+        Self {
+            fill_observer: FillObserver(Some(observer)),
+            ..self
+        }
+    }
+
+    /// Does nothing outside the simulator.
+    #[doc(hidden)]
+    #[inline]
+    pub fn on_capacity_full(self, index: usize) {
+        #[cfg(feature = "planted-bugs")]
+        if let Some(observer) = self.fill_observer.0 {
+            observer(index);
+        }
+        #[cfg(not(feature = "planted-bugs"))]
+        let _ = index;
     }
 
     /// Returns the cap on internal limits: never one, without the feature.

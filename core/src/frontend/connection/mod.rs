@@ -26,8 +26,10 @@ use self::{
 use super::authentication::Session;
 use crate::{
     boundary::Output,
+    capacity::Capacity,
     config::MemoryBudget,
     ids::{ConnectionId, NodeId},
+    planted::{Planted, PlantedSet},
     request::RequestToken,
     sorted::{SortedMap, SortedSet},
     storage::Frame,
@@ -47,11 +49,10 @@ pub struct Budget {
 
 impl Default for Budget {
     fn default() -> Self {
-        let mib = 1024 * 1024;
         Self {
-            connection_bytes: 4 * mib,
-            total_bytes: 64 * mib,
-            connection_frames: 64,
+            connection_bytes: Capacity::ConnectionBytes.default_size(),
+            total_bytes: Capacity::RequestMemory.default_size() / 2,
+            connection_frames: Capacity::ConnectionFrames.default_size(),
         }
     }
 }
@@ -80,6 +81,7 @@ pub struct Connections {
     produce_allowance: usize,
     produces: ProduceMemory,
     memory: PinnedMemory,
+    planted: PlantedSet,
 }
 
 impl Connections {
@@ -97,20 +99,26 @@ impl Connections {
             produce_allowance: 0,
             produces: ProduceMemory::new(budget.total_bytes),
             memory: PinnedMemory::new(MemoryBudget::DEFAULT.responses()),
+            planted: PlantedSet::NONE,
         }
     }
 
-    pub(super) fn within(memory: MemoryBudget) -> Self {
-        // Reading pauses at half of the share, which leaves room for the frames that are arriving.
+    pub(super) fn within(memory: MemoryBudget, planted: PlantedSet) -> Self {
         let budget = Budget {
-            total_bytes: memory.requests() / 2,
-            ..Budget::default()
+            connection_bytes: Capacity::ConnectionBytes.size(planted),
+            // Reading pauses at half of the share, which leaves room for the frames that are arriving.
+            total_bytes: Capacity::RequestMemory.size_within(planted, memory.requests()) / 2,
+            connection_frames: Capacity::ConnectionFrames.size(planted),
         };
-        Self {
-            memory: PinnedMemory::new(memory.responses()),
+        let responses = Capacity::ResponseMemory.size_within(planted, memory.responses());
+        let mut connections = Self {
+            memory: PinnedMemory::new(responses),
             produce_allowance: budget.total_bytes / 4,
+            planted,
             ..Self::new(budget)
-        }
+        };
+        connections.produces.pauses_all = planted.has(Planted::ALL_PRODUCERS_PAUSE);
+        connections
     }
 
     /// Registers an accepted connection.
@@ -188,7 +196,11 @@ impl Connections {
         if is_crowded {
             self.crowded.insert(connection);
         }
-        if is_crowded || state.over(&self.budget, self.produce_allowance) {
+        let exceeded = is_crowded
+            .then_some(Capacity::RequestMemory)
+            .or_else(|| state.exceeded(&self.budget, self.produce_allowance));
+        if let Some(capacity) = exceeded {
+            capacity.mark_full(self.planted);
             self.pause(connection, outputs);
         }
     }
@@ -374,7 +386,7 @@ impl Connections {
             connection_frames: self.budget.connection_frames / 2,
             ..self.budget
         };
-        if state.over(&half, self.produce_allowance / 2) || state.mute.is_muted() {
+        if state.exceeded(&half, self.produce_allowance / 2).is_some() || state.mute.is_muted() {
             return;
         }
         if self.produces.may_resume(state.counted) {

@@ -10,17 +10,12 @@ use crate::{
     boundary::Output,
     event::Event,
     ids::{ConnectionId, NodeId},
-    planted::{Planted, PlantedSet},
+    planted::Planted,
     request::RequestToken,
     time::Instant,
 };
 
 impl Connections {
-    pub(in crate::frontend) const fn plant(mut self, planted: PlantedSet) -> Self {
-        self.produces.pauses_all = planted.has(Planted::ALL_PRODUCERS_PAUSE);
-        self
-    }
-
     pub(in crate::frontend) fn set_controller(&mut self, connection: ConnectionId) {
         self.set_class(connection, Class::Controller);
     }
@@ -72,9 +67,8 @@ impl Connections {
         &mut self,
         connection: Option<ConnectionId>,
         now: Instant,
-        planted: PlantedSet,
     ) -> usize {
-        if planted.has(Planted::FOLLOWERS_SHARE_MEMORY) {
+        if self.planted.has(Planted::FOLLOWERS_SHARE_MEMORY) {
             return self.memory.unpinned() / 3;
         }
         match connection.and_then(|it| self.connections.get(&it)) {

@@ -10,7 +10,9 @@ use super::{
     produces::{Held, ProduceMemory},
     restrictions::{Amendments, QuotaMute},
 };
-use crate::{frontend::authentication::Session, ids::ConnectionId, storage::Frame};
+use crate::{
+    capacity::Capacity, frontend::authentication::Session, ids::ConnectionId, storage::Frame,
+};
 
 #[derive(Debug)]
 pub(super) struct InFlight {
@@ -100,8 +102,11 @@ impl Connection {
         self.in_flight.len() + self.backlog.len()
     }
 
-    pub(super) fn over(&self, budget: &Budget, produce_allowance: usize) -> bool {
-        self.bytes - self.counted.bytes.min(produce_allowance) > budget.connection_bytes
-            || self.frames() > budget.connection_frames
+    /// Returns the part of `budget` that its pending requests exceed.
+    pub(super) fn exceeded(&self, budget: &Budget, produce_allowance: usize) -> Option<Capacity> {
+        if self.bytes - self.counted.bytes.min(produce_allowance) > budget.connection_bytes {
+            return Some(Capacity::ConnectionBytes);
+        }
+        (self.frames() > budget.connection_frames).then_some(Capacity::ConnectionFrames)
     }
 }

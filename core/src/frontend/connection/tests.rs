@@ -183,7 +183,7 @@ fn produces_behind_a_waiting_request_pause_no_other_producer() {
 #[test]
 fn a_producer_may_have_more_pending_than_other_clients() {
     for (key, mebibytes) in [(0, 20), (1, 4)] {
-        let mut connections = Connections::within(MemoryBudget::DEFAULT);
+        let mut connections = Connections::within(MemoryBudget::DEFAULT, PlantedSet::NONE);
         connections.on_connected(A, 0, HOST);
         let (mut outputs, frame) = (VecDeque::new(), Bytes::from(vec![key; 1 << 20]));
         for _ in 0..=mebibytes {
@@ -214,8 +214,10 @@ fn full_budget_pauses_the_largest_producers_and_not_a_modest_one() {
 
 #[test]
 fn stalled_clients_shrink_no_response_of_a_follower_and_soon_none_of_other_clients() {
-    let (mut connections, mut outputs) =
-        (Connections::within(MemoryBudget::DEFAULT), VecDeque::new());
+    let (mut connections, mut outputs) = (
+        Connections::within(MemoryBudget::DEFAULT, PlantedSet::NONE),
+        VecDeque::new(),
+    );
     let (follower, other) = (ConnectionId(2), ConnectionId(3));
     for connection in [A, follower, other] {
         connections.on_connected(connection, 0, HOST);
@@ -230,9 +232,7 @@ fn stalled_clients_shrink_no_response_of_a_follower_and_soon_none_of_other_clien
     );
     let mut mebibytes = |second: u64| {
         let now = Instant::ORIGIN.plus_millis(second * 1_000);
-        [follower, other].map(|it| {
-            connections.fetch_allowance(Some(it), now, crate::planted::PlantedSet::NONE) >> 20
-        })
+        [follower, other].map(|it| connections.fetch_allowance(Some(it), now) >> 20)
     };
     assert_eq!([1, 2].map(&mut mebibytes), [[16, 0], [16, 4]]);
     connections.set_follower(other, NodeId(2));

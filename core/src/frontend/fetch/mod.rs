@@ -170,7 +170,7 @@ fn advance(frontend: &mut Frontend, services: &mut Services<'_>, id: u64, mut fe
     let (connection, now) = (fetching.call.token.connection, services.now.instant);
     let follower =
         (fetching.sender.follower()).and_then(|_| frontend.connections.follower(connection));
-    let allowance = (frontend.connections).fetch_allowance(Some(connection), now, services.planted);
+    let allowance = (frontend.connections).fetch_allowance(Some(connection), now);
     while !fetching.is_read() {
         let listener = fetching
             .sender

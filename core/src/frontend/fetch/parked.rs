@@ -2,9 +2,11 @@
 
 use super::{Fetching, Key, Services, disk_reads::DiskReads};
 use crate::{
-    config::StaticConfig,
+    capacity::Capacity,
+    config::{MemoryBudget, StaticConfig},
     ids::ConnectionId,
     log::ReadId,
+    planted::PlantedSet,
     protocol::FetchPartition,
     replication::{ByteRateLimiter, FetchSessions, SlotId},
     sorted::{SortedMap, SortedSet},
@@ -37,7 +39,8 @@ impl ParkedFetches {
     pub(in crate::frontend) fn new(
         fixed: &StaticConfig,
         session_slots: usize,
-        read_bytes_max: usize,
+        memory: MemoryBudget,
+        planted: PlantedSet,
     ) -> Self {
         let configured = fixed
             .text("fetch.max.bytes")
@@ -51,7 +54,7 @@ impl ParkedFetches {
             by_connection: SortedMap::new(),
             by_slot: SortedMap::new(),
             by_session: SortedMap::new(),
-            disk_reads: DiskReads::new(read_bytes_max),
+            disk_reads: DiskReads::new(Capacity::ReadMemory.size_within(planted, memory.reads())),
             deadlines: SortedSet::new(),
             throttle: ByteRateLimiter::NEW,
             elected_at: None,

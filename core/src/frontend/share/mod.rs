@@ -422,7 +422,7 @@ impl Frontend {
         services: &mut Services<'_>,
     ) -> Vec<(u64, ShareKey, StateOp)> {
         let (allowance, budget) = (
-            (self.connections).fetch_allowance(None, services.now.instant, services.planted),
+            (self.connections).fetch_allowance(None, services.now.instant),
             self.connections.response_budget(),
         );
         self.shares.memory.set_limits(allowance, budget);

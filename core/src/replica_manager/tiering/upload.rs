@@ -6,6 +6,7 @@ use bytes::Bytes;
 use rand::Rng;
 
 use crate::{
+    capacity::Capacity,
     controller::{
         Capability,
         records::{RemoteLogV1, RemoteSegmentV1},
@@ -24,8 +25,6 @@ use crate::{
     time::Instant,
 };
 
-/// The default `max.partition.fetch.bytes`, so that a fetch takes one block.
-const BLOCK_BYTES: u32 = 1 << 20;
 const BLOCKS_PER_CHUNK: usize = 4;
 /// No upload reads on while the broker has this much in flight.
 const PUT_BYTES_MAX: usize = 16 << 20;
@@ -355,11 +354,7 @@ impl Upload {
         let block = original.and_then(|it| it.layout.front());
         let request = ReadRequest {
             offset: original.map_or(self.index.segment.end, |it| it.partial.1),
-            max_bytes: env
-                .io
-                .planted
-                .small_limit()
-                .map_or(BLOCK_BYTES, |it| u32::from(it) << 10)
+            max_bytes: length(Capacity::RemoteBlockBytes.size(env.io.planted))
                 .saturating_sub(self.filled_bytes()),
             min_one_batch: self.filled_bytes() == 0,
             limit: block.map_or(self.end, |it| it.end),

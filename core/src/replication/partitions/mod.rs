@@ -90,13 +90,14 @@ impl Partitions {
             brokers: KnownBrokers::default(),
             stragglers: Stragglers::default(),
             config: ReplicationConfig::default(),
-            tail_caches: TailCaches::new(MemoryBudget::DEFAULT.tail_caches()),
-            remote: remote::Remote::new(),
+            tail_caches: TailCaches::new(MemoryBudget::DEFAULT, PlantedSet::NONE),
+            remote: remote::Remote::new(MemoryBudget::DEFAULT, PlantedSet::NONE),
         }
     }
 
-    pub(crate) const fn within(mut self, memory: MemoryBudget) -> Self {
-        self.tail_caches = TailCaches::new(memory.tail_caches());
+    pub(crate) fn within(mut self, memory: MemoryBudget, planted: PlantedSet) -> Self {
+        self.tail_caches = TailCaches::new(memory, planted);
+        self.remote = remote::Remote::new(memory, planted);
         self
     }
 

@@ -6,12 +6,13 @@ use bytes::Bytes;
 
 use super::{Context, Partitions};
 use crate::{
+    config::MemoryBudget,
     ids::{Epoch, Offset},
     log::{
         AbortedTxn, FetchSlice, FoundOffset, LookupOutcome, LookupTarget, ReadError, ReadId,
         ReadOutcome, ReadRequest,
     },
-    planted::Planted,
+    planted::{Planted, PlantedSet},
     remote::{Store, StoreResult, StoreStatus, cache::Miss},
     replication::{Outcome, Partition, RateLimit, SlotId, Tiers, remote_reader::RemoteReader},
     sorted::SortedMap,
@@ -46,9 +47,9 @@ pub(super) struct Remote {
 }
 
 impl Remote {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(memory: MemoryBudget, planted: PlantedSet) -> Self {
         Self {
-            reader: RemoteReader::new(),
+            reader: RemoteReader::new(memory, planted),
             served: None,
             lookups: SortedMap::new(),
             lookup_timeout_ms: 0,
