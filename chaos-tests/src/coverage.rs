@@ -1,6 +1,9 @@
-//! The APIs and timer-driven jobs that a sweep must have run.
+//! The APIs and timer-driven jobs that a sweep must have run, and the capacities that it must have filled.
 
-use seedlog_core::protocol::{ApiKey, Listener};
+use seedlog_core::{
+    capacity::Capacity,
+    protocol::{ApiKey, Listener},
+};
 
 use crate::swarm::Family;
 
@@ -31,6 +34,11 @@ const JOBS: &[&str] = &[
     "admin-on-plain-topic",
     "admin-on-compacted-topic",
     "admin-on-tiered-topic",
+    "crowd-on-plain-topic",
+    "crowd-on-compacted-topic",
+    "crowd-on-transactional-topic",
+    "crowd-on-tiered-topic",
+    "crowd-in-share-group",
 ];
 
 /// Jobs that only the cluster swarm runs.
@@ -86,4 +94,12 @@ const fn needs_peers(api: ApiKey) -> bool {
                 | ApiKey::DeleteShareGroupState
                 | ApiKey::ReadShareGroupStateSummary
         )
+}
+
+/// Returns why no seed of a swarm can fill a capacity, if that is so.
+pub(crate) const fn why_never_full(capacity: Capacity, family: Family) -> Option<&'static str> {
+    match (capacity, family) {
+        (Capacity::TailCacheMemory, Family::Single) => Some("a single broker has no followers"),
+        _ => None,
+    }
 }

@@ -123,7 +123,7 @@ struct SweepArguments {
     /// Simulate three to five brokers instead of one.
     #[arg(long)]
     cluster: bool,
-    /// Also fail if a kind of fault, request or job never occurred. With fresh seeds, that can happen by chance.
+    /// Also fail if a kind of fault, request or job never occurred, or a capacity never filled. With fresh seeds, that can happen by chance.
     #[arg(long)]
     require_coverage: bool,
     /// Only print the seeds of the swarm and its profiles, without replacements for idle runs.
@@ -315,6 +315,15 @@ fn run_sweep(arguments: &SweepArguments) -> Outcome {
     missing.extend(sweep.never_ran(family));
     for kind in &missing {
         outln!("never took effect: {kind}");
+    }
+    for (capacity, reason) in sweep.never_full(family) {
+        match reason {
+            Some(reason) => outln!("never full, as expected: {capacity} ({reason})"),
+            None => {
+                outln!("never full: {capacity}");
+                missing.push(capacity);
+            }
+        }
     }
     let is_covered = enough && (missing.is_empty() || !arguments.require_coverage);
     match (failed, is_covered) {

@@ -61,7 +61,8 @@ impl Family {
         }
         let scenario = self.without_lasting_faults(seed, planted);
         let scenario = nemesis::with_lasting_faults(scenario, seed);
-        nemesis::with_setting_changes(nemesis::with_meetings(scenario, seed), seed)
+        let scenario = nemesis::with_setting_changes(nemesis::with_meetings(scenario, seed), seed);
+        nemesis::with_small_capacities(scenario, seed)
     }
 
     /// Draws the scenario of a swarm seed without lasting faults and the layers after them, which may displace what a regression test

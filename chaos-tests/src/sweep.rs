@@ -11,6 +11,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use seedlog_core::capacity::Capacity;
 use seedlog_sim::{
     cluster::{CONSEQUENCES, FaultTally},
     plan::Audit,
@@ -101,6 +102,8 @@ pub struct Sweep {
     kinds: BTreeMap<&'static str, FaultTally>,
     events: BTreeMap<&'static str, u64>,
     activity: BTreeMap<&'static str, u64>,
+    /// In how many runs each capacity was full.
+    filled: BTreeMap<Capacity, u64>,
     pairs: Pairs,
     /// Counted runs with idempotent producers or groups.
     with_applications: usize,
@@ -157,6 +160,18 @@ impl Sweep {
         for (name, count) in &report.activity {
             *self.activity.entry(name).or_default() += count;
         }
+        for capacity in report.filled_capacities() {
+            *self.filled.entry(capacity).or_default() += 1;
+        }
+    }
+
+    /// Returns the names of the capacities that no run filled, each with the reason if no run of this swarm can.
+    #[must_use]
+    pub fn never_full(&self, family: Family) -> Vec<(&'static str, Option<&'static str>)> {
+        let all = Capacity::ALL.iter();
+        all.filter(|it| !self.filled.contains_key(it))
+            .map(|it| (it.name(), coverage::why_never_full(*it, family)))
+            .collect()
     }
 
     /// Returns how many runs there were.
@@ -270,6 +285,10 @@ impl fmt::Display for Sweep {
         write!(f, "\napplications, in {} runs:", self.with_applications)?;
         for (name, count) in &self.activity {
             write!(f, " {name} {count}")?;
+        }
+        f.write_str("\nruns that filled each capacity:")?;
+        for (capacity, runs) in &self.filled {
+            write!(f, " {} {runs}", capacity.name())?;
         }
         write!(f, "{}", self.pairs)?;
         for (what, count) in &self.allowed {

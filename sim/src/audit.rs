@@ -79,6 +79,9 @@ pub enum Audit {
     Admin,
     /// Deletes and recreates such a topic under a producer, and under a transaction and groups if the scenario has them.
     Recreation,
+    /// Writers and readers of different speeds compete for one broker, with large records on a temporary topic of any kind. In the
+    /// healed cluster none may be cut off or starve, and little may be downloaded in vain.
+    Crowd,
 }
 
 impl Audit {
@@ -108,6 +111,7 @@ impl Audit {
         Self::FlushPolicy,
         Self::Admin,
         Self::Recreation,
+        Self::Crowd,
     ];
 
     /// Returns its name as a checker, and as an activity once it has completed.
@@ -133,6 +137,7 @@ impl Audit {
             Self::FlushPolicy => "audit-flush-policy",
             Self::Admin => "audit-admin",
             Self::Recreation => "audit-recreation",
+            Self::Crowd => "audit-crowd",
             Self::Topics => "audit-topics",
             Self::Groups => "audit-groups",
             Self::Access => "audit-access",

@@ -5,6 +5,7 @@ use std::fmt;
 use seedlog_core::{
     batch::Validator,
     broker::{self, Broker, CompressedProduce, Input, Output},
+    ids::ConnectionId,
     protocol::health::Condition,
     remote::{StoreRequest, StoreResult},
     replication::{FlushPolicy, PartitionState},
@@ -12,7 +13,7 @@ use seedlog_core::{
 };
 
 use crate::{
-    node::{AssignmentProbe, Node, PartitionProbe, Probe, QuorumProbe, Release},
+    node::{AssignmentProbe, FramePart, Node, PartitionProbe, Probe, QuorumProbe, Release},
     sockets::Sockets,
 };
 
@@ -24,6 +25,7 @@ pub fn today() -> Release {
         Box::new(Today {
             broker: Broker::new(seat.config.clone(), identity, now),
             sockets: Sockets::new(&seat.config),
+            stalled: Vec::new(),
             validator,
             now,
         })
@@ -33,6 +35,8 @@ pub fn today() -> Release {
 struct Today {
     broker: Broker,
     sockets: Sockets,
+    /// The connections that the last sweep has yet to close.
+    stalled: Vec<ConnectionId>,
     /// Half of the processes prevalidate Produce requests, as a node's I/O threads do. The network delays and reorders those
     /// inputs as it does all frames.
     validator: Option<Validator>,
@@ -64,6 +68,9 @@ impl fmt::Debug for Today {
 impl Node for Today {
     fn handle(&mut self, now: Now, input: Input) {
         self.now = now;
+        if matches!(input, Input::Timeout) {
+            self.stalled = self.sockets.sweep(now.instant, &self.broker);
+        }
         let produce_bytes = self.broker.pending_produce_bytes();
         if let Some(input) = self.sockets.receive(input, produce_bytes) {
             self.feed(input);
@@ -73,7 +80,13 @@ impl Node for Today {
     fn poll_output(&mut self) -> Option<Output> {
         loop {
             if let Some(output) = self.broker.poll_output() {
-                self.sockets.on_output(&output);
+                self.sockets.on_output(self.now.instant, &output);
+                return Some(output);
+            }
+            if let Some(connection) = self.stalled.pop() {
+                let output = Output::Close { connection };
+                self.sockets.on_output(self.now.instant, &output);
+                self.feed(Input::Closed { connection });
                 return Some(output);
             }
             let input = self
@@ -96,8 +109,22 @@ impl Node for Today {
         self.broker.on_store_result(now, id, result);
     }
 
+    fn on_frame_part(&mut self, now: Now, part: FramePart) {
+        self.now = now;
+        self.sockets.on_part(now.instant, part);
+    }
+
+    fn on_send_progress(&mut self, now: Now, connection: ConnectionId) {
+        self.sockets.on_send_progress(now.instant, connection);
+    }
+
+    fn client_memory(&self) -> usize {
+        self.sockets.buffered_bytes()
+    }
+
     fn deadline(&self) -> Option<Instant> {
-        self.broker.deadline()
+        let deadlines = [self.broker.deadline(), self.sockets.deadline()];
+        deadlines.into_iter().flatten().min()
     }
 
     fn probe(&self, probe: &mut Probe) {

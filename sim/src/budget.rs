@@ -88,6 +88,7 @@ impl Budget {
             | Fault::ForceQuorum { .. }
             | Fault::Tiered(_)
             | Fault::SmallLimits { .. }
+            | Fault::SmallCapacity { .. }
             | Fault::BatchCompletions { .. }
             | Fault::Audit { .. }
             | Fault::Limit { .. }

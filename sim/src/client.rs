@@ -20,11 +20,17 @@ pub struct ClientLink(pub u32);
 impl ClientLink {
     /// A link with this bit leads to the node's listener named `SASL`, if it has one.
     pub(crate) const SASL: u32 = 1 << 31;
-    /// The socket of a link with this bit takes no response.
-    pub(crate) const UNREAD: u32 = 1 << 30;
+    /// The socket of a link with this bit takes no response, and sends only half of a large request.
+    pub(crate) const STALLED: u32 = 1 << 30;
     /// A node has dialled a link with this bit. Its lowest bits are the listener.
     const ACCEPTED: u32 = 1 << 29;
     const LISTENERS: u32 = 4;
+    /// The two bits from here on are the [`LinkSpeed`] of a link that a client dials.
+    const SPEED_SHIFT: u32 = 27;
+
+    pub(crate) const fn speed(self) -> LinkSpeed {
+        LinkSpeed::ALL[(self.0 >> Self::SPEED_SHIFT & 3) as usize]
+    }
 
     pub(crate) const fn accepted(link: LinkId, listener: u16) -> Self {
         Self(Self::ACCEPTED | (link.0 as u32 * Self::LISTENERS + listener as u32))
@@ -39,6 +45,33 @@ impl ClientLink {
             Side::Dialer
         } else {
             Side::Acceptor
+        }
+    }
+}
+
+/// The bandwidth of one client's connection, in each direction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum LinkSpeed {
+    Full,
+    Fast,
+    Medium,
+    Slow,
+}
+
+impl LinkSpeed {
+    pub(crate) const ALL: [Self; 4] = [Self::Full, Self::Fast, Self::Medium, Self::Slow];
+
+    /// Returns the bits of a [`ClientLink`] with this speed.
+    pub(crate) const fn flags(self) -> u32 {
+        (self as u32) << ClientLink::SPEED_SHIFT
+    }
+
+    pub(crate) const fn bytes_per_ms(self) -> Option<u64> {
+        match self {
+            Self::Full => None,
+            Self::Fast => Some(1_000),
+            Self::Medium => Some(200),
+            Self::Slow => Some(40),
         }
     }
 }

@@ -47,6 +47,7 @@ pub mod batch;
 pub mod broker;
 #[doc(hidden)]
 pub mod budget;
+mod capacities;
 pub mod checker;
 #[doc(hidden)]
 pub mod client;

@@ -4,7 +4,7 @@ use std::{fmt, rc::Rc};
 
 use seedlog_core::{
     broker::{BrokerConfig, Identity, Input, Output},
-    ids::{Epoch, NodeId, Offset, TopicPartition, Uuid},
+    ids::{ConnectionId, Epoch, NodeId, Offset, TopicPartition, Uuid},
     protocol::health::Condition,
     remote::{StoreRequest, StoreResult},
     time::{Instant, Now},
@@ -37,6 +37,31 @@ pub trait Node {
 
     /// Completes a request to the object store.
     fn on_store_result(&mut self, _now: Now, _id: u64, _result: &StoreResult) {}
+
+    /// Takes the beginning of a large frame. [`Input::Frame`] follows with all of it, unless the sender stops.
+    #[doc(hidden)]
+    fn on_frame_part(&mut self, _now: Now, _part: FramePart) {}
+
+    /// Notes that a connection has taken a part of its responses.
+    #[doc(hidden)]
+    fn on_send_progress(&mut self, _now: Now, _connection: ConnectionId) {}
+
+    /// Returns the bytes that it holds for clients: requests, responses, reads and downloads.
+    #[doc(hidden)]
+    fn client_memory(&self) -> usize {
+        0
+    }
+}
+
+/// How much of a frame has arrived.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug)]
+pub struct FramePart {
+    pub(crate) connection: ConnectionId,
+    pub(crate) is_produce: bool,
+    /// With the length prefix, as is `arrived`.
+    pub(crate) size: usize,
+    pub(crate) arrived: usize,
 }
 
 /// The broker state that white-box checkers inspect.

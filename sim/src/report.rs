@@ -1,6 +1,12 @@
 //! The report of a run: the verdict, the relevant faults and the command that replays it.
 
-use std::{collections::BTreeMap, fmt, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    time::Duration,
+};
+
+use seedlog_core::capacity::Capacity;
 
 use crate::{
     checker::Findings,
@@ -79,6 +85,7 @@ pub struct Report {
     pub(crate) names: Names,
     pub(crate) timeline: Option<Timeline>,
     pub(crate) prints_trace: bool,
+    pub(crate) filled: BTreeSet<Capacity>,
     /// The seed.
     pub seed: u64,
     /// The fault plan; with it the run can be replayed, or edited, without the seed that drew it.
@@ -116,6 +123,12 @@ impl Report {
     #[must_use]
     pub fn is_strict(&self) -> bool {
         self.tally.events.contains_key(STRICT_RUN)
+    }
+
+    /// Returns the capacities that were full at some time.
+    #[doc(hidden)]
+    pub fn filled_capacities(&self) -> impl Iterator<Item = Capacity> {
+        self.filled.iter().copied()
     }
 
     /// Returns the checker that failed first.

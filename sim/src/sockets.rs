@@ -1,69 +1,114 @@
-//! The receive buffers of a simulated broker: a frame stays there until the core's admission lets the broker read it.
+//! The sockets of a simulated broker, which it treats as a node does.
 //!
-//! The network delivers whole frames, so an admitted frame is read at once, and no sender is slow.
+//! A large frame stays in its receive buffer until the core's admission lets the broker read it. Once a second, the broker closes
+//! the senders and readers that the core names as stalled.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use seedlog_core::{
     admission::{Admission, PartialFrame, SMALL_FRAME_BYTES, Sender},
-    broker::{BrokerConfig, Input, Output},
+    broker::{Broker, BrokerConfig, Input, Output},
+    capacity::Capacity,
     config::{MemoryBudget, StaticConfig},
     ids::ConnectionId,
+    planted::PlantedSet,
     protocol::{ApiKey, FRAME_PREFIX_BYTES},
+    time::Instant,
 };
+
+use crate::node::FramePart;
+
+const SWEEP_MS: u64 = 1_000;
 
 #[derive(Debug)]
 pub(crate) struct Sockets {
     admission: Admission,
+    planted: PlantedSet,
     unread: BTreeMap<ConnectionId, Unread>,
     /// The connections that the broker has paused.
     paused: BTreeSet<ConnectionId>,
     /// The connections to try next.
     readable: VecDeque<ConnectionId>,
+    /// When each connection with a large unsent response last took bytes.
+    last_progress: BTreeMap<ConnectionId, Instant>,
+    sweep_at: Option<Instant>,
 }
 
-/// A frame that waits for memory, and what arrived behind it.
+/// A frame that is incomplete or waits for memory, and what arrived behind it.
 #[derive(Debug, Default)]
 struct Unread {
     inputs: VecDeque<Input>,
-    /// How much of the first frame was read before the memory ran out.
-    buffered: usize,
+    /// The incomplete frame behind `inputs`.
+    arriving: Option<FramePart>,
+    /// The size of the first frame's buffer, and how much of it is filled.
+    buffer: usize,
+    received: usize,
 }
 
 impl Sockets {
     pub(crate) fn new(config: &BrokerConfig) -> Self {
         // With invalid settings, the broker stops before it reads.
         let settings = StaticConfig::new(config.properties.clone()).unwrap_or_default();
+        let (limit, planted) = (MemoryBudget::request_limit(&settings), config.planted);
         Self {
-            admission: Admission::new(MemoryBudget::request_limit(&settings), config.planted),
+            admission: Admission::new(Capacity::RequestMemory.size_within(planted, limit), planted),
+            planted,
             unread: BTreeMap::new(),
             paused: BTreeSet::new(),
             readable: VecDeque::new(),
+            last_progress: BTreeMap::new(),
+            sweep_at: None,
         }
     }
 
     /// Returns the input if the broker may have it now. Otherwise [`Self::poll_input`] returns it later.
     pub(crate) fn receive(&mut self, input: Input, produce_bytes: usize) -> Option<Input> {
-        let (connection, is_large) = match &input {
-            Input::Frame { connection, bytes } => (*connection, size(bytes) > SMALL_FRAME_BYTES),
-            Input::Closed { connection } => (*connection, false),
+        if let Input::Sent { connection } | Input::Closed { connection } = &input {
+            self.last_progress.remove(connection);
+        }
+        let (connection, size) = match &input {
+            Input::Frame { connection, bytes } => (*connection, size(bytes)),
+            Input::Closed { connection } => (*connection, 0),
             _ => return Some(input),
         };
         if matches!(input, Input::Closed { .. }) && self.paused.remove(&connection) {
             self.readable.push_back(connection);
         }
         if let Some(unread) = self.unread.get_mut(&connection) {
-            unread.inputs.push_back(input);
-            return None;
+            let arriving = unread.arriving.take();
+            if !unread.inputs.is_empty() {
+                unread.inputs.push_back(input);
+                return None;
+            }
+            // The parts so far were those of a frame that was lost.
+            if arriving.is_none_or(|it| it.size != size) {
+                self.forget_unread(connection);
+            }
         }
-        if !is_large {
+        if size <= SMALL_FRAME_BYTES {
             return Some(input);
         }
         let unread = self.unread.entry(connection).or_default();
         unread.inputs.push_back(input);
         self.admission.on_produce_bytes(produce_bytes);
         self.read(connection)
+    }
+
+    /// Takes more of an incomplete frame. [`Self::poll_input`] reads it.
+    pub(crate) fn on_part(&mut self, now: Instant, part: FramePart) {
+        let unread = self.unread.entry(part.connection).or_default();
+        if unread.arriving.is_none_or(|it| it.size == part.size) {
+            unread.arriving = Some(part);
+            self.readable.push_back(part.connection);
+            self.sweep_soon(now);
+        }
+    }
+
+    pub(crate) fn on_send_progress(&mut self, now: Instant, connection: ConnectionId) {
+        if let Some(last) = self.last_progress.get_mut(&connection) {
+            *last = now;
+        }
     }
 
     /// Takes an input that no longer has to wait.
@@ -82,24 +127,66 @@ impl Sockets {
         }
     }
 
-    pub(crate) fn on_output(&mut self, output: &Output) {
-        match *output {
+    pub(crate) fn on_output(&mut self, now: Instant, output: &Output) {
+        match output {
+            Output::Send { connection, frame } if frame.memory() >= SMALL_FRAME_BYTES / 2 => {
+                self.last_progress.entry(*connection).or_insert(now);
+                self.sweep_soon(now);
+            }
             // No response reaches a closed connection, so nothing would end its pause.
-            Output::PauseReading { connection } if !self.is_closed(connection) => {
-                self.paused.insert(connection);
+            Output::PauseReading { connection } if !self.is_closed(*connection) => {
+                self.paused.insert(*connection);
             }
             Output::ResumeReading { connection } => {
-                self.paused.remove(&connection);
-                self.readable.push_back(connection);
+                self.paused.remove(connection);
+                self.readable.push_back(*connection);
             }
             Output::Close { connection } => {
-                self.paused.remove(&connection);
-                if let Some(unread) = self.unread.remove(&connection) {
-                    self.admission.on_resized(connection, unread.buffered, 0);
-                    self.admission.on_frame_ended(connection);
-                }
+                self.paused.remove(connection);
+                self.last_progress.remove(connection);
+                self.forget_unread(*connection);
             }
             _ => {}
+        }
+    }
+
+    pub(crate) const fn deadline(&self) -> Option<Instant> {
+        self.sweep_at
+    }
+
+    /// Returns the connections to close, if a sweep is due.
+    pub(crate) fn sweep(&mut self, now: Instant, broker: &Broker) -> Vec<ConnectionId> {
+        if self.sweep_at.take_if(|at| *at <= now).is_none() {
+            return Vec::new();
+        }
+        if !self.unread.is_empty() || !self.last_progress.is_empty() {
+            self.sweep_soon(now);
+        }
+
+        let incomplete = self.unread.iter().filter_map(|(connection, unread)| {
+            let is_read = unread.inputs.is_empty() && !self.paused.contains(connection);
+            let part = unread.arriving.filter(|_| is_read)?;
+            Some(partial_frame(part, unread.received))
+        });
+        let mut stalled = self.admission.sweep(&Vec::from_iter(incomplete));
+        let _ = broker;
+        stalled.dedup();
+        stalled
+    }
+
+    pub(crate) fn buffered_bytes(&self) -> usize {
+        self.unread.values().map(|unread| unread.buffer).sum()
+    }
+
+    fn sweep_soon(&mut self, now: Instant) {
+        self.sweep_at
+            .get_or_insert_with(|| now.plus_millis(SWEEP_MS));
+    }
+
+    fn forget_unread(&mut self, connection: ConnectionId) {
+        if let Some(unread) = self.unread.remove(&connection) {
+            self.admission.on_resized(connection, unread.buffer, 0);
+            self.admission.on_frame_ended(connection);
         }
     }
 
@@ -108,37 +195,70 @@ impl Sockets {
         matches!(last, Some(Input::Closed { .. }))
     }
 
-    /// Reads a connection's first input as a node does, into a buffer that doubles.
+    /// Reads what has arrived of a connection's first frame, and returns the first input once that is complete.
     fn read(&mut self, connection: ConnectionId) -> Option<Input> {
         let unread = self.unread.get_mut(&connection)?;
-        if let Some(Input::Frame { bytes, .. }) = unread.inputs.front() {
-            let mut frame = PartialFrame {
+        let part = match unread.inputs.front() {
+            Some(Input::Frame { bytes, .. }) => Some(FramePart {
                 connection,
-                sender: Sender::Client,
                 is_produce: bytes.starts_with(&ApiKey::Produce.key().to_be_bytes()),
                 size: size(bytes),
-                received: unread.buffered,
-            };
-            while frame.received < frame.size {
-                if !self.admission.may_read(&frame) {
-                    unread.buffered = frame.received;
-                    return None;
-                }
-                let grown = frame.size.min(2 * frame.received.max(SMALL_FRAME_BYTES));
-                self.admission.on_resized(connection, frame.received, grown);
-                frame.received = grown;
+                arrived: size(bytes),
+            }),
+            Some(_) => None,
+            None => unread.arriving,
+        };
+        if let Some(part) = part {
+            if !unread.fill_buffer(&mut self.admission, part) {
+                Capacity::RequestMemory.mark_full(self.planted);
+                return None;
             }
-            unread.buffered = 0;
-            self.admission.on_resized(connection, frame.size, 0);
+            if part.arrived < part.size {
+                return None;
+            }
+            self.admission.on_resized(connection, unread.buffer, 0);
             self.admission.on_frame_ended(connection);
+            (unread.buffer, unread.received) = (0, 0);
         }
+
         let input = unread.inputs.pop_front();
-        if unread.inputs.is_empty() {
+        if unread.inputs.is_empty() && unread.arriving.is_none() {
             self.unread.remove(&connection);
         } else {
             self.readable.push_back(connection);
         }
         input
+    }
+}
+
+impl Unread {
+    /// Reads as a node does, into a buffer that is whole or doubles. Returns false if the memory runs out first.
+    fn fill_buffer(&mut self, admission: &mut Admission, part: FramePart) -> bool {
+        while self.received < part.arrived {
+            if !admission.may_read(&partial_frame(part, self.received)) {
+                return false;
+            }
+            if self.received == self.buffer {
+                let grown = match admission.may_preallocate(part.size) {
+                    true => part.size,
+                    false => part.size.min(2 * self.buffer.max(SMALL_FRAME_BYTES)),
+                };
+                admission.on_resized(part.connection, self.buffer, grown);
+                self.buffer = grown;
+            }
+            self.received = part.arrived.min(self.buffer);
+        }
+        true
+    }
+}
+
+const fn partial_frame(part: FramePart, received: usize) -> PartialFrame {
+    PartialFrame {
+        connection: part.connection,
+        sender: Sender::Client,
+        is_produce: part.is_produce,
+        size: part.size,
+        received,
     }
 }
 

@@ -73,6 +73,7 @@ impl Cluster {
             clock_spread_ms: super::clock_budget::spread_ms(self),
             topics: places.all().map(name).collect(),
             has_store: (self.hosts[0].seat.config.properties).contains_key(ENABLE_STORE),
+            downloaded: self.transfers.downloaded.clone(),
         };
         let client = self.visitors.len();
         self.request_faults.late.never_copy(client);

@@ -181,6 +181,7 @@ impl Cluster {
                     .find(|(_, it)| own.0 & ClientLink::SASL != 0 && it.name == "SASL");
                 let listener = sasl.map_or(0, |(index, _)| index);
                 let (link, knock) = self.network.dial(now, from, End::Node(node), listener);
+                self.network.limit(link, own.speed().bytes_per_ms());
                 self.links_of_clients.insert(link, (client, own));
                 self.visitors[client].links.insert(own, link);
                 if let Some((at, arrival)) = knock {
@@ -192,12 +193,7 @@ impl Cluster {
                     return;
                 };
                 self.engine.fold_bytes(&frame);
-                let packet = Packet::Frame(frame.slice(4.min(frame.len())..), Stamp::default());
-                if let Some((_, Some((at, arrival)))) =
-                    self.network.send(now, link, own.side().other(), packet)
-                {
-                    self.schedule_arrival(at, arrival);
-                }
+                self.send_request(own, link, &frame);
             }
             ClientOutput::Close(own) => {
                 let Some(link) = self.visitors[client].links.remove(&own) else {
@@ -275,7 +271,7 @@ impl Cluster {
     /// Returns whether the dialling end of a link takes what it is sent.
     pub(super) fn is_read(&self, link: LinkId) -> bool {
         let client = self.links_of_clients.get(&link);
-        client.is_none_or(|(_, own)| own.0 & ClientLink::UNREAD == 0)
+        client.is_none_or(|(_, own)| own.0 & ClientLink::STALLED == 0)
     }
 }
 

@@ -154,6 +154,7 @@ pub(super) enum ClusterEvent {
         client: usize,
     },
     Arrival(crate::network::Arrival),
+    Part(crate::node::FramePart),
     Device {
         node: usize,
         ticket: u64,

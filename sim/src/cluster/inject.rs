@@ -166,7 +166,9 @@ impl Cluster {
             }
             Fault::Pause { node, for_ms } => self.pause(*node, millis(*for_ms)),
             Fault::Limit { .. } => Effect::None,
-            Fault::SmallLimits { .. } | Fault::StartHigh { .. } => Effect::Later,
+            Fault::SmallLimits { .. } | Fault::SmallCapacity { .. } | Fault::StartHigh { .. } => {
+                Effect::Later
+            }
             Fault::LateRequests { for_ms } => late_requests::start(self, *for_ms),
             Fault::Tiered(step) => super::tiered_recovery::inject(self, *step),
             Fault::ForceQuorum { node } => forced_quorum::inject(self, *node),

@@ -56,6 +56,7 @@ mod tally;
 mod taps;
 mod tiered_recovery;
 mod topic_incarnations;
+mod transfers;
 
 pub use client_side::ClientId;
 pub use tally::{CONSEQUENCES, FaultTally, Tally};
@@ -111,6 +112,7 @@ pub struct Cluster {
     /// The longest duration of one follower fetch.
     fetch_round_nanos: u64,
     stores: store_side::Stores,
+    transfers: transfers::Transfers,
 }
 
 impl Cluster {
@@ -189,6 +191,7 @@ impl Cluster {
             described: None,
             fetch_round_nanos: catching_up::round_nanos(surroundings),
             stores: store_side::Stores::new(streams),
+            transfers: transfers::Transfers::default(),
         };
         cluster.start_nodes();
         cluster
@@ -384,6 +387,7 @@ impl Cluster {
             ClusterEvent::NodeTimer { node } => self.node_timer(node),
             ClusterEvent::ClientTimer { client } => self.client_timer(client),
             ClusterEvent::Arrival(arrival) => self.arrive(arrival),
+            ClusterEvent::Part(part) => self.deliver_part(part),
             ClusterEvent::Device { node, ticket } => self.device(node, ticket),
             ClusterEvent::Sent {
                 node,

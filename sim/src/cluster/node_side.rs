@@ -22,7 +22,6 @@ use crate::{
     model,
     network::{Arrival, End, LinkId, Outcome, Packet, Side, Stamp},
     plan::{Decisive, Moment},
-    time::SimTime,
     trace::What,
 };
 
@@ -171,36 +170,6 @@ impl Cluster {
         }
     }
 
-    pub(super) fn sent(&mut self, node: usize, incarnation: u64, connection: ConnectionId) {
-        self.sent_pending.remove(&(node, connection));
-        if self.hosts[node].incarnation != incarnation {
-            return;
-        }
-        let Some((link, side)) = self.link_of(node, connection) else {
-            return;
-        };
-        let until = self.network.busy_until(link, side.other());
-        if until > self.engine.now() {
-            // More data was queued since, and is not yet transmitted.
-            self.expect_sent(node, connection, until);
-        } else if self.network.is_open(link, side) && self.is_read(link) {
-            self.feed(node, Input::Sent { connection });
-        }
-    }
-
-    /// Schedules a notification for when the last byte has been transmitted.
-    fn expect_sent(&mut self, node: usize, connection: ConnectionId, at: SimTime) {
-        if self.sent_pending.insert((node, connection)) {
-            let incarnation = self.hosts[node].incarnation;
-            let sent = ClusterEvent::Sent {
-                node,
-                incarnation,
-                connection,
-            };
-            self.engine.schedule(at, sent);
-        }
-    }
-
     /// Ends the process; `machine` is true if the whole host goes down.
     pub(super) fn lose_process(&mut self, node: usize, machine: bool) {
         let now = self.engine.now();
@@ -214,6 +183,7 @@ impl Cluster {
         host.completed.clear();
         host.stopping = None;
         self.plan.forget_strikes(node);
+        self.forget_unsent(node, None);
         self.forget_dialled(node);
         for (at, arrival) in self.network.lose(now, End::Node(node), machine) {
             self.schedule_arrival(at, arrival);
@@ -360,6 +330,7 @@ impl Cluster {
                     return;
                 }
             };
+            self.count_unsent(node, &output);
             self.perform(node, output);
             needs_check = true;
             // A fault may strike in the middle: the rest of the outputs dies with the process.
@@ -370,6 +341,7 @@ impl Cluster {
         if needs_check {
             self.look(node);
         }
+        self.check_unsent(node);
         self.submit_store_requests(node);
         self.arm(node);
     }

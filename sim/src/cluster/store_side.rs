@@ -146,6 +146,11 @@ impl Cluster {
             }
             StoreEvent::Lands(op, Endpoint::Right, caller) => {
                 let result = self.stores.right.perform(self.engine.now(), &op);
+                if let (StoreOp::Get { key, .. }, Ok(bytes)) = (&op, &result)
+                    && key.ends_with(".chunk")
+                {
+                    (self.transfers.downloaded).update(|sum| sum + bytes.len() as u64);
+                }
                 if let StoreOp::Put { key, .. } | StoreOp::Delete { key } = &op
                     && let Some(place) = self
                         .checkers

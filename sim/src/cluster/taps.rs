@@ -43,6 +43,9 @@ impl Cluster {
         super::clock_budget::observe(self, node);
         match input {
             Input::Timeout => self.checkers.model_mut().see_timer(node, self.engine.now()),
+            Input::Sent { connection } | Input::Closed { connection } => {
+                self.forget_unsent(node, Some(*connection));
+            }
             Input::Storage(completion) => self.tap_completion(node, completion),
             Input::StorageMany(completions) => {
                 for completion in completions {

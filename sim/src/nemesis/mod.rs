@@ -20,6 +20,7 @@ use crate::{
 mod ambush;
 mod applications;
 mod audits;
+mod capacities;
 mod cluster;
 mod compaction;
 mod disasters;
@@ -48,6 +49,8 @@ mod transactions;
 pub use crate::kind::{CLUSTER_KINDS, KINDS, Kind};
 pub use applications::with_applications;
 pub use audits::with_audits;
+#[doc(hidden)]
+pub use capacities::with_small_capacities;
 pub use cluster::cluster_swarm;
 pub use disasters::with_disasters;
 pub use failed_disks::with_failed_disk;

@@ -4,7 +4,7 @@
 //! Each connection preserves order. A stalled one can deliver arbitrarily late, after its sender has reconnected and retried, or
 //! restarted.
 //!
-//! Frames arrive whole and unmodified. The cluster, not the network, tracks which processes are alive.
+//! Frames arrive unmodified. The cluster, not the network, divides large ones into parts, and tracks which processes are alive.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -12,6 +12,7 @@ use crate::{random::Stream, time::SimTime};
 
 mod packet;
 mod partitions;
+mod timing;
 
 pub use packet::{Arrival, End, LinkId, LinkProfile, Packet, Side, Stamp};
 pub use partitions::{Cut, Ends, Jam};
@@ -45,6 +46,8 @@ struct TcpConnection {
     gone: [bool; 2],
     /// The connection was reset; only the reset is still delivered.
     broken: bool,
+    /// Bytes per millisecond, if it is slower than the others.
+    bandwidth: Option<u64>,
 }
 
 /// All connections of a run.
@@ -103,6 +106,7 @@ impl Network {
                 lanes: [Lane::default(), Lane::default()],
                 gone: [false, false],
                 broken: false,
+                bandwidth: None,
             },
         );
         let sent = self.send(now, link, Side::Acceptor, Packet::Knock(listener));
@@ -390,14 +394,6 @@ impl Network {
             .is_some_and(|link| !link.gone[side.index()])
     }
 
-    /// Returns when the last byte sent to an end so far leaves.
-    #[must_use]
-    pub fn busy_until(&self, link: LinkId, to: Side) -> SimTime {
-        self.links
-            .get(&link)
-            .map_or(SimTime::START, |link| link.lanes[to.index()].free_at)
-    }
-
     /// Returns how many connections an end has.
     #[must_use]
     pub fn count(&self, end: End) -> usize {
@@ -440,37 +436,6 @@ impl Network {
                 self.links.remove(&link);
             }
         }
-    }
-
-    /// Draws a packet's arrival time, respecting order and bandwidth.
-    fn travel(&mut self, now: SimTime, link: LinkId, to: Side, size: usize) -> SimTime {
-        let (low, high) = self.profile.delay;
-        let mut delay = self.stream.within(low..=high);
-        if self.stream.permille(self.profile.slow_permille) {
-            delay += self.stream.magnitude(1..=self.profile.slow_nanos.max(1));
-        }
-        let Some(known) = self.links.get_mut(&link) else {
-            return now;
-        };
-        for end in known.ends {
-            if let Some((until, by)) = self.slow_until.get(&end)
-                && *until > now
-            {
-                delay += by;
-            }
-        }
-        let mut bandwidth = self.profile.bandwidth;
-        let way = (known.ends[to.other().index()], known.ends[to.index()]);
-        for jam in self.jams.on_way(now, way, known.listener) {
-            delay += jam.by_ms.saturating_mul(1_000_000);
-            bandwidth = bandwidth.min(jam.bandwidth);
-        }
-        let lane = &mut known.lanes[to.index()];
-        let size = u64::try_from(size).unwrap_or(u64::MAX);
-        let busy = size.saturating_mul(1_000_000) / bandwidth.max(1);
-        lane.free_at = lane.free_at.max(now).plus_nanos(busy);
-        lane.last_arrival = lane.last_arrival.max(lane.free_at.plus_nanos(delay));
-        lane.last_arrival
     }
 }
 

@@ -7,6 +7,7 @@ mod text;
 
 pub use crate::object_store::StoreFault;
 
+use seedlog_core::capacity::Capacity;
 use serde::{Deserialize, Serialize};
 
 pub use self::{
@@ -301,6 +302,13 @@ pub enum Fault {
     Lasting(LastingFault),
     /// Three more nodes, after the brokers, are the voters and no brokers. It applies to the whole run, whatever the trigger.
     DedicatedControllers,
+    /// Shrinks one of the brokers' caches, budgets, queues, tables or turns. It applies to the whole run, whatever the trigger.
+    SmallCapacity {
+        /// Its name, as a sweep prints it.
+        name: String,
+        /// 1 for its smallest size, 2 for twice and 3 for five times that.
+        level: u8,
+    },
 }
 
 /// The kind of [`Fault::LateRequests`].
@@ -360,6 +368,7 @@ impl Fault {
             Self::Jam { .. } => "jam",
             Self::Limit { .. } => "limit",
             Self::SmallLimits { .. } => "small-limits",
+            Self::SmallCapacity { .. } => "small-capacity",
             Self::BatchCompletions { .. } => "batch-completions",
             Self::FailRequests { .. } => REQUEST_FAILURE,
             Self::AtRare { .. } => "rare-operation",
@@ -411,6 +420,7 @@ impl Fault {
             | Self::LateRequests { .. }
             | Self::StartHigh { .. }
             | Self::SmallLimits { .. }
+            | Self::SmallCapacity { .. }
             | Self::BatchCompletions { .. }
             | Self::Audit { .. }
             | Self::LoseMajority { .. }
@@ -447,6 +457,21 @@ impl Plan {
     pub fn audits(&self) -> impl Iterator<Item = (Audit, usize)> {
         self.faults.iter().filter_map(|fault| match fault.what {
             Fault::Audit { audit, place } => Some((audit, place)),
+            _ => None,
+        })
+    }
+
+    /// Returns the capacities that the plan shrinks, each with its level.
+    ///
+    /// # Panics
+    ///
+    /// Panics at a name that is no capacity's.
+    pub(crate) fn small_capacities(&self) -> impl Iterator<Item = (Capacity, u8)> {
+        self.faults.iter().filter_map(|fault| match &fault.what {
+            Fault::SmallCapacity { name, level } => match Capacity::named(name) {
+                Some(capacity) => Some((capacity, *level)),
+                None => panic!("the plan shrinks {name:?}, which is no capacity"),
+            },
             _ => None,
         })
     }

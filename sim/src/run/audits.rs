@@ -4,10 +4,15 @@ use std::collections::BTreeMap;
 
 use super::failed;
 use crate::{
-    audit::{COMPLETES, FINAL_ATTEMPTS},
+    audit::{Audit, COMPLETES, FINAL_ATTEMPTS},
     cluster::{Cluster, clock_budget},
     scenario::Scenario,
 };
+
+/// The slow clients of a crowd get this much more time for each attempt.
+const CROWD_MS: u64 = 600_000;
+/// A cache may keep idle entries for a while.
+const MEMORY_RETURN_MS: u64 = 60_000;
 
 /// Repeats each kind of audit in the plan.
 pub(super) fn repeat(cluster: &mut Cluster, scenario: &Scenario) {
@@ -20,13 +25,17 @@ pub(super) fn repeat(cluster: &mut Cluster, scenario: &Scenario) {
         let has_ended = |cluster: &Cluster| auditor.is_none_or(|it| cluster.is_idle(it));
         // Each attempt may wait for the difference between the clocks.
         let delay_ms = FINAL_ATTEMPTS * clock_budget::spread_ms(cluster);
-        let limit = cluster.now().plus_millis(scenario.drain_ms + delay_ms);
+        let attempt_ms = scenario.drain_ms + if audit == Audit::Crowd { CROWD_MS } else { 0 };
+        let limit = cluster.now().plus_millis(attempt_ms + delay_ms);
         cluster.run(limit, Cluster::all_idle);
         // Only the auditor gets the time for its other attempts.
-        let limit = limit.plus_millis((FINAL_ATTEMPTS - 1) * scenario.drain_ms);
+        let limit = limit.plus_millis((FINAL_ATTEMPTS - 1) * attempt_ms);
         if !cluster.run(limit, has_ended) && !failed(cluster) {
             let seen = format!("still running: {}", cluster.client_status());
             cluster.fail(audit.name(), COMPLETES, seen);
+        }
+        if audit == Audit::Crowd {
+            cluster.check_memory_returns(MEMORY_RETURN_MS);
         }
     }
 }
@@ -34,12 +43,7 @@ pub(super) fn repeat(cluster: &mut Cluster, scenario: &Scenario) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        broker::today,
-        plan::{Audit, Fault},
-        run::Watch,
-        scenario::Rule,
-    };
+    use crate::{broker::today, plan::Fault, run::Watch, scenario::Rule};
 
     #[test]
     fn an_audit_that_outlasts_its_time_limit_fails_the_run() {

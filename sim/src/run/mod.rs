@@ -7,6 +7,7 @@ mod healing;
 pub use self::compare::{Difference, compare};
 use self::healing::{converge, settle, settle_groups};
 use crate::{
+    capacities,
     checker::{self, Checkers, Findings, Moment, Phase, Verdict},
     cluster::{Cluster, service},
     digest::Digest,
@@ -159,6 +160,8 @@ pub(crate) fn start_cluster(
 }
 
 fn build(scenario: &Scenario, streams: Streams, release: &Release, watch: &Watch) -> Cluster {
+    // An earlier run on this thread may have ended without a report.
+    capacities::take_filled();
     let seats = scenario.seats(release);
     let nodes = seats.iter().map(|(seat, _)| seat.id).collect();
     let mut model = ReferenceModel::new(scenario.places(), &scenario.guarantees())
@@ -411,6 +414,7 @@ fn close(
         names,
         timeline,
         prints_trace: watch.always_shown || watch.shown_lines != Watch::default().shown_lines,
+        filled: capacities::take_filled(),
         seed,
         plan: scenario.plan.clone(),
         tally: cluster.tally(),

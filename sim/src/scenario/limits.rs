@@ -36,6 +36,8 @@ impl Scenario {
         if let Some(limit) = self.small_limit() {
             scenario.planted = scenario.planted.with_small_limits(limit);
         }
+        #[cfg(feature = "planted-bugs")]
+        crate::capacities::apply(&mut scenario);
         // Such epochs imply a forced quorum, after which a tiered log's start may go back. A single broker's must not.
         #[cfg(feature = "planted-bugs")]
         if self.first_offset().is_some() && !(self.is_tiered() && self.nodes() == 1) {
@@ -138,6 +140,8 @@ impl Scenario {
                 .map(|fault| fault.kind().to_owned()),
         );
         facts.extend(self.small_limit().map(|to| format!("limits of {to}")));
+        let small = self.plan.small_capacities().count();
+        facts.extend((small > 0).then(|| format!("{small} of the capacities small")));
         facts.extend(self.first_offset().map(|it| format!("offsets from {it}")));
         let bugs = seedlog_core::planted::Planted::ALL
             .into_iter()

@@ -41,6 +41,7 @@ pub(super) fn entry(injected: &Injected, at: SimTime, names: &Names) -> Entry {
         | Fault::AfterSending(..)
         | Fault::Together(_)
         | Fault::DedicatedControllers
+        | Fault::SmallCapacity { .. }
         | Fault::BatchCompletions { .. }
         | Fault::Audit { .. } => Entry::new(Kind::Detail, text),
         _ => Entry {

@@ -117,7 +117,7 @@ async fn prepare(neighbour: Neighbour, log: &Partition) -> Step<Vec<Connection>>
     let (io, mut connections) = (&log.broker.io, Vec::new());
     for _ in 0..count {
         connections.push(match neighbour {
-            Neighbour::StopsReading => io.connect_without_reading(0).await?,
+            Neighbour::StopsReading => io.connect_stalled(0).await?,
             _ => io.connect(0).await?,
         });
     }

@@ -7,6 +7,7 @@ mod bystander;
 mod cluster;
 mod compaction;
 mod credentials;
+mod crowd;
 mod defaults;
 mod groups;
 pub(crate) mod linking;
@@ -25,7 +26,7 @@ pub(super) mod transactions;
 mod voters;
 mod writes;
 
-use std::{collections::BTreeSet, ops::Range};
+use std::{cell::Cell, collections::BTreeSet, ops::Range, rc::Rc};
 
 use seedlog_core::protocol::{KafkaString, messages as m};
 
@@ -62,6 +63,8 @@ pub(crate) struct AuditPlan {
     /// The scenario's topics, with the internal ones that its applications need.
     pub(crate) topics: BTreeSet<String>,
     pub(crate) has_store: bool,
+    /// The bytes of records that the brokers have downloaded so far.
+    pub(crate) downloaded: Rc<Cell<u64>>,
 }
 
 impl AuditPlan {
@@ -148,6 +151,7 @@ impl Auditor {
             Audit::Defaults => defaults::run(self).await,
             Audit::Takeover => defaults::take_over_store(self).await,
             Audit::Bystander => bystander::run(self).await,
+            Audit::Crowd => crowd::run(self).await,
             Audit::Tenant => tenant::run(self).await,
             Audit::Throttles => throttles::run(self).await,
             Audit::Settings => settings::run(self).await,

@@ -16,6 +16,7 @@ use seedlog_core::{
     time::{Instant, Now},
 };
 
+pub(super) use crate::client::LinkSpeed;
 use crate::{
     application::{Application, Observation},
     client::{Client, ClientInput, ClientLink, ClientOutput},
@@ -87,6 +88,26 @@ pub(super) fn only<T>(mut results: Vec<T>) -> Step<T> {
     Ok(results.remove(0))
 }
 
+pub(super) type Task<'a> = Pin<Box<dyn Future<Output = Step> + 'a>>;
+
+/// Runs tasks side by side, until all have finished or one has stopped.
+pub(super) async fn join_all(mut tasks: Vec<Task<'_>>) -> Step {
+    poll_fn(|context| {
+        let mut at = 0;
+        while let Some(task) = tasks.get_mut(at) {
+            match task.as_mut().poll(context)? {
+                Poll::Ready(()) => drop(tasks.remove(at)),
+                Poll::Pending => at += 1,
+            }
+        }
+        match tasks.is_empty() {
+            true => Poll::Ready(Ok(())),
+            false => Poll::Pending,
+        }
+    })
+    .await
+}
+
 #[derive(Default)]
 struct State {
     now: SimTime,
@@ -128,9 +149,13 @@ impl Io {
         self.dial(node, ClientLink::SASL).await
     }
 
-    /// Opens a connection whose responses stay in the broker.
-    pub(super) async fn connect_without_reading(&self, node: usize) -> Step<Connection> {
-        self.dial(node, ClientLink::UNREAD).await
+    /// Opens a connection whose responses stay in the broker, and whose large requests stop halfway.
+    pub(super) async fn connect_stalled(&self, node: usize) -> Step<Connection> {
+        self.dial(node, ClientLink::STALLED).await
+    }
+
+    pub(super) async fn connect_at(&self, node: usize, speed: LinkSpeed) -> Step<Connection> {
+        self.dial(node, speed.flags()).await
     }
 
     async fn dial(&self, node: usize, flags: u32) -> Step<Connection> {
@@ -160,12 +185,12 @@ impl Io {
         poll_fn(|_| {
             let mut state = self.0.borrow_mut();
             let input = link.and_then(|link| state.inboxes.get_mut(&link)?.pop_front());
-            state.deadline = Some(deadline);
             if input.is_some() || state.now >= deadline {
-                Poll::Ready(input)
-            } else {
-                Poll::Pending
+                return Poll::Ready(input);
             }
+            // Other tasks of the script may be waiting too.
+            state.deadline = Some(state.deadline.map_or(deadline, |it| it.min(deadline)));
+            Poll::Pending
         })
         .await
     }
@@ -283,6 +308,7 @@ impl Client for Script {
             ClientInput::WindDown => self.task = None,
             ClientInput::Start | ClientInput::Timeout | ClientInput::Rest(_) => {}
         }
+        self.io.0.borrow_mut().deadline = None;
         let context = &mut Context::from_waker(Waker::noop());
         self.task
             .take_if(|task| task.as_mut().poll(context).is_ready());
