@@ -34,4 +34,6 @@ pub(crate) struct RequestContext {
     pub(crate) client_id: ClientId,
     /// The listener that accepted the connection, by its index in the configuration.
     pub(crate) listener: u16,
+    /// The connection has been throttled by its fetch quota before, so each further fetch has waited for its turn.
+    pub(crate) has_waited: bool,
 }

@@ -117,6 +117,9 @@ impl Broker {
                 }
             }
         }
+        if busy {
+            self.with_frontend(Frontend::end_outdated_throttles);
+        }
         busy
     }
 

@@ -340,6 +340,8 @@ mod producer_tests;
 #[cfg(test)]
 mod quorum_tests;
 #[cfg(test)]
+mod quota_tests;
+#[cfg(test)]
 mod recover_tests;
 #[cfg(test)]
 mod recreated_tests;

@@ -39,6 +39,7 @@ pub(super) struct Host {
     pub(super) now: Now,
     pub(super) sent: VecDeque<Bytes>,
     pub(super) events: Vec<Event>,
+    pub(super) closed: Vec<ConnectionId>,
     /// No response reaches its socket.
     pub(super) is_congested: bool,
     stopped: bool,
@@ -80,6 +81,7 @@ impl Host {
             now,
             sent: VecDeque::new(),
             events: Vec::new(),
+            closed: Vec::new(),
             is_congested: false,
             stopped: false,
             correlation_id: 0,
@@ -141,9 +143,9 @@ impl Host {
                     }
                     Output::Event(event) => self.events.push(event),
                     Output::Stopped => self.stopped = true,
+                    Output::Close { connection } => self.closed.push(connection),
                     // The test plays the other brokers, which never respond.
                     Output::Dial { .. }
-                    | Output::Close { .. }
                     | Output::LimitConnections { .. }
                     | Output::PauseReading { .. }
                     | Output::ResumeReading { .. } => {}

@@ -67,6 +67,7 @@ impl Frontend {
             principal: Arc::clone(&self.anonymous),
             client_id: ClientId::default(),
             listener: 0,
+            has_waited: false,
         }
     }
 

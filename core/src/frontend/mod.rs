@@ -244,16 +244,18 @@ impl Frontend {
             client: self.connections.peer(token.connection),
             envelope: None,
         };
-        let context = RequestContext {
+        let mut context = RequestContext {
             subject: None,
+            has_waited: false,
             principal,
             client_id: header.client_id,
             listener: self.connections.listener(token.connection).unwrap_or(0),
         };
-        if let RequestBody::Produce(request) = &body
-            && !quotas::throttle_produce(self, services, call, &context, frame.len(), request.acks)
-        {
-            return;
+        if !services.cluster.image().quotas().is_empty() {
+            (self.connections).track_client(token.connection, &mut context);
+            if matches!(body, RequestBody::Produce(_)) {
+                quotas::throttle_produce(self, services, call, &context, frame.len());
+            }
         }
         self.authorize_login(services, (call, context, body));
     }
@@ -333,7 +335,7 @@ impl Frontend {
     }
 
     pub(crate) fn on_timeout(&mut self, services: &mut Services<'_>) {
-        quotas::end_throttles(self, services);
+        self.end_throttles(services);
         produce::on_timeout(self, services);
         markers::on_timeout(self, services);
         authentication::on_timeout(self, services);

@@ -94,6 +94,7 @@ pub(super) fn open_envelope(
                 principal: forwarded.principal.into(),
                 client_id: header.client_id,
                 listener: context.listener,
+                has_waited: false,
             };
             frontend.authorize(services, call, context, body);
         }

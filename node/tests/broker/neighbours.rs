@@ -1,10 +1,11 @@
 //! No client and no sick node stalls the others. The timeouts that would also end a stall are an hour long, so no test needs a clock.
 
 use std::{
-    io::{Read, Write},
-    net::{SocketAddr, TcpStream},
     path::Path,
-    sync::atomic::{AtomicBool, Ordering},
+    sync::{
+        Barrier,
+        atomic::{AtomicBool, Ordering},
+    },
     thread,
     time::Duration,
 };
@@ -17,7 +18,7 @@ use seedlog_test_support::{
     application::wait_until,
     broker::{Site, http},
     paths::temp_dir,
-    raw::{Batch, Connection, Output, framed},
+    raw::{Batch, Connection, produced},
     tiering::{LATEST, offset_in, shell},
     trio::{Trio, metadata_of},
 };
@@ -176,64 +177,56 @@ fn record_of_110_mb_is_replicated() {
     write(&mut client, "t", 1);
 }
 
-/// Sends up to `count` Produce requests, as many as the socket takes, and keeps the connection.
-fn flood(address: SocketAddr, count: usize) -> TcpStream {
-    let [(_, records)] = batch(200_000);
-    let mut request = Output::default();
-    request.i16(0).i16(7).i32(1).text("raw");
-    request
-        .i16(-1)
-        .i16(1)
-        .i32(30_000)
-        .i32(1)
-        .text("t")
-        .i32(1)
-        .i32(0);
-    request
-        .i32(records.len().try_into().unwrap())
-        .bytes
-        .extend(records);
-    let mut stream = TcpStream::connect(address).unwrap();
-    stream
-        .set_write_timeout(Some(Duration::from_millis(20)))
-        .unwrap();
-    let _full = stream.write_all(&framed(&request.bytes).repeat(count));
-    stream
-}
-
-#[test]
-fn quota_holds_for_many_producers_and_for_those_that_reconnect() {
-    let dir = temp_dir();
-    let site = Site::standalone(dir.path(), "seedlog.memory.budget.bytes=16777216\n");
-    let broker = site.start();
-    let mut admin = Connection::to(broker.address());
-    admin.await_topic("t");
+fn set_produce_quota(admin: &mut Connection, rate: Option<f64>) {
     let entity = EntityData::default()
         .with_entity_type("client-id".to_owned().into())
         .with_entity_name(Some("raw".to_owned().into()));
-    let rate = OpData::default().with_key("producer_byte_rate".to_owned().into());
+    let op = OpData::default()
+        .with_key("producer_byte_rate".to_owned().into())
+        .with_value(rate.unwrap_or_default())
+        .with_remove(rate.is_none());
     let entry = EntryData::default()
         .with_entity(vec![entity])
-        .with_ops(vec![rate.with_value(2_000.0)]);
+        .with_ops(vec![op]);
     let request = m::AlterClientQuotasRequestData::default().with_entries(vec![entry]);
     assert_eq!(admin.call(1, &request).unwrap().entries[0].error_code, 0);
+}
 
-    // One request is worth 100 s. The second producer overdraws the part for new ones.
-    let _admitted = [(); 2].map(|()| {
-        let mut producer = flood(broker.address(), 3);
-        producer.read_exact(&mut [0; 4]).unwrap();
-        producer
-    });
-    let staying: Vec<_> = (0..50).map(|_| flood(broker.address(), 3)).collect();
-    for _ in 0..50 {
-        drop(flood(broker.address(), 1));
+/// One request is worth the longest throttle time, and the requests that wait are several times the memory for them.
+#[test]
+fn quota_cuts_off_no_producer_and_its_change_applies_at_once() {
+    for (threads, next_rate) in [(1, None), (2, Some(1e12))] {
+        let dir = temp_dir();
+        let settings =
+            format!("num.network.threads={threads}\nseedlog.memory.budget.bytes=8388608\n");
+        let broker = Site::standalone(dir.path(), &settings).start();
+        let mut admin = Connection::to(broker.address());
+        admin.await_topic("t");
+        let mut producers = Vec::from_iter((0..100).map(|_| Connection::to(broker.address())));
+        for producer in &mut producers[..50] {
+            write(producer, "t", 40_000);
+        }
+        set_produce_quota(&mut admin, Some(100.0));
+        let (first_responses, all) = (Barrier::new(101), batch(40_000));
+        thread::scope(|scope| {
+            for producer in &mut producers {
+                scope.spawn(|| {
+                    let sent =
+                        (0..3).try_for_each(|_| producer.send_produce("t", 1, &all).map(drop));
+                    let first = producer.receive();
+                    first_responses.wait();
+                    sent.unwrap();
+                    let (_, body) = first.unwrap();
+                    assert_eq!(body.last_chunk(), Some(&300_000_i32.to_be_bytes()));
+                    for _ in 0..2 {
+                        assert_eq!(produced(&producer.receive().unwrap().1)[0].error, 0);
+                    }
+                    write(producer, "t", 1);
+                });
+            }
+            first_responses.wait();
+            set_produce_quota(&mut admin, next_rate);
+        });
+        assert_eq!(offset_in(&[broker.address()], ("t", 0), LATEST), 450);
     }
-    for mut producer in staying {
-        assert!(
-            !matches!(producer.read(&mut [0]), Ok(1)),
-            "it is closed without a response"
-        );
-    }
-    assert_eq!(offset_in(&[broker.address()], ("t", 0), LATEST), 2);
-    assert!(!site.read_log().contains("seedlog.memory.budget.bytes"));
 }

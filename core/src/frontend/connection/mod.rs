@@ -17,7 +17,6 @@ mod restrictions;
 mod shares;
 mod state;
 
-pub(super) use self::restrictions::Unmuted;
 use self::{
     memory::PinnedMemory,
     produces::{Held, ProduceMemory},
@@ -211,7 +210,7 @@ impl Connections {
         let state = self.connections.get_mut(&connection)?;
         let next = state.backlog.front()?;
         let is_held_up = !is_produce(next) && self.backpressured.contains(&connection);
-        if state.closing || is_held_up || state.mute.is_muted() || !state.may_start(next) {
+        if state.closing || is_held_up || state.waits_for_quota(next) || !state.may_start(next) {
             return None;
         }
         let frame = state.backlog.pop_front()?;

@@ -1,16 +1,19 @@
 //! The state that ACLs and quotas keep on a connection, and that ends with it.
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, sync::Arc};
 
-use super::Connections;
+use bytes::Bytes;
+
+use super::{Connections, state::Connection};
 use crate::{
     boundary::Output,
+    controller::image::{MetadataImage, QuotaKey},
     frontend::{
         authorize::ResponseFilter,
         quotas::{Mutations, Quota},
     },
     ids::ConnectionId,
-    request::RequestToken,
+    request::{RequestContext, RequestToken},
     time::Instant,
 };
 
@@ -28,21 +31,22 @@ pub(in crate::frontend) struct Amendments {
 pub(super) struct QuotaMute {
     /// Set while it is muted.
     pub(super) until: Option<Instant>,
-    has_produced: bool,
-    /// A request was dropped, so the connection closes when the time is over.
-    has_dropped_request: bool,
+    /// The quota that set `until`.
+    cause: Option<Quota>,
+    /// The sender of the last request while any quota existed.
+    client: Option<Box<RequestContext>>,
+    has_waited: bool,
+    has_mutation_turn: bool,
 }
 
 impl QuotaMute {
     pub(super) const fn is_muted(&self) -> bool {
         self.until.is_some()
     }
-}
 
-/// The end of a throttle time.
-pub(in crate::frontend) enum Unmuted {
-    Runnable(ConnectionId),
-    MustClose(ConnectionId),
+    fn has_quota(&self, quota: Quota, image: &MetadataImage) -> bool {
+        (self.client.as_ref()).is_some_and(|client| quota.applies(image, client))
+    }
 }
 
 impl Connections {
@@ -69,17 +73,54 @@ impl Connections {
         request.map_or(0, |it| it.bytes)
     }
 
-    /// Starts no further request of a connection before `until`. They wait in its socket, where they take none of the budget.
+    /// Remembers a request's sender, to find its quotas again later, and fills in [`RequestContext::has_waited`].
+    pub(in crate::frontend) fn track_client(
+        &mut self,
+        connection: ConnectionId,
+        context: &mut RequestContext,
+    ) {
+        let Some(Connection { mute, .. }) = self.connections.get_mut(&connection) else {
+            return;
+        };
+        context.has_waited = mute.has_waited;
+        let id = context.client_id.as_bytes();
+        let is_same = |it: &RequestContext| {
+            it.client_id.as_bytes() == id && Arc::ptr_eq(&it.principal, &context.principal)
+        };
+        if !mute.client.as_deref().is_some_and(is_same) {
+            mute.client = Some(Box::new(RequestContext {
+                client_id: Bytes::copy_from_slice(id).into(),
+                ..context.clone()
+            }));
+        }
+    }
+
+    /// Returns whether a quota still applies to a connection's client.
+    pub(in crate::frontend) fn has_quota(
+        &self,
+        connection: ConnectionId,
+        quota: Quota,
+        image: &MetadataImage,
+    ) -> bool {
+        let state = self.connections.get(&connection);
+        state.is_some_and(|it| it.mute.has_quota(quota, image))
+    }
+
+    /// Reads no further request of a connection before `until`. They wait in its socket, where they take none of the budget.
     pub(in crate::frontend) fn mute(
         &mut self,
         connection: ConnectionId,
+        cause: Quota,
         until: Instant,
         outputs: &mut VecDeque<Output>,
     ) {
-        if let Some(state) = self.connections.get_mut(&connection)
-            && state.mute.until < Some(until)
-        {
-            if let Some(earlier) = state.mute.until.replace(until) {
+        let Some(Connection { mute, .. }) = self.connections.get_mut(&connection) else {
+            return;
+        };
+        mute.has_waited |= cause.key == QuotaKey::FETCH;
+        if mute.until < Some(until) {
+            mute.cause = Some(cause);
+            if let Some(earlier) = mute.until.replace(until) {
                 self.muted.remove(&(earlier, connection));
             }
             self.muted.insert((until, connection));
@@ -87,52 +128,54 @@ impl Connections {
         }
     }
 
-    /// Returns true once per connection.
-    pub(in crate::frontend) fn is_first_produce(&mut self, connection: ConnectionId) -> bool {
-        let state = self.connections.get_mut(&connection);
-        state.is_some_and(|it| !std::mem::replace(&mut it.mute.has_produced, true))
-    }
-
-    /// Drops a Produce without a response. The connection closes at `until`, so that its client does not retry at once.
-    pub(in crate::frontend) fn drop_produce(
+    /// Grants or takes the right to one topic beyond the mutation quota. Returns whether the connection had it.
+    pub(in crate::frontend) fn set_mutation_turn(
         &mut self,
-        token: RequestToken,
-        until: Instant,
-        outputs: &mut VecDeque<Output>,
-    ) {
-        self.on_freed(token);
-        self.mute(token.connection, until, outputs);
-        if let Some(state) = self.connections.get_mut(&token.connection) {
-            state.mute.has_dropped_request = true;
-        }
+        connection: ConnectionId,
+        has_turn: bool,
+    ) -> bool {
+        let state = self.connections.get_mut(&connection);
+        state.is_some_and(|it| std::mem::replace(&mut it.mute.has_mutation_turn, has_turn))
     }
 
     pub(in crate::frontend) fn mute_deadline(&self) -> Option<Instant> {
         self.muted.first().map(|(until, _)| *until)
     }
 
-    /// Unmutes and returns one connection whose throttle time is over.
+    /// Takes a connection whose throttle time is over, for [`Self::unmute`].
+    pub(in crate::frontend) fn next_due(&mut self, now: Instant) -> Option<ConnectionId> {
+        self.mute_deadline().filter(|until| *until <= now)?;
+        Some(self.muted.pop_first()?.1)
+    }
+
+    /// Returns the connections that were muted under a quota which no longer applies.
+    pub(in crate::frontend) fn outdated_mutes(&self, image: &MetadataImage) -> Vec<ConnectionId> {
+        let is_outdated = |Connection { mute, .. }: &Connection| {
+            mute.cause
+                .is_some_and(|cause| !mute.has_quota(cause, image))
+        };
+        let muted = self.muted.iter().map(|(_, connection)| *connection);
+        muted
+            .filter(|it| self.connections.get(it).is_some_and(is_outdated))
+            .collect()
+    }
+
     pub(in crate::frontend) fn unmute(
         &mut self,
-        now: Instant,
+        connection: ConnectionId,
         outputs: &mut VecDeque<Output>,
-    ) -> Option<Unmuted> {
-        self.mute_deadline().filter(|until| *until <= now)?;
-        let (_, connection) = self.muted.pop_first()?;
-        let state = self
-            .connections
-            .get_mut(&connection)
-            .expect("a muted connection exists");
-        state.mute.until = None;
-        if state.mute.has_dropped_request {
-            return Some(Unmuted::MustClose(connection));
+    ) {
+        let Some(state) = self.connections.get_mut(&connection) else {
+            return;
+        };
+        if let Some(until) = state.mute.until.take() {
+            self.muted.remove(&(until, connection));
         }
         state.account(connection, &mut self.memory, &mut self.produces);
         // A queued request may mute it again.
         if state.backlog.is_empty() {
             self.resume(connection, outputs);
         }
-        Some(Unmuted::Runnable(connection))
     }
 
     pub(in crate::frontend) fn is_muted(&self, connection: ConnectionId) -> bool {

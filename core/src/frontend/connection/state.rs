@@ -5,7 +5,7 @@ use std::{collections::VecDeque, net::IpAddr};
 use bytes::Bytes;
 
 use super::{
-    Budget, is_produce,
+    Budget, LARGE_BYTES, is_produce,
     memory::{Pinned, PinnedMemory},
     produces::{Held, ProduceMemory},
     restrictions::{Amendments, QuotaMute},
@@ -69,6 +69,12 @@ impl Connection {
             mute: QuotaMute::default(),
             is_gone: false,
         }
+    }
+
+    /// An I/O thread delivers a few frames after a pause. Large Produce requests among them start, and lengthen the throttle time:
+    /// those of many throttled producers would otherwise fill the budget for minutes.
+    pub(super) fn waits_for_quota(&self, frame: &Bytes) -> bool {
+        self.mute.is_muted() && (self.bytes < LARGE_BYTES || !is_produce(frame))
     }
 
     pub(super) fn may_start(&self, frame: &Bytes) -> bool {

@@ -27,13 +27,16 @@ pub(in crate::frontend) struct Quota {
     /// A hash of the entity and the rate, so a changed quota starts with a full bucket.
     bucket: u64,
     per_second: f64,
+    pub(in crate::frontend) key: &'static str,
+    /// See [`RequestContext::has_waited`].
+    pub(super) has_waited: bool,
 }
 
 impl Quota {
     pub(in crate::frontend) fn of(
         image: &MetadataImage,
         context: &RequestContext,
-        key: &str,
+        key: &'static str,
     ) -> Option<Self> {
         if image.quotas().is_empty() {
             return None;
@@ -41,7 +44,7 @@ impl Quota {
         let client_id = String::from_utf8_lossy(context.client_id.as_bytes());
         let (user, client_id) = (Some(context.principal.name.as_str()), Some(&*client_id));
         // Kafka's precedence: named before default before omitted, and the user before the client id.
-        [user, Some(""), None].into_iter().find_map(|user_rule| {
+        let quota = [user, Some(""), None].into_iter().find_map(|user_rule| {
             [client_id, Some(""), None]
                 .into_iter()
                 .find_map(|client_rule| {
@@ -54,10 +57,24 @@ impl Quota {
                     Self::by_rule(
                         image,
                         &rule,
+                        key,
                         (user_rule.and(user), client_rule.and(client_id)),
                     )
                 })
+        })?;
+        Some(Self {
+            has_waited: context.has_waited,
+            ..quota
         })
+    }
+
+    /// Returns whether it is still the client's quota.
+    pub(in crate::frontend) fn applies(
+        self,
+        image: &MetadataImage,
+        client: &RequestContext,
+    ) -> bool {
+        Self::of(image, client, self.key).is_some_and(|it| it.bucket == self.bucket)
     }
 
     pub(super) fn of_address(image: &MetadataImage, address: IpAddr) -> Option<Self> {
@@ -71,26 +88,25 @@ impl Quota {
                 key: QuotaKey::CONNECTIONS.into(),
                 ..QuotaKey::default()
             };
-            Self::by_rule(image, &rule, &name)
+            Self::by_rule(image, &rule, QuotaKey::CONNECTIONS, &name)
         })
     }
 
-    fn by_rule(image: &MetadataImage, rule: &QuotaKey<'_>, entity: impl Hash) -> Option<Self> {
+    fn by_rule(
+        image: &MetadataImage,
+        rule: &QuotaKey<'_>,
+        key: &'static str,
+        entity: impl Hash,
+    ) -> Option<Self> {
         let stored = *image.quotas().get(rule)?;
         let mut hasher = SipHasher13::new();
         (entity, &rule.key, stored).hash(&mut hasher);
         Some(Self {
             bucket: hasher.finish(),
             per_second: rule.rate(stored),
+            key,
+            has_waited: false,
         })
-    }
-
-    /// Returns half of the quota, with a bucket of its own.
-    pub(super) fn half(self) -> Self {
-        Self {
-            bucket: !self.bucket,
-            per_second: (self.per_second / 2.0).ceil(),
-        }
     }
 
     pub(super) const fn per_second(self) -> f64 {

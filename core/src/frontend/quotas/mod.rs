@@ -1,33 +1,29 @@
 //! Enforces client quotas.
 //!
 //! A request over a byte rate still succeeds. Its response carries the throttle time, and the connection is muted for that long
-//! (KIP-219). A new connection would evade that, so while a quota is deeply overdrawn, new producers share half of it.
+//! (KIP-219). The time covers the usage of all clients before it, so those that share a quota take turns. It ends early if the quota
+//! changes.
 
 mod buckets;
 pub(super) mod mutations;
 pub(super) mod requests;
 
-use std::{net::IpAddr, sync::Arc, time::Duration};
+use std::{collections::VecDeque, net::IpAddr, sync::Arc, time::Duration};
 
 use self::buckets::Buckets;
 pub(super) use self::{buckets::Quota, mutations::Mutations};
-use super::{Call, Frontend, RequestContext, Services, connection::Unmuted, fetch::may_replicate};
+use super::{Call, Frontend, RequestContext, Services, fetch::may_replicate};
 use crate::{
     boundary::Output,
     config::StaticConfig,
     controller::image::{MetadataImage, QuotaKey},
-    event::Event,
+    ids::ConnectionId,
     protocol::private::CoordinatorClientId,
     time::Instant,
 };
 
 /// Lets a client recover from a quota that was set far too low.
 const THROTTLE_MAX: Duration = Duration::from_secs(300);
-
-/// The default `request.timeout.ms`: clients that ignore a longer throttle time reconnect before it is over.
-const RECONNECT_AFTER: Duration = Duration::from_secs(30);
-/// How long a new connection whose Produce was dropped stays open.
-const RETRY_AFTER_MS: u64 = 5_000;
 
 /// The usage of each kind of quota.
 #[derive(Debug)]
@@ -77,27 +73,14 @@ impl Quotas {
         Some(overdraft.min(self.window))
     }
 
-    /// Returns whether the first Produce of a connection may be stored. It is stored at once or never: its client might give up
-    /// during a wait, which a muted socket does not show, and the quota would go to requests that nobody awaits.
-    fn admits_new_producer(&mut self, quota: Quota, bytes: usize, now: Instant) -> bool {
-        if self.bytes.overdraft(quota, now) <= RECONNECT_AFTER {
-            return true;
-        }
-        let half = quota.half();
-        let has_credit = self.bytes.overdraft(half, now).is_zero();
-        if has_credit {
-            self.bytes.charge(half, bytes as f64, now);
-        }
-        has_credit
-    }
-
-    /// Returns how many bytes a Fetch may read. One second's worth keeps throttle times short. A deep overdraft allows none,
-    /// so that reconnecting does not evade the quota.
+    /// Returns how many bytes a Fetch may read: one second's worth, and less the more clients wait, which keeps throttle times
+    /// short. A deep overdraft allows none to a connection that has not waited, so that reconnecting does not evade the quota.
     pub(super) fn fetch_allowance(&self, quota: Quota, now: Instant) -> usize {
-        if self.bytes.overdraft(quota, now) > self.bytes.burst().min(THROTTLE_MAX / 2) {
+        let overdraft = self.bytes.overdraft(quota, now);
+        if !quota.has_waited && overdraft > self.bytes.burst().min(THROTTLE_MAX / 2) {
             return 0;
         }
-        quota.per_second() as usize
+        (quota.per_second() / overdraft.as_secs_f64().max(1.0)).ceil() as usize
     }
 }
 
@@ -114,19 +97,26 @@ impl Frontend {
             .quotas
             .bytes
             .charge(quota, bytes as f64, services.now.instant);
-        delay(self, services, call, overdraft)
+        delay(self, services, call, quota, overdraft)
     }
 }
 
 /// Mutes a request's connection, and returns the longest throttle time of that request so far.
-fn delay(frontend: &mut Frontend, services: &mut Services<'_>, call: Call, time: Duration) -> i32 {
-    let millis = i32::try_from(time.as_millis()).expect("at most THROTTLE_MAX");
-    if millis > 0 {
-        (frontend.connections).mute(
-            call.token.connection,
-            services.now.instant + time,
-            services.outputs,
-        );
+fn delay(
+    frontend: &mut Frontend,
+    services: &mut Services<'_>,
+    call: Call,
+    quota: Quota,
+    time: Duration,
+) -> i32 {
+    let (connection, connections) = (call.token.connection, &mut frontend.connections);
+    let mut millis = i32::try_from(time.as_millis()).expect("at most THROTTLE_MAX");
+    // The quota may have changed while the request waited.
+    if millis > 0 && connections.has_quota(connection, quota, services.cluster.image()) {
+        let until = services.now.instant + time;
+        connections.mute(connection, quota, until, services.outputs);
+    } else {
+        millis = 0;
     }
     frontend
         .connections
@@ -143,17 +133,15 @@ fn has_broker_id(context: &RequestContext) -> bool {
     CoordinatorClientId::matches(context.client_id.as_bytes())
 }
 
-/// Returns false if the request is dropped. One with acks=0 never is: its client would not retry.
 pub(super) fn throttle_produce(
     frontend: &mut Frontend,
     services: &mut Services<'_>,
     call: Call,
     context: &RequestContext,
     bytes: usize,
-    acks: i16,
-) -> bool {
+) {
     let Some(quota) = Quota::of(services.cluster.image(), context, QuotaKey::PRODUCE) else {
-        return true;
+        return;
     };
     let authorizer = frontend.authorizer.as_ref();
     let subject = || authorizer.and_then(|it| it.subject(&context.principal, call.client, true));
@@ -166,36 +154,28 @@ pub(super) fn throttle_produce(
             },
         )
     {
-        return true;
-    }
-    let now = services.now.instant;
-    if frontend.connections.is_first_produce(call.token.connection)
-        && acks != 0
-        && !frontend.quotas.admits_new_producer(quota, bytes, now)
-    {
-        let until = now.plus_millis(RETRY_AFTER_MS);
-        (frontend.connections).drop_produce(call.token, until, services.outputs);
-        return false;
+        return;
     }
     frontend.throttle(services, call, quota, bytes);
-    true
 }
 
-pub(super) fn end_throttles(frontend: &mut Frontend, services: &mut Services<'_>) {
-    let now = services.now.instant;
-    while let Some(unmuted) = frontend.connections.unmute(now, services.outputs) {
-        match unmuted {
-            Unmuted::Runnable(connection) => frontend.make_runnable(connection),
-            Unmuted::MustClose(connection) => {
-                services
-                    .outputs
-                    .push_back(Output::Event(Event::ConnectionRefused {
-                        connection,
-                        reason: "its first Produce found producer_byte_rate over 30 s overdrawn"
-                            .to_owned(),
-                    }));
-                frontend.disconnect(connection, services.outputs);
-            }
+impl Frontend {
+    pub(super) fn end_throttles(&mut self, services: &mut Services<'_>) {
+        let now = services.now.instant;
+        while let Some(connection) = self.connections.next_due(now) {
+            self.unmute(connection, services.outputs);
         }
+    }
+
+    /// Unmutes the connections whose quota has changed. To be called after a batch of metadata.
+    pub(crate) fn end_outdated_throttles(&mut self, services: &mut Services<'_>) {
+        for connection in self.connections.outdated_mutes(services.cluster.image()) {
+            self.unmute(connection, services.outputs);
+        }
+    }
+
+    fn unmute(&mut self, connection: ConnectionId, outputs: &mut VecDeque<Output>) {
+        self.connections.unmute(connection, outputs);
+        self.make_runnable(connection);
     }
 }

@@ -23,6 +23,8 @@ pub(in crate::frontend) struct Mutations {
     quota: Quota,
     /// The request's version knows THROTTLING_QUOTA_EXCEEDED. An older one succeeds, and only its connection is muted.
     is_strict: bool,
+    /// Its connection has waited out an overdraft, so one topic is admitted even if others have taken the new credit.
+    has_turn: bool,
     charged: SortedMap<String, i32>,
     has_rejected: bool,
     rejected: Option<ResponseBody>,
@@ -33,6 +35,7 @@ impl Mutations {
         Self {
             quota,
             is_strict,
+            has_turn: false,
             charged: SortedMap::new(),
             has_rejected: false,
             rejected: None,
@@ -44,7 +47,8 @@ impl Mutations {
         if partitions <= 0 || self.charged.contains_key(name) {
             return true;
         }
-        if self.is_strict && buckets.overdraft(self.quota, now).as_millis() > 0 {
+        let has_turn = std::mem::take(&mut self.has_turn);
+        if self.is_strict && !has_turn && buckets.overdraft(self.quota, now).as_millis() > 0 {
             self.has_rejected = true;
             return false;
         }
@@ -172,6 +176,7 @@ pub(in crate::frontend) fn limit(
         return;
     };
     let mut mutations = Mutations::new(quota, call.version >= strict_since);
+    mutations.has_turn = (frontend.connections).set_mutation_turn(call.token.connection, false);
     let rest = split(image, default_partitions(services), body, |name, count| {
         mutations.admits(&mut frontend.quotas.mutations, now, name, count)
     });
@@ -197,7 +202,11 @@ pub(in crate::frontend) fn settle(
     }
     if mutations.rejected.is_some() || !mutations.is_strict && !mutations.charged.is_empty() {
         let overdraft = buckets.overdraft(mutations.quota, now);
-        delay(frontend, services, call, overdraft.min(THROTTLE_MAX));
+        let time = overdraft.min(THROTTLE_MAX);
+        delay(frontend, services, call, mutations.quota, time);
+        // All rejected clients come back at the same time, and the fastest would win every time.
+        let has_turn = mutations.rejected.is_some() && time == overdraft;
+        (frontend.connections).set_mutation_turn(call.token.connection, has_turn);
     }
     if let Some(rejected) = mutations.rejected {
         merge(response, rejected);

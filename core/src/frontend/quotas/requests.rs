@@ -71,6 +71,7 @@ pub(in crate::frontend) fn charge(
             frontend,
             services,
             call,
+            quota,
             overdraft.min(frontend.quotas.window),
         );
     } else if let Some(amendments) = frontend.connections.amendments(call.token) {
@@ -98,6 +99,7 @@ pub(in crate::frontend) fn throttle_time(
         frontend,
         services,
         call,
+        quota,
         overdraft.min(frontend.quotas.window),
     )
 }
