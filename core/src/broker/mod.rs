@@ -212,6 +212,26 @@ impl Broker {
         self.handle(now, Input::Frame { connection, bytes });
     }
 
+    /// Reports that the peer of an accepted connection sends no more frames. The broker completes the pending requests, and then
+    /// emits [`Output::Close`]. The driver may end that wait with [`Input::Closed`].
+    #[doc(hidden)]
+    pub fn on_end_of_stream(&mut self, now: Now, connection: ConnectionId) {
+        self.now = agreement::corrected(self.cluster.as_mut(), self.now, now);
+        if matches!(self.stage, Stage::Failed) {
+            return;
+        }
+        if self.is_serving() {
+            self.frontend
+                .on_end_of_stream(connection, &mut self.outputs);
+        } else {
+            // Its requests may not start for a long time, and clients that give up would use up the descriptors.
+            self.outputs.push_back(Output::Close { connection });
+            self.route(Input::Closed { connection });
+        }
+        self.settle(polling::Reach::Everything);
+        self.hand_out_storage();
+    }
+
     /// Returns when [`Input::Timeout`] is next due.
     #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
@@ -315,6 +335,8 @@ impl Broker {
 
 #[cfg(test)]
 mod case_tests;
+#[cfg(test)]
+mod closing_tests;
 #[cfg(test)]
 mod cluster_tests;
 #[cfg(test)]

@@ -105,6 +105,11 @@ impl Host {
         self.drain();
     }
 
+    pub(super) fn end_stream(&mut self, connection: ConnectionId) {
+        self.broker.on_end_of_stream(self.now, connection);
+        self.drain();
+    }
+
     pub(super) fn hold_reads(&mut self) {
         self.held = Some(Vec::new());
     }

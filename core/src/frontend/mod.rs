@@ -13,7 +13,6 @@ use crate::{
     config::{MemoryBudget, StaticConfig},
     coordinator::{CoordinatorKind, CoordinatorRequest, VerificationGuard},
     deadline::earliest,
-    event::Event,
     forwarding::{self, ENVELOPE, Principal},
     ids::ConnectionId,
     planted::PlantedSet,
@@ -34,6 +33,7 @@ mod alter_configs;
 mod alter_log_dirs;
 mod authentication;
 mod authorize;
+mod closing;
 mod config_resources;
 mod connection;
 mod delete_records;
@@ -64,11 +64,7 @@ mod stored_access;
 mod topic_partitions;
 mod verification;
 
-use self::{
-    fetch::PartitionUpdate,
-    opening::{OpeningRequests, is_acks_zero},
-    services::unavailable,
-};
+use self::{fetch::PartitionUpdate, opening::OpeningRequests, services::unavailable};
 pub use crate::request::RequestToken;
 use crate::request::{Call, RequestContext};
 pub(crate) use authentication::Authenticator;
@@ -82,7 +78,7 @@ pub(crate) use session_ids::SessionIds;
 #[derive(Debug)]
 pub(crate) struct Frontend {
     connections: Connections,
-    /// Evicted connections whose requests the coordinators may still hold.
+    /// Closed connections whose requests the coordinators may still hold.
     evicted: Vec<ConnectionId>,
     /// By [`Listener`]. Controller connections are served before the broker is ready for clients.
     runnable: [VecDeque<ConnectionId>; 2],
@@ -188,24 +184,6 @@ impl Frontend {
         self.runnable[self.kind(connection) as usize].push_back(connection);
     }
 
-    pub(crate) fn on_closed(&mut self, connection: ConnectionId, outputs: &mut VecDeque<Output>) {
-        self.produces.prevalidations.on_closed(connection);
-        self.fetches.on_closed(connection);
-        self.shares.on_closed(connection, share::ClosedBy::Client);
-        self.peers.on_closed(connection);
-        self.coordinators.on_closed(connection);
-        self.verifications.on_closed(connection);
-        self.authenticator.stored.on_closed(connection);
-        if self.opening.on_closed(connection)
-            || self.produces.is_suspended(connection)
-            || self.connections.is_muted(connection)
-        {
-            self.connections.abandon(connection, outputs);
-        } else {
-            self.connections.on_closed(connection, outputs);
-        }
-    }
-
     /// Starts every request that may start now on connections of one kind.
     pub(crate) fn run(&mut self, services: &mut Services<'_>, kind: Listener) {
         while let Some(connection) = self.runnable[kind as usize].pop_front() {
@@ -234,9 +212,6 @@ impl Frontend {
             },
         };
         let Request { header, body } = request;
-        if !self.connections.is_open(token.connection) && !is_acks_zero(&body) {
-            return self.send(services.outputs, token, None);
-        }
         let call = Call {
             token,
             version: header.version,
@@ -443,6 +418,8 @@ impl Frontend {
     ) {
         if self.connections.answer(token, frame, outputs) {
             self.make_runnable(token.connection);
+        } else {
+            self.close_if_finished(token.connection, outputs);
         }
         self.keep_memory_budget(outputs);
     }
@@ -464,36 +441,10 @@ impl Frontend {
         self.connections.produce_bytes()
     }
 
-    pub(crate) fn close(
-        &mut self,
-        outputs: &mut VecDeque<Output>,
-        token: RequestToken,
-        reason: String,
-    ) {
-        let connection = token.connection;
-        outputs.push_back(Output::Event(Event::ConnectionRefused {
-            connection,
-            reason,
-        }));
-        self.disconnect(connection, outputs);
-    }
-
     /// Lists the connections of all listeners but the controllers'.
     pub(crate) fn client_connections(&self) -> Vec<ConnectionId> {
         let all = self.connections.ids().into_iter();
         all.filter(|id| self.kind(*id) == Listener::Broker)
             .collect()
-    }
-
-    pub(crate) fn disconnect(&mut self, connection: ConnectionId, outputs: &mut VecDeque<Output>) {
-        self.connections.close(connection, outputs);
-        self.produces.prevalidations.on_closed(connection);
-        self.opening.on_closed(connection);
-        self.fetches.on_closed(connection);
-        self.shares.on_closed(connection, share::ClosedBy::Broker);
-        self.peers.on_closed(connection);
-        self.coordinators.on_closed(connection);
-        self.verifications.on_closed(connection);
-        self.authenticator.stored.on_closed(connection);
     }
 }

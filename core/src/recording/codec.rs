@@ -159,6 +159,9 @@ impl<'a> Encoder<'a> {
                 .numbers(&[*id])
                 .bytes(command.encode()),
             Call::DialFailed(connection, reason) => self.numbers(&[12, connection.0]).bytes(reason),
+            Call::EndOfStream(now, connection) => {
+                self.numbers(&[13]).now(*now).numbers(&[connection.0])
+            }
             Call::FsyncProgress(seq) => self.numbers(&[8, *seq]),
             Call::TokenKeys(now, listener, keys) => self
                 .numbers(&[9, now.as_nanos(), *listener as u64])
@@ -330,6 +333,7 @@ impl Decoder {
                 Command::decode(&self.bytes()?)?,
             ),
             12 => Call::DialFailed(self.connection()?, self.text()?),
+            13 => Call::EndOfStream(self.now()?, self.connection()?),
             _ => return None,
         })
     }

@@ -63,6 +63,9 @@ pub enum Call {
     Schemas(Now, u64, crate::registry::Command),
     /// A call of `mirroring::on_dial_failed`.
     DialFailed(ConnectionId, String),
+    /// A call of `on_end_of_stream`.
+    #[doc(hidden)]
+    EndOfStream(Now, ConnectionId),
 }
 
 /// Why a recording cannot be read.

@@ -30,6 +30,14 @@ pub trait Machine {
         self.handle(now, Input::Frame { connection, bytes });
     }
 
+    /// Takes the end of an accepted connection's stream. Returns whether the machine will close the connection itself, after its
+    /// last response. Otherwise [`Input::Closed`] follows.
+    #[doc(hidden)]
+    fn on_end_of_stream(&mut self, now: Now, connection: ConnectionId) -> bool {
+        self.update(Call::EndOfStream(now, connection));
+        self.as_broker().is_some()
+    }
+
     /// Takes a call that is not an input: the volume's size, fsync progress, an issuer's keys or an object store's result.
     fn update(&mut self, call: Call) {
         if let Some(broker) = self.as_broker() {

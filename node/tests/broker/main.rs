@@ -7,6 +7,7 @@
 
 mod access;
 mod bearer_tokens;
+mod closing;
 mod compaction;
 mod configuration;
 #[cfg(target_os = "linux")]

@@ -213,3 +213,23 @@ fn record_that_crashes_prefetching_members_is_archived_alone() {
         assert_eq!((accepted, crashes), (15, limit), "{poison:?}");
     }
 }
+
+#[test]
+fn end_of_stream_ends_the_waits_of_share_fetches_and_uses_up_no_delivery() {
+    let (ref mut host, topic) = two_partitions(&[]);
+    let [mut leaving, mut staying] = [1, 2].map(|it| Worker::connect(host, topic, it));
+    for _ in 0..2 {
+        let request = leaving.member.request(None).with_max_wait_ms(i32::MAX);
+        let request = request.with_min_bytes(1 << 20).with_max_bytes(1 << 20);
+        assert!(
+            host.round_trip_on(leaving.connection, 2, &request)
+                .is_none()
+        );
+    }
+    produce_to(host, 0, &["job"]);
+    host.end_stream(leaving.connection);
+    host.wait(0);
+    assert_eq!(host.sent.drain(..).count(), 2);
+    assert_eq!(host.closed, [leaving.connection]);
+    assert_eq!(staying.fetch(host, 1, &[]), [(0, 0, 1)]);
+}

@@ -11,6 +11,7 @@ use std::{
 
 use bytes::Bytes;
 
+mod closing;
 mod memory;
 mod produces;
 mod restrictions;
@@ -19,8 +20,8 @@ mod state;
 
 use self::{
     memory::PinnedMemory,
-    produces::{Held, ProduceMemory},
-    state::{Connection, InFlight},
+    produces::ProduceMemory,
+    state::{Connection, InFlight, Stream},
 };
 use super::authentication::Session;
 use crate::{
@@ -126,20 +127,6 @@ impl Connections {
         self.connections.insert(connection, state);
     }
 
-    /// Removes a connection and drops its pending requests.
-    pub fn on_closed(&mut self, connection: ConnectionId, outputs: &mut VecDeque<Output>) {
-        if let Some(mut gone) = self.connections.remove(&connection) {
-            self.memory.set(connection, &mut gone.pinned, 0);
-            self.produces.set(&mut gone.counted, Held::default());
-            if let Some(until) = gone.mute.until {
-                self.muted.remove(&(until, connection));
-            }
-        }
-        self.crowded.remove(&connection);
-        self.backpressured.remove(&connection);
-        self.resume_crowded(outputs);
-    }
-
     /// Records that all responses so far have reached the socket; returns whether that unblocks the next request.
     pub fn on_sent(&mut self, connection: ConnectionId) -> bool {
         if let Some(state) = self.connections.get_mut(&connection) {
@@ -147,19 +134,6 @@ impl Connections {
             state.account(connection, &mut self.memory, &mut self.produces);
         }
         self.backpressured.remove(&connection)
-    }
-
-    /// Removes a connection, except for the requests that [wait for logs](Self::hold) and those queued behind them.
-    pub fn abandon(&mut self, connection: ConnectionId, outputs: &mut VecDeque<Output>) {
-        self.on_sent(connection);
-        match self.connections.get_mut(&connection) {
-            Some(state) if state.frames() > 0 => {
-                state.is_gone = true;
-                state.paused = false;
-                self.crowded.remove(&connection);
-            }
-            _ => self.on_closed(connection, outputs),
-        }
     }
 
     /// Blocks or unblocks the requests queued behind this one.
@@ -231,7 +205,7 @@ impl Connections {
 
     /// Completes a request (with `None` for acks=0), and sends the responses that are next in request order.
     ///
-    /// Returns whether the connection still exists, so that its next request may start.
+    /// Returns whether another request of the connection may start.
     pub fn answer(
         &mut self,
         token: RequestToken,
@@ -267,7 +241,7 @@ impl Connections {
                 state.produces.freed_bytes -= done.bytes;
             }
             if let Some(Some(frame)) = done.response
-                && !state.is_gone
+                && !state.is_gone()
             {
                 let memory = frame.memory();
                 state.unsent_bytes += memory;
@@ -278,8 +252,10 @@ impl Connections {
             }
         }
         state.account(connection, &mut self.memory, &mut self.produces);
-        if state.is_gone && state.frames() == 0 {
-            self.on_closed(connection, outputs);
+        if state.stream != Stream::Open && state.frames() == 0 {
+            if state.is_gone() {
+                self.on_closed(connection, outputs);
+            }
             return false;
         }
         if state.paused {
@@ -287,18 +263,6 @@ impl Connections {
         }
         self.resume_crowded(outputs);
         true
-    }
-
-    /// Closes a connection after the responses that are already queued.
-    pub fn close(&mut self, connection: ConnectionId, outputs: &mut VecDeque<Output>) {
-        let Some(state) = self.connections.get_mut(&connection) else {
-            return;
-        };
-        state.closing = true;
-        if !state.is_gone {
-            outputs.push_back(Output::Close { connection });
-        }
-        self.on_closed(connection, outputs);
     }
 
     /// Returns the listener that accepted a connection.
@@ -329,20 +293,20 @@ impl Connections {
         state.map_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED), |state| state.peer)
     }
 
-    /// Returns whether the client is still connected.
+    /// Returns whether the client is still connected, and has not ended its stream.
     #[must_use]
     pub fn is_open(&self, connection: ConnectionId) -> bool {
         self.connections
             .get(&connection)
-            .is_some_and(|state| !state.is_gone)
+            .is_some_and(|state| state.stream == Stream::Open)
     }
 
-    /// Returns whether reading from a connection is paused. A disconnect goes unnoticed meanwhile.
+    /// Returns whether reading from a connection is paused or over. A disconnect goes unnoticed meanwhile.
     #[must_use]
     pub fn is_paused(&self, connection: ConnectionId) -> bool {
         self.connections
             .get(&connection)
-            .is_some_and(|it| it.paused)
+            .is_some_and(|it| it.paused || it.stream == Stream::Ended)
     }
 
     /// Returns the number of queued and executing requests.
@@ -368,7 +332,7 @@ impl Connections {
 
     fn pause(&mut self, connection: ConnectionId, outputs: &mut VecDeque<Output>) {
         if let Some(state) = self.connections.get_mut(&connection)
-            && !state.is_gone
+            && !state.is_gone()
             && !std::mem::replace(&mut state.paused, true)
         {
             outputs.push_back(Output::PauseReading { connection });

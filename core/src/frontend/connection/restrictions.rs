@@ -177,10 +177,4 @@ impl Connections {
             self.resume(connection, outputs);
         }
     }
-
-    pub(in crate::frontend) fn is_muted(&self, connection: ConnectionId) -> bool {
-        self.connections
-            .get(&connection)
-            .is_some_and(|state| state.mute.is_muted())
-    }
 }

@@ -46,8 +46,17 @@ pub(super) struct Connection {
     pub(super) paused: bool,
     pub(super) closing: bool,
     pub(super) mute: QuotaMute,
+    pub(super) stream: Stream,
+}
+
+/// The client's side of a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Stream {
+    Open,
+    /// The client sends no more requests, but may still read responses.
+    Ended,
     /// The client has disconnected, but its acks=0 requests must still be executed.
-    pub(super) is_gone: bool,
+    Gone,
 }
 
 impl Connection {
@@ -67,14 +76,18 @@ impl Connection {
             paused: false,
             closing: false,
             mute: QuotaMute::default(),
-            is_gone: false,
+            stream: Stream::Open,
         }
     }
 
+    pub(super) fn is_gone(&self) -> bool {
+        self.stream == Stream::Gone
+    }
+
     /// An I/O thread delivers a few frames after a pause. Large Produce requests among them start, and lengthen the throttle time:
-    /// those of many throttled producers would otherwise fill the budget for minutes.
+    /// those of many throttled producers would otherwise fill the budget for minutes. Nor do those of a disconnected client wait.
     pub(super) fn waits_for_quota(&self, frame: &Bytes) -> bool {
-        self.mute.is_muted() && (self.bytes < LARGE_BYTES || !is_produce(frame))
+        self.mute.is_muted() && !self.is_gone() && (self.bytes < LARGE_BYTES || !is_produce(frame))
     }
 
     pub(super) fn may_start(&self, frame: &Bytes) -> bool {

@@ -145,6 +145,17 @@ impl ShareRequests {
         }
     }
 
+    /// Ends the wait of a connection's request.
+    pub(super) fn end_wait(&mut self, connection: ConnectionId) {
+        if let Some(&id) = self.by_connection.get(&connection)
+            && let Some(search) = self.requests.get_mut(&id).and_then(|it| it.search.as_mut())
+            && self.deadlines.remove(&(search.deadline(), id))
+        {
+            search.end_wait();
+            self.runnable.push_back(id);
+        }
+    }
+
     pub(super) fn on_closed(&mut self, connection: ConnectionId, by: ClosedBy) {
         self.memory.dequeue(connection);
         if self.by_connection.contains_key(&connection)

@@ -421,6 +421,14 @@ impl Machine for Injector {
         }
     }
 
+    /// A close would overtake the frames that a fault holds, so they are lost with the connection.
+    fn on_end_of_stream(&mut self, now: Now, connection: ConnectionId) -> bool {
+        self.now = now;
+        self.is_alive()
+            && !self.holding.contains(&connection)
+            && self.broker.on_end_of_stream(now, connection)
+    }
+
     fn poll_output(&mut self) -> Option<Output> {
         while !self.is_killed {
             if let Some(output) = self.outputs.pop_front() {

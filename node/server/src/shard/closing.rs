@@ -1,5 +1,7 @@
 //! Closes connections and frees their resources.
 
+use std::io;
+
 use seedlog_core::{
     broker::Input,
     ids::ConnectionId,
@@ -9,6 +11,27 @@ use seedlog_core::{
 use super::{Shard, connection::Place};
 
 impl Shard {
+    /// Handles the end of the peer's stream, or the error that ended it.
+    pub(super) fn end_input(&mut self, id: ConnectionId, error: Option<io::Error>) {
+        let Some(connection) = self.connections.get_mut(&id) else {
+            return;
+        };
+        if let Some(error) = error {
+            let peer = connection.peer();
+            self.log_tls_failure(None, &peer.to_string(), &error);
+            tracing::debug!(%error, connection = id.0, "connection failed");
+        } else if !id.is_dialled() && self.machine.on_end_of_stream(self.now, id) {
+            connection.has_ended = true;
+            connection.active = self.now.instant;
+            return self.process_outputs();
+        } else {
+            // Responses that need only this turn's writes are still sent.
+            self.settle();
+            self.flush(id);
+        }
+        self.drop_connection(id);
+    }
+
     /// Closes a connection whose response cannot be read from disk; the peer would otherwise wait forever.
     pub(super) fn on_unreadable(&mut self, id: ConnectionId, file: FileId, fault: StorageFault) {
         tracing::warn!(%fault, connection = id.0, "closed connection: cannot read the records of a Fetch response");

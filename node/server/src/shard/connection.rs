@@ -1,9 +1,10 @@
 //! The event loop's state of a connection, and the turns of one whose socket it has, with fairness and backpressure.
 
 use std::{
-    io,
+    io::ErrorKind,
     net::SocketAddr,
     task::{Context, Poll, Waker},
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -28,6 +29,9 @@ use super::{
 /// The most frames fed per turn.
 const FRAMES_MAX: usize = 64;
 
+/// The default `request.timeout.ms` of clients.
+const ENDED_LINGER: Duration = Duration::from_secs(30);
+
 pub(super) struct Connection {
     pub(super) place: Place,
     peer: SocketAddr,
@@ -42,7 +46,8 @@ pub(super) struct Connection {
     pub(super) closing: bool,
     /// The machine has sent a response, so the peer speaks the Kafka protocol.
     established: bool,
-    pub(super) has_produced: bool,
+    /// The peer has ended its stream, and the machine completes its requests.
+    pub(super) has_ended: bool,
     /// A large read, a large response or a costly request has made it a candidate for an I/O thread.
     pub(super) is_busy: bool,
     /// It is in the shard's list of connections to flush.
@@ -85,7 +90,7 @@ impl Connection {
             closing: false,
             // The machine chose the address of a dialled peer.
             established: matches!(origin, Origin::Dialled(_)),
-            has_produced: false,
+            has_ended: false,
             is_busy: false,
             dirty: false,
             again: false,
@@ -138,11 +143,18 @@ impl Connection {
         self.paused || self.awaits_writes
     }
 
+    /// Returns whether a peer that has ended its stream has waited too long for a response. It has probably gone, which only a
+    /// response would show. A pause ends by itself.
+    pub(super) fn has_lingered(&self, now: Instant) -> bool {
+        self.has_ended && !self.paused && now.since(self.active) > ENDED_LINGER
+    }
+
     /// Returns whether the event loop may read more requests.
     const fn may_read(&self) -> bool {
         matches!(&self.place, Place::Loop(socket) if !socket.is_backed_up())
             && !self.is_held_back()
             && !self.closing
+            && !self.has_ended
     }
 }
 
@@ -241,7 +253,9 @@ impl Shard {
                     self.note_activity(id);
                 }
                 Poll::Ready(end) => {
-                    self.end_input(id, end.err());
+                    // The buffer of a large frame that is cut short must not wait for earlier requests.
+                    let cut_short = (total > READ_BYTES).then(|| ErrorKind::UnexpectedEof.into());
+                    self.end_input(id, end.err().or(cut_short));
                     break;
                 }
             }
@@ -279,23 +293,6 @@ impl Shard {
         if is_produce && self.threads.is_enabled() {
             self.on_produce_fed(connection);
         }
-    }
-
-    /// Handles the end of the peer's stream, or the error that ended it.
-    pub(super) fn end_input(&mut self, id: ConnectionId, error: Option<io::Error>) {
-        if let Some(error) = error {
-            let peer = self.connections[&id].peer;
-            self.log_tls_failure(None, &peer.to_string(), &error);
-            tracing::debug!(%error, connection = id.0, "connection failed");
-        } else {
-            // A peer that half-closes after its request still gets a response that needs only this turn's writes.
-            self.settle();
-            if self.close_after_writes(id) {
-                return;
-            }
-            self.flush(id);
-        }
-        self.drop_connection(id);
     }
 
     /// Makes a connection stop or resume reading, after [`Connection::is_held_back`] may have changed.

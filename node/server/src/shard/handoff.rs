@@ -130,6 +130,7 @@ impl Shard {
         let (trust, is_held_back) = (connection.trust(), connection.is_held_back());
         let may_move = matches!(trust.stage, FrameStage::Established)
             && !connection.closing
+            && !connection.has_ended
             && !connection.awaits_writes
             && (connection.socket()).is_some_and(|socket| !socket.outbound.is_warming());
         let Some(runtime) = may_move.then(|| self.threads.start()).flatten() else {

@@ -289,6 +289,7 @@ impl Shard {
                 // The machine closes its outbound connections itself.
                 (silence > idle_max && !connection.is_dialled())
                     || (connection.closing && silence > LINGER)
+                    || connection.has_lingered(self.now.instant)
             })
             .map(|(id, _)| *id)
             .collect();

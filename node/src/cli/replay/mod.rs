@@ -329,6 +329,7 @@ impl Replay<'_> {
         let (elapsed, wall) = match call {
             Call::Input(now, _)
             | Call::Prevalidated(now, ..)
+            | Call::EndOfStream(now, _)
             | Call::Store(now, ..)
             | Call::Schemas(now, ..) => {
                 (now.instant.since(self.start.instant), now.wall.as_millis())
@@ -408,7 +409,7 @@ fn describe(call: &Call) -> String {
         ) => "a storage completion".to_owned(),
         Call::Input(_, Input::Timeout) => "a timeout".to_owned(),
         Call::Input(_, Input::Stop) => "the shutdown".to_owned(),
-        Call::Input(..) => "a connection event".to_owned(),
+        Call::Input(..) | Call::EndOfStream(..) => "a connection event".to_owned(),
         Call::Schemas(..) => "a schema registry command".to_owned(),
         Call::Store(..) => "an object store result".to_owned(),
         _ => "an update from the driver".to_owned(),

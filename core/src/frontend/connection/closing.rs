@@ -1,0 +1,88 @@
+//! Removes connections, at once or after their last requests.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+
+use super::{Connections, is_produce, produces::Held, state::Stream};
+use crate::{boundary::Output, ids::ConnectionId};
+
+impl Connections {
+    /// Removes a connection and drops its pending requests.
+    pub fn on_closed(&mut self, connection: ConnectionId, outputs: &mut VecDeque<Output>) {
+        if let Some(mut gone) = self.connections.remove(&connection) {
+            self.memory.set(connection, &mut gone.pinned, 0);
+            self.produces.set(&mut gone.counted, Held::default());
+            if let Some(until) = gone.mute.until {
+                self.muted.remove(&(until, connection));
+            }
+        }
+        self.crowded.remove(&connection);
+        self.backpressured.remove(&connection);
+        self.resume_crowded(outputs);
+    }
+
+    /// Removes a connection once its pending requests are complete. Their responses are dropped.
+    pub fn abandon(&mut self, connection: ConnectionId, outputs: &mut VecDeque<Output>) {
+        self.on_sent(connection);
+        match self.connections.get_mut(&connection) {
+            Some(state) if state.frames() > 0 => {
+                state.stream = Stream::Gone;
+                state.paused = false;
+                self.crowded.remove(&connection);
+                self.resume_crowded(outputs);
+            }
+            _ => self.on_closed(connection, outputs),
+        }
+    }
+
+    /// Closes a connection after the responses that are already queued.
+    pub fn close(&mut self, connection: ConnectionId, outputs: &mut VecDeque<Output>) {
+        let Some(state) = self.connections.get_mut(&connection) else {
+            return;
+        };
+        state.closing = true;
+        if !state.is_gone() {
+            outputs.push_back(Output::Close { connection });
+        }
+        self.on_closed(connection, outputs);
+    }
+
+    /// Forgets the executing requests, except for a [held](Self::hold) one if `keeps_held`, and the queued ones other than the
+    /// Produce requests that `keeps` accepts. [`Self::abandon`] must follow.
+    pub(in crate::frontend) fn retain_requests(
+        &mut self,
+        connection: ConnectionId,
+        keeps_held: bool,
+        keeps: fn(&Bytes) -> bool,
+    ) {
+        let Some(state) = self.connections.get_mut(&connection) else {
+            return;
+        };
+        state.in_flight.retain(|it| keeps_held && it.is_held);
+        state.backlog.retain(|it| is_produce(it) && keeps(it));
+        let held = state.in_flight.iter().map(|it| it.bytes);
+        state.bytes = held.chain(state.backlog.iter().map(Bytes::len)).sum();
+        let freed = state.in_flight.iter().filter(|it| it.is_freed);
+        state.produces = Held {
+            bytes: state.bytes,
+            freed_bytes: freed.map(|it| it.bytes).sum(),
+        };
+    }
+
+    pub(in crate::frontend) fn on_end_of_stream(&mut self, connection: ConnectionId) {
+        if let Some(state) = self
+            .connections
+            .get_mut(&connection)
+            .filter(|it| !it.is_gone())
+        {
+            state.stream = Stream::Ended;
+        }
+    }
+
+    /// Returns whether a connection's stream has ended and all its requests are complete.
+    pub(in crate::frontend) fn is_finished(&self, connection: ConnectionId) -> bool {
+        let state = self.connections.get(&connection);
+        state.is_some_and(|it| it.stream == Stream::Ended && it.frames() == 0)
+    }
+}
