@@ -41,7 +41,7 @@ fn full() -> (Admission, [PartialFrame; 5]) {
 }
 
 #[test]
-fn one_frame_at_a_time_exceeds_the_limit_and_the_others_wake_in_order() {
+fn one_frame_at_a_time_exceeds_the_limit_and_only_the_next_in_order_wakes() {
     let (mut admission, frames) = full();
     let late = [produce(9, MIB), produce(7, MIB)];
     for frame in late.iter().chain(&late) {
@@ -50,12 +50,58 @@ fn one_frame_at_a_time_exceeds_the_limit_and_the_others_wake_in_order() {
     assert_eq!(admission.take_woken(), None);
 
     end(&mut admission, &frames[4]);
-    assert_eq!(
-        admission.take_woken(),
-        Some(vec![ConnectionId(9), ConnectionId(7)])
-    );
-    begin(&mut admission, late[0]);
+    assert_eq!(admission.take_woken(), Some(vec![ConnectionId(9)]));
     assert!(!admission.may_read(&late[1]));
+    begin(&mut admission, late[0]);
+}
+
+#[test]
+fn each_of_thousands_of_waiting_frames_is_woken_once() {
+    let (mut admission, frames) = full();
+    let late = Vec::from_iter((10..5_010).map(|id| produce(id, 100_000)));
+    assert!(late.iter().all(|frame| !admission.may_read(frame)));
+    frames.iter().for_each(|frame| end(&mut admission, frame));
+    let mut woken = Vec::new();
+    for frame in &late {
+        woken.extend(admission.take_woken().unwrap_or_default());
+        begin(&mut admission, *frame);
+        end(&mut admission, frame);
+    }
+    assert!(woken.into_iter().eq(late.iter().map(|it| it.connection)));
+}
+
+#[test]
+fn a_new_frame_does_not_overtake_a_larger_one_of_its_kind() {
+    let (mut admission, frames) = full();
+    let (large, small) = (produce(8, 2 * MIB), produce(9, MIB / 2));
+    assert!(!admission.may_read(&large));
+    admission.on_resized(frames[0].connection, 2 * MIB, MIB);
+    assert!(!admission.may_read(&small));
+    admission.on_resized(frames[0].connection, MIB, 0);
+    assert_eq!(admission.take_woken(), Some(vec![large.connection]));
+}
+
+#[test]
+fn ordinary_requests_do_not_keep_the_memory_too_full_for_a_huge_one() {
+    let mut admission = admission();
+    admission.on_produce_bytes(LIMIT - MIB);
+    let (huge, ordinary) = (produce(0, 4 * MIB), produce(1, MIB / 2));
+    assert!(!admission.may_read(&huge));
+    assert!(!admission.may_read(&ordinary), "although it fits");
+    admission.on_produce_bytes(produce_bytes_kept(LIMIT));
+    let both = vec![huge.connection, ordinary.connection];
+    assert_eq!(admission.take_woken(), Some(both));
+}
+
+#[test]
+fn a_woken_connection_that_is_not_read_passes_its_turn_on() {
+    let (mut admission, frames) = full();
+    let [paused, next] = [8, 9].map(|id| produce(id, MIB));
+    assert!(!admission.may_read(&paused) && !admission.may_read(&next));
+    end(&mut admission, &frames[4]);
+    assert_eq!(admission.take_woken(), Some(vec![paused.connection]));
+    admission.on_frame_ended(paused.connection);
+    assert_eq!(admission.take_woken(), Some(vec![next.connection]));
 }
 
 #[test]
@@ -126,20 +172,40 @@ fn a_producer_waits_only_for_requests_that_the_broker_will_free() {
 }
 
 #[test]
-fn a_slow_sender_is_named_only_while_another_waits() {
+fn only_a_sender_that_has_stopped_is_named_and_only_while_another_waits() {
     let (mut admission, mut frames) = full();
     for _ in 0..10 {
         assert_eq!(admission.sweep(&frames), []);
     }
     let late = produce(9, MIB);
     assert!(!admission.may_read(&late));
-    frames[0].received += MIB / 4;
-    frames[1].received += MIB / 8;
-    let slow = admission.sweep(&[frames[0], frames[1], late]);
-    assert_eq!(slow, [frames[1].connection]);
+    frames[0].received += MOVING_BYTES;
+    frames[1].received += 20;
+    let stopped = admission.sweep(&[frames[0], frames[1], late]);
+    assert_eq!(stopped, [frames[1].connection]);
+    assert_eq!(admission.waited_sweeps(), 1);
 
     admission.on_frame_ended(late.connection);
     assert_eq!(admission.sweep(&frames[..2]), []);
+    assert_eq!(admission.waited_sweeps(), 0);
+}
+
+#[test]
+fn slow_senders_stay_connected_and_keep_only_their_buffers() {
+    let mut admission = admission();
+    let mut slow = [0, 1, 2, 3, 4].map(|id| produce(id, 2 * MIB));
+    for frame in &slow {
+        assert!(admission.may_read(frame));
+        admission.on_resized(frame.connection, 0, 2 * SMALL_FRAME_BYTES);
+    }
+    let fast = produce(9, MIB);
+    for _ in 0..=SLOW_SWEEPS {
+        assert!(!admission.may_read(&fast));
+        slow.iter_mut().for_each(|frame| frame.received += 500);
+        assert_eq!(admission.sweep(&slow), []);
+    }
+    assert_eq!(admission.take_woken(), Some(vec![fast.connection]));
+    assert!(slow.iter().all(|frame| admission.may_read(frame)));
 }
 
 #[test]
@@ -248,5 +314,40 @@ fn every_frame_arrives_in_bounded_memory_although_no_produce_completes() {
             assert!(bytes <= LIMIT + LIMIT / 4, "{bytes} bytes with seed {seed}");
         }
         assert_eq!((admission.buffered_bytes, admission.overdraft), (0, None));
+        assert!(admission.holders.is_empty() && admission.held_bytes == 0);
+    }
+}
+
+/// Each sender begins a new frame as soon as its last has arrived, and the broker frees Produce requests as late as it may.
+#[test]
+fn every_sender_is_served_again_and_again_however_long_the_others_go_on() {
+    const SECONDS: usize = 600;
+    for seed in 0..20 {
+        let mut rng = ChaCha8Rng::seed_from_u64(seed);
+        let (mut admission, mut produce_bytes) = (admission(), 0);
+        let mut sockets = Vec::from_iter((0..12).map(|id| Socket::new(id, &mut rng)));
+        let mut last_served = [0; 12];
+        for tick in 0..10 * SECONDS {
+            for (at, socket) in sockets.iter_mut().enumerate() {
+                // The first sender takes 40 s for each frame.
+                let count = [socket.frame.size.div_ceil(400).max(100), MIB][at.min(1)];
+                if !socket.is_waiting && socket.read(&mut admission, count) {
+                    produce_bytes += usize::from(socket.frame.is_produce) * socket.frame.size;
+                    admission.on_produce_bytes(produce_bytes);
+                    (socket.frame.received, last_served[at]) = (0, tick);
+                }
+                assert!(tick - last_served[at] < 1_000, "{at} with seed {seed}");
+            }
+            if tick % 10 == 0 {
+                let frames = Vec::from_iter(sockets.iter().map(|it| it.frame));
+                assert_eq!(admission.sweep(&frames), [], "seed {seed}");
+            }
+            produce_bytes = produce_bytes.min(produce_bytes_kept(LIMIT));
+            admission.on_produce_bytes(produce_bytes);
+            let woken = admission.take_woken().unwrap_or_default();
+            for socket in &mut sockets {
+                socket.is_waiting &= !woken.contains(&socket.frame.connection);
+            }
+        }
     }
 }
