@@ -69,7 +69,7 @@ impl Node for Today {
     fn handle(&mut self, now: Now, input: Input) {
         self.now = now;
         if matches!(input, Input::Timeout) {
-            self.stalled = self.sockets.sweep(now.instant, &self.broker);
+            self.stalled = self.sockets.sweep(now.instant, &mut self.broker);
         }
         let produce_bytes = self.broker.pending_produce_bytes();
         if let Some(input) = self.sockets.receive(input, produce_bytes) {
@@ -119,7 +119,7 @@ impl Node for Today {
     }
 
     fn client_memory(&self) -> usize {
-        self.sockets.buffered_bytes()
+        self.sockets.buffered_bytes() + self.broker.client_bytes()
     }
 
     fn deadline(&self) -> Option<Instant> {

@@ -119,9 +119,10 @@ impl Sockets {
                 self.readable.extend(woken);
             }
             let connection = self.readable.pop_front()?;
-            if !self.paused.contains(&connection)
-                && let Some(input) = self.read(connection)
-            {
+            if self.paused.contains(&connection) {
+                // Its turn passes to the next frame.
+                self.admission.on_frame_ended(connection);
+            } else if let Some(input) = self.read(connection) {
                 return Some(input);
             }
         }
@@ -155,7 +156,7 @@ impl Sockets {
     }
 
     /// Returns the connections to close, if a sweep is due.
-    pub(crate) fn sweep(&mut self, now: Instant, broker: &Broker) -> Vec<ConnectionId> {
+    pub(crate) fn sweep(&mut self, now: Instant, broker: &mut Broker) -> Vec<ConnectionId> {
         if self.sweep_at.take_if(|at| *at <= now).is_none() {
             return Vec::new();
         }
@@ -169,7 +170,10 @@ impl Sockets {
             Some(partial_frame(part, unread.received))
         });
         let mut stalled = self.admission.sweep(&Vec::from_iter(incomplete));
-        let _ = broker;
+        broker.on_requests_waited(self.admission.waited_sweeps());
+        let last_progress = |connection| self.last_progress.get(&connection).copied();
+        stalled.extend(broker.stalled_readers(now, &last_progress));
+        stalled.sort_unstable();
         stalled.dedup();
         stalled
     }

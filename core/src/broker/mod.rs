@@ -21,6 +21,7 @@
 //! itself holds back dependent work. It calls `handle` with [`Input::Timeout`] at [`Broker::deadline`] or later.
 
 mod boxed;
+mod budgets;
 mod configs;
 mod coordinating;
 mod coordinator_calls;
@@ -63,6 +64,7 @@ pub use crate::frontend::{CompressedProduce, Prevalidation};
 pub use crate::replica_manager::ScrubTotals;
 pub use crate::share::ShareTotals;
 use crate::{
+    capacity::LongWaits,
     cluster::{Cluster, Tracked, agreement},
     config::{BrokerSettings, Layers, MemoryBudget, OverrideMap, StaticConfig},
     deadline::earliest,
@@ -104,6 +106,8 @@ pub struct Broker {
     /// The limits last sent to the driver.
     connection_limits: Option<crate::config::ConnectionLimits>,
     ignored_configs: configs::IgnoredConfigs,
+    /// Of the frames that the driver does not read for lack of memory.
+    request_waits: LongWaits,
 }
 
 #[derive(Debug)]
@@ -178,6 +182,7 @@ impl Broker {
             reads_near: settings.reads_near_replicas,
             connection_limits: None,
             ignored_configs: Default::default(),
+            request_waits: LongWaits::default(),
             identity,
             config,
         };

@@ -110,6 +110,7 @@ impl Broker {
         self.coordinators.on_timeout(self.now.instant);
         self.outbound.on_timeout(self.now.instant);
         self.report_state_limits();
+        self.report_full_budgets();
         self.on_raft_timeout();
         let (replicas, mut env) = self.replicas();
         replicas.run_housekeeping(&mut env);

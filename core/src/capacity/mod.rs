@@ -7,8 +7,10 @@
 //! something wait, end early or leave. In a release both compile to a constant.
 
 mod table;
+mod waits;
 
 pub use self::table::Capacity;
+pub(crate) use self::waits::LongWaits;
 use crate::planted::PlantedSet;
 
 /// The multiples of its smallest size to which a capacity can shrink, by level. Level 0 is the default size.

@@ -17,6 +17,7 @@ pub(crate) enum Source {
     FullDisk,
     Names,
     StateLimits,
+    Budgets,
 }
 
 #[derive(Debug, Default)]

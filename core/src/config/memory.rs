@@ -51,6 +51,16 @@ impl MemoryBudget {
         self.bytes / 8
     }
 
+    /// Returns the size of the cache of downloaded blocks, which is in addition to the budget.
+    pub(crate) const fn remote_blocks(self) -> usize {
+        self.bytes / 32 * 3
+    }
+
+    /// The same for their indexes. It holds a few of the largest under any budget.
+    pub(crate) fn remote_indexes(self) -> usize {
+        (self.bytes / 32).max(1 << 20)
+    }
+
     /// Returns the share for the tail caches of all partitions.
     pub(crate) const fn tail_caches(self) -> usize {
         self.bytes / 8

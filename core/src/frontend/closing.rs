@@ -78,6 +78,8 @@ impl Frontend {
     /// Returns whether a request with acks=0 goes on waiting for its logs.
     fn cancel_requests(&mut self, connection: ConnectionId, by: ClosedBy) -> bool {
         self.produces.prevalidations.on_closed(connection);
+        self.responses.leave(connection);
+        self.responses.on_sent(connection);
         self.fetches.on_closed(connection);
         self.shares.on_closed(connection, by);
         self.peers.on_closed(connection);

@@ -33,6 +33,7 @@ mod alter_configs;
 mod alter_log_dirs;
 mod authentication;
 mod authorize;
+mod budget;
 mod closing;
 mod config_resources;
 mod connection;
@@ -57,6 +58,7 @@ mod producer_ids;
 mod quorum;
 mod quotas;
 mod reply;
+mod response_queue;
 mod services;
 mod session_ids;
 mod share;
@@ -64,7 +66,10 @@ mod stored_access;
 mod topic_partitions;
 mod verification;
 
-use self::{fetch::PartitionUpdate, opening::OpeningRequests, services::unavailable};
+use self::{
+    connection::LARGE_BYTES, fetch::PartitionUpdate, opening::OpeningRequests,
+    response_queue::ResponseQueue, services::unavailable,
+};
 pub use crate::request::RequestToken;
 use crate::request::{Call, RequestContext};
 pub(crate) use authentication::Authenticator;
@@ -78,6 +83,7 @@ pub(crate) use session_ids::SessionIds;
 #[derive(Debug)]
 pub(crate) struct Frontend {
     connections: Connections,
+    responses: ResponseQueue,
     /// Closed connections whose requests the coordinators may still hold.
     evicted: Vec<ConnectionId>,
     /// By [`Listener`]. Controller connections are served before the broker is ready for clients.
@@ -117,11 +123,14 @@ impl Frontend {
         session_ids: SessionIds,
     ) -> Self {
         let memory = MemoryBudget::of(fixed);
+        let connections = Connections::within(memory, planted);
+        let response_bytes = connections.response_budget();
         Self {
             listeners,
             authenticator,
             anonymous: Arc::new(Principal::anonymous()),
-            connections: Connections::within(memory, planted),
+            connections,
+            responses: ResponseQueue::new(response_bytes, planted),
             evicted: Vec::new(),
             runnable: Default::default(),
             opening: OpeningRequests::default(),
@@ -129,7 +138,7 @@ impl Frontend {
             quotas: quotas::Quotas::new(fixed),
             produces: produce::PendingProduces::new(fixed),
             producer_ids: producer_ids::ProducerIds::default(),
-            shares: share::ShareRequests::new(fixed),
+            shares: share::ShareRequests::new(fixed, response_bytes, planted),
             fetches: fetch::ParkedFetches::new(fixed, session_slots, memory, planted),
             session_ids,
             volume: None,
@@ -175,6 +184,7 @@ impl Frontend {
 
     pub(crate) fn on_sent(&mut self, connection: ConnectionId, now: Instant) {
         self.shares.on_sent(connection, now);
+        self.responses.on_sent(connection);
         if self.connections.on_sent(connection) {
             self.make_runnable(connection);
         }
@@ -186,6 +196,9 @@ impl Frontend {
 
     /// Starts every request that may start now on connections of one kind.
     pub(crate) fn run(&mut self, services: &mut Services<'_>, kind: Listener) {
+        if kind == Listener::Broker {
+            self.serve_turns(services);
+        }
         while let Some(connection) = self.runnable[kind as usize].pop_front() {
             while let Some((token, frame)) = self.connections.start_next(connection) {
                 self.produces.prevalidations.on_start(connection, &frame);
@@ -245,7 +258,8 @@ impl Frontend {
                 produce::on_acknowledged(self, services, token, result);
             }
             Completed::Read(id, result) if share::owns(id) => {
-                self.shares.on_read(services, id, result)
+                self.shares
+                    .on_read(services, &mut self.responses, id, result)
             }
             Completed::Lookup(id, result) if share::owns(id) => {
                 self.shares.on_found(services, id, result)
@@ -362,6 +376,7 @@ impl Frontend {
     /// Returns whether any connection of a kind may have a request to start.
     pub(crate) fn is_runnable(&self, kind: Listener) -> bool {
         !self.runnable[kind as usize].is_empty()
+            || (kind == Listener::Broker && self.responses.has_next())
     }
 
     /// Sends a Raft response; `leader_at` gives the endpoint of the leader that it names.
@@ -405,6 +420,7 @@ impl Frontend {
             quotas::requests::charge_response(self, services, call, bytes);
         }
         match written {
+            Ok(bytes) if bytes.len() >= LARGE_BYTES => self.send_large(services, call.token, bytes),
             Ok(bytes) => self.send(services.outputs, call.token, Some(Frame::Whole(bytes))),
             Err(error) => self.close(services.outputs, call.token, error.to_string()),
         }
@@ -422,23 +438,6 @@ impl Frontend {
             self.close_if_finished(token.connection, outputs);
         }
         self.keep_memory_budget(outputs);
-    }
-
-    fn keep_memory_budget(&mut self, outputs: &mut VecDeque<Output>) {
-        while let Some(connection) = self.connections.victim() {
-            self.evict(connection, outputs);
-        }
-    }
-
-    fn evict(&mut self, connection: ConnectionId, outputs: &mut VecDeque<Output>) {
-        self.connections.evict(connection, outputs);
-        self.disconnect(connection, outputs);
-        self.evicted.push(connection);
-    }
-
-    /// Returns the size of the pending Produce requests that are in memory.
-    pub(crate) const fn produce_bytes(&self) -> usize {
-        self.connections.produce_bytes()
     }
 
     /// Lists the connections of all listeners but the controllers'.

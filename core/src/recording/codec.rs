@@ -162,6 +162,7 @@ impl<'a> Encoder<'a> {
             Call::EndOfStream(now, connection) => {
                 self.numbers(&[13]).now(*now).numbers(&[connection.0])
             }
+            Call::RequestsWaited(seconds) => self.numbers(&[14, *seconds]),
             Call::FsyncProgress(seq) => self.numbers(&[8, *seq]),
             Call::TokenKeys(now, listener, keys) => self
                 .numbers(&[9, now.as_nanos(), *listener as u64])
@@ -334,6 +335,7 @@ impl Decoder {
             ),
             12 => Call::DialFailed(self.connection()?, self.text()?),
             13 => Call::EndOfStream(self.now()?, self.connection()?),
+            14 => Call::RequestsWaited(self.number()?),
             _ => return None,
         })
     }

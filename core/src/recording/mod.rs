@@ -66,6 +66,9 @@ pub enum Call {
     /// A call of `on_end_of_stream`.
     #[doc(hidden)]
     EndOfStream(Now, ConnectionId),
+    /// A call of `on_requests_waited`.
+    #[doc(hidden)]
+    RequestsWaited(u64),
 }
 
 /// Why a recording cannot be read.

@@ -1,6 +1,10 @@
 //! Reads and lookups in the remote tier.
+//!
+//! A reader holds a block and its index until it has read the block to its end.
 
-use std::sync::Arc;
+use std::{ops::Range, sync::Arc};
+
+use bytes::Bytes;
 
 use super::{ByteRateLimiter, Partition, RateLimit, Tiers};
 use crate::{
@@ -9,10 +13,10 @@ use crate::{
     controller::records::RemoteSegmentV1,
     ids::Offset,
     log::{AbortedTxn, FetchSlice, FoundOffset, ReadRequest, tiering},
-    planted::PlantedSet,
+    planted::{Planted, PlantedSet},
     remote::{
         Store, StoreResult,
-        cache::{Cache, CacheKey, Miss, RETRY_MS},
+        cache::{Cache, CacheKey, Miss, RETRY_MS, Urgency},
         format::{Block, BlockEntry, INDEX_RANGE, Index},
         keys::ObjectName,
     },
@@ -21,7 +25,9 @@ use crate::{
 
 /// A reader knows that a block is lost only while it knows that there is no repair copy.
 const LOST_INDEX_MS: u64 = 2_000;
-const READ_AHEAD_BLOCKS: usize = 8;
+/// Each block that is read to its end starts this many downloads ahead. The window so doubles with each round trip, and a reader
+/// that leaves or is very slow wastes no more than this multiple of what it has read.
+const READ_AHEAD_STARTS: usize = 2;
 
 #[derive(Debug)]
 pub(super) struct RemoteReader {
@@ -30,25 +36,34 @@ pub(super) struct RemoteReader {
     throttle: ByteRateLimiter,
     indexes: Cache<Arc<Index>>,
     blocks: Cache<Block>,
+    planted: PlantedSet,
 }
 
 impl RemoteReader {
-    pub(super) fn new(_: MemoryBudget, planted: PlantedSet) -> Self {
+    pub(super) fn new(memory: MemoryBudget, planted: PlantedSet) -> Self {
+        let (index_bytes, block_bytes) = (memory.remote_indexes(), memory.remote_blocks());
         Self {
             store: Store::default(),
             rate: None,
             throttle: ByteRateLimiter::NEW,
-            indexes: Cache::new(LOST_INDEX_MS, Capacity::RemoteIndexCache.size(planted)),
-            blocks: Cache::new(RETRY_MS, Capacity::RemoteBlockCache.size(planted)),
+            indexes: Cache::new(
+                Capacity::RemoteIndexCache,
+                index_bytes,
+                LOST_INDEX_MS,
+                planted,
+            ),
+            blocks: Cache::new(Capacity::RemoteBlockCache, block_bytes, RETRY_MS, planted),
+            planted,
         }
     }
 
-    /// Reads from one block. The offset is below the end of the remote log.
+    /// Reads from one block. The offset is below the end of the remote log. [`Self::start_downloads`] must follow.
     pub(super) fn read(
         &mut self,
         now: Instant,
         partition: &Partition,
         request: &ReadRequest,
+        urgency: Urgency,
     ) -> Result<(FetchSlice, Vec<AbortedTxn>), Miss> {
         let tiers = Tiers::of(partition);
         let segment = tiers
@@ -64,50 +79,71 @@ impl RemoteReader {
             );
             Ok((tiering::select(&fillers, request), Vec::new()))
         };
-        let index = match self.index(now, tiers, &segment) {
+        let index = match self.index(now, tiers, &segment, urgency) {
             Ok(index) => index,
             Err(miss) => return skip(miss, segment.end),
         };
         let entry = &index.blocks_from(request.offset)[0];
-        let block = self.block(now, &index, entry);
-        self.read_ahead(now, partition, entry.end);
-        let block = match block {
+        let block = match self.block(now, &index, entry, urgency) {
             Ok(block) => block,
             Err(miss) => return skip(miss, entry.end),
         };
+
+        if self.planted.has(Planted::READ_AHEAD_EVICTS_READ_BLOCK) {
+            self.read_ahead(now, partition, entry.end, usize::MAX);
+            let cached = self.blocks.get(now, &block_key(&index, entry));
+            assert!(cached.is_some(), "the entry was just read");
+        }
         let slice = tiering::select(block.batches(), request);
-        if slice.next_offset >= entry.end {
-            self.blocks.unpin(now, &block_key(&index, entry));
+        if slice.next_offset >= entry.end.min(request.limit) {
+            self.release(now, &index, entry);
+            self.read_ahead(now, partition, entry.end, READ_AHEAD_STARTS);
+        } else {
+            self.hold(now, &index, entry);
         }
         let aborted = block.aborted(request.offset..slice.next_offset);
         Ok((slice, aborted))
     }
 
-    fn read_ahead(&mut self, now: Instant, partition: &Partition, from: Offset) {
-        let (tiers, mut left) = (Tiers::of(partition), READ_AHEAD_BLOCKS);
-        for segment in tiers.manifest().segments_from(from) {
-            if left == 0
-                || segment.base.max(from) >= partition.log().start()
-                || !self.indexes.may_read_ahead(now)
-            {
-                return;
+    /// Starts up to `starts` downloads of the blocks from an offset on, and as many of their indexes.
+    fn read_ahead(&mut self, now: Instant, partition: &Partition, from: Offset, starts: usize) {
+        let tiers = Tiers::of(partition);
+        let mut window = Capacity::RemoteReadAhead.size(self.planted);
+        let (mut index_starts, mut block_starts) = (starts, starts);
+        let segments = tiers.manifest().segments_from(from);
+        for segment in segments.take_while(|it| it.base.max(from) < partition.log().start()) {
+            if window == 0 {
+                return Capacity::RemoteReadAhead.mark_full(self.planted);
             }
-            let Ok(index) = self.index(now, tiers, &segment) else {
-                left -= 1;
+            let key = index_key(ObjectName::index(&tiers.header(), &segment));
+            if !self.indexes.expect_reader(now, &key)
+                && index_starts > 0
+                && (self.indexes).read_ahead(now, &mut self.store, key, INDEX_RANGE)
+            {
+                index_starts -= 1;
+            }
+            let Some(Ok(index)) = self.indexes.get(now, &key) else {
+                window -= 1;
                 continue;
             };
-            for entry in index.blocks_from(from).iter().take(left) {
-                left -= 1;
-                if self.blocks.get(now, &block_key(&index, entry)).is_none()
-                    && self.blocks.may_read_ahead(now)
+
+            for entry in index.blocks_from(from).iter().take(window) {
+                window -= 1;
+                let key = block_key(&index, entry);
+                if !self.blocks.expect_reader(now, &key)
+                    && block_starts > 0
+                    && self.has_credit(now)
+                    && (self.blocks).read_ahead(now, &mut self.store, key, block_range(entry))
                 {
-                    let _ = self.block(now, &index, entry);
+                    self.charge(now, entry.len.into());
+                    block_starts -= 1;
                 }
             }
         }
     }
 
     /// Finds the first record at or after `time` among the offsets `from..until`. After a miss, `from` is where to go on.
+    /// [`Self::start_downloads`] must follow.
     pub(super) fn search(
         &mut self,
         now: Instant,
@@ -121,7 +157,7 @@ impl RemoteReader {
             .matching(*from, |it| it.max_timestamp >= time)
             .take_while(|it| it.base < until);
         for segment in segments {
-            let index = match self.index(now, tiers, &segment) {
+            let index = match self.index(now, tiers, &segment, Urgency::Reader) {
                 Ok(index) => index,
                 Err(miss) => {
                     *from = skipped_end(tiers, segment.end - 1, miss)?.min(segment.end);
@@ -133,14 +169,14 @@ impl RemoteReader {
                 .iter()
                 .filter(|it| it.max_timestamp >= time)
             {
-                let block = match self.block(now, &index, entry) {
+                let block = match self.block(now, &index, entry, Urgency::Reader) {
                     Ok(block) => block,
                     Err(miss) => {
                         *from = skipped_end(tiers, entry.end - 1, miss)?.min(entry.end);
                         continue;
                     }
                 };
-                self.blocks.unpin(now, &block_key(&index, entry));
+                self.release(now, &index, entry);
                 if let Some(found) =
                     tiering::search(block.batches(), time, *from).map_err(|_| Miss::Unreadable)?
                 {
@@ -148,70 +184,100 @@ impl RemoteReader {
                 }
                 *from = entry.end;
             }
+            self.indexes.release(now, &index_key(index.name()));
             *from = segment.end;
         }
         Ok(None)
     }
 
-    pub(super) fn index(
+    /// Returns the producer state in a segment's index. [`Self::start_downloads`] must follow.
+    pub(super) fn producers(
         &mut self,
         now: Instant,
         tiers: Tiers<'_>,
         segment: &RemoteSegmentV1,
+    ) -> Result<Bytes, Miss> {
+        let index = self.index(now, tiers, segment, Urgency::Leader)?;
+        self.indexes.release(now, &index_key(index.name()));
+        Ok(index.producers.clone())
+    }
+
+    fn index(
+        &mut self,
+        now: Instant,
+        tiers: Tiers<'_>,
+        segment: &RemoteSegmentV1,
+        urgency: Urgency,
     ) -> Result<Arc<Index>, Miss> {
         self.store.keys().ok_or(Miss::Unreadable)?;
-        let [original, copy] =
-            [*segment, segment.repair_copy()].map(|it| ObjectName::index(&tiers.header(), &it));
-        let has_copy = matches!(self.indexes.get(now, &(copy, 0, 0)), Some(Ok(_)));
-        let fallback = (has_copy || self.indexes.was_unreadable(&(original, 0, 0)))
-            .then(|| self.load_index(now, copy));
+        let [original, copy] = [*segment, segment.repair_copy()]
+            .map(|it| index_key(ObjectName::index(&tiers.header(), &it)));
+        let has_copy = matches!(self.indexes.get(now, &copy), Some(Ok(_)));
+        let fallback = (has_copy || self.indexes.was_unreadable(&original))
+            .then(|| self.indexes.load(now, copy, INDEX_RANGE, urgency));
         match fallback {
             Some(Ok(index)) => Ok(index),
-            _ => self
-                .load_index(now, original)
+            _ => (self.indexes.load(now, original, INDEX_RANGE, urgency))
                 .or_else(|miss| fallback.unwrap_or(Err(miss))),
         }
     }
 
-    fn load_index(&mut self, now: Instant, name: ObjectName) -> Result<Arc<Index>, Miss> {
-        let key = (name, 0, 0);
-        let Some(cached) = self.indexes.get(now, &key) else {
-            self.indexes
-                .download(now, &mut self.store, key, INDEX_RANGE);
-            return Err(Miss::Later);
-        };
-        cached.inspect(|_| self.indexes.unpin(now, &key))
-    }
-
-    fn block(&mut self, now: Instant, index: &Index, entry: &BlockEntry) -> Result<Block, Miss> {
+    fn block(
+        &mut self,
+        now: Instant,
+        index: &Index,
+        entry: &BlockEntry,
+        urgency: Urgency,
+    ) -> Result<Block, Miss> {
         let key = block_key(index, entry);
         if self.blocks.was_unreadable(&key) {
             // The next try uses the repair copy, or an index with other blocks.
-            let other = ObjectName::index(&index.log, &index.segment.repair_copy());
-            if matches!(self.load_index(now, other), Err(Miss::Later))
-                && self.blocks.get(now, &key).is_some()
-            {
+            let other = index_key(ObjectName::index(&index.log, &index.segment.repair_copy()));
+            let other = self.indexes.load(now, other, INDEX_RANGE, urgency);
+            if matches!(other, Err(Miss::Later)) && self.blocks.get(now, &key).is_some() {
                 return Err(Miss::Later);
             }
-            self.indexes.remove(&(index.name(), 0, 0));
+            self.indexes.remove(&index_key(index.name()));
         }
-        if let Some(cached) = self.blocks.get(now, &key) {
-            return cached;
+
+        let block = self.blocks.load(now, key, block_range(entry), urgency);
+        if matches!(block, Err(Miss::Later)) && urgency != Urgency::CachedOnly {
+            // Without the index, the reader could not find the block when that has arrived.
+            self.hold(now, index, entry);
         }
-        if self
-            .rate
-            .is_none_or(|rate| self.throttle.credit(now, rate).is_ok())
-            && self.blocks.download(
-                now,
-                &mut self.store,
-                key,
-                key.1..key.1 + u64::from(entry.len),
-            )
-            && let Some(rate) = self.rate
+        block
+    }
+
+    fn hold(&mut self, now: Instant, index: &Index, entry: &BlockEntry) {
+        self.indexes.hold(now, &index_key(index.name()));
+        self.blocks.hold(now, &block_key(index, entry));
+    }
+
+    fn release(&mut self, now: Instant, index: &Index, entry: &BlockEntry) {
+        self.indexes.release(now, &index_key(index.name()));
+        self.blocks.release(now, &block_key(index, entry));
+    }
+
+    /// Starts the queued downloads that the caches and the rate limit allow. Returns whether any still waits.
+    pub(super) fn start_downloads(&mut self, now: Instant) -> bool {
+        while self.indexes.start_next(now, &mut self.store).is_some() {}
+        while self.blocks.has_queued()
+            && self.has_credit(now)
+            && let Some(bytes) = self.blocks.start_next(now, &mut self.store)
         {
-            self.throttle.charge(now, rate, entry.len as usize);
+            self.charge(now, bytes);
         }
-        Err(Miss::Later)
+        self.indexes.has_queued() || self.blocks.has_queued()
+    }
+
+    fn has_credit(&mut self, now: Instant) -> bool {
+        (self.rate).is_none_or(|rate| self.throttle.credit(now, rate).is_ok())
+    }
+
+    fn charge(&mut self, now: Instant, bytes: u64) {
+        if let Some(rate) = self.rate {
+            self.throttle.charge(now, rate, bytes as usize);
+        }
     }
 
     /// Returns the object if the result ends a download.
@@ -239,6 +305,14 @@ impl RemoteReader {
         self.indexes.drop_idle(now);
         self.blocks.drop_idle(now);
     }
+
+    pub(super) const fn cached_bytes(&self) -> usize {
+        self.indexes.bytes() + self.blocks.bytes()
+    }
+
+    pub(super) fn is_cache_too_small(&self, now: Instant) -> bool {
+        self.indexes.is_too_small(now) || self.blocks.is_too_small(now)
+    }
 }
 
 /// Returns the offset up to which a reader may skip what it could not read.
@@ -249,10 +323,19 @@ fn skipped_end(tiers: Tiers<'_>, offset: Offset, miss: Miss) -> Result<Offset, M
         .ok_or(miss)
 }
 
+const fn index_key(name: ObjectName) -> CacheKey {
+    (name, 0, 0)
+}
+
 fn block_key(index: &Index, entry: &BlockEntry) -> CacheKey {
     (
         index.name().chunk(entry.chunk),
         entry.position.into(),
         entry.crc,
     )
+}
+
+fn block_range(entry: &BlockEntry) -> Range<u64> {
+    let start = u64::from(entry.position);
+    start..start + u64::from(entry.len)
 }

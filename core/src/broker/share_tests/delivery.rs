@@ -160,33 +160,34 @@ fn connection_that_the_broker_closes_uses_up_no_delivery() {
 }
 
 #[test]
-fn fetches_wait_for_slow_members_and_evict_only_stalled_ones() {
+fn fetches_wait_for_slow_members_and_only_stalled_ones_are_named() {
     let (ref mut host, topic) = two_partitions(&[("seedlog.memory.budget.bytes", "16777216")]);
-    let evictions = |host: &Host| {
-        let events = host.events.iter();
-        events
-            .filter(|it| matches!(it, Event::ConnectionEvicted { .. }))
-            .count()
-    };
     for _ in 0..8 {
         produce_to(host, 0, &[&"x".repeat(1_000_000)]);
     }
     host.is_congested = true;
     let mut workers = [1, 2, 3, 4, 5, 6, 7, 8].map(|it| Worker::connect(host, topic, it));
     let counts = workers.each_mut().map(|it| it.fetch(host, 1, &[]).len());
-    assert_eq!((counts, evictions(host)), ([1, 1, 1, 0, 0, 0, 0, 0], 0));
+    assert_eq!(counts, [1, 1, 1, 1, 0, 0, 0, 0]);
 
     host.handle(Input::Sent {
         connection: workers[0].connection,
     });
-    assert_eq!(workers[0].fetch(host, 1, &[(0, 0, 1)]), [(0, 3, 1)]);
+    assert_eq!(workers[0].fetch(host, 1, &[(0, 0, 1)]), [(0, 4, 1)]);
     produce_to(host, 1, &["small"]);
-    assert_eq!(workers[3].fetch(host, 1, &[]), [(1, 0, 1)]);
-    assert_eq!(workers[3].fetch(host, 1, &[(1, 0, 1)]), []);
+    assert_eq!(workers[7].fetch(host, 1, &[]), [(1, 0, 1)]);
 
-    host.wait(30_000);
-    assert_eq!(workers[4].fetch(host, 1, &[]), [(0, 1, 1)]);
-    assert_eq!(evictions(host), 1);
+    // Its locks expire meanwhile, which is no reason to close a connection that still moves.
+    let began = host.now.instant;
+    host.wait(40_000);
+    let mut late = Worker::connect(host, topic, 9);
+    assert_eq!(late.fetch(host, 1, &[]), [(1, 0, 2)]);
+    assert_eq!(late.fetch(host, 1, &[]), []);
+    let (now, stopped) = (host.now.instant, workers[1].connection);
+    let last_progress = |connection| Some(if connection == stopped { began } else { now });
+    assert_eq!(host.broker.stalled_readers(now, &last_progress), [stopped]);
+    let mut events = host.events.iter();
+    assert!(!events.any(|it| matches!(it, Event::ConnectionEvicted { .. })));
 }
 
 #[test]

@@ -1,10 +1,11 @@
 //! Memory that a peer can pin by not reading: unsent responses, and pending requests other than Produce.
 //!
-//! Waiting does not free it, so over the limit the connection that has held it longest is evicted. Clients, the controller
-//! listener and followers each have their own share.
+//! What the response queue has admitted stays. The rest could not wait, so over the limit the connection that has held such memory
+//! longest is evicted. Clients, the controller listener and followers each have their own share.
 
 use super::LARGE_BYTES;
 use crate::{
+    frontend::response_queue::ResponseQueue,
     ids::{ConnectionId, NodeId},
     sorted::SortedMap,
     time::Instant,
@@ -98,11 +99,18 @@ impl Share {
         }
     }
 
-    /// A sole holder stays, so that any one response can be delivered.
-    fn victim(&self, limit: usize) -> Option<ConnectionId> {
-        let is_over = self.bytes > limit && self.holders.len() > 1;
-        let (connection, _) = is_over.then(|| self.holders.values().next())??;
-        Some(*connection)
+    /// Admitted responses take at most half of the limit from the others. A sole holder stays, so that any one response can be
+    /// delivered.
+    #[inline]
+    fn victim(&self, limit: usize, queue: Option<&ResponseQueue>) -> Option<ConnectionId> {
+        let admitted = |connection| queue.map_or(0, |queue| queue.admitted_bytes(connection));
+        if self.bytes <= limit || self.bytes.saturating_sub(admitted(None)) <= limit / 2 {
+            return None;
+        }
+        let mut evictable = (self.holders.values())
+            .filter(|(connection, bytes)| *bytes >= admitted(Some(*connection)) + LARGE_BYTES);
+        let (oldest, _) = evictable.next()?;
+        evictable.next().map(|_| *oldest)
     }
 }
 
@@ -150,11 +158,17 @@ impl PinnedMemory {
     }
 
     /// Returns the connection to evict.
-    pub(super) fn victim(&self) -> Option<ConnectionId> {
-        (self.clients.victim(self.limit)).or_else(|| self.controller.victim(self.limit / 2))
+    #[inline]
+    pub(super) fn victim(&self, queue: &ResponseQueue) -> Option<ConnectionId> {
+        (self.clients.victim(self.limit, Some(queue)))
+            .or_else(|| self.controller.victim(self.limit / 2, None))
     }
 
-    /// Returns how many bytes one more Fetch response may copy. Responses shrink long before anything is evicted, but not for the
+    pub(super) const fn client_bytes(&self) -> usize {
+        self.clients.bytes
+    }
+
+    /// Returns how many bytes one more Fetch response may copy. Responses shrink long before any has to wait, but not for the
     /// sake of stalled connections.
     pub(super) fn fetch_allowance(&mut self, pinned: &Pinned, now: Instant) -> usize {
         let half = self.limit / 2;

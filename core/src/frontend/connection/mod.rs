@@ -14,6 +14,7 @@ use bytes::Bytes;
 mod closing;
 mod memory;
 mod produces;
+mod repeats;
 mod restrictions;
 mod shares;
 mod state;
@@ -21,6 +22,7 @@ mod state;
 use self::{
     memory::PinnedMemory,
     produces::ProduceMemory,
+    repeats::Repeat,
     state::{Connection, InFlight, Stream},
 };
 use super::authentication::Session;
@@ -58,7 +60,7 @@ impl Default for Budget {
 }
 
 /// The threshold for a large response. The limit on pending requests per connection bounds the memory of smaller ones.
-const LARGE_BYTES: usize = 64 * 1024;
+pub(super) const LARGE_BYTES: usize = 64 * 1024;
 
 /// Produce has API key 0.
 fn is_produce(frame: &Bytes) -> bool {
@@ -183,7 +185,9 @@ impl Connections {
     pub fn start_next(&mut self, connection: ConnectionId) -> Option<(RequestToken, Bytes)> {
         let state = self.connections.get_mut(&connection)?;
         let next = state.backlog.front()?;
-        let is_held_up = !is_produce(next) && self.backpressured.contains(&connection);
+        let is_held_up = !is_produce(next)
+            && (self.backpressured.contains(&connection)
+                || matches!(state.repeat, Repeat::Waiting));
         if state.closing || is_held_up || state.waits_for_quota(next) || !state.may_start(next) {
             return None;
         }
@@ -191,6 +195,9 @@ impl Connections {
         state.next_seq += 1;
         let seq = state.next_seq;
         let produce = is_produce(&frame);
+        if !produce {
+            state.repeat.on_start(&frame);
+        }
         state.in_flight.push_back(InFlight {
             seq,
             produce,
@@ -239,6 +246,9 @@ impl Connections {
             if done.produce {
                 state.produces.bytes -= done.bytes;
                 state.produces.freed_bytes -= done.bytes;
+            } else {
+                // The frame would pin the driver's read buffer.
+                state.repeat = Repeat::No;
             }
             if let Some(Some(frame)) = done.response
                 && !state.is_gone()

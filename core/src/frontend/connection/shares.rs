@@ -9,6 +9,7 @@ use super::{
 use crate::{
     boundary::Output,
     event::Event,
+    frontend::response_queue::ResponseQueue,
     ids::{ConnectionId, NodeId},
     planted::Planted,
     request::RequestToken,
@@ -42,8 +43,14 @@ impl Connections {
     }
 
     /// Returns a connection to evict, if the memory budget demands it.
-    pub(in crate::frontend) fn victim(&self) -> Option<ConnectionId> {
-        self.memory.victim()
+    #[inline]
+    pub(in crate::frontend) fn victim(&self, queue: &ResponseQueue) -> Option<ConnectionId> {
+        self.memory.victim(queue)
+    }
+
+    /// Returns the size of the clients' large unsent responses and pending requests.
+    pub(in crate::frontend) const fn pinned_bytes(&self) -> usize {
+        self.memory.client_bytes()
     }
 
     pub(in crate::frontend) fn evict(
@@ -62,16 +69,16 @@ impl Connections {
         self.memory.limit()
     }
 
-    /// Returns how many bytes of records one more response may hold in memory; without a connection, that of a client.
+    /// Returns how many bytes of records one more response may hold in memory.
     pub(in crate::frontend) fn fetch_allowance(
         &mut self,
-        connection: Option<ConnectionId>,
+        connection: ConnectionId,
         now: Instant,
     ) -> usize {
         if self.planted.has(Planted::FOLLOWERS_SHARE_MEMORY) {
             return self.memory.unpinned() / 3;
         }
-        match connection.and_then(|it| self.connections.get(&it)) {
+        match self.connections.get(&connection) {
             Some(state) => self.memory.fetch_allowance(&state.pinned, now),
             None => self.memory.fetch_allowance(&Pinned::default(), now),
         }

@@ -8,6 +8,7 @@ use super::{
     Budget, LARGE_BYTES, is_produce,
     memory::{Pinned, PinnedMemory},
     produces::{Held, ProduceMemory},
+    repeats::Repeat,
     restrictions::{Amendments, QuotaMute},
 };
 use crate::{
@@ -47,6 +48,7 @@ pub(super) struct Connection {
     pub(super) closing: bool,
     pub(super) mute: QuotaMute,
     pub(super) stream: Stream,
+    pub(super) repeat: Repeat,
 }
 
 /// The client's side of a connection.
@@ -77,6 +79,7 @@ impl Connection {
             closing: false,
             mute: QuotaMute::default(),
             stream: Stream::Open,
+            repeat: Repeat::No,
         }
     }
 

@@ -232,7 +232,7 @@ fn stalled_clients_shrink_no_response_of_a_follower_and_soon_none_of_other_clien
     );
     let mut mebibytes = |second: u64| {
         let now = Instant::ORIGIN.plus_millis(second * 1_000);
-        [follower, other].map(|it| connections.fetch_allowance(Some(it), now) >> 20)
+        [follower, other].map(|it| connections.fetch_allowance(it, now) >> 20)
     };
     assert_eq!([1, 2].map(&mut mebibytes), [[16, 0], [16, 4]]);
     connections.set_follower(other, NodeId(2));

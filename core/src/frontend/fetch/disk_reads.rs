@@ -5,13 +5,22 @@ use crate::{
     sorted::{SortedMap, SortedSet},
 };
 
+/// A read in progress. It outlives a closed connection, as its buffer does.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct DiskRead {
+    pub(super) fetch: u64,
+    /// Its part of the memory for reads.
+    pub(super) bytes: usize,
+    /// Its reservation in the response queue.
+    pub(super) response_bytes: usize,
+}
+
 /// The reads in progress and the fetches that wait to start one.
 #[derive(Debug)]
 pub(super) struct DiskReads {
     limit: usize,
     reserved: usize,
-    /// The fetch and the reservation of each read. It outlives a closed connection, as the buffer does.
-    running: SortedMap<ReadId, (u64, usize)>,
+    running: SortedMap<ReadId, DiskRead>,
     /// Followers first, because producers wait for them; then by age.
     queued: SortedSet<(bool, u64)>,
 }
@@ -30,16 +39,20 @@ impl DiskReads {
         self.reserved < self.limit
     }
 
-    pub(super) fn start(&mut self, read: ReadId, fetch: u64, bytes: usize) {
-        self.reserved += bytes;
-        self.running.insert(read, (fetch, bytes));
+    pub(super) const fn reserved(&self) -> usize {
+        self.reserved
     }
 
-    /// Releases a read's reservation and returns its fetch.
-    pub(super) fn finish(&mut self, read: ReadId) -> Option<u64> {
-        let (fetch, bytes) = self.running.remove(&read)?;
-        self.reserved -= bytes;
-        Some(fetch)
+    pub(super) fn start(&mut self, id: ReadId, read: DiskRead) {
+        self.reserved += read.bytes;
+        self.running.insert(id, read);
+    }
+
+    /// Releases a read's part of the memory for reads.
+    pub(super) fn finish(&mut self, id: ReadId) -> Option<DiskRead> {
+        let read = self.running.remove(&id)?;
+        self.reserved -= read.bytes;
+        Some(read)
     }
 
     pub(super) fn enqueue(&mut self, fetch: u64, is_follower: bool) {

@@ -16,7 +16,8 @@ mod respond;
 mod throttling;
 
 use self::{
-    fetching::{Fetching, Progress, Room, Sender},
+    disk_reads::DiskRead,
+    fetching::{Fetching, Progress, Room, Sender, Turn},
     key::{Key, TopicKey},
     partition_fetch::PartitionFetch,
 };
@@ -24,11 +25,13 @@ pub(super) use self::{key::is_by_id, parked::ParkedFetches};
 use super::{
     Call, Frontend, RequestContext, Services, delete_records,
     quotas::{self, Quota},
+    response_queue::{SMALL_BYTES, Waiter},
 };
 use crate::{
     acl::{CLUSTER, Operation, Resource},
+    capacity::Capacity,
     controller::image::QuotaKey,
-    ids::NodeId,
+    ids::{ConnectionId, NodeId},
     log::{FetchSlice, ReadError, ReadId},
     planted::Planted,
     protocol::{ErrorCode, FetchPartition, FetchRequest, FetchResponse, encode_fetch_response},
@@ -170,25 +173,77 @@ fn advance(frontend: &mut Frontend, services: &mut Services<'_>, id: u64, mut fe
     let (connection, now) = (fetching.call.token.connection, services.now.instant);
     let follower =
         (fetching.sender.follower()).and_then(|_| frontend.connections.follower(connection));
-    let allowance = (frontend.connections).fetch_allowance(Some(connection), now);
+    frontend.responses.stop_waiting(connection);
+    let allowance = frontend.connections.fetch_allowance(connection, now);
     while !fetching.is_read() {
         let listener = fetching
             .sender
             .wants_near_replica()
             .then(|| frontend.listener_name(fetching.call.token.connection));
         let read = frontend.fetches.new_read();
-        let room = Room {
-            response_bytes: allowance,
-            // Each follower has one read at a time.
-            for_disk_read: follower.is_some() || frontend.fetches.disk_reads.has_room(),
-        };
+        let room = room(frontend, &fetching, follower.is_some(), allowance);
         let throttle = &mut frontend.fetches.throttle;
         match fetching.read_partition(services, read, listener.as_deref(), room, throttle) {
             Progress::Done => fetching.next_partition(services.now.instant, throttle),
-            Progress::Reading => return frontend.fetches.read(id, read, fetching),
-            Progress::NoMemory => return frontend.fetches.enqueue(id, fetching),
+            Progress::Reading(buffer_bytes) => {
+                // Followers that catch up would take all the memory for as long as that lasts.
+                let counted = usize::from(follower.is_none());
+                let running = DiskRead {
+                    fetch: id,
+                    bytes: counted * (fetching.memory + buffer_bytes),
+                    response_bytes: counted * fetching.reservation(buffer_bytes),
+                };
+                frontend.responses.reserve(running.response_bytes);
+                return frontend.fetches.read(read, running, fetching);
+            }
+            Progress::NoMemory => {
+                Capacity::ReadMemory.mark_full(services.planted);
+                return frontend.fetches.enqueue(id, fetching);
+            }
         }
     }
+    end_round(frontend, services, id, fetching, follower);
+}
+
+/// Each follower has one read at a time, and its responses have a share of their own.
+fn room(frontend: &Frontend, fetching: &Fetching, is_follower: bool, allowance: usize) -> Room {
+    let (connection, responses) = (fetching.call.token.connection, &frontend.responses);
+    let for_disk_read = is_follower || frontend.fetches.disk_reads.has_room();
+    if is_follower || responses.has_turn(connection) {
+        return Room {
+            response_bytes: allowance,
+            for_disk_read,
+            turn: Turn::Any,
+        };
+    }
+    let next = fetching.next_read();
+    let is_large = next.is_some_and(|(slot, at)| responses.is_large_batch(connection, slot, at));
+    Room {
+        // The last read may add as much as a small response has.
+        response_bytes: SMALL_BYTES / 2,
+        for_disk_read,
+        turn: if is_large { Turn::Nothing } else { Turn::Small },
+    }
+}
+
+/// Responds, starts another round, or parks the request.
+fn end_round(
+    frontend: &mut Frontend,
+    services: &mut Services<'_>,
+    id: u64,
+    mut fetching: Fetching,
+    follower: Option<NodeId>,
+) {
+    let (connection, now) = (fetching.call.token.connection, services.now.instant);
+    if fetching.usage.is_shrunk {
+        frontend.responses.on_shrunk(now);
+    }
+    for &(slot, offset) in &fetching.usage.large_batches {
+        frontend.responses.join(connection, now);
+        frontend.responses.add_large_batch(connection, slot, offset);
+    }
+    let needs_turn = !fetching.usage.large_batches.is_empty();
+
     let is_first_round = !fetching.first_round_is_over();
     if is_first_round
         && !frontend
@@ -206,7 +261,14 @@ fn advance(frontend: &mut Frontend, services: &mut Services<'_>, id: u64, mut fe
             }
         }
     }
+
     if fetching.is_enough(services.reads_near) {
+        // A place is kept until it has brought records: a download may have to come between.
+        let is_served =
+            fetching.memory > SMALL_BYTES * 3 / 2 || (!needs_turn && fetching.has_records());
+        if follower.is_none() && is_served {
+            frontend.on_records_sent(connection, fetching.memory);
+        }
         return respond::respond(frontend, services, fetching);
     }
     if fetching.is_outdated(services, &frontend.fetches.sessions) {
@@ -216,7 +278,21 @@ fn advance(frontend: &mut Frontend, services: &mut Services<'_>, id: u64, mut fe
     if let Some(node) = follower {
         services.partitions.stragglers().on_parked(node, now);
     }
+    if needs_turn {
+        frontend.responses.wait(connection, Waiter::Fetch);
+    }
     frontend.fetches.park(id, fetching);
+}
+
+/// Runs another round of a request that waits for memory for its response.
+pub(super) fn on_turn(
+    frontend: &mut Frontend,
+    services: &mut Services<'_>,
+    connection: ConnectionId,
+) {
+    if let Some(id) = frontend.fetches.parked_on(connection) {
+        again(frontend, services, id, false);
+    }
 }
 
 pub(super) fn on_read(
@@ -225,7 +301,11 @@ pub(super) fn on_read(
     read: ReadId,
     result: Result<FetchSlice, ReadError>,
 ) {
-    if let Some((id, mut fetching)) = frontend.fetches.take_reader(read) {
+    let finished = frontend.fetches.disk_reads.finish(read);
+    (frontend.responses).release(finished.map_or(0, |it| it.response_bytes));
+    if let Some(DiskRead { fetch: id, .. }) = finished
+        && let Some(mut fetching) = frontend.fetches.take(id)
+    {
         fetching.fill(services, result);
         fetching.has_waited = true;
         fetching.next_partition(services.now.instant, &mut frontend.fetches.throttle);

@@ -1,6 +1,9 @@
 //! The fetch purgatory: holds and indexes the requests that wait for records or for the disk.
 
-use super::{Fetching, Key, Services, disk_reads::DiskReads};
+use super::{
+    Fetching, Key, Services,
+    disk_reads::{DiskRead, DiskReads},
+};
 use crate::{
     capacity::Capacity,
     config::{MemoryBudget, StaticConfig},
@@ -135,10 +138,9 @@ impl ParkedFetches {
     }
 
     /// Holds a request until its disk read completes.
-    pub(super) fn read(&mut self, id: u64, read: ReadId, fetching: Fetching) {
-        self.disk_reads
-            .start(read, id, fetching.memory_while_reading());
-        self.put(id, fetching);
+    pub(super) fn read(&mut self, id: ReadId, read: DiskRead, fetching: Fetching) {
+        self.disk_reads.start(id, read);
+        self.put(read.fetch, fetching);
     }
 
     /// Queues a request until there is memory for its read.
@@ -203,10 +205,14 @@ impl ParkedFetches {
         Some(fetching)
     }
 
-    /// Takes the request that a read belongs to.
-    pub(super) fn take_reader(&mut self, read: ReadId) -> Option<(u64, Fetching)> {
-        let id = self.disk_reads.finish(read)?;
-        Some((id, self.take(id)?))
+    /// Returns a connection's request if that is in a long poll.
+    pub(super) fn parked_on(&self, connection: ConnectionId) -> Option<u64> {
+        let id = *self.by_connection.get(&connection)?;
+        (self.deadlines.contains(&(self.fetches[&id].deadline, id))).then_some(id)
+    }
+
+    pub(in crate::frontend) const fn disk_read_bytes(&self) -> usize {
+        self.disk_reads.reserved()
     }
 
     /// Returns whether any request or session reads any partition.

@@ -3,8 +3,8 @@
 //! | module | job |
 //! | --- | --- |
 //! | `start` | validates a request, and applies its acknowledgements |
-//! | `search` | reads and reserves records |
-//! | `memory`, `quarantine` | hold a search back: for lack of memory, and around the last delivery of a record |
+//! | `search`, `reserving` | read records, and reserve the available ones |
+//! | `memory`, `quarantine` | hold a search back: while too much is being read, and around the last delivery of a record |
 //! | `request` | collects the results, and builds the response |
 //! | `dead_letters` | writes the records that a group gives up on to its dead-letter topic |
 //! | `sessions` | the partitions of each member |
@@ -17,6 +17,7 @@ mod memory;
 mod partition;
 mod quarantine;
 mod request;
+mod reserving;
 mod search;
 mod sessions;
 mod start;
@@ -36,13 +37,16 @@ pub(super) use self::{
     request::error_response,
     start::{acknowledge, fetch},
 };
-use super::{Frontend, Services};
+use super::{
+    Frontend, Services,
+    response_queue::{ResponseQueue, SMALL_BYTES},
+};
 use crate::{
     config::{Layers, OverrideMap, StaticConfig},
     coordinator::StateOutcome,
     ids::ConnectionId,
     log::{FetchSlice, FoundOffset, ReadError, ReadId},
-    planted::Planted,
+    planted::{Planted, PlantedSet},
     replication::SlotId,
     share::{ShareDefaults, ShareKey, ShareTotals, StateOp},
     sorted::{SortedMap, SortedSet},
@@ -81,7 +85,7 @@ pub(crate) struct ShareRequests {
 }
 
 impl ShareRequests {
-    pub(super) fn new(fixed: &StaticConfig) -> Self {
+    pub(super) fn new(fixed: &StaticConfig, response_bytes: usize, planted: PlantedSet) -> Self {
         let none = OverrideMap::new();
         let layers = &Layers::new(fixed, &none, &none);
         let size = |name: &str| {
@@ -94,7 +98,7 @@ impl ShareRequests {
             fetch_bytes_max: size("fetch.max.bytes"),
             sessions: Sessions::new(size("group.share.max.share.sessions")),
             table: Table::new(ShareDefaults::new(layers)),
-            memory: Memory::default(),
+            memory: Memory::new(response_bytes, planted),
             dead_letters: DeadLetters::default(),
             requests: SortedMap::new(),
             by_connection: SortedMap::new(),
@@ -168,6 +172,7 @@ impl ShareRequests {
     pub(super) fn on_read(
         &mut self,
         services: &mut Services<'_>,
+        responses: &mut ResponseQueue,
         read: ReadId,
         result: Result<FetchSlice, ReadError>,
     ) {
@@ -175,15 +180,27 @@ impl ShareRequests {
             return self.dead_letters.on_read(read, result);
         }
         let id = read.0 - FIRST_READ;
-        self.memory.end_read(id);
+        responses.release(self.memory.end_read(id));
         if let Some(fetch) = self
             .table
             .change(id)
             .and_then(|partition| partition.reader.take())
         {
-            self.step(services, fetch, |search, cx| {
+            self.step(services, responses, fetch, |search, cx| {
                 search.on_read(cx, Some(result))
             });
+        }
+    }
+
+    /// Runs another round of a fetch that waits for memory for its response.
+    pub(super) fn on_turn(
+        &mut self,
+        services: &mut Services<'_>,
+        responses: &mut ResponseQueue,
+        connection: ConnectionId,
+    ) {
+        if let Some(&id) = self.by_connection.get(&connection) {
+            self.step(services, responses, id, Search::run);
         }
     }
 
@@ -245,6 +262,7 @@ impl ShareRequests {
     fn step(
         &mut self,
         services: &mut Services<'_>,
+        responses: &mut ResponseQueue,
         id: u64,
         advance: impl FnOnce(&mut Search, &mut Context<'_, '_>) -> bool,
     ) {
@@ -257,12 +275,15 @@ impl ShareRequests {
             services,
             table: &mut self.table,
             memory: &mut self.memory,
+            responses,
+            connection: request.call.token.connection,
             results: &mut request.results,
             session: &request.session,
         };
         if let Some(search) = request.search.take_if(|search| advance(search, &mut cx)) {
             self.deadlines.remove(&(search.deadline(), id));
             search.end(&mut self.table, &mut self.memory, now);
+            responses.stop_waiting(request.call.token.connection);
         }
         if request.is_complete() {
             self.by_connection.remove(&request.call.token.connection);
@@ -271,26 +292,31 @@ impl ShareRequests {
     }
 
     /// Does one piece of work; returns whether there was any.
-    fn work(&mut self, services: &mut Services<'_>) -> bool {
+    fn work(&mut self, services: &mut Services<'_>, responses: &mut ResponseQueue) -> bool {
         if let Some((connection, by)) = self.closed.pop() {
-            self.disconnect(services, connection, by);
+            self.disconnect(services, responses, connection, by);
         } else if let Some(notice) = self.table.poll_notice() {
-            self.on_notice(services, notice);
+            self.on_notice(services, responses, notice);
         } else if let Some(id) = self.table.refresh(services) {
             self.dead_letters.on_change(&self.table, id);
-            self.wake(services, id);
+            self.wake(services, responses, id);
         } else if let Some(id) = self.memory.next_admitted() {
             self.memory.stop_waiting(id);
-            self.step(services, id, Search::run);
+            self.step(services, responses, id, Search::run);
         } else if let Some(id) = self.runnable.pop_front() {
-            self.step(services, id, Search::run);
+            self.step(services, responses, id, Search::run);
         } else {
             return self.dead_letters.work(services, &mut self.table);
         }
         true
     }
 
-    fn on_notice(&mut self, services: &mut Services<'_>, notice: Notice) {
+    fn on_notice(
+        &mut self,
+        services: &mut Services<'_>,
+        responses: &mut ResponseQueue,
+        notice: Notice,
+    ) {
         match notice {
             Notice::Written((id, wait), partition, result) => {
                 if let Some(request) = self.requests.get_mut(&id) {
@@ -298,7 +324,7 @@ impl ShareRequests {
                     // A member that learns of a failure at once can go to the new leader.
                     let ends_wait =
                         result.is_err() && request.search.as_ref().is_some_and(Search::is_waiting);
-                    self.step(services, id, |_, _| ends_wait);
+                    self.step(services, responses, id, |_, _| ends_wait);
                 }
             }
             Notice::Unloaded {
@@ -306,7 +332,7 @@ impl ShareRequests {
                 partition,
                 was_reading,
                 error,
-            } => self.step(services, fetch, |search, cx| {
+            } => self.step(services, responses, fetch, |search, cx| {
                 error.inspect(|error| cx.results.fail(partition, *error));
                 if was_reading {
                     search.on_read(cx, None)
@@ -318,7 +344,7 @@ impl ShareRequests {
     }
 
     /// Offers a share partition's records to its waiting fetches, the oldest first.
-    fn wake(&mut self, services: &mut Services<'_>, id: u64) {
+    fn wake(&mut self, services: &mut Services<'_>, responses: &mut ResponseQueue, id: u64) {
         let mut next = 0;
         while let Some(partition) = self.table.get(id)
             && let Some(&fetch) = partition.fetches.range(next..).next()
@@ -332,11 +358,17 @@ impl ShareRequests {
                 .is_some()
         {
             next = fetch + 1;
-            self.step(services, fetch, Search::run);
+            self.step(services, responses, fetch, Search::run);
         }
     }
 
-    fn disconnect(&mut self, services: &Services<'_>, connection: ConnectionId, by: ClosedBy) {
+    fn disconnect(
+        &mut self,
+        services: &Services<'_>,
+        responses: &mut ResponseQueue,
+        connection: ConnectionId,
+        by: ClosedBy,
+    ) {
         if let Some((id, mut request)) = self
             .by_connection
             .remove(&connection)
@@ -347,7 +379,7 @@ impl ShareRequests {
                 search.end(&mut self.table, &mut self.memory, services.now.instant);
             }
             request.session_id = None;
-            self.deliver(services, id, &mut request);
+            self.deliver(services, responses, id, &mut request);
         }
         while let Some(session) = self.sessions.first_of(connection) {
             if by == ClosedBy::Broker {
@@ -392,8 +424,15 @@ impl ShareRequests {
     }
 
     /// Locks the records of a response, or frees them if their write or their session has failed.
-    fn deliver(&mut self, services: &Services<'_>, id: u64, request: &mut Request) {
+    fn deliver(
+        &mut self,
+        services: &Services<'_>,
+        responses: &mut ResponseQueue,
+        id: u64,
+        request: &mut Request,
+    ) {
         self.memory.free(request.results.record_bytes());
+        responses.release(request.results.record_bytes());
         let SessionKey { group, member } = &request.session;
         let (connection, now) = (request.call.token.connection, services.now.instant);
         let settings = self.table.settings(services, group);
@@ -411,13 +450,7 @@ impl ShareRequests {
             let is_sent = has_session && delivery.is_confirmed;
             if is_sent {
                 window.lock(id, member, connection, settings.lock_expiry(now));
-                self.memory.queue(
-                    connection,
-                    delivery.id,
-                    delivery.records.len(),
-                    now,
-                    lock_ms,
-                );
+                self.memory.queue(connection, delivery.id, lock_ms);
             } else {
                 window.cancel(id);
             }
@@ -432,20 +465,21 @@ impl Frontend {
         &mut self,
         services: &mut Services<'_>,
     ) -> Vec<(u64, ShareKey, StateOp)> {
-        let (allowance, budget) = (
-            (self.connections).fetch_allowance(None, services.now.instant),
-            self.connections.response_budget(),
-        );
-        self.shares.memory.set_limits(allowance, budget);
-        while self.shares.work(services) || !self.shares.complete.is_empty() {
+        while self.shares.work(services, &mut self.responses) || !self.shares.complete.is_empty() {
             for (id, mut request) in std::mem::take(&mut self.shares.complete) {
                 let call = request.call;
                 if !self.connections.is_open(call.token.connection) {
                     request.session_id = None;
                 }
-                self.shares.deliver(services, id, &mut request);
+                self.shares
+                    .deliver(services, &mut self.responses, id, &mut request);
+                let record_bytes = request.results.record_bytes();
+                // A small response keeps the place that another partition's large batch needs.
+                if record_bytes >= SMALL_BYTES {
+                    self.on_records_sent(call.token.connection, record_bytes);
+                }
                 let throttle_ms = request.quota.map_or(0, |quota| {
-                    self.throttle(services, call, quota, request.results.record_bytes())
+                    self.throttle(services, call, quota, record_bytes)
                 });
                 let lock_ms = self
                     .shares
@@ -460,9 +494,6 @@ impl Frontend {
                 );
                 self.respond(services, call, response);
             }
-        }
-        while let Some(connection) = self.shares.memory.stalled(services.now.instant) {
-            self.evict(connection, services.outputs);
         }
         while let Some(topic) = self.shares.dead_letters.poll_missing_topic() {
             self.create_own_topic(services, topic);

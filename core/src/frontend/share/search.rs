@@ -7,18 +7,21 @@ use super::{
     partition::Wait,
     quarantine::Access,
     request::{Delivery, Results},
+    reserving::{Aborted, reserve},
     sessions::SessionKey,
     table::{FIRST_READ, Table},
 };
 use crate::{
-    batch::{BatchHeader, BatchIter},
-    frontend::Services,
-    ids::{Epoch, Offset, TopicIdPartition},
+    batch::BatchIter,
+    frontend::{
+        Services,
+        response_queue::{ResponseQueue, SMALL_BYTES, Waiter},
+    },
+    ids::{ConnectionId, Epoch, Offset, TopicIdPartition},
     log::{AbortedTxn, FetchSlice, ReadError, ReadId, ReadOutcome, ReadRequest},
     protocol::ErrorCode,
-    replication::{SlotId, Tiers},
-    share::{Claim, Isolation, ShareKey, ShareSettings, Window},
-    sorted::SortedMap,
+    replication::{Partition, SlotId, Tiers},
+    share::{Claim, Isolation, ShareKey, ShareSettings},
     storage::Part,
     time::Instant,
 };
@@ -31,6 +34,8 @@ pub(super) struct Context<'a, 'broker> {
     pub(super) services: &'a mut Services<'broker>,
     pub(super) table: &'a mut Table,
     pub(super) memory: &'a mut Memory,
+    pub(super) responses: &'a mut ResponseQueue,
+    pub(super) connection: ConnectionId,
     pub(super) results: &'a mut Results,
     pub(super) session: &'a SessionKey,
     pub(super) settings: ShareSettings,
@@ -57,14 +62,16 @@ struct Target {
 
 /// The visit of one target within a round.
 #[derive(Debug)]
-struct Visit {
+pub(super) struct Visit {
     /// The end of the batches that were examined.
-    from: Offset,
+    pub(super) from: Offset,
     /// The offset and limit of the last read.
-    read: (Offset, Offset),
+    pub(super) read: (Offset, Offset),
     /// The most that the fetch provides here; `None` if it may take no record.
     isolation: Option<Isolation>,
-    claim: Claim,
+    pub(super) claim: Claim,
+    /// How many bytes the last read may add to the response.
+    room: usize,
 }
 
 #[derive(Debug)]
@@ -142,6 +149,7 @@ impl Search {
             return false;
         }
         self.next = 0;
+        cx.responses.stop_waiting(cx.connection);
         self.access = if cx.table.has_quarantined(&cx.session.group) {
             let keys = self.targets.iter().map(|target| &target.key);
             Access::of(
@@ -226,6 +234,7 @@ impl Search {
             from: 0,
             read: (0, 0),
             isolation,
+            room: 0,
             claim: Claim::new(self.fetch, max_records, is_exact, provided),
         }
     }
@@ -274,11 +283,20 @@ impl Search {
         if needed > visit.isolation? {
             return None;
         }
-        let room = cx.memory.read_room(!self.has_records);
-        if room <= partition.batch_bytes {
+        if !cx.memory.may_read() {
             cx.memory.wait(self.fetch);
             return None;
         }
+        visit.room = match (cx.responses.has_turn(cx.connection), self.has_records) {
+            (true, _) => usize::MAX,
+            (false, false) => SMALL_BYTES,
+            (false, true) => 0,
+        };
+        if visit.room <= partition.batch_bytes {
+            self.await_turn(cx);
+            return None;
+        }
+
         let records = visit.claim.left().min(cx.settings.max_locks);
         let wanted = usize::try_from(records)
             .unwrap_or(0)
@@ -287,7 +305,7 @@ impl Search {
             .max(self.limits.min_bytes)
             .clamp(*READ_BYTES.start(), *READ_BYTES.end())
             .min(self.limits.max_bytes)
-            .min(room);
+            .min(visit.room);
         let request = ReadRequest {
             offset: visit.read.0,
             max_bytes: u32::try_from(max_bytes).expect("it was clamped"),
@@ -301,10 +319,27 @@ impl Search {
         let outcome = partitions.read(&mut context, partition.slot, request)?;
         if matches!(outcome, ReadOutcome::Pending) {
             partition.reader = Some(self.fetch);
-            cx.memory
-                .start_read(id, max_bytes.max(partition.batch_bytes));
+            let log = partitions.get(partition.slot).map(Partition::log);
+            let buffer_bytes = log.map_or(0, |log| log.read_buffer_bytes(&request));
+            let reserved = if visit.room > SMALL_BYTES {
+                buffer_bytes
+            } else {
+                0
+            };
+            cx.memory.start_read(id, buffer_bytes, reserved);
+            cx.responses.reserve(reserved);
         }
         Some(outcome)
+    }
+
+    /// A response that has records goes without the further ones.
+    fn await_turn(&self, cx: &mut Context<'_, '_>) {
+        let now = cx.services.now.instant;
+        if self.has_records {
+            return cx.responses.on_shrunk(now);
+        }
+        cx.responses.join(cx.connection, now);
+        cx.responses.wait(cx.connection, Waiter::ShareFetch);
     }
 
     /// Reserves records from a read; returns whether the visit goes on.
@@ -341,8 +376,9 @@ impl Search {
             return false;
         }
         let bytes = contiguous(&slice);
-        if !has_room(cx, id, &bytes, !self.has_records) {
-            cx.memory.wait(self.fetch);
+        note_batch_size(cx, id, &bytes);
+        if bytes.len() > visit.room {
+            self.await_turn(cx);
             return false;
         }
         let Some(partition) = cx.table.change(id) else {
@@ -372,6 +408,7 @@ impl Search {
                 .iter()
                 .for_each(|batch| delivery.records.extend_from_slice(batch));
             cx.memory.hold(size);
+            cx.responses.reserve(size);
             self.limits.max_bytes = self.limits.max_bytes.saturating_sub(size);
             self.has_records = true;
         }
@@ -382,13 +419,12 @@ impl Search {
     }
 }
 
-/// Checks the memory again after a read, whose size was only estimated, and corrects the estimate.
-fn has_room(cx: &mut Context<'_, '_>, id: u64, bytes: &[u8], is_first: bool) -> bool {
+/// The first batch is read whole. Its size tells later fetches whether to wait for a turn before they read.
+fn note_batch_size(cx: &mut Context<'_, '_>, id: u64, bytes: &[u8]) {
     if let Some(partition) = cx.table.get_mut(id) {
         let first = BatchIter::new(bytes, 0).next().and_then(Result::ok);
         partition.batch_bytes = first.map_or(bytes.len(), |batch| batch.bytes().len());
     }
-    bytes.len() <= cx.memory.response_room(is_first)
 }
 
 fn fail_read(cx: &mut Context<'_, '_>, name: TopicIdPartition, id: u64, error: ReadError) {
@@ -402,43 +438,6 @@ fn fail_read(cx: &mut Context<'_, '_>, name: TopicIdPartition, id: u64, error: R
     }
 }
 
-/// Reserves the available records of the batches in `bytes`, and returns the batches that have any.
-fn reserve<'a>(
-    window: &mut Window,
-    bytes: &'a [u8],
-    visit: &mut Visit,
-    aborted: &Aborted,
-    settings: &ShareSettings,
-) -> Vec<&'a [u8]> {
-    let mut batches = Vec::new();
-    // Records below the read may have become available meanwhile. They are no gap.
-    visit.from = visit.read.0;
-    for batch in BatchIter::new(bytes, 0).map_while(Result::ok) {
-        let header = batch.header();
-        let next = window
-            .next_available(visit.from, settings)
-            .filter(|_| !visit.claim.is_full());
-        let Some((first, end)) = next.zip(header.next_offset()) else {
-            break;
-        };
-        if header.count() == 0 || header.attributes().is_control() || aborted.contains(header) {
-            window.skip(first..end.max(first));
-        } else {
-            // Compaction has removed the records before the batch.
-            window.skip(first..header.base_offset().max(first));
-            if window.reserve(
-                first.max(header.base_offset())..end,
-                &mut visit.claim,
-                settings,
-            ) {
-                batches.push(batch.bytes());
-            }
-        }
-        visit.from = end;
-    }
-    batches
-}
-
 /// The tail cache may return a batch's header and records as separate parts.
 pub(super) fn contiguous(slice: &FetchSlice) -> Cow<'_, [u8]> {
     let parts = slice.parts.iter().map(|part| match part {
@@ -448,29 +447,6 @@ pub(super) fn contiguous(slice: &FetchSlice) -> Cow<'_, [u8]> {
     match parts.collect::<Vec<&[u8]>>()[..] {
         [only] => Cow::Borrowed(only),
         ref parts => Cow::Owned(parts.concat()),
-    }
-}
-
-/// The first offsets of the aborted transactions that a group skips, by producer and marker offset.
-struct Aborted(SortedMap<(i64, Offset), Offset>);
-
-impl Aborted {
-    fn of(aborted: &[AbortedTxn], settings: &ShareSettings) -> Self {
-        let skipped = aborted.iter().filter(|_| settings.is_read_committed);
-        Self(
-            skipped
-                .map(|it| ((it.producer_id, it.last_offset), it.first_offset))
-                .collect(),
-        )
-    }
-
-    fn contains(&self, header: BatchHeader<'_>) -> bool {
-        let (producer, base) = (header.producer_id(), header.base_offset());
-        let next = self
-            .0
-            .range((producer, base)..=(producer, Offset::MAX))
-            .next();
-        header.attributes().is_transactional() && next.is_some_and(|(_, first)| *first <= base)
     }
 }
 

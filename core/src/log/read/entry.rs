@@ -39,6 +39,15 @@ impl Log {
             && self.reader().tail_cache.find(request.offset).is_none()
     }
 
+    /// Estimates the buffer of a disk read. The first batch is read whole, and before any read only the topic's limit bounds it.
+    pub(crate) fn read_buffer_bytes(&self, request: &ReadRequest) -> usize {
+        let batch_bytes = (self.reader().largest_batch).unwrap_or(self.config().max_message_bytes);
+        let wanted = request
+            .max_bytes
+            .clamp(1 << 20, super::fetch::READ_BYTES_MAX);
+        wanted.max(batch_bytes) as usize
+    }
+
     /// Returns the outcome if it is an error, empty, or a file range from the tail index.
     fn read_without_copy(&self, now: Instant, request: &ReadRequest) -> Option<ReadOutcome> {
         let (segments, durability) = (self.segments(), self.durability());

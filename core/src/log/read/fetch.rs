@@ -221,6 +221,12 @@ impl Reader {
                 }
                 selected.add(&request, facts, at, batch)
             });
+        let needed = if let WalkEnd::More(bytes_min) = end {
+            bytes_min
+        } else {
+            0
+        };
+        self.largest_batch = self.largest_batch.max(Some(needed));
         match end {
             _ if selected.size > 0 || selected.is_done => {
                 let segment = src.segments.find(fetch.segment).expect("it was walked");

@@ -69,6 +69,8 @@ pub(super) struct Reader {
     recent: RecentWrites,
     verified: VerifiedRanges,
     resume_points: Vec<ResumePoint>,
+    /// The size of the largest batch that did not fit into a fetch's read; `None` before the first read.
+    largest_batch: Option<u32>,
     /// The retention check that waits for a segment's largest timestamp, and whether it has a time index read in flight.
     retention: Option<(RetentionCheck, bool)>,
     scrub: Option<Box<Scrub>>,

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{Walk, fetch::READ_BYTES_MAX, tail_index::Span};
+use super::{Walk, tail_index::Span};
 use crate::{
     ids::Offset,
     log::{
@@ -17,13 +17,6 @@ use crate::{
 pub(super) const RANGE_BYTES_MIN: usize = 32 << 10;
 /// The steps in which a verified range is remembered. Another fetch can end at any of them.
 const SPAN_BYTES: usize = 64 << 10;
-
-impl ReadRequest {
-    /// Estimates the buffer of a disk read. The first batch is read whole, so it is at least the default `max.message.bytes`.
-    pub(crate) fn buffer_bytes(&self) -> usize {
-        usize::try_from(self.max_bytes.clamp(1 << 20, READ_BYTES_MAX)).unwrap_or(usize::MAX)
-    }
-}
 
 /// The verified batches of a read that go into the response.
 pub(super) struct Selection {

@@ -253,7 +253,7 @@ impl Partitions {
     /// Runs the timers of every partition whose deadline has passed.
     pub fn on_timeout(&mut self, context: &mut Context<'_>) {
         self.group_commit.on_timeout(context.now.instant);
-        self.retry_lookups(context.now.instant);
+        self.retry_remote_reads(context.now.instant);
         self.end_probations(context);
         while let Some(slot) = self.timers.pop_due(context.now.instant) {
             self.review_straggler(context, slot);

@@ -3,6 +3,7 @@
 use super::{Context, Partitions};
 use crate::{
     log::{LookupOutcome, LookupTarget, ReadId, ReadOutcome, ReadRequest},
+    remote::cache::Urgency,
     replication::SlotId,
 };
 
@@ -12,13 +13,25 @@ impl Partitions {
         &mut self,
         context: &mut Context<'_>,
         slot: SlotId,
-        mut request: ReadRequest,
+        request: ReadRequest,
     ) -> Option<ReadOutcome> {
-        self.read_remote(context, slot, &mut request).or_else(|| {
-            self.with(context, slot, |partition, log, effects| {
-                partition.read(log, request, effects)
+        self.read_with(context, slot, request, Urgency::Reader)
+    }
+
+    /// As [`Self::read`]. `urgency` applies to records that are only in the remote tier.
+    pub(crate) fn read_with(
+        &mut self,
+        context: &mut Context<'_>,
+        slot: SlotId,
+        mut request: ReadRequest,
+        urgency: Urgency,
+    ) -> Option<ReadOutcome> {
+        self.read_remote(context, slot, &mut request, urgency)
+            .or_else(|| {
+                self.with(context, slot, |partition, log, effects| {
+                    partition.read(log, request, effects)
+                })
             })
-        })
     }
 
     /// Looks an offset up; `None` if the partition is gone.

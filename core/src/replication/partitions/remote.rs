@@ -13,13 +13,17 @@ use crate::{
         ReadOutcome, ReadRequest,
     },
     planted::{Planted, PlantedSet},
-    remote::{Store, StoreResult, StoreStatus, cache::Miss},
+    remote::{
+        Store, StoreResult, StoreStatus,
+        cache::{Miss, Urgency},
+    },
     replication::{Outcome, Partition, RateLimit, SlotId, Tiers, remote_reader::RemoteReader},
     sorted::SortedMap,
     time::Instant,
 };
 
-const LOOKUP_RETRY_MS: u64 = 100;
+/// Lookups and queued downloads try again at this interval: a failed download, a turn and the rate limit end without an input.
+const RETRY_MS: u64 = 100;
 const LOOKUPS_MAX: usize = 20_000;
 
 type Found = Result<Option<FoundOffset>, ReadError>;
@@ -60,6 +64,16 @@ impl Remote {
 
     pub(super) const fn deadline(&self) -> Option<Instant> {
         self.retry_at
+    }
+
+    fn start_downloads(&mut self, now: Instant) {
+        if self.reader.start_downloads(now) {
+            self.retry_soon(now);
+        }
+    }
+
+    fn retry_soon(&mut self, now: Instant) {
+        (self.retry_at).get_or_insert_with(|| now.plus_millis(RETRY_MS));
     }
 
     /// Returns `None` while the lookup needs a download.
@@ -144,12 +158,19 @@ impl Partitions {
         let partition = self.slots.get(slot.as_usize()).and_then(Option::as_deref);
         let tiers = Tiers::of(partition.ok_or(Miss::Unreadable)?);
         let last = tiers.manifest().last().ok_or(Miss::Unreadable)?;
-        Ok(self
-            .remote
-            .reader
-            .index(now, tiers, &last)?
-            .producers
-            .clone())
+        let producers = self.remote.reader.producers(now, tiers, &last);
+        self.remote.start_downloads(now);
+        producers
+    }
+
+    /// Returns the size of the cached downloads.
+    pub(crate) const fn remote_cache_bytes(&self) -> usize {
+        self.remote.reader.cached_bytes()
+    }
+
+    /// Returns whether readers have lately waited long for room in the cache of downloads.
+    pub(crate) fn is_remote_cache_too_small(&self, now: Instant) -> bool {
+        self.remote.reader.is_cache_too_small(now)
     }
 
     /// Wakes the requests that wait on a partition.
@@ -163,6 +184,7 @@ impl Partitions {
         context: &Context<'_>,
         slot: SlotId,
         request: &mut ReadRequest,
+        urgency: Urgency,
     ) -> Option<ReadOutcome> {
         let partition = self
             .slots
@@ -176,26 +198,24 @@ impl Partitions {
             request.offset = partition.log().start();
             return None;
         }
-        Some(
-            match self
-                .remote
-                .reader
-                .read(context.now.instant, partition, request)
-            {
-                Ok((slice, mut aborted)) => {
-                    if context.planted.has(Planted::LOCAL_ABORT_LIST) {
-                        aborted = partition
-                            .log()
-                            .aborted_transactions(request.offset, slice.next_offset)
-                            .collect();
-                    }
-                    self.remote.served = Some((slot, request.offset..slice.next_offset, aborted));
-                    ReadOutcome::Ready(slice)
+
+        let now = context.now.instant;
+        let result = self.remote.reader.read(now, partition, request, urgency);
+        self.remote.start_downloads(now);
+        Some(match result {
+            Ok((slice, mut aborted)) => {
+                if context.planted.has(Planted::LOCAL_ABORT_LIST) {
+                    aborted = partition
+                        .log()
+                        .aborted_transactions(request.offset, slice.next_offset)
+                        .collect();
                 }
-                Err(Miss::Later) => ReadOutcome::Ready(FetchSlice::empty(request.offset)),
-                Err(Miss::Unreadable) => ReadOutcome::Failed(ReadError::Unreadable),
-            },
-        )
+                self.remote.served = Some((slot, request.offset..slice.next_offset, aborted));
+                ReadOutcome::Ready(slice)
+            }
+            Err(Miss::Later) => ReadOutcome::Ready(FetchSlice::empty(request.offset)),
+            Err(Miss::Unreadable) => ReadOutcome::Failed(ReadError::Unreadable),
+        })
     }
 
     /// Lists the aborted transactions of a read that has just completed; `None` if its records have left the local log since.
@@ -271,14 +291,14 @@ impl Partitions {
             self.remote.lookups.remove(&key);
             self.outcomes.push_back(Outcome::Lookup(key.1, result));
         } else {
-            self.remote
-                .retry_at
-                .get_or_insert_with(|| now.plus_millis(LOOKUP_RETRY_MS));
+            self.remote.retry_soon(now);
         }
+        self.remote.start_downloads(now);
     }
 
-    pub(super) fn retry_lookups(&mut self, now: Instant) {
+    pub(super) fn retry_remote_reads(&mut self, now: Instant) {
         if self.remote.retry_at.take_if(|at| *at <= now).is_some() {
+            self.remote.start_downloads(now);
             let keys: Vec<_> = self.remote.lookups.keys().copied().collect();
             for key in keys {
                 self.continue_lookup(now, key);
@@ -292,6 +312,7 @@ impl Partitions {
             .reader
             .on_result(now, id, result)
             .map(|it| it.partition);
+        self.remote.start_downloads(now);
         let Some(slot) = downloaded
             .and_then(|key| self.slot(self.topic_name(key.topic_id)?.as_str(), key.partition))
         else {

@@ -113,6 +113,7 @@ pub fn apply(broker: &mut Broker, call: Call) {
             mirroring::on_dial_failed(broker, connection, &reason)
         }
         Call::EndOfStream(now, connection) => broker.on_end_of_stream(now, connection),
+        Call::RequestsWaited(seconds) => broker.on_requests_waited(seconds),
         Call::Schemas(now, id, command) => schemas::submit(broker, now, id, command),
         _ => unreachable!("the node knows every call of its core"),
     }

@@ -1,9 +1,12 @@
 //! The state of one Fetch request in progress, and the reads of its partitions.
 
 mod long_poll;
+mod room;
 
 use std::sync::Arc;
 
+use self::room::Usage;
+pub(super) use self::room::{Room, Turn};
 use super::{Key, NodeId, PartitionFetch, READ_COMMITTED, empty_batches, preferred};
 use crate::{
     acl::Subject,
@@ -12,8 +15,8 @@ use crate::{
     planted::Planted,
     protocol::{ErrorCode, FetchPartition, FetchRequest},
     replication::{
-        ByteRateLimiter, FetchContext, FetchGrant, FetchSessions, FollowerFetch, PartitionState,
-        RateLimit, Reader, SlotId, Tiers,
+        ByteRateLimiter, FetchContext, FetchGrant, FetchSessions, FollowerFetch, Partition,
+        PartitionState, RateLimit, Reader, SlotId, Tiers,
     },
     sorted::SortedMap,
     storage::Part,
@@ -81,19 +84,11 @@ impl Sender {
     }
 }
 
-/// The current limits from the memory budget.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Room {
-    /// A response that holds more than this in memory takes no further records.
-    pub(super) response_bytes: usize,
-    pub(super) for_disk_read: bool,
-}
-
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Progress {
     Done,
-    /// A disk read is running.
-    Reading,
+    /// A disk read is running, with a buffer of at most this size.
+    Reading(usize),
     /// A disk read is needed and may not start yet.
     NoMemory,
 }
@@ -117,7 +112,8 @@ pub(super) struct Fetching {
     /// The sum of the partitions' padding.
     padding: usize,
     /// How many of those bytes are in memory rather than file ranges.
-    memory: usize,
+    pub(super) memory: usize,
+    pub(super) usage: Usage,
     /// The response must be sent without waiting for `min_bytes`.
     must_respond: bool,
     /// This round has waited for a disk read.
@@ -127,7 +123,7 @@ pub(super) struct Fetching {
 }
 
 impl Fetching {
-    pub(super) const fn new(
+    pub(super) fn new(
         call: Call,
         sender: Sender,
         context: FetchContext<Key, FetchPartition>,
@@ -147,6 +143,7 @@ impl Fetching {
             bytes: 0,
             padding: 0,
             memory: 0,
+            usage: Usage::default(),
             must_respond: false,
             has_waited: false,
             limit: None,
@@ -175,6 +172,7 @@ impl Fetching {
         self.bytes = 0;
         self.padding = 0;
         self.memory = 0;
+        self.usage = Usage::default();
         self.must_respond = false;
         self.has_waited = false;
         let due = sessions.due(&self.context).into_iter();
@@ -202,6 +200,10 @@ impl Fetching {
             && services.now.instant < self.deadline
             && (entries.any(|entry| entry.has_moved(services, self.sender.reader))
                 || sessions.due(&self.context).len() != self.entries.len())
+    }
+
+    pub(super) const fn has_records(&self) -> bool {
+        self.bytes > 0
     }
 
     /// Returns whether this round has read all partitions.
@@ -253,6 +255,9 @@ impl Fetching {
         if !self.admit_read(services, throttle, at, &mut request) {
             return Progress::Done;
         }
+
+        let is_remote = self.entries[at].is_remote(services);
+        let urgency = self.fit_read(&mut request, room.turn, is_remote);
         let (partitions, mut context) = services.partitions();
         let must_queue = !room.for_disk_read
             && partitions
@@ -265,18 +270,22 @@ impl Fetching {
         } else if must_queue {
             return Progress::NoMemory;
         }
-        match partitions.read(&mut context, slot, request) {
+
+        match partitions.read_with(&mut context, slot, request, urgency) {
             None => self.reject(services, ErrorCode::NotLeaderOrFollower),
-            Some(ReadOutcome::Pending) => return Progress::Reading,
-            Some(ReadOutcome::Ready(slice)) => self.fill(services, Ok(slice)),
+            Some(ReadOutcome::Pending) => {
+                let log = partitions.get(slot).map(Partition::log);
+                return Progress::Reading(log.map_or(0, |log| log.read_buffer_bytes(&request)));
+            }
+            Some(ReadOutcome::Ready(slice)) => {
+                if is_remote && slice.size == 0 {
+                    self.on_missing_block();
+                }
+                self.fill(services, Ok(slice));
+            }
             Some(ReadOutcome::Failed(error)) => self.fill(services, Err(error)),
         }
         Progress::Done
-    }
-
-    /// Returns the memory of the records gathered so far plus the buffer for the read at the cursor.
-    pub(super) fn memory_while_reading(&self) -> usize {
-        self.memory + self.read_request(self.cursor, ReadId(0)).buffer_bytes()
     }
 
     /// Frees the records before a long poll: the round that ends it reads them again.
@@ -383,6 +392,7 @@ impl Fetching {
 
     /// Stores the read result of the partition at the cursor.
     pub(super) fn fill(&mut self, services: &Services<'_>, result: Result<FetchSlice, ReadError>) {
+        let result = result.map(|slice| self.fit_slice(slice));
         let max_bytes = self.read_request(self.cursor, ReadId(0)).max_bytes as usize;
         let entry = &mut self.entries[self.cursor];
         let partition = entry

@@ -61,6 +61,8 @@ pub enum ConditionKind {
     LinkBehind,
     /// A link lacks a topic or records of its source, or a group has other offsets here.
     LinkIncomplete,
+    /// Clients wait long because a part of a broker's memory budget is full.
+    BudgetFull,
 }
 
 impl ConditionKind {
@@ -86,6 +88,7 @@ impl ConditionKind {
         Self::StateLimit,
         Self::LinkBehind,
         Self::LinkIncomplete,
+        Self::BudgetFull,
     ];
 
     /// Returns the name in metrics and log lines.
@@ -112,6 +115,7 @@ impl ConditionKind {
             Self::StateLimit => "state_limit",
             Self::LinkBehind => "link_behind",
             Self::LinkIncomplete => "link_incomplete",
+            Self::BudgetFull => "budget_full",
             Self::Unknown => "unknown",
         }
     }
