@@ -45,7 +45,17 @@ impl Capacity {
     /// Returns the size, which is the default outside the simulator.
     #[inline]
     pub(crate) fn size(self, planted: PlantedSet) -> usize {
-        self.size_within(planted, self.default_size())
+        match (self.smallest(), planted.small_limit()) {
+            // The cap may exceed a small default.
+            (Smallest::Capped(unit), Some(cap)) => unit * usize::from(cap),
+            _ => self.size_within(planted, self.default_size()),
+        }
+    }
+
+    /// Returns the size as the length of a read.
+    #[inline]
+    pub(crate) fn size_u32(self, planted: PlantedSet) -> u32 {
+        u32::try_from(self.size(planted)).unwrap_or(u32::MAX)
     }
 
     /// Returns the size of a capacity that a setting has made `configured`.
@@ -79,6 +89,18 @@ impl Capacity {
             self.mark_full(planted);
         }
         wanted.min(size)
+    }
+
+    /// Reports work that has stopped before its end after `used`, unless something else has stopped it.
+    #[inline]
+    pub(crate) fn mark_if_full(self, planted: PlantedSet, used: usize) {
+        self.is_full(planted, used);
+    }
+
+    /// The same for a read of whole batches. Those seldom fill a size exactly, so half of it counts.
+    #[inline]
+    pub(crate) fn mark_if_batches_fill(self, planted: PlantedSet, bytes: usize) {
+        self.is_full(planted, bytes.saturating_mul(2));
     }
 
     /// Tells the simulator's coverage that the size has made a difference.
@@ -117,6 +139,8 @@ mod tests {
         let capped = PlantedSet::NONE.with_small_limits(NonZeroU8::new(3).unwrap());
         assert_eq!(block.size(capped), 3 << 10);
         assert_eq!(block.size_within(capped, 100), 100);
+        let five = PlantedSet::NONE.with_small_limits(NonZeroU8::new(5).unwrap());
+        assert_eq!(Capacity::Uploads.size(five), five.limit(4));
     }
 
     #[test]
