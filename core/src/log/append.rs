@@ -39,10 +39,10 @@ impl Writer<'_> {
             .prepare_append(&mut self.env, self.producers, facts, end);
         // Compaction keeps the last batch of each epoch, so a gap belongs to the epoch of the batch after it.
         self.epochs.assign(&mut self.env, facts.epoch, end);
-        self.reader.cache_batch(facts, &data);
+        self.reader.cache_batch(facts, &data, self.env.planted);
         self.journal_tail.push(end..facts.next(), &data);
         let write = self.segments.append(&mut self.env, facts, data);
-        self.reader.index_batch(self.env.now.instant, facts, &write);
+        self.reader.index_batch(&self.env, facts, &write);
         self.durability.on_append(write, facts);
     }
 

@@ -1,7 +1,6 @@
 //! Binary search over an index file with bounded reads, instead of mapping or caching the file.
 
-/// The maximum number of entries per read.
-const BLOCK_ENTRIES: u32 = 512;
+use crate::{capacity::Capacity, planted::PlantedSet};
 
 /// A search for the last entry whose key is at most the target, and for the entry after it.
 #[derive(Clone, Debug)]
@@ -15,6 +14,7 @@ pub(super) struct IndexSearch<E> {
     floor: Option<E>,
     /// The entry at `high`, once seen.
     ceiling: Option<E>,
+    planted: PlantedSet,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,30 +28,33 @@ pub(super) enum SearchStep {
 }
 
 impl<E: Copy> IndexSearch<E> {
-    pub(super) const fn new(target: i64, entries: u32) -> Self {
+    pub(super) const fn new(target: i64, entries: u32, planted: PlantedSet) -> Self {
         Self {
             target,
             low: 0,
             high: entries,
             floor: None,
             ceiling: None,
+            planted,
         }
     }
 
-    pub(super) const fn step(&self) -> SearchStep {
+    pub(super) fn step(&self) -> SearchStep {
         let remaining = self.high - self.low;
         if remaining == 0 {
             return SearchStep::Done;
         }
-        if remaining <= BLOCK_ENTRIES {
+        let block = Capacity::IndexSearchEntries.size_u32(self.planted);
+        if remaining <= block {
             return SearchStep::Read {
                 first: self.low,
                 count: remaining,
             };
         }
+        Capacity::IndexSearchEntries.mark_full(self.planted);
         SearchStep::Read {
-            first: self.low + (remaining - BLOCK_ENTRIES) / 2,
-            count: BLOCK_ENTRIES,
+            first: self.low + (remaining - block) / 2,
+            count: block,
         }
     }
 
@@ -97,7 +100,8 @@ mod tests {
     use super::*;
 
     fn search(keys: &[i64], target: i64) -> (Option<i64>, Option<i64>, u32) {
-        let mut search = IndexSearch::new(target, u32::try_from(keys.len()).unwrap());
+        let mut search =
+            IndexSearch::new(target, u32::try_from(keys.len()).unwrap(), PlantedSet::NONE);
         let mut reads = 0;
         while let SearchStep::Read { first, count } = search.step() {
             let first = usize::try_from(first).unwrap();
@@ -124,7 +128,7 @@ mod tests {
 
     #[test]
     fn unsorted_entries_are_rejected() {
-        let mut search = IndexSearch::new(5, 3);
+        let mut search = IndexSearch::new(5, 3, PlantedSet::NONE);
         assert!(!search.feed(&[1, 3, 2], |key| *key));
         assert!(!search.feed(&[1, 3], |key| *key), "fewer than requested");
     }

@@ -3,28 +3,23 @@
 use std::collections::VecDeque;
 
 use crate::{
+    capacity::Capacity,
     log::FlushSet,
     planted::PlantedSet,
     sorted::SortedSet,
     storage::{OpId, Owner, StorageQueue},
 };
 
-/// Two syncs may overlap, so that a write that just missed one need not wait for it to finish. They never share a log: the kernel
-/// reports an error to only one of two concurrent fsyncs, and the other would treat lost pages as durable (B43).
-const IN_FLIGHT_MAX: usize = 2;
-
-/// Logs per sync. Submitting and completing a sync each take one turn of the event loop.
-const LOGS_MAX: usize = 1024;
-
 /// Collects dirty logs and submits their syncs. `K` identifies a log; `M` is a token that is returned when its sync completes.
 #[derive(Debug)]
 pub struct Flusher<K, M> {
     owner: Owner,
-    logs_max: usize,
+    planted: PlantedSet,
     dirty: SortedSet<K>,
     /// The dirty logs that are not busy, oldest first.
     ready: VecDeque<K>,
-    /// Logs with a sync in flight.
+    /// Logs with a sync in flight. Two syncs never share a log: the kernel reports an error to only one of two concurrent fsyncs,
+    /// and the other would treat lost pages as durable (B43).
     busy: SortedSet<K>,
     in_flight: VecDeque<(OpId, Vec<(K, M)>)>,
 }
@@ -35,7 +30,7 @@ impl<K: Ord + Copy, M> Flusher<K, M> {
     pub const fn new(owner: Owner) -> Self {
         Self {
             owner,
-            logs_max: LOGS_MAX,
+            planted: PlantedSet::NONE,
             dirty: SortedSet::new(),
             ready: VecDeque::new(),
             busy: SortedSet::new(),
@@ -44,7 +39,7 @@ impl<K: Ord + Copy, M> Flusher<K, M> {
     }
 
     pub(crate) fn set_limit(&mut self, planted: PlantedSet) {
-        self.logs_max = planted.limit(LOGS_MAX);
+        self.planted = planted;
     }
 
     /// Notes that a log has written bytes that must become durable.
@@ -74,12 +69,13 @@ impl<K: Ord + Copy, M> Flusher<K, M> {
         storage: &mut StorageQueue,
         mut collect: impl FnMut(K, &mut FlushSet) -> Option<M>,
     ) {
-        if self.ready.is_empty() || self.in_flight.len() >= IN_FLIGHT_MAX {
+        if self.ready.is_empty() || Capacity::Flushes.is_full(self.planted, self.in_flight.len()) {
             return;
         }
         let mut set = FlushSet::default();
         let mut tokens = Vec::new();
-        while tokens.len() < self.logs_max
+        while !self.ready.is_empty()
+            && !Capacity::FlushLogs.is_full(self.planted, tokens.len())
             && let Some(log) = self.ready.pop_front()
         {
             self.dirty.remove(&log);
@@ -158,6 +154,7 @@ mod tests {
 
     #[test]
     fn logs_beyond_the_limit_go_before_those_that_get_dirty_again() {
+        const LOGS_MAX: usize = Capacity::FlushLogs.default_size();
         let mut storage = StorageQueue::default();
         let mut flusher = Flusher::new(Owner(4));
         let mut round = || {

@@ -5,6 +5,7 @@ use std::ops::Range;
 use super::offset_map::OffsetMap;
 use crate::{
     batch::{Batch, BatchHeader, Record, Records},
+    capacity::Capacity,
     ids::Offset,
     log::{Log, RECORDS_BYTES_MAX, scan::BatchMetadata},
     planted::Planted,
@@ -93,6 +94,7 @@ impl Filter {
                 && self.dirty.contains(&record.offset)
                 && !self.map.insert(key, record.offset)
             {
+                Capacity::CleanerMapBytes.mark_full(log.planted());
                 self.dirty.end = record.offset;
             }
         }

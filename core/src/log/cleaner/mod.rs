@@ -28,15 +28,13 @@ pub(crate) use self::{offset_map::PassBudget, removals::Removals};
 use super::{Log, LogContext, env::Pending, read::Next, segment::Segment, side_files::Failure};
 use crate::{
     batch::NO_LEADER_EPOCH,
+    capacity::Capacity,
     config,
     deadline::earliest,
     ids::Offset,
     storage::{Completion, FileId, FileOp, FilePath, OpId},
     time::Instant,
 };
-
-/// How many segments' largest timestamps one check reads.
-const TIMESTAMP_READS_MAX: usize = 64;
 
 /// A replaced segment. Fetch responses may still refer to ranges of its file.
 #[derive(Debug)]
@@ -153,11 +151,12 @@ impl Log {
     fn read_dirty_timestamps(&mut self, cx: &mut LogContext<'_>) {
         let segments = self.segments();
         let first = segments.floor(self.first_dirty_offset()).unwrap_or(0);
-        let unknown: Vec<(usize, Offset)> = (first..segments.len())
+        let mut unknown: Vec<(usize, Offset)> = (first..segments.len())
             .filter(|at| segments[*at].max_timestamp().is_none())
             .map(|at| (at, segments[at].base))
-            .take(TIMESTAMP_READS_MAX)
+            .take(Capacity::CleanerTimestampReads.size(cx.planted) + 1)
             .collect();
+        unknown.truncate(Capacity::CleanerTimestampReads.fit(cx.planted, unknown.len()));
         let doubted = segments[first..]
             .iter()
             .find(|it| it.has_unverified_future(cx.now.wall.as_millis()))

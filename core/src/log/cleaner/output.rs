@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 
 use crate::{
     batch::{Batch, BatchHeader},
+    capacity::Capacity,
     ids::Offset,
     log::{
         Log, LogContext,
@@ -15,9 +16,6 @@ use crate::{
     storage::{FileId, FileOp, FilePath, Generation, SyncTarget, WriteData},
     time::Timestamp,
 };
-
-/// One fsync of a whole segment would stall the fsyncs of producers.
-const UNSYNCED_BYTES_MAX: usize = 512 << 10;
 
 /// Sets of file operations. Each set completes before the next starts.
 pub(in crate::log) type Steps = VecDeque<Vec<FileOp>>;
@@ -131,7 +129,8 @@ impl Output {
         let (at, bytes) = (self.written, std::mem::take(&mut self.buffer));
         self.written += bytes.len() as u64;
         let mut steps: Steps = [Vec::from_iter(write(self.files[0], at, bytes))].into();
-        if self.written - self.synced >= planted.limit(UNSYNCED_BYTES_MAX) as u64 {
+        let unsynced = usize::try_from(self.written - self.synced).unwrap_or(usize::MAX);
+        if Capacity::CleanerUnsyncedBytes.is_full(planted, unsynced) {
             self.synced = self.written;
             steps.push_back(sync(&self.files[..1], Vec::new()));
         }

@@ -15,6 +15,7 @@ use super::{
     selection,
 };
 use crate::{
+    capacity::Capacity,
     event::Event,
     ids::Offset,
     log::{
@@ -352,7 +353,7 @@ impl Pass {
             .unwrap_or(u32::MAX)
             .max(CHUNK_BYTES_MIN);
         self.pace
-            .next_chunk_bytes(segments[active].size, active - first_dirty)
+            .next_chunk_bytes(segments[active].size, active - first_dirty, log.planted())
             .min(limit)
             .max(self.read_bytes_min)
     }
@@ -407,7 +408,10 @@ impl Pass {
             }
         });
         self.read_bytes_min = match end {
-            WalkEnd::More(need) => need,
+            WalkEnd::More(need) => {
+                Capacity::CleanerChunkBytes.mark_if_full(cx.planted, chunk.len());
+                need
+            }
             WalkEnd::Stopped | WalkEnd::EndOfSegment if !is_corrupt => 0,
             WalkEnd::Short => return Err(self.failure(log, Failure::Missing)),
             _ => return Err(self.failure(log, Failure::Corrupt)),

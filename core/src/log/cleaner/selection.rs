@@ -4,13 +4,11 @@ use std::ops::Range;
 
 use super::checkpoint::Progress;
 use crate::{
+    capacity::Capacity,
     config,
     ids::Offset,
     log::{Log, memory_index::relative, segment::Segment},
 };
-
-/// Bounds the file operations of one swap.
-const GROUP_SEGMENTS_MAX: usize = 64;
 
 /// Returns the checkpoint, unless the log no longer has the records that it describes.
 fn progress(log: &Log) -> Option<Progress> {
@@ -87,12 +85,12 @@ pub(super) fn group(log: &Log, first: usize, end: Offset) -> Range<usize> {
     let mut bytes: u64 = 0;
     let fitting = log.segments()[first..]
         .windows(2)
-        .take(GROUP_SEGMENTS_MAX)
+        .take(Capacity::CleanerGroupSegments.size(log.planted()) + 1)
         .take_while(|pair| {
             bytes += u64::from(pair[0].size);
             let fits = bytes <= u64::from(log.config().segment_bytes)
                 && relative(base, pair[1].base - 1).is_some();
             pair[0].base < end && (fits || pair[0].base == base)
         });
-    first..first + fitting.count()
+    first..first + Capacity::CleanerGroupSegments.fit(log.planted(), fitting.count())
 }

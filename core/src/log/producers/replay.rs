@@ -2,6 +2,7 @@
 
 use crate::{
     batch::{BatchHeader, HEADER_SIZE},
+    capacity::Capacity,
     ids::Offset,
     log::{
         continuity::may_follow,
@@ -11,8 +12,6 @@ use crate::{
     },
     storage::{Completion, FileId, FileOp, OpId, OpResult, Owner},
 };
-
-const CHUNK_BYTES: u32 = 1 << 20;
 
 /// The result of a chunk.
 #[derive(Clone, Copy, Debug, Default)]
@@ -110,9 +109,12 @@ impl Replay {
         }
         let file = self.file;
         if self.position < segment.size {
-            let len = CHUNK_BYTES
-                .max(needed.unwrap_or(0))
-                .min(segment.size - self.position);
+            let left = segment.size - self.position;
+            let chunk_bytes = Capacity::ProducerReplayBytes.size_u32(io.planted);
+            let len = chunk_bytes.max(needed.unwrap_or(0)).min(left);
+            if len < left {
+                Capacity::ProducerReplayBytes.mark_full(io.planted);
+            }
             self.requested = len;
             self.op = io.submit(FileOp::Read {
                 file,

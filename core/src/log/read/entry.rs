@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use super::{Finding, Job, Next, Reader, ScrubStep, Source, Walker};
 use crate::{
+    capacity::Capacity,
     event::OfflineReason,
     ids::Offset,
     log::{
@@ -44,7 +45,7 @@ impl Log {
         let batch_bytes = (self.reader().largest_batch).unwrap_or(self.config().max_message_bytes);
         let wanted = request
             .max_bytes
-            .clamp(1 << 20, super::fetch::READ_BYTES_MAX);
+            .clamp(1 << 20, Capacity::FetchReadBytes.default_size() as u32);
         wanted.max(batch_bytes) as usize
     }
 

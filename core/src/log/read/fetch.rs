@@ -12,6 +12,7 @@ use super::{
     walk::{Seek, feed_offsets},
 };
 use crate::{
+    capacity::Capacity,
     event::OfflineReason,
     ids::Offset,
     log::{
@@ -19,14 +20,13 @@ use crate::{
         index_search::IndexSearch, offset_index::OffsetEntry, segment::FileKind,
         segments::Segments, side_files::offline_reason,
     },
+    planted::PlantedSet,
     storage::{FileRange, StorageFault},
     time::Instant,
 };
 
-pub(super) const READ_BYTES_MAX: u32 = 8 << 20;
 /// The smallest read worth its round trip.
 const READ_BYTES_MIN: u32 = 64 << 10;
-const RESUME_POINTS_MAX: usize = 32;
 /// The id of the reads of [`Reader::verify`].
 pub(super) const VERIFICATION: ReadId = ReadId(u64::MAX);
 
@@ -197,7 +197,8 @@ impl Reader {
     ) -> Next {
         let slack = src.env.config.index_interval_bytes.saturating_mul(2);
         let len = fetch.request.max_bytes.saturating_add(slack);
-        let len = len.clamp(READ_BYTES_MIN, READ_BYTES_MAX).max(bytes_min);
+        let len_max = Capacity::FetchReadBytes.size_u32(src.planted);
+        let len = len.max(READ_BYTES_MIN).min(len_max).max(bytes_min);
         match src.data_read(fetch.segment, &mut cursor, len) {
             Some(read) => self.submit(src, fetch.id, Job::Fetch(fetch, Stage::Data(cursor)), read),
             None => self.fetch_next_segment(src, fetch, cursor),
@@ -227,11 +228,14 @@ impl Reader {
             0
         };
         self.largest_batch = self.largest_batch.max(Some(needed));
+        if matches!(end, WalkEnd::More(_)) {
+            Capacity::FetchReadBytes.mark_if_full(src.planted, bytes.len());
+        }
         match end {
             _ if selected.size > 0 || selected.is_done => {
                 let segment = src.segments.find(fetch.segment).expect("it was walked");
                 if selected.size > 0 && !matches!(end, WalkEnd::Short) {
-                    self.add_resume_point(selected.next, fetch.segment, cursor.at);
+                    self.add_resume_point(selected.next, fetch.segment, cursor.at, src.planted);
                 }
                 let range = selected.range(&request, segment, cursor.at);
                 if let Some(stamp) = fetch.stamp
@@ -239,7 +243,8 @@ impl Reader {
                     && !matches!(end, WalkEnd::Short)
                 {
                     for span in selected.spans(fetch.segment, cursor.at) {
-                        self.verified.insert(src.env.now.instant, span, stamp);
+                        self.verified
+                            .insert(src.env.now.instant, span, stamp, src.planted);
                     }
                 }
                 respond(
@@ -305,8 +310,14 @@ impl Reader {
         self.fail(src, fetch.id, job, cursor.at, reason)
     }
 
-    pub(super) fn add_resume_point(&mut self, offset: Offset, segment: Offset, position: u32) {
-        if self.resume_points.len() >= RESUME_POINTS_MAX {
+    pub(super) fn add_resume_point(
+        &mut self,
+        offset: Offset,
+        segment: Offset,
+        position: u32,
+        planted: PlantedSet,
+    ) {
+        if Capacity::ResumePoints.is_full(planted, self.resume_points.len()) {
             self.resume_points.remove(0);
         }
         self.resume_points.push(ResumePoint {

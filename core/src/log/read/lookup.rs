@@ -10,6 +10,7 @@ use super::{
 };
 use crate::{
     batch::{Records, TimestampOffset, first_at_or_after, max_timestamp},
+    capacity::Capacity,
     event::OfflineReason,
     ids::{Epoch, Offset},
     log::{
@@ -26,7 +27,7 @@ use crate::{
     storage::StorageFault,
 };
 
-const CHUNK_BYTES: u32 = 256 << 10;
+/// Not a capacity: it decides how many of the batches after a time index entry are compared with it.
 const CHECK_BYTES: u32 = 32 << 10;
 /// The limit on the decompressed size of one batch.
 pub(crate) const RECORDS_BYTES_MAX: usize = 256 << 20;
@@ -186,7 +187,7 @@ impl Reader {
                 self.seek_time(src, lookup, time, around)
             }
             Indexes::Files { times, .. } => {
-                let search = IndexSearch::new(time, *times);
+                let search = IndexSearch::new(time, *times, src.planted);
                 self.search_time_file(src, lookup, search, time)
             }
             Indexes::Broken => self.lookup_after_rebuild(src, lookup),
@@ -267,7 +268,8 @@ impl Reader {
         mut cursor: Cursor,
         bytes_min: u32,
     ) -> Next {
-        let chunk_bytes = lookup.check.map_or(CHUNK_BYTES, |_| CHECK_BYTES);
+        let scan_bytes = Capacity::LookupChunkBytes.size_u32(src.planted);
+        let chunk_bytes = lookup.check.map_or(scan_bytes, |_| CHECK_BYTES);
         let Some(read) = src.data_read(lookup.segment, &mut cursor, chunk_bytes.max(bytes_min))
         else {
             return self.lookup_next_segment(src, lookup);
@@ -307,6 +309,7 @@ impl Reader {
         match end {
             _ if found != Ok(None) => respond(src, lookup, found),
             WalkEnd::More(bytes_min) => {
+                Capacity::LookupChunkBytes.mark_if_full(src.planted, bytes.len());
                 cursor.from_index = false;
                 self.lookup_data(src, lookup, cursor, bytes_min)
             }

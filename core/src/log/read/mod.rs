@@ -210,10 +210,15 @@ impl Reader {
         }
     }
 
-    pub(super) fn cache_batch(&mut self, facts: &BatchMetadata, data: &WriteData) {
+    pub(super) fn cache_batch(
+        &mut self,
+        facts: &BatchMetadata,
+        data: &WriteData,
+        planted: PlantedSet,
+    ) {
         let offsets = facts.base..facts.next();
         self.tail_cache
-            .push(offsets, data.head.as_slice(), &data.body);
+            .push(offsets, data.head.as_slice(), &data.body, planted);
     }
 
     /// Returns whether the records from `offset` on may be sent without being read.
@@ -222,17 +227,19 @@ impl Reader {
             && self.recent.contains(now, offset)
     }
 
-    pub(super) fn index_batch(&mut self, now: Instant, facts: &BatchMetadata, write: &BatchWrite) {
+    pub(super) fn index_batch(&mut self, env: &Env<'_>, facts: &BatchMetadata, write: &BatchWrite) {
+        let now = env.now.instant;
         let (segment, position) = (write.segment(), write.position());
         self.recent.on_append(now, facts.base);
         self.verified.expire(now);
-        self.tail_index.push(Span {
+        let batch = Span {
             base: facts.base,
             next: facts.next(),
             segment,
             position,
             size: facts.size,
-        });
+        };
+        self.tail_index.push(batch, env.planted);
     }
 
     pub(super) fn enable_tail_cache(&mut self, is_enabled: bool) {

@@ -109,7 +109,7 @@ impl Reader {
             at: u64::from(bytes.start),
             len: bytes.end - bytes.start,
         };
-        self.add_resume_point(next, fetch.segment, bytes.end);
+        self.add_resume_point(next, fetch.segment, bytes.end, src.planted);
         let slice = FetchSlice::ranged(fetch.request.offset, next, range);
         respond(src, &fetch.request, Ok(slice))
     }

@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use super::{Cursor, Job, Next, Reader, Source, Walk, WalkEnd};
 use crate::{
+    capacity::Capacity,
     event::OfflineReason,
     ids::Offset,
     log::{
@@ -14,8 +15,6 @@ use crate::{
     },
     storage::StorageFault,
 };
-
-const CHUNK_BYTES: u32 = 1 << 20;
 
 #[derive(Debug)]
 pub(super) struct Rebuild {
@@ -65,7 +64,8 @@ impl Reader {
         mut job: Rebuild,
         bytes_min: u32,
     ) -> Next {
-        match src.data_read(job.segment, &mut job.cursor, CHUNK_BYTES.max(bytes_min)) {
+        let chunk_bytes = Capacity::RebuildChunkBytes.size_u32(src.planted);
+        match src.data_read(job.segment, &mut job.cursor, chunk_bytes.max(bytes_min)) {
             Some(read) => self.submit(src, id, Job::Rebuild(job), read),
             None => job.finish(src),
         }
@@ -101,7 +101,10 @@ impl Reader {
             segment.first_timestamp = first_timestamp;
         }
         match end {
-            WalkEnd::More(bytes_min) => self.read_for_rebuild(src, id, job, bytes_min),
+            WalkEnd::More(bytes_min) => {
+                Capacity::RebuildChunkBytes.mark_if_full(src.planted, bytes.len());
+                self.read_for_rebuild(src, id, job, bytes_min)
+            }
             WalkEnd::EndOfSegment => job.finish(src),
             // Retention would move the log start past the missing records, whose age is unknown, and followers would delete theirs.
             WalkEnd::Short => src.failure(base, job.cursor.at, OfflineReason::Missing),

@@ -7,19 +7,16 @@ use std::{collections::VecDeque, ops::Range};
 use bytes::{Bytes, BytesMut};
 
 use crate::{
+    capacity::Capacity,
     ids::Offset,
     log::{FetchSlice, ReadRequest},
+    planted::PlantedSet,
     storage::Part,
 };
-
-/// The limit per log. A follower that lags further reads from disk.
-const CACHE_BYTES_MAX: usize = 4 << 20;
 
 /// Smaller batches are copied, so that they do not pin their request's buffer, and are sent as one part.
 const COPIED_BELOW: usize = 4 << 10;
 
-/// Only this many of the newest batches pin their requests, which may be far larger. A producer has five in flight.
-const SHARED_BATCHES_MAX: usize = 8;
 /// Larger batches are never copied.
 const LARGE_BYTES: usize = 64 << 10;
 
@@ -54,7 +51,13 @@ impl TailCache {
         }
     }
 
-    pub(super) fn push(&mut self, offsets: Range<Offset>, head: &[u8], body: &Bytes) {
+    pub(super) fn push(
+        &mut self,
+        offsets: Range<Offset>,
+        head: &[u8],
+        body: &Bytes,
+        planted: PlantedSet,
+    ) {
         if !self.is_enabled {
             return;
         }
@@ -72,10 +75,14 @@ impl TailCache {
         };
         self.size += batch.size();
         self.batches.push_back(batch);
-        if let Some(older) = self.batches.iter_mut().nth_back(SHARED_BATCHES_MAX) {
-            unpin_request(&mut older.body);
+        let shared = Capacity::TailCacheSharedBatches;
+        if let Some(older) = self.batches.iter_mut().nth_back(shared.size(planted))
+            && unpin_request(&mut older.body)
+        {
+            shared.mark_full(planted);
         }
-        while self.size > CACHE_BYTES_MAX {
+        while self.size > Capacity::TailCacheBytes.size(planted) {
+            Capacity::TailCacheBytes.mark_full(planted);
             self.drop_first();
         }
     }
@@ -147,11 +154,13 @@ impl TailCache {
     }
 }
 
-/// Copies a batch that the cache would keep as a slice of its request, unless it is large.
-pub(crate) fn unpin_request(body: &mut Bytes) {
-    if (COPIED_BELOW..LARGE_BYTES).contains(&body.len()) {
+/// Copies a batch that the cache would keep as a slice of its request, unless it is large. Returns whether it did.
+pub(crate) fn unpin_request(body: &mut Bytes) -> bool {
+    let is_copied = (COPIED_BELOW..LARGE_BYTES).contains(&body.len());
+    if is_copied {
         *body = Bytes::copy_from_slice(body);
     }
+    is_copied
 }
 
 /// Gathers batches: small ones are copied together, since each part costs more to send than a few bytes to copy.
@@ -178,7 +187,12 @@ mod tests {
         cache.set_enabled(true);
         for at in 0..batches {
             let base = 10 + at * 2;
-            cache.push(base..base + 2, &[1; 61], &Bytes::from_static(&[2; 39]));
+            cache.push(
+                base..base + 2,
+                &[1; 61],
+                &Bytes::from_static(&[2; 39]),
+                PlantedSet::NONE,
+            );
         }
         cache
     }
@@ -227,7 +241,12 @@ mod tests {
         let mut cache = cache(0);
         let requests = [(); 10].map(|()| Bytes::from(vec![7; 100_000]));
         for (at, request) in (0..).zip(&requests) {
-            cache.push(at..at + 1, &[0; 61], &request.slice(..16_000));
+            cache.push(
+                at..at + 1,
+                &[0; 61],
+                &request.slice(..16_000),
+                PlantedSet::NONE,
+            );
         }
         let released: Vec<bool> = requests.iter().map(Bytes::is_unique).collect();
         assert_eq!(released, [&[true; 2][..], &[false; 8]].concat());
@@ -241,9 +260,9 @@ mod tests {
         cache.set_enabled(true);
         for at in 0..5 {
             let body = Bytes::from(vec![0; 1 << 20]);
-            cache.push(at..at + 1, &[0; 61], &body);
+            cache.push(at..at + 1, &[0; 61], &body, PlantedSet::NONE);
         }
-        assert!(cache.size <= CACHE_BYTES_MAX);
+        assert!(cache.size <= Capacity::TailCacheBytes.default_size());
         assert_eq!(read(&cache, 1, 9, 1), None);
         assert!(read(&cache, 2, 9, 1).is_some());
         cache.set_enabled(false);

@@ -2,9 +2,7 @@
 
 use std::collections::VecDeque;
 
-use crate::ids::Offset;
-
-const TAIL_BATCHES_MAX: usize = 1024;
+use crate::{capacity::Capacity, ids::Offset, planted::PlantedSet};
 
 /// One batch, or consecutive batches of one segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,8 +21,8 @@ pub(super) struct TailIndex {
 }
 
 impl TailIndex {
-    pub(super) fn push(&mut self, batch: Span) {
-        if self.batches.len() >= TAIL_BATCHES_MAX {
+    pub(super) fn push(&mut self, batch: Span, planted: PlantedSet) {
+        if Capacity::TailIndexBatches.is_full(planted, self.batches.len()) {
             self.batches.pop_front();
         }
         self.batches.push_back(batch);
@@ -103,13 +101,14 @@ mod tests {
         let mut tail = TailIndex::default();
         for at in 0..6_u32 {
             let base = 10 + i64::from(at) * 2;
-            tail.push(Span {
+            let batch = Span {
                 base,
                 next: base + 2,
                 segment: if at < 4 { 0 } else { 18 },
                 position: (at % 4) * 100,
                 size: 100,
-            });
+            };
+            tail.push(batch, PlantedSet::NONE);
         }
         tail
     }

@@ -13,15 +13,14 @@ use super::{
     tail_index::Span,
 };
 use crate::{
+    capacity::Capacity,
     ids::Offset,
     log::segment::FileKind,
+    planted::PlantedSet,
     sorted::SortedMap,
     storage::{FileOp, StorageFault},
     time::Instant,
 };
-
-/// A period with this many spans ends early.
-const SPANS_MAX: usize = 8_192;
 
 /// See [`FileOp::read_stamp`].
 pub(super) type Stamp = [u8; 8];
@@ -44,9 +43,11 @@ impl Period {
 pub(super) struct VerifiedRanges(Vec<Period>);
 
 impl VerifiedRanges {
-    pub(super) fn insert(&mut self, now: Instant, span: Span, stamp: Stamp) {
-        let is_over =
-            |it: &Period| it.began.plus_millis(PERIOD_MS) <= now || it.spans.len() >= SPANS_MAX;
+    pub(super) fn insert(&mut self, now: Instant, span: Span, stamp: Stamp, planted: PlantedSet) {
+        let is_over = |it: &Period| {
+            it.began.plus_millis(PERIOD_MS) <= now
+                || Capacity::VerifiedSpans.is_full(planted, it.spans.len())
+        };
         if self.0.last().is_none_or(is_over) {
             self.0.drain(..self.0.len().saturating_sub(1));
             self.0.push(Period {

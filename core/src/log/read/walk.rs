@@ -95,7 +95,8 @@ impl Walker<'_> {
             }
             Indexes::Files { offsets: 0, .. } => Seek::At(self.at_entry(base, None)),
             Indexes::Files { offsets, .. } => {
-                Seek::Search(IndexSearch::new(offset.saturating_sub(base), *offsets))
+                let target = offset.saturating_sub(base);
+                Seek::Search(IndexSearch::new(target, *offsets, self.planted))
             }
             Indexes::Broken => Seek::Rebuild,
         }

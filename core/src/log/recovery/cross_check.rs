@@ -11,6 +11,7 @@ use std::mem::take;
 
 use super::{Progress, Recovery, Step, scan::Scan};
 use crate::{
+    capacity::Capacity,
     ids::{Epoch, Offset},
     log::{
         Replicas,
@@ -23,8 +24,6 @@ use crate::{
         segments::Segments,
     },
 };
-
-const PARALLEL_READS_MAX: usize = 16;
 
 /// The leader epoch checkpoint as it was read, and the reads that confirm it and the segments.
 #[derive(Debug, Default)]
@@ -200,7 +199,8 @@ impl Recovery {
         if offsets.is_empty() {
             return self.sync_recovered(w);
         }
-        let next = offsets.split_off(offsets.len().saturating_sub(PARALLEL_READS_MAX));
+        let count = Capacity::RecoveryReads.fit(self.planted, offsets.len());
+        let next = offsets.split_off(offsets.len() - count);
         self.outstanding = u32::try_from(next.len()).expect("the reads are limited");
         Some(Progress::Verify(next))
     }

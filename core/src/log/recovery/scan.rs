@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use super::{Recovery, Slot, Step, stored_index::StoredIndex};
 use crate::{
+    capacity::Capacity,
     event::{Event, OfflineReason},
     ids::Offset,
     log::{
@@ -21,8 +22,6 @@ use crate::{
     planted::Planted,
     storage::{FileOp, WriteData},
 };
-
-const CHUNK_BYTES: u32 = 1 << 20;
 
 /// The scan's position in the current segment.
 #[derive(Debug)]
@@ -219,7 +218,7 @@ impl Recovery {
         if take(&mut self.scan.is_between_segments) {
             self.step = Step::Scan;
             self.truncate_indexes(w);
-            self.read_chunk(w, CHUNK_BYTES);
+            self.read_chunk(w, 0);
         } else {
             self.scan_from_index(w);
         }
@@ -245,7 +244,7 @@ impl Recovery {
         if !self.scan.only_verifies_end {
             self.truncate_indexes(w);
         }
-        self.read_chunk(w, CHUNK_BYTES);
+        self.read_chunk(w, 0);
     }
 
     /// Truncates the index files to the entries in memory.
@@ -271,9 +270,12 @@ impl Recovery {
         }
     }
 
-    fn read_chunk(&mut self, w: &mut Writer<'_>, bytes_max: u32) {
+    fn read_chunk(&mut self, w: &mut Writer<'_>, bytes_min: u32) {
         let segment = &w.segments[self.at];
-        let len = bytes_max.min(segment.size - self.scan.position);
+        let chunk_bytes = Capacity::RecoveryChunkBytes.size_u32(self.planted);
+        let len = chunk_bytes
+            .max(bytes_min)
+            .min(segment.size - self.scan.position);
         self.scan.requested = len;
         self.reads.chunk = Bytes::new();
         if let Some(file) = segment.log.id.filter(|_| len > 0) {
@@ -287,7 +289,10 @@ impl Recovery {
         let end = self.walk_chunk(w, &chunk);
         self.rewrite(w, from, &chunk);
         match end {
-            ChunkEnd::More(bytes_min) => self.read_chunk(w, bytes_min.max(CHUNK_BYTES)),
+            ChunkEnd::More(bytes_min) => {
+                Capacity::RecoveryChunkBytes.mark_if_full(self.planted, chunk.len());
+                self.read_chunk(w, bytes_min);
+            }
             ChunkEnd::EndOfFile => self.next_segment(w)?,
             // The index may be the corrupt part.
             ChunkEnd::Corrupt if self.scan.from_index => self.rescan_segment(w),

@@ -5,6 +5,7 @@
 
 use super::{Recovery, Slot, plan::kind_of};
 use crate::{
+    capacity::Capacity,
     ids::Offset,
     log::{
         cleaner::{Steps, swap_steps},
@@ -13,10 +14,9 @@ use crate::{
         segment::{FileKind, file_name, parse_name},
         side_files::Failure,
     },
+    planted::PlantedSet,
     storage::{DirEntry, EntryKind, FileOp, FilePath},
 };
-
-const CHUNK_BYTES: u32 = 1 << 20;
 
 #[derive(Debug)]
 pub(super) struct InterruptedSwap {
@@ -54,13 +54,17 @@ impl InterruptedSwap {
     }
 
     /// Verifies the batches of a chunk and returns the size of the next read; `None` if the file is corrupt.
-    fn verify(&mut self, mut chunk: &[u8]) -> Option<u32> {
+    fn verify(&mut self, mut chunk: &[u8], planted: PlantedSet) -> Option<u32> {
         let is_complete =
             chunk.len() as u64 >= u64::from(self.requested).min(self.len - self.position);
         while self.position < self.len {
             let facts = match parse_batch(chunk, self.len - self.position) {
                 Parsed::Batch(facts) => facts,
-                Parsed::Incomplete { need } => return is_complete.then_some(need.max(CHUNK_BYTES)),
+                Parsed::Incomplete { need } => {
+                    let capacity = Capacity::RecoveryChunkBytes;
+                    capacity.mark_if_full(planted, self.requested as usize);
+                    return is_complete.then_some(need.max(capacity.size_u32(planted)));
+                }
                 Parsed::Invalid => return None,
             };
             let (batch, rest) = chunk.split_at(facts.size as usize);
@@ -104,7 +108,7 @@ impl Recovery {
             };
             ops
         } else {
-            let len = swap.verify(&std::mem::take(&mut self.reads.chunk));
+            let len = swap.verify(&std::mem::take(&mut self.reads.chunk), self.planted);
             let (path, at) = (swap.path.clone(), swap.position);
             let Some(len) = len else {
                 return Err(Failure::Corrupt(path, at));

@@ -24,6 +24,7 @@ use self::{
 };
 use super::files::JOURNAL;
 use crate::{
+    capacity::Capacity,
     ids::Offset,
     log::JournalEntry,
     planted::{Planted, PlantedSet},
@@ -35,11 +36,7 @@ use crate::{
     time::Instant,
 };
 
-/// Bounds the copying for one commit.
-const RECORD_BYTES_MAX: usize = 4 << 20;
-/// A checkpoint fsyncs about this much at a time, because commits wait behind it in the device.
-const STEP_BYTES: usize = 1 << 20;
-/// It takes this many steps at once if the ring is about to fill up: few large fsyncs move more data than many small ones.
+/// A checkpoint takes this many steps at once if the ring is about to fill up: few large fsyncs move more data than many small ones.
 const STEPS_UNDER_PRESSURE: usize = 16;
 
 #[derive(Clone, Debug)]
@@ -164,7 +161,8 @@ impl<K: Ord + Copy> Journal<K> {
         self.state == State::Idle
             && !self.has_gap
             && self.retry_at.is_none()
-            && size <= self.ring.room().min(RECORD_BYTES_MAX)
+            && size <= self.ring.room()
+            && size == Capacity::JournalRecordBytes.fit(self.config.planted, size)
     }
 
     /// Adds an entry that [fits](Self::fits) to the next record. [`Self::commit`] must follow.
@@ -225,11 +223,12 @@ impl<K: Ord + Copy> Journal<K> {
 
     /// Returns the next logs whose segments a checkpoint needs fsynced. Begins a checkpoint if one is due.
     pub(crate) fn poll_checkpoint(&mut self) -> Vec<K> {
+        let step_bytes = Capacity::JournalStepBytes.size(self.config.planted);
         let is_due = self.is_checkpoint_wanted
             || self.has_gap
             || self.logs.len() >= self.config.logs_max
             // No step is smaller than one log.
-            || self.ring.used() >= self.logs.len() * STEP_BYTES
+            || self.ring.used() >= self.logs.len() * step_bytes
             || self.ring.used() >= self.ring.capacity() / 2;
         if is_due && self.checkpoint.is_none() && !self.logs.is_empty() {
             self.begin_checkpoint();
@@ -253,7 +252,11 @@ impl<K: Ord + Copy> Journal<K> {
         if self.config.planted.has(Planted::JOURNAL_OVERWRITTEN_EARLY) {
             waiting.clear();
         }
-        let steps = self.ring.used().div_ceil(STEP_BYTES).max(1);
+        let step_bytes = Capacity::JournalStepBytes.size(self.config.planted);
+        let steps = self.ring.used().div_ceil(step_bytes).max(1);
+        if steps > 1 {
+            Capacity::JournalStepBytes.mark_full(self.config.planted);
+        }
         self.checkpoint = Some(Checkpoint {
             unsynced: SortedSet::new(),
             step: waiting.len().div_ceil(steps),
