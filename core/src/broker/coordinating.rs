@@ -61,7 +61,7 @@ impl Coordinators {
     }
 
     fn poll_call(&mut self, env: &Env<'_>) -> Option<BrokerCall> {
-        let call = self.transactions.poll_call(env.cluster().node_id());
+        let call = self.transactions.poll_call(env);
         call.or_else(|| self.shares.poll_call(env)).or_else(|| {
             self.schemas
                 .router

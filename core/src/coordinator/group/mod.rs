@@ -53,6 +53,7 @@ use super::{
 };
 use crate::{
     batch::Marker,
+    capacity::Capacity,
     config::Layers,
     controller::image::{Change, ResourceKind},
     planted::PlantedSet,
@@ -66,9 +67,6 @@ use crate::{
 type Id = Arc<str>;
 
 type Effects = super::shard::Effects<StateJob>;
-
-/// The most timers, or groups of an expiry sweep, that one step handles.
-const WORK_PER_STEP: usize = 256;
 
 /// The estimated memory of a group or member, apart from its strings and lists.
 const ENTRY_BYTES: usize = 2048;
@@ -432,13 +430,20 @@ impl Shard for GroupShard {
     }
 
     fn on_timeout(&mut self, context: &ShardContext<'_>, effects: &mut Effects) {
-        for _ in 0..WORK_PER_STEP {
+        for _ in 0..Capacity::GroupWork.size(self.planted) {
             let Some((id, timer)) = self.timers.pop_due(context.now.instant) else {
                 break;
             };
             self.update(context, effects, &id, |group, step| {
                 group.membership.on_timer(step, &timer)
             });
+        }
+        if self
+            .timers
+            .next()
+            .is_some_and(|at| at <= context.now.instant)
+        {
+            Capacity::GroupWork.mark_full(self.planted);
         }
         self.pending.expire(context.now.instant, effects);
         self.forget_topics(context, effects);

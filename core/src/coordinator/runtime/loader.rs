@@ -6,19 +6,18 @@
 use super::Replica;
 use crate::{
     batch::{BatchIter, HEADER_SIZE, Marker, Records},
+    capacity::Capacity,
     coordinator::shard::Shard,
     ids::Offset,
     log::{FetchSlice, ReadError, ReadId, ReadOutcome, ReadRequest},
-    planted::Planted,
+    planted::{Planted, PlantedSet},
     storage::Part,
     time::Instant,
 };
 
-/// The bytes that all shards together replay before other work gets a turn.
-const TURN_BYTES: u32 = 256 << 10;
 const DECOMPRESSED_BYTES_MAX: usize = 100 << 20;
 
-/// Limits replay to [`TURN_BYTES`] per millisecond. The clock stands still within a turn, so this bounds a turn too.
+/// Limits replay to [`Capacity::ShardReplayBytes`] per millisecond. The clock stands still within a turn, so this bounds a turn too.
 #[derive(Debug, Default)]
 pub(super) struct ReplayBudget {
     used: usize,
@@ -26,12 +25,12 @@ pub(super) struct ReplayBudget {
 }
 
 impl ReplayBudget {
-    fn admit(&mut self, now: Instant, bytes: usize) -> bool {
+    fn admit(&mut self, now: Instant, bytes: usize, planted: PlantedSet) -> bool {
         if self.window_end.is_none_or(|end| end <= now) {
             self.used = 0;
             self.window_end = Some(now.plus_millis(1));
         }
-        let has_room = self.used < TURN_BYTES as usize;
+        let has_room = !Capacity::ShardReplayBytes.is_full(planted, self.used);
         self.used = self.used.saturating_add(bytes);
         has_room
     }
@@ -81,10 +80,11 @@ impl Loader {
         replica: &mut Replica<'_, '_>,
         replay_budget: &mut ReplayBudget,
     ) -> Result<bool, String> {
+        let planted = replica.env.io.planted;
         loop {
             match std::mem::replace(&mut self.read, Read::Idle) {
                 Read::Idle => {
-                    if replica.env.io.planted.has(Planted::LOAD_STOPS_AT_WATERMARK)
+                    if planted.has(Planted::LOAD_STOPS_AT_WATERMARK)
                         && self.next >= replica.partition().high_watermark()
                     {
                         return Ok(true);
@@ -99,7 +99,9 @@ impl Loader {
                 Read::Done(Err(error)) => {
                     return Err(format!("cannot read offset {}: {error}", self.next));
                 }
-                Read::Done(Ok(slice)) if replay_budget.admit(replica.now(), slice.size) => {
+                Read::Done(Ok(slice))
+                    if replay_budget.admit(replica.now(), slice.size, planted) =>
+                {
                     self.replay(shard, &slice)
                         .map_err(|error| format!("cannot replay offset {}: {error}", self.next))?;
                 }
@@ -112,9 +114,10 @@ impl Loader {
     }
 
     fn start_read(&self, replica: &mut Replica<'_, '_>) -> Read {
+        let turn_bytes = Capacity::ShardReplayBytes.size_u32(replica.env.io.planted);
         let request = ReadRequest {
             offset: self.next,
-            max_bytes: replica.config.load_buffer_bytes.min(TURN_BYTES),
+            max_bytes: replica.config.load_buffer_bytes.min(turn_bytes),
             min_one_batch: true,
             limit: replica.partition().log().written_end(),
             // With nothing settled, the log returns bytes and never a file range.

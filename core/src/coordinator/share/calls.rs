@@ -6,12 +6,14 @@ use std::collections::VecDeque;
 
 use super::wire::{self, Outcome};
 use crate::{
+    capacity::Capacity,
     controller::{
         decide::SHARE_STATE_TOPIC,
         image::{MetadataImage, NO_LEADER},
     },
     coordinator::{BrokerCall, CoordinatorKind, partition_for},
     ids::{NodeId, TopicIdPartition},
+    planted::PlantedSet,
     protocol::{
         ApiKey, ErrorCode, KafkaString, RequestBody, ResponseBody,
         messages::{ListOffsetsPartition, ListOffsetsRequestData, ListOffsetsTopic},
@@ -25,9 +27,6 @@ use crate::{
 const RETRY_MS: u64 = 10_000;
 const BACKOFF_MS: u64 = 20;
 const BACKOFF_MS_MAX: u64 = 500;
-/// The most partitions, and about the most state batches, of one request.
-const PARTITIONS_MAX: usize = 500;
-const BATCHES_MAX: usize = 50_000;
 /// In ListOffsets, a consumer's replica id and the latest offset.
 const CONSUMER: i32 = -1;
 const LATEST: i64 = -1;
@@ -144,7 +143,12 @@ impl<T> StateCalls<T> {
     }
 
     /// Takes a broker's oldest operation, and the later ones with the same API and group.
-    pub(super) fn poll_call(&mut self, local: NodeId, image: &MetadataImage) -> Option<BrokerCall> {
+    pub(super) fn poll_call(
+        &mut self,
+        local: NodeId,
+        image: &MetadataImage,
+        planted: PlantedSet,
+    ) -> Option<BrokerCall> {
         let (&node, queue) = self
             .queues
             .iter_mut()
@@ -153,7 +157,8 @@ impl<T> StateCalls<T> {
         let (mut items, mut batches) = (SortedMap::new(), 0);
         let mut at = 0;
         while let Some(item) = queue.get(at).filter(|_| {
-            at < PARTITIONS_MAX && items.len() < PARTITIONS_MAX && batches < BATCHES_MAX
+            !Capacity::ShareCallPartitions.is_full(planted, at.max(items.len()))
+                && !Capacity::ShareCallBatches.is_full(planted, batches)
         }) {
             if wire::api_of(&item.op) != api
                 || item.key.group != group

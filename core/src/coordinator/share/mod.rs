@@ -194,8 +194,11 @@ impl ShareCoordinator {
     }
 
     pub(crate) fn poll_call(&mut self, env: &Env<'_>) -> Option<BrokerCall> {
-        self.calls
-            .poll_call(env.cluster().node_id(), env.cluster().image())
+        self.calls.poll_call(
+            env.cluster().node_id(),
+            env.cluster().image(),
+            env.io.planted,
+        )
     }
 
     pub(crate) fn on_response(&mut self, env: &Env<'_>, call: u64, response: Option<ResponseBody>) {

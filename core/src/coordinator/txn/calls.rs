@@ -5,8 +5,10 @@
 use std::collections::VecDeque;
 
 use crate::{
+    capacity::Capacity,
     coordinator::shard::{BrokerCall, CoordinatorKind},
     ids::{NodeId, TopicName, TopicPartition},
+    planted::PlantedSet,
     protocol::{
         ApiKey, ErrorCode, RequestBody, ResponseBody,
         messages::{
@@ -18,8 +20,6 @@ use crate::{
     sorted::{SortedMap, SortedSet},
 };
 
-/// A request takes no further items above this estimated size.
-const BATCH_BYTES: usize = 1 << 20;
 const TOPIC_BYTES_MAX: usize = 256;
 
 /// The result for each partition. A partition is missing if there was no response.
@@ -71,7 +71,7 @@ impl Calls {
             .push_back((ticket, item));
     }
 
-    pub(super) fn poll(&mut self, local: NodeId) -> Option<BrokerCall> {
+    pub(super) fn poll(&mut self, local: NodeId, planted: PlantedSet) -> Option<BrokerCall> {
         let (&route, queue) = self
             .queues
             .iter_mut()
@@ -79,7 +79,11 @@ impl Calls {
         let (node, api) = route;
         let (mut tickets, mut transactions, mut markers) =
             (SortedMap::new(), Vec::new(), Vec::new());
-        let mut room = if node == local { 1 } else { BATCH_BYTES };
+        let mut room = if node == local {
+            1
+        } else {
+            Capacity::TransactionCallBytes.size(planted)
+        };
         while room > 0
             && let Some((key, bytes)) = queue.front().map(|(_, item)| item.key_and_bytes())
             && !tickets.contains_key(&key)
@@ -95,6 +99,8 @@ impl Calls {
         }
         if queue.is_empty() {
             self.queues.remove(&route);
+        } else if room == 0 && node != local {
+            Capacity::TransactionCallBytes.mark_full(planted);
         }
         if node != local {
             self.busy.insert(route);

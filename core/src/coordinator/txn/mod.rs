@@ -39,7 +39,7 @@ use crate::{
     batch::Compression,
     config::Layers,
     controller::{Capability, decide::TRANSACTIONS_TOPIC},
-    ids::{ConnectionId, NodeId, TopicPartition},
+    ids::{ConnectionId, TopicPartition},
     protocol::{
         KafkaString, RequestBody, ResponseBody,
         messages::add_partitions_to_txn_request::{
@@ -203,8 +203,8 @@ impl TransactionCoordinator {
         busy
     }
 
-    pub(crate) fn poll_call(&mut self, local: NodeId) -> Option<BrokerCall> {
-        self.calls.poll(local)
+    pub(crate) fn poll_call(&mut self, env: &Env<'_>) -> Option<BrokerCall> {
+        self.calls.poll(env.cluster().node_id(), env.io.planted)
     }
 
     pub(crate) fn on_response(

@@ -11,6 +11,7 @@ use super::{
     state::{Blocked, State, Transaction},
 };
 use crate::{
+    capacity::Capacity,
     config::Layers,
     controller::{Capability, image::Change},
     coordinator::{
@@ -48,7 +49,8 @@ const BROKER_WAIT_MS: u64 = 200;
 const WAITING_PER_ID_MAX: usize = 64;
 /// Kafka's default `max.block.ms`.
 const RETRY_WINDOW_MS: i64 = 60_000;
-const TIMERS_PER_STEP: usize = 256;
+/// How many idle ids one step evicts, and how far it looks for each. Not a capacity: a new id is rejected if none is found.
+const EVICTIONS_MAX: usize = 256;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Timer {
@@ -199,7 +201,7 @@ impl TransactionShard {
             .max_bytes
             .saturating_sub(context.other_shards_bytes)
             .max(self.max_bytes / 2 / shard_count(context));
-        for _ in 0..TIMERS_PER_STEP {
+        for _ in 0..EVICTIONS_MAX {
             // The retry of a recent commit must still learn that it succeeded.
             let may_retry = |txn: &Transaction| {
                 txn.state == State::CompleteCommit
@@ -209,7 +211,7 @@ impl TransactionShard {
                 .idle
                 .iter()
                 .take_while(|_| self.bytes > allowed)
-                .take(TIMERS_PER_STEP);
+                .take(EVICTIONS_MAX);
             let Some((_, id)) = oldest
                 .find(|(_, id)| !may_retry(&self.entries[id].txn))
                 .cloned()
@@ -450,25 +452,19 @@ impl Shard for TransactionShard {
     }
 
     fn on_timeout(&mut self, context: &ShardContext<'_>, effects: &mut Effects) {
-        for _ in 0..TIMERS_PER_STEP {
-            match self
-                .timers
-                .first()
-                .filter(|(at, ..)| *at <= context.now.instant)
-                .cloned()
-            {
+        let now = context.now.instant;
+        for _ in 0..Capacity::TransactionTimers.size(self.planted) {
+            match self.timers.first().filter(|(at, ..)| *at <= now).cloned() {
                 Some((_, id, Timer::Timeout)) => self.on_state_timer(context, &id, effects),
                 Some((_, id, Timer::Wait(_))) => self.resume(context, &id, effects),
-                None => match self
-                    .idle
-                    .first()
-                    .filter(|(at, _)| *at <= context.now.instant)
-                    .cloned()
-                {
+                None => match self.idle.first().filter(|(at, _)| *at <= now).cloned() {
                     Some((_, id)) => self.on_state_timer(context, &id, effects),
-                    None => break,
+                    None => return,
                 },
             }
+        }
+        if self.deadline().is_some_and(|at| at <= now) {
+            Capacity::TransactionTimers.mark_full(self.planted);
         }
     }
 

@@ -9,6 +9,7 @@ use regex_automata::{nfa::thompson, util::syntax};
 use super::automaton::Automaton;
 use crate::{
     acl::{Operation, Resource},
+    capacity::Capacity,
     coordinator::group::{
         Id,
         counts::Counts,
@@ -22,7 +23,7 @@ use crate::{
 
 const MAX_NFA_BYTES: usize = 1 << 20;
 
-/// A request matches no further name after so many steps.
+/// A request that filters a list fails after so many steps.
 const STEPS_MAX: usize = 4_000_000;
 
 #[derive(Debug)]
@@ -126,11 +127,12 @@ impl Entry {
         };
         let (first, steps_max) = (
             std::mem::take(&mut scan.next),
-            automaton.steps() + STEPS_MAX,
+            automaton.steps() + Capacity::RegexSteps.size(step.planted),
         );
         let names = step.image.topics().map(|topic| topic.name().as_str());
         for name in names.skip_while(|name| **name < *first) {
             if automaton.steps() > steps_max {
+                Capacity::RegexSteps.mark_full(step.planted);
                 if automaton.bytes() > step.free_bytes {
                     automaton.clear_cache();
                 }

@@ -1,7 +1,9 @@
 //! Large groups, oversized input and memory.
 
 use super::*;
-use crate::coordinator::group::WORK_PER_STEP;
+use crate::capacity::Capacity;
+
+const WORK_PER_STEP: usize = Capacity::GroupWork.default_size();
 
 #[test]
 fn two_thousand_classic_members_form_one_generation_and_expire_in_bounded_steps() {
