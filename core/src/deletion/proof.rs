@@ -17,9 +17,11 @@ use std::{collections::VecDeque, ops::Range};
 use bytes::Bytes;
 
 use crate::{
+    capacity::Capacity,
     config::skips::merged,
     controller::records::{RemoteLogV1, RemoteSegmentV1},
     ids::Offset,
+    planted::PlantedSet,
     remote::{
         Store, StoreError, StoreResult,
         format::{BlockEntry, INDEX_RANGE, Index},
@@ -31,7 +33,6 @@ use crate::{
 
 /// A smaller chunk costs no more to read whole than to probe.
 const SMALL_CHUNK_BYTES: u64 = 64 << 10;
-const READS_MAX: usize = 4;
 /// A repair without the index cannot restore the same blocks, so an index is corrupt only if this many reads agree.
 const CONFIRMATIONS: usize = 3;
 const INDEX_READS_MAX: usize = 8;
@@ -146,10 +147,14 @@ impl Proof {
         }
     }
 
+    pub(crate) fn wants_read(&self) -> bool {
+        !self.unread.is_empty() && !self.has_store_failed && self.paused_until.is_none()
+    }
+
     /// Submits the next read; returns whether there was one.
-    pub(crate) fn read(&mut self, store: &mut Store) -> bool {
+    pub(crate) fn read(&mut self, store: &mut Store, planted: PlantedSet) -> bool {
         let may_read =
-            !self.has_store_failed && self.paused_until.is_none() && self.reading.len() < READS_MAX;
+            self.wants_read() && !Capacity::ProofReads.is_full(planted, self.reading.len());
         let Some(read) = self.unread.pop_front_if(|_| may_read) else {
             return false;
         };
@@ -360,13 +365,13 @@ mod tests {
         let mut proof = Proof::new(&index.log, index.segment, Depth::Content);
         let (mut store, mut now) = (Store::default(), Instant::ORIGIN);
         store.enable(crate::remote::keys::Keys::new("c"));
-        assert!(proof.read(&mut store));
+        assert!(proof.read(&mut store, PlantedSet::NONE));
         let id = store.poll_request().unwrap().id;
         proof.on_result(now, id, &Ok(index.encode()));
         let mut pauses = Vec::new();
         let mut keys = SortedSet::new();
         while proof.verdict().is_none() {
-            assert!(proof.read(&mut store));
+            assert!(proof.read(&mut store, PlantedSet::NONE));
             let request = store.poll_request().unwrap();
             keys.insert(request.op.describe().1.to_owned());
             proof.on_result(
@@ -374,7 +379,7 @@ mod tests {
                 request.id,
                 &Err(StoreError::Failed("SlowDown".to_owned())),
             );
-            assert!(!proof.read(&mut store));
+            assert!(!proof.read(&mut store, PlantedSet::NONE));
             if let Some(deadline) = proof.deadline() {
                 pauses.push(deadline.since(now).as_millis());
                 now = deadline;

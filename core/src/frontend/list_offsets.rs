@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 
 use super::{Call, Frontend, Services, TopicRef};
 use crate::{
+    capacity::Capacity,
     ids::{Epoch, NodeId},
     log::{FoundOffset, LookupOutcome, LookupTarget, ReadError, ReadId},
     planted::PlantedSet,
@@ -76,9 +77,6 @@ pub(super) struct PendingLookups {
 }
 
 type Searches = VecDeque<(ReadId, SlotId, LookupTarget)>;
-
-/// Each search by timestamp reads and decompresses a batch, so only this many start in one turn.
-const SEARCHES_PER_TURN: usize = 4;
 
 impl PendingLookups {
     pub(super) fn deadline(&self) -> Option<Instant> {
@@ -173,7 +171,8 @@ pub(super) fn on_timeout(frontend: &mut Frontend, services: &mut Services<'_>) {
 }
 
 fn start_searches(frontend: &mut Frontend, services: &mut Services<'_>, mut searches: Searches) {
-    for (id, slot, target) in searches.drain(..searches.len().min(SEARCHES_PER_TURN)) {
+    let count = Capacity::TimestampSearches.fit(services.planted, searches.len());
+    for (id, slot, target) in searches.drain(..count) {
         let (partitions, mut context) = services.partitions();
         let result = match partitions.look_up(&mut context, slot, id, target) {
             Some(LookupOutcome::Pending) => continue,

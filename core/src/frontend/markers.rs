@@ -5,6 +5,7 @@ use super::{
 };
 use crate::{
     batch::Marker,
+    capacity::Capacity,
     controller::{
         Capability,
         decide::{OFFSETS_TOPIC, is_internal_topic},
@@ -25,8 +26,6 @@ use crate::{
 /// Markers and produces share the numbering of appends; markers start here.
 pub(super) const FIRST_REQUEST: u64 = 1 << 55;
 const TIMEOUT_MS: u64 = 5_000;
-/// Markers per request. The rest time out, and the coordinator retries them.
-const MARKERS_MAX: usize = 10_000;
 
 #[derive(Debug)]
 struct Pending {
@@ -76,11 +75,10 @@ pub(super) fn execute(
     };
     for mut marker in request.markers {
         for topic in std::mem::take(&mut marker.topics) {
-            for &index in topic
-                .partition_indexes
-                .iter()
-                .take(MARKERS_MAX - pending.errors.len())
-            {
+            for &index in &topic.partition_indexes {
+                if Capacity::Markers.is_full(services.planted, pending.errors.len()) {
+                    break;
+                }
                 let token = AckToken {
                     request: id,
                     topic: 0,

@@ -10,6 +10,7 @@
 
 use super::{Env, ReplicaManager};
 use crate::{
+    capacity::Capacity,
     controller::{
         features::Capability,
         image::{LOST_DIRECTORY, NO_LEADER, PartitionImage, io_error_marker, is_offline_in},
@@ -30,7 +31,6 @@ use crate::{
     time::Instant,
 };
 
-const REPORT_PARTITIONS_MAX: usize = 1_000;
 const RETRY_MS: u64 = 500;
 /// The pause before a log that is still being written or truncated is looked at again.
 const UNSETTLED_MS: u64 = 20;
@@ -101,7 +101,8 @@ impl ReplicaManager {
     /// Takes the next step for the replicas that changed. [`Self::on_reported`] must follow a returned request.
     pub(crate) fn repair(&mut self, env: &mut Env<'_>) -> Option<AssignReplicasToDirsRequestData> {
         let mut report: SortedMap<Uuid, SortedMap<Uuid, Vec<PartitionData>>> = SortedMap::new();
-        while self.repairs.in_flight.len() < env.io.planted.limit(REPORT_PARTITIONS_MAX)
+        while !self.repairs.due.is_empty()
+            && !Capacity::ReportedReplicas.is_full(env.io.planted, self.repairs.in_flight.len())
             && let Some(slot) = self.repairs.due.pop_first()
         {
             self.repairs.reported_logs.remove(&slot);

@@ -5,6 +5,7 @@
 
 use super::{IsrProposal, IsrResponse, ProposalId, SlotId, TopicIdPartition};
 use crate::{
+    capacity::Capacity,
     ids::{Epoch, NodeId},
     planted::PlantedSet,
     protocol::ErrorCode,
@@ -12,7 +13,6 @@ use crate::{
     time::Instant,
 };
 
-const PARTITIONS_MAX: usize = 1_000;
 const RETRY_PAUSE_MS: u64 = 50;
 
 /// One partition of an AlterPartition request.
@@ -120,8 +120,8 @@ impl IsrProposals {
         self.number += 1;
         let mut alterations = Vec::new();
         let mut sent = SortedMap::new();
-        for (slot, (partition, proposal)) in self.waiting.iter().take(planted.limit(PARTITIONS_MAX))
-        {
+        let count = Capacity::AlteredPartitions.fit(planted, self.waiting.len());
+        for (slot, (partition, proposal)) in self.waiting.iter().take(count) {
             let mut proposal = proposal.clone();
             for member in proposal
                 .isr

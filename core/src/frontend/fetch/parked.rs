@@ -52,7 +52,7 @@ impl ParkedFetches {
             response_bytes_max: configured
                 .unwrap_or(RESPONSE_BYTES_MAX)
                 .min(RESPONSE_BYTES_MAX),
-            sessions: FetchSessions::new(session_slots),
+            sessions: FetchSessions::new(session_slots).within(planted),
             fetches: SortedMap::new(),
             by_connection: SortedMap::new(),
             by_slot: SortedMap::new(),

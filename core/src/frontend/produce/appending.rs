@@ -13,6 +13,7 @@ use crate::{
         Batch, BatchError, BatchHeader, CompressionType, LargeBatch, ProduceRules,
         REJECTED_RECORDS_MAX,
     },
+    capacity::Capacity,
     controller::Capability,
     frontend::{Call, Services, TopicRef, verification::Verified},
     ids::Offset,
@@ -31,9 +32,6 @@ const ZSTD_SINCE: i16 = 7;
 
 /// Batches per request. Each costs a few microseconds that do not count as codec work.
 const BATCHES_MAX: usize = 50_000;
-
-/// Appends per turn; the first to a partition also submits the creation of its files.
-const APPENDS_PER_TURN: usize = 2048;
 
 /// A request whose batches are being appended. Its response so far records the position.
 #[derive(Debug)]
@@ -81,7 +79,7 @@ impl Appending {
         partial_response: &mut PartialResponse,
     ) -> bool {
         let (now, by_id) = (services.now.instant, self.call.version >= TOPIC_ID_SINCE);
-        let mut appends = 0;
+        let (planted, mut appends) = (services.planted, 0);
         let topics = self.request.topics.iter().enumerate();
         for (topic_at, topic) in topics.skip(partial_response.topics.len().saturating_sub(1)) {
             if topic_at == partial_response.topics.len() {
@@ -99,11 +97,12 @@ impl Appending {
                     batch,
                     verified: self.verified.as_ref(),
                 };
-                if appends == APPENDS_PER_TURN {
+                if Capacity::ProduceAppends.is_full(planted, appends) {
                     produces.budget.spend_all(now);
                     return false;
                 }
                 if produces.budget.is_spent() && target.needs_codec(services) {
+                    produces.budget.on_wait(planted);
                     return false;
                 }
                 let token = AckToken {
@@ -117,7 +116,8 @@ impl Appending {
                     let (acks, validation) = ((self.request.acks, token), &mut self.validation);
                     append(produces, services, self.call, &target, acks, validation)
                 };
-                produces.budget.spend(produces.validator.take_work(), now);
+                let work = produces.validator.take_work();
+                produces.budget.spend(work, now, planted);
                 let Poll::Ready(appended) = appended else {
                     return false;
                 };
@@ -131,7 +131,7 @@ impl Appending {
                 };
                 if let Err(mut rejection) = appended {
                     if let Some(batch) = batch
-                        && !services.planted.has(Planted::SECOND_BATCH_OVERTAKES)
+                        && !planted.has(Planted::SECOND_BATCH_OVERTAKES)
                     {
                         produces.retries.on_rejected(batch, rejection.code, now);
                     }

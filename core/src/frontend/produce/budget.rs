@@ -1,9 +1,6 @@
 //! Limits the codec work between two timeouts. The driver polls its sockets before it delivers the next one.
 
-use crate::time::Instant;
-
-/// A few milliseconds, in the unit of [`Validator::take_work`](crate::batch::Validator::take_work).
-const WORK_MAX: u64 = 2 << 20;
+use crate::{capacity::Capacity, planted::PlantedSet, time::Instant};
 
 #[derive(Debug, Default)]
 pub(super) struct WorkBudget {
@@ -12,15 +9,21 @@ pub(super) struct WorkBudget {
 }
 
 impl WorkBudget {
-    pub(super) fn spend(&mut self, work: u64, now: Instant) {
+    pub(super) fn spend(&mut self, work: u64, now: Instant, planted: PlantedSet) {
         self.spent = self.spent.saturating_add(work);
-        if self.spent >= WORK_MAX {
+        if self.spent >= Capacity::ProduceWork.size(planted) as u64 {
             self.exhausted_at.get_or_insert(now);
         }
     }
 
     pub(super) fn spend_all(&mut self, now: Instant) {
-        self.spend(WORK_MAX, now);
+        self.exhausted_at.get_or_insert(now);
+    }
+
+    /// Reports that a batch waits for the renewal.
+    pub(super) fn on_wait(&self, planted: PlantedSet) {
+        Capacity::ProduceWork
+            .mark_if_full(planted, usize::try_from(self.spent).unwrap_or(usize::MAX));
     }
 
     pub(super) const fn is_spent(&self) -> bool {

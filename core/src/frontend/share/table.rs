@@ -6,6 +6,7 @@ use std::{collections::VecDeque, sync::Arc};
 
 use super::partition::{SharePartition, Waiter};
 use crate::{
+    capacity::Capacity,
     controller::Capability,
     coordinator::StateOutcome,
     frontend::{Services, TopicRef},
@@ -23,8 +24,6 @@ use crate::{
 pub(super) const FIRST_READ: u64 = 1 << 54;
 /// An unused share partition is dropped after this long.
 const IDLE_MS: u64 = 60_000;
-/// The most states that are read at once. A request may name any group, so nothing else bounds them.
-const LOADING_MAX: usize = 2_000;
 
 /// An event for a waiting request.
 #[derive(Debug)]
@@ -140,7 +139,7 @@ impl Table {
             let (partitions, mut context) = services.partitions();
             partitions.open(&mut context, slot);
         }
-        if found != Ok(None) || self.loading.len() >= LOADING_MAX {
+        if found != Ok(None) || Capacity::ShareLoads.is_full(services.planted, self.loading.len()) {
             return found;
         }
         let (slot, replica) = led_replica(services, key.partition)?;

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use rand_chacha::rand_core::Rng as _;
 
 use crate::{
+    capacity::Capacity,
     cluster::Cluster,
     config::millionths,
     controller::features::Capability,
@@ -15,8 +16,6 @@ use crate::{
     time::Instant,
 };
 
-/// How many logs one turn checks.
-const CHECKS_MAX: usize = 64;
 /// A backoff of 0 would check idle logs without pause.
 const BACKOFF_MS_MIN: u64 = 10;
 
@@ -75,7 +74,7 @@ impl CleanerSchedule {
                 self.queue.extend(compacted.map(|(slot, _)| slot));
             }
         }
-        for _ in 0..CHECKS_MAX {
+        for _ in 0..Capacity::CleanerChecks.size(env.io.planted) {
             let Some(slot) = self.queue.pop_front() else {
                 self.next_round = self.next_round.max(now.plus_millis(1));
                 return;
@@ -84,6 +83,9 @@ impl CleanerSchedule {
             if self.running.is_some() {
                 return;
             }
+        }
+        if !self.queue.is_empty() {
+            Capacity::CleanerChecks.mark_full(env.io.planted);
         }
         self.resume = Some(now.plus_millis(1));
     }
@@ -107,7 +109,8 @@ fn start_pass(env: &mut Env<'_>, partitions: &mut Partitions, slot: SlotId) -> O
     let budget = PassBudget {
         expiry_time: env.expiry_time(),
         io_bytes_per_second: rate.parse::<f64>().map_or(u64::MAX, |it| it as u64),
-        bytes: usize::try_from(bytes).unwrap_or(0),
+        bytes: Capacity::CleanerMapBytes
+            .size_within(env.io.planted, usize::try_from(bytes).unwrap_or(0)),
         load_ppm: millionths(
             &layers
                 .broker_value("log.cleaner.io.buffer.load.factor")

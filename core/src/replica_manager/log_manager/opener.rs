@@ -5,10 +5,7 @@
 
 use std::collections::VecDeque;
 
-use crate::{planted::PlantedSet, replication::SlotId, sorted::SortedSet};
-
-/// Half of the limit on all recoveries, so that a log that a request needs does not queue behind these.
-const CONCURRENT_MAX: usize = 64;
+use crate::{capacity::Capacity, planted::PlantedSet, replication::SlotId, sorted::SortedSet};
 
 #[derive(Debug, Default)]
 pub(super) struct Opener {
@@ -22,7 +19,9 @@ impl Opener {
     }
 
     pub(super) fn next(&mut self, planted: PlantedSet) -> Option<SlotId> {
-        if self.opening.len() >= planted.limit(CONCURRENT_MAX) {
+        if self.waiting.is_empty()
+            || Capacity::BackgroundRecoveries.is_full(planted, self.opening.len())
+        {
             return None;
         }
         self.waiting.pop_front()

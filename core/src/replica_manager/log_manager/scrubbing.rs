@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 
 use crate::{
+    capacity::Capacity,
     cluster::Cluster,
     controller::features::Capability,
     event::Event,
@@ -12,12 +13,8 @@ use crate::{
     time::Instant,
 };
 
-/// Bounds the work of one turn.
-const CHUNK_BYTES_MAX: u32 = 256 << 10;
 /// A smaller read still costs a page.
 const CHUNK_BYTES_MIN: u32 = 4 << 10;
-/// How many logs one turn visits.
-const LOGS_MAX: usize = 64;
 /// The pause for a log that is busy.
 const RETRY_MS: u64 = 10;
 /// The pause before the first round, which leaves the disk to recovery, and between checks while the scrub is off.
@@ -78,15 +75,18 @@ impl ScrubSchedule {
         if self.queue.is_empty() {
             self.start_round(env, partitions);
         }
+        let planted = env.io.planted;
         let chunk_bytes = u32::try_from(rate)
             .unwrap_or(u32::MAX)
-            .clamp(CHUNK_BYTES_MIN, CHUNK_BYTES_MAX);
-        for _ in 0..LOGS_MAX {
+            .max(CHUNK_BYTES_MIN)
+            .min(Capacity::ScrubChunkBytes.size_u32(planted));
+        for _ in 0..Capacity::ScrubLogs.size(planted) {
             let Some(&slot) = self.queue.front() else {
                 break;
             };
             match scrub(env, partitions, slot, chunk_bytes) {
                 ScrubStep::Read(bytes) => {
+                    Capacity::ScrubChunkBytes.mark_if_full(planted, bytes as usize);
                     self.totals.bytes += u64::from(bytes);
                     return (u64::from(bytes.max(CHUNK_BYTES_MIN)) * 1_000).div_ceil(rate);
                 }
@@ -97,6 +97,7 @@ impl ScrubSchedule {
             self.queue.pop_front();
         }
         if !self.queue.is_empty() {
+            Capacity::ScrubLogs.mark_full(planted);
             return 1;
         }
         self.totals.rounds += 1;

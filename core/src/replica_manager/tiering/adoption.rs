@@ -4,11 +4,13 @@ use bytes::Bytes;
 
 use super::leader::Leader;
 use crate::{
+    capacity::Capacity,
     controller::{
         image::{Manifest, forced_recoveries},
         records::{Record, RemoteLogV1},
     },
     ids::{Epoch, Offset, TopicIdPartition},
+    planted::PlantedSet,
     remote::{
         Store, StoreError, StoreOp, StoreResult,
         chain::Chain,
@@ -18,8 +20,6 @@ use crate::{
     replication::{Partition, SlotId, Tiers},
     sorted::{SortedMap, SortedSet},
 };
-
-const REQUESTS_MAX: usize = 4;
 
 /// The partitions that search the store, and the requests that they wait for.
 #[derive(Debug, Default)]
@@ -33,8 +33,14 @@ impl Searches {
         self.waiting.insert(slot);
     }
 
-    pub(super) fn run(&mut self, store: &mut Store, leaders: &mut SortedMap<SlotId, Leader>) {
-        while self.requests.len() < REQUESTS_MAX
+    pub(super) fn run(
+        &mut self,
+        store: &mut Store,
+        leaders: &mut SortedMap<SlotId, Leader>,
+        planted: PlantedSet,
+    ) {
+        while !self.waiting.is_empty()
+            && !Capacity::AdoptionRequests.is_full(planted, self.requests.len())
             && let Some(slot) = self.waiting.pop_first()
         {
             let leader = leaders.get_mut(&slot);

@@ -8,6 +8,7 @@ use super::{
     upload::{Progress, Upload},
 };
 use crate::{
+    capacity::Capacity,
     controller::{Capability, records::RemoteSegmentV1},
     deletion::{Depth, LocalStep, Proof, Verdict, local_step},
     event::Event,
@@ -21,10 +22,6 @@ use crate::{
     sorted::{SortedMap, SortedSet},
     time::Instant,
 };
-
-const CHECKS_MAX: usize = 4;
-/// Each read has up to one chunk.
-const READS_MAX: usize = 6;
 
 /// A local start that retention or the leader has asked for.
 #[derive(Clone, Copy, Debug)]
@@ -146,7 +143,8 @@ impl Checks {
     ) {
         let is_planted = env.io.planted.has(Planted::INDEX_IS_PROOF);
         let depth = |depth| if is_planted { Depth::Index } else { depth };
-        while self.running.len() < env.io.planted.limit(CHECKS_MAX)
+        while !self.queue.is_empty()
+            && !Capacity::Checks.is_full(env.io.planted, self.running.len())
             && let Some(slot) = self.queue.pop_front()
         {
             let next = self.due.get(&slot).zip(partitions.get(slot));
@@ -218,8 +216,9 @@ impl Checks {
             let leader = leaders.get(&slot);
             let Some(is_intact) = self.step(env, partitions, (slot, leader), &mut check) else {
                 let is_audit = check.is_audit;
-                while reads < READS_MAX
-                    && check.proof().is_some_and(|it| it.read(partitions.store()))
+                while let Some(proof) = check.proof().filter(|it| it.wants_read())
+                    && !Capacity::CheckReads.is_full(env.io.planted, reads)
+                    && proof.read(partitions.store(), env.io.planted)
                 {
                     reads += 1;
                     self.audit.charge(is_audit.into());

@@ -7,6 +7,7 @@ use super::{
     upload::{Progress, Upload},
 };
 use crate::{
+    capacity::Capacity,
     controller::{Capability, image::remote_segments_max},
     deletion::expiry_ms,
     logdir::LogStarts,
@@ -15,8 +16,6 @@ use crate::{
     replication::{ByteRateLimiter, Partition, PartitionState, Partitions, SlotId, Tiers},
     sorted::SortedMap,
 };
-
-const UPLOADS_MAX: usize = 4;
 
 #[derive(Debug)]
 pub(super) struct Uploads {
@@ -148,7 +147,8 @@ impl Tiering {
                 .store()
                 .fail(env.io.now.instant, "limit", message);
         }
-        while self.uploads.running.len() < env.io.planted.limit(UPLOADS_MAX)
+        while !self.uploads.queue.is_empty()
+            && !Capacity::Uploads.is_full(env.io.planted, self.uploads.running.len())
             && let Some(at) = self.uploads.queue.iter().position(|slot| {
                 let leader = self.leaders.get(slot).filter(|_| {
                     partitions

@@ -298,12 +298,13 @@ impl Tiering {
         if permission != Permission::Read {
             self.backups.run(env, partitions, state);
             if !self.access.has_reader() {
-                self.sweeper.run(partitions.store());
+                self.sweeper.run(partitions.store(), env.io.planted);
             }
             let leaders = |from| Some(*self.leaders.range((from, Bound::Unbounded)).next()?.0);
             self.checks.start(env, partitions, leaders);
         }
-        self.searches.run(partitions.store(), &mut self.leaders);
+        self.searches
+            .run(partitions.store(), &mut self.leaders, env.io.planted);
         self.producers.run(env, partitions);
         self.advance_checks(env, partitions, log_starts);
         self.advance_uploads(env, partitions);

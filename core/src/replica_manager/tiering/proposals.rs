@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 
 use super::leader::Leader;
 use crate::{
+    capacity::Capacity,
     controller::records::Record,
     ids::Epoch,
     replica_manager::Env,
@@ -12,7 +13,6 @@ use crate::{
     time::Instant,
 };
 
-const PROPOSALS_MAX: usize = 500;
 const RESEND_MS: u64 = 500;
 
 #[derive(Debug, Default)]
@@ -37,8 +37,9 @@ impl Proposals {
         partitions: &Partitions,
         leaders: &SortedMap<SlotId, Leader>,
     ) -> Vec<(Epoch, Record)> {
+        let count = Capacity::TieringProposals.fit(env.io.planted, self.unsent.len());
         let slots: Vec<SlotId> = std::iter::from_fn(|| self.unsent.pop_first())
-            .take(env.io.planted.limit(PROPOSALS_MAX))
+            .take(count)
             .collect();
         let proposal = |slot: &SlotId| {
             let leader = leaders.get(slot)?;

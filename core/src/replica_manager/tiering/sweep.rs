@@ -2,8 +2,10 @@
 
 use super::backup::Backups;
 use crate::{
+    capacity::Capacity,
     controller::image::MetadataImage,
     deletion::is_garbage,
+    planted::PlantedSet,
     remote::{
         Store, StoreOp, StoreResult,
         keys::{Keys, backup_series, manifest_topic},
@@ -12,13 +14,12 @@ use crate::{
     time::Instant,
 };
 
-const DELETES_MAX: usize = 8;
+/// After more failed deletions in a row, the rest wait for the next tick.
+const FAILED_DELETES_MAX: usize = 8;
 /// A listing that fails this often in a row waits for the next tick.
 const LISTS_MAX: usize = 3;
 /// A restore falls back to an earlier backup if the latest is corrupt.
 const GENERATIONS: usize = 3;
-/// Listing a large store takes days, so it yields to the other sweeps after this many keys per tick.
-const KEYS_PER_TICK: usize = 100_000;
 
 #[derive(Debug, Default)]
 struct Sweep {
@@ -64,12 +65,13 @@ impl Sweeper {
         }
     }
 
-    pub(super) fn run(&mut self, store: &mut Store) {
+    pub(super) fn run(&mut self, store: &mut Store, planted: PlantedSet) {
         if self.is_paused {
             return;
         }
         let sweep = &mut self.current;
-        while self.deletes.len() < DELETES_MAX
+        while !sweep.garbage.is_empty()
+            && !Capacity::SweepDeletes.is_full(planted, self.deletes.len())
             && let Some(key) = sweep.garbage.pop()
         {
             self.deletes.insert(store.submit(StoreOp::Delete { key }));
@@ -78,7 +80,10 @@ impl Sweeper {
             return;
         }
         let is_full = |prefix: &str| store.keys().is_some_and(|it| it.segments() == prefix);
-        if sweep.keys >= KEYS_PER_TICK && !sweep.is_listed && is_full(&sweep.prefix) {
+        if !sweep.is_listed
+            && is_full(&sweep.prefix)
+            && Capacity::SweepKeys.is_full(planted, sweep.keys)
+        {
             self.failed.insert(sweep.prefix.clone());
             (self.resume_after, sweep.is_listed) = (sweep.after.clone(), true);
         }
@@ -134,7 +139,7 @@ impl Sweeper {
             Err(_) => {
                 // A store that denies every DELETE gets few of them per tick.
                 self.failed_deletes += 1;
-                self.is_paused |= self.failed_deletes > DELETES_MAX;
+                self.is_paused |= self.failed_deletes > FAILED_DELETES_MAX;
                 self.failed.insert(sweep.prefix.clone());
             }
         }

@@ -26,8 +26,6 @@ use crate::{
 };
 
 const BLOCKS_PER_CHUNK: usize = 4;
-/// No upload reads on while the broker has this much in flight.
-const PUT_BYTES_MAX: usize = 16 << 20;
 const RETRY_MS: u64 = 100;
 const RETRIES_MAX: u32 = 4;
 
@@ -205,8 +203,8 @@ impl Upload {
             }
         }
         if matches!(self.step, Step::Ready)
-            && partitions.store().put_bytes() < PUT_BYTES_MAX
             && self.puts.iter().all(|it| it.failures == 0)
+            && !Capacity::PutBytes.is_full(env.io.planted, partitions.store().put_bytes())
         {
             self.step = match throttle
                 .as_mut()
@@ -220,6 +218,9 @@ impl Upload {
             Step::Read(Ok(slice)) if slice.size > 0 || self.filled_bytes() > 0 => {
                 if let Some((throttle, rate)) = throttle {
                     throttle.charge(now, rate, slice.size);
+                }
+                if slice.next_offset < self.end {
+                    Capacity::RemoteBlockBytes.mark_if_batches_fill(env.io.planted, slice.size);
                 }
                 self.on_slice(partitions, &slice);
             }

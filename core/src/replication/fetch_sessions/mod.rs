@@ -14,7 +14,9 @@
 use std::collections::VecDeque;
 
 use crate::{
+    capacity::Capacity,
     ids::{ConnectionId, Offset},
+    planted::PlantedSet,
     sorted::{self, SortedMap, SortedSet},
     time::Instant,
 };
@@ -30,8 +32,6 @@ const SLOTS_MAX: usize = 1_000;
 /// `min.incremental.fetch.session.eviction.ms`: the idle time after which a session is evictable, and the age until which it is
 /// protected from larger sessions.
 const EVICTION_MS: u64 = 120_000;
-/// How many partitions all sessions may name together. Each takes a few hundred bytes, whether or not it exists.
-const PARTITIONS_MAX: usize = 200_000;
 /// How many ids are drawn before a request is served without a session.
 const DRAWS_MAX: u32 = 64;
 
@@ -79,6 +79,7 @@ pub struct FetchSessions<K, W> {
     /// The entries of all sessions.
     partitions: usize,
     partitions_max: usize,
+    planted: PlantedSet,
 }
 
 impl<K: Ord + Clone, W: Clone + PartialEq> Default for FetchSessions<K, W> {
@@ -100,7 +101,8 @@ impl<K: Ord + Clone, W: Clone + PartialEq> FetchSessions<K, W> {
             readers: SortedSet::new(),
             slots_max,
             partitions: 0,
-            partitions_max: PARTITIONS_MAX,
+            partitions_max: Capacity::FetchSessionPartitions.default_size(),
+            planted: PlantedSet::NONE,
         }
     }
 
@@ -109,6 +111,11 @@ impl<K: Ord + Clone, W: Clone + PartialEq> FetchSessions<K, W> {
     pub fn with_partitions_max(mut self, partitions_max: usize) -> Self {
         self.partitions_max = partitions_max;
         self
+    }
+
+    pub(crate) fn within(mut self, planted: PlantedSet) -> Self {
+        self.planted = planted;
+        self.with_partitions_max(Capacity::FetchSessionPartitions.size(planted))
     }
 
     /// Returns how many sessions there are.
@@ -179,7 +186,7 @@ impl<K: Ord + Clone, W: Clone + PartialEq> FetchSessions<K, W> {
             self.remove(id);
             return Ok(FetchContext::Sessionless(Vec::new()));
         }
-        if self.partitions > self.partitions_max {
+        if !self.fits(self.partitions) {
             // The client's next full fetch gets a session only if its partitions fit.
             self.remove(id);
             return Err(SessionError::NotFound);
@@ -301,6 +308,14 @@ impl<K: Ord + Clone, W: Clone + PartialEq> FetchSessions<K, W> {
         }
     }
 
+    fn fits(&self, partitions: usize) -> bool {
+        let fits = partitions <= self.partitions_max;
+        if !fits {
+            Capacity::FetchSessionPartitions.mark_full(self.planted);
+        }
+        fits
+    }
+
     /// Makes room for a session, by eviction if necessary, and draws its id.
     fn allocate(
         &mut self,
@@ -308,11 +323,10 @@ impl<K: Ord + Clone, W: Clone + PartialEq> FetchSessions<K, W> {
         (is_follower, size): (bool, usize),
         mut draw: impl FnMut() -> i32,
     ) -> Option<i32> {
-        if size == 0 || size > self.partitions_max {
+        if size == 0 || !self.fits(size) {
             return None;
         }
-        while self.sessions.len() >= self.slots_max || self.partitions + size > self.partitions_max
-        {
+        while self.sessions.len() >= self.slots_max || !self.fits(self.partitions + size) {
             let evicted = self.evictable(now, (is_follower, size, 0))?;
             self.remove(evicted);
         }

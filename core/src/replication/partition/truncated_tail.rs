@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use super::{Elections, Partition, Role};
 use crate::{
+    capacity::Capacity,
     event::Event,
     ids::{Offset, Uuid},
     log::{FetchSlice, LogContext, ReadError, ReadId, ReadOutcome, ReadRequest, set_aside_name},
@@ -18,7 +19,6 @@ use crate::{
     },
 };
 
-const READ_BYTES: u32 = 1 << 20;
 /// Tags the ids of the backup's reads. No caller's tag has these bits.
 const READ_TAG: u64 = 0xf << 56;
 
@@ -206,7 +206,7 @@ impl Partition {
         backup.step = Step::Read;
         let request = ReadRequest {
             offset: backup.next,
-            max_bytes: READ_BYTES,
+            max_bytes: Capacity::TailBackupBytes.size_u32(log.planted),
             min_one_batch: true,
             limit: self.log.end(),
             settled: 0,
@@ -236,6 +236,9 @@ impl Partition {
         let Some(slice) = result.ok().filter(|slice| slice.next_offset > backup.next) else {
             return self.end_backup(log, Some(StorageFault::new(FaultKind::Io)), effects);
         };
+        if slice.next_offset < self.log.end() {
+            Capacity::TailBackupBytes.mark_if_batches_fill(log.planted, slice.size);
+        }
         let mut body = Vec::with_capacity(slice.size);
         for part in &slice.parts {
             match part {

@@ -4,13 +4,11 @@ use std::collections::VecDeque;
 
 use super::{Context, Partitions};
 use crate::{
+    capacity::Capacity,
     planted::PlantedSet,
     replication::{Partition, PartitionState, SlotId},
     sorted::SortedSet,
 };
-
-/// Large enough for the fsyncs of the recoveries to overlap.
-const CONCURRENT_MAX: usize = 128;
 
 #[derive(Debug, Default)]
 pub(super) struct OpenQueue {
@@ -60,7 +58,8 @@ impl Partitions {
     }
 
     fn start_recoveries(&mut self, context: &mut Context<'_>) {
-        while self.opening.running.len() < context.planted.limit(CONCURRENT_MAX)
+        while !self.opening.waiting.is_empty()
+            && !Capacity::Recoveries.is_full(context.planted, self.opening.running.len())
             && let Some(slot) = self.opening.waiting.pop_front()
         {
             if self.with(context, slot, Partition::start_recovery) == Some(true) {

@@ -8,13 +8,12 @@ use crate::{
     batch::{
         BatchBuilder, BatchIter, BuildError, Compression, NewRecord, Record, RecordHeader, Records,
     },
+    capacity::Capacity,
     ids::{Offset, TopicPartition},
     log::RECORDS_BYTES_MAX,
+    planted::PlantedSet,
     share::Undeliverable,
 };
-
-/// Only a single letter exceeds this size. No further source batch is opened after this many decompressed bytes.
-pub(super) const BATCH_BYTES: usize = 256 << 10;
 
 /// What a batch may hold. The destination's limit may be below the one that this broker knows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -33,6 +32,7 @@ pub(super) struct Letters<'a> {
     content: Content,
     builder: BatchBuilder,
     offsets: Vec<Offset>,
+    planted: PlantedSet,
 }
 
 impl<'a> Letters<'a> {
@@ -42,6 +42,7 @@ impl<'a> Letters<'a> {
         timestamp: i64,
         bytes_max: usize,
         content: Content,
+        planted: PlantedSet,
     ) -> Self {
         Self {
             group,
@@ -51,6 +52,7 @@ impl<'a> Letters<'a> {
             content,
             builder: BatchBuilder::new(Compression::None),
             offsets: Vec::new(),
+            planted,
         }
     }
 
@@ -64,8 +66,10 @@ impl<'a> Letters<'a> {
             {
                 continue;
             }
-            if decompressed > BATCH_BYTES && !self.offsets.is_empty() {
-                return;
+            if decompressed > Capacity::DeadLetterBytes.size(self.planted)
+                && !self.offsets.is_empty()
+            {
+                return Capacity::DeadLetterBytes.mark_full(self.planted);
             }
             let Ok(records) = Records::open(batch.bytes(), RECORDS_BYTES_MAX) else {
                 continue;
@@ -126,12 +130,13 @@ impl<'a> Letters<'a> {
             value,
             headers: &headers,
         };
+        let bytes_max = Capacity::DeadLetterBytes
+            .size(self.planted)
+            .min(self.bytes_max);
         let has_room = self.offsets.is_empty()
-            || (self.content == Content::Many
-                && self
-                    .builder
-                    .has_room_for(&letter, self.bytes_max.min(BATCH_BYTES)));
+            || (self.content == Content::Many && self.builder.has_room_for(&letter, bytes_max));
         if !has_room || self.builder.append(&letter).is_err() {
+            Capacity::DeadLetterBytes.mark_if_batches_fill(self.planted, self.builder.size());
             return false;
         }
         if self.offsets.is_empty() && original.is_some() && self.builder.size() > self.bytes_max {

@@ -18,18 +18,19 @@ use std::{collections::VecDeque, ops::Range};
 use self::{
     blocked::Blocked,
     destination::Destination,
-    letters::{BATCH_BYTES, Content, Letters},
+    letters::{Content, Letters},
 };
 use super::{
     search::contiguous,
     table::{self, Table, led_replica},
 };
 use crate::{
+    capacity::Capacity,
     coordinator::{BrokerCall, CallId, CoordinatorKind},
     frontend::Services,
     ids::Offset,
     log::{FetchSlice, ReadError, ReadId, ReadOutcome, ReadRequest},
-    planted::Planted,
+    planted::{Planted, PlantedSet},
     protocol::{ErrorCode, ResponseBody, messages::CreatableTopic},
     replication::{SlotId, Tiers},
     sorted::{SortedMap, SortedSet},
@@ -38,8 +39,6 @@ use crate::{
 
 /// Added to a share partition's id, to keep these reads apart from those of fetches, and these calls from those for its state.
 const FIRST_ID: u64 = table::FIRST_READ + table::FIRST_READ / 2;
-/// The most jobs that read or produce at once.
-const ACTIVE_MAX: usize = 8;
 const BACKOFF_MS: u64 = 25;
 const BACKOFF_MS_MAX: u64 = 1_000;
 /// A job is reported at this failure in a row, after about 3 s, and then about once a minute.
@@ -76,6 +75,8 @@ pub(crate) struct DeadLetters {
     calls: VecDeque<BrokerCall>,
     missing_topics: Vec<CreatableTopic>,
     blocked: Blocked,
+    /// Set by [`Self::work`], before any job is active.
+    planted: PlantedSet,
 }
 
 impl DeadLetters {
@@ -140,14 +141,20 @@ impl DeadLetters {
     }
 
     pub(super) fn has_work(&self) -> bool {
-        !self.completions.is_empty() || (!self.queued.is_empty() && self.active.len() < ACTIVE_MAX)
+        !self.completions.is_empty() || self.may_start()
+    }
+
+    fn may_start(&self) -> bool {
+        !self.queued.is_empty()
+            && !Capacity::DeadLetterJobs.is_full(self.planted, self.active.len())
     }
 
     /// Advances one job; returns whether there was any to advance.
     pub(super) fn work(&mut self, services: &mut Services<'_>, table: &mut Table) -> bool {
+        self.planted = services.planted;
         let (id, completion) = if let Some((id, completion)) = self.completions.pop_front() {
             (id, Some(completion))
-        } else if self.active.len() < ACTIVE_MAX
+        } else if self.may_start()
             && let Some(id) = self.queued.pop_front()
         {
             (id, None)
@@ -257,6 +264,7 @@ impl DeadLetters {
             now_ms,
             destination.bytes_max,
             job.content,
+            services.planted,
         );
         let log = slice.as_ref().map(contiguous).unwrap_or_default();
         letters.fill(due().filter(|it| offsets.contains(&it.offset)), &log);
@@ -280,7 +288,7 @@ impl DeadLetters {
         }
         let request = ReadRequest {
             offset: offsets.start,
-            max_bytes: u32::try_from(BATCH_BYTES).expect("a small constant"),
+            max_bytes: Capacity::DeadLetterBytes.size_u32(services.planted),
             min_one_batch: true,
             limit: offsets.end,
             // With nothing settled, the log returns bytes and never a file range.
