@@ -95,7 +95,7 @@ impl Broker {
         };
         let mut busy = outbound.run(&mut self.replicas, &mut env, is_serving);
         if !cluster.is_proposing_mirrors()
-            && let Some(proposals) = outbound.take_proposals(now.instant)
+            && let Some(proposals) = outbound.take_proposals(now.instant, self.config.planted)
         {
             cluster.propose_mirrors(now.instant, &proposals);
             busy = true;

@@ -2,7 +2,9 @@
 //! Each step is durable before the next.
 
 use super::{Broker, Output, Stage};
-use crate::{event::Event, replication::SlotId, sorted::SortedSet, time::Instant};
+use crate::{
+    capacity::Capacity, event::Event, replication::SlotId, sorted::SortedSet, time::Instant,
+};
 
 /// How long the controller may take to move leaderships to other brokers.
 const HANDOVER_MS_MAX: u64 = 15_000;
@@ -13,8 +15,6 @@ const LEADERLESS_MS_MAX: u64 = 5_000;
 const DRAIN_MS_MAX: u64 = 5_000;
 /// The same without a handover: a request that waits for a stopped follower or controller would never complete.
 const ABANDONED_DRAIN_MS_MAX: u64 = 1_000;
-/// How many logs start to close in one turn.
-const CLOSING_BATCH: usize = 512;
 /// How long a batch of logs may take to close: a full or failing disk must not block shutdown forever.
 const CLOSING_MS_MAX: u64 = 10_000;
 
@@ -201,13 +201,13 @@ impl Broker {
         else {
             return false;
         };
-        let limit = self.config.planted.limit(CLOSING_BATCH);
-        if waiting.is_empty() || open.len() >= limit {
+        let planted = self.config.planted;
+        if waiting.is_empty() || Capacity::ClosingLogs.is_full(planted, open.len()) {
             return false;
         }
         let batch: Vec<SlotId> = std::iter::from_fn(|| waiting.pop_first())
             .filter(|slot| self.replicas.must_close(*slot))
-            .take(limit)
+            .take(Capacity::ClosingLogs.size(planted))
             .collect();
         open.extend(&batch);
         *until = self.now.instant.plus_millis(CLOSING_MS_MAX);

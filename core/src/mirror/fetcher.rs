@@ -13,6 +13,7 @@ use super::{
     requests::{self, EARLIEST, LATEST, ListedOffsets},
 };
 use crate::{
+    capacity::Capacity,
     client::source::{Reach, SourceClient, SourceResponse},
     controller::records::LinkV1,
     ids::{NodeId, TopicIdPartition, Uuid},
@@ -31,7 +32,6 @@ use crate::{
 
 const LONG_POLL_MS: i32 = 500;
 const SHORT_POLL_MS: i32 = 10;
-const RESPONSE_BYTES_MAX: usize = 8 << 20;
 const THROTTLE_MS_MAX: i32 = 60_000;
 /// How often to ask the syncer about the group offsets, while a feed holds a deletion back.
 const OFFSETS_POLL_MS: u64 = 1_000;
@@ -131,7 +131,8 @@ impl Fetcher {
         let bytes_max = if unwritten > share {
             0
         } else {
-            (share / needs.len().max(1)).clamp(1, RESPONSE_BYTES_MAX)
+            let response_bytes = Capacity::MirrorResponseBytes.size(host.env.io.planted);
+            (share / needs.len().max(1)).clamp(1, response_bytes)
         };
         // Under a rate limit, the broker that has waited longest goes first.
         let mut needs = Vec::from_iter(needs);
@@ -355,6 +356,7 @@ impl Fetcher {
         let partitions = partitions.filter(|row| row.topic.0.len() <= requests::NAME_BYTES_MAX);
         let bytes: usize = partitions.clone().map(|row| row.records.len()).sum();
         host.shared.charge(host.env.io.now.instant, bytes);
+        Capacity::MirrorResponseBytes.mark_if_batches_fill(host.env.io.planted, bytes);
         let throttle_ms = fetch.as_ref().map_or(0, |fetch| fetch.throttle_ms);
         let throttle_ms = throttle_ms.clamp(0, THROTTLE_MS_MAX).unsigned_abs();
         self.throttled

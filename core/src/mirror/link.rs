@@ -14,6 +14,7 @@ use super::{
 };
 use crate::{
     boundary::Output,
+    capacity::Capacity,
     client::{Address, ClientConfig, ClientInput, ClientOutput, source::SourceClient},
     controller::{
         image::MetadataImage,
@@ -21,6 +22,7 @@ use crate::{
     },
     ids::ConnectionId,
     log::{FetchSlice, ReadId},
+    planted::PlantedSet,
     protocol::{
         ResponseBody,
         private::linking::{Preview, Proposal},
@@ -37,8 +39,6 @@ const FEEDS_PER_MS: usize = 100;
 const SURVEY_TIMEOUT_MS: u64 = 10_000;
 /// A preview ends this long after its client last asked for it.
 const PREVIEW_MS: u64 = 3_000;
-/// Bounds the records of one request to the controller.
-const PROPOSED_MAX: usize = 1_000;
 
 /// A preview, which has no metadata.
 #[derive(Debug)]
@@ -241,14 +241,15 @@ impl RunningLink {
         true
     }
 
-    pub(super) fn take_proposals(&mut self, now: Instant) -> Vec<Proposal> {
+    pub(super) fn take_proposals(&mut self, now: Instant, planted: PlantedSet) -> Vec<Proposal> {
         if !self.may_propose {
             return Vec::new();
         }
-        let mut proposals = Vec::from_iter(self.fetcher.proposals(now).take(PROPOSED_MAX));
+        let count = Capacity::MirrorProposals.size(planted);
+        let mut proposals = Vec::from_iter(self.fetcher.proposals(now).take(count));
         if let Some(syncer) = &mut self.syncer {
             let LinkV1 { id, version, .. } = self.record;
-            let changes = syncer.take_changes(PROPOSED_MAX);
+            let changes = syncer.take_changes(planted);
             proposals.extend(changes.map(|change| Proposal::Link(id, version, change)));
         }
         self.may_propose = !proposals.is_empty();

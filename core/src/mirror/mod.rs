@@ -43,6 +43,7 @@ use crate::{
     },
     coordinator::BrokerCall,
     ids::{ConnectionId, Uuid},
+    planted::PlantedSet,
     protocol::{
         ResponseBody,
         private::linking::{LinkSpec, Preview, Proposal},
@@ -123,11 +124,15 @@ impl Mirrors {
     }
 
     /// Returns the proposals of one link. The links take turns.
-    pub(crate) fn take_proposals(&mut self, now: Instant) -> Option<Vec<Proposal>> {
+    pub(crate) fn take_proposals(
+        &mut self,
+        now: Instant,
+        planted: PlantedSet,
+    ) -> Option<Vec<Proposal>> {
         let proposals = self
             .links
             .iter_mut()
-            .map(|link| link.take_proposals(now))
+            .map(|link| link.take_proposals(now, planted))
             .find(|proposals| !proposals.is_empty())?;
         self.links.rotate_left(1);
         Some(proposals)

@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use crate::{
     batch::Batch,
+    capacity::Capacity,
     event::StartReason,
     ids::{Epoch, Offset, TopicPartition, Uuid},
     log::{
@@ -24,8 +25,6 @@ use super::{
 };
 
 const TOPIC: &str = "__cluster_metadata";
-/// How much is read at once when the log is replayed.
-const READ_BYTES: u32 = 1024 * 1024;
 
 /// One fsync is in flight at a time, and the next covers all writes made meanwhile. They are independent of the fsyncs of data
 /// partitions.
@@ -266,15 +265,23 @@ impl MetadataLog {
 
     /// Starts to read from `offset`; [`Progress::Read`] or [`Progress::ReadFailed`] follows.
     pub(super) fn read(&mut self, cx: &mut RaftContext<'_>, offset: Offset) -> Option<Progress> {
-        let (id, outcome) = self.begin_read(cx, offset, READ_BYTES);
+        let max_bytes = Capacity::MetadataReplayBytes.size_u32(cx.planted);
+        let (id, outcome) = self.begin_read(cx, offset, max_bytes);
         match outcome {
-            ReadOutcome::Ready(slice) => Some(Progress::Read(gather(slice.parts))),
+            ReadOutcome::Ready(slice) => Some(self.on_replay_read(cx, slice)),
             ReadOutcome::Pending => {
                 self.replaying = Some(id);
                 None
             }
             ReadOutcome::Failed(error) => Some(Progress::ReadFailed(error)),
         }
+    }
+
+    fn on_replay_read(&self, cx: &RaftContext<'_>, slice: FetchSlice) -> Progress {
+        if slice.next_offset < self.log.end() {
+            Capacity::MetadataReplayBytes.mark_if_batches_fill(cx.planted, slice.size);
+        }
+        Progress::Read(gather(slice.parts))
     }
 
     /// Reads whole batches from `offset`; [`Progress::Served`] follows a pending read for a peer.
@@ -396,7 +403,7 @@ impl MetadataLog {
             match event {
                 LogEvent::Opened { .. } => progress.push(Progress::Opened),
                 LogEvent::ReadDone { id, result } if self.replaying == Some(id) => match result {
-                    Ok(slice) => progress.push(Progress::Read(gather(slice.parts))),
+                    Ok(slice) => progress.push(self.on_replay_read(cx, slice)),
                     Err(error) => progress.push(Progress::ReadFailed(error)),
                 },
                 LogEvent::ReadDone { id, result } => progress.push(Progress::Served(id, result)),

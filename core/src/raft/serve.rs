@@ -4,6 +4,7 @@
 //! diverge, and only in this epoch.
 
 use crate::{
+    capacity::Capacity,
     ids::Offset,
     log::{FetchSlice, ReadError, ReadId, ReadOutcome},
     planted::Planted,
@@ -25,8 +26,9 @@ use super::{
     snapshot::SnapshotId,
 };
 
-/// Kafka's size limit for the quorum's Fetch responses.
-const RESPONSE_BYTES_MAX: u32 = 8 * 1024 * 1024;
+fn response_bytes(cx: &RaftContext<'_>, requested: u32) -> u32 {
+    requested.min(Capacity::MetadataFetchBytes.size_u32(cx.planted))
+}
 
 impl Raft {
     /// Returns an error unless this replica is the leader of `epoch`.
@@ -140,11 +142,11 @@ impl Raft {
     fn serve(&mut self, cx: &mut RaftContext<'_>, fetch: DelayedFetch) {
         let request = &fetch.request;
         if self.log.written_end() > request.fetch.end {
-            let max_bytes = request.max_bytes.min(RESPONSE_BYTES_MAX);
+            let max_bytes = response_bytes(cx, request.max_bytes);
             let (id, outcome) = self.log.begin_read(cx, request.fetch.end, max_bytes);
             match outcome {
-                ReadOutcome::Ready(slice) => self.respond_with_slice(&fetch, Ok(slice)),
-                ReadOutcome::Failed(error) => self.respond_with_slice(&fetch, Err(error)),
+                ReadOutcome::Ready(slice) => self.respond_with_slice(cx, &fetch, Ok(slice)),
+                ReadOutcome::Failed(error) => self.respond_with_slice(cx, &fetch, Err(error)),
                 ReadOutcome::Pending => self.purgatory().await_read(id, fetch),
             }
             return;
@@ -215,13 +217,23 @@ impl Raft {
             self.snapshots.make_due();
             self.maybe_request_snapshot(cx);
         }
-        self.respond_with_slice(&fetch, result);
+        self.respond_with_slice(cx, &fetch, result);
         Ok(())
     }
 
-    fn respond_with_slice(&mut self, fetch: &DelayedFetch, result: Result<FetchSlice, ReadError>) {
+    fn respond_with_slice(
+        &mut self,
+        cx: &RaftContext<'_>,
+        fetch: &DelayedFetch,
+        result: Result<FetchSlice, ReadError>,
+    ) {
         let (error, outcome) = match result {
-            Ok(slice) => (ErrorCode::None, FetchOutcome::Records(slice.parts)),
+            Ok(slice) => {
+                if slice.next_offset < self.log.written_end() {
+                    Capacity::MetadataFetchBytes.mark_if_batches_fill(cx.planted, slice.size);
+                }
+                (ErrorCode::None, FetchOutcome::Records(slice.parts))
+            }
             // The log start has moved meanwhile.
             Err(ReadError::OutOfRange { .. }) => (
                 ErrorCode::None,
@@ -271,7 +283,10 @@ impl Raft {
             return self.respond(ticket, error, ReplyBody::FetchSnapshot(piece));
         };
         piece.size = size;
-        let max_bytes = request.max_bytes.min(RESPONSE_BYTES_MAX);
+        let max_bytes = response_bytes(cx, request.max_bytes);
+        if size.saturating_sub(request.position) > u64::from(max_bytes) {
+            Capacity::MetadataFetchBytes.mark_if_full(cx.planted, max_bytes as usize);
+        }
         self.snapshots.read(cx.storage, ticket, piece, max_bytes);
     }
 

@@ -14,14 +14,12 @@ pub(crate) use self::growth::internal_partitions_to_grow;
 use self::plan::Plan;
 use super::{
     Capability,
-    decide::{
-        DecisionContext, SLICE_PARTITIONS_MAX, complete_reassignments, start_move,
-        unregister_broker,
-    },
+    decide::{DecisionContext, complete_reassignments, start_move, unregister_broker},
     image::{BrokerImage, MetadataImage, NO_LEADER, PartitionImage, without},
     records::{BalancingV1, Record},
 };
 use crate::{
+    capacity::Capacity,
     ids::{NodeId, TopicIdPartition, TopicPartition},
     sorted::{SortedMap, SortedSet},
     time::Instant,
@@ -127,8 +125,9 @@ impl Balancer {
     ) -> Vec<Record> {
         let mut records = Vec::new();
         if !self.changed.is_empty() {
+            let count = Capacity::BalancerSlice.fit(context.planted, self.changed.len());
             let keys = std::iter::from_fn(|| self.changed.pop_first());
-            records = complete_reassignments(image, context, keys.take(SLICE_PARTITIONS_MAX));
+            records = complete_reassignments(image, context, keys.take(count));
             records.extend(growth::raise_min_isr(
                 image,
                 &context.layers(image),
@@ -230,7 +229,9 @@ impl Balancer {
             let is_busy = |id: &NodeId| {
                 incoming.get(id).is_some_and(|count| *count >= slots) || !is_active(image, *id)
             };
-            if records.len() >= SLICE_PARTITIONS_MAX || added().any(is_busy) {
+            if added().any(is_busy)
+                || Capacity::BalancerSlice.is_full(context.planted, records.len())
+            {
                 return true;
             }
             let Some(partition) = image

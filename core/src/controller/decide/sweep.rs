@@ -11,6 +11,7 @@ use super::{
     log_election::LogReports,
 };
 use crate::{
+    capacity::Capacity,
     controller::{
         image::{MetadataImage, NO_LEADER, PartitionImage},
         records::{PartitionChangeV1, Record},
@@ -20,7 +21,7 @@ use crate::{
 };
 
 /// The most partitions that one slice looks at.
-pub const SLICE_PARTITIONS_MAX: usize = 1_000;
+pub const SLICE_PARTITIONS_MAX: usize = Capacity::ControllerSlice.default_size();
 
 /// A pass over partitions that updates their ISRs or leaders.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -113,7 +114,7 @@ pub(super) fn restart_slice(
     broker: NodeId,
     is_clean: bool,
 ) -> Vec<Record> {
-    let limit = context.planted.limit(SLICE_PARTITIONS_MAX);
+    let limit = Capacity::ControllerSlice.size(context.planted);
     let in_sync = image.partitions_in_sync_with(broker);
     let mut keys: Vec<TopicIdPartition> = in_sync.take(limit).collect();
     if !is_clean && keys.is_empty() {

@@ -4,9 +4,10 @@ use std::collections::VecDeque;
 
 use super::Controller;
 use crate::{
+    capacity::Capacity,
     config::BrokerSettings,
     controller::{
-        decide::{SLICE_PARTITIONS_MAX, Sweep, fence_broker, sweep_slice_by},
+        decide::{Sweep, fence_broker, sweep_slice_by},
         image::{MetadataImage, NO_LEADER},
         messages::BrokerRegistrationRequestData,
         request::Ticket,
@@ -172,7 +173,8 @@ impl Controller {
 
     /// Runs one slice of queued work, and ends the turn.
     pub(super) fn work(&mut self, now: Instant) {
-        let mut budget = self.context().planted.limit(SLICE_PARTITIONS_MAX);
+        let planted = self.context().planted;
+        let mut budget = Capacity::ControllerSlice.size(planted);
         while budget > 0
             && let Some(work) = self
                 .leading
@@ -184,6 +186,13 @@ impl Controller {
                 Work::Register { ticket, request } => self.register(now, ticket, request),
             };
             budget = budget.saturating_sub(spent.max(1));
+        }
+        if self
+            .leading
+            .as_ref()
+            .is_some_and(|it| !it.work.queue.is_empty())
+        {
+            Capacity::ControllerSlice.mark_full(planted);
         }
         self.balance(now);
         if let Some(leading) = &mut self.leading {

@@ -38,9 +38,11 @@ use self::{
 };
 use super::{Host, requests};
 use crate::{
+    capacity::Capacity,
     client::source::{Reach, SourceClient, SourceResponse},
     controller::records::{LinkExclusionsV1, LinkV1},
     ids::{Epoch, NodeId, TopicIdPartition, TopicPartition, Uuid},
+    planted::PlantedSet,
     protocol::{
         ResponseBody,
         messages::MetadataRequestData,
@@ -52,7 +54,6 @@ use crate::{
 
 /// How long to wait for the source's first response, and for our controller.
 const WAIT_MS: u64 = 5_000;
-const IN_FLIGHT_MAX: usize = 64;
 /// A broker closes a connection without a word if it expects a handshake, a login or a certificate.
 const SILENT: &str = "no response; if its listener needs TLS, a login or a client certificate, give the link a file with those settings in seedlog.link.config.dir";
 
@@ -177,7 +178,7 @@ impl Survey {
             }
         }
         loop {
-            self.send(host.now(), client);
+            self.send(host.now(), client, host.env.io.planted);
             if !self.queue.0.is_empty() || !self.in_flight.is_empty() || self.local.is_waiting() {
                 return false;
             }
@@ -244,7 +245,8 @@ impl Survey {
                 Step::Topics
             }
             (Step::Topics, Some(any)) => {
-                self.topics.queue_config_jobs(any, queue);
+                self.topics
+                    .queue_config_jobs(any, queue, host.env.io.planted);
                 Step::Configs
             }
             (Step::Configs, _) => {
@@ -318,11 +320,12 @@ impl Survey {
         Some(Step::Groups)
     }
 
-    fn send(&mut self, now: Instant, client: &mut SourceClient) {
+    fn send(&mut self, now: Instant, client: &mut SourceClient, planted: PlantedSet) {
         for (node, mut jobs) in std::mem::take(&mut self.queue.0) {
             let reach = client.reach(now, node);
             while reach != Reach::Connecting
-                && self.in_flight.len() < IN_FLIGHT_MAX
+                && !jobs.is_empty()
+                && !Capacity::SurveyRequests.is_full(planted, self.in_flight.len())
                 && let Some(job) = jobs.pop_front()
             {
                 let ticket = match &job {

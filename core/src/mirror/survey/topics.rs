@@ -2,6 +2,7 @@
 
 use super::{Job, MirroredPartition, Queue, Reading, configs};
 use crate::{
+    capacity::Capacity,
     client::source::SourceResponse,
     config::OverrideMap,
     controller::{
@@ -15,6 +16,7 @@ use crate::{
     },
     ids::{Epoch, NodeId, TopicIdPartition, TopicPartition, Uuid},
     mirror::{Host, patterns},
+    planted::PlantedSet,
     protocol::{
         ErrorCode,
         messages::{DescribeConfigsRequestData, MetadataRequestData, MetadataResponseTopic},
@@ -24,7 +26,6 @@ use crate::{
     sorted::{SortedMap, StableSort},
 };
 
-const TOPICS_PER_REQUEST: usize = 200;
 const TOPICS_MAX: usize = 50_000;
 /// The bit of the Read operation. A source that does not report operations sends a negative number.
 const READ: i32 = 1 << 3;
@@ -112,9 +113,10 @@ impl Topics {
         Some(())
     }
 
-    pub(super) fn queue_config_jobs(&self, node: NodeId, queue: &mut Queue) {
+    pub(super) fn queue_config_jobs(&self, node: NodeId, queue: &mut Queue, planted: PlantedSet) {
         let names = Vec::from_iter(self.0.keys().cloned());
-        for chunk in names.chunks(TOPICS_PER_REQUEST) {
+        let per_request = Capacity::SurveyTopics.fit(planted, names.len()).max(1);
+        for chunk in names.chunks(per_request) {
             queue.push(node, Job::Configs(chunk.to_vec()));
         }
     }

@@ -23,10 +23,11 @@ use super::{
     survey::{KnownGroups, Reading, Survey},
 };
 use crate::{
+    capacity::Capacity,
     client::source::SourceClient,
     controller::{image::MetadataImage, records::LinkV1},
     ids::{Offset, TopicIdPartition},
-    planted::Planted,
+    planted::{Planted, PlantedSet},
     protocol::{
         ResponseBody,
         private::linking::{FailureKind, LinkChange, Note, NoteKind, Readings, SyncStatus},
@@ -181,10 +182,10 @@ impl Syncer {
     }
 
     /// Takes changes until they make about so many metadata records. Those of a promotion stay together.
-    pub(super) fn take_changes(&mut self, records_max: usize) -> impl Iterator<Item = LinkChange> {
+    pub(super) fn take_changes(&mut self, planted: PlantedSet) -> impl Iterator<Item = LinkChange> {
         let mut records = 0;
         let fits = |change: &&LinkChange| {
-            let had_room = records < records_max;
+            let had_room = !Capacity::MirrorProposals.is_full(planted, records);
             if let LinkChange::Topic(topic) = change {
                 records += topic.epochs.len() + topic.configs.len();
             }
@@ -388,6 +389,6 @@ mod tests {
         syncer.changes.push(LinkChange::Finish);
         let mut successor = syncer.succeed();
         assert!(stale_note(&successor, at(31)).is_some());
-        assert_eq!(successor.take_changes(1).count(), 0);
+        assert_eq!(successor.take_changes(PlantedSet::NONE).count(), 0);
     }
 }

@@ -8,6 +8,7 @@
 //! | committing | each group's coordinator has responded, or its response is lost | stored |
 
 use crate::{
+    capacity::Capacity,
     controller::{decide::OFFSETS_TOPIC, image::MetadataImage, records::LinkV1},
     coordinator::partition_for,
     ids::{NodeId, Offset, TopicIdPartition, Uuid},
@@ -16,7 +17,7 @@ use crate::{
         notes::Notes,
         survey::{GroupOffsets, Reading},
     },
-    planted::Planted,
+    planted::{Planted, PlantedSet},
     protocol::{
         ErrorCode, RequestBody, ResponseBody,
         messages::{
@@ -39,9 +40,6 @@ use crate::{
 /// The pause between two polls of the leaders grows by this much, since a first copy may take days.
 const POLL_MS: u64 = 200;
 const POLL_MS_MAX: u64 = 2_000;
-const COMMITS_MAX: usize = 32;
-/// A commit must fit one batch of the offsets topic.
-const COMMIT_BYTES_MAX: usize = 256 << 10;
 /// The first version that names topics by id.
 const COMMIT_VERSION: i16 = 10;
 
@@ -245,12 +243,14 @@ impl PendingOffsets {
     }
 
     fn send_commits(&mut self, host: &mut Host<'_, '_>) {
-        let image = host.image();
-        while self.calls.len() < COMMITS_MAX
+        let (image, planted) = (host.image(), host.env.io.planted);
+        while !self.reading.offsets.is_empty()
+            && !Capacity::MirrorCommits.is_full(planted, self.calls.len())
             && let Some(topic) = image.topic(OFFSETS_TOPIC)
             && let Some((group, mut offsets)) = self.reading.offsets.pop_first()
         {
-            let request = RequestBody::OffsetCommit(self.commit(image, &group, &mut offsets));
+            let request =
+                RequestBody::OffsetCommit(self.commit(image, &group, &mut offsets, planted));
             let partition = topic.partition(partition_for(&group, topic.partition_count()));
             let coordinator = partition.map_or(NodeId(-1), |partition| partition.leader);
             let call = host.shared.call(coordinator, COMMIT_VERSION, request);
@@ -267,10 +267,12 @@ impl PendingOffsets {
         image: &MetadataImage,
         group: &str,
         offsets: &mut GroupOffsets,
+        planted: PlantedSet,
     ) -> OffsetCommitRequestData {
         const RECORD_BYTES: usize = 100;
         let (mut topics, mut bytes) = (SortedMap::<Uuid, Vec<_>>::new(), 0);
-        while bytes < COMMIT_BYTES_MAX
+        while !offsets.is_empty()
+            && !Capacity::MirrorCommitBytes.is_full(planted, bytes)
             && let Some((name, committed)) = offsets.pop_first()
         {
             bytes +=
