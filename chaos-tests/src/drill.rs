@@ -312,6 +312,7 @@ pub const DRILLS: &[Drill] = &[
     single(Planted::B238, &["PromotionDeadline", "MirrorReadOnly"]),
     single(Planted::B239, &["LinkStatus"]),
     cluster(Planted::B240, &["audit-bystander"]),
+    single(Planted::B241, &["NoPanic"]),
 ];
 
 const fn single(bug: Planted, checkers: &'static [&'static str]) -> Drill {

@@ -13,8 +13,8 @@ use crate::{
     protocol::{
         ClientRequest, encode_request,
         messages::{
-            FetchRequestData, MetadataRequestData, MetadataRequestTopic,
-            wire::fetch_request::FetchPartition,
+            DescribeConfigsRequestData, DescribeConfigsResource, FetchRequestData,
+            MetadataRequestData, MetadataRequestTopic, wire::fetch_request::FetchPartition,
         },
     },
     storage::{Completion, FileOp, Frame, StorageOp},
@@ -26,6 +26,10 @@ const TOPICS: usize = 20;
 
 /// Starts a broker on existing logs of one record each.
 fn restarted(record_bytes: usize) -> Host {
+    restarted_with(record_bytes, "delete")
+}
+
+fn restarted_with(record_bytes: usize, cleanup_policy: &str) -> Host {
     let budget = BUDGET.to_string();
     let settings = [("seedlog.memory.budget.bytes", budget.as_str())];
     let mut host = Host::start(Disk::default(), 1, &settings);
@@ -36,6 +40,7 @@ fn restarted(record_bytes: usize) -> Host {
             (0, 0)
         );
     }
+    let settings = [settings[0], ("log.cleanup.policy", cleanup_policy)];
     let mut host = Host::start(host.stop(), 2, &settings);
     // Opens the logs without reading a record.
     for topic in 0..TOPICS {
@@ -82,30 +87,51 @@ impl Stalled {
             );
         }
         let mut seen = Self::default();
+        seen.settle(host);
+        seen
+    }
+
+    fn settle(&mut self, host: &mut Host) {
         let mut ops: VecDeque<StorageOp> = VecDeque::new();
         loop {
             while let Some(output) = host.broker.poll_output() {
                 match output {
                     Output::Storage(op) => ops.push_back(op),
                     Output::Send { connection, frame } => {
-                        drop(seen.unsent.insert(connection, frame))
+                        drop(self.unsent.insert(connection, frame))
                     }
                     Output::Event(Event::ConnectionEvicted { connection, .. }) => {
-                        seen.unsent.remove(&connection);
-                        seen.evicted.push(connection.0);
+                        self.unsent.remove(&connection);
+                        self.evicted.push(connection.0);
                     }
                     _ => {}
                 }
             }
             let reads = ops.iter().filter(|op| matches!(op.op, FileOp::Read { .. }));
-            seen.reads_max = seen.reads_max.max(reads.count());
+            self.reads_max = self.reads_max.max(reads.count());
             let Some(StorageOp { id, op }) = ops.pop_front() else {
-                return seen;
+                return;
             };
             let result = host.disk.run(op);
             host.broker
                 .handle(host.now, Input::Storage(Completion { id, result }));
         }
+    }
+
+    /// Lets the clients read one response at a time, and returns them in that order.
+    fn read_all(&mut self, host: &mut Host) -> Vec<(u64, usize)> {
+        let mut read = Vec::new();
+        while let Some((connection, frame)) = self.unsent.pop_first() {
+            assert!(self.memory() <= BUDGET / 4);
+            read.push((connection.0, frame.len()));
+            host.broker.handle(host.now, Input::Sent { connection });
+            self.settle(host);
+        }
+        assert_eq!(
+            (&self.evicted[..], host.broker.client_bytes()),
+            (&[][..], 0)
+        );
+        read
     }
 
     fn memory(&self) -> usize {
@@ -167,4 +193,49 @@ fn oldest_unread_responses_are_evicted_and_other_clients_are_served() {
             .eq(100..100 + stalled.evicted.len() as u64)
     );
     assert_eq!(host.round_trip(9, &request).topics.len(), 1000);
+}
+
+#[test]
+fn slow_readers_of_large_copied_batches_take_turns_and_status_names_the_budget() {
+    let mut host = restarted_with(900_000, "compact");
+    let mut request = fetch_all().with_max_wait_ms(60_000);
+    request.topics.truncate(1);
+    let mut stalled = Stalled::after(&mut host, 11, &request);
+    assert_eq!(stalled.unsent.len(), 4);
+
+    host.wait(11_000);
+    let kinds = Vec::from_iter(host.broker.conditions().iter().map(|it| it.kind.name()));
+    assert_eq!(kinds, ["budget_full"]);
+
+    let read = stalled.read_all(&mut host);
+    assert!(read.iter().all(|(_, bytes)| *bytes > 900_000));
+    assert!(
+        read.iter().map(|(it, _)| *it).eq(100..100 + CLIENTS),
+        "{read:?}"
+    );
+    host.wait(31_000);
+    assert_eq!(host.broker.conditions(), []);
+}
+
+#[test]
+fn large_descriptions_wait_for_their_turn_instead_of_evicting() {
+    let mut host = restarted(10);
+    let resource = |number| {
+        DescribeConfigsResource::default()
+            .with_resource_type(2)
+            .with_resource_name(format!("t{number}").into())
+            .with_configuration_keys(None)
+    };
+    let request = DescribeConfigsRequestData::default()
+        .with_include_documentation(true)
+        .with_include_synonyms(true)
+        .with_resources((0..TOPICS).map(resource).collect());
+    let mut stalled = Stalled::after(&mut host, 3, &request);
+    assert!(stalled.unsent.len() < CLIENTS as usize);
+
+    let read = stalled.read_all(&mut host);
+    assert!(
+        read.iter().map(|(it, _)| *it).eq(100..100 + CLIENTS),
+        "{read:?}"
+    );
 }

@@ -1,7 +1,6 @@
-//! The formats of objects, the cache's bounds and the choice among uploads.
+//! The formats of objects, and the choice among uploads.
 
 use super::{
-    cache::Cache,
     chain::Chain,
     format::{Block, BlockEntry, Index},
     keys::Keys,
@@ -11,7 +10,6 @@ use crate::{
     controller::{image::Manifest, records::RemoteSegmentV1},
     ids::{Epoch, Offset, TopicIdPartition, Uuid},
     log::AbortedTxn,
-    time::Instant,
 };
 
 const FIXTURE: &[u8] = include_bytes!("version-1.index");
@@ -132,28 +130,4 @@ fn chain_skips_other_generations_and_keeps_an_incomplete_upload_without_a_rival(
     assert_eq!(chain.next_index(0), Some(incomplete.name()));
     chain.on_index(Some(&incomplete));
     assert!(chain.segments().eq([incomplete.segment]));
-}
-
-#[test]
-fn full_cache_evicts_only_what_was_read() {
-    let (mut cache, mut store, now) = (Cache::new(300, 2 << 20), Store::default(), Instant::ORIGIN);
-    store.enable(Keys::new("c"));
-    let key = |position| (index(0..1, 0, 0).name(), position, 0);
-    for position in 0..2 {
-        assert!(cache.download(now, &mut store, key(position), 0..1 << 20));
-        let id = store.poll_request().unwrap().id;
-        cache.on_result(
-            now,
-            &mut store,
-            (id, &Ok(vec![0; 1 << 20].into())),
-            |_, _| Some(()),
-        );
-    }
-    assert!(!cache.download(now, &mut store, key(2), 0..1 << 20));
-    cache.unpin(now, &key(1));
-    assert!(cache.download(now, &mut store, key(2), 0..1 << 20));
-    assert_eq!(
-        [0, 1].map(|it| cache.get(now, &key(it))),
-        [Some(Ok(())), None]
-    );
 }

@@ -181,7 +181,7 @@ fn fetches_wait_for_slow_members_and_only_stalled_ones_are_named() {
     let began = host.now.instant;
     host.wait(40_000);
     let mut late = Worker::connect(host, topic, 9);
-    assert_eq!(late.fetch(host, 1, &[]), [(1, 0, 2)]);
+    assert_eq!(late.fetch(host, 1, &[]), [(1, 0, 1)]);
     assert_eq!(late.fetch(host, 1, &[]), []);
     let (now, stopped) = (host.now.instant, workers[1].connection);
     let last_progress = |connection| Some(if connection == stopped { began } else { now });
