@@ -99,7 +99,13 @@ const fn needs_peers(api: ApiKey) -> bool {
 /// Returns why no seed of a swarm can fill a capacity, if that is so.
 pub(crate) const fn why_never_full(capacity: Capacity, family: Family) -> Option<&'static str> {
     match (capacity, family) {
-        (Capacity::TailCacheMemory, Family::Single) => Some("a single broker has no followers"),
+        (
+            Capacity::AlteredPartitions | Capacity::TailBackupBytes | Capacity::MetadataFetchBytes,
+            Family::Single,
+        ) => Some("a single broker has no followers"),
+        (Capacity::DeadLetterJobs | Capacity::DeadLetterBytes, Family::Single) => {
+            Some("only the cluster profile dead-letter-handovers has dead letters")
+        }
         _ => None,
     }
 }

@@ -197,6 +197,11 @@ fn look_under(lasting_kind: &str, family: Family, bug: Planted) {
 }
 
 #[test]
+fn b241_block_that_the_read_ahead_evicts_is_found() {
+    look_with("small-capacity", Family::Single, Planted::B241);
+}
+
+#[test]
 fn b235_purge_ahead_of_the_offsets_is_found() {
     look_with("link-source", Family::Single, Planted::B235);
 }

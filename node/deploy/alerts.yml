@@ -42,6 +42,11 @@ groups:
       - alert: SeedlogNearLimit
         expr: seedlog_resource_used / seedlog_resource_limit > 0.8
         for: 10m
+      - alert: SeedlogBudgetFull
+        expr: max(seedlog_condition{kind="budget_full"}) == 1
+        for: 10m
+        annotations:
+          description: Clients wait for over 10 s because a part of a broker's memory budget is full. Raise seedlog.memory.budget.bytes. Run seedlog cluster status for details.
       - alert: SeedlogDefaultsDiffer
         expr: max(seedlog_condition{kind="defaults_differ"}) == 1
         for: 30m

@@ -1,5 +1,6 @@
 //! Focused scenarios in which one workload's leaders and coordinators keep changing, with second faults and late requests.
 
+use seedlog_core::capacity::Capacity;
 use seedlog_sim::{
     group::{Group, MemberFault, Protocol},
     history::Acks,
@@ -164,7 +165,16 @@ pub(super) fn dead_letters(scenario: Scenario, stream: &mut Stream) -> Scenario 
         .dead_letters();
     let letters = scenario.dead_letter_leader();
     let roles = [letters, letters, scenario.share_coordinator(), LEADER];
-    with_handovers(scenario, &roles, stream)
+    let mut scenario = with_handovers(scenario, &roles, stream);
+
+    // No swarm seed has dead letters, so only this profile can fill their capacities.
+    for capacity in [Capacity::DeadLetterJobs, Capacity::DeadLetterBytes] {
+        if stream.one_in(2) {
+            let name = capacity.name().to_owned();
+            scenario = scenario.fault_at(0, Fault::SmallCapacity { name, level: 1 });
+        }
+    }
+    scenario
 }
 
 pub(super) fn tiering(scenario: Scenario, stream: &mut Stream) -> Scenario {

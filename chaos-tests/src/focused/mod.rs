@@ -16,6 +16,7 @@ mod windows;
 
 use seedlog_sim::{
     nemesis,
+    plan::Fault,
     random::{Stream, Streams},
     scenario::Scenario,
 };
@@ -101,6 +102,10 @@ pub const PROFILES: &[Profile] = &[
     cluster(0x61, "dense-cluster", |_, stream| {
         dense(Family::Cluster, stream)
     }),
+    single(0x62, "full", |_, stream| full(Family::Single, stream)),
+    cluster(0x63, "full-cluster", |_, stream| {
+        full(Family::Cluster, stream)
+    }),
 ];
 
 const fn single(number: u8, name: &'static str, draw: Draw) -> Profile {
@@ -152,4 +157,15 @@ pub(crate) fn scenario(seed: u64) -> Option<Scenario> {
 fn dense(family: Family, stream: &mut Stream) -> Scenario {
     let scenario = family.without_schemas(stream.below(1 << 32), PlantedSet::NONE);
     nemesis::dense(scenario, stream)
+}
+
+/// Picks a swarm scenario that has small capacities.
+fn full(family: Family, stream: &mut Stream) -> Scenario {
+    loop {
+        let scenario = family.scenario(stream.below(1 << 32), PlantedSet::NONE);
+        let mut faults = scenario.planned().faults.iter();
+        if faults.any(|fault| matches!(fault.what, Fault::SmallCapacity { .. })) {
+            return scenario;
+        }
+    }
 }

@@ -68,8 +68,8 @@ pub(super) struct StatusArgs {
     /// or there is another warning
     #[arg(long)]
     check: bool,
-    /// Accept what is normal during a rolling restart: defaults that differ between brokers, and links that are paused, behind or
-    /// incomplete
+    /// Accept what is normal during a rolling restart: defaults that differ between brokers, a full memory budget, and links that are
+    /// paused, behind or incomplete
     #[arg(long)]
     rolling: bool,
     /// Print JSON
@@ -173,6 +173,7 @@ impl Report<'_> {
                         | ConditionKind::LinkPaused
                         | ConditionKind::LinkBehind
                         | ConditionKind::LinkIncomplete
+                        | ConditionKind::BudgetFull
                 ))
         });
         let stalled = self.health.stalled_disks.iter();

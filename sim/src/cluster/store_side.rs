@@ -148,6 +148,7 @@ impl Cluster {
                 let result = self.stores.right.perform(self.engine.now(), &op);
                 if let (StoreOp::Get { key, .. }, Ok(bytes)) = (&op, &result)
                     && key.ends_with(".chunk")
+                    && bytes.len() > super::transfers::UNCOUNTED_BYTES
                 {
                     (self.transfers.downloaded).update(|sum| sum + bytes.len() as u64);
                 }

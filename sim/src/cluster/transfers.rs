@@ -21,6 +21,8 @@ use crate::{
 
 const NAME: &str = "MemoryBudget";
 const BUDGET: &str = "seedlog.memory.budget.bytes";
+/// The brokers also read the store in the background, in pieces of up to this size. Only larger downloads count as a reader's.
+pub(super) const UNCOUNTED_BYTES: usize = 64 << 10;
 const PART_BYTES: usize = 16 << 10;
 /// How often a broker learns that a slow client has taken more of a response.
 const PROGRESS_MS: u64 = 1_000;
@@ -31,7 +33,7 @@ pub(super) struct Transfers {
     /// The memory of the responses that have not left, by node and connection.
     unsent: BTreeMap<(usize, ConnectionId), usize>,
     has_large_response: bool,
-    /// The bytes of records that all brokers have downloaded from the object store.
+    /// The bytes of large blocks that all brokers have downloaded from the object store.
     pub(super) downloaded: Rc<Cell<u64>>,
 }
 

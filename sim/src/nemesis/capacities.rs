@@ -30,7 +30,7 @@ pub fn with_small_capacities(mut scenario: Scenario, seed: u64) -> Scenario {
     }
 
     // With all of them small, the tightest would keep the others from filling.
-    let others_permille = *stream.pick(&[100, 300, 600]);
+    let others_permille = *stream.pick(&[200, 600, 900]);
     for capacity in Capacity::ALL {
         let permille = match CONTENDED.contains(capacity) {
             true => 750,
@@ -38,7 +38,7 @@ pub fn with_small_capacities(mut scenario: Scenario, seed: u64) -> Scenario {
         };
         if stream.permille(permille) {
             let name = capacity.name().to_owned();
-            let level = 1 + stream.index(Capacity::LEVEL_MAX.into()) as u8;
+            let level = *stream.pick(&[1, 1, 1, 2, Capacity::LEVEL_MAX]);
             scenario = scenario.fault_at(0, Fault::SmallCapacity { name, level });
         }
     }

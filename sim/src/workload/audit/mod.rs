@@ -63,7 +63,7 @@ pub(crate) struct AuditPlan {
     /// The scenario's topics, with the internal ones that its applications need.
     pub(crate) topics: BTreeSet<String>,
     pub(crate) has_store: bool,
-    /// The bytes of records that the brokers have downloaded so far.
+    /// The bytes of large blocks that the brokers have downloaded so far.
     pub(crate) downloaded: Rc<Cell<u64>>,
 }
 

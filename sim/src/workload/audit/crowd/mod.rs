@@ -109,8 +109,9 @@ pub(super) async fn run(auditor: &mut Auditor) -> Step {
     }
     tasks.extend(readers.into_iter().map(|it| Box::pin(it.run()) as Task<'_>));
     join_all(tasks).await?;
-
     let downloaded = auditor.plan.downloaded.get() - downloaded_before;
+    reading::seek_by_time(crowd).await?;
+
     let delivered = crowd.delivered_bytes.get();
     let unread = stalled * (PARTITION_BYTES as u64) * crowd.partitions as u64;
     crowd.expect(

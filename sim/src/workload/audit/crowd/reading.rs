@@ -17,8 +17,9 @@ use crate::{
     workload::audit::{
         Auditor,
         partition::FETCH_VERSION,
-        script::{Connection, LinkSpeed, Step, succeeded},
+        script::{Connection, LinkSpeed, Step, only, succeeded},
         text, topics,
+        writes::LAST_YEAR,
     },
 };
 
@@ -36,6 +37,8 @@ pub(super) struct Reader<'a> {
     positions: Vec<(i32, i64)>,
     /// It starts over until all readers have finished.
     is_endless: bool,
+    /// If set, each request replaces this fetch session with a new one.
+    fetch_session: Option<i32>,
     share_session: Option<ShareSession>,
 }
 
@@ -56,6 +59,38 @@ pub(super) async fn stop_reading(crowd: &Crowd) -> Step<Connection> {
     Ok(connection)
 }
 
+/// Looks up the first record of every partition by its time, in one request.
+pub(super) async fn seek_by_time(crowd: &Crowd) -> Step {
+    let partition = |partition_index| {
+        message!(m::ListOffsetsPartition {
+            partition_index,
+            current_leader_epoch: -1,
+            timestamp: LAST_YEAR
+        })
+    };
+    let topics = vec![message!(m::ListOffsetsTopic {
+        name: text(&crowd.topic),
+        partitions: (0..crowd.partitions).map(partition).collect()
+    })];
+    let request = message!(m::ListOffsetsRequestData {
+        replica_id: -1,
+        topics
+    });
+    let connection = crowd.connect(LinkSpeed::Full).await?;
+    connection.send(7, &request);
+    let response = connection.receive_within::<m::ListOffsetsRequestData>(7, TURN_MS);
+
+    // The scenario's short timeout may end a lookup that waits for the cache.
+    let topic = only(crowd.answered(response.await)?.topics)?;
+    let mut found = topic.partitions.iter().filter(|it| it.error_code == 0);
+    let wrong = found.find(|it| it.offset != 0);
+    crowd.expect(
+        wrong.is_none(),
+        "a lookup by time finds the first record",
+        || format!("{wrong:?}"),
+    )
+}
+
 impl<'a> Reader<'a> {
     pub(super) fn draw(crowd: &'a Crowd, stream: &mut Stream) -> Self {
         let one = stream.below(crowd.partitions as u64) as i32;
@@ -74,6 +109,7 @@ impl<'a> Reader<'a> {
             partition_max_bytes: *stream.pick(&[1, 16_000, 200_000, 200_000]),
             positions: partitions.map(|partition| (partition, 0)).collect(),
             is_endless: is_slow && stream.one_in(2),
+            fetch_session: stream.one_in(2).then_some(0),
             share_session: None,
         }
     }
@@ -100,7 +136,10 @@ impl<'a> Reader<'a> {
         let mut results = response.responses.iter().flat_map(|it| &it.partitions);
         results.try_for_each(|it| succeeded(it.error_code))?;
 
-        // Its locks are short, and an accepted record is not delivered again.
+        // It must accept its records within the scenario's short locks, and then does not get them again.
+        if self.speed == LinkSpeed::Slow {
+            self.speed = LinkSpeed::Medium;
+        }
         self.positions.truncate(1);
         (self.is_endless, self.pause_ms) = (false, self.pause_ms.min(300));
         self.share_session = Some(ShareSession {
@@ -162,10 +201,14 @@ impl<'a> Reader<'a> {
         let crowd = self.crowd;
         let mut request = fetch_request(crowd, &self.positions, self.partition_max_bytes);
         request.max_wait_ms = self.max_wait_ms;
+        if let Some(id) = self.fetch_session {
+            (request.session_id, request.session_epoch) = (id, 0);
+        }
         connection.send(FETCH_VERSION, &request);
         let response = connection.receive_within::<m::FetchRequestData>(FETCH_VERSION, TURN_MS);
         let response = crowd.answered(response.await)?;
         succeeded(response.error_code)?;
+        self.fetch_session = self.fetch_session.and(Some(response.session_id));
 
         let mut bytes = 0;
         for found in response.responses.iter().flat_map(|it| &it.partitions) {

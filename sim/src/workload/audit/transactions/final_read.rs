@@ -107,7 +107,8 @@ async fn read_partition(brokers: &mut Brokers, target: &Target, state: &mut Fina
                 state.spans.push((target.place, first..batch.offset));
             }
         }
-        if fetched.batches.is_empty() {
+        // As in Kafka, a response is also empty while its records are being downloaded.
+        if fetched.batches.is_empty() && offset >= fetched.last_stable {
             let end = fetched.high_watermark;
             return require(
                 offset == end && open.is_empty(),

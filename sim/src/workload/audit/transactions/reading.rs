@@ -22,6 +22,7 @@ use crate::{
 pub(super) struct Fetched {
     pub(super) read: Read,
     pub(super) batches: Vec<Batch>,
+    pub(super) last_stable: i64,
     pub(super) high_watermark: i64,
 }
 
@@ -118,6 +119,7 @@ impl Brokers {
         Ok(Fetched {
             read,
             batches,
+            last_stable,
             high_watermark,
         })
     }
