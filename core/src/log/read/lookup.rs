@@ -145,6 +145,10 @@ impl Reader {
         stage: Stage,
         result: Result<Bytes, StorageFault>,
     ) -> Next {
+        // Retention or DeleteRecords may have removed it during the read.
+        if src.segments.find(lookup.segment).is_none() {
+            return self.choose_segment(src, lookup);
+        }
         match stage {
             Stage::Rebuild => return self.choose_segment(src, lookup),
             Stage::MaxTimestamp => {

@@ -3,7 +3,7 @@
 use crate::{
     batch::CompressionType,
     event::StartReason,
-    log::{FoundOffset, LogConfig, LookupTarget},
+    log::{FoundOffset, LogConfig, LogEvent, LookupOutcome, LookupTarget, ReadId},
 };
 
 use super::{
@@ -97,6 +97,39 @@ fn first_record_at_or_after_a_time_is_found_in_memory_and_on_disk() {
                     "{context} deleted {target}"
                 );
             }
+        }
+    }
+}
+
+/// The deletion comes after each number of the lookup's file operations.
+#[test]
+fn lookup_goes_on_when_its_segment_is_deleted() {
+    const START: usize = 70;
+    for (seed, steps) in (1..6).flat_map(|seed| (0..80).map(move |steps| (seed, steps))) {
+        for target in [LookupTarget::MaxTimestamp, LookupTarget::Timestamp(400)] {
+            let (host, all) = random_log(seed, true);
+            let (disk, hint) = host.stop();
+            let mut host = Host::opened(disk, small_config(), hint);
+            let outcome = host.with(|log, cx| log.lookup_time(cx, ReadId(1), target));
+            assert!(matches!(outcome, LookupOutcome::Pending));
+            host.budget = steps;
+            host.run();
+            host.with(|log, cx| log.delete_before(cx, START as i64, StartReason::DeleteRecords));
+            host.budget = u64::MAX;
+            host.run();
+            let found = host.events.iter().find_map(|event| match event {
+                LogEvent::LookupDone { result, .. } => Some(offset_and_timestamp(result.unwrap())),
+                _ => None,
+            });
+            let found = found.expect("the lookup completes");
+            let is_right = match target {
+                LookupTarget::Timestamp(time) => [0, START]
+                    .iter()
+                    .any(|start| linear_search(&all, time, *start) == found),
+                // It may be that of a deleted record.
+                _ => found.map(|(_, time)| time) >= all[START..].iter().max().copied(),
+            };
+            assert!(is_right, "{seed} {steps} {target:?} {found:?}");
         }
     }
 }
