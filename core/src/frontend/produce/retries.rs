@@ -8,7 +8,7 @@ use crate::{
     batch::BatchHeader,
     frontend::TopicRef,
     protocol::{ErrorCode, ProducePartition},
-    sorted::SortedMap,
+    sorted::{SortedMap, SortedSet},
     time::Instant,
 };
 
@@ -62,6 +62,7 @@ struct Rejected {
 #[derive(Debug, Default)]
 pub(super) struct ExpectedRetries {
     rejected: SortedMap<Stream, Rejected>,
+    by_expiry: SortedSet<(Instant, Stream)>,
 }
 
 impl ExpectedRetries {
@@ -73,6 +74,7 @@ impl ExpectedRetries {
         if now < rejected.expires && (1..1 << 30).contains(&ahead) {
             return Some(rejected.code);
         }
+        self.by_expiry.remove(&(rejected.expires, batch.stream));
         self.rejected.remove(&batch.stream);
         None
     }
@@ -91,14 +93,52 @@ impl ExpectedRetries {
             return;
         }
         if self.rejected.len() >= REMEMBERED_MAX {
-            // The lowest id is usually the oldest producer.
-            self.rejected.pop_first();
+            self.forget_oldest();
         }
         let rejected = Rejected {
             sequence: batch.sequence,
             code,
             expires: now.plus_millis(REMEMBERED_MS),
         };
+        self.by_expiry.insert((rejected.expires, batch.stream));
         self.rejected.insert(batch.stream, rejected);
+    }
+
+    fn forget_oldest(&mut self) {
+        if let Some((_, stream)) = self.by_expiry.pop_first() {
+            self.rejected.remove(&stream);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn batch(producer_id: i64, sequence: i32) -> BatchId {
+        let stream = Stream {
+            producer_id,
+            epoch: 0,
+            topic_hash: 0,
+            partition: 0,
+        };
+        BatchId { stream, sequence }
+    }
+
+    /// A retry that goes to the new leader never removes its entry here, so a broker's table fills over time.
+    #[test]
+    fn full_table_forgets_old_rejections_before_recent_ones() {
+        let (mut retries, code) = (ExpectedRetries::default(), ErrorCode::NotLeaderOrFollower);
+        for producer_id in 100..50_000 {
+            retries.on_rejected(batch(producer_id, 0), code, Instant::ORIGIN);
+        }
+        assert!(retries.rejected.len() < 20_000);
+        let now = Instant::ORIGIN.plus_millis(1_000);
+        for producer_id in 1..4 {
+            retries.on_rejected(batch(producer_id, 0), code, now);
+        }
+        for producer_id in 1..4 {
+            assert_eq!(retries.on_batch(batch(producer_id, 1), now), Some(code));
+        }
     }
 }
