@@ -134,6 +134,7 @@ impl<S: Shard> Runtime<S> {
         if let Some(shard) = self.shards.get_mut(&index) {
             shard.cancel(token);
         }
+        self.resources.replies.retain(|(it, _)| *it != token);
     }
 
     pub(super) fn active_shards(&self) -> impl Iterator<Item = &S> {
