@@ -70,16 +70,19 @@ fn assert_closed(client: &mut Connection) {
 #[test]
 fn requests_with_acks_0_behind_a_parked_fetch_are_stored_after_a_close() {
     in_every_mode(|connect| {
-        let (mut observer, mut client) = (connect(), connect());
-        let start = end_offset(&mut observer);
-        send_fetch(&mut client, start);
-        for _ in 0..50 {
-            client.send_produce("t", 0, &batch(100)).unwrap();
+        // The second number is over the limit of pending requests, so the Fetch is answered before the rest is read.
+        for count in [50, 150] {
+            let (mut observer, mut client) = (connect(), connect());
+            let start = end_offset(&mut observer);
+            send_fetch(&mut client, start);
+            for _ in 0..count {
+                client.send_produce("t", 0, &batch(10)).unwrap();
+            }
+            drop(client);
+            eventually("all records", || {
+                (end_offset(&mut observer) == start + count).then_some(())
+            });
         }
-        drop(client);
-        eventually("all records", || {
-            (end_offset(&mut observer) == start + 50).then_some(())
-        });
     });
 }
 
