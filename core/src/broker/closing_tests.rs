@@ -87,3 +87,17 @@ fn disconnect_keeps_the_acks_0_requests_behind_a_parked_fetch() {
         assert_forgotten(&host);
     }
 }
+
+#[test]
+fn pause_leaves_acks_0_requests_time_to_arrive_before_it_ends_a_long_poll() {
+    let mut host = host();
+    park(&mut host);
+    for _ in 0..100 {
+        send(&mut host, 9, &produce_request("t", 0, &["x"]));
+    }
+    host.wait(200);
+    assert!(host.sent.is_empty());
+    host.wait(100);
+    assert_eq!(host.sent.drain(..).count(), 1);
+    assert_eq!(host.end_offset("t"), 100);
+}

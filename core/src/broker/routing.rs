@@ -34,7 +34,8 @@ impl Broker {
                 self.disconnect(connection);
             }
             Input::Frame { connection, bytes } => {
-                self.frontend.on_frame(connection, bytes, &mut self.outputs);
+                self.frontend
+                    .on_frame(connection, bytes, self.now.instant, &mut self.outputs);
             }
             Input::Dialled { connection } if self.liveness.detector.owns(connection) => {
                 self.liveness

@@ -18,9 +18,28 @@ use crate::{
     event::Event,
     ids::ConnectionId,
     protocol::{DecodeLimits, Listener, RequestBody, decode_request},
+    time::Instant,
 };
 
+/// Longer than a delayed TCP acknowledgement, which holds back the end of a burst.
+const ARRIVAL_MS: u64 = 250;
+
 impl Frontend {
+    /// Requests queued behind a long poll would hold memory for as long as the client chooses. Those with acks=0 first get time to
+    /// arrive: their client may have closed its socket, and a response then makes its kernel discard what it has not sent yet.
+    #[cold]
+    pub(super) fn shorten_long_poll(&mut self, connection: ConnectionId, now: Instant) {
+        if self
+            .connections
+            .last_queued_produce(connection)
+            .is_some_and(outlives_connection)
+        {
+            (self.fetches).end_wait_by(connection, now.plus_millis(ARRIVAL_MS));
+        } else {
+            self.fetches.end_wait(connection);
+        }
+    }
+
     pub(crate) fn on_end_of_stream(
         &mut self,
         connection: ConnectionId,

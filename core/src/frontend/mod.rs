@@ -164,13 +164,13 @@ impl Frontend {
         &mut self,
         connection: ConnectionId,
         frame: Bytes,
+        now: Instant,
         outputs: &mut VecDeque<Output>,
     ) {
         self.connections.on_frame(connection, frame, outputs);
         self.keep_memory_budget(outputs);
         if self.connections.is_paused(connection) {
-            // Requests queued behind a long poll hold memory for as long as the client chooses.
-            self.fetches.end_wait(connection);
+            self.shorten_long_poll(connection, now);
         }
         self.make_runnable(connection);
     }

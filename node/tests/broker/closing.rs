@@ -69,15 +69,24 @@ fn assert_closed(client: &mut Connection) {
 
 #[test]
 fn requests_with_acks_0_behind_a_parked_fetch_are_stored_after_a_close() {
+    let [(_, records)] = batch(10);
+    let partition = m::wire::produce_request::PartitionProduceData::default()
+        .with_records(Some(records.into()));
+    let topic = m::wire::produce_request::TopicProduceData::default()
+        .with_name("t".to_owned().into())
+        .with_partition_data(vec![partition]);
+    let request = m::ProduceRequestData::default()
+        .with_acks(0)
+        .with_topic_data(vec![topic]);
+    let frame = encode_request(7, 0, "raw", &request).unwrap();
     in_every_mode(|connect| {
         // The second number is over the limit of pending requests, so the Fetch is answered before the rest is read.
         for count in [50, 150] {
             let (mut observer, mut client) = (connect(), connect());
             let start = end_offset(&mut observer);
             send_fetch(&mut client, start);
-            for _ in 0..count {
-                client.send_produce("t", 0, &batch(10)).unwrap();
-            }
+            // In one write, so that nothing is left in the client's kernel however slow this thread is.
+            client.send_bytes(&frame.repeat(count as usize)).unwrap();
             drop(client);
             eventually("all records", || {
                 (end_offset(&mut observer) == start + count).then_some(())

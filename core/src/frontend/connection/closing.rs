@@ -80,6 +80,14 @@ impl Connections {
         }
     }
 
+    pub(in crate::frontend) fn last_queued_produce(
+        &self,
+        connection: ConnectionId,
+    ) -> Option<&Bytes> {
+        let state = self.connections.get(&connection)?;
+        state.backlog.iter().rfind(|it| is_produce(it))
+    }
+
     /// Returns whether a connection's stream has ended and all its requests are complete.
     pub(in crate::frontend) fn is_finished(&self, connection: ConnectionId) -> bool {
         let state = self.connections.get(&connection);

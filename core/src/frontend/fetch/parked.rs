@@ -79,15 +79,21 @@ impl ParkedFetches {
 
     /// Ends the wait of a connection's request.
     pub(in crate::frontend) fn end_wait(&mut self, connection: ConnectionId) {
+        self.end_wait_by(connection, Instant::ORIGIN);
+    }
+
+    /// Makes the wait of a connection's request end at `latest`, unless it ends earlier.
+    pub(in crate::frontend) fn end_wait_by(&mut self, connection: ConnectionId, latest: Instant) {
         let Some(id) = self.by_connection.get(&connection).copied() else {
             return;
         };
         let Some(fetching) = self.fetches.get_mut(&id) else {
             return;
         };
-        let deadline = std::mem::replace(&mut fetching.deadline, Instant::ORIGIN);
+        let deadline = fetching.deadline;
+        fetching.deadline = deadline.min(latest);
         if self.deadlines.remove(&(deadline, id)) {
-            self.deadlines.insert((Instant::ORIGIN, id));
+            self.deadlines.insert((fetching.deadline, id));
         }
     }
 
