@@ -23,6 +23,7 @@ use crate::{
     clock::Clock,
     disk::{Disk, Survival},
     history::Place,
+    model::RetentionConfigs,
     model::uploads::{self, Uploads},
     partition_table::real,
     plan::{Fault, StoreFault, TieredRecovery},
@@ -37,6 +38,8 @@ const METADATA: &str = "__cluster_metadata-0/";
 pub(super) struct Moment {
     objects: BTreeMap<String, Bytes>,
     disks: Option<Vec<Disk>>,
+    /// By node.
+    retention: Vec<RetentionConfigs>,
     /// The committed end of each remote log, and its in-sync replicas.
     logs: BTreeMap<Place, (i64, BTreeSet<usize>)>,
 }
@@ -57,6 +60,9 @@ impl Moment {
         Self {
             objects: cluster.stores.right.objects.clone(),
             disks: copy::snapshots(cluster),
+            retention: Vec::from_iter(
+                (0..cluster.hosts.len()).map(|it| model.retention_configs(it)),
+            ),
             logs: tiered.map(|it| (it, log(it))).collect(),
         }
     }
@@ -319,8 +325,10 @@ fn adopt(cluster: &mut Cluster) -> Outcome {
             .filter(survives)
             .map(Required::all),
     );
+    let retention = moment.retention[survivor].clone();
     let mut recovered =
         copy::of(cluster, disks, Some(survivor)).filter(|_| !required.is_empty())?;
+    (cluster.checkers.model_mut()).restore_retention(survivor, &retention);
     recovered.stores.right.objects = cluster.stores.right.objects.clone();
     recovered.inject(&Fault::Store(StoreFault::Throttled, 3_000));
     forced_quorum::bring_back_the_others(&mut recovered, survivor);

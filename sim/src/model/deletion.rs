@@ -147,7 +147,30 @@ impl Deletion {
     }
 }
 
+/// The retention configs of all partitions, as one node had them at some time.
+#[derive(Clone, Debug)]
+pub(crate) struct RetentionConfigs(Vec<Vec<Retention>>);
+
 impl ReferenceModel {
+    /// Returns the retention configs that a copy of a node's metadata may have now.
+    pub(crate) fn retention_configs(&self, node: usize) -> RetentionConfigs {
+        let end = self.health.of(node).metadata_end;
+        let of = |deletion: &Deletion| {
+            let setting = deletion.retention.get(&node).into_iter();
+            setting.flat_map(|it| it.possible(end)).collect()
+        };
+        RetentionConfigs(self.partitions.iter().map(|it| of(&it.deletion)).collect())
+    }
+
+    /// The operator has brought old metadata back, and with it the retention of that time.
+    pub(crate) fn restore_retention(&mut self, node: usize, configs: &RetentionConfigs) {
+        for (state, configs) in self.partitions.iter_mut().zip(&configs.0) {
+            for config in configs {
+                state.deletion.configure(node, *config, i64::MAX);
+            }
+        }
+    }
+
     /// Returns the offset below which retention or a DeleteRecords request allows records to be deleted.
     pub(crate) fn deletable(&self, place: Place) -> i64 {
         self.partitions[place.0].deletion.bound

@@ -43,6 +43,7 @@ mod voters;
 
 pub use crate::disk::oracle::{SafeEnds, marks_from, safe_ends};
 pub use allowed_loss::AllowedLoss;
+pub(crate) use deletion::RetentionConfigs;
 pub use guarantee::Guarantee;
 pub use replicas::{Committed, InSync, ReplicaState};
 pub(crate) use voters::Voters;
