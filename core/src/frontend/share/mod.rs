@@ -10,7 +10,7 @@
 //! | `sessions` | the partitions of each member |
 //! | `table`, `partition` | the loaded share partitions, and their writes to the share coordinators |
 //!
-//! Inputs only queue work. [`Frontend::settle_shares`] does it, so one write carries all changes of a turn.
+//! Inputs only queue work. [`settle`] does it, so one write carries all changes of a turn.
 
 mod dead_letters;
 mod memory;
@@ -20,6 +20,7 @@ mod request;
 mod reserving;
 mod search;
 mod sessions;
+mod settle;
 mod start;
 mod table;
 
@@ -37,10 +38,7 @@ pub(super) use self::{
     request::error_response,
     start::{acknowledge, fetch},
 };
-use super::{
-    Frontend, Services,
-    response_queue::{ResponseQueue, SMALL_BYTES},
-};
+use super::{Services, response_queue::ResponseQueue};
 use crate::{
     config::{Layers, OverrideMap, StaticConfig},
     coordinator::StateOutcome,
@@ -48,7 +46,7 @@ use crate::{
     log::{FetchSlice, FoundOffset, ReadError, ReadId},
     planted::{Planted, PlantedSet},
     replication::SlotId,
-    share::{ShareDefaults, ShareKey, ShareTotals, StateOp},
+    share::{ShareDefaults, ShareKey, ShareTotals},
     sorted::{SortedMap, SortedSet},
     time::Instant,
 };
@@ -129,7 +127,7 @@ impl ShareRequests {
             || !self.complete.is_empty()
     }
 
-    /// Takes the outcome of an operation that [`Frontend::settle_shares`] has returned.
+    /// Takes the outcome of an operation that [`settle`] has returned.
     pub(crate) fn on_outcome(&mut self, id: u64, outcome: StateOutcome) {
         self.table.on_outcome(id, outcome);
     }
@@ -456,48 +454,5 @@ impl ShareRequests {
             }
             is_sent
         });
-    }
-}
-
-impl Frontend {
-    /// Does all pending work of share fetches; returns the operations for the share coordinators.
-    pub(crate) fn settle_shares(
-        &mut self,
-        services: &mut Services<'_>,
-    ) -> Vec<(u64, ShareKey, StateOp)> {
-        while self.shares.work(services, &mut self.responses) || !self.shares.complete.is_empty() {
-            for (id, mut request) in std::mem::take(&mut self.shares.complete) {
-                let call = request.call;
-                if !self.connections.is_open(call.token.connection) {
-                    request.session_id = None;
-                }
-                self.shares
-                    .deliver(services, &mut self.responses, id, &mut request);
-                let record_bytes = request.results.record_bytes();
-                // A small response keeps the place that another partition's large batch needs.
-                if record_bytes >= SMALL_BYTES {
-                    self.on_records_sent(call.token.connection, record_bytes);
-                }
-                let throttle_ms = request.quota.map_or(0, |quota| {
-                    self.throttle(services, call, quota, record_bytes)
-                });
-                let lock_ms = self
-                    .shares
-                    .table
-                    .settings(services, &request.session.group)
-                    .lock_ms;
-                let response = request.into_response(
-                    services,
-                    &self.listener_name(call.token.connection),
-                    lock_ms,
-                    throttle_ms,
-                );
-                self.respond(services, call, response);
-            }
-        }
-        while let Some(topic) = self.shares.dead_letters.poll_missing_topic() {
-            self.create_own_topic(services, topic);
-        }
-        self.shares.table.take_ops(services)
     }
 }
