@@ -1,10 +1,11 @@
 //! Adapts this source tree's broker to the simulator's `Node` trait.
 
-use std::fmt;
+use std::{collections::BTreeMap, fmt};
 
 use seedlog_core::{
     batch::Validator,
     broker::{self, Broker, CompressedProduce, Input, Output},
+    capacity::Capacity,
     ids::ConnectionId,
     protocol::health::Condition,
     remote::{StoreRequest, StoreResult},
@@ -17,15 +18,22 @@ use crate::{
     sockets::Sockets,
 };
 
+/// How long after the end of its stream a connection fails, because a response cannot be sent.
+const ENDED_MS: u64 = 500;
+
 /// The release built from this source tree.
 #[must_use]
 pub fn today() -> Release {
     Release::new("today", |seat, identity, now| {
         let validator = identity.seed[0].is_multiple_of(2).then(Validator::default);
+        let frames = Capacity::ConnectionFrames;
+        let has_small_connections =
+            frames.size_within(seat.config.planted, usize::MAX) < usize::MAX;
         Box::new(Today {
             broker: Broker::new(seat.config.clone(), identity, now),
             sockets: Sockets::new(&seat.config),
             stalled: Vec::new(),
+            ended: has_small_connections.then(BTreeMap::new),
             validator,
             now,
         })
@@ -37,6 +45,9 @@ struct Today {
     sockets: Sockets,
     /// The connections that the last sweep has yet to close.
     stalled: Vec<ConnectionId>,
+    /// If set, a close first looks like the end of a stream, as it does to a node. These are the times at which the connections
+    /// then fail. It is set where few pending requests fill a connection, so that the two meet.
+    ended: Option<BTreeMap<ConnectionId, Instant>>,
     /// Half of the processes prevalidate Produce requests, as a node's I/O threads do. The network delays and reorders those
     /// inputs as it does all frames.
     validator: Option<Validator>,
@@ -46,6 +57,12 @@ struct Today {
 
 impl Today {
     fn feed(&mut self, input: Input) {
+        if let (&Input::Closed { connection }, Some(ended)) = (&input, &mut self.ended)
+            && !connection.is_dialled()
+        {
+            ended.insert(connection, self.now.instant.plus_millis(ENDED_MS));
+            return self.broker.on_end_of_stream(self.now, connection);
+        }
         if let (Input::Frame { connection, bytes }, Some(validator)) = (&input, &mut self.validator)
             && !connection.is_dialled()
             && let Some(mut request) = CompressedProduce::decode_all(bytes)
@@ -56,6 +73,16 @@ impl Today {
                 .handle_prevalidated(self.now, *connection, request);
         }
         self.broker.handle(self.now, input);
+    }
+
+    fn on_output(&mut self, output: &Output) {
+        self.sockets.on_output(self.now.instant, output);
+        if let Output::Close { connection } = output {
+            self.stalled.retain(|other| other != connection);
+            if let Some(ended) = &mut self.ended {
+                ended.remove(connection);
+            }
+        }
     }
 }
 
@@ -70,6 +97,10 @@ impl Node for Today {
         self.now = now;
         if matches!(input, Input::Timeout) {
             self.stalled = self.sockets.sweep(now.instant, &mut self.broker);
+            let ended = self.ended.iter().flatten();
+            let failed = ended.filter(|(_, at)| **at <= now.instant);
+            self.stalled
+                .extend(failed.map(|(connection, _)| *connection));
         }
         let produce_bytes = self.broker.pending_produce_bytes();
         if let Some(input) = self.sockets.receive(input, produce_bytes) {
@@ -80,13 +111,13 @@ impl Node for Today {
     fn poll_output(&mut self) -> Option<Output> {
         loop {
             if let Some(output) = self.broker.poll_output() {
-                self.sockets.on_output(self.now.instant, &output);
+                self.on_output(&output);
                 return Some(output);
             }
             if let Some(connection) = self.stalled.pop() {
                 let output = Output::Close { connection };
-                self.sockets.on_output(self.now.instant, &output);
-                self.feed(Input::Closed { connection });
+                self.on_output(&output);
+                self.broker.handle(self.now, Input::Closed { connection });
                 return Some(output);
             }
             let input = self
@@ -124,7 +155,8 @@ impl Node for Today {
 
     fn deadline(&self) -> Option<Instant> {
         let deadlines = [self.broker.deadline(), self.sockets.deadline()];
-        deadlines.into_iter().flatten().min()
+        let ended = self.ended.iter().flatten().map(|(_, at)| *at);
+        deadlines.into_iter().flatten().chain(ended).min()
     }
 
     fn probe(&self, probe: &mut Probe) {

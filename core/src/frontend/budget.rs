@@ -27,8 +27,9 @@ impl Frontend {
                         .on_turn(services, &mut self.responses, connection)
                 }
                 Waiter::Repeated(bytes) => {
-                    self.responses.admit(connection, bytes);
-                    self.connections.repeat(connection);
+                    if self.connections.repeat(connection) {
+                        self.responses.admit(connection, bytes);
+                    }
                     self.make_runnable(connection);
                 }
             }

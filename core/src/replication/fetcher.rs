@@ -350,6 +350,10 @@ impl Fetcher {
             return Vec::new();
         }
         self.session.advance(response.session_id);
+        if response.session_id == 0 {
+            // The next request names every partition again. A leader answers at once if it has an old high watermark.
+            self.woken.extend(self.followed.keys().copied());
+        }
         let partitions = response.partitions.into_iter();
         let deliveries = partitions.filter_map(|(partition, response)| {
             Some(Delivery {

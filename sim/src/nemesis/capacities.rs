@@ -2,6 +2,7 @@
 
 use seedlog_core::capacity::Capacity;
 
+use super::lasting::without_audits;
 use crate::{
     plan::{Audit, Fault},
     random::Streams,
@@ -40,9 +41,24 @@ pub fn with_small_capacities(mut scenario: Scenario, seed: u64) -> Scenario {
             let name = capacity.name().to_owned();
             let level = *stream.pick(&[1, 1, 1, 2, Capacity::LEVEL_MAX]);
             scenario = scenario.fault_at(0, Fault::SmallCapacity { name, level });
+            let audits = incompatible_audits(*capacity, &scenario);
+            scenario = without_audits(scenario, audits);
         }
     }
 
     let (audit, at) = (Audit::Crowd, stream.within(1..=scenario.safety_ms));
     scenario.fault_at(at, Fault::Audit { audit, place: 0 })
+}
+
+/// Returns the audits that cannot complete when a capacity is full, on Kafka either.
+fn incompatible_audits(capacity: Capacity, scenario: &Scenario) -> &'static [Audit] {
+    match capacity {
+        // They test a fetch session, and a full cache may give them none.
+        Capacity::FetchSessionPartitions => &[Audit::FetchSession, Audit::Records],
+        // They give each remote read about a second.
+        Capacity::RemoteBlockCache | Capacity::RemoteIndexCache if scenario.is_tiered() => {
+            &[Audit::Lookups, Audit::FetchSession, Audit::DeleteRecords]
+        }
+        _ => &[],
+    }
 }

@@ -141,7 +141,7 @@ fn with_dedicated_controllers(scenario: Scenario, stream: &mut Stream) -> Scenar
     scenario
 }
 
-fn without_audits(mut scenario: Scenario, audits: &[Audit]) -> Scenario {
+pub(super) fn without_audits(mut scenario: Scenario, audits: &[Audit]) -> Scenario {
     scenario.plan.faults.retain(
         |fault| !matches!(&fault.what, Fault::Audit { audit, .. } if audits.contains(audit)),
     );

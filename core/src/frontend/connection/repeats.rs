@@ -76,9 +76,17 @@ impl Connections {
         state.backlog.push_front(frame);
     }
 
-    pub(in crate::frontend) fn repeat(&mut self, connection: ConnectionId) {
-        if let Some(state) = self.connections.get_mut(&connection) {
-            state.repeat = Repeat::Admitted;
-        }
+    /// Unblocks a connection, and returns whether its request takes the turn. A throttled one would keep it for minutes.
+    pub(in crate::frontend) fn repeat(&mut self, connection: ConnectionId) -> bool {
+        let Some(state) = self.connections.get_mut(&connection) else {
+            return false;
+        };
+        let takes_turn = !state.mute.is_muted();
+        state.repeat = if takes_turn {
+            Repeat::Admitted
+        } else {
+            Repeat::No
+        };
+        takes_turn
     }
 }

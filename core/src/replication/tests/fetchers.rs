@@ -118,6 +118,21 @@ fn session_names_only_what_changed_and_one_request_is_in_flight() {
     assert_eq!(fetch(&mut fetcher, 2, &world).session_epoch, 2);
 }
 
+/// Seed 0xf0c5630000: with a full session cache, an idle follower and a rack-aware leader exchanged requests without a pause.
+#[test]
+fn fetch_without_a_session_has_the_current_high_watermarks() {
+    let mut world = fetching(&[10]);
+    let mut fetcher = following(&world);
+    let request = fetch(&mut fetcher, 0, &world);
+    let moved = FetchPosition {
+        high_watermark: 10,
+        ..position(10)
+    };
+    world[0] = Readiness::Fetch(moved);
+    fetcher.on_fetched(at(1), request.number, response(0, &[0]));
+    assert_eq!(fetch(&mut fetcher, 1, &world).wanted[0].position, moved);
+}
+
 #[test]
 fn partition_that_waits_for_its_group_commit_holds_the_next_request_but_not_for_long() {
     let mut world = fetching(&[10, 20]);
