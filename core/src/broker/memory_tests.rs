@@ -239,3 +239,74 @@ fn large_descriptions_wait_for_their_turn_instead_of_evicting() {
         "{read:?}"
     );
 }
+
+#[test]
+fn large_response_to_a_half_closed_connection_counts_until_it_has_left() {
+    let mut host = restarted_with(900_000, "compact");
+    let mut request = fetch_all();
+    request.topics.truncate(1);
+    let bytes = encode_request(11, 1, "test", &request).unwrap().slice(4..);
+    let (connection, peer) = (ConnectionId(100), ([127, 0, 0, 1], 5000).into());
+    let now = host.now;
+    host.broker.handle(now, Input::connected(connection, peer));
+    host.broker.handle(now, Input::Frame { connection, bytes });
+    host.broker.on_end_of_stream(now, connection);
+    let mut stalled = Stalled::default();
+    stalled.settle(&mut host);
+    assert!(stalled.memory() > 900_000 && host.broker.client_bytes() > 900_000);
+
+    host.broker.handle(now, Input::Sent { connection });
+    assert!(matches!(
+        host.broker.poll_output(),
+        Some(Output::Close { .. })
+    ));
+    assert_eq!(host.broker.client_bytes(), 0);
+}
+
+#[test]
+fn large_batch_behind_a_small_one_gets_its_turn() {
+    let mut host = restarted_with(900_000, "delete");
+    host.create("small");
+    host.produce("small", 1, &["x"]);
+    let budget = BUDGET.to_string();
+    let settings = [
+        ("seedlog.memory.budget.bytes", &*budget),
+        ("log.cleanup.policy", "compact"),
+    ];
+    let mut host = Host::start(host.stop(), 3, &settings);
+    let mut request = fetch_all().with_max_wait_ms(60_000);
+    request.topics.truncate(1);
+    for topic in ["t0", "small"] {
+        host.fetch(topic, 1);
+    }
+    let mut stalled = Stalled::after(&mut host, 11, &request);
+
+    // This client always names its partitions in the same order, and the first always has records.
+    let first = fetch_topic("small", request.topics[0].partitions.clone());
+    request.topics.insert(0, first);
+    let mut sizes = Vec::new();
+    while sizes.len() <= CLIENTS as usize && sizes.last() < Some(&900_000) {
+        let response = host.round_trip(11, &request);
+        let second = &response.responses[1].partitions[0];
+        sizes.push(second.records.as_ref().map_or(0, |it| it.len()));
+        let (connection, _) = stalled.unsent.pop_first().unwrap();
+        host.broker.handle(host.now, Input::Sent { connection });
+        stalled.settle(&mut host);
+
+        // The others keep asking.
+        let bytes = encode_request(
+            11,
+            1,
+            "test",
+            &FetchRequestData {
+                topics: request.topics[1..].to_vec(),
+                ..request.clone()
+            },
+        );
+        let bytes = bytes.unwrap().slice(4..);
+        host.broker
+            .handle(host.now, Input::Frame { connection, bytes });
+        stalled.settle(&mut host);
+    }
+    assert!(sizes[0] == 0 && sizes.last() > Some(&900_000), "{sizes:?}");
+}

@@ -57,7 +57,10 @@ impl Broker {
             Input::Dialled { connection } => {
                 self.outbound.on_dialled(self.now.instant, connection);
             }
-            Input::Sent { connection } => self.frontend.on_sent(connection, self.now.instant),
+            Input::Sent { connection } => {
+                self.frontend
+                    .on_sent(connection, self.now.instant, &mut self.outputs)
+            }
             Input::Storage(completion) => self.route_completion(completion),
             Input::StorageMany(completions) => {
                 for completion in completions {

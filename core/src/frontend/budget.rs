@@ -38,7 +38,7 @@ impl Frontend {
 
     /// Counts a response with `bytes` of records in memory, which were read in the connection's turn.
     pub(super) fn on_records_sent(&mut self, connection: ConnectionId, bytes: usize) {
-        if bytes >= LARGE_BYTES && self.connections.is_open(connection) {
+        if bytes >= LARGE_BYTES && self.connections.takes_responses(connection) {
             self.responses.admit(connection, bytes);
         } else {
             self.responses.leave(connection);

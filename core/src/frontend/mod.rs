@@ -182,11 +182,17 @@ impl Frontend {
         }
     }
 
-    pub(crate) fn on_sent(&mut self, connection: ConnectionId, now: Instant) {
+    pub(crate) fn on_sent(
+        &mut self,
+        connection: ConnectionId,
+        now: Instant,
+        outputs: &mut VecDeque<Output>,
+    ) {
         self.shares.on_sent(connection, now);
         self.responses.on_sent(connection);
         if self.connections.on_sent(connection) {
             self.make_runnable(connection);
+            self.close_if_finished(connection, outputs);
         }
     }
 

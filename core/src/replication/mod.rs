@@ -70,6 +70,7 @@ pub(crate) use partition::{Elections, Freshness, Tiers};
 pub use partitions::{Context, Partitions};
 pub use progress::{FollowerFetch, FollowerProgress};
 pub use read_replica::{ReadableReplica, preferred_read_replica};
+pub(crate) use remote_reader::{MISSING_BLOCKS_MAX, RemoteRead};
 pub use settings::TopicSettings;
 pub use slot::SlotId;
 pub(crate) use slot::TopicSlots;

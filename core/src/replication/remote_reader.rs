@@ -28,6 +28,31 @@ const LOST_INDEX_MS: u64 = 2_000;
 /// Each block that is read to its end starts this many downloads ahead. The window so doubles with each round trip, and a reader
 /// that leaves or is very slow wastes no more than this multiple of what it has read.
 const READ_AHEAD_STARTS: usize = 2;
+/// How many missing blocks one round of a fetch may wait for. A slow consumer of many partitions would not get to more before they
+/// are evicted.
+pub(crate) const MISSING_BLOCKS_MAX: usize = 4;
+
+/// How a read uses the cache of downloads.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RemoteRead {
+    urgency: Urgency,
+    /// The caller drops a larger result and comes back for it, so its block stays.
+    usable_bytes: usize,
+}
+
+impl RemoteRead {
+    pub(crate) const fn new(may_download: bool, usable_bytes: usize) -> Self {
+        let urgency = if may_download {
+            Urgency::Reader
+        } else {
+            Urgency::CachedOnly
+        };
+        Self {
+            urgency,
+            usable_bytes,
+        }
+    }
+}
 
 #[derive(Debug)]
 pub(super) struct RemoteReader {
@@ -63,7 +88,10 @@ impl RemoteReader {
         now: Instant,
         partition: &Partition,
         request: &ReadRequest,
-        urgency: Urgency,
+        RemoteRead {
+            urgency,
+            usable_bytes,
+        }: RemoteRead,
     ) -> Result<(FetchSlice, Vec<AbortedTxn>), Miss> {
         let tiers = Tiers::of(partition);
         let segment = tiers
@@ -95,7 +123,7 @@ impl RemoteReader {
             assert!(cached.is_some(), "the entry was just read");
         }
         let slice = tiering::select(block.batches(), request);
-        if slice.next_offset >= entry.end.min(request.limit) {
+        if slice.next_offset >= entry.end.min(request.limit) && slice.size <= usable_bytes {
             self.release(now, &index, entry);
             self.read_ahead(now, partition, entry.end, READ_AHEAD_STARTS);
         } else {
@@ -142,22 +170,23 @@ impl RemoteReader {
         }
     }
 
-    /// Finds the first record at or after `time` among the offsets `from..until`. After a miss, `from` is where to go on.
+    /// Finds the first record at or after `time` among the offsets that are `left`, which it shortens as it goes.
     /// [`Self::start_downloads`] must follow.
     pub(super) fn search(
         &mut self,
         now: Instant,
         tiers: Tiers<'_>,
         time: i64,
-        from: &mut Offset,
-        until: Offset,
+        left: &mut Range<Offset>,
+        urgency: Urgency,
     ) -> Result<Option<FoundOffset>, Miss> {
+        let (from, until) = (&mut left.start, left.end);
         let segments = tiers
             .manifest()
             .matching(*from, |it| it.max_timestamp >= time)
             .take_while(|it| it.base < until);
         for segment in segments {
-            let index = match self.index(now, tiers, &segment, Urgency::Reader) {
+            let index = match self.index(now, tiers, &segment, urgency) {
                 Ok(index) => index,
                 Err(miss) => {
                     *from = skipped_end(tiers, segment.end - 1, miss)?.min(segment.end);
@@ -169,7 +198,7 @@ impl RemoteReader {
                 .iter()
                 .filter(|it| it.max_timestamp >= time)
             {
-                let block = match self.block(now, &index, entry, Urgency::Reader) {
+                let block = match self.block(now, &index, entry, urgency) {
                     Ok(block) => block,
                     Err(miss) => {
                         *from = skipped_end(tiers, entry.end - 1, miss)?.min(entry.end);
@@ -197,7 +226,8 @@ impl RemoteReader {
         tiers: Tiers<'_>,
         segment: &RemoteSegmentV1,
     ) -> Result<Bytes, Miss> {
-        let index = self.index(now, tiers, segment, Urgency::Leader)?;
+        // A new leader accepts no write without it.
+        let index = self.index(now, tiers, segment, Urgency::First)?;
         self.indexes.release(now, &index_key(index.name()));
         Ok(index.producers.clone())
     }

@@ -88,9 +88,17 @@ impl Connections {
         state.backlog.iter().rfind(|it| is_produce(it))
     }
 
-    /// Returns whether a connection's stream has ended and all its requests are complete.
+    /// Returns whether a connection's stream has ended and all its requests are complete. A large response must have left too,
+    /// because the budget counts nothing for a closed connection.
     pub(in crate::frontend) fn is_finished(&self, connection: ConnectionId) -> bool {
         let state = self.connections.get(&connection);
         state.is_some_and(|it| it.stream == Stream::Ended && it.frames() == 0)
+            && !self.backpressured.contains(&connection)
+    }
+
+    /// Returns whether responses are still sent on a connection.
+    pub(in crate::frontend) fn takes_responses(&self, connection: ConnectionId) -> bool {
+        let state = self.connections.get(&connection);
+        state.is_some_and(|it| !it.is_gone())
     }
 }

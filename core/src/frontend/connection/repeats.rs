@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{Connections, LARGE_BYTES, memory::Class, state::Stream};
+use super::{Connections, LARGE_BYTES, memory::Class};
 use crate::{ids::ConnectionId, protocol::ApiKey, request::RequestToken};
 
 /// Repeating these changes nothing, and a small request can have a large response.
@@ -49,7 +49,7 @@ impl Repeat {
 }
 
 impl Connections {
-    /// Other nodes have shares of their own, and a client that has ended its stream must not keep its connection for long.
+    /// Other nodes have shares of their own.
     pub(in crate::frontend) fn can_repeat(&self, token: RequestToken) -> bool {
         self.connections
             .get(&token.connection)
@@ -60,7 +60,7 @@ impl Connections {
                         .front()
                         .is_some_and(|it| it.seq == token.seq)
                     && state.pinned.class() == Class::Client
-                    && state.stream == Stream::Open
+                    && !state.is_gone()
             })
     }
 

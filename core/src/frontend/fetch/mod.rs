@@ -210,8 +210,10 @@ fn room(frontend: &Frontend, fetching: &Fetching, is_follower: bool, allowance: 
     let (connection, responses) = (fetching.call.token.connection, &frontend.responses);
     let for_disk_read = is_follower || frontend.fetches.disk_reads.has_room();
     if is_follower || responses.has_turn(connection) {
+        // A turn never gives less than none would.
+        let least = if is_follower { 0 } else { SMALL_BYTES / 2 };
         return Room {
-            response_bytes: allowance,
+            response_bytes: allowance.max(least),
             for_disk_read,
             turn: Turn::Any,
         };

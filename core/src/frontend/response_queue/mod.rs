@@ -21,8 +21,11 @@ use crate::{
 /// The records that a response may have without a turn. They are part of the fixed cost of a connection, so slow readers of large
 /// batches do not hold up readers of small ones.
 pub(super) const SMALL_BYTES: usize = 32 << 10;
-/// A reader whose socket takes no byte for this long has stopped.
-const STALL_MS: u64 = 10_000;
+/// A reader whose socket takes no byte for this long has stopped: Kafka's clients give a request up after it. TCP reopens its
+/// window in steps of up to megabytes, so a slow reader is silent for many seconds at a time.
+const STALL_MS: u64 = 30_000;
+/// A client that has not asked for this long has not been waiting.
+const PAUSE_MS: u64 = 10_000;
 /// How long after a refusal the memory counts as scarce. It spans the driver's sweeps.
 const SCARCE_MS: u64 = 2_000;
 
@@ -143,9 +146,8 @@ impl ResponseQueue {
                 large_batches: SortedMap::new(),
             }
         });
-        // A client that has not asked for a while has not been waiting.
         let (first, last) = place.refused;
-        let has_paused = last.plus_millis(STALL_MS) < now;
+        let has_paused = last.plus_millis(PAUSE_MS) < now;
         place.refused = (if has_paused { now } else { first }, now);
         self.long_waits.on_refused(now, now.since(place.refused.0));
     }

@@ -20,7 +20,7 @@ use crate::{
     ids::{ConnectionId, Epoch, Offset, TopicIdPartition},
     log::{AbortedTxn, FetchSlice, ReadError, ReadId, ReadOutcome, ReadRequest},
     protocol::ErrorCode,
-    replication::{Partition, SlotId, Tiers},
+    replication::{MISSING_BLOCKS_MAX, Partition, RemoteRead, SlotId, Tiers},
     share::{Claim, Isolation, ShareKey, ShareSettings},
     storage::Part,
     time::Instant,
@@ -85,6 +85,8 @@ pub(super) struct Search {
     /// Set while a disk read is in flight.
     visit: Option<Visit>,
     has_records: bool,
+    /// The downloads that this round waits for.
+    missing_blocks: usize,
     is_last_round: bool,
 }
 
@@ -105,6 +107,7 @@ impl Search {
             next: 0,
             visit: None,
             has_records: false,
+            missing_blocks: 0,
             is_last_round: false,
         }
     }
@@ -148,7 +151,7 @@ impl Search {
         if self.visit.is_some() {
             return false;
         }
-        self.next = 0;
+        (self.next, self.missing_blocks) = (0, 0);
         cx.responses.stop_waiting(cx.connection);
         self.access = if cx.table.has_quarantined(&cx.session.group) {
             let keys = self.targets.iter().map(|target| &target.key);
@@ -316,7 +319,8 @@ impl Search {
             id: ReadId(FIRST_READ + id),
         };
         let (partitions, mut context) = cx.services.partitions();
-        let outcome = partitions.read(&mut context, partition.slot, request)?;
+        let remote = RemoteRead::new(self.missing_blocks < MISSING_BLOCKS_MAX, visit.room);
+        let outcome = partitions.read_with(&mut context, partition.slot, request, remote)?;
         if matches!(outcome, ReadOutcome::Pending) {
             partition.reader = Some(self.fetch);
             let log = partitions.get(partition.slot).map(Partition::log);
@@ -357,6 +361,7 @@ impl Search {
             Ok(FetchSlice { size: 0, .. }) | Err(ReadError::OutOfRange { .. })
                 if is_remote(cx, id, visit.read.0) =>
             {
+                self.missing_blocks += 1;
                 return false;
             }
             Ok(slice) => slice,

@@ -46,8 +46,8 @@ pub(crate) enum Urgency {
     CachedOnly,
     /// It waits its turn.
     Reader,
-    /// A new leader accepts no write without the entry, so it goes before all readers.
-    Leader,
+    /// It would fail if it waited much longer, so it goes before all readers, and may displace their entries.
+    First,
 }
 
 /// A download that waits for room.
@@ -131,7 +131,7 @@ impl<T: Clone> Cache<T> {
             asked_at: now,
         });
         queued.asked_at = now;
-        if urgency == Urgency::Leader && queued.urgency != urgency {
+        if urgency == Urgency::First && queued.urgency != urgency {
             queued.urgency = urgency;
             self.queue.retain(|other| *other != key);
             self.queue.push_front(key);
@@ -175,7 +175,7 @@ impl<T: Clone> Cache<T> {
         let first = &self.queued[&key];
         let (range, since) = (first.range.clone(), first.since);
         let displaces = match first.urgency {
-            Urgency::Leader => Need::Held,
+            Urgency::First => Need::Held,
             Urgency::Reader | Urgency::CachedOnly => Need::Overdue,
         };
         if !self.make_room(now, counted(&range), displaces) {

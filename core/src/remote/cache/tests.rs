@@ -141,7 +141,7 @@ fn new_leader_goes_first_and_a_read_of_cached_entries_queues_nothing() {
     assert!(!bench.cache.has_queued());
 
     bench.ask(8, 1, Urgency::Reader);
-    bench.ask(9, 1, Urgency::Leader);
+    bench.ask(9, 1, Urgency::First);
     assert_eq!(bench.settle(), [1, 2, 3, 9]);
 }
 

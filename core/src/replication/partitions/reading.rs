@@ -3,8 +3,7 @@
 use super::{Context, Partitions};
 use crate::{
     log::{LookupOutcome, LookupTarget, ReadId, ReadOutcome, ReadRequest},
-    remote::cache::Urgency,
-    replication::SlotId,
+    replication::{RemoteRead, SlotId},
 };
 
 impl Partitions {
@@ -15,18 +14,18 @@ impl Partitions {
         slot: SlotId,
         request: ReadRequest,
     ) -> Option<ReadOutcome> {
-        self.read_with(context, slot, request, Urgency::Reader)
+        self.read_with(context, slot, request, RemoteRead::new(true, usize::MAX))
     }
 
-    /// As [`Self::read`]. `urgency` applies to records that are only in the remote tier.
+    /// As [`Self::read`]. `remote` applies to records that are only in the remote tier.
     pub(crate) fn read_with(
         &mut self,
         context: &mut Context<'_>,
         slot: SlotId,
         mut request: ReadRequest,
-        urgency: Urgency,
+        remote: RemoteRead,
     ) -> Option<ReadOutcome> {
-        self.read_remote(context, slot, &mut request, urgency)
+        self.read_remote(context, slot, &mut request, remote)
             .or_else(|| {
                 self.with(context, slot, |partition, log, effects| {
                     partition.read(log, request, effects)

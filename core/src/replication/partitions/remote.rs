@@ -17,7 +17,9 @@ use crate::{
         Store, StoreResult, StoreStatus,
         cache::{Miss, Urgency},
     },
-    replication::{Outcome, Partition, RateLimit, SlotId, Tiers, remote_reader::RemoteReader},
+    replication::{
+        Outcome, Partition, RateLimit, RemoteRead, SlotId, Tiers, remote_reader::RemoteReader,
+    },
     sorted::SortedMap,
     time::Instant,
 };
@@ -105,9 +107,15 @@ impl Remote {
                 .filter(|max| *max >= newest)
         };
         let time = time.filter(|_| !left.is_empty());
+        // Unlike a fetch, a lookup fails at its deadline.
+        let is_late = lookup.deadline <= now.plus_millis(self.lookup_timeout_ms / 2);
+        let urgency = if is_late {
+            Urgency::First
+        } else {
+            Urgency::Reader
+        };
         match time.map_or(Ok(None), |time| {
-            self.reader
-                .search(now, tiers, time, &mut left.start, left.end)
+            self.reader.search(now, tiers, time, left, urgency)
         }) {
             // The local log has yet to follow a new log start offset.
             Ok(None)
@@ -184,7 +192,7 @@ impl Partitions {
         context: &Context<'_>,
         slot: SlotId,
         request: &mut ReadRequest,
-        urgency: Urgency,
+        read: RemoteRead,
     ) -> Option<ReadOutcome> {
         let partition = self
             .slots
@@ -200,7 +208,7 @@ impl Partitions {
         }
 
         let now = context.now.instant;
-        let result = self.remote.reader.read(now, partition, request, urgency);
+        let result = self.remote.reader.read(now, partition, request, read);
         self.remote.start_downloads(now);
         Some(match result {
             Ok((slice, mut aborted)) => {

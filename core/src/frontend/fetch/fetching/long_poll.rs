@@ -8,6 +8,9 @@ use crate::{
     replication::{FetchGrant, FetchSessions, SlotId},
 };
 
+/// A queued download is dropped unless its reader asks again within 30 s.
+const DOWNLOAD_WAIT_MS_MAX: u64 = 20_000;
+
 impl Fetching {
     /// Lets a fetch that found only records to download wait for `remote.fetch.max.wait.ms`, as in Kafka.
     pub(in crate::frontend::fetch) fn await_downloads(&mut self, services: &Services<'_>) {
@@ -20,7 +23,9 @@ impl Fetching {
                 .layers()
                 .broker_number("remote.fetch.max.wait.ms")
                 .map_or(0, i64::unsigned_abs);
-            self.deadline = self.deadline.max(services.now.instant.plus_millis(wait_ms));
+            let now = services.now.instant;
+            let deadline = self.deadline.max(now.plus_millis(wait_ms));
+            self.deadline = deadline.min(now.plus_millis(DOWNLOAD_WAIT_MS_MAX));
             self.last_round = false;
         }
     }

@@ -257,7 +257,7 @@ impl Fetching {
         }
 
         let is_remote = self.entries[at].is_remote(services);
-        let urgency = self.fit_read(&mut request, room.turn, is_remote);
+        self.fit_read(&mut request, room.turn, is_remote);
         let (partitions, mut context) = services.partitions();
         let must_queue = !room.for_disk_read
             && partitions
@@ -265,13 +265,13 @@ impl Fetching {
                 .is_some_and(|partition| partition.log().needs_disk(context.now.instant, &request));
         if self.memory > room.response_bytes || (must_queue && self.memory > 0) {
             // Respond with the records so far: waiting while holding them would defeat the budget.
-            request.max_bytes = 0;
+            (request.max_bytes, request.min_one_batch) = (0, false);
             self.must_respond = true;
         } else if must_queue {
             return Progress::NoMemory;
         }
 
-        match partitions.read_with(&mut context, slot, request, urgency) {
+        match partitions.read_with(&mut context, slot, request, self.remote_read(&request)) {
             None => self.reject(services, ErrorCode::NotLeaderOrFollower),
             Some(ReadOutcome::Pending) => {
                 let log = partitions.get(slot).map(Partition::log);

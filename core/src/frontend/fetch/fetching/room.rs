@@ -5,13 +5,9 @@ use crate::{
     frontend::response_queue::SMALL_BYTES,
     ids::Offset,
     log::{FetchSlice, ReadRequest},
-    remote::cache::Urgency,
-    replication::SlotId,
+    replication::{MISSING_BLOCKS_MAX, RemoteRead, SlotId},
     storage::Part,
 };
-
-/// How many missing blocks a round may wait for. A slow consumer of many partitions would not get to more before they are evicted.
-const DOWNLOADS_MAX: usize = 4;
 
 /// The current limits from the memory budget.
 #[derive(Clone, Copy, Debug)]
@@ -53,32 +49,38 @@ impl Fetching {
         Some((entry.slot.ok()?, entry.position))
     }
 
-    /// Shrinks the read at the cursor to its turn. Returns whether it may start a download.
-    pub(super) fn fit_read(
-        &mut self,
-        request: &mut ReadRequest,
-        turn: Turn,
-        is_remote: bool,
-    ) -> Urgency {
+    /// Shrinks the read at the cursor to its turn.
+    pub(super) fn fit_read(&mut self, request: &mut ReadRequest, turn: Turn, is_remote: bool) {
         let usage = &mut self.usage;
         (usage.turn, usage.is_copied) = (turn, is_remote || request.settled == 0);
         match turn {
             Turn::Small if usage.is_copied && request.offset < request.limit => {
-                request.max_bytes = request.max_bytes.min(SMALL_BYTES as u32);
                 usage.is_shrunk = true;
+                if request.max_bytes as usize > SMALL_BYTES {
+                    // The first batch shows whether the partition needs a turn, also behind other partitions' records.
+                    (request.max_bytes, request.min_one_batch) = (SMALL_BYTES as u32, true);
+                }
             }
             // The empty read keeps a cached block for the turn.
             Turn::Nothing => {
                 (request.max_bytes, request.min_one_batch) = (0, false);
                 self.needs_turn();
-                return Urgency::CachedOnly;
             }
             Turn::Any | Turn::Small => {}
         }
-        match usage.missing_blocks < DOWNLOADS_MAX {
-            true => Urgency::Reader,
-            false => Urgency::CachedOnly,
-        }
+    }
+
+    /// A read that can return nothing starts no download.
+    pub(super) fn remote_read(&self, request: &ReadRequest) -> RemoteRead {
+        let has_room = request.max_bytes > 0 || request.min_one_batch;
+        let usable_bytes = match self.usage.turn {
+            Turn::Any => usize::MAX,
+            Turn::Small | Turn::Nothing => SMALL_BYTES,
+        };
+        RemoteRead::new(
+            has_room && self.usage.missing_blocks < MISSING_BLOCKS_MAX,
+            usable_bytes,
+        )
     }
 
     /// Follows the read of a remote partition that has returned nothing.
