@@ -17,6 +17,7 @@ macro_rules! module_path {
     }};
 }
 
+mod cgroup;
 pub mod client;
 pub mod config;
 pub mod embedded;

@@ -8,20 +8,21 @@ use std::{
 
 use seedlog_core::{
     broker::{BrokerConfig, Identity},
+    config::{MemoryBudget, StaticConfig},
     event::Event,
     ids::Uuid,
     time::Now,
 };
 
 use crate::{
-    Clock,
+    Clock, cgroup,
     config::{BindError, NodeConfig},
     files::{LogDirError, Space, descriptors_share, ignores_case},
     logging,
     machine::Machine,
     monitor::Monitor,
     recording::RecordedBroker,
-    shard::{Exit, Observer, ShardResources, Stop, serve},
+    shard::{Exit, Limits, Observer, ShardResources, Stop, serve},
 };
 
 /// Why a node did not start.
@@ -136,6 +137,14 @@ pub(crate) fn run_bound<M: Machine + 'static>(
         descriptors_share(nodes_in_process),
         volume,
     );
+    let mut limits = config.limits.clone();
+    if let Some(bytes) = cgroup::memory_limit() {
+        limit_memory(
+            &mut broker_config,
+            &mut limits,
+            bytes / nodes_in_process.max(1) as u64,
+        );
+    }
     if config.log_dirs.iter().any(|dir| ignores_case(dir)) {
         let name = "seedlog.log.dir.ignores.case".to_owned();
         broker_config.properties.insert(name, "true".to_owned());
@@ -165,14 +174,7 @@ pub(crate) fn run_bound<M: Machine + 'static>(
         .transpose()
         .map_err(StartError::Loop)?;
     let machine = make(broker_config, identity, clock.now());
-    let exit = serve(
-        ground,
-        config.limits.clone(),
-        clock,
-        machine,
-        observer(ready),
-        stop,
-    );
+    let exit = serve(ground, limits, clock, machine, observer(ready), stop);
     for thread in http.into_iter().chain(registry) {
         // The port must be free before an embedded node restarts.
         let _ = thread.join();
@@ -195,6 +197,30 @@ fn limit_journal(config: &mut BrokerConfig, files_max: usize, volume: Option<Spa
             let setting = config.properties.entry(name.to_owned());
             setting.or_insert_with(|| limit.to_string());
         }
+    }
+}
+
+/// Lowers the default memory budget to a quarter of a node's memory. The rest is for the program, its state and the page cache.
+///
+/// The core gets the result as a setting, so a recording replays on any machine.
+fn limit_memory(config: &mut BrokerConfig, limits: &mut Limits, memory_limit: u64) {
+    const NAME: &str = "seedlog.memory.budget.bytes";
+    let budget = (memory_limit / 4).max(1 << 20);
+    if budget >= 256 << 20 || config.properties.contains_key(NAME) {
+        return;
+    }
+    tracing::info!(
+        memory_limit,
+        budget,
+        "lowered the default of {NAME} to a quarter of the cgroup's memory limit"
+    );
+    config
+        .properties
+        .insert(NAME.to_owned(), budget.to_string());
+    // The settings were valid without it.
+    if let Ok(settings) = StaticConfig::new(config.properties.clone()) {
+        limits.partial_bytes_max =
+            (limits.partial_bytes_max).min(MemoryBudget::request_limit(&settings));
     }
 }
 
@@ -243,4 +269,39 @@ fn draw_identity() -> io::Result<Identity> {
         incarnation: Uuid::from_random(incarnation),
         seed,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: usize = 1 << 20;
+
+    /// Returns the budget that the core gets, and the memory for requests.
+    fn budget_within(memory_mib: u64, settings: &[(&str, &str)]) -> (Option<usize>, usize) {
+        let settings = settings.iter().map(|it| (it.0.to_owned(), it.1.to_owned()));
+        let node = NodeConfig::from_settings(settings).unwrap();
+        let (mut config, mut limits) = (node.broker_config(&[]), node.limits);
+        limit_memory(&mut config, &mut limits, memory_mib << 20);
+        let budget = config.properties.get("seedlog.memory.budget.bytes");
+        (
+            budget.map(|it| it.parse().unwrap()),
+            limits.partial_bytes_max,
+        )
+    }
+
+    #[test]
+    fn default_memory_budget_is_a_quarter_of_a_small_limit() {
+        assert_eq!(budget_within(128, &[]), (Some(32 * MIB), 16 * MIB));
+        assert_eq!(budget_within(2, &[]), (Some(MIB), MIB / 2));
+        assert_eq!(budget_within(1024, &[]), (None, 128 * MIB));
+    }
+
+    #[test]
+    fn explicit_memory_settings_win_over_the_limit() {
+        let budget = [("seedlog.memory.budget.bytes", "104857600")];
+        assert_eq!(budget_within(128, &budget), (Some(100 * MIB), 50 * MIB));
+        let requests = [("queued.max.request.bytes", "209715200")];
+        assert_eq!(budget_within(128, &requests), (Some(32 * MIB), 200 * MIB));
+    }
 }
