@@ -98,7 +98,7 @@ fn descriptors_max() -> usize {
 }
 
 /// Returns whether the process or the system is out of descriptors.
-pub(super) fn is_shortage(error: &io::Error) -> bool {
+pub(crate) fn is_shortage(error: &io::Error) -> bool {
     matches!(
         error.raw_os_error().map(Errno::from_raw_os_error),
         Some(Errno::MFILE | Errno::NFILE)

@@ -56,6 +56,7 @@ impl Files {
     pub(super) fn rename(&mut self, from: &FilePath, to: &FilePath) -> io::Result<()> {
         let (old, new) = (self.table.locate(from)?, self.table.locate(to)?);
         let replaced = self.table.detach(to)?;
+        self.table.pin_below(from);
         // Freeing even one block can wait for the device, and a restart replaces a file in every partition.
         let held = self.table.hold(&new);
         let table = &self.table;

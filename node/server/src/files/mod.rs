@@ -33,6 +33,7 @@ mod range;
 mod reading;
 mod reclaimer;
 mod reserve;
+mod source;
 mod sync_set;
 mod syncing;
 mod table;
@@ -46,7 +47,7 @@ pub(crate) use lock::{access_remedy, ignores_case};
 pub(crate) use {
     copying::CopyThreads,
     creator::Ticket,
-    descriptors::{OpenFile, descriptors_share},
+    descriptors::{OpenFile, descriptors_share, is_shortage},
     range::OpenRange,
     reserve::Space,
     workers::Done,
@@ -121,7 +122,8 @@ impl Files {
             unsynced: unsynced.into_iter().map(TrackedPath::new).collect(),
             syncs: Vec::new(),
         };
-        let workers = Workers::new(dirs.to_vec(), done.clone());
+        let buffers = Buffers::default();
+        let workers = Workers::new(dirs.to_vec(), buffers.clone(), done.clone());
         workers.prestart();
         Ok(Self {
             table: Table::new(dirs.to_vec(), open_max),
@@ -138,12 +140,16 @@ impl Files {
             just_created: None,
             waiting: Waiting::default(),
             reads: TurnReads::default(),
-            buffers: Buffers::default(),
+            buffers,
             locks,
         })
     }
 
-    /// Frees unused buffers.
+    pub(crate) const fn buffers(&self) -> &Buffers {
+        &self.buffers
+    }
+
+    /// Frees the node's unused buffers.
     pub(crate) fn shrink(&self) {
         self.buffers.shrink();
         self.workers.record_buffer().free_spare();

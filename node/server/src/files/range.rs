@@ -15,18 +15,19 @@ use super::{
     Files,
     descriptors::OpenFile,
     fault::fault,
+    source::Source,
     workers::{Job, locked},
 };
 
 /// How long bytes that were read count as cached. A wrong guess costs the event loop one disk read.
 const CACHED_FOR: Duration = Duration::from_millis(100);
 
-/// An unsent file range. It keeps the file open.
+/// An unsent file range. It stays readable if the file is deleted.
 #[derive(Debug)]
 pub(crate) struct OpenRange {
     /// For reporting a read error.
     pub(crate) id: FileId,
-    pub(crate) source: Arc<OpenFile>,
+    pub(crate) source: Source,
     /// Position of the next byte to send.
     pub(crate) at: u64,
     pub(crate) left: usize,
@@ -64,9 +65,8 @@ impl Files {
     pub(crate) fn resolve(&mut self, range: &FileRange) -> Result<OpenRange, StorageFault> {
         let source = self
             .table
-            .handle(range.file)
+            .source(range.file)
             .map_err(|error| fault(&error))?;
-        source.protect();
         let entry = self.table.entry(range.file);
         let truncations = entry.map(|entry| Arc::clone(&entry.truncations));
         let truncations = truncations.ok_or_else(|| fault(&io::ErrorKind::NotFound.into()))?;

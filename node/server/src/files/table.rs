@@ -6,7 +6,7 @@ use std::{
     io,
     path::{Path, PathBuf},
     sync::{
-        Arc,
+        Arc, Weak,
         atomic::{AtomicUsize, Ordering},
     },
 };
@@ -21,6 +21,7 @@ use super::{
     descriptors::{OpenFile, is_shortage, wait_for_descriptors},
     order::Order,
     range::Truncations,
+    source::{Source, Unpinned},
     tracked_paths::{at_or_below, moved},
 };
 
@@ -73,6 +74,8 @@ pub(crate) struct Entry {
     pub(super) order: Order,
     /// Shared with unsent ranges.
     pub(super) truncations: Arc<Truncations>,
+    /// The unsent ranges that rely on the path.
+    unpinned: Weak<Unpinned>,
 }
 
 impl Entry {
@@ -161,6 +164,7 @@ impl Table {
                 is_committed: false,
                 order: Order::default(),
                 truncations: Arc::default(),
+                unpinned: Weak::new(),
             },
         );
         self.ring.push_back(id);
@@ -185,6 +189,36 @@ impl Table {
             self.ring.push_back(id);
         }
         Ok(handle)
+    }
+
+    /// Returns the file for an unsent range. That gets no descriptor while they are short, since a reader may keep it for long.
+    pub(super) fn source(&mut self, id: FileId) -> io::Result<Source> {
+        let is_short = self.open.load(Ordering::Relaxed) >= self.soft_max();
+        let Some(path) = is_short.then(|| self.path(id)).flatten() else {
+            let handle = self.handle(id)?;
+            handle.protect();
+            return Ok(Source::Pinned(handle));
+        };
+        let path = self.locate(path)?;
+        let entry = self.entries.get_mut(&id).ok_or(io::ErrorKind::NotFound)?;
+        let unpinned = entry.unpinned.upgrade().unwrap_or_else(|| {
+            let cached = entry.handle.as_ref().map_or_else(Weak::new, Arc::downgrade);
+            Arc::new(Unpinned::new(path, cached, Arc::clone(&self.open)))
+        });
+        entry.unpinned = Arc::downgrade(&unpinned);
+        Ok(Source::Unpinned(unpinned))
+    }
+
+    /// Gives a descriptor to the unsent ranges that rely on a path at or below one that is about to change.
+    pub(super) fn pin_below(&mut self, path: &FilePath) {
+        self.below(path).into_iter().for_each(|id| self.pin(id));
+    }
+
+    fn pin(&mut self, id: FileId) {
+        let entry = self.entries.get_mut(&id);
+        if let Some(unpinned) = entry.and_then(|it| std::mem::take(&mut it.unpinned).upgrade()) {
+            unpinned.pin(self.handle(id).ok());
+        }
     }
 
     /// As [`Self::handle`], and marks the file as written.
@@ -216,6 +250,8 @@ impl Table {
 
     /// Forgets an id. Returns its file if that was removed, because dropping the last reference frees its blocks.
     pub(crate) fn close(&mut self, id: FileId) -> Option<Arc<OpenFile>> {
+        // The table will not notice a change of the path.
+        self.pin(id);
         let entry = self.entries.remove(&id)?;
         let removed = entry.handle.filter(|_| entry.path.is_none());
         if let Some(path) = entry.path {
@@ -253,6 +289,7 @@ impl Table {
     pub(super) fn detach(&mut self, path: &FilePath) -> io::Result<Detached> {
         let mut detached = Detached::default();
         for id in self.below(path) {
+            self.pin(id);
             match self.handle(id) {
                 Ok(handle) => {
                     handle.protect();
@@ -334,10 +371,6 @@ impl Table {
             match act() {
                 Err(error) if is_shortage(&error) && tries < TRIES_MAX => {
                     if !self.close_idle() {
-                        // Waiting cannot help: only this thread releases the files that unsent responses hold.
-                        if self.open.load(Ordering::Relaxed) > self.open_max {
-                            return Err(error);
-                        }
                         wait_for_descriptors();
                     }
                     tries += 1;
@@ -351,7 +384,7 @@ impl Table {
     /// before the limit itself forces a dirty file to be closed.
     fn make_room(&mut self) {
         let (now, round) = (self.seconds, self.ring.len().min(ROUND_MAX));
-        let soft_max = self.open_max - self.open_max / 8;
+        let soft_max = self.soft_max();
         for (pass, max) in [soft_max, soft_max, self.open_max].into_iter().enumerate() {
             for _ in 0..round {
                 if self.open.load(Ordering::Relaxed) < max {
@@ -364,6 +397,10 @@ impl Table {
                 });
             }
         }
+    }
+
+    const fn soft_max(&self) -> usize {
+        self.open_max - self.open_max / 8
     }
 
     /// Closes some of the files that were not used for [`UNUSED_SECONDS`].

@@ -31,7 +31,10 @@ use super::{
     sync_set::SyncSet,
     tracked_paths::TrackedPath,
 };
-use crate::sys;
+use crate::{
+    shard::{Buffers, READ_BYTES},
+    sys,
+};
 
 #[derive(Debug)]
 pub(crate) enum Job {
@@ -105,11 +108,16 @@ struct Shared {
     progressed: AtomicU64,
     /// The memory for journal records, of which one is in flight at a time.
     record_buffer: Mutex<RecordBuffer>,
+    buffers: Buffers,
     done: UnboundedSender<Done>,
 }
 
 impl Workers {
-    pub(crate) fn new(log_dirs: Vec<PathBuf>, done: UnboundedSender<Done>) -> Self {
+    pub(crate) fn new(
+        log_dirs: Vec<PathBuf>,
+        buffers: Buffers,
+        done: UnboundedSender<Done>,
+    ) -> Self {
         Self {
             shared: Arc::new(Shared {
                 queue: Mutex::default(),
@@ -120,6 +128,7 @@ impl Workers {
                 direct_time: Mutex::default(),
                 progressed: AtomicU64::new(u64::MAX),
                 record_buffer: Mutex::default(),
+                buffers,
                 done,
             }),
         }
@@ -317,7 +326,7 @@ impl Shared {
                 at,
                 len,
             }) => {
-                let result = read_at_most(&source, at, len).map(OpResult::Data);
+                let result = read_at_most(&self.buffers, &source, at, len).map(OpResult::Data);
                 let result = result.map_err(|error| fault(&error));
                 Some(Done::Storage(Completion { id, result }, Some(file)))
             }
@@ -326,7 +335,10 @@ impl Shared {
                 source,
                 at,
                 len,
-            } => Some(Done::Warmed(connection, warm(&source, at, len))),
+            } => Some(Done::Warmed(
+                connection,
+                warm(&self.buffers, &source, at, len),
+            )),
             Job::RemoveDir { id, path } => {
                 self.reclaimer
                     .remove(Directory::new(id, path, self.done.clone()));
@@ -345,10 +357,25 @@ impl Shared {
 }
 
 /// Reads up to `len` bytes; fewer only at the end of the file.
-pub(crate) fn read_at_most(source: &File, at: u64, len: usize) -> io::Result<Bytes> {
+pub(super) fn read_at_most(
+    buffers: &Buffers,
+    source: &File,
+    at: u64,
+    len: usize,
+) -> io::Result<Bytes> {
+    if len > READ_BYTES {
+        // A worker's heap would keep the memory.
+        return buffers.read(len, |bytes| fill(source, at, bytes));
+    }
     let mut bytes = vec![0; len];
+    let filled = fill(source, at, &mut bytes)?;
+    bytes.truncate(filled);
+    Ok(Bytes::from(bytes))
+}
+
+fn fill(source: &File, at: u64, bytes: &mut [u8]) -> io::Result<usize> {
     let mut filled = 0;
-    while filled < len {
+    while filled < bytes.len() {
         let position = at.saturating_add(u64::try_from(filled).unwrap_or(u64::MAX));
         match source.read_at(&mut bytes[filled..], position) {
             Ok(0) => break,
@@ -357,13 +384,12 @@ pub(crate) fn read_at_most(source: &File, at: u64, len: usize) -> io::Result<Byt
             Err(error) => return Err(error),
         }
     }
-    bytes.truncate(filled);
-    Ok(Bytes::from(bytes))
+    Ok(filled)
 }
 
 /// Reads bytes to have them in the page cache and to learn whether they can be read at all.
-fn warm(source: &File, at: u64, len: usize) -> Result<(), StorageFault> {
-    let bytes = read_at_most(source, at, len).map_err(|error| fault(&error))?;
+fn warm(buffers: &Buffers, source: &File, at: u64, len: usize) -> Result<(), StorageFault> {
+    let bytes = read_at_most(buffers, source, at, len).map_err(|error| fault(&error))?;
     if bytes.len() < len {
         return Err(fault(&io::ErrorKind::UnexpectedEof.into()));
     }

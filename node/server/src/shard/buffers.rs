@@ -1,7 +1,7 @@
 //! Pools read buffers. A connection holds one only while it has a partial frame.
 //!
 //! One 64 KiB buffer serves all connections with small frames. It stays in the CPU cache, which measured better than fewer, larger
-//! reads. A larger frame gets a buffer of its own size.
+//! reads. A larger frame gets a [mapping](super::mapped) of its own.
 
 use std::{
     io,
@@ -17,26 +17,27 @@ pub(crate) const READ_BYTES: usize = seedlog_core::admission::SMALL_FRAME_BYTES;
 /// Free buffers, which its clones share. One that still shares memory with a live frame is skipped until the frame is dropped.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Buffers {
-    spare: Arc<Mutex<Spare>>,
+    spare: Arc<Mutex<Vec<BytesMut>>>,
     mappings: Mappings,
 }
 
-#[derive(Debug, Default)]
-struct Spare {
-    ordinary: Vec<BytesMut>,
-    large: Vec<BytesMut>,
-}
-
 impl Buffers {
-    /// Lends an empty buffer with room for at least `bytes`.
+    /// Returns a pool with the same mappings. Its small buffers are its own, so that they stay in their thread's CPU cache.
+    pub(super) fn sibling(&self) -> Self {
+        Self {
+            spare: Arc::default(),
+            mappings: self.mappings.clone(),
+        }
+    }
+
+    /// Limits the unused mappings of this pool and its siblings.
+    pub(super) fn keep_at_most(&self, bytes: usize) {
+        self.mappings.keep_at_most(bytes);
+    }
+
+    /// Lends an empty buffer from the heap with room for at least `bytes`.
     pub(crate) fn take(&self, bytes: usize) -> BytesMut {
-        let mut spare = self.lock();
-        let spare = if bytes <= READ_BYTES {
-            &mut spare.ordinary
-        } else {
-            &mut spare.large
-        };
-        let bytes = bytes.max(READ_BYTES);
+        let (mut spare, bytes) = (self.lock(), bytes.max(READ_BYTES));
         // From the end: the buffer used last is the one most likely in the cache.
         for at in (0..spare.len()).rev() {
             if spare[at].try_reclaim(bytes) {
@@ -51,60 +52,63 @@ impl Buffers {
         self.mappings.start(total, head)
     }
 
-    /// Returns `len` bytes if `fill` has overwritten them all. A reused mapping needs no zeroing first.
+    /// Returns `len` bytes if `fill` has overwritten them all.
     pub(crate) fn filled(
         &self,
         len: usize,
         fill: impl FnOnce(&mut [u8]) -> io::Result<bool>,
     ) -> io::Result<Option<Bytes>> {
-        if let Some(mut mapped) = self.map(len, &[]) {
-            return Ok(fill(mapped.extend(len))?.then(|| Bytes::from_owner(mapped)));
+        let bytes = self.read(len, |bytes| Ok(if fill(bytes)? { len } else { 0 }))?;
+        Ok(Some(bytes).filter(|bytes| bytes.len() == len))
+    }
+
+    /// Returns as many of `len` bytes as `read` says that it has overwritten. A reused mapping needs no zeroing first.
+    pub(crate) fn read(
+        &self,
+        len: usize,
+        read: impl FnOnce(&mut [u8]) -> io::Result<usize>,
+    ) -> io::Result<Bytes> {
+        if len > READ_BYTES
+            && let Some(mut mapped) = self.map(len, &[])
+        {
+            let count = read(mapped.extend(len))?;
+            mapped.truncate(count);
+            return Ok(Bytes::from_owner(mapped));
         }
         let mut buffer = self.take(len);
         buffer.resize(len, 0);
-        let result = fill(&mut buffer);
+        let count = read(&mut buffer);
         let bytes = buffer.split().freeze();
         self.give(buffer, len);
-        Ok(result?.then_some(bytes))
+        Ok(bytes.slice(..count?))
     }
 
     /// Returns a buffer to the pool, discarding its content.
     pub(crate) fn give(&self, mut buffer: BytesMut, bytes: usize) {
-        buffer.clear();
-        if bytes <= READ_BYTES {
-            keep(&mut self.lock().ordinary, buffer, ORDINARY_POOLED_MAX);
-        } else if bytes <= LARGE_BYTES_MAX {
-            keep(&mut self.lock().large, buffer, LARGE_POOLED_MAX);
+        if bytes > READ_BYTES {
+            return;
         }
+        buffer.clear();
+        let mut spare = self.lock();
+        if spare.len() == POOLED_MAX {
+            // Evict the oldest: the machine has held its frames longest.
+            spare.remove(0);
+        }
+        spare.push(buffer);
     }
 
-    /// Frees the large buffers. Called periodically.
+    /// Frees the unused mappings. Called periodically.
     pub(crate) fn shrink(&self) {
-        self.lock().large.clear();
         self.mappings.clear();
     }
 
-    fn lock(&self) -> MutexGuard<'_, Spare> {
+    fn lock(&self) -> MutexGuard<'_, Vec<BytesMut>> {
         self.spare.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-fn keep(spare: &mut Vec<BytesMut>, buffer: BytesMut, max: usize) {
-    if spare.len() == max {
-        // Evict the oldest: the machine has held its frames longest.
-        spare.remove(0);
-    }
-    spare.push(buffer);
-}
-
 /// Two alternate on one busy connection; a few more cover frames that the machine holds for a moment.
-const ORDINARY_POOLED_MAX: usize = 4;
-
-/// Large buffers kept for the next large frame. A producer has five requests in flight, which the machine holds until their commit.
-const LARGE_POOLED_MAX: usize = 6;
-
-/// A larger buffer is not pooled.
-const LARGE_BYTES_MAX: usize = 2 * 1024 * 1024;
+const POOLED_MAX: usize = 4;
 
 #[cfg(test)]
 mod tests {
@@ -139,9 +143,9 @@ mod tests {
         for _ in 0..100 {
             buffers.give(BytesMut::with_capacity(READ_BYTES), READ_BYTES);
             buffers.give(BytesMut::with_capacity(1 << 20), 1 << 20);
-            buffers.give(BytesMut::with_capacity(1 << 24), 1 << 24);
         }
-        assert_eq!(buffers.lock().ordinary.len(), ORDINARY_POOLED_MAX);
-        assert_eq!(buffers.lock().large.len(), LARGE_POOLED_MAX);
+        let spare = buffers.lock();
+        let bytes: usize = spare.iter().map(BytesMut::capacity).sum();
+        assert_eq!(bytes, POOLED_MAX * READ_BYTES);
     }
 }

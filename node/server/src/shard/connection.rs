@@ -190,8 +190,11 @@ impl Shard {
 
     /// Flushes responses, then reads and feeds frames up to the turn's budget.
     fn step(&mut self, id: ConnectionId, context: &mut Context<'_>) -> Step {
-        if let Some(socket) = self.connections.get_mut(&id).and_then(Connection::socket) {
-            socket.on_polled();
+        if let Some(connection) = self.connections.get_mut(&id)
+            && let is_held_back = connection.is_held_back()
+            && let Some(socket) = connection.socket()
+        {
+            socket.on_polled(!is_held_back);
             if socket.waits_to_send() {
                 self.flush(id);
             }

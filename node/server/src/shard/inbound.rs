@@ -99,25 +99,24 @@ impl Inbound {
             }
             return self.buffer.capacity() - self.buffer.len();
         }
-        if trusted
-            && self.lent <= READ_BYTES
-            && let Some(frame) = buffers.map(total, &self.buffer)
-        {
-            self.replace(buffers, BytesMut::new(), total);
-            self.mapped = Some(frame);
+        if self.lent <= READ_BYTES || held == self.lent {
+            let doubled = held.max(READ_BYTES).saturating_mul(2);
+            let size = if trusted { total } else { doubled.min(total) };
+            match buffers.map(size, self.received()) {
+                Some(frame) => {
+                    self.replace(buffers, BytesMut::new(), size);
+                    self.mapped = Some(frame);
+                }
+                None => self.exchange(buffers, size),
+            }
         }
-        if self.mapped.is_some() {
-            return total - held;
-        }
-        if held == self.buffer.capacity() || self.lent <= READ_BYTES {
-            let step = if trusted {
-                total
-            } else {
-                held.max(READ_BYTES).saturating_mul(2)
-            };
-            self.exchange(buffers, step.min(total));
-        }
-        (self.buffer.capacity() - self.buffer.len()).min(total - self.buffer.len())
+        self.lent.min(total) - held
+    }
+
+    /// Returns the size of a read that ends a small frame and brings only the head of the next. If that one has to wait for memory,
+    /// its bytes stay in the socket.
+    pub(super) fn frugal_room(&self, total: usize) -> usize {
+        total.saturating_sub(self.received().len()) + HEAD_BYTES
     }
 
     /// Lets `read` append at most `room` bytes, for which [room was made](Self::make_room).
@@ -172,7 +171,7 @@ impl Inbound {
 
     fn exchange(&mut self, buffers: &Buffers, bytes: usize) {
         let mut fresh = buffers.take(bytes);
-        fresh.extend_from_slice(&self.buffer);
+        fresh.extend_from_slice(self.received());
         self.replace(buffers, fresh, bytes.max(READ_BYTES));
     }
 
@@ -194,6 +193,9 @@ const READ_BYTES_MIN: usize = 16 * 1024;
 
 /// An idle connection copies up to this many bytes out of its pooled buffer, to release it.
 const IDLE_BYTES_MAX: usize = 1024;
+
+/// Holds the length and the API key, which admission needs, or all of a typical small request.
+const HEAD_BYTES: usize = 512;
 
 #[cfg(test)]
 mod tests {

@@ -2,7 +2,7 @@
 //!
 //! They are a runtime of their own. Its tasks are [connections](super::thread_task) and the copies of [`Files`](crate::files::Files).
 
-use std::{io, num::NonZero, thread};
+use std::{env, io, num::NonZero, thread};
 
 use bytes::Bytes;
 use seedlog_core::broker::CompressedProduce;
@@ -54,8 +54,11 @@ impl ThreadSettings {
     }
 }
 
+/// `SEEDLOG_TEST_CORES` replaces the count, so that tests can run the threads of a large machine on a small one.
 fn cores() -> usize {
-    thread::available_parallelism().map_or(1, NonZero::get)
+    let pretended = env::var("SEEDLOG_TEST_CORES").ok();
+    let cores = pretended.and_then(|text| text.parse().ok());
+    (cores.or_else(|| thread::available_parallelism().ok())).map_or(1, NonZero::get)
 }
 
 /// When a connection moves to an I/O thread.
@@ -78,7 +81,10 @@ pub(super) struct IoThreads {
 }
 
 impl IoThreads {
-    pub(super) fn new(settings: ThreadSettings) -> (Self, UnboundedReceiver<Report>) {
+    pub(super) fn new(
+        settings: ThreadSettings,
+        buffers: Buffers,
+    ) -> (Self, UnboundedReceiver<Report>) {
         let (cores, (reports, receiver)) = (cores(), unbounded_channel());
         let threads = Self {
             count: settings.io_threads_on(cores),
@@ -86,7 +92,7 @@ impl IoThreads {
             handoff_bytes_min: settings.handoff_bytes_min,
             runtime: None,
             connections: 0,
-            buffers: Buffers::default(),
+            buffers,
             reports,
         };
         (threads, receiver)

@@ -5,20 +5,38 @@
 
 use std::{
     collections::VecDeque,
-    ops::RangeInclusive,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
 use bytes::BufMut;
 use memmap2::MmapMut;
 
-/// Includes the Fetch responses of a follower.
-const FRAME_BYTES: RangeInclusive<usize> = 256 << 10..=16 << 20;
-const FREE_BYTES_MAX: usize = 32 << 20;
+/// A larger mapping is not reused. This includes the Fetch responses of a follower.
+const REUSED_BYTES_MAX: usize = 16 << 20;
 
-/// Unused mappings, oldest first. Reuse avoids page faults, which cost more than the read.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Mappings(Arc<Mutex<VecDeque<MmapMut>>>);
+const FREE_BYTES_MAX: usize = 64 << 20;
+
+/// The unused mappings of a node, which its clones share. Reuse avoids page faults, which cost more than the read.
+#[derive(Clone, Debug)]
+pub(super) struct Mappings(Arc<Mutex<Free>>);
+
+#[derive(Debug)]
+struct Free {
+    /// Oldest first.
+    mappings: VecDeque<MmapMut>,
+    bytes: usize,
+    bytes_max: usize,
+}
+
+impl Default for Mappings {
+    fn default() -> Self {
+        Self(Arc::new(Mutex::new(Free {
+            mappings: VecDeque::new(),
+            bytes: 0,
+            bytes_max: FREE_BYTES_MAX,
+        })))
+    }
+}
 
 /// The received part of one frame. Dropping it frees the mapping for another frame.
 #[derive(Debug)]
@@ -30,17 +48,18 @@ pub(super) struct MappedFrame {
 }
 
 impl Mappings {
-    /// Starts a frame of `total` bytes with `head`. Returns `None` if it must use the heap.
+    /// Lowers the limit of unused bytes.
+    pub(super) fn keep_at_most(&self, bytes: usize) {
+        self.lock().bytes_max = bytes.min(FREE_BYTES_MAX);
+    }
+
+    /// Starts a frame of up to `total` bytes with `head`. Returns `None` if the system refuses a mapping.
     pub(super) fn start(&self, total: usize, head: &[u8]) -> Option<MappedFrame> {
-        if !FRAME_BYTES.contains(&total) {
-            return None;
-        }
-        let size = total.next_power_of_two();
-        let mut free = self.lock();
-        let mut mapping = match free.iter().rposition(|it| it.len() == size) {
-            Some(index) => free.remove(index)?,
-            None => MmapMut::map_anon(size).ok()?,
+        let size = match total {
+            ..=REUSED_BYTES_MAX => total.next_power_of_two(),
+            _ => total,
         };
+        let mut mapping = self.reuse(size).or_else(|| MmapMut::map_anon(size).ok())?;
         mapping[..head.len()].copy_from_slice(head);
         Some(MappedFrame {
             mapping: Some(mapping),
@@ -50,10 +69,37 @@ impl Mappings {
     }
 
     pub(super) fn clear(&self) {
-        self.lock().clear();
+        self.free_down_to(|_| 0);
     }
 
-    fn lock(&self) -> MutexGuard<'_, VecDeque<MmapMut>> {
+    fn reuse(&self, size: usize) -> Option<MmapMut> {
+        let mut free = self.lock();
+        let index = free.mappings.iter().rposition(|it| it.len() == size)?;
+        free.bytes -= size;
+        free.mappings.remove(index)
+    }
+
+    fn keep(&self, mapping: MmapMut) {
+        let mut free = self.lock();
+        free.bytes += mapping.len();
+        free.mappings.push_back(mapping);
+        drop(free);
+        self.free_down_to(|free| free.bytes_max);
+    }
+
+    /// Unmapping is slow, so it happens outside the lock.
+    fn free_down_to(&self, bytes: fn(&Free) -> usize) {
+        let (mut free, mut surplus) = (self.lock(), Vec::new());
+        while free.bytes > bytes(&free)
+            && let Some(oldest) = free.mappings.pop_front()
+        {
+            free.bytes -= oldest.len();
+            surplus.push(oldest);
+        }
+        drop(free);
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Free> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -64,6 +110,10 @@ impl MappedFrame {
         let mapping = self.mapping.as_mut().expect("the frame is alive");
         self.len += len;
         &mut mapping[self.len - len..self.len]
+    }
+
+    pub(super) fn truncate(&mut self, len: usize) {
+        self.len = self.len.min(len);
     }
 
     /// Lets `read` append at most `room` bytes.
@@ -84,10 +134,8 @@ impl AsRef<[u8]> for MappedFrame {
 
 impl Drop for MappedFrame {
     fn drop(&mut self) {
-        let mut free = self.pool.lock();
-        free.extend(self.mapping.take());
-        while free.iter().map(|it| it.len()).sum::<usize>() > FREE_BYTES_MAX {
-            free.pop_front();
+        if let Some(mapping) = self.mapping.take_if(|it| it.len() <= REUSED_BYTES_MAX) {
+            self.pool.keep(mapping);
         }
     }
 }
@@ -108,7 +156,7 @@ mod tests {
         assert_eq!(slice, "sec");
         let address = slice.as_ptr();
         drop(slice);
-        assert_eq!(pool.lock().len(), 1);
+        assert_eq!(pool.lock().mappings.len(), 1);
         let mut next = pool.start(MIB - 1, b"a").unwrap();
         next.fill(100, |target| target.put_u8(b'b'));
         assert_eq!(next.as_ref(), b"ab");
@@ -119,6 +167,10 @@ mod tests {
     fn unused_mappings_are_bounded() {
         let pool = Mappings::default();
         drop([(); 100].map(|()| pool.start(MIB, &[])));
-        assert_eq!(pool.lock().len(), FREE_BYTES_MAX / MIB);
+        assert_eq!(pool.lock().mappings.len(), FREE_BYTES_MAX / MIB);
+        pool.keep_at_most(3 * MIB);
+        drop(pool.start(MIB, &[]));
+        drop(pool.start(REUSED_BYTES_MAX + 1, &[]));
+        assert_eq!(pool.lock().mappings.len(), 3);
     }
 }

@@ -1,7 +1,10 @@
 //! Applies the core's [admission](seedlog_core::admission) to the sockets of all threads.
 
 use std::{
-    sync::{Arc, Mutex, PoisonError},
+    sync::{
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
     task::Waker,
 };
 
@@ -17,7 +20,14 @@ use super::{READ_BYTES, Shard, write_backlog::UNBUDGETED_BYTES_MAX};
 
 /// The memory for requests. Its clones share it, and lock it only for bookkeeping.
 #[derive(Clone, Debug)]
-pub(super) struct RequestMemory(Arc<Mutex<State>>);
+pub(super) struct RequestMemory(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    state: Mutex<State>,
+    /// As of the last change for a large frame, or the last sweep. Small frames read it without the lock.
+    is_scarce: AtomicBool,
+}
 
 #[derive(Debug)]
 struct State {
@@ -75,14 +85,16 @@ impl State {
 
 impl RequestMemory {
     pub(super) fn new(limit: usize) -> Self {
-        Self(Arc::new(Mutex::new(State {
+        let state = Mutex::new(State {
             admission: Admission::new(limit, PlantedSet::NONE),
             held_bytes: 0,
             unbudgeted_bytes: 0,
             transit_bytes: 0,
             large_frames: SortedMap::new(),
             refused: SortedMap::new(),
-        })))
+        });
+        let is_scarce = AtomicBool::new(false);
+        Self(Arc::new(Shared { state, is_scarce }))
     }
 
     pub(super) fn open_account(&self, connection: ConnectionId) -> Account {
@@ -103,9 +115,18 @@ impl RequestMemory {
         });
     }
 
-    /// Makes a change, and wakes the connections for which there may be memory after it.
+    /// Like [`Self::change`], for a change that may begin or end a scarcity.
+    fn change_large<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
+        self.change(|state| {
+            let result = change(state);
+            (self.0.is_scarce).store(state.admission.is_scarce(), Ordering::Relaxed);
+            result
+        })
+    }
+
+    /// Makes a change, and wakes the connections that have got memory through it.
     fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
-        let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.0.state.lock().unwrap_or_else(PoisonError::into_inner);
         let result = change(&mut state);
         if let Some(woken) = state.admission.take_woken() {
             state.wake(&woken);
@@ -120,12 +141,12 @@ impl Account {
     }
 
     pub(super) fn is_scarce(&self) -> bool {
-        self.memory.change(|state| state.admission.is_scarce())
+        self.memory.0.is_scarce.load(Ordering::Relaxed)
     }
 
     /// Returns whether a large frame may get its whole buffer at once; `None` if it must wait for `waker`.
     pub(super) fn admit(&mut self, frame: &PartialFrame, waker: &Waker) -> Option<bool> {
-        self.memory.change(|state| {
+        self.memory.change_large(|state| {
             if state.admission.may_read(frame) {
                 return Some(state.admission.may_preallocate(frame.size));
             }
@@ -135,10 +156,13 @@ impl Account {
         })
     }
 
-    /// Notes that the connection's task runs. It asks again if it still wants memory.
-    pub(super) fn on_polled(&mut self) {
+    /// Notes that the connection's task runs. If it may read, it asks again. Otherwise it passes its turn on.
+    pub(super) fn on_polled(&mut self, may_read: bool) {
         if std::mem::take(&mut self.was_refused) {
-            (self.memory).change(|state| state.refused.remove(&self.connection));
+            self.memory.change(|state| match may_read {
+                true => drop(state.refused.remove(&self.connection)),
+                false => state.end_frame(self.connection),
+            });
         }
     }
 
@@ -149,16 +173,24 @@ impl Account {
             return;
         }
         self.bytes = bytes;
-        self.memory.change(|state| {
-            state.admission.on_resized(frame.connection, before, bytes);
-            if is_large {
-                state.large_frames.insert(frame.connection, frame);
-            }
+        let resize =
+            |state: &mut State| state.admission.on_resized(frame.connection, before, bytes);
+        if !is_large {
+            return self.memory.change(resize);
+        }
+        self.memory.change_large(|state| {
+            resize(state);
+            state.large_frames.insert(frame.connection, frame);
         });
     }
 
-    pub(super) fn on_large_frame_ended(&self) {
-        self.memory.change(|state| state.end_frame(self.connection));
+    /// The frame counts as the machine's until the next report of those, or its memory would go to a waiting frame meanwhile.
+    pub(super) fn on_large_frame_ended(&self, bytes: usize) {
+        self.memory.change_large(|state| {
+            state.held_bytes += bytes;
+            state.report_produce_bytes();
+            state.end_frame(self.connection);
+        });
     }
 
     pub(super) fn begin_transit(&self, bytes: usize) -> InTransit {
@@ -205,7 +237,7 @@ impl Shard {
             let connection = self.connections.get(&frame.connection);
             connection.is_some_and(|connection| !connection.is_held_back())
         };
-        let (mut slow, oversized) = self.memory.change(|state| {
+        let (mut slow, oversized) = self.memory.change_large(|state| {
             let mut frames = Vec::from_iter(state.large_frames.values().copied().filter(is_read));
             frames.retain(|frame| !state.refused.contains_key(&frame.connection));
             let slow = state.admission.sweep(&frames);
@@ -249,7 +281,7 @@ mod tests {
         assert_eq!(account.admit(&frame, Waker::noop()), None);
         memory.set_held_bytes(0, 0);
         assert!(is_refused(&memory));
-        account.on_polled();
+        account.on_polled(true);
         assert!(!is_refused(&memory));
         assert_eq!(account.admit(&frame, Waker::noop()), Some(true));
     }

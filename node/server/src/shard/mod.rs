@@ -101,7 +101,9 @@ fn serve_boxed(
         .enable_time()
         .build()?;
 
-    let (threads, reports) = IoThreads::new(ground.threads);
+    let buffers = ground.files.buffers().sibling();
+    buffers.keep_at_most(limits.partial_bytes_max / 2);
+    let (threads, reports) = IoThreads::new(ground.threads, buffers.sibling());
     let connections_room = ground.connections_room;
     let connections_max = limits.connections_max.min(connections_room);
     let memory = RequestMemory::new(limits.partial_bytes_max);
@@ -121,7 +123,7 @@ fn serve_boxed(
         logins: logins::Logins::default(),
         next_connection: 0,
         dials: Dials::default(),
-        buffers: Buffers::default(),
+        buffers,
         presync_read: Vec::new(),
         memory,
         dirty: Vec::new(),

@@ -13,7 +13,7 @@ use seedlog_core::storage::{FileId, FileRange, Frame, Part, StorageFault};
 use tokio::{io::Interest, net::TcpStream};
 
 use crate::{
-    files::{Files, OpenFile, OpenRange, fault},
+    files::{Files, OpenFile, OpenRange, fault, is_shortage},
     sys::{self, fill_cached},
     tls::{RECORDS_BYTES_MAX, Tls},
 };
@@ -211,7 +211,7 @@ impl Outbound {
             }
             let mut bytes = vec![0; range.left];
             copied += bytes.len();
-            match fill_cached(&range.source, range.at, &mut bytes) {
+            match (range.source.open()).and_then(|file| fill_cached(&file, range.at, &mut bytes)) {
                 Ok(true) if range.is_intact() => *piece = Piece::Bytes(Bytes::from(bytes)),
                 // The error recurs, and is handled, when the range is sent.
                 Ok(_) | Err(_) => return,
@@ -237,6 +237,7 @@ impl Outbound {
         }
         let unreadable =
             |range: &OpenRange, error: &io::Error| Flushed::Unreadable(range.id, fault(error));
+        let source = open(range)?;
         let is_large = range.left > COPIED_BYTES_MAX;
         let was_just_read = is_large && range.was_just_read(Instant::now);
         let chunk = match usize::try_from(range.warm_up_to.saturating_sub(range.at)) {
@@ -250,10 +251,12 @@ impl Outbound {
             .saturating_add(u64::try_from(chunk).unwrap_or(u64::MAX));
         let is_warm = was_just_read || chunk_end <= range.warm_up_to;
         if is_large
-            && (is_warm || is_cached(range, chunk).map_err(|error| unreadable(range, &error))?)
+            && (is_warm
+                || is_cached(&source, range.at, chunk)
+                    .map_err(|error| unreadable(range, &error))?)
         {
             let sent = stream.try_io(Interest::WRITABLE, || {
-                sys::send_file(stream, &range.source, range.at, chunk.min(share))
+                sys::send_file(stream, &source, range.at, chunk.min(share))
             });
             return match sent {
                 Ok(0) => Err(unreadable(range, &io::ErrorKind::UnexpectedEof.into())),
@@ -271,12 +274,12 @@ impl Outbound {
         if is_warm {
             // A worker has just read these bytes, so either the file has shrunk or memory is very short. A blocking read makes
             // progress in both cases.
-            return self.send_uncached();
+            return self.send_uncached(&source);
         }
         range.warm_up_to = chunk_end;
         self.warming = true;
         Err(Flushed::Cold {
-            source: Arc::clone(&range.source),
+            source,
             at: range.at,
             len: chunk,
         })
@@ -287,14 +290,12 @@ impl Outbound {
         let Some(Piece::Range(range)) = self.pieces.front_mut() else {
             unreachable!("the front piece is a range");
         };
+        let source = open(range)?;
         let mut bytes = vec![0; range.left.min(RECORDS_BYTES_MAX)];
         let mut is_read = if range.at + bytes.len() as u64 <= range.warm_up_to {
-            range
-                .source
-                .read_exact_at(&mut bytes, range.at)
-                .map(|()| true)
+            source.read_exact_at(&mut bytes, range.at).map(|()| true)
         } else {
-            fill_cached(&range.source, range.at, &mut bytes)
+            fill_cached(&source, range.at, &mut bytes)
         };
         if !range.is_intact() {
             is_read = Err(io::ErrorKind::UnexpectedEof.into());
@@ -303,11 +304,7 @@ impl Outbound {
             let (at, len) = (range.at, range.left.min(CHUNK_BYTES));
             range.warm_up_to = at + len as u64;
             self.warming = true;
-            return Err(Flushed::Cold {
-                source: Arc::clone(&range.source),
-                at,
-                len,
-            });
+            return Err(Flushed::Cold { source, at, len });
         }
         range.advance(bytes.len());
         if range.left == 0 {
@@ -317,12 +314,12 @@ impl Outbound {
         Ok(())
     }
 
-    fn send_uncached(&mut self) -> Result<io::Result<usize>, Flushed> {
+    fn send_uncached(&mut self, source: &OpenFile) -> Result<io::Result<usize>, Flushed> {
         let Some(Piece::Range(range)) = self.pieces.front() else {
             return Ok(Ok(0));
         };
         let mut bytes = vec![0; range.left];
-        match range.source.read_exact_at(&mut bytes, range.at) {
+        match source.read_exact_at(&mut bytes, range.at) {
             Ok(()) => {
                 self.pieces[0] = Piece::Bytes(Bytes::from(bytes));
                 Ok(Err(io::ErrorKind::Interrupted.into()))
@@ -330,6 +327,17 @@ impl Outbound {
             Err(error) => Err(Flushed::Unreadable(range.id, fault(&error))),
         }
     }
+}
+
+/// A shortage of descriptors says nothing about the file, so the send is tried again after the other connections' turns.
+fn open(range: &OpenRange) -> Result<Arc<OpenFile>, Flushed> {
+    range
+        .source
+        .open()
+        .map_err(|error| match is_shortage(&error) {
+            true => Flushed::Share,
+            false => Flushed::Unreadable(range.id, fault(&error)),
+        })
 }
 
 fn send(
@@ -345,14 +353,12 @@ fn send(
 }
 
 /// Estimates whether a range's next bytes are cached, by probing one byte per read-ahead window.
-fn is_cached(range: &OpenRange, len: usize) -> io::Result<bool> {
+fn is_cached(source: &OpenFile, start: u64, len: usize) -> io::Result<bool> {
     let last = len.saturating_sub(1);
     let mut offset = 0;
     loop {
-        let at = range
-            .at
-            .saturating_add(u64::try_from(offset).unwrap_or(u64::MAX));
-        if !fill_cached(&range.source, at, &mut [0])? {
+        let at = start.saturating_add(u64::try_from(offset).unwrap_or(u64::MAX));
+        if !fill_cached(source, at, &mut [0])? {
             return Ok(false);
         }
         if offset == last {

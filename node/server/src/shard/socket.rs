@@ -147,9 +147,9 @@ impl Socket {
         self.waits_to_send() && self.stream.poll_write_ready(context).is_ready()
     }
 
-    /// To be called whenever the connection's task runs.
-    pub(super) fn on_polled(&mut self) {
-        self.account.on_polled();
+    /// To be called whenever the connection's task runs, with whether it may read.
+    pub(super) fn on_polled(&mut self, may_read: bool) {
+        self.account.on_polled(may_read && !self.is_backed_up());
     }
 
     pub(super) fn flush(&mut self) -> Flushed {
@@ -168,7 +168,7 @@ impl Socket {
     /// Gives back the memory of a large frame at once: the next read may be a long time away.
     pub(super) fn end_frame(&mut self, frame: &[u8], trust: Trust, buffers: &Buffers) {
         if frame.len() + FRAME_PREFIX_BYTES > READ_BYTES {
-            self.account.on_large_frame_ended();
+            self.account.on_large_frame_ended(frame.len());
             self.inbound.shrink(buffers, false);
             self.update_account(trust);
         }
@@ -196,11 +196,16 @@ impl Socket {
         if total > READ_BYTES {
             let frame = (self.inbound).partial_frame(self.account.connection(), trust.sender());
             let Some(is_admitted_whole) = self.account.admit(&frame, context.waker()) else {
+                self.inbound.shrink(buffers, true);
+                self.update_account(trust);
                 return Poll::Pending;
             };
             preallocates = trust.may_preallocate(total, is_admitted_whole);
         }
         let mut room = self.inbound.make_room(buffers, total, preallocates);
+        if total <= READ_BYTES && self.account.is_scarce() {
+            room = room.min(self.inbound.frugal_room(total));
+        }
         if self.tls.is_some() {
             room = room.min(SHARE_BYTES);
         }

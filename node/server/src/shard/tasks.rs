@@ -258,8 +258,6 @@ async fn sweep(shard: Shared) {
         tokio::time::sleep(SWEEP).await;
         let mut shard = shard.borrow_mut();
         if round.is_multiple_of(SHRINK_ROUNDS) {
-            shard.buffers.shrink();
-            shard.threads.buffers.shrink();
             shard.files.shrink();
         }
         shard.files.recheck_free_space();

@@ -210,8 +210,8 @@ impl Serving<'_> {
 
     /// Follows commands and sends responses until the next frame has arrived.
     fn poll_frame(&mut self, context: &mut Context<'_>) -> Poll<Result<Bytes, Reason>> {
-        self.socket.on_polled();
         self.take_commands(context)?;
+        (self.socket).on_polled(self.allowed_frames > 0 && !self.is_held_back);
         self.flush(context)?;
         let trust = self.task.trust;
         while self.allowed_frames > 0 && !self.is_held_back && !self.socket.is_backed_up() {

@@ -50,6 +50,7 @@ pub struct Site {
     address: SocketAddr,
     binary: PathBuf,
     pub(crate) environment: Vec<(&'static str, PathBuf)>,
+    open_files: Option<u32>,
 }
 
 impl Site {
@@ -96,6 +97,7 @@ impl Site {
             address,
             binary: paths::binary(),
             environment: Vec::new(),
+            open_files: None,
         }
     }
 
@@ -107,6 +109,17 @@ impl Site {
     /// Sets variables from the next start on.
     pub fn set_environment(&mut self, variables: &[(&'static str, PathBuf)]) {
         self.environment = variables.to_vec();
+    }
+
+    /// Makes the node choose its I/O threads as on a machine with this many cores, from the next start on.
+    pub fn pretend_cores(&mut self, cores: usize) {
+        let variable = ("SEEDLOG_TEST_CORES", cores.to_string().into());
+        self.environment.push(variable);
+    }
+
+    /// Sets the soft and the hard limit of open files, from the next start on.
+    pub fn limit_open_files(&mut self, limit: u32) {
+        self.open_files = Some(limit);
     }
 
     pub fn environment(&self) -> Vec<(&'static str, PathBuf)> {
@@ -182,7 +195,9 @@ impl Site {
 
     fn launch_under(&self, wrapper: &[&str]) -> Process {
         let binary = &self.binary;
-        let mut command = match wrapper {
+        let limit = (self.open_files).map(|limit| format!("ulimit -n {limit} && exec \"$@\""));
+        let limit = limit.iter().flat_map(|script| ["sh", "-c", script, "sh"]);
+        let mut command = match &Vec::from_iter(limit.chain(wrapper.iter().copied()))[..] {
             [] => Command::new(binary),
             [first, rest @ ..] => {
                 let mut command = Command::new(first);
@@ -353,6 +368,15 @@ impl Process {
     /// The broker's process id.
     pub fn pid(&self) -> u32 {
         self.broker
+    }
+
+    /// Returns a size from the process's status on Linux, such as `VmRSS` or its peak `VmHWM`.
+    pub fn memory_mib(&self, field: &str) -> u64 {
+        let status = fs::read_to_string(format!("/proc/{}/status", self.broker));
+        let status = status.expect("the broker runs");
+        let value = status.lines().find_map(|line| line.strip_prefix(field));
+        let kib = value.and_then(|it| it.split_whitespace().nth(1)?.parse::<u64>().ok());
+        kib.expect("the status has the field") / 1024
     }
 
     /// The first address of the ready line.

@@ -182,6 +182,38 @@ fn descriptors_that_slow_readers_hold_count_too() {
 }
 
 #[test]
+fn ranges_of_more_files_than_may_be_open_stay_readable_through_every_change_of_their_paths() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut host = RealFiles::new(dir.path(), 16);
+    let (files, root) = (&mut host.files, FilePath::root(LogDirId(0)));
+    let path = |number: u64| root.join(&number.to_string());
+    let mut ranges = Vec::new();
+    for number in 0..100 {
+        fs::write(dir.path().join(number.to_string()), number.to_string()).unwrap();
+        let file = FileId(number);
+        files.table.open(file, path(number), false).unwrap();
+        let (generation, at, len) = (Generation(0), 0, 2);
+        let range = FileRange {
+            file,
+            generation,
+            at,
+            len,
+        };
+        ranges.push(files.resolve(&range).unwrap());
+    }
+    assert!(count_open(dir.path()) <= 17);
+    files.rename(&path(50), &path(51)).unwrap();
+    files.remove(&path(52)).unwrap();
+    files.table.close(FileId(53));
+    files.remove(&path(53)).unwrap();
+    for (number, range) in ranges.iter().enumerate() {
+        let file = range.source.open().unwrap();
+        let bytes = workers::read_at_most(files.buffers(), &file, 0, 2).unwrap();
+        assert_eq!(bytes, number.to_string());
+    }
+}
+
+#[test]
 fn removed_files_that_wait_for_a_thread_leave_descriptors_to_others() {
     let dir = tempfile::tempdir().unwrap();
     let mut host = RealFiles::new(dir.path(), 10);
@@ -558,5 +590,14 @@ fn unsent_range_of_a_closed_file_survives_the_removal_of_its_partition() {
     run(&mut host, &mut queue, FileOp::Close { file }).unwrap();
     run(&mut host, &mut queue, FileOp::RemoveDir { dir }).unwrap();
     assert!(!os_path.exists());
-    assert!(workers::read_at_most(&range.source, 0, 4 << 20).unwrap() == content);
+    assert!(
+        workers::read_at_most(
+            &Buffers::default(),
+            &range.source.open().unwrap(),
+            0,
+            4 << 20
+        )
+        .unwrap()
+            == content
+    );
 }
