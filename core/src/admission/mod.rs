@@ -26,7 +26,9 @@ use crate::{
     sorted::{SortedMap, SortedSet},
 };
 
-/// A buffer up to this size is part of the fixed cost of a connection, so a frame that fits it never waits.
+/// A buffer up to this size is part of the fixed cost of a connection, so a frame that fits it never waits for other frames. A
+/// Produce request of this size waits only for those that the broker holds, and only if the driver asks, which it should do while
+/// memory [is scarce](Admission::is_scarce).
 pub const SMALL_FRAME_BYTES: usize = 64 << 10;
 
 /// Above the default request size of Kafka's clients.
@@ -74,6 +76,7 @@ pub struct PartialFrame {
 impl PartialFrame {
     const fn kind(&self) -> Kind {
         match self.sender {
+            _ if self.size <= SMALL_FRAME_BYTES => Kind::Small,
             Sender::Unauthenticated => Kind::Login,
             _ if self.size > ORDINARY_FRAME_BYTES => Kind::Huge,
             Sender::Node if !self.is_produce => Kind::BetweenNodes,
@@ -90,6 +93,7 @@ impl PartialFrame {
 /// Decides how far a frame may fill the memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
+    Small,
     Login,
     Huge,
     Ordinary,
@@ -98,13 +102,15 @@ enum Kind {
 
 const QUEUES: usize = 2 * (Kind::BetweenNodes as usize + 1);
 
-/// A connection with a large buffer or a large frame.
+/// A connection with a large buffer, or with a frame that has asked for memory.
 #[derive(Clone, Copy, Debug, Default)]
 struct Holder {
     /// The size of its buffer, if that is above [`SMALL_FRAME_BYTES`].
     buffer: usize,
     /// The size to which its buffer may grow.
     reserved: usize,
+    /// The size of a small frame that was admitted.
+    small: usize,
     /// Its frame's number in the order of arrival. A frame that waits again keeps its place.
     ticket: Option<u64>,
     /// The queue in which its frame waits.
@@ -160,6 +166,8 @@ pub struct Admission {
     holders: SortedMap<ConnectionId, Holder>,
     /// The sum of the holders that receive requests.
     held_bytes: usize,
+    /// The sum of the small frames that were admitted.
+    small_bytes: usize,
     /// The broker's Produce requests as last reported.
     produce_bytes: usize,
     /// The one connection whose frame may exceed the limit.
@@ -189,6 +197,7 @@ impl Admission {
             buffered_bytes: 0,
             holders: SortedMap::new(),
             held_bytes: 0,
+            small_bytes: 0,
             produce_bytes: 0,
             overdraft: None,
             queues: [const { SortedMap::new() }; QUEUES],
@@ -204,7 +213,7 @@ impl Admission {
     /// Returns whether connections should keep as little in their buffers as they can.
     #[must_use]
     pub const fn is_scarce(&self) -> bool {
-        self.buffered_bytes > self.limit / 2 || self.waiting > 0
+        self.buffered_bytes + self.produce_bytes > self.limit / 2 || self.waiting > 0
     }
 
     /// Returns whether a request may get its whole buffer before its bytes have arrived, which saves copies.
@@ -225,7 +234,8 @@ impl Admission {
     /// [allowed](Self::may_preallocate), of the frame's size. If not, [`take_woken`](Self::take_woken) names the connection later.
     pub fn may_read(&mut self, frame: &PartialFrame) -> bool {
         let id = frame.connection;
-        if frame.size <= SMALL_FRAME_BYTES || id.is_dialled() || self.has_room(frame) {
+        let is_exempt = frame.kind() == Kind::Small && !frame.is_produce;
+        if is_exempt || id.is_dialled() || self.has_room(frame) {
             return true;
         }
         let holder = self.holders.entry(id).or_default();
@@ -243,7 +253,11 @@ impl Admission {
     }
 
     fn has_room(&self, frame: &PartialFrame) -> bool {
-        let bytes = self.holder(frame.connection).bytes();
+        let holder = self.holder(frame.connection);
+        let bytes = match frame.kind() {
+            Kind::Small => holder.small,
+            _ => holder.bytes(),
+        };
         frame.received < bytes || frame.size <= bytes || self.overdraft == Some(frame.connection)
     }
 
@@ -256,16 +270,26 @@ impl Admission {
                 self.overdraft = Some(id);
             }
             self.leave_queue(id);
-            self.change(id, |holder| holder.reserved = reserved);
+            self.change(id, |holder| match frame.kind() {
+                Kind::Small => holder.small = reserved,
+                _ => holder.reserved = reserved,
+            });
             self.woken.push(id);
         }
     }
 
     fn next_in_turn(&self) -> Option<PartialFrame> {
-        let oldest = self.oldest(|frame| frame.kind() != Kind::Login);
+        let oldest = self.oldest(|frame| !matches!(frame.kind(), Kind::Login | Kind::Small));
         let Some(oldest) = oldest.filter(|_| self.overdraft.is_none()) else {
             return self.oldest(|frame| self.fits(frame));
         };
+        if let Some(first) = self.oldest(|frame| frame.kind() != Kind::Login)
+            && first.kind() == Kind::Small
+        {
+            // It would otherwise wait behind every later frame that takes the overdraft.
+            let is_ready = |frame: &PartialFrame| frame.kind() == Kind::Small || !frame.is_produce;
+            return self.oldest(|frame| is_ready(frame) && self.fits(frame));
+        }
         // Partial frames free nothing by waiting for each other, so one at a time may exceed the limit.
         if self.produce_bytes_before(&oldest) <= self.produce_bytes_kept || self.fits(&oldest) {
             return Some(oldest);
@@ -285,6 +309,11 @@ impl Admission {
     }
 
     fn fits(&self, frame: &PartialFrame) -> bool {
+        if frame.kind() == Kind::Small {
+            let is_alone = self.small_bytes == 0 && self.produce_bytes <= self.produce_bytes_kept;
+            let bytes = self.produce_bytes + self.small_bytes + frame.size;
+            return is_alone || bytes <= self.share(Kind::Small);
+        }
         let overdrawn = self.overdraft.map_or(0, |id| self.holder(id).bytes());
         let others = self.held_bytes - overdrawn - self.holder(frame.connection).bytes();
         let others = others + self.produce_bytes_before(frame);
@@ -316,7 +345,7 @@ impl Admission {
         match kind {
             Kind::Login => limit / 2,
             Kind::Huge => limit - limit / 4,
-            Kind::Ordinary => limit,
+            Kind::Small | Kind::Ordinary => limit,
             Kind::BetweenNodes => limit.saturating_add(limit / 4),
         }
     }
@@ -327,9 +356,11 @@ impl Admission {
 
     fn change(&mut self, id: ConnectionId, change: impl FnOnce(&mut Holder)) {
         let holder = self.holders.entry(id).or_default();
-        let before = holder.bytes();
+        let (before, small_before) = (holder.bytes(), holder.small);
         change(holder);
         let after = holder.bytes();
+        self.small_bytes = self.small_bytes + holder.small - small_before;
+        self.is_freed |= holder.small < small_before;
         if after == 0 && holder.ticket.is_none() {
             self.holders.remove(&id);
         }
@@ -374,15 +405,17 @@ impl Admission {
     #[inline]
     pub fn on_frame_ended(&mut self, id: ConnectionId) {
         if !self.holders.is_empty() {
-            self.on_large_frame_ended(id);
+            self.end_frame(id);
         }
     }
 
-    fn on_large_frame_ended(&mut self, id: ConnectionId) {
+    fn end_frame(&mut self, id: ConnectionId) {
         self.progress.remove(&id);
         self.overdraft.take_if(|holder| *holder == id);
         self.leave_queue(id);
-        self.change(id, |holder| (holder.reserved, holder.ticket) = (0, None));
+        self.change(id, |holder| {
+            (holder.reserved, holder.small, holder.ticket) = (0, 0, None);
+        });
         self.is_freed = true;
     }
 
@@ -445,9 +478,9 @@ impl Admission {
     /// Leaves each other frame only its buffer. Once that is full, the frame asks again, ahead of all that arrived after it.
     fn end_reservations_except(&mut self, fast: &SortedSet<ConnectionId>) {
         let others = self.holders.iter();
-        let others = others.filter(|(id, it)| it.reserved > 0 && !fast.contains(*id));
+        let others = others.filter(|(id, it)| it.reserved + it.small > 0 && !fast.contains(*id));
         for id in Vec::from_iter(others.map(|(id, _)| *id)) {
-            self.change(id, |holder| holder.reserved = 0);
+            self.change(id, |holder| (holder.reserved, holder.small) = (0, 0));
         }
         if let Some(id) = self.overdraft.filter(|id| !fast.contains(id))
             && (self.holder(id).buffer == 0 || self.held_bytes <= self.share(Kind::Huge))

@@ -118,6 +118,36 @@ fn small_frames_responses_and_frames_with_a_buffer_never_wait() {
 }
 
 #[test]
+fn small_produce_requests_wait_in_order_for_those_that_the_broker_holds() {
+    let mut admission = admission();
+    admission.on_produce_bytes(LIMIT);
+    let small = [0, 1, 2].map(|id| produce(id, 60_000));
+    let large = produce(3, MIB);
+    assert!(small.iter().all(|frame| !admission.may_read(frame)));
+    assert!(!admission.may_read(&large));
+    assert!(admission.may_read(&PartialFrame {
+        is_produce: false,
+        ..produce(4, 60_000)
+    }));
+
+    admission.on_produce_bytes(LIMIT - 130_000);
+    let woken = admission.take_woken();
+    assert_eq!(woken, Some(vec![ConnectionId(0), ConnectionId(1)]));
+    assert!(admission.may_read(&small[0]) && !admission.may_read(&small[2]));
+    admission.on_frame_ended(small[0].connection);
+    assert_eq!(admission.take_woken(), Some(vec![ConnectionId(2)]));
+}
+
+#[test]
+fn small_produce_requests_pass_a_limit_below_their_size() {
+    let mut admission = Admission::new(1, PlantedSet::NONE);
+    assert!(admission.may_read(&produce(0, 60_000)));
+    assert!(!admission.may_read(&produce(1, 60_000)));
+    admission.sweep(&[]);
+    assert_eq!(admission.take_woken(), Some(vec![ConnectionId(1)]));
+}
+
+#[test]
 fn other_nodes_have_a_reserve_except_for_produce() {
     let (mut admission, _) = full();
     let of_node = |connection, is_produce| PartialFrame {
