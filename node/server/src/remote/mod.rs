@@ -9,7 +9,7 @@ mod s3;
 mod xml;
 
 use std::{
-    io,
+    io::{self, Write as _},
     path::PathBuf,
     sync::{
         Arc, OnceLock,
@@ -151,7 +151,14 @@ fn is_name(name: &str) -> bool {
             .all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte))
 }
 
-/// Large downloads bypass the allocator, which would keep their memory in the arena of each blocking thread.
+fn joined(parts: &[Bytes]) -> io::Result<Bytes> {
+    let length = parts.iter().map(|part| part.len() as u64).sum();
+    fill(length, |mut buffer| {
+        parts.iter().try_for_each(|part| buffer.write_all(part))
+    })
+}
+
+/// Large objects bypass the allocator, which would keep their memory in the arena of each blocking thread.
 fn fill(length: u64, read: impl FnOnce(&mut [u8]) -> io::Result<()>) -> io::Result<Bytes> {
     let length = usize::try_from(length).map_err(io::Error::other)?;
     if length < MAPPED_BYTES_MIN {

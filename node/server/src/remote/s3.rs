@@ -23,7 +23,7 @@ use super::{
     failure::Failure,
     fill, flag,
     http::{Client, Timeouts, read_at_most, read_text},
-    is_key, is_name, setting,
+    is_key, is_name, joined, setting,
     xml::Document,
 };
 
@@ -82,7 +82,10 @@ impl S3 {
         let credentials = &self.credentials.load(&self.client)?;
         let object = &self.object(op.describe().1);
         match op {
-            StoreOp::Put { parts, .. } => self.put(credentials, object, &parts.concat()),
+            StoreOp::Put { parts, .. } => {
+                let body = joined(parts).map_err(Failure::transport)?;
+                self.put(credentials, object, &body)
+            }
             StoreOp::Get { range, .. } => self.get(credentials, object, range),
             StoreOp::Delete { .. } => {
                 let action = self.bucket.delete_object(Some(credentials), object);
