@@ -5,7 +5,11 @@ use std::{fs::File, io, ops::Range, os::unix::fs::MetadataExt, time::Duration};
 use bytes::Bytes;
 use seedlog_core::storage::{FileId, FileRange, OpId, OpResult};
 
-use super::{Files, copying::Read, workers::Job};
+use super::{
+    Files,
+    copying::Read,
+    workers::{Job, read_at_most},
+};
 use crate::sys::fill_cached;
 
 /// The event loop's read budget for the current turn.
@@ -97,6 +101,10 @@ impl Files {
         let held = usize::try_from(held).unwrap_or(usize::MAX);
         let is_shorter = held < len;
         len = len.min(held);
+        if self.table.is_overdrawn() {
+            // A queued read keeps its descriptor, and one fetch can name more files than the process may open.
+            return Some(read_at_most(&self.buffers, &source, at, len).map(OpResult::Data));
+        }
         let is_for_thread = !is_small && len <= INLINE_READ_BYTES_MAX && self.copying.takes(len);
         if reads_here && !is_for_thread && len <= INLINE_READ_BYTES_MAX && (is_shorter || !is_small)
         {

@@ -399,6 +399,11 @@ impl Table {
         }
     }
 
+    /// Returns whether the files in use exceed the limit.
+    pub(super) fn is_overdrawn(&self) -> bool {
+        self.open.load(Ordering::Relaxed) > self.open_max
+    }
+
     const fn soft_max(&self) -> usize {
         self.open_max - self.open_max / 8
     }
