@@ -80,7 +80,9 @@ fn hundred_stalled_fetches_of_50_mb_stay_within_the_memory_budget() {
 
 #[test]
 fn burst_of_producers_on_io_threads_stays_within_the_budget_and_returns_its_memory() {
-    burst(1_500, 100_000);
+    for bytes in [100_000, 60_000] {
+        burst(1_500, bytes);
+    }
 }
 
 #[test]

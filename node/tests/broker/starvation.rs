@@ -1,18 +1,29 @@
 //! One client cannot take the memory or the connections that others need.
 
 use std::{
-    net::SocketAddr,
+    io::{self, Read as _, Write as _},
+    net::{SocketAddr, TcpStream},
     sync::mpsc,
     thread,
     time::{Duration, Instant},
 };
 
-use seedlog_core::protocol::{encode_request, messages::ApiVersionsRequestData};
+use seedlog_core::{
+    batch::{BatchBuilder, Compression, NewRecord},
+    protocol::{
+        encode_request,
+        messages::{
+            ApiVersionsRequestData, FetchRequestData,
+            wire::fetch_request::{FetchPartition, FetchTopic},
+        },
+    },
+};
 use seedlog_test_support::{
     application::wait_until,
     broker::{Site, free_ports},
+    features::text,
     paths::temp_dir,
-    raw::{Batch, Connection},
+    raw::{Batch, Connection, Output, framed, produced},
     trio::{TOPIC, Trio},
 };
 
@@ -83,6 +94,126 @@ fn slow_senders_that_fill_the_memory_are_closed_with_a_warning() {
         client.append("t", &vec![7; 200_000]).unwrap();
         has_logged(&site, "arrives too slowly")
     });
+}
+
+/// Keeps the memory for requests scarce for longer than a stopped sender may stay.
+#[test]
+fn slow_sender_is_not_closed_and_its_request_is_stored() {
+    let dir = temp_dir();
+    let site = Site::standalone(dir.path(), "seedlog.memory.budget.bytes=1048576\n");
+    let broker = site.start();
+    let mut slow = Connection::to(broker.address());
+    slow.await_topic("t");
+    let mut request = Output::default();
+    request
+        .i16(0)
+        .i16(7)
+        .i32(1)
+        .text("slow")
+        .i16(-1)
+        .i16(1)
+        .i32(30_000);
+    let records = Batch::of(&[vec![7; 900_000]], 1).bytes;
+    request
+        .i32(1)
+        .text("t")
+        .i32(1)
+        .i32(0)
+        .i32(records.len().try_into().unwrap());
+    let frame = framed(&[request.bytes, records].concat());
+    let (most, rest) = frame.split_at(frame.len() - 60_000);
+    slow.send_bytes(most).unwrap();
+    thread::scope(|scope| {
+        for _ in 0..3 {
+            scope.spawn(|| {
+                Connection::to(broker.address())
+                    .append("t", &vec![7; 900_000])
+                    .unwrap()
+            });
+        }
+        for part in rest.chunks(1_000) {
+            slow.send_bytes(part).unwrap();
+            thread::sleep(Duration::from_millis(100));
+        }
+    });
+    assert_eq!(produced(&slow.receive().unwrap().1)[0].error, 0);
+    assert!(!has_logged(&site, "closed connection"));
+}
+
+#[test]
+#[ignore = "slow: .ci/long slow-tests"]
+fn stopped_reader_is_closed_for_others_and_a_slow_one_is_not() {
+    thread::scope(|scope| {
+        for cores in [1, 8] {
+            scope.spawn(move || read_beside_a_stopped_and_a_slow_reader(cores));
+        }
+    });
+}
+
+/// The responses of a compacted topic are in memory, and two of them fill the share for responses.
+fn read_beside_a_stopped_and_a_slow_reader(cores: usize) {
+    const BYTES: usize = 15_000_000;
+    let dir = temp_dir();
+    let mut site = Site::standalone(dir.path(), "seedlog.memory.budget.bytes=150000000\n");
+    site.pretend_cores(cores);
+    let broker = site.start();
+    let mut client = Connection::to(broker.address());
+    let configs = [
+        ("cleanup.policy", "compact"),
+        ("max.message.bytes", "16000000"),
+    ];
+    assert_eq!(client.create_topic("t", 1, &configs).unwrap(), 0);
+    client.await_topic("t");
+    let mut builder = BatchBuilder::new(Compression::None);
+    let (key, value, headers) = (Some(&b"key"[..]), Some(&vec![7; BYTES][..]), &[]);
+    builder
+        .append(&NewRecord {
+            timestamp: 1,
+            key,
+            value,
+            headers,
+        })
+        .unwrap();
+    let batch = [(0, builder.build().unwrap().to_vec())];
+    assert_eq!(client.produce("t", -1, &batch).unwrap()[0].error, 0);
+
+    let partition = FetchPartition::default().with_partition_max_bytes(1 << 20);
+    let topic = FetchTopic::default()
+        .with_topic(text("t"))
+        .with_partitions(vec![partition]);
+    let fetch = FetchRequestData::default()
+        .with_topics(vec![topic])
+        .with_max_wait_ms(100)
+        .with_min_bytes(1);
+    let frame = encode_request(11, 1, "reader", &fetch).unwrap();
+    let [mut stopped, mut slow] = [(); 2].map(|()| {
+        let (mut stream, mut size) = (TcpStream::connect(broker.address()).unwrap(), [0; 4]);
+        stream.write_all(&frame).unwrap();
+        stream.read_exact(&mut size).unwrap();
+        assert!(u32::from_be_bytes(size) as usize > BYTES);
+        stream.take(BYTES as u64)
+    });
+    // 50 kB/s
+    let mut read_a_little = || {
+        slow.read_exact(&mut [0; 5_000]).unwrap();
+        thread::sleep(Duration::from_millis(100));
+    };
+    thread::scope(|scope| {
+        let other = scope.spawn(|| {
+            wait_until("the record", || {
+                let response = client.call(11, &fetch).unwrap();
+                let records = &response.responses[0].partitions[0].records;
+                records.as_ref().is_some_and(|it| it.len() > BYTES)
+            });
+        });
+        while !other.is_finished() {
+            read_a_little();
+        }
+    });
+    assert!(has_logged(&site, "has stopped reading"));
+    let _ended = io::copy(&mut stopped, &mut io::sink());
+    io::copy(&mut slow, &mut io::sink()).unwrap();
+    assert!(stopped.limit() > 0 && slow.limit() == 0);
 }
 
 #[test]

@@ -83,6 +83,12 @@ impl Buffers {
         Ok(bytes.slice(..count?))
     }
 
+    /// Copies a small frame, so that it keeps no whole buffer from the pool.
+    pub(super) fn copy(&self, frame: &[u8]) -> Bytes {
+        let mapped = (frame.len() > READ_BYTES / 8).then(|| self.map(frame.len(), frame));
+        (mapped.flatten()).map_or_else(|| Bytes::copy_from_slice(frame), Bytes::from_owner)
+    }
+
     /// Returns a buffer to the pool, discarding its content.
     pub(crate) fn give(&self, mut buffer: BytesMut, bytes: usize) {
         if bytes > READ_BYTES {

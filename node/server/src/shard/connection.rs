@@ -149,10 +149,19 @@ impl Connection {
         self.has_ended && !self.paused && now.since(self.active) > ENDED_LINGER
     }
 
+    /// Notes that its task runs. Returns whether the event loop has something to send.
+    fn on_polled(&mut self) -> bool {
+        let may_read = self.may_read();
+        self.socket().is_some_and(|socket| {
+            socket.on_polled(may_read);
+            socket.waits_to_send()
+        })
+    }
+
     /// Returns whether the event loop may read more requests.
     const fn may_read(&self) -> bool {
-        matches!(&self.place, Place::Loop(socket) if !socket.is_backed_up())
-            && !self.is_held_back()
+        matches!(&self.place, Place::Loop(socket)
+            if !socket.is_backed_up() && (!self.is_held_back() || socket.has_large_buffer()))
             && !self.closing
             && !self.has_ended
     }
@@ -190,14 +199,8 @@ impl Shard {
 
     /// Flushes responses, then reads and feeds frames up to the turn's budget.
     fn step(&mut self, id: ConnectionId, context: &mut Context<'_>) -> Step {
-        if let Some(connection) = self.connections.get_mut(&id)
-            && let is_held_back = connection.is_held_back()
-            && let Some(socket) = connection.socket()
-        {
-            socket.on_polled(!is_held_back);
-            if socket.waits_to_send() {
-                self.flush(id);
-            }
+        if (self.connections.get_mut(&id)).is_some_and(Connection::on_polled) {
+            self.flush(id);
         }
         let (mut frames, mut received) = (0, 0);
         while let Some(connection) = self.connections.get_mut(&id) {
@@ -210,8 +213,8 @@ impl Shard {
             let trust = connection.trust();
             let socket = connection.socket().expect("the loop may read it");
             let total = match socket.next_frame(trust, &self.limits.frames) {
-                Next::Frame(bytes) => {
-                    socket.end_frame(&bytes, trust, &self.buffers);
+                Next::Frame(mut bytes) => {
+                    socket.end_frame(&mut bytes, trust, &self.buffers);
                     if let Some(login) = &mut connection.login {
                         login.on_request(self.now.instant);
                     }

@@ -3,7 +3,16 @@
 //! A connection starts on the event loop, so a login and a lone small request need no hand-off. Its socket has one owner at a
 //! time, and its reports and commands each keep their order.
 
-use std::{cell::RefCell, io, mem, rc::Rc, time::Duration};
+use std::{
+    cell::RefCell,
+    io, mem,
+    rc::Rc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use seedlog_core::{
     broker::Input,
@@ -35,6 +44,8 @@ pub(super) struct OnThread {
     /// The responses that the thread was given, and how many of them it has reported as sent.
     responses: u64,
     sent_responses: u64,
+    /// The thread sets it whenever the socket takes a part of a response.
+    has_sent: Arc<AtomicBool>,
     /// The frames that were fed since the thread was last allowed more.
     fed_frames: usize,
     is_held_back: bool,
@@ -74,6 +85,15 @@ impl OnThread {
         if mem::replace(&mut self.is_held_back, is_held_back) != is_held_back {
             self.command(Command::HoldBack(is_held_back));
         }
+    }
+
+    /// Returns whether the socket has taken bytes since the last call.
+    pub(super) fn take_has_sent(&self) -> bool {
+        self.has_sent.swap(false, Ordering::Relaxed)
+    }
+
+    pub(super) fn probe(&self) {
+        self.command(Command::Probe);
     }
 
     pub(super) fn recall(&self) {
@@ -138,7 +158,9 @@ impl Shard {
         };
         connection.is_busy = false;
         let (commands, receiver) = unbounded_channel();
+        let has_sent = Arc::<AtomicBool>::default();
         let mut thread = OnThread {
+            has_sent: Arc::clone(&has_sent),
             commands,
             responses: 0,
             sent_responses: 0,
@@ -157,6 +179,7 @@ impl Shard {
         let task = Task {
             reporter: Reporter::new(id, self.threads.reports.clone()),
             commands: receiver,
+            has_sent,
             trust,
             limits: self.limits.frames,
             buffers: self.threads.buffers.clone(),
@@ -230,7 +253,11 @@ impl Shard {
         }
         let connection = self.connections.get_mut(&id).expect("it has reported");
         let needs_flush = connection.has_unsent() || connection.closing;
-        connection.place = Place::Loop(socket);
+        if let Place::Thread(thread) = mem::replace(&mut connection.place, Place::Loop(socket))
+            && thread.take_has_sent()
+        {
+            connection.active = self.now.instant;
+        }
         connection.wake();
         self.threads.on_left();
         if needs_flush {

@@ -147,6 +147,10 @@ impl Inbound {
         self.received().is_empty()
     }
 
+    pub(super) const fn is_large(&self) -> bool {
+        self.lent > READ_BYTES
+    }
+
     pub(super) fn memory(&self) -> usize {
         if self.lent == 0 {
             self.buffer.len()
@@ -195,7 +199,7 @@ const READ_BYTES_MIN: usize = 16 * 1024;
 const IDLE_BYTES_MAX: usize = 1024;
 
 /// Holds the length and the API key, which admission needs, or all of a typical small request.
-const HEAD_BYTES: usize = 512;
+pub(super) const HEAD_BYTES: usize = 512;
 
 #[cfg(test)]
 mod tests {

@@ -6,6 +6,7 @@ use std::{
         atomic::{AtomicBool, Ordering},
     },
     task::Waker,
+    time::Duration,
 };
 
 use seedlog_core::{
@@ -13,10 +14,14 @@ use seedlog_core::{
     broker::mirroring::is_source,
     ids::ConnectionId,
     planted::PlantedSet,
-    sorted::SortedMap,
+    recording::Call,
+    sorted::{SortedMap, StableSort},
 };
 
-use super::{READ_BYTES, Shard, write_backlog::UNBUDGETED_BYTES_MAX};
+use super::{READ_BYTES, Shard, connection::Place, write_backlog::UNBUDGETED_BYTES_MAX};
+
+/// A connection whose socket has taken nothing for this long is probed.
+const PROBE_AFTER: Duration = Duration::from_secs(1);
 
 /// The memory for requests. Its clones share it, and lock it only for bookkeeping.
 #[derive(Clone, Debug)]
@@ -52,6 +57,8 @@ pub(super) struct Account {
     connection: ConnectionId,
     bytes: usize,
     was_refused: bool,
+    /// Admission knows its present frame.
+    has_asked: bool,
 }
 
 /// Counts a frame until the machine has it.
@@ -103,16 +110,21 @@ impl RequestMemory {
             connection,
             bytes: 0,
             was_refused: false,
+            has_asked: false,
         }
     }
 
     /// Records the size of the Produce requests that the machine holds, and of the unfinished writes.
     pub(super) fn set_held_bytes(&self, requests: usize, writes: usize) {
-        self.change(|state| {
+        let set = |state: &mut State| {
             state.held_bytes = requests;
             state.unbudgeted_bytes = writes.saturating_sub(requests);
             state.report_produce_bytes();
-        });
+        };
+        match requests + writes > READ_BYTES {
+            true => self.change_large(set),
+            false => self.change(set),
+        }
     }
 
     /// Like [`Self::change`], for a change that may begin or end a scarcity.
@@ -144,8 +156,13 @@ impl Account {
         self.memory.0.is_scarce.load(Ordering::Relaxed)
     }
 
-    /// Returns whether a large frame may get its whole buffer at once; `None` if it must wait for `waker`.
+    pub(super) const fn has_asked(&self) -> bool {
+        self.has_asked
+    }
+
+    /// Returns whether a frame may get its whole buffer at once; `None` if it must wait for `waker`.
     pub(super) fn admit(&mut self, frame: &PartialFrame, waker: &Waker) -> Option<bool> {
+        self.has_asked = true;
         self.memory.change_large(|state| {
             if state.admission.may_read(frame) {
                 return Some(state.admission.may_preallocate(frame.size));
@@ -185,7 +202,8 @@ impl Account {
     }
 
     /// The frame counts as the machine's until the next report of those, or its memory would go to a waiting frame meanwhile.
-    pub(super) fn on_large_frame_ended(&self, bytes: usize) {
+    pub(super) fn on_admitted_frame_ended(&mut self, bytes: usize) {
+        self.has_asked = false;
         self.memory.change_large(|state| {
             state.held_bytes += bytes;
             state.report_produce_bytes();
@@ -194,7 +212,7 @@ impl Account {
     }
 
     pub(super) fn begin_transit(&self, bytes: usize) -> InTransit {
-        let is_crowded = self.memory.change(|state| {
+        let is_crowded = self.memory.change_large(|state| {
             state.transit_bytes += bytes;
             state.report_produce_bytes();
             state.transit_bytes + state.unbudgeted_bytes > UNBUDGETED_BYTES_MAX
@@ -237,12 +255,16 @@ impl Shard {
             let connection = self.connections.get(&frame.connection);
             connection.is_some_and(|connection| !connection.is_held_back())
         };
-        let (mut slow, oversized) = self.memory.change_large(|state| {
+        let (mut slow, oversized, waited) = self.memory.change_large(|state| {
             let mut frames = Vec::from_iter(state.large_frames.values().copied().filter(is_read));
             frames.retain(|frame| !state.refused.contains_key(&frame.connection));
             let slow = state.admission.sweep(&frames);
-            (slow, state.admission.oversized_responses(is_source))
+            let oversized = state.admission.oversized_responses(is_source);
+            (slow, oversized, state.admission.waited_sweeps())
         });
+        if waited > 0 {
+            self.machine.update(Call::RequestsWaited(waited));
+        }
         if let Some(first) = slow.first() {
             let peer = self.connections[first].peer();
             tracing::warn!(%peer, more = slow.len() - 1, "closed connection: its request arrives too slowly while others wait for memory (queued.max.request.bytes)");
@@ -251,6 +273,47 @@ impl Shard {
         for id in slow {
             self.drop_connection(id);
         }
+    }
+
+    /// Closes the clients that have stopped reading a response whose memory others wait for. Runs once a second.
+    pub(super) fn drop_stalled_readers(&mut self) {
+        self.probe_readers();
+        let last_progress = |id: ConnectionId| {
+            let connection = self.connections.get(&id).filter(|it| it.has_unsent());
+            connection.map(|it| it.active)
+        };
+        let broker = self.machine.as_broker();
+        let stalled = broker.map(|it| it.stalled_readers(self.now.instant, &last_progress));
+        let stalled = stalled.unwrap_or_default();
+        if let Some(first) = stalled.first().and_then(|id| self.connections.get(id)) {
+            tracing::warn!(peer = %first.peer(), more = stalled.len() - 1, "closed connection: it has stopped reading while others wait for memory (seedlog.memory.budget.bytes)");
+        }
+        for id in stalled {
+            self.drop_connection(id);
+        }
+    }
+
+    /// Learns which full sockets take bytes. The kernel reports that only once a third of the send buffer is free, which can take
+    /// a slow reader minutes.
+    fn probe_readers(&mut self) {
+        let (now, mut probed) = (self.now.instant, Vec::new());
+        #[expect(clippy::iter_over_hash_type, reason = "the result is sorted")]
+        for (id, connection) in &mut self.connections {
+            if matches!(&connection.place, Place::Thread(thread) if thread.take_has_sent()) {
+                connection.active = now;
+            }
+            if connection.has_unsent() && now.since(connection.active) >= PROBE_AFTER {
+                match &mut connection.place {
+                    Place::Thread(thread) => thread.probe(),
+                    Place::Loop(socket) => {
+                        socket.outbound.probe();
+                        probed.push(*id);
+                    }
+                }
+            }
+        }
+        probed.stable_sort();
+        probed.into_iter().for_each(|id| self.flush(id));
     }
 }
 

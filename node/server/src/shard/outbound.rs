@@ -24,6 +24,8 @@ pub(super) struct Outbound {
     bytes: usize,
     /// A worker brings the first range into the page cache.
     warming: bool,
+    /// The next send does not rely on the runtime's knowledge that the socket is full.
+    is_probing: bool,
 }
 
 #[derive(Debug)]
@@ -101,6 +103,10 @@ impl Outbound {
         self.warming = false;
     }
 
+    pub(super) const fn probe(&mut self) {
+        self.is_probing = true;
+    }
+
     /// Sends until the socket is full or the turn's budget is used up.
     pub(super) fn flush(&mut self, stream: &TcpStream, mut tls: Option<&mut Tls>) -> Flushed {
         let mut share = SHARE_BYTES;
@@ -117,7 +123,10 @@ impl Outbound {
             }
             let sent = match &self.pieces[0] {
                 Piece::Bytes(only) if self.pieces.len() == 1 => {
-                    let sent = send(stream, tls.as_deref_mut(), &[IoSlice::new(only)], false);
+                    let slices = [IoSlice::new(only)];
+                    let sent = attempt(stream, &mut self.is_probing, || {
+                        send(stream, tls.as_deref_mut(), &slices, false)
+                    });
                     sent.inspect(|sent| self.advance(*sent))
                 }
                 Piece::Bytes(_) => self.send_bytes(stream, tls.as_deref_mut()),
@@ -183,7 +192,9 @@ impl Outbound {
                 }
             }
         }
-        let sent = send(stream, tls, &slices[..count], more)?;
+        let sent = attempt(stream, &mut self.is_probing, || {
+            send(stream, tls, &slices[..count], more)
+        })?;
         self.advance(sent);
         Ok(sent)
     }
@@ -255,7 +266,7 @@ impl Outbound {
                 || is_cached(&source, range.at, chunk)
                     .map_err(|error| unreadable(range, &error))?)
         {
-            let sent = stream.try_io(Interest::WRITABLE, || {
+            let sent = attempt(stream, &mut self.is_probing, || {
                 sys::send_file(stream, &source, range.at, chunk.min(share))
             });
             return match sent {
@@ -346,10 +357,22 @@ fn send(
     slices: &[IoSlice<'_>],
     more: bool,
 ) -> io::Result<usize> {
-    stream.try_io(Interest::WRITABLE, || match tls {
+    match tls {
         Some(tls) => tls.write(stream, slices),
         None => sys::send(stream, slices, more),
-    })
+    }
+}
+
+#[inline]
+fn attempt(
+    stream: &TcpStream,
+    is_probing: &mut bool,
+    send: impl FnOnce() -> io::Result<usize>,
+) -> io::Result<usize> {
+    match std::mem::take(is_probing) {
+        true => send(),
+        false => stream.try_io(Interest::WRITABLE, send),
+    }
 }
 
 /// Estimates whether a range's next bytes are cached, by probing one byte per read-ahead window.

@@ -6,6 +6,7 @@ use std::{
     task::{Context, Poll, ready},
 };
 
+use bytes::Bytes;
 use rustix::net::{RecvFlags, Shutdown};
 use seedlog_core::{
     admission::Sender,
@@ -15,7 +16,7 @@ use tokio::{io::AsyncReadExt, net::TcpStream};
 
 use super::{
     Buffers, READ_BYTES,
-    inbound::{Expected, Inbound, Next},
+    inbound::{Expected, HEAD_BYTES, Inbound, Next},
     memory::{Account, InTransit},
     outbound::{Flushed, Outbound},
 };
@@ -137,6 +138,12 @@ impl Socket {
         self.outbound.bytes() >= UNSENT_BYTES_MAX
     }
 
+    /// Returns whether a large frame has begun. It is read even during a pause, which may last minutes, because others need its
+    /// memory.
+    pub(super) const fn has_large_buffer(&self) -> bool {
+        self.inbound.is_large()
+    }
+
     /// Returns whether sending is blocked only by a full socket buffer.
     pub(super) const fn waits_to_send(&self) -> bool {
         !self.outbound.is_empty() && !self.outbound.is_warming()
@@ -149,7 +156,7 @@ impl Socket {
 
     /// To be called whenever the connection's task runs, with whether it may read.
     pub(super) fn on_polled(&mut self, may_read: bool) {
-        self.account.on_polled(may_read && !self.is_backed_up());
+        self.account.on_polled(may_read);
     }
 
     pub(super) fn flush(&mut self) -> Flushed {
@@ -165,10 +172,14 @@ impl Socket {
         self.account.begin_transit(frame.len())
     }
 
-    /// Gives back the memory of a large frame at once: the next read may be a long time away.
-    pub(super) fn end_frame(&mut self, frame: &[u8], trust: Trust, buffers: &Buffers) {
-        if frame.len() + FRAME_PREFIX_BYTES > READ_BYTES {
-            self.account.on_large_frame_ended(frame.len());
+    /// Gives back the memory of a large or an admitted frame at once: the next read may be a long time away.
+    pub(super) fn end_frame(&mut self, frame: &mut Bytes, trust: Trust, buffers: &Buffers) {
+        let is_large = frame.len() + FRAME_PREFIX_BYTES > READ_BYTES;
+        if is_large || self.account.has_asked() {
+            if !is_large {
+                *frame = buffers.copy(frame);
+            }
+            self.account.on_admitted_frame_ended(frame.len());
             self.inbound.shrink(buffers, false);
             self.update_account(trust);
         }
@@ -193,7 +204,10 @@ impl Socket {
             return Poll::Pending;
         }
         let mut preallocates = false;
-        if total > READ_BYTES {
+        let is_frugal = total <= READ_BYTES && self.account.is_scarce();
+        // A small frame that has waited must ask again, and one without its head cannot ask yet.
+        let asks = (is_frugal && total > HEAD_BYTES) || self.account.has_asked();
+        if total > READ_BYTES || asks {
             let frame = (self.inbound).partial_frame(self.account.connection(), trust.sender());
             let Some(is_admitted_whole) = self.account.admit(&frame, context.waker()) else {
                 self.inbound.shrink(buffers, true);
@@ -203,7 +217,7 @@ impl Socket {
             preallocates = trust.may_preallocate(total, is_admitted_whole);
         }
         let mut room = self.inbound.make_room(buffers, total, preallocates);
-        if total <= READ_BYTES && self.account.is_scarce() {
+        if is_frugal {
             room = room.min(self.inbound.frugal_room(total));
         }
         if self.tls.is_some() {

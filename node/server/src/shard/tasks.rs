@@ -264,6 +264,7 @@ async fn sweep(shard: Shared) {
         shard.files.close_unused();
         shard.tick_monitoring();
         shard.turn(Shard::recall_quiet_connections);
+        shard.turn(Shard::drop_stalled_readers);
         shard.turn(Shard::drop_idle);
         shard.turn(Shard::drop_slow_senders);
         shard.turn(Shard::free_descriptors);

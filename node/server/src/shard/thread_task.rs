@@ -8,6 +8,10 @@ use std::{
     future::poll_fn,
     io,
     mem::take,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     task::{Context, Poll, ready},
 };
 
@@ -46,6 +50,8 @@ pub(super) enum Command {
     /// The task may pass on this many more frames.
     Allow(usize),
     HoldBack(bool),
+    /// See [`Outbound::probe`].
+    Probe,
     Return,
 }
 
@@ -92,6 +98,7 @@ pub(super) enum Reason {
 pub(super) struct Task {
     pub(super) reporter: Reporter,
     pub(super) commands: UnboundedReceiver<Command>,
+    pub(super) has_sent: Arc<AtomicBool>,
     pub(super) trust: Trust,
     pub(super) limits: FrameLimits,
     pub(super) buffers: Buffers,
@@ -186,13 +193,13 @@ pub(super) async fn run(socket: DetachedSocket, mut task: Task) {
 impl Serving<'_> {
     async fn serve(&mut self) -> Reason {
         loop {
-            let bytes = match poll_fn(|context| self.poll_frame(context)).await {
+            let mut bytes = match poll_fn(|context| self.poll_frame(context)).await {
                 Ok(bytes) => bytes,
                 Err(reason) => return reason,
             };
             // Before the buffer is given back, so that the frame always counts.
             let in_transit = self.socket.begin_transit(&bytes);
-            (self.socket).end_frame(&bytes, self.task.trust, &self.task.buffers);
+            (self.socket).end_frame(&mut bytes, self.task.trust, &self.task.buffers);
             let checked = self.check(&bytes).await;
             let cost = match in_transit.is_crowded {
                 true => self.allowed_frames,
@@ -211,10 +218,10 @@ impl Serving<'_> {
     /// Follows commands and sends responses until the next frame has arrived.
     fn poll_frame(&mut self, context: &mut Context<'_>) -> Poll<Result<Bytes, Reason>> {
         self.take_commands(context)?;
-        (self.socket).on_polled(self.allowed_frames > 0 && !self.is_held_back);
+        self.socket.on_polled(self.may_read());
         self.flush(context)?;
         let trust = self.task.trust;
-        while self.allowed_frames > 0 && !self.is_held_back && !self.socket.is_backed_up() {
+        while self.may_read() {
             let total = match self.socket.next_frame(trust, &self.task.limits) {
                 Next::Frame(bytes) => return Poll::Ready(Ok(bytes)),
                 // The event loop finds the same fault, and logs it.
@@ -236,6 +243,12 @@ impl Serving<'_> {
         Poll::Pending
     }
 
+    const fn may_read(&self) -> bool {
+        self.allowed_frames > 0
+            && (!self.is_held_back || self.socket.has_large_buffer())
+            && !self.socket.is_backed_up()
+    }
+
     fn take_commands(&mut self, context: &mut Context<'_>) -> Result<(), Reason> {
         while let Poll::Ready(command) = self.task.commands.poll_recv(context) {
             match command.ok_or(Reason::Closed)? {
@@ -245,6 +258,7 @@ impl Serving<'_> {
                 }
                 Command::Allow(frames) => self.allowed_frames += frames,
                 Command::HoldBack(is_held_back) => self.is_held_back = is_held_back,
+                Command::Probe => self.socket.outbound.probe(),
                 Command::Return => return Err(Reason::Return),
             }
         }
@@ -252,7 +266,12 @@ impl Serving<'_> {
     }
 
     fn flush(&mut self, context: &mut Context<'_>) -> Result<(), Reason> {
-        match self.socket.flush() {
+        let before = self.socket.outbound.bytes();
+        let flushed = self.socket.flush();
+        if self.socket.outbound.bytes() < before {
+            self.task.has_sent.store(true, Ordering::Relaxed);
+        }
+        match flushed {
             Flushed::All if self.reported_responses == self.responses => {}
             Flushed::All => {
                 self.reported_responses = self.responses;
