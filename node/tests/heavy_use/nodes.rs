@@ -1,0 +1,164 @@
+//! The processes of a case, and the checks that concern them.
+
+use std::{
+    net::SocketAddr,
+    path::Path,
+    thread,
+    time::{Duration, Instant},
+};
+
+use seedlog_test_support::{
+    broker::{Process, Site, http},
+    node::Node,
+    raw::Connection,
+    s3::MockS3,
+    status::HTTP,
+    tiering::{LATEST, offset_in, shell},
+};
+
+use crate::cases::{Case, Kind};
+
+/// Leaves 288 descriptors for files, and as many for connections.
+const FEW_FILES: u32 = 640;
+
+/// The default budget, and the quarter more that responses to other nodes have.
+const BUDGET_MIB: u64 = 256 + 64;
+
+/// The cache of the object store, which stays filled.
+const STORE_CACHE_MIB: u64 = 32;
+
+/// What may stay after the clients have left: the state of groups and sessions, and gaps in the heap.
+const KEPT_MIB: u64 = 48;
+
+/// A partition with 48 producers has about 40 KiB of state, whose small allocations also keep the gaps between them resident.
+const KEPT_KIB_PER_PARTITION: u64 = 64;
+
+pub(crate) struct Cluster {
+    sites: Vec<Site>,
+    processes: Vec<Process>,
+    /// The most that a node had when it was ready: of all resident memory, and of the anonymous part.
+    idle_mib: [u64; 2],
+    cache_mib: u64,
+    state_mib: u64,
+}
+
+impl Cluster {
+    pub(crate) fn start(dir: &Path, case: &Case, nodes: usize, store: Option<&MockS3>) -> Self {
+        let min_isr = nodes.min(2);
+        let mut settings = format!(
+            "{HTTP}default.replication.factor={nodes}\noffsets.topic.replication.factor={nodes}\n\
+             transaction.state.log.replication.factor={nodes}\ntransaction.state.log.min.isr={min_isr}\n\
+             share.coordinator.state.topic.replication.factor={nodes}\nshare.coordinator.state.topic.min.isr={min_isr}\n"
+        );
+        if case.kind == Kind::Compacted {
+            // By default, a case would end before the first pass.
+            settings.push_str("log.cleaner.backoff.ms=1000\n");
+        }
+        let nodes = Node::voters(dir, nodes, &settings).into_iter();
+        let mut sites = Vec::from_iter(nodes.map(|node| node.site));
+        for site in &mut sites {
+            store.inspect(|store| store.store().attach(site));
+            site.pretend_cores((2 * case.io_threads).max(1));
+            if case.has_few_files {
+                site.limit_open_files(FEW_FILES);
+            }
+        }
+        let mut processes = Vec::from_iter(sites.iter().map(Site::launch));
+        for (process, site) in processes.iter_mut().zip(&sites) {
+            assert!(process.ready(Duration::from_mins(1)), "{}", site.read_log());
+            let threads = format!("io_threads={}", case.io_threads);
+            assert!(site.read_log().contains(&threads), "{}", site.read_log());
+        }
+        Self {
+            idle_mib: ["VmRSS", "RssAnon"].map(|field| most_mib(&processes, field)),
+            cache_mib: store.map_or(0, |_| STORE_CACHE_MIB),
+            state_mib: u64::from(case.partitions.unsigned_abs()) * KEPT_KIB_PER_PARTITION / 1024,
+            sites,
+            processes,
+        }
+    }
+
+    pub(crate) fn addresses(&self) -> Vec<SocketAddr> {
+        self.sites.iter().map(Site::address).collect()
+    }
+
+    pub(crate) fn bootstrap(&self) -> String {
+        self.sites[0].address().to_string()
+    }
+
+    pub(crate) fn shell(&self, script: &str) {
+        let site = &self.sites[0];
+        shell(site, site.address(), script).expect(script);
+    }
+
+    pub(crate) fn create(&self, topic: &str, partitions: i32, configs: &[(&str, &str)]) {
+        let mut client = Connection::to(self.sites[0].address());
+        let error = client.create_replicated(topic, (partitions, -1), configs);
+        assert_eq!(error.expect("a response"), 0, "creating {topic}");
+        self.await_leaders(topic, partitions);
+    }
+
+    pub(crate) fn await_leaders(&self, topic: &str, partitions: i32) {
+        for partition in 0..partitions {
+            offset_in(&self.addresses(), (topic, partition), LATEST);
+        }
+    }
+
+    pub(crate) fn assert_running(&mut self) {
+        for (process, site) in self.processes.iter_mut().zip(&self.sites) {
+            // A process that has closed its sockets may not have exited yet.
+            let has_panicked = site.read_log().contains("panicked");
+            assert!(
+                process.alive() && !has_panicked,
+                "a node has exited:\n{}",
+                warnings(site)
+            );
+        }
+    }
+
+    pub(crate) fn warnings(&self) -> String {
+        self.sites.iter().map(warnings).collect()
+    }
+
+    /// Returns the size of the first node's Fetch responses.
+    pub(crate) fn fetched_bytes(&self) -> f64 {
+        let metrics = http(&self.sites[0], "/metrics");
+        let name = "seedlog_response_bytes_total{api=\"Fetch\"} ";
+        let value = metrics.lines().find_map(|line| line.strip_prefix(name));
+        value.and_then(|it| it.parse().ok()).expect("the metric")
+    }
+
+    /// Checks the peak, and waits for the memory to return.
+    pub(crate) fn check_memory(&self) -> String {
+        let [idle, idle_anonymous] = self.idle_mib;
+        let peak = most_mib(&self.processes, "VmHWM") - idle;
+        assert!(
+            peak <= BUDGET_MIB + self.cache_mib,
+            "memory rose by {peak} MiB"
+        );
+        // Unused buffers are freed every ten seconds.
+        let deadline = Instant::now() + Duration::from_secs(25);
+        loop {
+            let kept = most_mib(&self.processes, "RssAnon").saturating_sub(idle_anonymous);
+            let summary = format!("memory rose by {peak} MiB and kept {kept}");
+            if kept <= KEPT_MIB + self.state_mib + self.cache_mib {
+                return summary;
+            }
+            assert!(Instant::now() < deadline, "{summary}");
+            thread::sleep(Duration::from_millis(200));
+        }
+    }
+}
+
+fn most_mib(processes: &[Process], field: &str) -> u64 {
+    let each = processes.iter().map(|process| process.memory_mib(field));
+    each.max().expect("a cluster has a node")
+}
+
+/// Returns the last lines of a node's log that report a problem.
+fn warnings(site: &Site) -> String {
+    let log = site.read_log();
+    let lines = log.split_inclusive('\n').filter(|it| !it.contains("INFO"));
+    let lines = Vec::from_iter(lines.filter(|it| !it.contains("slowest event loop")));
+    lines[lines.len().saturating_sub(5)..].concat()
+}
