@@ -17,9 +17,11 @@
 //!
 //! Responses from other nodes never wait, so clients cannot starve replication. The broker bounds their number and size.
 
+mod progress;
 #[cfg(test)]
 mod tests;
 
+use self::progress::{MOVING_BYTES, Mark, Progress};
 use crate::{
     ids::ConnectionId,
     planted::{Planted, PlantedSet},
@@ -33,13 +35,6 @@ pub const SMALL_FRAME_BYTES: usize = 64 << 10;
 
 /// Above the default request size of Kafka's clients.
 const ORDINARY_FRAME_BYTES: usize = 2 << 20;
-
-/// A sender is slow if this many sweeps bring less than a tenth of its frame, and has stopped if they bring less than
-/// [`MOVING_BYTES`].
-const SLOW_SWEEPS: u8 = 3;
-
-/// Less than one TCP segment. Without a minimum, single bytes could hold memory for years.
-const MOVING_BYTES: usize = 1 << 10;
 
 /// Returns how much of `limit` may stay with Produce requests that only wait for replicas. The broker frees their frames above it.
 pub(crate) const fn produce_bytes_kept(limit: usize) -> usize {
@@ -131,30 +126,6 @@ struct Waiter {
     since: u64,
 }
 
-/// How far a large frame had come when it last made enough progress.
-#[derive(Clone, Copy, Debug)]
-struct Mark {
-    received: usize,
-    sweeps_since: u8,
-}
-
-impl Mark {
-    /// Counts a sweep, and returns whether the last [`SLOW_SWEEPS`] have brought less than `enough`.
-    const fn is_missed(&mut self, received: usize, enough: usize) -> bool {
-        if received >= self.received + enough {
-            (self.received, self.sweeps_since) = (received, 0);
-        }
-        self.sweeps_since = self.sweeps_since.saturating_add(1);
-        self.sweeps_since > SLOW_SWEEPS
-    }
-}
-
-#[derive(Clone, Copy, Debug)]
-struct Progress {
-    fast: Mark,
-    moving: Mark,
-}
-
 /// The memory for requests, and the connections that wait for it.
 #[derive(Debug)]
 pub struct Admission {
@@ -234,7 +205,9 @@ impl Admission {
     /// [allowed](Self::may_preallocate), of the frame's size. If not, [`take_woken`](Self::take_woken) names the connection later.
     pub fn may_read(&mut self, frame: &PartialFrame) -> bool {
         let id = frame.connection;
-        let is_exempt = frame.kind() == Kind::Small && !frame.is_produce;
+        // The broker holds no Produce request of a peer without a login, so that gets no place among the producers.
+        let is_producer = frame.is_produce && frame.sender != Sender::Unauthenticated;
+        let is_exempt = frame.kind() == Kind::Small && !is_producer;
         if is_exempt || id.is_dialled() || self.has_room(frame) {
             return true;
         }

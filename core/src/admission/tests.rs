@@ -1,7 +1,7 @@
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
-use super::*;
+use super::{progress::SLOW_SWEEPS, *};
 
 const MIB: usize = 1 << 20;
 const LIMIT: usize = 8 * MIB;
@@ -145,6 +145,16 @@ fn small_produce_requests_pass_a_limit_below_their_size() {
     assert!(!admission.may_read(&produce(1, 60_000)));
     admission.sweep(&[]);
     assert_eq!(admission.take_woken(), Some(vec![ConnectionId(1)]));
+}
+
+#[test]
+fn a_peer_without_a_login_takes_no_place_from_small_produce_requests() {
+    let mut admission = Admission::new(1, PlantedSet::NONE);
+    assert!(admission.may_read(&PartialFrame {
+        sender: Sender::Unauthenticated,
+        ..produce(0, 60_000)
+    }));
+    assert!(admission.may_read(&produce(1, 60_000)));
 }
 
 #[test]
