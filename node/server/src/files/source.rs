@@ -50,7 +50,7 @@ impl Unpinned {
         Self { target, count }
     }
 
-    /// Stops using the path. Without a file, the ranges become unreadable.
+    /// Stops using the path. Without a file, the ranges fail with `ConnectionAborted`.
     pub(super) fn pin(&self, file: Option<Arc<OpenFile>>) {
         *locked(&self.target) = file.map_or(Target::Lost, |file| {
             file.protect();
@@ -66,7 +66,7 @@ impl Unpinned {
                 None => Ok(OpenFile::new(File::open(path)?, &self.count)),
             },
             Target::Pinned(file) => Ok(Arc::clone(file)),
-            Target::Lost => Err(io::ErrorKind::NotFound.into()),
+            Target::Lost => Err(io::ErrorKind::ConnectionAborted.into()),
         }
     }
 }

@@ -26,6 +26,8 @@ pub(super) struct Outbound {
     warming: bool,
     /// The next send does not rely on the runtime's knowledge that the socket is full.
     is_probing: bool,
+    /// The first range could not be opened. The next probe tries again.
+    lacks_descriptor: bool,
 }
 
 #[derive(Debug)]
@@ -37,7 +39,7 @@ enum Piece {
 #[derive(Debug)]
 pub(super) enum Flushed {
     All,
-    /// The socket is full, or a worker is reading the next range.
+    /// The socket is full, or the next range waits for a worker or a descriptor.
     Blocked,
     /// More can be sent, but the turn's budget is used up.
     Share,
@@ -92,6 +94,10 @@ impl Outbound {
         self.warming
     }
 
+    pub(super) const fn waits_for_file(&self) -> bool {
+        self.warming || self.lacks_descriptor
+    }
+
     pub(super) fn first_file(&self) -> Option<FileId> {
         match self.pieces.front() {
             Some(Piece::Range(range)) => Some(range.id),
@@ -110,6 +116,7 @@ impl Outbound {
     /// Sends until the socket is full or the turn's budget is used up.
     pub(super) fn flush(&mut self, stream: &TcpStream, mut tls: Option<&mut Tls>) -> Flushed {
         let mut share = SHARE_BYTES;
+        self.lacks_descriptor = false;
         loop {
             if self.warming {
                 return Flushed::Blocked;
@@ -248,7 +255,7 @@ impl Outbound {
         }
         let unreadable =
             |range: &OpenRange, error: &io::Error| Flushed::Unreadable(range.id, fault(error));
-        let source = open(range)?;
+        let source = open(range, &mut self.lacks_descriptor)?;
         let is_large = range.left > COPIED_BYTES_MAX;
         let was_just_read = is_large && range.was_just_read(Instant::now);
         let chunk = match usize::try_from(range.warm_up_to.saturating_sub(range.at)) {
@@ -301,7 +308,7 @@ impl Outbound {
         let Some(Piece::Range(range)) = self.pieces.front_mut() else {
             unreachable!("the front piece is a range");
         };
-        let source = open(range)?;
+        let source = open(range, &mut self.lacks_descriptor)?;
         let mut bytes = vec![0; range.left.min(RECORDS_BYTES_MAX)];
         let mut is_read = if range.at + bytes.len() as u64 <= range.warm_up_to {
             source.read_exact_at(&mut bytes, range.at).map(|()| true)
@@ -340,15 +347,16 @@ impl Outbound {
     }
 }
 
-/// A shortage of descriptors says nothing about the file, so the send is tried again after the other connections' turns.
-fn open(range: &OpenRange) -> Result<Arc<OpenFile>, Flushed> {
-    range
-        .source
-        .open()
-        .map_err(|error| match is_shortage(&error) {
-            true => Flushed::Share,
-            false => Flushed::Unreadable(range.id, fault(&error)),
-        })
+/// A shortage of descriptors says nothing about the file, so it is not reported as unreadable.
+fn open(range: &OpenRange, lacks_descriptor: &mut bool) -> Result<Arc<OpenFile>, Flushed> {
+    range.source.open().map_err(|error| {
+        *lacks_descriptor = is_shortage(&error);
+        match error.kind() {
+            _ if *lacks_descriptor => Flushed::Blocked,
+            io::ErrorKind::ConnectionAborted => Flushed::Gone(error),
+            _ => Flushed::Unreadable(range.id, fault(&error)),
+        }
+    })
 }
 
 fn send(

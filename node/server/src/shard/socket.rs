@@ -146,7 +146,7 @@ impl Socket {
 
     /// Returns whether sending is blocked only by a full socket buffer.
     pub(super) const fn waits_to_send(&self) -> bool {
-        !self.outbound.is_empty() && !self.outbound.is_warming()
+        !self.outbound.is_empty() && !self.outbound.waits_for_file()
     }
 
     /// Returns whether a flush can go on. Otherwise the task is woken when it can.

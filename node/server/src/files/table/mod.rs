@@ -217,7 +217,8 @@ impl Table {
     fn pin(&mut self, id: FileId) {
         let entry = self.entries.get_mut(&id);
         if let Some(unpinned) = entry.and_then(|it| std::mem::take(&mut it.unpinned).upgrade()) {
-            unpinned.pin(self.handle(id).ok());
+            // Deleting many files must not take the descriptors of the others. Their readers reconnect instead.
+            unpinned.pin(self.handle(id).ok().filter(|_| !self.is_overdrawn()));
         }
     }
 
@@ -371,6 +372,10 @@ impl Table {
             match act() {
                 Err(error) if is_shortage(&error) && tries < TRIES_MAX => {
                     if !self.close_idle() {
+                        // Waiting cannot help: only this thread releases the files that unsent responses hold.
+                        if self.is_overdrawn() {
+                            return Err(error);
+                        }
                         wait_for_descriptors();
                     }
                     tries += 1;
@@ -470,41 +475,4 @@ const LARGE_BYTES: u64 = 1 << 20;
 const TRIES_MAX: u32 = 50;
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_long_run_of_dirty_files_stays_open_while_clean_ones_can_be_closed() {
-        let dir = tempfile::tempdir().unwrap();
-        let mut table = Table::new(vec![dir.path().to_owned()], 200);
-        for number in 0..600 {
-            let path = FilePath::root(LogDirId(0)).join(&number.to_string());
-            table.open(FileId(number), path, true).unwrap();
-            table.entry(FileId(number)).unwrap().dirty = number < 150;
-            assert!(table.open.load(Ordering::Relaxed) <= 200);
-        }
-        assert!((0..150).all(|number| table.entries[&FileId(number)].handle.is_some()));
-    }
-
-    #[test]
-    fn unused_files_are_closed_unless_dirty_and_reopen_on_demand() {
-        let dir = tempfile::tempdir().unwrap();
-        let mut table = Table::new(vec![dir.path().to_owned()], 100);
-        let ids @ [unused, used, dirty] = [1, 2, 3].map(FileId);
-        for id in ids {
-            let path = FilePath::root(LogDirId(0)).join(&id.0.to_string());
-            table.open(id, path, true).unwrap();
-        }
-        table.entry(dirty).unwrap().written();
-        for _ in 0..=UNUSED_SECONDS {
-            assert_eq!(table.open.load(Ordering::Relaxed), 3);
-            table.handle(used).unwrap();
-            table.close_unused();
-        }
-        assert_eq!(
-            ids.map(|id| table.entries[&id].handle.is_some()),
-            [false, true, true]
-        );
-        assert!(table.handle(unused).is_ok());
-    }
-}
+mod tests;

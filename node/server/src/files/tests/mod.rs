@@ -184,7 +184,7 @@ fn descriptors_that_slow_readers_hold_count_too() {
 #[test]
 fn ranges_of_more_files_than_may_be_open_stay_readable_through_every_change_of_their_paths() {
     let dir = tempfile::tempdir().unwrap();
-    let mut host = RealFiles::new(dir.path(), 16);
+    let mut host = RealFiles::new(dir.path(), 48);
     let (files, root) = (&mut host.files, FilePath::root(LogDirId(0)));
     let path = |number: u64| root.join(&number.to_string());
     let mut ranges = Vec::new();
@@ -201,7 +201,7 @@ fn ranges_of_more_files_than_may_be_open_stay_readable_through_every_change_of_t
         };
         ranges.push(files.resolve(&range).unwrap());
     }
-    assert!(count_open(dir.path()) <= 17);
+    assert!(count_open(dir.path()) <= 49);
     files.rename(&path(50), &path(51)).unwrap();
     files.remove(&path(52)).unwrap();
     files.table.close(FileId(53));
@@ -211,6 +211,13 @@ fn ranges_of_more_files_than_may_be_open_stay_readable_through_every_change_of_t
         let bytes = workers::read_at_most(files.buffers(), &file, 0, 2).unwrap();
         assert_eq!(bytes, number.to_string());
     }
+
+    for number in 54..100 {
+        files.table.close(FileId(number));
+    }
+    assert!(count_open(dir.path()) <= 50);
+    let lost = ranges[99].source.open().unwrap_err();
+    assert_eq!(lost.kind(), io::ErrorKind::ConnectionAborted);
 }
 
 #[test]
