@@ -109,7 +109,11 @@ impl RemoteReader {
         };
         let index = match self.index(now, tiers, &segment, urgency) {
             Ok(index) => index,
-            Err(miss) => return skip(miss, segment.end),
+            Err(miss) => {
+                let skipped = skip(miss, segment.end)?;
+                self.release_lost(now, tiers, &segment);
+                return Ok(skipped);
+            }
         };
         let entry = &index.blocks_from(request.offset)[0];
         let block = match self.block(now, &index, entry, urgency) {
@@ -190,6 +194,7 @@ impl RemoteReader {
                 Ok(index) => index,
                 Err(miss) => {
                     *from = skipped_end(tiers, segment.end - 1, miss)?.min(segment.end);
+                    self.release_lost(now, tiers, &segment);
                     continue;
                 }
             };
@@ -246,7 +251,10 @@ impl RemoteReader {
         let fallback = (has_copy || self.indexes.was_unreadable(&original))
             .then(|| self.indexes.load(now, copy, INDEX_RANGE, urgency));
         match fallback {
-            Some(Ok(index)) => Ok(index),
+            Some(Ok(index)) => {
+                self.indexes.release(now, &original);
+                Ok(index)
+            }
             _ => (self.indexes.load(now, original, INDEX_RANGE, urgency))
                 .or_else(|miss| fallback.unwrap_or(Err(miss))),
         }
@@ -286,6 +294,14 @@ impl RemoteReader {
     fn release(&mut self, now: Instant, index: &Index, entry: &BlockEntry) {
         self.indexes.release(now, &index_key(index.name()));
         self.blocks.release(now, &block_key(index, entry));
+    }
+
+    /// A reader has skipped a lost segment, and needs room to learn about the next one.
+    fn release_lost(&mut self, now: Instant, tiers: Tiers<'_>, segment: &RemoteSegmentV1) {
+        for segment in [*segment, segment.repair_copy()] {
+            let name = ObjectName::index(&tiers.header(), &segment);
+            self.indexes.release(now, &index_key(name));
+        }
     }
 
     /// Starts the queued downloads that the caches and the rate limit allow. Returns whether any still waits.

@@ -35,6 +35,8 @@ pub(super) enum Need {
     /// Its reader's turn is over.
     Overdue,
     Held,
+    /// It is held for a reader that went first. Such readers would otherwise displace each other's downloads unread.
+    Urgent,
     Downloading,
 }
 
@@ -44,6 +46,7 @@ pub(super) struct Entry<T> {
     pub(super) bytes: usize,
     pub(super) used_at: Instant,
     claim: Claim,
+    is_urgent: bool,
 }
 
 impl<T: Clone> Entry<T> {
@@ -53,6 +56,7 @@ impl<T: Clone> Entry<T> {
             bytes,
             used_at: now,
             claim: Claim::Ahead,
+            is_urgent: false,
         }
     }
 
@@ -64,9 +68,13 @@ impl<T: Clone> Entry<T> {
         }
     }
 
+    pub(super) const fn begin_turn(&mut self, now: Instant, is_urgent: bool) {
+        (self.claim, self.is_urgent) = (Claim::Turn(now), is_urgent);
+    }
+
     pub(super) fn hold(&mut self, now: Instant) {
         if !matches!(self.claim, Claim::Turn(_)) || self.need(now) == Need::Abandoned {
-            self.claim = Claim::Turn(now);
+            self.begin_turn(now, false);
         }
         self.used_at = now;
     }
@@ -93,20 +101,26 @@ impl<T: Clone> Entry<T> {
     pub(super) fn need(&self, now: Instant) -> Need {
         match (&self.state, self.claim) {
             (State::Downloading, _) => Need::Downloading,
+            (_, Claim::Nobody) => Need::Consumed,
             (State::Failed(_, retry_at), _) if now < *retry_at => Need::Held,
-            (State::Failed(..), _) | (_, Claim::Nobody) => Need::Consumed,
+            (State::Failed(..), _) => Need::Consumed,
             _ if self.used_at.plus_millis(ABSENCE_MS) <= now => Need::Abandoned,
             (_, Claim::Ahead) => Need::Ahead,
             (_, Claim::Turn(began)) if began.plus_millis(TURN_MS) <= now => Need::Overdue,
+            (_, Claim::Turn(_)) if self.is_urgent => Need::Urgent,
             (_, Claim::Turn(_)) => Need::Held,
         }
     }
 
     /// Planted bug B241: after two seconds, only its age protects an entry.
     pub(super) fn need_by_age(&self, now: Instant) -> Need {
+        let since = match self.claim {
+            Claim::Turn(began) => began,
+            Claim::Nobody | Claim::Ahead => self.used_at,
+        };
         match self.need(now) {
             Need::Downloading => Need::Downloading,
-            _ if self.used_at.plus_millis(2_000) <= now => Need::Consumed,
+            _ if since.plus_millis(2_000) <= now => Need::Consumed,
             need => need,
         }
     }

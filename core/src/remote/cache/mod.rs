@@ -174,17 +174,16 @@ impl<T: Clone> Cache<T> {
 
         let first = &self.queued[&key];
         let (range, since) = (first.range.clone(), first.since);
-        let displaces = match first.urgency {
-            Urgency::First => Need::Held,
-            Urgency::Reader | Urgency::CachedOnly => Need::Overdue,
-        };
+        let is_urgent = first.urgency == Urgency::First;
+        let displaces = if is_urgent { Need::Held } else { Need::Overdue };
         if !self.make_room(now, counted(&range), displaces) {
             self.long_waits.on_refused(now, now.since(since));
             return None;
         }
         self.queue.pop_front();
         self.queued.remove(&key);
-        self.download(now, store, key, range.clone())?.hold(now);
+        let entry = self.download(now, store, key, range.clone())?;
+        entry.begin_turn(now, is_urgent);
         Some(range.end - range.start)
     }
 
@@ -197,12 +196,14 @@ impl<T: Clone> Cache<T> {
         range: Range<u64>,
     ) -> bool {
         let downloads_max = Capacity::RemoteDownloads.size(self.planted).div_ceil(2);
-        if self.has_queued() || self.downloads.len() >= downloads_max {
+        let is_greedy = self.planted.has(Planted::READ_AHEAD_EVICTS_READ_BLOCK);
+        if (self.has_queued() && !is_greedy) || self.downloads.len() >= downloads_max {
             return false;
         }
         let needed = (self.entries.values()).filter(|it| self.need(now, it) > Need::Abandoned);
         let needed_bytes: usize = needed.map(|it| it.bytes).sum();
-        needed_bytes + counted(&range) <= self.bytes_max / 2
+        let added_bytes = if is_greedy { 0 } else { counted(&range) };
+        needed_bytes + added_bytes <= self.bytes_max / 2
             && self.make_room(now, counted(&range), Need::Abandoned)
             && self.download(now, store, key, range).is_some()
     }

@@ -154,3 +154,31 @@ fn queued_download_that_nobody_asks_for_is_dropped_and_so_are_idle_entries() {
     assert_eq!((bench.settle(), bench.cache.bytes()), (vec![], 0));
     assert!(!bench.cache.has_queued());
 }
+
+#[test]
+fn failed_download_is_remembered_until_its_reader_has_skipped_it() {
+    let mut bench = Bench::new();
+    bench.ask(0, 1, Urgency::Reader);
+    bench.cache.start_next(bench.now, &mut bench.store);
+    let request = bench.store.poll_request().unwrap();
+    let result = (request.id, &Ok(Bytes::new()));
+    (bench.cache).on_result(bench.now, &mut bench.store, result, |_, _| None);
+
+    bench.ask(9, 4, Urgency::Reader);
+    assert_eq!(bench.settle(), [0]);
+    bench.cache.release(bench.now, &key(0));
+    assert_eq!(bench.settle(), [9]);
+}
+
+#[test]
+fn urgent_downloads_do_not_displace_each_other_unread() {
+    let mut bench = Bench::full();
+    bench.ask(8, 4, Urgency::First);
+    assert_eq!(bench.settle(), [8]);
+    bench.ask(9, 4, Urgency::First);
+    bench.cache.hold(bench.now, &key(8));
+    assert_eq!(bench.settle(), [8]);
+
+    bench.cache.release(bench.now, &key(8));
+    assert_eq!(bench.settle(), [9]);
+}

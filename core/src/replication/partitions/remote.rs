@@ -320,21 +320,18 @@ impl Partitions {
             .reader
             .on_result(now, id, result)
             .map(|it| it.partition);
-        self.remote.start_downloads(now);
-        let Some(slot) = downloaded
-            .and_then(|key| self.slot(self.topic_name(key.topic_id)?.as_str(), key.partition))
-        else {
-            return;
-        };
-        self.wake(slot);
-        let keys: Vec<_> = self
-            .remote
-            .lookups
-            .range((slot, ReadId(0))..=(slot, ReadId(u64::MAX)))
-            .map(|(key, _)| *key)
-            .collect();
-        for key in keys {
-            self.continue_lookup(now, key);
+        let slot = downloaded
+            .and_then(|key| self.slot(self.topic_name(key.topic_id)?.as_str(), key.partition));
+
+        // Lookups read what has arrived before the next download can displace it.
+        if let Some(slot) = slot {
+            self.wake(slot);
+            let lookups = (self.remote.lookups).range((slot, ReadId(0))..=(slot, ReadId(u64::MAX)));
+            let keys: Vec<_> = lookups.map(|(key, _)| *key).collect();
+            for key in keys {
+                self.continue_lookup(now, key);
+            }
         }
+        self.remote.start_downloads(now);
     }
 }
