@@ -53,7 +53,7 @@ impl Broker {
                 _ => "seedlog.memory.budget.bytes",
             };
             let message = format!(
-                "clients of broker {node} wait for over 10 s because slow clients fill its memory for {budget}; raise {setting}"
+                "clients of broker {node} wait for over 10 s because slow clients fill its memory for {budget}; raise {setting} and restart the broker"
             );
             Condition::new(ConditionKind::BudgetFull, message)
         };

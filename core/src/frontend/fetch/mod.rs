@@ -71,8 +71,10 @@ pub(super) fn execute(
             return reject(frontend, services, call, code);
         }
     };
-    let may_wait = !frontend.connections.is_paused(call.token.connection);
-    let mut wait = u64::try_from(request.max_wait_ms).unwrap_or(0) * u64::from(may_wait);
+    let connection = call.token.connection;
+    let may_wait = !frontend.connections.is_paused(connection);
+    let mut wait =
+        (frontend.responses).wait_ms(connection, now, request.max_wait_ms) * u64::from(may_wait);
     if request.replica_id >= 0 {
         wait = wait.min(frontend.fetches.follower_wait_ms_max(now));
     }

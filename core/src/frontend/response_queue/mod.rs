@@ -2,7 +2,8 @@
 //!
 //! A request without a turn may still get a small response. If that is not enough, its connection gets a place in the queue, which
 //! it keeps over any number of empty responses. Only a request that is *waiting* in the broker holds up later places. A client
-//! that is between two requests is passed over, and may then use the last quarter of the memory when it is back.
+//! that is between two requests is passed over, and may then use the last quarter of the memory when it is back. If one
+//! batch has filled that too, its next request [stays in the broker](ResponseQueue::wait_ms).
 //!
 //! Every wait ends, because an admitted response reaches its socket or its reader is [stalled](ResponseQueue::stalled).
 
@@ -26,6 +27,8 @@ pub(super) const SMALL_BYTES: usize = 32 << 10;
 const STALL_MS: u64 = 30_000;
 /// A client that has not asked for this long has not been waiting.
 const PAUSE_MS: u64 = 10_000;
+/// The least wait of a client that was passed over.
+const PASSED_WAIT_MS: u64 = 1_000;
 /// How long after a refusal the memory counts as scarce. It spans the driver's sweeps.
 const SCARCE_MS: u64 = 2_000;
 
@@ -89,6 +92,19 @@ impl ResponseQueue {
         let number = self.number(connection);
         let is_first = (self.waiting.keys().next()).is_none_or(|first| number <= *first);
         is_first && self.has_room_for(number)
+    }
+
+    /// Returns how long a fetch may wait. One that never waits would never be in the broker at its turn.
+    #[inline]
+    pub(super) fn wait_ms(&self, connection: ConnectionId, now: Instant, asked_ms: i32) -> u64 {
+        let asked_ms = u64::try_from(asked_ms).unwrap_or(0);
+        let is_passed_over = self.places.get(&connection).is_some_and(|place| {
+            place.number < self.passed_below && now <= place.refused.1.plus_millis(PAUSE_MS)
+        });
+        match is_passed_over && !self.has_turn(connection) {
+            true => asked_ms.max(PASSED_WAIT_MS),
+            false => asked_ms,
+        }
     }
 
     /// Returns whether a response that is already built may pass the queue, into the last quarter.

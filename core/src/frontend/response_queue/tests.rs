@@ -79,3 +79,19 @@ fn long_wait_shows_for_a_while_and_a_pause_of_the_client_is_no_wait() {
     assert!(queue.is_too_small(NOW.plus_millis(99_000)));
     assert!(!queue.is_too_small(NOW.plus_millis(100_000)));
 }
+
+#[test]
+fn client_that_never_waits_stays_in_the_broker_once_a_large_batch_has_passed_it() {
+    let mut queue = full();
+    queue.join(A, NOW);
+    assert_eq!(queue.wait_ms(A, NOW, 0), 0);
+
+    wait(&mut queue, B);
+    queue.on_sent(HOLDER);
+    queue.admit(B, 500);
+    assert_eq!(
+        [0, 5_000].map(|it| queue.wait_ms(A, NOW, it)),
+        [1_000, 5_000]
+    );
+    assert_eq!(queue.wait_ms(A, NOW.plus_millis(PAUSE_MS + 1), 0), 0);
+}

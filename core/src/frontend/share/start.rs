@@ -132,7 +132,8 @@ fn start_fetch(
     let allowance = request.quota.map_or(usize::MAX, |quota| {
         frontend.quotas.fetch_allowance(quota, now)
     });
-    let may_wait = frontend.connections.is_open(call.token.connection);
+    let may_wait = frontend.connections.is_open(call.token.connection) && !body.is_renew_ack;
+    let wait_ms = (frontend.responses).wait_ms(call.token.connection, now, body.max_wait_ms);
     let shares = &mut frontend.shares;
     if body.is_renew_ack
         && [
@@ -159,8 +160,7 @@ fn start_fetch(
         .min(shares.fetch_bytes_max)
         .min(allowance);
     let limits = Limits {
-        deadline: now
-            .plus_millis(u64::try_from(body.max_wait_ms).unwrap_or(0) * u64::from(may_wait)),
+        deadline: now.plus_millis(wait_ms * u64::from(may_wait)),
         min_bytes: size(body.min_bytes).min(max_bytes),
         max_bytes,
         max_records: body.max_records.into(),
