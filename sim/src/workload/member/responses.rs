@@ -160,6 +160,9 @@ impl Member {
         }
         let is_first = std::mem::replace(&mut self.process.identity.epoch, epoch) < 0;
         self.process.step = Step::Stable;
+        if is_first {
+            self.end_zombie_of_deleted_group();
+        }
         if let Some(assignment) = assignment {
             let owned = self.fetcher.owned();
             if is_first || !assignment.is_subset(&owned) {

@@ -19,6 +19,19 @@ pub(super) struct Zombie {
 }
 
 impl Member {
+    /// A group that was deleted starts its epochs again, and a member keeps its ID. If it joins at an epoch that its zombie has
+    /// had, the zombie's commit would be a valid request of the new member.
+    pub(super) fn end_zombie_of_deleted_group(&mut self) {
+        let joined = &self.process.identity;
+        let is_valid_again = |it: &mut Zombie| {
+            it.identity.member_id == joined.member_id && it.identity.epoch >= joined.epoch
+        };
+        if let Some(zombie) = self.zombie.take_if(is_valid_again) {
+            let tenure = zombie.identity.tenure;
+            self.observe(GroupObservation::Ended { tenure });
+        }
+    }
+
     /// An asynchronous commit from before a revocation leaves late, with the previous epoch and partitions of several owners.
     pub(super) fn delay_commit(&mut self, now: Now, kept: &BTreeSet<Place>) {
         let offsets: Offsets = self.fetcher.positions().collect();
