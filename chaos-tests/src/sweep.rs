@@ -227,6 +227,26 @@ impl Sweep {
     pub fn least(&self) -> Busy {
         Busy::each(&self.counted, |_| 0)
     }
+
+    fn write_counts(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (title, is_api) in [("brokers said:", false), ("\nrequests:", true)] {
+            f.write_str(title)?;
+            for (name, count) in &self.events {
+                if name.starts_with(char::is_uppercase) == is_api {
+                    write!(f, " {name} {count}")?;
+                }
+            }
+        }
+        write!(f, "\napplications, in {} runs:", self.with_applications)?;
+        for (name, count) in &self.activity {
+            write!(f, " {name} {count}")?;
+        }
+        f.write_str("\nruns that filled each capacity:")?;
+        for (capacity, runs) in &self.filled {
+            write!(f, " {} {runs}", capacity.name())?;
+        }
+        Ok(())
+    }
 }
 
 impl fmt::Display for Sweep {
@@ -274,22 +294,7 @@ impl fmt::Display for Sweep {
                 tally.fired, tally.effective, tally.refused
             )?;
         }
-        for (title, is_api) in [("brokers said:", false), ("\nrequests:", true)] {
-            f.write_str(title)?;
-            for (name, count) in &self.events {
-                if name.starts_with(char::is_uppercase) == is_api {
-                    write!(f, " {name} {count}")?;
-                }
-            }
-        }
-        write!(f, "\napplications, in {} runs:", self.with_applications)?;
-        for (name, count) in &self.activity {
-            write!(f, " {name} {count}")?;
-        }
-        f.write_str("\nruns that filled each capacity:")?;
-        for (capacity, runs) in &self.filled {
-            write!(f, " {} {runs}", capacity.name())?;
-        }
+        self.write_counts(f)?;
         write!(f, "{}", self.pairs)?;
         for (what, count) in &self.allowed {
             write!(f, "\nallowed: {what}, {count} times")?;

@@ -125,10 +125,7 @@ impl Appending {
                 appends += usize::from(appended.is_ok());
                 self.validation.large = None;
                 let waits_for = appended.as_ref().ok().copied().flatten();
-                let mut response = ProducePartitionResponse {
-                    index: partition.index,
-                    ..ProducePartitionResponse::default()
-                };
+                let mut response = accepted(partition.index);
                 if let Err(mut rejection) = appended {
                     if let Some(batch) = batch
                         && !planted.has(Planted::SECOND_BATCH_OVERTAKES)
@@ -149,6 +146,14 @@ impl Appending {
             }
         }
         true
+    }
+}
+
+/// The offset follows with the acknowledgement.
+fn accepted(index: i32) -> ProducePartitionResponse {
+    ProducePartitionResponse {
+        index,
+        ..ProducePartitionResponse::default()
     }
 }
 
