@@ -96,16 +96,26 @@ const fn needs_peers(api: ApiKey) -> bool {
         )
 }
 
-/// Returns why no seed of a swarm can fill a capacity, if that is so.
+/// Returns why the seeds of a swarm do not fill a capacity, if that is so.
 pub(crate) const fn why_never_full(capacity: Capacity, family: Family) -> Option<&'static str> {
     match (capacity, family) {
         (
             Capacity::AlteredPartitions | Capacity::TailBackupBytes | Capacity::MetadataFetchBytes,
             Family::Single,
         ) => Some("a single broker has no followers"),
-        (Capacity::DeadLetterJobs | Capacity::DeadLetterBytes, Family::Single) => {
+        (Capacity::DeadLetterJobs | Capacity::DeadLetterBytes, _) => {
             Some("only the cluster profile dead-letter-handovers has dead letters")
         }
+        (Capacity::TransactionCallBytes, Family::Single) => {
+            Some("it limits only the calls to other brokers")
+        }
+        (Capacity::BalancerSlice, Family::Single) => Some("a single broker moves no partitions"),
+        (Capacity::MirrorCommitBytes, _) => Some("a group of the simulated source has one offset"),
+        (Capacity::CleanerTimestampReads, _) => {
+            Some("no topic restarts with a min.compaction.lag.ms and several dirty segments")
+        }
+        (Capacity::ProduceWork, _) => Some("only audits compress, a few small batches at a time"),
+        (Capacity::RegexSteps, _) => Some("the topics' names together are too short"),
         _ => None,
     }
 }
