@@ -3,7 +3,7 @@
 //! A full capacity makes a broker slower and changes no result, so the simulator may shrink any of them. Limits that clients can
 //! see, such as the size of a request, stay with the code that enforces them.
 //!
-//! Code reads a size with [`Capacity::size`], and reports with [`Capacity::mark_full`] or one of its wrappers when that size makes
+//! Code reads a size with `Capacity::size`, and reports with [`Capacity::mark_full`] or one of its wrappers when that size makes
 //! something wait, end early or leave. In a release both compile to a constant.
 
 mod table;
