@@ -47,13 +47,28 @@ groups:
         for: 10m
         annotations:
           description: Clients wait for over 10 s because a part of a broker's memory budget is full. Raise seedlog.memory.budget.bytes. Run seedlog cluster status for details.
+      - alert: SeedlogTruncationRejected
+        expr: max(seedlog_condition{kind="truncation_rejected"}) == 1
+        for: 1m
+        annotations:
+          description: A follower has committed records that its leader lacks. Do not wipe it. Run seedlog cluster status for details.
+      - alert: SeedlogTransactionHanging
+        expr: max(seedlog_condition{kind="transaction_hanging"}) == 1
+        for: 1m
+        annotations:
+          description: A transaction that no coordinator ends holds back read_committed consumers. Abort it. Run seedlog cluster status for details.
+      - alert: SeedlogDenyIneffective
+        expr: max(seedlog_condition{kind="deny_ineffective"}) == 1
+        for: 1m
+        annotations:
+          description: A stored DENY ACL denies nothing. Replace it, or finish the upgrade. Run seedlog cluster status for details.
       - alert: SeedlogDefaultsDiffer
         expr: max(seedlog_condition{kind="defaults_differ"}) == 1
         for: 30m
         annotations:
           description: Brokers differ in a default, so the value that keeps more applies. Give all brokers the same value. Run seedlog cluster status for details.
       - alert: SeedlogClockWrong
-        expr: max(seedlog_condition{kind="clock"}) == 1
+        expr: max(seedlog_condition{kind=~"clock|clock_jumped"}) == 1
         for: 1m
         annotations:
           description: A wall clock has jumped or differs from the majority. Correct it. Run seedlog cluster status for details.

@@ -133,6 +133,40 @@ fn corrected_clock_is_accepted_as_soon_as_the_majority_confirms_it() {
 }
 
 #[test]
+fn readings_from_before_a_jump_ahead_do_not_contradict_it() {
+    let kinds =
+        |leader: &Leader| Vec::from_iter(leader.clock.conditions().iter().map(|it| it.kind.name()));
+    let mut leader = Leader::new(3, 0);
+    leader.errors(20, 0, &[0, 0]);
+    for others in [&[][..], &[DAY], &[DAY, DAY]] {
+        assert_eq!(leader.errors(1, DAY, others).1, DAY, "{others:?}");
+        assert!(!kinds(&leader).contains(&"clock"), "{others:?}");
+    }
+
+    // A follower gets a response that the leader wrote before the jump.
+    let mut follower = Leader::new(3, 0);
+    let before = Leader::new(1, 0)
+        .clock
+        .majority_time(Instant::ORIGIN)
+        .unwrap();
+    follower.clock.set_members(Instant::ORIGIN, None);
+    follower.errors(0, DAY, &[]);
+    follower.clock.on_leader(Instant::ORIGIN, before);
+    assert_eq!(follower.errors(0, DAY, &[]), (Some(0), DAY));
+}
+
+#[test]
+fn clock_that_jumps_ahead_alone_expires_nothing_and_is_soon_outvoted() {
+    let mut leader = Leader::new(3, 0);
+    leader.errors(20, 0, &[0, 0]);
+    for _ in 0..12 {
+        assert_eq!(leader.errors(1, DAY, &[0, 0]).0, Some(0));
+    }
+    assert_eq!(leader.errors(4_000, DAY, &[0, 0]), (Some(0), 0));
+    assert!(leader.warning().contains("ahead of the majority's"));
+}
+
+#[test]
 fn clock_that_jumps_back_while_a_node_is_down_stamps_nothing_early() {
     let mut leader = Leader::new(3, 0);
     leader.errors(20, 0, &[0]);

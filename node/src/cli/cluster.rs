@@ -68,8 +68,8 @@ pub(super) struct StatusArgs {
     /// or there is another warning
     #[arg(long)]
     check: bool,
-    /// Accept what is normal during a rolling restart: defaults that differ between brokers, a full memory budget, and links that are
-    /// paused, behind or incomplete
+    /// Accept what is normal during a rolling restart: defaults that differ between brokers, a full memory budget, links that are
+    /// paused, behind or incomplete, ineffective DENY ACLs and hanging transactions
     #[arg(long)]
     rolling: bool,
     /// Print JSON
@@ -159,23 +159,13 @@ impl Report<'_> {
             releases.write(out)?;
         }
         write_partitions(out, &self.cluster, &self.needed)?;
-        self.warnings(false)
+        self.warnings(|_| true)
             .try_for_each(|warning| writeln!(out, "Warning: {warning}"))
     }
 
-    /// Lists the problems that the controller reports.
-    fn warnings(&self, is_rolling: bool) -> impl Iterator<Item = String> {
-        let conditions = (self.health.conditions.iter()).filter(move |it| {
-            !(is_rolling
-                && matches!(
-                    it.kind,
-                    ConditionKind::DefaultsDiffer
-                        | ConditionKind::LinkPaused
-                        | ConditionKind::LinkBehind
-                        | ConditionKind::LinkIncomplete
-                        | ConditionKind::BudgetFull
-                ))
-        });
+    /// Lists the problems that the controller reports, with the conditions of the selected kinds.
+    fn warnings(&self, selects: impl Fn(ConditionKind) -> bool) -> impl Iterator<Item = String> {
+        let conditions = (self.health.conditions.iter()).filter(move |it| selects(it.kind));
         let stalled = self.health.stalled_disks.iter();
         let short = self.health.internal_partitions_to_grow;
         stalled
@@ -208,7 +198,7 @@ impl Report<'_> {
         let mut problems: Vec<String> = fenced
             .map(|broker| format!("broker {} is fenced", broker.id))
             .collect();
-        problems.extend(self.warnings(is_rolling));
+        problems.extend(self.warnings(|kind| fails_check(kind, is_rolling)));
         if let Some(quorum) = self.quorum {
             // The leader reports its clock as its own last fetch.
             let fetched = |voter: &QuorumReplica| voter.last_fetch.map_or(0, Timestamp::as_millis);
@@ -253,6 +243,22 @@ impl Report<'_> {
             "partition_count": self.partitions().count(),
             "unhealthy_partitions": unhealthy.collect::<Value>(),
         })
+    }
+}
+
+const fn fails_check(kind: ConditionKind, is_rolling: bool) -> bool {
+    match kind {
+        // The clock is probably right, and only expiry waits.
+        ConditionKind::ClockJumped => false,
+        // A restart makes these no worse, and may be their remedy.
+        ConditionKind::DefaultsDiffer
+        | ConditionKind::LinkPaused
+        | ConditionKind::LinkBehind
+        | ConditionKind::LinkIncomplete
+        | ConditionKind::BudgetFull
+        | ConditionKind::DenyIneffective
+        | ConditionKind::TransactionHanging => !is_rolling,
+        _ => true,
     }
 }
 

@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// A node that has not fetched for this long no longer reports.
-const SAMPLE_MS: u64 = 10_000;
+pub(super) const SAMPLE_MS: u64 = 10_000;
 /// Any process may fetch the metadata log, so those that are no members must not take unbounded memory.
 const SAMPLES_MAX: usize = 1_000;
 

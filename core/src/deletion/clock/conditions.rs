@@ -12,12 +12,10 @@ use crate::{
 impl Clock {
     /// Describes the wrong clocks: on the quorum leader those of all nodes, elsewhere its own.
     pub(crate) fn conditions(&self) -> Vec<Condition> {
-        let messages = match self.majority {
+        match self.majority {
             Some(time) => self.disagreements(time),
-            None => Vec::from_iter(self.missing_majority()),
-        };
-        let condition = |message| Condition::new(ConditionKind::Clock, message);
-        messages.into_iter().map(condition).collect()
+            None => Vec::from_iter(self.missing_majority().map(wrong_clock)),
+        }
     }
 
     fn missing_majority(&self) -> Option<String> {
@@ -31,48 +29,53 @@ impl Clock {
         })
     }
 
-    fn disagreements(&self, time: MajorityTime) -> Vec<String> {
+    fn disagreements(&self, time: MajorityTime) -> Vec<Condition> {
         let readings = self
             .comparison
             .iter()
             .flat_map(|comparison| comparison.readings());
-        let mut messages: Vec<String> = readings
+        let mut conditions: Vec<Condition> = readings
             .filter(|(id, _)| *id != self.node_id)
             .chain(self.own.map(|own| (self.node_id, own.offsets)))
             .filter_map(|(id, reading)| self.describe(id, reading, time))
             .collect();
-        if messages.is_empty() && self.limits.is_ahead(time.high, time.reached) {
-            messages.push(format!(
+        if conditions.is_empty() && self.limits.is_ahead(time.high, time.low) {
+            conditions.push(wrong_clock(format!(
                 "the wall clocks of the nodes are {} apart and no time has a majority, so records expire by the earlier one; \
                  correct the clocks, and start the nodes that are down",
-                span(time.reached, time.high)
-            ));
+                span(time.low, time.high)
+            )));
         }
-        messages
+        conditions
     }
 
-    fn describe(&self, id: NodeId, reading: ClockReading, time: MajorityTime) -> Option<String> {
+    fn describe(&self, id: NodeId, reading: ClockReading, time: MajorityTime) -> Option<Condition> {
         let ClockReading { wall, steady } = reading;
-        if self.limits.is_ahead(wall, steady) {
-            Some(format!(
-                "the wall clock of node {id} jumped ahead {}; correct it, or if it is right, wait for \
-                 seedlog.clock.jump.wait.ms or lower that",
-                span(wall, steady),
-            ))
-        } else if self.limits.is_ahead(wall, time.high) {
-            Some(format!(
+        if self.limits.is_ahead(wall, self.latest(time)) {
+            Some(wrong_clock(format!(
                 "the wall clock of node {id} is {} ahead of the majority's, and is ignored; correct it",
                 span(wall, time.high),
-            ))
+            )))
+        } else if self.limits.is_ahead(wall, steady) {
+            let message = format!(
+                "the wall clock of node {id} jumped ahead {}; if that is wrong, correct it before seedlog.clock.jump.wait.ms has \
+                 passed, after which records expire by it",
+                span(wall, steady),
+            );
+            Some(Condition::new(ConditionKind::ClockJumped, message))
         } else {
             self.limits.is_ahead(time.reached, wall).then(|| {
-                format!(
+                wrong_clock(format!(
                     "the wall clock of node {id} is {} behind the majority's, so records expire that much later there; correct it",
                     span(wall, time.reached),
-                )
+                ))
             })
         }
     }
+}
+
+const fn wrong_clock(message: String) -> Condition {
+    Condition::new(ConditionKind::Clock, message)
 }
 
 /// Rounds coarsely, so that a message stays the same from one comparison to the next.

@@ -3,7 +3,7 @@
 //! | use | time |
 //! | --- | --- |
 //! | expiry | the earlier of this node's clock and the majority's: other clocks are a veto, never a substitute |
-//! | timestamps | this node's clock, unless most of all nodes contradict it |
+//! | timestamps | this node's clock, unless most of all nodes have contradicted it since it last jumped ahead |
 //! | tokens | this node's clock |
 //!
 //! Every node reports its clock with each fetch of the metadata log, and the quorum leader returns the time of the majority. Times
@@ -17,7 +17,7 @@ mod conditions;
 mod own;
 
 use self::{
-    comparison::{Comparison, agreed_by},
+    comparison::{Comparison, SAMPLE_MS, agreed_by},
     own::OwnClock,
 };
 use crate::{
@@ -66,6 +66,8 @@ pub(crate) struct Clock {
     started_at: Instant,
     /// Until then, the times in messages are ignored.
     drains_until: Instant,
+    /// Until then, the majority's time may rest on readings from before this node's clock jumped ahead.
+    outdated_until: Instant,
     /// `Some` on the quorum leader.
     comparison: Option<Comparison>,
     /// As offsets; `None` until the first result since the start.
@@ -82,6 +84,7 @@ impl Clock {
             own: None,
             started_at: Instant::NEVER,
             drains_until: Instant::ORIGIN,
+            outdated_until: Instant::ORIGIN,
             comparison: None,
             majority: None,
             correction: None,
@@ -109,6 +112,11 @@ impl Clock {
         let pause_ms = PAUSE_MS.max(self.limits.tolerance_ms.unsigned_abs() / 2);
         if before.seen_at.plus_millis(pause_ms) < now.instant {
             self.drains_until = now.instant.plus_millis(DRAIN_MS);
+        }
+        if self.limits.is_ahead(offsets.wall, before.offsets.wall) {
+            // All clocks may have jumped together, and the clients' too, as after a sleep of their machine.
+            self.outdated_until = now.instant.plus_millis(SAMPLE_MS + DRAIN_MS);
+            self.correction = None;
         }
         // The two clocks round differently.
         let has_moved = offsets.wall.abs_diff(before.offsets.wall) > 1
@@ -218,8 +226,14 @@ impl Clock {
         self.majority = Some(time);
         // While nodes are down, the range can include the wrong clock. A correction outlasts that.
         let wall = own.offsets.wall;
-        let best = self.correction.unwrap_or(wall).clamp(time.low, time.high);
+        let best = (self.correction.unwrap_or(wall)).clamp(time.low, self.latest(time));
         self.correction = self.limits.differ(best, wall).then_some(best);
+    }
+
+    /// Returns the latest offset that the majority does not contradict.
+    fn latest(&self, time: MajorityTime) -> i64 {
+        let jumped = self.own.filter(|own| own.seen_at < self.outdated_until);
+        jumped.map_or(time.high, |own| time.high.max(own.offsets.wall))
     }
 }
 

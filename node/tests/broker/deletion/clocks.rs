@@ -1,4 +1,4 @@
-//! The wall clocks of a minority of the nodes are wrong.
+//! The wall clocks of a minority of the nodes are wrong, or all clocks jump together.
 
 use std::{ops::Range, time::Instant};
 
@@ -7,7 +7,7 @@ use seedlog_test_support::{
     node::Separate,
     paths::temp_dir,
     preload::Clock,
-    raw::Connection,
+    raw::{Batch, Connection},
     status::{Status, assert_ready},
     trio::metadata_of,
 };
@@ -33,7 +33,7 @@ fn follower_whose_clock_was_ahead_leads_with_every_record() {
 
     let clock = &clocks[usize::try_from(follower).unwrap() - 1];
     clock.set(6);
-    nodes.await_warning("clock", &[&format!("clock of node {follower}")], || {
+    nodes.await_warning("clock", &[&format!("clock of node {follower} is")], || {
         nodes.assert_on_disk(orders);
     });
     clock.set(0);
@@ -63,7 +63,7 @@ fn disks_stay_bounded_while_one_clock_is_ahead() {
         nodes.elect(2, orders);
         nodes.elect(2, events);
         nodes.assert_bounded(events, 0);
-        nodes.await_warning("clock", &["clock of node 2"], || {
+        nodes.await_warning("clock", &["clock of node 2 is"], || {
             nodes.assert_holds(orders, 0..300);
             nodes.assert_on_disk(orders);
         });
@@ -91,7 +91,7 @@ fn clock_that_is_behind_delays_expiry_on_its_node_until_it_is_corrected() {
         nodes.run(&format!("topic reassign {name} -p 0 --replicas 2,1,3"));
         nodes.elect(2, events);
         nodes.elect(2, orders);
-        nodes.await_warning("clock", &["clock of node 2"], || {});
+        nodes.await_warning("clock", &["clock of node 2 is"], || {});
         nodes.produce(orders, offsets.clone(), 0);
         nodes.produce(events, 0..300, 1_000);
         nodes.await_retention();
@@ -125,13 +125,54 @@ fn single_node_deletes_nothing_when_its_clock_jumps_ahead() {
     nodes.produce(orders, 0..1000, 0);
 
     clock.set(6);
-    nodes.await_warning("clock", &["clock of node 1"], || {
+    nodes.await_warning("clock_jumped", &["clock of node 1 jumped"], || {
         nodes.assert_holds(orders, 0..1000);
     });
     clock.set(0);
     nodes.await_healthy(&[]);
     nodes.await_retention();
     nodes.assert_holds(orders, 0..1000);
+}
+
+/// As after the sleep of a laptop that runs the nodes and the producer.
+#[test]
+fn every_record_is_accepted_and_stamped_on_time_after_all_clocks_step_ahead() {
+    const HOURS: i64 = 8;
+    let dir = temp_dir();
+    let mut trio = trio(dir.path(), "");
+    let clocks = NODES.map(|id| Clock::install(trio.site_mut(id)));
+    trio.start(&NODES);
+    let nodes = Nodes::of(&trio);
+    let orders = nodes.create("orders", 3, ONE_HOUR);
+    nodes.create("events", 3, ONE_HOUR);
+    nodes.create("stamped", 3, "message.timestamp.type=LogAppendTime");
+    nodes.produce(orders, 0..300, 0);
+    nodes.await_healthy(&[]);
+
+    clocks.iter().for_each(|clock| clock.set(HOURS));
+    let stepped_ms = now_ms() + HOURS * 3_600_000;
+    for (_, index) in (0..60).zip((0..3).cycle()) {
+        for topic in ["events", "stamped"] {
+            nodes.append((topic, index), &Batch::of(&[b"x".to_vec()], stepped_ms));
+        }
+    }
+
+    let metadata = metadata_of("stamped", nodes.addresses()[0]).unwrap();
+    for (index, partition) in metadata.partitions {
+        let leader = usize::try_from(partition.leader.unwrap()).unwrap();
+        let batches = Connection::to(nodes.addresses()[leader - 1]).read_all("stamped", index, 0);
+        assert!(
+            batches
+                .unwrap()
+                .iter()
+                .all(|it| it.max_timestamp() >= stepped_ms)
+        );
+    }
+    // The jump may still be a mistake, so it deletes nothing yet.
+    Status::await_passed(nodes.addresses()[0], &[]);
+    nodes.await_warning("clock_jumped", &["jumped ahead 8 hours"], || {
+        nodes.assert_holds(orders, 0..300);
+    });
 }
 
 #[test]

@@ -290,14 +290,14 @@ impl<'a> Nodes<'a> {
     }
 
     /// Waits until the check fails with a warning that has all `texts`, which a node's status page and metrics show too. `assert_intact` must
-    /// hold until then, and after further retention checks. Returns the warning.
+    /// hold until then, and after further retention checks. Returns the warning. Only `clock_jumped` leaves the check passing.
     fn await_warning(&self, kind: &str, texts: &[&str], assert_intact: impl Fn()) -> String {
         let what = format!("a warning with {texts:?}");
         let warning = self.await_check(&what, &[], |passed, output| {
             assert_intact();
             let mut warnings = output.lines().filter(|it| it.starts_with("Warning:"));
             let warning = warnings.find(|it| texts.iter().all(|text| it.contains(text)))?;
-            assert!(!passed, "{output}");
+            assert_eq!(passed, kind == "clock_jumped", "{output}");
             Some(warning.to_owned())
         });
         let series = format!("\nseedlog_condition{{kind=\"{kind}\"}} 1\n");

@@ -21,7 +21,7 @@ type Settings = BTreeMap<String, String>;
 pub enum ConditionKind {
     /// Brokers differ in a default that decides what is kept or acknowledged.
     DefaultsDiffer,
-    /// A wall clock has jumped, or differs from the majority's.
+    /// A wall clock differs from the majority's, or no time has a majority.
     Clock,
     /// Requests to the object store fail.
     StoreFailed,
@@ -63,6 +63,14 @@ pub enum ConditionKind {
     LinkIncomplete,
     /// Clients wait long because a part of a broker's memory budget is full.
     BudgetFull,
+    /// A stored DENY ACL denies nothing.
+    DenyIneffective,
+    /// A transaction that no coordinator ends holds back `read_committed` consumers.
+    TransactionHanging,
+    /// A follower has committed records that its leader lacks, and stays out of the ISR.
+    TruncationRejected,
+    /// A wall clock has jumped ahead and no majority contradicts it, as after a sleep. Only expiry waits.
+    ClockJumped,
 }
 
 impl ConditionKind {
@@ -89,6 +97,10 @@ impl ConditionKind {
         Self::LinkBehind,
         Self::LinkIncomplete,
         Self::BudgetFull,
+        Self::DenyIneffective,
+        Self::TransactionHanging,
+        Self::TruncationRejected,
+        Self::ClockJumped,
     ];
 
     /// Returns the name in metrics and log lines.
@@ -116,6 +128,10 @@ impl ConditionKind {
             Self::LinkBehind => "link_behind",
             Self::LinkIncomplete => "link_incomplete",
             Self::BudgetFull => "budget_full",
+            Self::DenyIneffective => "deny_ineffective",
+            Self::TransactionHanging => "transaction_hanging",
+            Self::TruncationRejected => "truncation_rejected",
+            Self::ClockJumped => "clock_jumped",
             Self::Unknown => "unknown",
         }
     }
