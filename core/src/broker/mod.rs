@@ -43,6 +43,7 @@ mod security;
 mod starting;
 mod status;
 mod stopping;
+mod stuck_partitions;
 mod tiering;
 
 use std::collections::VecDeque;
@@ -108,6 +109,7 @@ pub struct Broker {
     ignored_configs: configs::IgnoredConfigs,
     /// Of the frames that the driver does not read for lack of memory.
     request_waits: LongWaits,
+    stuck_partitions: stuck_partitions::StuckPartitions,
 }
 
 #[derive(Debug)]
@@ -183,6 +185,7 @@ impl Broker {
             connection_limits: None,
             ignored_configs: Default::default(),
             request_waits: LongWaits::default(),
+            stuck_partitions: stuck_partitions::StuckPartitions::new(),
             identity,
             config,
         };

@@ -115,6 +115,7 @@ impl Broker {
         self.outbound.on_timeout(self.now.instant);
         self.report_state_limits();
         self.report_full_budgets();
+        self.report_stuck_partitions();
         self.on_raft_timeout();
         let (replicas, mut env) = self.replicas();
         replicas.run_housekeeping(&mut env);

@@ -18,6 +18,7 @@ pub(crate) enum Source {
     Names,
     StateLimits,
     Budgets,
+    StuckPartitions,
 }
 
 #[derive(Debug, Default)]

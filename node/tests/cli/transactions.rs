@@ -12,6 +12,8 @@ use seedlog_core::{
     protocol::ErrorCode,
 };
 
+use seedlog_test_support::{linking::Writer, status::Status};
+
 use crate::{Broker, groups::column};
 
 struct Session(Driver<TransactionalProducer>);
@@ -127,4 +129,27 @@ async fn only_committed_v1_transactions_are_visible() {
 #[tokio::test]
 async fn only_committed_v2_transactions_are_visible() {
     only_committed_transactions_are_visible(true).await;
+}
+
+#[test]
+fn status_names_the_remedy_for_transactions_whose_internal_topics_were_deleted() {
+    let (_broker, side) = crate::linking::Broker::start("");
+    side.ok("topic create t");
+    let mut writers = ["one", "two"].map(|id| Writer::new(&side, "t", Some(id)));
+    writers.iter_mut().for_each(|it| _ = it.write("open"));
+    side.produce("t", "behind");
+    side.ok("cluster status --check");
+
+    let mut admin = side.leader("t", 0).1;
+    assert_eq!(admin.delete_topic("__transaction_state").unwrap(), 0);
+    // The next transactional producer brings the topic back, without the old state.
+    Writer::new(&side, "t", Some("three"));
+
+    for start in 0..2 {
+        let place = format!("the transaction at offset {start} of t-0");
+        let status = Status::await_failed(side.0[0], &[], &[&place]);
+        side.shell(status.text.split('`').nth(1).unwrap()).unwrap();
+    }
+    Status::await_passed(side.0[0], &[]);
+    assert_eq!(side.read("t"), "behind");
 }

@@ -17,6 +17,7 @@ use seedlog_test_support::{
     node::Node,
     paths,
     raw::{Batch, Connection, PartitionMetadata},
+    status::Status,
     tools,
     trio::{PARTITIONS, TOPIC, metadata_of},
 };
@@ -283,9 +284,12 @@ pub(crate) fn followers_keep_committed_records(setting: &Setting) -> String {
     let segment = cluster.nodes[follower - 1].site.partition(PAIR, 0);
     let segment = segment.join(format!("{:020}.log", 0));
     assert_eq!(values(&segment), ["kept", "rolled-back", "last"]);
-    Connection::to(cluster.nodes[0].site.address())
-        .configure_brokers("unclean.leader.election.enable", "true");
+    let address = cluster.nodes[0].site.address();
+    let warning = format!("broker {follower} has committed records that the leader lacks");
+    Status::await_failed(address, &["--rolling"], &[&warning, PAIR, "do not wipe"]);
+    Connection::to(address).configure_brokers("unclean.leader.election.enable", "true");
     cluster.await_partitions("the pair", &[PAIR], |it| it.in_sync.len() == 2);
+    Status::await_passed(address, &[]);
     assert_eq!(values(&segment), ["kept"]);
     let copy = set_aside(&cluster, follower, "-truncated").expect("a copy");
     let copy = copy.join(format!("{:020}.log", 1));

@@ -4,6 +4,7 @@ use super::{
     write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic},
     *,
 };
+use crate::time::Timestamp;
 
 fn committed_offset_at(host: &mut Host, timestamp: i64) -> i64 {
     let partition = ListOffsetsPartition::default().with_timestamp(timestamp);
@@ -203,6 +204,40 @@ fn operator_can_abort_and_a_deposed_coordinator_cannot() {
         Err(ErrorCode::TransactionCoordinatorFenced)
     );
     assert_eq!(host.read(0), (vec![0, 1], 2, vec![0]));
+}
+
+#[test]
+fn transaction_without_a_coordinator_is_reported_until_it_is_aborted_also_after_restarts() {
+    let message = |host: &Host| {
+        let messages = host.broker.conditions().into_iter().map(|it| it.message);
+        Vec::from_iter(messages).join("\n")
+    };
+    let mut host = broker();
+    let a = host.init("a");
+    host.write(V2, a, 0).unwrap();
+    host.wait(20_000);
+    assert_eq!(message(&host), "");
+
+    let delete = DeleteTopicsRequestData::default()
+        .with_topic_names(vec![text("__transaction_state")])
+        .with_timeout_ms(10_000);
+    assert_eq!(host.poll(5, &delete).responses[0].error_code, 0);
+    host.wait(3_000);
+    assert!(message(&host).contains("offset 0 of orders-0 lost its coordinator's state"));
+    let mut host = start(host.kill());
+    host.wait(6_000);
+    assert!(message(&host).contains("lost its coordinator's state"));
+
+    // Once the topic is back, only its age shows a restarted broker that the transaction hangs.
+    host.find(1, "a");
+    let mut host = start(host.kill());
+    host.now.wall = Timestamp::from_millis(host.now.wall.as_millis() + 1_300_000);
+    host.wait(1_300_000);
+    host.wait(6_000);
+    assert!(message(&host).contains("outlasted transaction.max.timeout.ms"));
+    abort_marker(&mut host, a, 5, 0).unwrap();
+    host.wait(3_000);
+    assert_eq!(message(&host), "");
 }
 
 #[test]

@@ -30,6 +30,18 @@ impl Log {
         !self.producer_state().table.unstable.open.is_empty()
     }
 
+    /// Returns the start of the oldest transaction that lacks its marker.
+    pub(crate) fn first_open_transaction(&self) -> Option<Offset> {
+        self.producer_state().table.unstable.open.first().copied()
+    }
+
+    /// Returns when the open transaction that begins at `start` was last appended to. It visits every producer.
+    pub(crate) fn last_transactional_write_ms(&self, start: Offset) -> Option<i64> {
+        let mut entries = self.producer_state().table.iter().map(|(_, entry)| entry);
+        let entry = entries.find(|entry| entry.transaction_start == Some(start))?;
+        Some(entry.appended_ms)
+    }
+
     /// Iterates over the aborted transactions that overlap `from..to`, in the order of their markers.
     pub(crate) fn aborted_transactions(
         &self,

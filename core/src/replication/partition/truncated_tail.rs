@@ -95,6 +95,11 @@ impl Partition {
         self.guard.has_rejected() || has_records && self.guard.missed_recovery(&self.assignment)
     }
 
+    /// Returns whether this follower stays out of the ISR because it has committed records that its leader lacks.
+    pub(crate) const fn has_rejected_truncation(&self) -> bool {
+        self.guard.has_rejected() && self.following().is_some()
+    }
+
     fn reject_truncation(&mut self, log: &LogContext<'_>, to: Offset, effects: &mut Effects) {
         if let Role::Following(following) = &mut self.role {
             following.stage = Stage::Fetching;
