@@ -84,6 +84,8 @@ mod test_requests;
 mod work;
 
 #[doc(hidden)]
+pub use acl::{AclFlaw, SUBNETS_LEVEL};
+#[doc(hidden)]
 pub use coordinator::{RecordField, decode_internal_record};
 #[doc(inline)]
 pub use seedlog_wire::{batch, client, ids, protocol, time};

@@ -4,6 +4,8 @@
 //! operations each API needs.
 
 mod filter;
+mod host;
+mod review;
 mod set;
 mod subject;
 #[cfg(test)]
@@ -11,12 +13,13 @@ mod tests;
 
 use std::borrow::Cow;
 
+pub use self::review::{AclFlaw, SUBNETS_LEVEL};
 pub(crate) use self::{
     filter::AclFilter,
     set::Acls,
     subject::{Authorizer, Subject},
 };
-use crate::protocol::ErrorCode;
+use crate::protocol::{ErrorCode, messages::create_acls_request::AclCreation};
 
 /// The name of the only cluster resource.
 pub(crate) const CLUSTER: &str = "kafka-cluster";
@@ -31,7 +34,8 @@ const DENY: i8 = 2;
 const ALLOW: i8 = 3;
 // Kafka's highest codes. ACLs for delegation tokens and two-phase commit are stored, although no API checks them.
 const RESOURCE_TYPE_MAX: i8 = 7;
-const OPERATION_MAX: i8 = 15;
+const OPERATION_MAX: i8 = TWO_PHASE_COMMIT;
+const TWO_PHASE_COMMIT: i8 = 15;
 
 /// An operation, with Kafka's code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -104,6 +108,20 @@ pub(crate) struct Acl<'a> {
     pub(crate) permission_type: i8,
 }
 
+impl<'a> From<&'a AclCreation> for Acl<'a> {
+    fn from(creation: &'a AclCreation) -> Self {
+        Self {
+            resource_type: creation.resource_type,
+            pattern_type: creation.resource_pattern_type,
+            name: creation.resource_name.as_str().into(),
+            principal: creation.principal.as_str().into(),
+            host: creation.host.as_str().into(),
+            operation: creation.operation,
+            permission_type: creation.permission_type,
+        }
+    }
+}
+
 impl Acl<'_> {
     pub(crate) fn validate(&self) -> Result<(), &'static str> {
         let checks = [
@@ -131,6 +149,11 @@ impl Acl<'_> {
             (
                 self.principal.contains(':'),
                 "A principal has the form TYPE:NAME, such as User:alice.",
+            ),
+            (!self.host.is_empty(), "The host is empty."),
+            (
+                !self.host.contains('/') || self.has_subnet(),
+                "Invalid CIDR notation: a subnet has the form 10.0.0.0/8 or 2001:db8::/32.",
             ),
         ];
         checks

@@ -4,7 +4,7 @@ use std::hash::{Hash, Hasher};
 
 use siphasher::sip::SipHasher13;
 
-use super::{Acl, LITERAL, PREFIXED, WILDCARD};
+use super::{Acl, DENY, LITERAL, PREFIXED, WILDCARD};
 use crate::sorted::SortedSet;
 
 /// A resource type, a pattern type and a name.
@@ -14,25 +14,55 @@ pub(super) type Pattern<'a> = (i8, i8, &'a str);
 pub(crate) struct Acls {
     sorted: SortedSet<Acl<'static>>,
     fingerprint: u64,
+    /// Those that can never match.
+    ineffective_denies: SortedSet<Acl<'static>>,
+    /// The number of other DENY ACLs whose host is a subnet.
+    subnet_denies: usize,
+    /// Whether a registered broker ignores subnets. Then all do, so that no broker admits a client that another denies.
+    has_broker_without_subnets: bool,
 }
 
 impl Acls {
     pub(crate) fn set(&mut self, acl: Acl<'static>, is_present: bool) {
+        if self.sorted.contains(&acl) == is_present {
+            return;
+        }
         let mut hasher = SipHasher13::new();
         acl.hash(&mut hasher);
-        let changed = if is_present {
-            self.sorted.insert(acl)
+        self.fingerprint ^= hasher.finish();
+
+        let is_ineffective = acl.is_ineffective_deny();
+        let is_subnet_deny = !is_ineffective && acl.permission_type == DENY && acl.has_subnet();
+        if is_present {
+            self.subnet_denies += usize::from(is_subnet_deny);
+            (self.ineffective_denies).extend(is_ineffective.then(|| acl.clone()));
+            self.sorted.insert(acl);
         } else {
-            self.sorted.remove(&acl)
-        };
-        if changed {
-            self.fingerprint ^= hasher.finish();
+            self.subnet_denies -= usize::from(is_subnet_deny);
+            self.ineffective_denies.remove(&acl);
+            self.sorted.remove(&acl);
         }
     }
 
-    /// Returns a value that changes with the ACLs, to invalidate cached results.
+    pub(crate) const fn set_match_subnets(&mut self, all_brokers_do: bool) {
+        self.has_broker_without_subnets = !all_brokers_do;
+    }
+
+    pub(super) const fn match_subnets(&self) -> bool {
+        !self.has_broker_without_subnets
+    }
+
+    pub(super) const fn ineffective_denies(&self) -> &SortedSet<Acl<'_>> {
+        &self.ineffective_denies
+    }
+
+    pub(super) const fn subnet_denies(&self) -> usize {
+        self.subnet_denies
+    }
+
+    /// Returns a value that changes with the decisions, to invalidate cached results.
     pub(crate) const fn fingerprint(&self) -> u64 {
-        self.fingerprint
+        self.fingerprint ^ self.has_broker_without_subnets as u64
     }
 
     pub(crate) const fn all(&self) -> &SortedSet<Acl<'_>> {

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use super::{ALLOW, Acl, Acls, CLUSTER, LITERAL, Operation, Resource, WILDCARD};
+use super::{ALLOW, Acl, Acls, CLUSTER, LITERAL, Operation, Resource, host::Host};
 use crate::{
     config::StaticConfig, forwarding::Principal, protocol::private::Permission, sorted::SortedSet,
 };
@@ -71,7 +71,7 @@ impl Subject {
                 let own = acls
                     .of(pattern, principal)
                     .take_while(|acl| acl.principal == principal);
-                for acl in own.filter(|acl| self.matches(acl, operation)) {
+                for acl in own.filter(|acl| self.matches(acls, acl, operation)) {
                     if acl.permission_type != ALLOW {
                         return false;
                     }
@@ -99,7 +99,7 @@ impl Subject {
         let mut own = acls.all().iter().filter(|acl| {
             acl.resource_type == resource as i8
                 && (acl.principal == self.principal || acl.principal == ANY_PRINCIPAL)
-                && self.matches(acl, operation)
+                && self.matches(acls, acl, operation)
         });
         under("")
             || own.any(|acl| match acl.pattern_type {
@@ -124,12 +124,9 @@ impl Subject {
         }
     }
 
-    fn matches(&self, acl: &Acl<'_>, operation: Operation) -> bool {
-        acl.covers(operation)
-            && (acl.host == WILDCARD
-                || acl
-                    .host
-                    .parse()
-                    .is_ok_and(|host: IpAddr| host.to_canonical() == self.host))
+    fn matches(&self, acls: &Acls, acl: &Acl<'_>, operation: Operation) -> bool {
+        let has_client =
+            |host: Host| host.contains(self.host) && (acls.match_subnets() || !host.is_subnet());
+        acl.covers(operation) && Host::parse(&acl.host).is_some_and(has_client)
     }
 }

@@ -65,6 +65,18 @@ fn hosts_are_compared_as_addresses() {
         ("10.0.0.1", "::ffff:10.0.0.1", true),
         ("10.0.0.1", "10.0.0.10", false),
         ("localhost", "127.0.0.1", false),
+        ("10.0.0.0/8", "10.255.255.255", true),
+        ("10.0.0.0/8", "11.0.0.0", false),
+        ("10.0.0.77/24", "::ffff:10.0.0.0", true),
+        ("010.0.0.1/32", "10.0.0.1", true),
+        ("10.0.0.1/32", "10.0.0.0", false),
+        ("0.0.0.0/0", "255.0.0.1", true),
+        ("0.0.0.0/0", "::1", false),
+        ("2001:db8::/33", "2001:db8:7fff::1", true),
+        ("2001:db8::/33", "2001:db8:8000::", false),
+        ("::/0", "fe80::1", true),
+        ("::/0", "10.0.0.1", false),
+        ("10.0.0.0/33", "10.0.0.0", false),
     ] {
         let subject = subject("a", peer, false, true).unwrap();
         assert_eq!(
@@ -77,6 +89,94 @@ fn hosts_are_compared_as_addresses() {
             expected,
             "{rule}"
         );
+    }
+}
+
+#[test]
+fn subnets_match_only_while_every_registered_broker_knows_them() {
+    use crate::{
+        controller::{image::MetadataImage, records::*},
+        ids::{NodeId, Uuid},
+    };
+    let register = |id, max| {
+        let name = METADATA_VERSION.to_owned();
+        Record::from(RegisterBrokerV1 {
+            broker_id: NodeId(id),
+            broker_epoch: 1,
+            incarnation_id: Uuid([1; 16]),
+            endpoints: vec![],
+            rack: None,
+            log_dirs: vec![],
+            features: vec![FeatureRangeV1 { name, min: 1, max }],
+            fenced: true,
+            in_controlled_shutdown: false,
+        })
+    };
+    let gone = UnregisterBrokerV1 {
+        broker_id: NodeId(3),
+        broker_epoch: 1,
+    };
+    let mut image = MetadataImage::new();
+    let name = METADATA_VERSION.to_owned();
+    let _ = image
+        .replay(&FeatureLevelV1 { name, level: 7 }.into())
+        .unwrap();
+    for acl in writes(&[
+        (ALLOW, LITERAL, "t", "*"),
+        (DENY, LITERAL, "t", "10.0.0.0/8"),
+    ])
+    .all()
+    {
+        let _ = image.replay(&acl.record(true)).unwrap();
+    }
+
+    let subject = subject("a", "10.0.0.1", false, true).unwrap();
+    for (record, is_denied) in [
+        (register(1, 7), false),
+        (register(2, 8), false),
+        (register(1, 8), true),
+        (register(3, 7), false),
+        (gone.into(), true),
+    ] {
+        let _ = image.replay(&record).unwrap();
+        let acls = image.acls();
+        assert_eq!(
+            subject.may(acls, Operation::Write, Resource::Topic, "t"),
+            !is_denied
+        );
+        assert_eq!(acls.conditions().is_empty(), is_denied);
+
+        let mut loaded = MetadataImage::new();
+        (image.to_snapshot_records().iter()).for_each(|it| _ = loaded.replay(it).unwrap());
+        assert_eq!(loaded, image);
+    }
+}
+
+#[test]
+fn only_denies_that_can_never_match_are_reported() {
+    for (pattern, name, host, is_effective) in [
+        (LITERAL, "*", "::1", true),
+        (PREFIXED, ".", "10.0.0.0/8", true),
+        (PREFIXED, "/", "*", true),
+        (LITERAL, "/subjects/a b", "*", true),
+        (LITERAL, ".", "*", false),
+        (PREFIXED, "*", "*", false),
+        (LITERAL, "t", "10.0.0.0/33", false),
+        (LITERAL, "t", "", false),
+    ] {
+        assert_eq!(writes(&[(ALLOW, pattern, name, host)]).conditions(), []);
+        let mut acls = writes(&[(DENY, pattern, name, host)]);
+        assert_eq!(acls.conditions().is_empty(), is_effective, "{name} {host}");
+
+        let stored = acls.all().first().unwrap();
+        let stored = Acl {
+            name: name.into(),
+            host: host.into(),
+            principal: "User:a".into(),
+            ..*stored
+        };
+        acls.set(stored, false);
+        assert_eq!(acls, Acls::default());
     }
 }
 

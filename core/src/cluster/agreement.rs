@@ -76,7 +76,8 @@ impl Cluster {
         self.agreement.clock.set_members(now, members);
         // The history that a node replays at startup is not logged.
         if self.has_caught_up {
-            let events = (self.conditions).take_events(self.agreement.conditions());
+            let shared = self.shared_conditions();
+            let events = self.conditions.take_events(shared);
             (self.events).extend(events.into_iter().map(ClusterEvent::Emit));
         }
     }

@@ -2,6 +2,7 @@
 
 use super::{Cluster, raft_context};
 use crate::{
+    acl::Authorizer,
     controller::internal_partitions_to_grow,
     protocol::{
         health::{Condition, ConditionKind, HealthReport},
@@ -63,8 +64,19 @@ impl Cluster {
         response
     }
 
-    pub(crate) fn own_conditions(&self) -> Vec<Condition> {
+    /// Returns the conditions of the whole cluster, which every node derives for itself.
+    pub(super) fn shared_conditions(&self) -> Vec<Condition> {
         let mut conditions = self.agreement.conditions();
+        let of_acls = self.image().acls().conditions();
+        // Without an authorizer, no ACL applies and none can be removed.
+        if !of_acls.is_empty() && Authorizer::of(&self.fixed).is_some() {
+            conditions.extend(of_acls);
+        }
+        conditions
+    }
+
+    pub(crate) fn own_conditions(&self) -> Vec<Condition> {
+        let mut conditions = self.shared_conditions();
         conditions.extend(self.conditions.local());
         conditions.extend(self.joining.condition());
         if self.raft.live_leader().is_none() {

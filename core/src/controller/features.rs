@@ -9,7 +9,7 @@ use super::{
         METADATA_VERSION_MAX, Record,
     },
 };
-use crate::{config::Layers, ids::NodeId, sorted::SortedMap};
+use crate::{acl::SUBNETS_LEVEL, config::Layers, ids::NodeId, sorted::SortedMap};
 
 /// Kafka's feature whose level 1 enables the consumer rebalance protocol (KIP-848).
 pub(crate) const GROUP_VERSION: &str = "group.version";
@@ -203,6 +203,8 @@ pub(crate) enum Capability {
     LinkCheckpoints,
     /// A mirror that replaces an unused `_schemas`.
     SchemasMirror,
+    /// New ACLs whose host is a subnet, which earlier releases store and ignore.
+    SubnetAcls,
 }
 
 impl Capability {
@@ -235,6 +237,7 @@ impl Capability {
             Self::LinkExclusions => ("a link's exclusions", METADATA_VERSION, 7),
             Self::LinkCheckpoints => ("a link's checkpoints", METADATA_VERSION, 7),
             Self::SchemasMirror => ("mirrors of a registry's topic", METADATA_VERSION, 7),
+            Self::SubnetAcls => ("subnets in ACLs", METADATA_VERSION, SUBNETS_LEVEL),
             Self::StoreClaims => ("claims to the object store", METADATA_VERSION, 6),
             Self::ShareGroups => ("share groups", SHARE_VERSION, 1),
             Self::DeadLetters => ("dead-letter topics", SHARE_VERSION, 2),

@@ -67,7 +67,7 @@ pub(super) async fn downgrade(args: &DowngradeArgs) -> Result<(), CommandError> 
     ))?)
 }
 
-async fn describe(
+pub(super) async fn describe(
     session: &mut ExtendedSession<'_>,
 ) -> Result<BTreeMap<NodeId, BrokerFeatures>, CommandError> {
     match session.call(AdminRequest::DescribeFeatures).await? {

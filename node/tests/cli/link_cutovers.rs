@@ -309,6 +309,7 @@ fn dry_run_shows_sizes_and_differences_and_acls_follow_on_request() {
     for part in [
         "num.partitions is 2 at the source, and 1 here",
         "unclean.leader.election.enable is true",
+        "an ACL for the link locks the applications out",
     ] {
         assert!(printed.contains(part), "{printed}");
     }
@@ -323,6 +324,20 @@ fn dry_run_shows_sizes_and_differences_and_acls_follow_on_request() {
     assert!(new.ok(&copy).contains("Added 2 of"));
     assert!(new.ok(&copy).contains("Added 0 of"));
     assert_eq!(new.ok("acl list"), old.ok("acl list"));
+}
+
+#[test]
+fn copy_back_names_the_rights_that_it_lacks() {
+    let ((_source, old), (_target, new)) = (Broker::start(AUTHORIZER), Broker::start(""));
+    old.produce("t", "a");
+    new.follow_book("Mirror", &old);
+    new.follow_book("Fail over", &old);
+    new.produce("t", "b");
+    old.ok("acl add 'User:*' -t t --operation read,describe-configs");
+    new.fails(
+        "link copy-back old",
+        "before Kafka 2.8 also IdempotentWrite",
+    );
 }
 
 #[test]

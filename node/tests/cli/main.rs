@@ -12,6 +12,7 @@ mod failover;
 mod faults;
 mod groups;
 mod healing;
+mod ineffective_acls;
 mod inspection;
 mod kafka_tools;
 mod link_cutovers;

@@ -37,6 +37,7 @@ mod streams;
 mod tiering;
 mod toolbox;
 mod upgrade;
+mod upgrade_acls;
 mod verify;
 
 use std::{

@@ -28,7 +28,7 @@ use crate::{
     trio::{PARTITIONS, TOPIC, Trio},
 };
 
-const ALL: [(&str, Scenario); 6] = [
+const ALL: [(&str, Scenario); 7] = [
     ("forced quorum before finalization", forced_quorum),
     ("rolling upgrade", rolling_upgrade),
     ("old dedicated controller", old_controller),
@@ -37,17 +37,19 @@ const ALL: [(&str, Scenario); 6] = [
         "corrupt checkpoints before finalization",
         corrupt_checkpoints,
     ),
+    ("stored subnet", crate::upgrade_acls::stored_subnet),
     ("tiered cluster", tiered_cluster),
 ];
 
-/// The scenarios that the old release can run. The last one needs tiered storage, which came with level 5.
+/// The scenarios that the old release can run. The last two need ACLs and tiered storage, which came with levels 3 and 5.
 pub(crate) fn scenarios() -> &'static [(&'static str, Scenario)] {
-    &ALL[..ALL.len() - usize::from(OLD_LEVELS[0] < 5)]
+    let lacking = [3, 5].iter().filter(|level| OLD_LEVELS[0] < **level);
+    &ALL[..ALL.len() - lacking.count()]
 }
 
 /// The levels of the first release, which does not report them itself.
 const FIRST_LEVELS: [i16; 4] = [1, 0, 0, 0];
-const NEW_LEVELS: [i16; 4] = [7, 1, 2, 2];
+const NEW_LEVELS: [i16; 4] = [8, 1, 2, 2];
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 fn levels(address: SocketAddr) -> [i16; 4] {
@@ -62,7 +64,7 @@ fn levels(address: SocketAddr) -> [i16; 4] {
     )
 }
 
-fn old_binary() -> PathBuf {
+pub(crate) fn old_binary() -> PathBuf {
     env::var_os("SEEDLOG_OLD_BIN")
         .expect("SEEDLOG_OLD_BIN names the old release; `.ci/long upgrade` builds it")
         .into()

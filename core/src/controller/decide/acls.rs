@@ -51,19 +51,17 @@ pub(crate) fn create(
     let mut new = SortedSet::new();
     let mut reply = CreateAclsResponseData::default();
     for creation in &request.creations {
-        let acl = Acl {
-            resource_type: creation.resource_type,
-            pattern_type: creation.resource_pattern_type,
-            name: creation.resource_name.as_str().into(),
-            principal: creation.principal.as_str().into(),
-            host: creation.host.as_str().into(),
-            operation: creation.operation,
-            permission_type: creation.permission_type,
-        };
+        let acl = Acl::from(creation);
         let mut result = AclCreationResult::default();
         if let Err(message) = acl.validate() {
             result.error_code = ErrorCode::InvalidRequest.code();
             result.error_message = Some(KafkaString::from_static(message));
+        } else if acl.has_subnet()
+            && let Err(message) = image.require(Capability::SubnetAcls)
+        {
+            // A rollback of one broker would end the ACL's effect.
+            result.error_code = ErrorCode::UnsupportedVersion.code();
+            result.error_message = Some(wire_string(&message));
         } else if !image.acls().all().contains(&acl) {
             new.insert(acl);
         }

@@ -2,10 +2,13 @@
 
 use std::borrow::Cow;
 
-use super::{Change, MetadataImage};
+use super::{BrokerImage, Change, MetadataImage};
 use crate::{
-    acl::{Acl, Acls},
-    controller::records::{AclV1, ClientQuotaV1, RateQuotaV1, Record},
+    acl::{Acl, Acls, SUBNETS_LEVEL},
+    controller::{
+        features::supported_levels,
+        records::{AclV1, ClientQuotaV1, METADATA_VERSION, RateQuotaV1, Record},
+    },
     sorted::SortedMap,
 };
 
@@ -95,6 +98,13 @@ impl Access {
         };
         self.acls.set(acl, record.is_present);
         Change::None
+    }
+
+    /// Stored subnets match as soon as the last broker is upgraded. A DENY should not wait for the finalization.
+    pub(super) fn on_brokers<'a>(&mut self, mut brokers: impl Iterator<Item = &'a BrokerImage>) {
+        self.acls.set_match_subnets(brokers.all(|broker| {
+            *supported_levels(&broker.features, METADATA_VERSION).end() >= SUBNETS_LEVEL
+        }));
     }
 
     pub(super) fn replay_quota(&mut self, ip: Option<String>, record: ClientQuotaV1) -> Change {

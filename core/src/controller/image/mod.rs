@@ -146,6 +146,7 @@ impl MetadataImage {
             }
             Record::RegisterBroker(record) => {
                 self.brokers.register(record);
+                self.access.on_brokers(self.brokers.all().values());
                 Ok(Change::Broker(record.broker_id))
             }
             Record::BrokerRegistrationChange(record) => {
@@ -156,6 +157,7 @@ impl MetadataImage {
                 let known = self
                     .brokers
                     .unregister(record.broker_id, record.broker_epoch);
+                self.access.on_brokers(self.brokers.all().values());
                 Self::broker_change(known, record.broker_id, record.broker_epoch)
             }
             Record::BrokerDefaults(record) => {

@@ -40,6 +40,9 @@ const BROKER_SETTINGS: [&str; 8] = [
     "transaction.max.timeout.ms",
 ];
 
+const OPEN_WITHOUT_ACL: &str = "allow.everyone.if.no.acl.found";
+const LOCKOUT: &str = "an ACL for the link locks the applications out of each topic or group that had none, and the link needs none there";
+
 #[derive(Debug)]
 pub(super) enum InspectionJob {
     Starts(Vec<TopicPartition>),
@@ -74,7 +77,13 @@ impl InspectionJob {
                 let resource = DescribeConfigsResource {
                     resource_type: ResourceKind::Broker.code(),
                     resource_name: text(&node.to_string()),
-                    configuration_keys: Some(BROKER_SETTINGS.map(text).to_vec()),
+                    configuration_keys: Some(
+                        BROKER_SETTINGS
+                            .into_iter()
+                            .chain([OPEN_WITHOUT_ACL])
+                            .map(text)
+                            .collect(),
+                    ),
                     ..Default::default()
                 };
                 let request = DescribeConfigsRequestData::default().with_resources(vec![resource]);
@@ -90,11 +99,15 @@ impl InspectionJob {
         let text = match self {
             // The sizes show as unknown.
             Self::Starts(_) | Self::Ends(_) | Self::LogDirs => return,
-            Self::BrokerSettings => {
-                "the brokers' settings were not compared; that needs DescribeConfigs on the source's cluster".to_owned()
-            }
+            Self::BrokerSettings => format!(
+                "the brokers' settings were not compared; that needs DescribeConfigs on the source's cluster. If the source has \
+                 {OPEN_WITHOUT_ACL}=true, {LOCKOUT}"
+            ),
             Self::FirstBatch(name, _) => {
-                format!("topic {}: the format of its oldest batches is unknown", name.topic)
+                format!(
+                    "topic {}: the format of its oldest batches is unknown",
+                    name.topic
+                )
             }
         };
         notes.add(NoteKind::Differs, text);
@@ -205,6 +218,14 @@ impl Inspection {
                 let layers = host.env.cluster().layers();
                 for config in result.filter(|result| result.error_code == 0)?.configs {
                     let name = config.name.as_str();
+                    // Kafka lists the setting only if it is set, and hides its value.
+                    let may_be_true = (config.value.as_ref())
+                        .is_none_or(|it| it.as_str().trim().eq_ignore_ascii_case("true"));
+                    if name == OPEN_WITHOUT_ACL && may_be_true {
+                        let text =
+                            format!("the source sets {OPEN_WITHOUT_ACL}; if it is true, {LOCKOUT}");
+                        notes.add(NoteKind::Differs, text);
+                    }
                     if let Some(value) = config.value.filter(|_| BROKER_SETTINGS.contains(&name)) {
                         note_default(name, value.as_str(), layers.broker_value(name).text, notes);
                     }

@@ -1,54 +1,42 @@
 //! Catches ACLs that a broker would store although they cannot do what their author means.
 
-use seedlog_core::client::{AdminCall, AdminResult, ConfigResource};
+use seedlog_core::AclFlaw;
 
 use super::{
-    AclCreation, CLUSTER, ChangeArgs, GROUP, Operation, RESOURCES, TOPIC, name, operation_name,
+    AclCreation, ChangeArgs, Operation, RESOURCES, authorizer::Authorizer, name, operation_name,
 };
-use crate::cli::{
-    bootstrap::{CommandError, unexpected},
-    output::print_error,
-};
+use crate::cli::{bootstrap::CommandError, extended_session::wire, output::print_error};
 
-/// Returns whether any request needs the ACL's operation on its resource type.
-fn is_applicable(acl: &AclCreation) -> bool {
-    use Operation::{
-        All, Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs,
-        IdempotentWrite, Read, TwoPhaseCommit, Write,
-    };
-    let own: &[Operation] = match acl.resource_type {
-        TOPIC => &[
-            Read,
-            Write,
-            Create,
-            Delete,
-            Alter,
-            DescribeConfigs,
-            AlterConfigs,
-        ],
-        GROUP => &[Read, Delete, DescribeConfigs, AlterConfigs],
-        CLUSTER => &[
-            Create,
-            Delete,
-            Alter,
-            ClusterAction,
-            IdempotentWrite,
-            DescribeConfigs,
-            AlterConfigs,
-        ],
-        _ => &[Write, TwoPhaseCommit],
-    };
-    own.iter()
-        .chain(&[All, Describe])
-        .any(|it| *it as i8 == acl.operation)
-}
+const NO_PATTERNS: &str =
+    "* is a wildcard only on its own; for a prefix, omit it and add --prefixed";
 
-/// Fails for ACLs that can never match, and warns of those that probably do not.
-pub(super) fn effective(args: &ChangeArgs, acls: &[AclCreation]) -> Result<(), String> {
-    const NO_PATTERNS: &str =
-        "* is a wildcard only on its own; for a prefix, omit it and add --prefixed";
-    if args.host != "*" && args.host.parse::<std::net::IpAddr>().is_err() {
-        return Err("--host must be an IP address or *; a name would never match".to_owned());
+/// Fails for ACLs that can never match, and warns of those that probably do not. Returns those to add.
+pub(super) fn effective(
+    args: &ChangeArgs,
+    mut acls: Vec<AclCreation>,
+) -> Result<Vec<AclCreation>, String> {
+    // The principal's type would hide the other flaws.
+    let flaw = |acl: &AclCreation| AclFlaw::of(&acl.clone().with_principal(wire("User:*")));
+    let is_applicable = |acl: &AclCreation| flaw(acl) != Some(AclFlaw::Operation);
+    match acls.iter().find_map(flaw) {
+        Some(AclFlaw::Host) => {
+            return Err(
+                "--host must be an IP address, a subnet or *; a name would never match".to_owned(),
+            );
+        }
+        Some(flaw @ AclFlaw::Invalid(_)) => return Err(flaw.to_string()),
+        _ => {}
+    }
+    if !args.principal.starts_with("User:") {
+        let problem = format!(
+            "{} can never match: {}",
+            args.principal,
+            AclFlaw::PrincipalType
+        );
+        if args.deny {
+            return Err(problem);
+        }
+        print_error(format_args!("warning: {problem}"));
     }
     if args
         .principal
@@ -76,6 +64,14 @@ pub(super) fn effective(args: &ChangeArgs, acls: &[AclCreation]) -> Result<(), S
         }
         print_error(format_args!("warning: {problem}"));
     }
+    // The cluster's status would report these.
+    acls.retain(|it| !args.deny || is_applicable(it));
+
+    warn_of_likely_mistakes(args);
+    Ok(acls)
+}
+
+fn warn_of_likely_mistakes(args: &ChangeArgs) {
     for id in args
         .groups
         .iter()
@@ -95,7 +91,6 @@ pub(super) fn effective(args: &ChangeArgs, acls: &[AclCreation]) -> Result<(), S
             "warning: without --group, this consumer can neither join a group nor commit offsets",
         );
     }
-    Ok(())
 }
 
 /// Under `allow.everyone.if.no.acl.found`, the first ACL of the cluster closes it to all but super users.
@@ -109,54 +104,21 @@ pub(super) async fn keeps_access(args: &ChangeArgs) -> Result<(), CommandError> 
     if grants_alter && (args.principal == "User:*" || author.as_ref() == Some(&args.principal)) {
         return Ok(());
     }
-    let mut session = args.bootstrap.session()?;
-    let topics = Some(Vec::new());
-    let AdminResult::Cluster(cluster) = session
-        .call(AdminCall::DescribeTopics { topics })
-        .await?
-        .response
-    else {
-        return Err(unexpected());
-    };
-    let resources = cluster
-        .brokers
-        .keys()
-        .take(1)
-        .copied()
-        .map(ConfigResource::Broker)
-        .collect();
-    let AdminResult::Configs(results) = session
-        .call(AdminCall::DescribeConfigs { resources })
-        .await?
-        .response
-    else {
-        return Err(unexpected());
-    };
-    let configs: Vec<_> = results.into_values().flatten().flatten().collect();
-    let value = |name: &str| {
-        configs
-            .iter()
-            .find(|it| it.name == name)
-            .map(|it| it.value.as_deref())
-    };
-    let is_super = value("super.users").flatten().is_some_and(|users| {
-        users
-            .split(';')
-            .any(|it| Some(it.trim()) == author.as_deref())
-    });
+
+    let authorizer = Authorizer::describe(&args.bootstrap).await?;
+    let is_super = author
+        .as_ref()
+        .is_some_and(|it| authorizer.is_super_user(it));
     let risk = format!(
         "after the first ACL of the cluster, {} can manage ACLs only as a super user, or with `--cluster --operation all`",
         author.as_deref().unwrap_or("the token's subject")
     );
-    match value("allow.everyone.if.no.acl.found") {
-        Some(Some("true")) if !is_super => {
-            return Err(CommandError::Message(
-                format!("{risk}; add that ACL first, or pass --force").into(),
-            ));
-        }
-        // Kafka hides both values.
-        Some(None) => print_error(format_args!("warning: {risk}")),
-        _ => {}
+    if authorizer.hides_settings() {
+        print_error(format_args!("warning: {risk}"));
+    } else if authorizer.may_be_open_without_acl() == Some(true) && !is_super {
+        return Err(CommandError::Message(
+            format!("{risk}; add that ACL first, or pass --force").into(),
+        ));
     }
     Ok(())
 }

@@ -1,6 +1,8 @@
 //! `seedlog acl`: add, remove and list ACLs.
 
+mod authorizer;
 mod checks;
+mod copy;
 
 use std::collections::BTreeSet;
 
@@ -11,9 +13,10 @@ use seedlog_core::{
         create_acls_request::AclCreation, delete_acls_request::DeleteAclsFilter,
     },
     registry::ACL_PREFIX,
-    sorted::StableSort,
 };
 
+use self::authorizer::Authorizer;
+pub(super) use self::copy::{CopyMode, SourceAcls};
 use super::{
     bootstrap::{Bootstrap, CommandError, unless_denied},
     extended_session::{ExtendedSession, check, wire},
@@ -132,7 +135,7 @@ pub(super) struct ChangeArgs {
     /// Deny instead of allow
     #[arg(long)]
     deny: bool,
-    /// The client's IP address
+    /// The client's IP address, or a subnet such as 10.0.0.0/8
     #[arg(long, default_value = "*")]
     host: String,
     #[command(flatten)]
@@ -278,61 +281,6 @@ pub(super) async fn run(command: &AclCommand) -> Result<(), CommandError> {
     }
 }
 
-pub(super) async fn all(cluster: &Bootstrap) -> Result<Vec<AclCreation>, CommandError> {
-    find(&mut ExtendedSession::new(cluster)?, None, None).await
-}
-
-/// Adds another cluster's ACLs. Those that deny come first, so that a failure halfway admits nobody whom that cluster rejects.
-pub(super) async fn add_missing(
-    cluster: &Bootstrap,
-    mut acls: Vec<AclCreation>,
-    is_dry_run: bool,
-) -> Result<(), CommandError> {
-    const PER_REQUEST: usize = 1_000;
-    let (mut session, total) = (ExtendedSession::new(cluster)?, acls.len());
-    let existing = BTreeSet::from_iter(find(&mut session, None, None).await?.iter().map(identity));
-    acls.retain(|acl| !existing.contains(&identity(acl)));
-    // The first ACL on the cluster may take this command's own rights away.
-    let turn = |acl: &AclCreation| match (acl.resource_type, acl.permission_type) {
-        (CLUSTER, _) => 2,
-        (_, DENY) => 0,
-        _ => 1,
-    };
-    acls.stable_sort_by_key(|acl| (turn(acl), acl.permission_type != DENY));
-    let verb = if is_dry_run { "Would add" } else { "Added" };
-    let turns = acls.chunk_by(|one, next| turn(one) == turn(next));
-    for chunk in turns.flat_map(|turn| turn.chunks(PER_REQUEST)) {
-        if !is_dry_run {
-            let request = CreateAclsRequestData::default().with_creations(chunk.to_vec());
-            session
-                .request(None, &request, |response| {
-                    let mut results = response.results.iter();
-                    results.try_for_each(|row| check(row.error_code, row.error_message.as_ref()))
-                })
-                .await?;
-        }
-        for acl in chunk {
-            print(format_args!("{verb}: {}.", describe(acl)))?;
-        }
-    }
-    Ok(print(format_args!(
-        "{verb} {} of the source's {total} ACL(s); this cluster had the others. Users, super.users and allow.everyone.if.no.acl.found are not copied.",
-        acls.len()
-    ))?)
-}
-
-fn identity(acl: &AclCreation) -> ([i8; 4], [String; 3]) {
-    (
-        [
-            acl.resource_type,
-            acl.resource_pattern_type,
-            acl.operation,
-            acl.permission_type,
-        ],
-        [&acl.resource_name, &acl.principal, &acl.host].map(ToString::to_string),
-    )
-}
-
 /// Returns the stored ACLs, optionally only those of a principal or those that apply to a resource.
 async fn find(
     session: &mut ExtendedSession<'_>,
@@ -371,8 +319,14 @@ async fn find(
 }
 
 async fn add(args: &ChangeArgs, is_forced: bool) -> Result<(), CommandError> {
-    let request = CreateAclsRequestData::default().with_creations(args.acls()?);
-    checks::effective(args, &request.creations).map_err(|it| CommandError::Message(it.into()))?;
+    let failure = |message: String| CommandError::Message(message.into());
+    let acls = checks::effective(args, args.acls()?).map_err(failure)?;
+    if args.host.contains('/') {
+        let authorizer = Authorizer::describe(&args.bootstrap).await?;
+        authorizer.require_subnets().map_err(failure)?;
+    }
+
+    let request = CreateAclsRequestData::default().with_creations(acls);
     let mut session = ExtendedSession::new(&args.bootstrap)?;
     let existing = unless_denied(find(&mut session, Some(&args.principal), None).await)?;
     if args.cluster

@@ -59,6 +59,9 @@ pub(super) enum LinkCommand {
         /// List the ACLs that would be added, and change nothing
         #[arg(long)]
         dry_run: bool,
+        /// Copy even the ACLs that are not enforced here as at the source, except those that cannot be stored
+        #[arg(long)]
+        force: bool,
         #[command(flatten)]
         bootstrap: Bootstrap,
     },
@@ -190,16 +193,21 @@ pub(super) async fn run(command: &LinkCommand) -> Result<(), CommandError> {
             source,
             login,
             dry_run,
+            force,
             bootstrap,
         } => {
             let source = login.bootstrap(bootstrap, source.as_deref().unwrap_or_default())?;
-            let acls = acl::all(&source).await.map_err(|error| {
+            let acls = acl::SourceAcls::read(&source).await.map_err(|error| {
                 failure(format_args!(
                     "cannot read the source's ACLs: {}",
                     source::source_error(error)
                 ))
             })?;
-            acl::add_missing(bootstrap, acls, *dry_run).await
+            let mode = acl::CopyMode {
+                is_dry_run: *dry_run,
+                is_forced: *force,
+            };
+            acls.copy_to(bootstrap, mode).await
         }
         LinkCommand::List(listing) => status::list(listing).await,
         LinkCommand::Status(args) => status::run(args).await,

@@ -6,10 +6,11 @@ use seedlog_core::{
     batch::{Compression, HEADER_SIZE, TimestampType},
     client::{
         ClientConfig, ClientMachine, ConsumedRecord, Consumer, ConsumerConfig, ConsumerEvent,
-        Idempotence, IsolationLevel, OffsetReset, Outcome, ProduceRecord, Producer, ProducerConfig,
-        StartAt,
+        Failure, Idempotence, IsolationLevel, OffsetReset, Outcome, ProduceRecord, Producer,
+        ProducerConfig, StartAt,
     },
     ids::{Offset, TopicPartition},
+    protocol::ErrorCode,
     time::Timestamp,
 };
 use tokio::time::{Instant, timeout_at};
@@ -261,6 +262,14 @@ impl<'command> OrderedWriter<'command> {
         while written.len() < records.len() {
             let report = next_event(&mut driver, name, Instant::now() + TIMEOUT).await?;
             match &report.outcome {
+                Outcome::Failed(Failure::Refused(
+                    code @ (ErrorCode::ClusterAuthorizationFailed
+                    | ErrorCode::TopicAuthorizationFailed),
+                )) => {
+                    return Err(failure(format_args!(
+                        "cannot write {name}: {code}; that needs Write on the topic, and before Kafka 2.8 also IdempotentWrite on the cluster"
+                    )));
+                }
                 // The producer is dropped, since its sequence may now have a gap.
                 Outcome::Failed(error) if written.is_empty() => return Ok(Err(error.to_string())),
                 Outcome::Failed(error) | Outcome::Unknown(error) => {

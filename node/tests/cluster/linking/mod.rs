@@ -1,6 +1,7 @@
 //! Cluster links whose source is Apache Kafka.
 #![expect(clippy::unwrap_used, reason = "a failed step fails the scenario")]
 
+mod acls;
 mod changes;
 mod migration;
 mod mirroring;
@@ -21,7 +22,9 @@ use crate::{
     trio::Trio,
 };
 
-pub(crate) const ALL: [(&str, Scenario); 8] = [
+pub(crate) const ALL: [(&str, Scenario); 10] = [
+    ("ACLs of every form", acls::same_decisions),
+    ("ACLs at an open source", acls::open_source),
     ("equal batches under kills", mirroring::under_kills),
     ("promotion and copy-back", migration::there_and_back),
     ("failover after a new password", changes::failover),

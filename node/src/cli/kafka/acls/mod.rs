@@ -4,16 +4,19 @@ mod model;
 
 use std::io::{self, IsTerminal as _};
 
-use seedlog_core::protocol::messages::{
-    CreateAclsRequestData, DeleteAclsRequestData, DescribeAclsRequestData,
-    create_acls_request::AclCreation, delete_acls_request::DeleteAclsFilter,
+use seedlog_core::{
+    AclFlaw,
+    protocol::messages::{
+        CreateAclsRequestData, DeleteAclsRequestData, DescribeAclsRequestData,
+        create_acls_request::AclCreation, delete_acls_request::DeleteAclsFilter,
+    },
 };
 
 use self::model::{ANY, Acls, Entry, Resource};
 use super::{Flags, Tool, ToolError, admin::Admin, java, target::Target, usage};
 use crate::cli::{
     extended_session::{check, wire},
-    output::{print, print_fields},
+    output::{print, print_error, print_fields},
 };
 
 pub(super) const TOOL: Tool = Tool {
@@ -159,6 +162,7 @@ fn add(mut flags: Flags) -> Result<(), ToolError> {
             ..AclCreation::default()
         }));
     }
+    warn_of_ineffective_denies(&creations);
     // One request, since the first ACLs may take the right to add more.
     let request = CreateAclsRequestData::default().with_creations(creations);
     let response = admin.request(None, &request, |response| {
@@ -166,6 +170,20 @@ fn add(mut flags: Flags) -> Result<(), ToolError> {
         results.try_for_each(|it| check(it.error_code, it.error_message.as_ref()))
     });
     response.map(drop)
+}
+
+/// Kafka's tool adds these without a word.
+fn warn_of_ineffective_denies(acls: &[AclCreation]) {
+    const DENY: i8 = 2;
+    for acl in acls.iter().filter(|acl| acl.permission_type == DENY) {
+        match AclFlaw::of(acl) {
+            None | Some(AclFlaw::Invalid(_) | AclFlaw::AddressForm) => {}
+            Some(flaw) => print_error(format_args!(
+                "warning: the DENY for {} on {} can never match: {flaw}",
+                acl.principal, acl.resource_name
+            )),
+        }
+    }
 }
 
 fn remove(mut flags: Flags, is_forced: bool) -> Result<(), ToolError> {
