@@ -5,9 +5,10 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use crate::{
-    batch::{Batch, BatchHeader, BatchIter, Marker, ScanFaultKind},
+    batch::{Batch, BatchHeader, BatchIter, Marker, Records, ScanFaultKind},
     controller::records::MirrorPartitionV1,
     ids::{Epoch, Offset},
+    log::RECORDS_BYTES_MAX,
     planted::{Planted, PlantedSet},
     protocol::private::linking::{FailureKind, SourceEpochV1},
 };
@@ -69,8 +70,17 @@ pub(super) fn is_compacted(header: BatchHeader<'_>) -> bool {
     header.count() <= header.last_offset_delta()
 }
 
-/// Returns whether two batches with a common offset can be the same one, compacted or not.
-pub(super) fn agree(ours: BatchHeader<'_>, theirs: BatchHeader<'_>) -> bool {
+/// What the headers of two batches with a common offset show.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Likeness {
+    /// They can be the same batch, compacted or not.
+    Same,
+    /// Their bytes differ. They are the same batch, compressed anew, if they have the same [`digest`].
+    Unproven,
+    Different,
+}
+
+pub(super) fn likeness(ours: BatchHeader<'_>, theirs: BatchHeader<'_>) -> Likeness {
     let identity = |header: BatchHeader<'_>| {
         (
             header.base_offset(),
@@ -81,10 +91,36 @@ pub(super) fn agree(ours: BatchHeader<'_>, theirs: BatchHeader<'_>) -> bool {
     };
     let is_rewritten =
         |header: BatchHeader<'_>| is_compacted(header) || header.delete_horizon().is_some();
-    ours.count() == 0
-        || theirs.count() == 0
-        || identity(ours) == identity(theirs)
-            && (is_rewritten(ours) || is_rewritten(theirs) || ours.crc() == theirs.crc())
+    if ours.count() == 0 || theirs.count() == 0 {
+        Likeness::Same
+    } else if identity(ours) != identity(theirs) {
+        Likeness::Different
+    } else if is_rewritten(ours) || is_rewritten(theirs) || ours.crc() == theirs.crc() {
+        Likeness::Same
+    } else {
+        Likeness::Unproven
+    }
+}
+
+/// Returns a checksum of what a consumer gets from a batch, whatever its encoding; `None` if the records cannot be read.
+pub(super) fn digest(batch: &Batch) -> Option<u32> {
+    let (header, attributes) = (batch.header(), batch.header().attributes());
+    let number = |crc, number: i64| crc32c::crc32c_append(crc, &number.to_be_bytes());
+    let field = |crc, bytes: Option<&[u8]>| {
+        let length = bytes.map_or(u64::MAX, |bytes| bytes.len() as u64);
+        crc32c::crc32c_append(number(crc, length.cast_signed()), bytes.unwrap_or_default())
+    };
+    let flags = [attributes.is_transactional(), attributes.is_control()].map(u8::from);
+    let mut crc = number(crc32c::crc32c(&flags), header.producer_epoch().into());
+    for record in &Records::from_parts(header, batch.body(), RECORDS_BYTES_MAX).ok()? {
+        let record = record.ok()?;
+        crc = number(number(crc, record.offset), record.timestamp);
+        crc = field(field(crc, record.key), record.value);
+        for header in record.headers {
+            crc = field(field(crc, Some(header.key)), header.value);
+        }
+    }
+    Some(crc)
 }
 
 /// Returns the batches that continue a log from `end`, with fillers in their gaps.
@@ -216,7 +252,7 @@ pub(super) fn list_unknown_epoch(epochs: &mut Vec<SourceEpochV1>, from: Offset) 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::batch::{BatchBuilder, Compression, NewRecord};
+    use crate::batch::{BatchBuilder, Compression, NewRecord, RecordHeader};
 
     fn batch(base: Offset, epoch: i32, value: &str) -> Batch {
         let mut builder = BatchBuilder::new(Compression::None);
@@ -292,8 +328,38 @@ mod tests {
             continue_at(1, vec![batch(0, 0, "a")], PlantedSet::NONE),
             Err(FailureKind::Diverged)
         );
-        assert!(agree(batch(0, 9, "a").header(), batch(0, 0, "a").header()));
-        assert!(!agree(batch(0, 0, "a").header(), batch(0, 0, "b").header()));
+        let ours = batch(0, 0, "a");
+        for (theirs, expected) in [
+            (batch(0, 9, "a"), Likeness::Same),
+            (batch(0, 0, "b"), Likeness::Unproven),
+            (batch(1, 0, "a"), Likeness::Different),
+        ] {
+            assert_eq!(likeness(ours.header(), theirs.header()), expected);
+        }
+    }
+
+    #[test]
+    fn digest_ignores_the_codec_and_nothing_that_a_consumer_sees() {
+        let of = |compression, record: &NewRecord<'_>| {
+            let mut builder = BatchBuilder::new(compression);
+            builder.append(record).unwrap();
+            digest(&builder.build_batch().unwrap()).unwrap()
+        };
+        let record = NewRecord::new(1, Some(b"k"), Some(b""));
+        let plain = of(Compression::None, &record);
+        assert_eq!(of(Compression::Snappy, &record), plain);
+        let headers = &[RecordHeader {
+            key: b"h",
+            value: None,
+        }];
+        for other in [
+            NewRecord::new(2, Some(b"k"), Some(b"")),
+            NewRecord::new(1, Some(b""), Some(b"k")),
+            NewRecord::new(1, Some(b"k"), None),
+            NewRecord { headers, ..record },
+        ] {
+            assert_ne!(of(Compression::Snappy, &other), plain);
+        }
     }
 
     #[test]

@@ -292,14 +292,7 @@ impl Fetcher {
                         return;
                     }
                 };
-                // A long poll would hold up the feeds that are about to need another request.
-                let active = needs.iter().filter(|feed| feed.need != Need::Nothing);
-                let is_partial = active.count() > slots.len();
-                let wait_ms = if is_partial {
-                    SHORT_POLL_MS
-                } else {
-                    LONG_POLL_MS
-                };
+                let wait_ms = wait_ms(host, needs, &feeds);
                 let has_ids = feeds.iter().all(|feed| feed.source_id() != Uuid::ZERO);
                 let version_max = if has_ids {
                     i16::MAX
@@ -405,6 +398,20 @@ impl Fetcher {
             }
         }
     }
+}
+
+/// Returns how long the source may hold a Fetch for some of the feeds that it leads.
+fn wait_ms(host: &Host<'_, '_>, needs: &[FeedNeed], feeds: &[&Feed]) -> i32 {
+    // A long poll would hold up the feeds that are about to need another request.
+    let active = needs.iter().filter(|feed| feed.need != Need::Nothing);
+    let is_partial = active.count() > feeds.len();
+    let poll_ms = if is_partial {
+        SHORT_POLL_MS
+    } else {
+        LONG_POLL_MS
+    };
+    let read_ms = |feed: &&Feed| feed.progress().read_wait_ms(feed.fetch_offset(host));
+    feeds.iter().map(read_ms).fold(poll_ms, i32::max)
 }
 
 /// A lost or malformed response has no offsets and is no fetch.

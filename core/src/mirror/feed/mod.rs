@@ -7,7 +7,7 @@
 //! | start | ListOffsets: the source's log start | end |
 //! | end | ListOffsets: its high watermark | epoch, if both sides know epochs; else comparing or fetching |
 //! | epoch | OffsetForLeaderEpoch: our last batch's epoch must reach our end | comparing; fetching if the source has deleted that batch |
-//! | comparing | Fetch of our last offset: the source must have the same batch | fetching |
+//! | comparing | Fetch of our last offset: the source must have the same batch | fetching; new, once, if only the records can show that |
 //! | fetching | Fetch | fetching |
 //!
 //! An error, a new connection or a new leader on either side starts over at new. A source that contradicts the mirror makes the
@@ -16,6 +16,7 @@
 
 mod checks;
 mod gap;
+mod last_batch;
 mod log_start;
 mod progress;
 mod responses;
@@ -23,10 +24,9 @@ mod responses;
 use std::borrow::Cow;
 
 pub(super) use self::{checks::Stage, log_start::Retention, responses::Fetched};
-use self::{log_start::HeldStart, progress::Progress};
+use self::{last_batch::LastBatch, log_start::HeldStart, progress::Progress};
 use super::Host;
 use crate::{
-    batch::HEADER_SIZE,
     client::source::SourceClient,
     controller::{image::MetadataImage, records::MirrorPartitionV1},
     ids::{ConnectionId, Epoch, NodeId, Offset, TopicIdPartition, TopicPartition, Uuid},
@@ -38,7 +38,6 @@ use crate::{
     },
     replica_manager::Origin,
     replication::{Partition, SlotId},
-    storage::Part,
     time::Instant,
 };
 
@@ -98,7 +97,9 @@ pub(super) struct Feed {
     route: Option<Route>,
     sent: Option<Sent>,
     retry_at: Instant,
-    last_batch: Option<[u8; HEADER_SIZE]>,
+    last_batch: Option<LastBatch>,
+    /// The source's copy of our last batch has other bytes, so the next read must digest the records.
+    wants_digest: bool,
     wanted: Option<Wanted>,
     /// Since when the source's metadata has denied the topic.
     doubted_since: Option<Instant>,
@@ -120,6 +121,7 @@ impl Feed {
             sent: None,
             retry_at: Instant::ORIGIN,
             last_batch: None,
+            wants_digest: false,
             wanted: None,
             doubted_since: None,
             progress: Progress::default(),
@@ -236,10 +238,8 @@ impl Feed {
         if self.stage != Stage::Reading(id.0) {
             return;
         }
-        (self.stage, self.last_batch) = match slice.map(|slice| slice.parts.first()) {
-            Some(Some(Part::Bytes(bytes))) => (Stage::Start, bytes.first_chunk().copied()),
-            Some(None) => (Stage::Start, None),
-            Some(Some(Part::File(_))) => unreachable!("unsettled records are returned as bytes"),
+        (self.stage, self.last_batch) = match slice {
+            Some(slice) => (Stage::Start, LastBatch::of(slice, self.wants_digest)),
             None => {
                 self.retry_at = now.plus_millis(BACKOFF_MS);
                 (Stage::New, None)

@@ -10,6 +10,9 @@ use crate::{
 
 /// An older end offset of the source counts as unknown.
 const RECENT_MS: u64 = 5_000;
+const READ_WAIT_MS_MIN: i32 = 1_000;
+/// Below the client's request timeout of 30 s.
+const READ_WAIT_MS_MAX: i32 = 25_000;
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Append {
@@ -36,6 +39,8 @@ pub(in crate::mirror) struct Progress {
     /// The next fetch overlaps the replication of the last append, but waits for the one before.
     last_append: Append,
     previous_append: Append,
+    /// How long the source may take to read records that it has.
+    read_wait_ms: i32,
     /// When records last arrived.
     pub(super) served_at: Instant,
     /// The wall time at which the mirror last had all of the source's records.
@@ -63,6 +68,21 @@ impl Progress {
                 time_ms: sent_ms,
             });
         }
+    }
+
+    /// Kafka 3.6 and 3.7 cancel a read of tiered records when the request's wait ends, and start it anew for the next request.
+    pub(super) fn on_fetch(&mut self, offset: Offset, high_watermark: Offset, is_empty: bool) {
+        if high_watermark <= offset {
+            self.read_wait_ms = 0;
+        } else if is_empty {
+            self.read_wait_ms = (2 * self.read_wait_ms).clamp(READ_WAIT_MS_MIN, READ_WAIT_MS_MAX);
+        }
+    }
+
+    /// Returns the wait that a fetch needs. It delays nothing else, since a source responds as soon as it has read the records.
+    pub(in crate::mirror) fn read_wait_ms(&self, offset: Offset) -> i32 {
+        let is_behind = Some(offset) < self.source_end || offset < self.listed.end;
+        if is_behind { self.read_wait_ms } else { 0 }
     }
 
     pub(super) fn on_high_watermark(&mut self, offset: Offset) {
@@ -130,6 +150,21 @@ mod tests {
         progress.on_source_end(NOW, 40, 0);
         assert_eq!(progress.recent_end(NOW), Some(50));
         assert_eq!(progress.recent_end(NOW.plus_millis(RECENT_MS + 1)), None);
+    }
+
+    #[test]
+    fn wait_grows_while_the_source_withholds_records_and_ends_with_the_backlog() {
+        let mut progress = Progress::default();
+        progress.on_source_end(NOW, 50, 0);
+        let waits = [(); 7].map(|()| {
+            progress.on_fetch(10, 50, true);
+            progress.read_wait_ms(10) / 1_000
+        });
+        assert_eq!(waits, [1, 2, 4, 8, 16, 25, 25]);
+        progress.on_fetch(10, 50, false);
+        assert_eq!([20, 50].map(|at| progress.read_wait_ms(at)), [25_000, 0]);
+        progress.on_fetch(50, 50, true);
+        assert_eq!(progress.read_wait_ms(20), 0);
     }
 
     #[test]

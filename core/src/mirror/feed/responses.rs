@@ -1,13 +1,16 @@
 //! Judges the source's responses for one partition. Nothing is appended or deleted before the source has passed every check.
 
 use super::{
-    Feed, Stage, Urgency,
+    Feed, LastBatch, Stage, Urgency,
     checks::{self, Epochs, Facts, Verdict},
 };
 use crate::{
-    batch::{Batch, BatchHeader},
+    batch::Batch,
     ids::{NodeId, Offset},
-    mirror::{Host, batches},
+    mirror::{
+        Host,
+        batches::{self, Likeness},
+    },
     planted::Planted,
     protocol::{
         ErrorCode,
@@ -99,6 +102,9 @@ impl Feed {
 
     pub(in crate::mirror) fn on_fetched(&mut self, host: &mut Host<'_, '_>, fetched: &Fetched<'_>) {
         assert!(self.stage >= Stage::Comparing, "the checks come first");
+        let (row, offset) = (fetched.row, self.fetch_offset(host));
+        self.progress
+            .on_fetch(offset, row.high_watermark, row.records.is_empty());
         match self.take(host, fetched) {
             Ok(()) => {}
             Err(Failure {
@@ -152,7 +158,12 @@ impl Feed {
         let mut source_start = row.log_start.min(offset);
         if self.stage == Stage::Comparing {
             match parsed.iter().find(|batch| batches::end_of(batch) >= end) {
-                Some(theirs) => self.compare(host, theirs.header())?,
+                Some(theirs) if self.compare(host, theirs)? => self.wants_digest = false,
+                Some(_) => {
+                    self.wants_digest = true;
+                    self.start_over();
+                    return Ok(());
+                }
                 // Compaction has removed the source's last batches.
                 None if fetched.had_room && row.high_watermark >= end && log.config().compact => {}
                 None => return Ok(()),
@@ -198,26 +209,32 @@ impl Feed {
         self.copy(host, parsed, source_start).map_err(at(end))
     }
 
-    /// Checks that the source's batch at our last offset is our last batch.
-    fn compare(&self, host: &Host<'_, '_>, theirs: BatchHeader<'_>) -> Result<(), Failure> {
-        let ours = self.last_batch.as_ref();
-        let ours = ours.and_then(|header| BatchHeader::read(header).ok());
+    /// Checks that the source's batch at our last offset is our last batch. Returns false if that takes the digest of ours.
+    fn compare(&self, host: &Host<'_, '_>, batch: &Batch) -> Result<bool, Failure> {
+        let (last, theirs) = (self.last_batch.as_ref(), batch.header());
+        let ours = last.and_then(LastBatch::header);
         // If theirs begins later, compaction has removed ours there.
         let Some(ours) = ours.filter(|ours| Some(theirs.base_offset()) < ours.next_offset()) else {
-            return Ok(());
+            return Ok(true);
         };
         // A filler has the epoch of its neighbour.
         let is_same_epoch = ours.count().min(theirs.count()) == 0
             || self
                 .last_epoch(host)
                 .is_none_or(|epoch| epoch == theirs.partition_leader_epoch());
-        if is_same_epoch && batches::agree(ours, theirs) {
-            return Ok(());
+        match batches::likeness(ours, theirs) {
+            Likeness::Same if is_same_epoch => Ok(true),
+            Likeness::Unproven if is_same_epoch && !self.wants_digest => Ok(false),
+            Likeness::Unproven
+                if is_same_epoch && last.is_some_and(|last| last.has_records_of(batch)) =>
+            {
+                Ok(true)
+            }
+            Likeness::Same | Likeness::Unproven | Likeness::Different => Err(Failure {
+                kind: FailureKind::Diverged,
+                offset: ours.base_offset(),
+            }),
         }
-        Err(Failure {
-            kind: FailureKind::Diverged,
-            offset: ours.base_offset(),
-        })
     }
 
     /// Appends the fetched batches whose source epochs are committed, and proposes the others' epochs.
