@@ -197,6 +197,8 @@ pub(crate) enum Capability {
     NewTopicConfigs,
     /// Links, mirror topics, and their marks in producer snapshots and committed offsets.
     ClusterLinks,
+    /// What a link has seen of a group's commits, in that group's committed offsets.
+    LinkSightings,
     /// The topics and groups that a link leaves out.
     LinkExclusions,
     /// The progress of copies between a link's clusters after its cutover.
@@ -232,6 +234,7 @@ impl Capability {
             Self::SkippedOffsets => ("skipped remote offsets", METADATA_VERSION, 6),
             Self::NewTopicConfigs => ("the topic configs of Kafka 4.4", METADATA_VERSION, 6),
             Self::ClusterLinks => ("cluster links", METADATA_VERSION, 6),
+            Self::LinkSightings => ("a link's sightings", METADATA_VERSION, 8),
             Self::LinkExclusions => ("a link's exclusions", METADATA_VERSION, 7),
             Self::LinkCheckpoints => ("a link's checkpoints", METADATA_VERSION, 7),
             Self::SchemasMirror => ("mirrors of a registry's topic", METADATA_VERSION, 7),

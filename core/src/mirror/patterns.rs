@@ -23,13 +23,24 @@ pub(super) fn select(
     exclude: &str,
     names: Vec<String>,
 ) -> Result<SortedSet<String>, String> {
-    let included = matching(include, names)?;
-    let mut selected = SortedSet::new();
-    selected.extend(included.iter().cloned());
-    for name in matching(exclude, included)? {
-        selected.remove(&name);
+    Ok(split(include, exclude, names)?.0)
+}
+
+/// Splits the names that `exclude` does not match into those that `include` matches, and the rest.
+pub(super) fn split(
+    include: &str,
+    exclude: &str,
+    names: Vec<String>,
+) -> Result<(SortedSet<String>, SortedSet<String>), String> {
+    let (mut selected, mut rest) = (SortedSet::new(), SortedSet::new());
+    rest.extend(names.iter().cloned());
+    for name in matching(exclude, names)? {
+        rest.remove(&name);
     }
-    Ok(selected)
+    for name in matching(include, rest.iter().cloned().collect())? {
+        selected.extend(rest.take(&name));
+    }
+    Ok((selected, rest))
 }
 
 /// Returns the names that a regular expression matches as a whole.

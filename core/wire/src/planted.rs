@@ -208,6 +208,8 @@ planted! {
     B239 STALE_OFFSETS_ARE_GREEN "A link needs no attention, however old its group offsets are.",
     B240 WAITS_FOR_KEPT_PRODUCES "A large request is not read until other Produce requests are freed, although the broker keeps those.",
     B241 READ_AHEAD_EVICTS_READ_BLOCK "A remote read expects its block in the cache, although its own read-ahead may have evicted it.",
+    B242 ONLY_SIMPLE_GROUPS_ARE_WATCHED "A promotion waits for a consumer that assigns its own partitions only if its group never had a member.",
+    B243 PROMOTION_IGNORES_UNMATCHED_GROUPS "A promotion completes beside a group that uses its topics, if the link's pattern does not match that group.",
 }
 
 /// The bugs switched on in one broker, and the reductions of its internal limits.

@@ -1,6 +1,7 @@
 //! What a mirror does when its source, or its own cluster, misbehaves.
 
 use super::*;
+use crate::batch::{Batch, BatchIter, Compression, recompress};
 use crate::broker::cluster_tests::REFUSING_HOST;
 use crate::protocol::{
     messages::{DeleteRecordsPartition, DeleteRecordsRequestData, DeleteRecordsTopic},
@@ -86,6 +87,55 @@ fn same_batch_in_another_epoch_is_a_divergence_unless_the_first_epoch_is_unknown
         link.disconnect();
         link.run(3_000);
         assert_eq!(link.state(), (3, failure));
+    }
+}
+
+#[test]
+fn batch_that_is_compressed_anew_is_a_divergence_only_if_its_records_differ() {
+    let diverged = (3, Some(FailureKind::Diverged));
+    for (flipped, compression, state) in [
+        (0, Compression::Snappy, (4, None)),
+        (1, Compression::Snappy, diverged),
+        (1, Compression::None, diverged),
+    ] {
+        let mut link = Link::new().started();
+        link.edit_fetched(move |partition| {
+            edit_batches(partition, |batch| {
+                // The last byte of the value.
+                batch[batch.len() - 2] ^= flipped;
+                let crc = crc32c::crc32c(&batch[21..]);
+                batch[17..21].copy_from_slice(&crc.to_be_bytes());
+            });
+            let records = partition.records.take().unwrap();
+            let batches = BatchIter::new(&records, 0).flat_map(|view| {
+                let batch = Batch::split(&records.slice_ref(view.unwrap().bytes())).unwrap();
+                recompress(&batch, compression, 1 << 20).unwrap().to_bytes()
+            });
+            partition.records = Some(batches.collect());
+        });
+        link.disconnect();
+        link.write();
+        link.run(3_000);
+        assert_eq!(link.state(), state);
+    }
+}
+
+#[test]
+fn source_that_needs_seconds_to_read_a_batch_is_given_them() {
+    let mut link = Link::new().started();
+    let max_wait_ms = Rc::clone(&link.max_wait_ms);
+    link.edit_fetched(move |partition| {
+        if max_wait_ms.get() < 9_000 {
+            partition.records = Some(Bytes::new());
+        }
+    });
+    // The second round also reads the last batch again, to compare it.
+    for end in [4, 5] {
+        link.write();
+        link.run(3_000);
+        assert_eq!(link.state(), (end, None));
+        assert_eq!(link.max_wait_ms.get(), 500, "it has caught up");
+        link.disconnect();
     }
 }
 

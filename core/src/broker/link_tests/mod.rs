@@ -1,9 +1,10 @@
 //! Tests a cluster link against a real broker as its source, whose responses a test may change on their way.
 
 mod commands;
+mod groups;
 mod mirroring;
 
-use std::collections::BTreeMap;
+use std::{cell::Cell, collections::BTreeMap, rc::Rc};
 
 use bytes::{Buf, Bytes, BytesMut};
 
@@ -14,10 +15,12 @@ use super::{
 use crate::{
     ids::ConnectionId,
     protocol::{
-        ClientRequest, decode_response,
+        ClientRequest, DecodeLimits, Listener, RequestBody, decode_request, decode_response,
         messages::{
-            FetchRequestData, ListOffsetsRequestData, MetadataRequestData,
-            OffsetForLeaderEpochRequestData, wire::fetch_response::PartitionData,
+            DescribeGroupsRequestData, DescribeShareGroupOffsetsRequestData, FetchRequestData,
+            ListGroupsRequestData, ListOffsetsRequestData, MetadataRequestData,
+            OffsetFetchRequestData, OffsetForLeaderEpochRequestData,
+            StreamsGroupDescribeRequestData, wire::fetch_response::PartitionData,
         },
         private::{
             Carrier,
@@ -62,10 +65,15 @@ macro_rules! editable {
 }
 
 editable!(
+    DescribeGroupsRequestData,
+    DescribeShareGroupOffsetsRequestData,
     FetchRequestData,
+    ListGroupsRequestData,
     ListOffsetsRequestData,
     MetadataRequestData,
-    OffsetForLeaderEpochRequestData
+    OffsetFetchRequestData,
+    OffsetForLeaderEpochRequestData,
+    StreamsGroupDescribeRequestData
 );
 
 /// A source with the topic `orders`, and a cluster that mirrors it.
@@ -77,6 +85,8 @@ struct Link {
     /// The API and version of each request, by the source's connection and the correlation id.
     calls: BTreeMap<(ConnectionId, i32), (i16, i16)>,
     requests: usize,
+    /// Of the last Fetch request.
+    max_wait_ms: Rc<Cell<i32>>,
     edits: BTreeMap<i16, Edit>,
 }
 
@@ -100,6 +110,7 @@ impl Link {
             connections: BTreeMap::new(),
             calls: BTreeMap::new(),
             requests: 0,
+            max_wait_ms: Rc::default(),
             edits: BTreeMap::new(),
         }
     }
@@ -200,6 +211,10 @@ impl Link {
         let (call, id) = ((header.get_i16(), header.get_i16()), header.get_i32());
         self.calls.insert((connection, id), call);
         self.requests += 1;
+        let request = decode_request(&bytes, &DecodeLimits::new(Listener::Broker)).unwrap();
+        if let RequestBody::Fetch(fetch) = request.body {
+            self.max_wait_ms.set(fetch.max_wait_ms);
+        }
         self.source.feed(0, Input::Frame { connection, bytes });
     }
 

@@ -41,7 +41,7 @@ pub const METADATA_VERSION: &str = "seedlog.metadata.version";
 pub const ELIGIBLE_LEADER_REPLICAS_VERSION: &str = "eligible.leader.replicas.version";
 
 /// The highest level of [`METADATA_VERSION`] that this build understands.
-pub const METADATA_VERSION_MAX: u16 = 7;
+pub const METADATA_VERSION_MAX: u16 = 8;
 
 /// Why a record cannot be encoded or decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

@@ -1,8 +1,12 @@
 //! Reads the committed offsets of a source's groups, and finds those that have members.
+//!
+//! The brokers' lists only supply the names. FindCoordinator decides which broker speaks for a group, since others keep stale copies
+//! after the offsets topic has gained partitions.
 
 use super::{
     Job, Queue, Reading,
     coordinators::Coordinators,
+    members::{GroupType, Listed, Members},
     reading::{GroupOffset, GroupOffsets, GroupTopics},
 };
 use crate::{
@@ -13,14 +17,14 @@ use crate::{
         records::{LinkExclusionsV1, LinkV1},
     },
     ids::{NodeId, TopicName, TopicPartition, Uuid},
-    mirror::{patterns, requests::NAME_BYTES_MAX},
+    mirror::{Host, patterns, requests::NAME_BYTES_MAX},
+    planted::Planted,
     protocol::{
-        ErrorCode, KafkaString,
-        consumer::{PROTOCOL_TYPE, decode_subscribed_topics},
+        ApiKey, ErrorCode, KafkaString,
         messages::{
-            ConsumerGroupDescribeRequestData, DescribeGroupsRequestData,
-            FindCoordinatorRequestData, ListGroupsRequestData, MetadataRequestData,
-            OffsetFetchRequestData, list_groups_response::ListedGroup,
+            DescribeShareGroupOffsetsRequestData, FindCoordinatorRequestData,
+            ListGroupsRequestData, MetadataRequestData, OffsetFetchRequestData,
+            describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup,
         },
         private::linking::{NoteKind, Phase},
         text,
@@ -60,44 +64,17 @@ pub(super) enum GroupJob {
     Coordinators,
     FindCoordinator(String),
     Offsets(String),
-    ClassicMembers(String),
-    ConsumerMembers(String),
+    ShareOffsets(String),
+    Members(String, GroupType),
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum GroupType {
-    Classic,
-    /// Its consumers assign their partitions themselves, and only commit.
-    Simple,
-    Consumer,
-    Streams,
-    Share,
-}
-
-#[derive(Clone, Copy, Debug)]
-struct Listed {
-    /// `None` if several brokers claim to be it.
-    coordinator: Option<NodeId>,
-    group_type: GroupType,
-    /// `None` if the source is older than Kafka 2.6, which added the state.
-    has_members: Option<bool>,
-}
-
-impl Listed {
-    fn new(node: NodeId, group: &ListedGroup) -> Self {
-        let is = |name: &str| group.group_type.as_str().eq_ignore_ascii_case(name);
-        let group_type = match group.protocol_type.as_str() {
-            "share" => GroupType::Share,
-            _ if is("consumer") => GroupType::Consumer,
-            _ if is("streams") => GroupType::Streams,
-            "" => GroupType::Simple,
-            _ => GroupType::Classic,
-        };
-        let state = Some(group.group_state.as_str()).filter(|state| !state.is_empty());
-        Self {
-            coordinator: Some(node),
-            group_type,
-            has_members: state.map(|state| !matches!(state, "Empty" | "Dead")),
+impl GroupJob {
+    /// Returns whether a broker has groups of a type, but is too old to describe them.
+    pub(super) fn is_beyond(&self, client: &SourceClient, node: NodeId) -> bool {
+        match self {
+            Self::ShareOffsets(_) => !client.supports(node, ApiKey::DescribeShareGroupOffsets),
+            Self::Members(_, group_type) => !client.supports(node, group_type.describing_api()),
+            Self::List | Self::Coordinators | Self::FindCoordinator(_) | Self::Offsets(_) => false,
         }
     }
 }
@@ -105,7 +82,13 @@ impl Listed {
 #[derive(Debug)]
 pub(super) struct Groups {
     known: KnownGroups,
-    listed: SortedMap<String, Listed>,
+    listed: SortedMap<String, Vec<Listed>>,
+    /// The link neither selects nor excludes them, so only a promotion reads them.
+    unmatched: SortedSet<String>,
+    /// Their coordinator has not listed them, so nothing shows whether they have members.
+    unlisted: SortedSet<String>,
+    /// Their members subscribe to nothing, so they read at most the topics of their offsets.
+    unsubscribed: SortedSet<String>,
     coordinators: Coordinators,
     is_promoting: bool,
     /// A topic is being promoted or has been cut over, so the source's consumers should have stopped.
@@ -125,6 +108,9 @@ impl Groups {
                 .sum(),
             known,
             listed: SortedMap::new(),
+            unmatched: SortedSet::new(),
+            unlisted: SortedSet::new(),
+            unsubscribed: SortedSet::new(),
             coordinators: Coordinators::default(),
             is_promoting,
             wants_members: is_promoting || phases().any(Phase::is_stopped),
@@ -148,14 +134,14 @@ impl Groups {
         reading.lacks_groups |= self.lacks_stored();
     }
 
-    pub(super) fn queue_jobs(
-        &self,
+    /// Returns the groups to read.
+    pub(super) fn choose(
+        &mut self,
+        host: &Host<'_, '_>,
         link: &LinkV1,
         exclusions: &LinkExclusionsV1,
-        any: NodeId,
-        queue: &mut Queue,
         reading: &mut Reading,
-    ) {
+    ) -> SortedSet<String> {
         let is_stopped = link.phase.is_stopped();
         if self.lacks_stored() && !is_stopped {
             let text = "a coordinator here cannot list its groups yet".to_owned();
@@ -170,36 +156,36 @@ impl Groups {
         }
         let unlisted = self.known.names.iter();
         let unlisted = unlisted.filter(|name| !is_stopped && !self.listed.contains_key(*name));
-        let names = self.listed.keys().chain(unlisted);
+        // After the link's cutover, only the groups that still run matter.
+        let matters = |copy: &Listed| !is_stopped || copy.has_members != Some(false);
+        let listed = (self.listed.iter()).filter(|(_, copies)| copies.iter().any(matters));
+        let names = listed.map(|(name, _)| name).chain(unlisted);
         let names = names.filter(|name| (1..=0x7fff).contains(&name.len()));
-        let selected = patterns::select(&link.groups, &exclusions.groups, names.cloned().collect());
-        let selected = selected.unwrap_or_else(|error| {
+        let split = patterns::split(&link.groups, &exclusions.groups, names.cloned().collect());
+        let (mut chosen, unmatched) = split.unwrap_or_else(|error| {
             reading.lacks_groups = true;
             reading.notes.add(NoteKind::Waiting, error);
-            SortedSet::new()
+            Default::default()
         });
-        for group in selected {
-            match self.listed.get(&group).copied() {
-                Some(listed) if listed.group_type == GroupType::Share => {
-                    reading.share_groups.push(group.clone());
-                    let text = format!("share group {group} is not mirrored");
-                    reading.notes.add(NoteKind::Differs, text);
-                }
-                // After the link's cutover, only the groups that still run matter.
-                Some(listed) if is_stopped && listed.has_members == Some(false) => {}
-                Some(
-                    listed @ Listed {
-                        coordinator: Some(node),
-                        ..
-                    },
-                ) => self.queue_listed(group, listed, node, queue, reading),
-                _ => {
-                    // Nothing shows whether it has members.
-                    reading.lacks_groups |= self.is_promoting;
-                    queue.push(any, Job::Group(GroupJob::FindCoordinator(group)));
-                }
+        // A share group has nothing to mirror, so only a promotion needs a right on it.
+        chosen.retain(|group| {
+            let is_share = |copy: &Listed| copy.group_type == GroupType::Share;
+            let is_share =
+                (self.listed.get(group)).is_some_and(|copies| copies.iter().all(is_share));
+            if is_share {
+                GroupType::Share.note_difference(group, &mut reading.notes);
             }
+            self.is_promoting || !is_share
+        });
+        if is_stopped || host.has_planted(Planted::PROMOTION_IGNORES_UNMATCHED_GROUPS) {
+            return chosen;
         }
+        note_unmatched(&unmatched, reading);
+        if self.is_promoting {
+            chosen.extend(unmatched.iter().cloned());
+            self.unmatched = unmatched;
+        }
+        chosen
     }
 
     pub(super) fn send(
@@ -223,24 +209,25 @@ impl Groups {
                 fetch_offsets(version, group, None)
                     .with_require_stable(self.is_promoting && version == OFFSET_FETCH_VERSION)
             }),
-            GroupJob::ClassicMembers(group) => client.send(now, node, i16::MAX, |_| {
-                DescribeGroupsRequestData::default().with_groups(vec![text(group)])
+            GroupJob::ShareOffsets(group) => client.send(now, node, i16::MAX, |_| {
+                let group = DescribeShareGroupOffsetsRequestGroup::default()
+                    .with_group_id(text(group))
+                    .with_topics(None);
+                DescribeShareGroupOffsetsRequestData::default().with_groups(vec![group])
             }),
-            GroupJob::ConsumerMembers(group) => client.send(now, node, i16::MAX, |_| {
-                ConsumerGroupDescribeRequestData::default().with_group_ids(vec![text(group)])
-            }),
+            GroupJob::Members(group, group_type) => group_type.describe(now, client, node, group),
         }
     }
 
-    /// Returns `None` if the response is malformed, and otherwise the request that follows from it, if any.
+    /// Queues the requests that follow from a response. Returns `None` if it is malformed.
     pub(super) fn on_response(
         &mut self,
         image: &MetadataImage,
-        node: NodeId,
-        job: &GroupJob,
+        (node, job): (NodeId, &GroupJob),
         response: &SourceResponse,
+        queue: &mut Queue,
         reading: &mut Reading,
-    ) -> Option<Option<(NodeId, GroupJob)>> {
+    ) -> Option<()> {
         match job {
             GroupJob::List => self.on_listed(node, response, reading)?,
             GroupJob::Coordinators => {
@@ -249,86 +236,80 @@ impl Groups {
             }
             GroupJob::FindCoordinator(group) => {
                 match coordinator(&response.decode::<FindCoordinatorRequestData>()?) {
-                    Ok((node, _)) => return Some(Some((node, GroupJob::Offsets(group.clone())))),
-                    Err(error) => on_group_error(group, error.code.code(), reading),
+                    Ok((node, _)) => self.on_coordinator(group, node, queue, reading),
+                    Err(error) => self.on_group_error(group, error.code.code(), reading),
                 }
             }
             GroupJob::Offsets(group) => self.on_offsets(image, group, response, reading)?,
-            GroupJob::ClassicMembers(group) => {
-                let found = response
-                    .decode::<DescribeGroupsRequestData>()?
-                    .groups
-                    .pop()?;
-                // The members of Kafka Connect and of schema registries subscribe to nothing.
-                let is_consumer = found.protocol_type.as_str() == PROTOCOL_TYPE;
-                let members = found.members.iter().map(|member| match is_consumer {
-                    true => decode_subscribed_topics(&member.member_metadata).ok(),
-                    false => Some(Vec::new()),
-                });
-                self.on_members(group, found.error_code, members.collect(), reading);
-            }
-            GroupJob::ConsumerMembers(group) => {
-                let mut body = response.decode::<ConsumerGroupDescribeRequestData>()?;
-                let found = body.groups.pop()?;
-                let members = found.members.into_iter().map(|member| {
-                    // A subscription by regular expression shows only in the assignment.
-                    let assigned = member.target_assignment.topic_partitions.into_iter();
-                    let assigned = assigned.map(|topic| topic.topic_name);
-                    Some(assigned.chain(member.subscribed_topic_names).collect())
-                });
-                self.on_members(group, found.error_code, members.collect(), reading);
+            GroupJob::ShareOffsets(group) => self.on_share_offsets(group, response, reading)?,
+            GroupJob::Members(group, group_type) => {
+                let (error, members) = group_type.members(response)?;
+                self.on_members(group, error, members, reading);
             }
         }
-        Some(None)
+        Some(())
     }
 
-    /// Takes a running group's offsets for its topics, if its members did not show them.
-    pub(super) fn finish(reading: &mut Reading) {
+    /// Takes a running group's offsets for its topics if its members did not show them, and sets aside those that are not mirrored.
+    pub(super) fn finish(&self, reading: &mut Reading) {
         for (group, topics) in &mut reading.running {
+            let offsets = reading.offsets.get(group).into_iter().flatten();
+            let mut known = SortedSet::new();
+            known.extend(offsets.map(|(name, _)| name.topic.to_string()));
             if *topics == GroupTopics::Unknown
-                && let Some(offsets) = reading
-                    .offsets
-                    .get(group)
-                    .filter(|offsets| !offsets.is_empty())
+                && (!known.is_empty() || self.unsubscribed.contains(group))
             {
-                let mut known = SortedSet::new();
-                known.extend(offsets.keys().map(|name| name.topic.to_string()));
                 *topics = GroupTopics::Known(known);
             }
         }
+        for group in &self.unmatched {
+            reading
+                .unmatched
+                .extend(reading.offsets.remove_entry(group));
+        }
     }
 
-    fn queue_listed(
-        &self,
-        group: String,
-        listed: Listed,
-        coordinator: NodeId,
+    fn on_coordinator(
+        &mut self,
+        group: &str,
+        node: NodeId,
         queue: &mut Queue,
         reading: &mut Reading,
     ) {
-        if listed.group_type == GroupType::Simple {
-            reading.simple_groups.push(group.clone());
+        let mut push = |job| queue.push(node, Job::Group(job));
+        let name = || group.to_owned();
+        // The coordinator may have a stale copy too, in another partition.
+        let copies = self.listed.get(group).into_iter().flatten();
+        let own = copies.filter(|copy| copy.node == node);
+        let Some(listed) = own.max_by_key(|copy| copy.has_members) else {
+            self.unlisted.insert(name());
+            return push(GroupJob::Offsets(name()));
+        };
+        if listed.is_simple {
+            reading.simple_groups.insert(name());
         }
-        if listed.group_type == GroupType::Streams {
-            let text = format!(
-                "group {group} uses group.protocol=streams, which this cluster does not support; set group.protocol=classic in its application when it moves"
-            );
-            reading.notes.add(NoteKind::Differs, text);
+        if !self.unmatched.contains(group) {
+            listed.group_type.note_difference(group, &mut reading.notes);
         }
-        if self.wants_members && listed.has_members != Some(false) {
-            if listed.has_members == Some(true) {
-                reading.running.insert(group.clone(), GroupTopics::Unknown);
-            }
-            let describe = match listed.group_type {
-                GroupType::Classic => Some(GroupJob::ClassicMembers(group.clone())),
-                GroupType::Consumer => Some(GroupJob::ConsumerMembers(group.clone())),
-                GroupType::Simple | GroupType::Streams | GroupType::Share => None,
-            };
-            if let Some(job) = describe {
-                queue.push(coordinator, Job::Group(job));
-            }
+        let is_share = listed.group_type == GroupType::Share;
+        if is_share && !self.is_promoting {
+            return;
         }
-        queue.push(coordinator, Job::Group(GroupJob::Offsets(group)));
+        if listed.has_members == Some(true) {
+            reading.running.insert(name(), GroupTopics::Unknown);
+        }
+        if listed
+            .has_members
+            .is_none_or(|has_members| has_members && self.wants_members)
+        {
+            push(GroupJob::Members(name(), listed.group_type));
+        }
+        if is_share {
+            reading.share_groups.insert(name(), GroupTopics::Unknown);
+            push(GroupJob::ShareOffsets(name()));
+        } else {
+            push(GroupJob::Offsets(name()));
+        }
     }
 
     fn on_listed(
@@ -346,46 +327,63 @@ impl Groups {
             if !self.has_room(group.group_id.as_str().len(), reading) {
                 break;
             }
-            self.listed
-                .entry(group.group_id.to_string())
-                .and_modify(|listed| listed.coordinator = None)
-                .or_insert_with(|| Listed::new(node, group));
+            let copies = self.listed.entry(group.group_id.to_string()).or_default();
+            copies.push(Listed::new(node, group));
         }
         Some(())
     }
 
-    /// Each member has its topics, unless a rebalance hides them.
-    fn on_members(
-        &mut self,
-        group: &str,
-        error: i16,
-        members: Vec<Option<Vec<KafkaString>>>,
-        reading: &mut Reading,
-    ) {
+    fn on_members(&mut self, group: &str, error: i16, members: Members, reading: &mut Reading) {
         // A source hides the members of a group that also reads a topic which the link may not describe.
         let harmless = [
             ErrorCode::None,
             ErrorCode::GroupIdNotFound,
             ErrorCode::TopicAuthorizationFailed,
+            ErrorCode::UnsupportedVersion,
         ];
         if self.is_promoting && !harmless.map(ErrorCode::code).contains(&error) {
-            return on_group_error(group, error, reading);
+            return self.on_group_error(group, error, reading);
         }
-        if members.is_empty() {
-            return;
+        let topics = match members {
+            Members::Absent => return,
+            Members::Reading(topics) => self.known_topics(topics, reading),
+            Members::Hidden => GroupTopics::Unknown,
+            Members::Unsubscribed => {
+                self.unsubscribed.insert(group.to_owned());
+                GroupTopics::Unknown
+            }
+        };
+        reading.running.insert(group.to_owned(), topics);
+    }
+
+    fn on_share_offsets(
+        &mut self,
+        group: &str,
+        response: &SourceResponse,
+        reading: &mut Reading,
+    ) -> Option<()> {
+        let mut body = response.decode::<DescribeShareGroupOffsetsRequestData>()?;
+        let found = body.groups.pop()?;
+        match ErrorCode::from_code(found.error_code) {
+            Some(ErrorCode::None | ErrorCode::GroupIdNotFound) => {
+                let topics = found.topics.into_iter().map(|topic| topic.topic_name);
+                let topics = self.known_topics(topics.collect(), reading);
+                reading.share_groups.insert(group.to_owned(), topics);
+            }
+            Some(ErrorCode::UnsupportedVersion) => {}
+            _ => self.on_group_error(group, found.error_code, reading),
         }
-        let is_known = members.iter().all(Option::is_some);
+        Some(())
+    }
+
+    fn known_topics(&mut self, names: Vec<KafkaString>, reading: &mut Reading) -> GroupTopics {
         let mut topics = SortedSet::new();
-        for topic in members.into_iter().flatten().flatten() {
+        for topic in names {
             if !topics.contains(topic.as_str()) && self.has_room(topic.len(), reading) {
                 topics.insert(topic.to_string());
             }
         }
-        let topics = match is_known {
-            true => GroupTopics::Known(topics),
-            false => GroupTopics::Unknown,
-        };
-        reading.running.insert(group.to_owned(), topics);
+        GroupTopics::Known(topics)
     }
 
     fn on_offsets(
@@ -397,12 +395,19 @@ impl Groups {
     ) -> Option<()> {
         let response = response.decode::<OffsetFetchRequestData>()?;
         if ![0, ErrorCode::GroupIdNotFound.code()].contains(&response.error_code) {
-            on_group_error(group, response.error_code, reading);
+            self.on_group_error(group, response.error_code, reading);
             return Some(());
         }
         if response.topics.is_empty() {
             self.known.names.remove(group);
             return Some(());
+        }
+        if self.is_promoting && self.unlisted.contains(group) {
+            reading.lacks_groups = true;
+            let text = format!(
+                "the coordinator of group {group:.300} does not list it at the source, so it may have members"
+            );
+            reading.notes.add(NoteKind::Waiting, text);
         }
         let mut offsets = GroupOffsets::new();
         for topic in response.topics {
@@ -414,7 +419,9 @@ impl Groups {
                 let metadata = row.metadata.unwrap_or_default().to_string();
                 if row.error_code != 0 {
                     match image.mirror_phase(name.as_str()) {
-                        Some(Phase::Promoting) => on_group_error(group, row.error_code, reading),
+                        Some(Phase::Promoting) => {
+                            self.on_group_error(group, row.error_code, reading)
+                        }
                         Some(_) => reading.lacks_pending_offsets = true,
                         None => {}
                     }
@@ -441,15 +448,38 @@ impl Groups {
             reading.lacks_groups = true;
             reading.notes.add(
                 NoteKind::Waiting,
-                format!("the source's groups exceed {BYTES_MAX} bytes; narrow --groups"),
+                format!("the source's groups exceed {BYTES_MAX} bytes; leave some out with --exclude-groups"),
             );
         }
         self.bytes <= BYTES_MAX
     }
+
+    fn on_group_error(&self, group: &str, code: i16, reading: &mut Reading) {
+        // The link needs no right on a group that it does not mirror.
+        if self.unmatched.contains(group) && code == ErrorCode::GroupAuthorizationFailed.code() {
+            reading.running.remove(group);
+            reading.share_groups.remove(group);
+            let text = format!(
+                "the link may not describe group {group:.300}, so a promotion does not wait for it"
+            );
+            return reading.notes.add(NoteKind::Differs, text);
+        }
+        on_error(&format!("group {group:.300}"), code, reading);
+    }
 }
 
-fn on_group_error(group: &str, code: i16, reading: &mut Reading) {
-    on_error(&format!("group {group:.300}"), code, reading);
+/// A pattern that matches less than its author meant has no other symptom before the cutover.
+fn note_unmatched(groups: &SortedSet<String>, reading: &mut Reading) {
+    const EXAMPLES: usize = 5;
+    let examples = groups.iter().take(EXAMPLES);
+    let examples = Vec::from_iter(examples.map(|group| format!("{group:.100}")));
+    if !examples.is_empty() {
+        reading.notes.add(NoteKind::Differs, format!(
+            "the regular expression of --groups does not match {} group(s), such as {}; their offsets are not mirrored",
+            groups.len(),
+            examples.join(", ")
+        ));
+    }
 }
 
 fn on_error(subject: &str, code: i16, reading: &mut Reading) {

@@ -6,7 +6,7 @@
 //! | --- | --- | --- |
 //! | connecting | the source's brokers and cluster id | groups; done if it is unusable, or its id must be pinned first |
 //! | groups | each broker's groups and [coordinators]; once, those whose offsets are stored here | offsets |
-//! | offsets | each group's offsets, and its members if they matter | topics |
+//! | offsets | each group's coordinator, its offsets, and its members if they matter | topics |
 //! | topics | all topics | configs |
 //! | configs | their configs | vacating |
 //! | vacating | our registry to give up an unused `_schemas` | creating; sizes in a preview |
@@ -20,6 +20,7 @@ mod configs;
 mod coordinators;
 mod groups;
 mod local;
+mod members;
 mod preview;
 mod reading;
 mod topics;
@@ -235,12 +236,14 @@ impl Survey {
             (Step::Groups, Some(any)) => {
                 self.groups
                     .add_stored(self.local.take_groups(host.image()), reading);
-                self.groups
-                    .queue_jobs(link, &self.exclusions, any, queue, reading);
+                let groups = self.groups.choose(host, link, &self.exclusions, reading);
+                for group in groups {
+                    queue.push(any, Job::Group(GroupJob::FindCoordinator(group)));
+                }
                 Step::Offsets
             }
             (Step::Offsets, Some(any)) => {
-                Groups::finish(reading);
+                self.groups.finish(reading);
                 queue.push(any, Job::Topics);
                 Step::Topics
             }
@@ -330,6 +333,8 @@ impl Survey {
             {
                 let ticket = match &job {
                     _ if reach == Reach::Down => None,
+                    // The group's topics then stay unknown, which holds a promotion up.
+                    Job::Group(job) if job.is_beyond(client, node) => continue,
                     Job::Group(job) => self.groups.send(now, client, node, job),
                     Job::Inspect(job) => job.send(now, client, node),
                     Job::Topics => client.send(now, node, i16::MAX, |version| {
@@ -387,12 +392,9 @@ impl Survey {
                 if matches!(job, GroupJob::List) {
                     self.alive.push(*node);
                 }
-                let next = self
-                    .groups
-                    .on_response(host.image(), *node, job, response, reading)?;
-                if let Some((coordinator, job)) = next {
-                    self.queue.push(coordinator, Job::Group(job));
-                }
+                let (image, queue) = (host.image(), &mut self.queue);
+                self.groups
+                    .on_response(image, (*node, job), response, queue, reading)?;
             }
             Job::Topics => {
                 self.topics

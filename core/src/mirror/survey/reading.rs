@@ -4,7 +4,7 @@ use crate::{
     controller::{image::MetadataImage, records::MirrorTopicV1},
     ids::{Epoch, Offset, TopicIdPartition, TopicPartition, Uuid},
     mirror::notes::Notes,
-    protocol::private::linking::{Skipped, SyncStamp},
+    protocol::private::linking::{Sighting, Skipped, SyncStamp},
     sorted::{SortedMap, SortedSet},
     time::Instant,
 };
@@ -24,7 +24,7 @@ pub(in crate::mirror) struct SourceEnd {
     pub(in crate::mirror) epoch: Epoch,
 }
 
-/// The topics that a group with members reads, as far as its subscriptions and its offsets show.
+/// The topics that a group reads, as far as its subscriptions and its offsets show.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::mirror) enum GroupTopics {
     Known(SortedSet<String>),
@@ -57,12 +57,16 @@ pub(in crate::mirror) struct Reading {
     pub(in crate::mirror) number: u64,
     /// By group.
     pub(in crate::mirror) offsets: SortedMap<String, GroupOffsets>,
-    /// The groups with members. They are looked for only during a promotion and after a cutover.
+    /// The groups with members. Their subscriptions are looked up only during a promotion and after a cutover.
     pub(in crate::mirror) running: SortedMap<String, GroupTopics>,
-    /// The groups that never have members, so that only their commits show whether they run.
-    pub(in crate::mirror) simple_groups: Vec<String>,
-    /// No link can mirror these.
-    pub(in crate::mirror) share_groups: Vec<String>,
+    /// The groups that never had a member. Only a planted bug tells them from the others.
+    pub(in crate::mirror) simple_groups: SortedSet<String>,
+    /// During a promotion, the topics in which each share group has progress. No link can mirror that.
+    pub(in crate::mirror) share_groups: SortedMap<String, GroupTopics>,
+    /// During a promotion, the offsets of the groups that the link neither selects nor excludes.
+    pub(in crate::mirror) unmatched: SortedMap<String, GroupOffsets>,
+    /// What to store with `offsets`, and then what is stored. By group and topic id.
+    pub(in crate::mirror) sightings: SortedMap<String, SortedMap<Uuid, Option<Sighting>>>,
     pub(in crate::mirror) ends: SortedMap<TopicIdPartition, SourceEnd>,
     /// The link's mirrors that it has excluded since. They still follow the source, but nothing waits for them.
     pub(in crate::mirror) excluded: SortedSet<Uuid>,

@@ -9,6 +9,7 @@
 
 mod cadence;
 mod late;
+mod obstacles;
 mod offsets;
 mod promotion;
 
@@ -250,6 +251,7 @@ impl Syncer {
                     link_version: link.version,
                 });
             }
+            self.cadences.on_stored(host.image(), &reading);
             self.promotion.on_stored(reading.stamp, agreement);
             self.stored = reading.notes;
         }
@@ -259,7 +261,7 @@ impl Syncer {
         let (image, mut notes) = (host.image(), std::mem::take(&mut reading.notes));
         // Only one survey runs at a time.
         reading.number = self.freshness.readings_begun;
-        self.cadences.on_reading(&reading);
+        self.cadences.on_reading(host, &mut reading);
         self.late_ends = late::review(image, link, &reading, &mut notes);
         let has_mirrors = keep_following(image, link, &mut reading, &mut notes);
         self.freshness.age_ms_max = Some(host.shared.offsets_age_ms_max)

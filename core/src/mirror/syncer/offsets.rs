@@ -28,7 +28,7 @@ use crate::{
             Carrier,
             linking::{
                 LinkQuery, LinkReport, MirrorState, MirrorStatus, NoteKind, OffsetConflict,
-                OffsetConflicts, OpenTransaction, Phase, exclusion_command, shell_word,
+                OffsetConflicts, OpenTransaction, Phase, Sightings, exclusion_command, shell_word,
             },
         },
         text,
@@ -293,6 +293,12 @@ impl PendingOffsets {
                 topics.entry(topic.id()).or_default().push(row);
             }
         }
+        let sightings = self.reading.sightings.get(group).map(|sightings| {
+            let seen = topics
+                .keys()
+                .filter_map(|id| Some((*id, *sightings.get(id)?)));
+            Sightings(seen.collect())
+        });
         let topics = topics
             .into_iter()
             .map(|(id, partitions)| OffsetCommitRequestTopic {
@@ -306,9 +312,13 @@ impl PendingOffsets {
             ..Default::default()
         }
         .with_payload(&self.reading.stamp)
+        .with_optional_payload(sightings.as_ref())
     }
 
     fn on_committed(&mut self, group: String, response: &OffsetCommitResponseData) {
+        if let Some(sightings) = self.reading.sightings.get_mut(&group) {
+            sightings.extend(response.payload::<Sightings>().unwrap_or_default().0);
+        }
         let mut rows = response.topics.iter().flat_map(|topic| &topic.partitions);
         let Some(code) = rows
             .find(|row| row.error_code != 0)

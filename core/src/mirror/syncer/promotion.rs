@@ -13,7 +13,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{cadence::Cadences, offsets::Agreement};
+use super::{cadence::Cadences, obstacles, offsets::Agreement};
 use crate::{
     controller::{
         image::MetadataImage,
@@ -23,11 +23,10 @@ use crate::{
     mirror::{
         Host,
         notes::Notes,
-        survey::{GroupTopics, Reading, SourceEnd},
+        survey::{Reading, SourceEnd},
     },
-    planted::Planted,
     protocol::private::linking::{LinkChange, NoteKind, Phase, SyncStamp, exclusion_command},
-    sorted::{SortedMap, SortedSet},
+    sorted::SortedMap,
     time::Instant,
 };
 
@@ -99,10 +98,7 @@ impl Promotion {
             *self = Self::default();
             return None;
         }
-        self.groups = groups_in_the_way(host, link, reading, &topics);
-        for group in cadences.expected(reading.began) {
-            note_uncommitted_work(image, link, reading, group, &mut self.groups);
-        }
+        self.groups = obstacles::groups_in_the_way(host, link, reading, cadences, &topics);
         if !self.groups.is_empty() {
             self.blocked_at = Some(host.now());
         }
@@ -120,7 +116,7 @@ impl Promotion {
             Gate::Moved(old) => self.changes = state.describe_changes(old, image, link),
             // The last change remains the reason until the source has stood still for long enough.
             Gate::Waiting => {}
-            Gate::Drained | Gate::Open => self.changes = Notes::default(),
+            Gate::Drained | Gate::Open => self.changes = self.describe_difference(),
         }
         let promoted = topics
             .iter()
@@ -146,6 +142,16 @@ impl Promotion {
 
     pub(super) const fn obstacles(&self) -> [&Notes; 2] {
         [&self.groups, &self.changes]
+    }
+
+    /// The notes of the offsets usually say more, but not if a mirror ends beyond its source.
+    fn describe_difference(&self) -> Notes {
+        let (mut notes, standstill) = (Notes::default(), self.standstill.as_ref());
+        if standstill.is_some_and(|still| still.agreement == Agreement::Differs) {
+            let text = "the source stands still, but the ends or the group offsets here do not equal its own yet";
+            notes.add(NoteKind::Waiting, text.to_owned());
+        }
+        notes
     }
 
     fn advance(&mut self, state: &SourceState, moment: Moment) -> Gate {
@@ -209,10 +215,8 @@ impl SourceState {
     fn describe_changes(&self, old: &Self, image: &MetadataImage, link: &LinkV1) -> Notes {
         let (mut notes, excluded) = (Notes::default(), image.links.exclusions(link.id));
         for (key, end) in &self.ends {
-            if old
-                .ends
-                .get(key)
-                .is_some_and(|was| was.offset != end.offset)
+            let was = old.ends.get(key);
+            if was.is_some_and(|was| was.offset != end.offset)
                 && let Some(topic) = image.topic_by_id(key.topic_id)
             {
                 let name = topic.name().as_str();
@@ -221,6 +225,10 @@ impl SourceState {
                     "still grows at the source; stop its producers, or give up its last records with `{exclude}`"
                 );
                 notes.about(NoteKind::Waiting, image, *key, &rest);
+            } else if was != Some(end) {
+                let rest =
+                    "is new at the source, or has a new leader there, which starts the wait over";
+                notes.about(NoteKind::Waiting, image, *key, rest);
             }
         }
         for (group, offsets) in &self.offsets {
@@ -230,77 +238,13 @@ impl SourceState {
                 notes.add(NoteKind::Waiting, text);
             }
         }
-        notes
-    }
-}
-
-/// A member has read beyond its last commit, however long ago that was. A share group's progress cannot be mirrored at all.
-fn groups_in_the_way(
-    host: &Host<'_, '_>,
-    link: &LinkV1,
-    reading: &Reading,
-    topics: &[&MirrorTopicV1],
-) -> Notes {
-    let (image, mut notes) = (host.image(), Notes::default());
-    if topics.is_empty() || host.has_planted(Planted::PROMOTION_IGNORES_MEMBERS) {
-        return notes;
-    }
-    let mut names = SortedSet::new();
-    for topic in topics {
-        names.extend(
-            image
-                .topic_by_id(topic.topic_id)
-                .map(|topic| topic.name().as_str()),
-        );
-    }
-    let excluded = image.links.exclusions(link.id).groups;
-    let exclude = |group| exclusion_command(&link.name, "groups", &excluded, group);
-    for (group, topics) in &reading.running {
-        let topic = match topics {
-            GroupTopics::Known(topics) => {
-                let mut topics = topics.iter().map(String::as_str);
-                topics.find(|topic| names.contains(topic))
-            }
-            GroupTopics::Unknown => Some("one of the topics, perhaps,"),
-        };
-        if let Some(topic) = topic {
-            notes.add(NoteKind::Waiting, format!(
-                "group {group:.300} still reads {topic} at the source; stop its consumers there, or leave it behind with `{}`",
-                exclude(group)
-            ));
+        for group in (old.offsets.keys()).filter(|group| !self.offsets.contains_key(*group)) {
+            let text = format!(
+                "group {group:.300} has lost its offsets at the source, which starts the wait over"
+            );
+            notes.add(NoteKind::Waiting, text);
         }
-    }
-    for group in &reading.share_groups {
-        notes.add(NoteKind::Conflict, format!(
-            "share group {group:.300} would lose its progress; let it finish its records, then run `{}`",
-            exclude(group)
-        ));
-    }
-    notes
-}
-
-/// A group that has committed the end of each partition can repeat nothing, whether it runs or not.
-fn note_uncommitted_work(
-    image: &MetadataImage,
-    link: &LinkV1,
-    reading: &Reading,
-    group: &str,
-    notes: &mut Notes,
-) {
-    let mut offsets = reading.offsets.get(group).into_iter().flatten();
-    let lagging = offsets.find(|(name, committed)| {
-        let topic = image.topic(name.topic.as_str()).map(|topic| topic.id());
-        let topic = topic.filter(|id| !reading.excluded.contains(id));
-        let end = topic.and_then(|id| reading.ends.get(&TopicIdPartition::new(id, name.partition)));
-        image.mirror_phase(name.topic.as_str()) == Some(Phase::Promoting)
-            && end.is_some_and(|end| committed.offset < end.offset)
-    });
-    if let Some((name, _)) = lagging {
-        let excluded = image.links.exclusions(link.id).groups;
-        notes.add(NoteKind::Waiting, format!(
-            "group {group:.300} commits regularly without members, and may still read {name} at the source; stop it and wait until its next commit is overdue, or leave it behind with `{}`",
-            exclusion_command(&link.name, "groups", &excluded, group)
-        ));
+        notes
     }
 }
 

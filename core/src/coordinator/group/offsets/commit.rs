@@ -6,7 +6,7 @@ use crate::{
         Group,
         identity::Identity,
         membership::Membership,
-        records::{CommittedOffset, Key},
+        records::{CommittedOffset, Key, Mirrored},
         step::Step,
     },
     ids::{TopicIdPartition, Uuid},
@@ -18,7 +18,10 @@ use crate::{
             offset_commit_request::OffsetCommitRequestPartition,
             offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic},
         },
-        private::{Carrier, linking::SyncStamp},
+        private::{
+            Carrier,
+            linking::{Sightings, SyncStamp},
+        },
     },
 };
 
@@ -31,7 +34,7 @@ pub(in crate::coordinator::group) fn commit(
     version: i16,
     request: &OffsetCommitRequestData,
 ) -> OffsetCommitResponseData {
-    if request.has_payload::<SyncStamp>() {
+    if request.has_payload::<SyncStamp>() || request.has_payload::<Sightings>() {
         return match request.payload() {
             Some(stamp) => super::mirrored::commit(group, step, stamp, request),
             None => commit_error(request, ErrorCode::InvalidRequest),
@@ -68,7 +71,7 @@ pub(in crate::coordinator::group) fn commit(
     }
     if !codes.is_empty()
         && let Err(error) = fence(&group.membership, step, version, request, &entries)
-            .and_then(|()| store(group, step, (request.retention_time_ms, None), &entries))
+            .and_then(|()| store(group, step, request.retention_time_ms, &|_| None, &entries))
     {
         codes.into_iter().for_each(|code| *code = error.code());
     }
@@ -112,11 +115,12 @@ fn fence(
     }
 }
 
-/// Stores all of `entries` or none.
+/// Stores all of `entries` or none. `mirrored` gives a link's data for the offsets of a topic.
 pub(super) fn store(
     group: &mut Group,
     step: &mut Step<'_>,
-    (retention_ms, stamp): (i64, Option<SyncStamp>),
+    retention_ms: i64,
+    mirrored: &dyn Fn(Uuid) -> Option<Mirrored>,
     entries: &[Entry<'_>],
 ) -> Result<(), ErrorCode> {
     /// The most that a batch adds to a record's key and value.
@@ -138,7 +142,7 @@ pub(super) fn store(
             commit_timestamp: now,
             expire_timestamp,
             topic_id,
-            mirrored: stamp.map(Box::new),
+            mirrored: mirrored(topic.id()).map(Box::new),
         };
         let record = step
             .record(Key::Offset(name, index), &offset)

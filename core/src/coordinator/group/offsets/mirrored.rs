@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     controller::image::MetadataImage,
-    coordinator::group::{Group, Membership, Step},
+    coordinator::group::{Group, Membership, Step, records::Mirrored},
     ids::{TopicIdPartition, Uuid},
     planted::Planted,
     protocol::{
@@ -14,9 +14,10 @@ use crate::{
         messages::{OffsetCommitRequestData, OffsetCommitResponseData},
         private::{
             Carrier,
-            linking::{OffsetConflict, OffsetConflicts, SyncStamp},
+            linking::{OffsetConflict, OffsetConflicts, Sighting, Sightings, SyncStamp},
         },
     },
+    sorted::{SortedMap, SortedSet},
 };
 
 /// Responds with NON_EMPTY_GROUP if an offset was left out because the group is in use here, and attaches those that differ.
@@ -62,15 +63,90 @@ pub(super) fn commit(
                 }));
             } else if old.is_none_or(|old| {
                 // A delayed commit of an earlier reading must not take the offset back.
-                old.mirrored.as_deref() < Some(&stamp)
+                old.stamp() < Some(stamp)
                     && (old.offset, &*old.metadata) != (row.committed_offset, metadata(row))
             }) {
                 entries.push((topic, row));
             }
         }
     }
-    let stored = store(group, step, (-1, Some(stamp)), &entries);
-    commit_error(request, stored.err().unwrap_or(code)).with_payload(&OffsetConflicts(conflicts))
+    let sightings = sightings(&group.offsets, step, stamp, request, &entries);
+    let mirrored = |topic_id| {
+        let sighting = sightings.get(&topic_id).copied().flatten();
+        Some(Mirrored { stamp, sighting })
+    };
+    let stored = store(group, step, -1, &mirrored, &entries);
+    commit_error(request, stored.err().unwrap_or(code))
+        .with_payload(&OffsetConflicts(conflicts))
+        .with_payload(&Sightings(Vec::from_iter(sightings)))
+}
+
+/// Returns the last sighting in each topic that the request has one for, once `entries` are stored.
+///
+/// The syncer may be new, and then knows neither the earlier commits nor that these offsets are a new one.
+fn sightings(
+    offsets: &Offsets,
+    step: &Step<'_>,
+    stamp: SyncStamp,
+    request: &OffsetCommitRequestData,
+    entries: &[Entry<'_>],
+) -> SortedMap<Uuid, Option<Sighting>> {
+    let mut moved = SortedSet::new();
+    for (topic, row) in entries {
+        let old = offsets.get(topic.name().as_str(), row.partition_index);
+        if old.is_none_or(|old| old.offset != row.committed_offset) {
+            moved.insert(topic.id());
+        }
+    }
+    let mut sightings = SortedMap::new();
+    for (topic_id, seen) in request.payload::<Sightings>().unwrap_or_default().0 {
+        let topic = step.image.topic_by_id(topic_id);
+        let partitions = topic.and_then(|topic| offsets.topics.get(topic.name().as_str()));
+        let latest = (partitions.into_iter().flat_map(SortedMap::values))
+            .filter(|offset| offset.topic_id == topic_id)
+            .max_by_key(|offset| offset.stamp());
+        // The offsets of one reading may take several requests.
+        let is_new =
+            moved.contains(&topic_id) && latest.and_then(CommittedOffset::stamp) < Some(stamp);
+        let sighting = match is_new {
+            true => next_sighting(latest, seen, step.now.wall.as_millis()),
+            false => latest.and_then(CommittedOffset::sighting),
+        };
+        sightings.insert(topic_id, sighting);
+    }
+    sightings
+}
+
+/// Fills in what the syncer has not `seen` of a commit that follows the `latest` stored one.
+fn next_sighting(
+    latest: Option<&CommittedOffset>,
+    seen: Option<Sighting>,
+    now_ms: i64,
+) -> Option<Sighting> {
+    let Some(latest) = latest else {
+        return seen;
+    };
+    let stored_interval = || {
+        let earlier = latest.sighting()?;
+        let elapsed_ms = u32::try_from(now_ms.saturating_sub(earlier.after_ms)).ok();
+        (earlier.interval_ms).or_else(|| elapsed_ms.filter(|ms| *ms <= Sighting::INTERVAL_MS_MAX))
+    };
+    Some(Sighting {
+        after_ms: seen.map_or(latest.commit_timestamp, |seen| seen.after_ms),
+        interval_ms: seen
+            .and_then(|seen| seen.interval_ms)
+            .or_else(stored_interval),
+    })
+}
+
+impl CommittedOffset {
+    fn stamp(&self) -> Option<SyncStamp> {
+        Some(self.mirrored.as_ref()?.stamp)
+    }
+
+    fn sighting(&self) -> Option<Sighting> {
+        self.mirrored.as_ref()?.sighting
+    }
 }
 
 impl Offsets {

@@ -21,7 +21,7 @@ use crate::coordinator::{
     inspect::Fields,
 };
 use crate::ids::Uuid;
-use crate::protocol::private::linking::SyncStamp;
+use crate::protocol::private::linking::{Sighting, SyncStamp};
 
 /// A record key without its first field, the group id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -105,11 +105,19 @@ pub(super) struct CommittedOffset {
     /// Zero if there is an expire timestamp: no record version has both.
     pub(super) topic_id: Uuid,
     /// Set if a cluster link copied the offset. Such an offset has a topic id.
-    pub(super) mirrored: Option<Box<SyncStamp>>,
+    pub(super) mirrored: Option<Box<Mirrored>>,
+}
+
+/// What a cluster link stores with an offset.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Mirrored {
+    pub(super) stamp: SyncStamp,
+    pub(super) sighting: Option<Sighting>,
 }
 
 /// Far above Kafka's own tags.
 const MIRRORED_TAG: usize = 21_325;
+const SIGHTING_TAG: usize = 21_326;
 
 impl Value for CommittedOffset {
     fn encode(&self) -> Bytes {
@@ -124,9 +132,25 @@ impl Value for CommittedOffset {
         if version == 1 {
             writer.i64(self.expire_timestamp);
         }
-        if let Some(stamp) = &self.mirrored {
+        if let Some(Mirrored { stamp, sighting }) = self.mirrored.as_deref() {
             let stamp = [stamp.generation, stamp.round].map(i64::to_be_bytes);
-            writer.end_with_tags(&[(0, &self.topic_id.0), (MIRRORED_TAG, stamp.as_flattened())]);
+            let sighting = sighting.map(|sighting| {
+                [
+                    sighting.after_ms,
+                    sighting.interval_ms.map_or(-1, i64::from),
+                ]
+                .map(i64::to_be_bytes)
+            });
+            let mut tags = vec![
+                (0, &self.topic_id.0[..]),
+                (MIRRORED_TAG, stamp.as_flattened()),
+            ];
+            tags.extend(
+                sighting
+                    .iter()
+                    .map(|bytes| (SIGHTING_TAG, bytes.as_flattened())),
+            );
+            writer.end_with_tags(&tags);
         } else {
             writer.end_with_tag(self.topic_id != Uuid::ZERO, |tag| tag.raw(&self.topic_id.0));
         }
@@ -149,7 +173,17 @@ impl Value for CommittedOffset {
                 value.topic_id = Uuid(field.fixed()?);
             } else if tag == MIRRORED_TAG {
                 let (generation, round) = (field.i64()?, field.i64()?);
-                value.mirrored = Some(Box::new(SyncStamp { generation, round }));
+                value.mirrored = Some(Box::new(Mirrored {
+                    stamp: SyncStamp { generation, round },
+                    sighting: None,
+                }));
+            } else if tag == SIGHTING_TAG
+                && let Some(mirrored) = &mut value.mirrored
+            {
+                mirrored.sighting = Some(Sighting {
+                    after_ms: field.i64()?,
+                    interval_ms: field.i64()?.try_into().ok(),
+                });
             }
             Ok(())
         })?;

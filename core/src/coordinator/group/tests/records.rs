@@ -173,3 +173,44 @@ fn assignment_prints_as_pairs() {
     let target = Partitions::from([TopicIdPartition::new(T, 3)]);
     assert_eq!(format!("{target:?}"), format!("{{({T:?}, 3)}}"));
 }
+
+/// These bytes are never regenerated: level 6 added the first of the two tagged fields, and level 8 the second.
+#[test]
+fn mirrored_offset_keeps_its_stamp_and_its_sighting() {
+    use crate::{
+        coordinator::group::records::Mirrored,
+        protocol::private::linking::{Sighting, SyncStamp},
+    };
+    let numbers = |pair: [i64; 2]| pair.map(i64::to_be_bytes).concat();
+    let seen = |interval_ms| Sighting {
+        after_ms: 9,
+        interval_ms,
+    };
+    for (sighting, stored) in [
+        (None, None),
+        (Some(seen(None)), Some([9, -1])),
+        (Some(seen(Some(15))), Some([9, 15])),
+    ] {
+        let stamp = SyncStamp {
+            generation: 1,
+            round: 2,
+        };
+        let offset = CommittedOffset {
+            offset: 0,
+            leader_epoch: 0,
+            metadata: "".into(),
+            commit_timestamp: 0,
+            expire_timestamp: -1,
+            topic_id: T,
+            mirrored: Some(Box::new(Mirrored { stamp, sighting })),
+        };
+        let tags = 2 + u8::from(stored.is_some());
+        let mut bytes = [&[0, 4][..], &[0; 12], &[1], &[0; 8], &[tags, 0, 16], &T.0].concat();
+        bytes.extend([&[0xcd, 0xa6, 1, 16][..], &numbers([1, 2])].concat());
+        if let Some(pair) = stored {
+            bytes.extend([&[0xce, 0xa6, 1, 16][..], &numbers(pair)].concat());
+        }
+        assert_eq!(offset.encode(), bytes);
+        assert_eq!(CommittedOffset::decode(&bytes), Ok(offset));
+    }
+}

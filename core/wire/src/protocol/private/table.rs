@@ -11,7 +11,7 @@ use super::{
     health::HealthReport,
     linking::{
         GroupsOfLink, LinkCommand, LinkQuery, LinkReport, MirrorProposals, OffsetConflicts,
-        SyncStamp,
+        Sightings, SyncStamp,
     },
 };
 use crate::protocol::{RequestBody, messages as m};
@@ -181,6 +181,10 @@ payloads! {
     SyncStamp in OffsetCommit request (m::OffsetCommitRequestData), 21325, ClusterAction, "0.2.0";
     /// The copied offsets that were rejected, because the group is in use here
     OffsetConflicts in OffsetCommit response (m::OffsetCommitResponseData), 21325, ClusterAction, "0.3.0";
+    /// What a cluster link has seen of a group's commits without members, to store with its offsets
+    Sightings in OffsetCommit request (m::OffsetCommitRequestData), 21326, ClusterAction, "0.4.0";
+    /// What is stored of those commits
+    Sightings in OffsetCommit response (m::OffsetCommitResponseData), 21326, ClusterAction, "0.4.0";
     /// Limits the list to the groups whose offsets a cluster link has stored
     GroupsOfLink in ListGroups request (m::ListGroupsRequestData),
         21325, ClusterActionOrApi("Describe on the cluster or each group"), "0.3.0";

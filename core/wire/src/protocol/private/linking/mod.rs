@@ -6,17 +6,19 @@
 mod checkpoint;
 mod notes;
 mod proposals;
+mod sightings;
 mod status;
 
 use serde::{Deserialize, Serialize};
 
 pub use self::{
     checkpoint::{Checkpoint, CheckpointUpdate, CopyState, OffsetPair},
-    notes::{Note, NoteKind, exclusion_command, shell_word},
+    notes::{Note, NoteKind, exclusion_command, inclusion_command, shell_word},
     proposals::{
         Completeness, LinkChange, MirrorPartitionV1, MirrorProposals, Proposal, SourceEpochV1,
         SourceTopic,
     },
+    sightings::{Sighting, Sightings},
     status::{
         Cutover, Failure, FailureKind, LeaderStatus, LinkReport, LinkStatus, MirrorState,
         MirrorStatus, OpenTransaction, Phase, Preview, Readings, Skipped, SyncStatus, TopicSize,

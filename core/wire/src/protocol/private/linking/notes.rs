@@ -82,7 +82,17 @@ pub fn shell_word(name: &str) -> String {
 /// Returns the command that adds a name to a link's exclusions. `kind` is `topics` or `groups`, and `excluded` their present value.
 #[must_use]
 pub fn exclusion_command(link: &str, kind: &str, excluded: &str, name: &str) -> String {
-    let mut regex = excluded.to_owned();
+    alter_command(link, &format!("exclude-{kind}"), excluded, name)
+}
+
+/// Returns the command that adds a group to those that a link mirrors. `groups` is the present value of that option.
+#[must_use]
+pub fn inclusion_command(link: &str, groups: &str, name: &str) -> String {
+    alter_command(link, "groups", groups, name)
+}
+
+fn alter_command(link: &str, option: &str, present: &str, name: &str) -> String {
+    let mut regex = present.to_owned();
     if !regex.is_empty() {
         regex.push('|');
     }
@@ -93,7 +103,7 @@ pub fn exclusion_command(link: &str, kind: &str, excluded: &str, name: &str) -> 
         regex.push(letter);
     }
     format!(
-        "seedlog link alter {link} --exclude-{kind}={}",
+        "seedlog link alter {link} --{option}={}",
         shell_word(&regex)
     )
 }
