@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use seedlog_core::protocol::private::linking::{
-    LinkAction, LinkStatus, MirrorState, NoteKind, Phase,
+    LinkAction, LinkStatus, MirrorState, Note, NoteKind, Phase,
 };
 use tokio::{
     signal::unix::{SignalKind, signal},
@@ -44,6 +44,8 @@ struct Promotion<'args> {
     is_forced: bool,
     /// The last status that showed it, since the findings end with it.
     status: LinkStatus,
+    /// The last findings that held it up. The wait goes on for 5 s after they end.
+    obstacles: Vec<Note>,
 }
 
 pub(super) async fn promote(
@@ -76,6 +78,7 @@ pub(super) async fn promote(
         wait,
         is_forced,
         status,
+        obstacles: Vec::new(),
     };
     session
         .command_for(LinkAction::Promote(ids.clone()), Some(wait))
@@ -103,6 +106,11 @@ pub(super) async fn promote(
     {
         print("Warning: some of these topics were failed over, and may lack records.")?;
     }
+    if let Some(excluded) = (status.spec.exclude_groups).filter(|regex| !regex.is_empty()) {
+        print(format_args!(
+            "Warning: the groups that match {excluded:?} are excluded. They may still run at the source, and lack offsets here."
+        ))?;
+    }
     Ok(print(
         "The topics are writable. Restart their clients against this cluster, and revoke Write at the source.",
     )?)
@@ -127,14 +135,15 @@ impl Promotion<'_> {
             if is_active || !is_overdue {
                 self.status = status;
             }
+            if obstacles(&self.status).next().is_some() {
+                self.obstacles = obstacles(&self.status).cloned().collect();
+            }
             if let Some(ending) = self.judge(is_active, is_overdue) {
                 return Ok(ending);
             }
             if progress_at <= Instant::now() {
                 progress_at += PROGRESS_INTERVAL;
-                let notes = self.status.notes.iter();
-                let notes = notes.filter(|note| note.kind != NoteKind::Differs);
-                for note in notes.take(PROGRESS_NOTES_MAX) {
+                for note in obstacles(&self.status).take(PROGRESS_NOTES_MAX) {
                     print_note(format_args!("Waiting: {}", note.text));
                 }
             }
@@ -163,7 +172,7 @@ impl Promotion<'_> {
         } else if is_overdue {
             "the source has not stood still for 5 s with everything mirrored"
         } else if !is_active {
-            "a mirror has failed, the link was paused or resumed, or the controller has changed"
+            self.interruption()
         } else if self.is_forced {
             return None;
         } else if needs_choice {
@@ -174,6 +183,38 @@ impl Promotion<'_> {
             return None;
         };
         Some(Ending::Refused(reason))
+    }
+
+    fn interruption(&self) -> &'static str {
+        let mut partitions = self.selection.of(&self.status);
+        if partitions.any(|partition| partition.state == MirrorState::Failed) {
+            "a mirror has failed"
+        } else if self.status.is_paused {
+            "the link was paused"
+        } else {
+            "another command has resumed or changed the link, or the controller has changed"
+        }
+    }
+
+    /// Prints why the time ran out, if the last status names nothing.
+    fn print_cause(&self) -> Result<(), CommandError> {
+        if self.began.elapsed() < self.wait || obstacles(&self.status).next().is_some() {
+            return Ok(());
+        }
+        for note in &self.obstacles {
+            print(format_args!("Earlier: {}", note.text))?;
+        }
+        Ok(print(match self.status.sync {
+            None => {
+                "Waiting: the broker that reads the source does not report; see `seedlog cluster status`"
+            }
+            Some(sync) if !sync.has_surveyed => {
+                "Waiting: the link has not finished reading the source, which takes time; see --wait"
+            }
+            Some(_) => {
+                "Waiting: nothing was in the way at the end, but that must last for 5 s; see --wait"
+            }
+        })?)
     }
 
     /// Fails, unless the promotion turns out to have completed first.
@@ -191,6 +232,7 @@ impl Promotion<'_> {
             return Ok(());
         }
         print_findings(&self.status)?;
+        self.print_cause()?;
         // A new controller may have cancelled it halfway.
         let mut partitions = self.selection.of(&status);
         if let Some(stopped) = partitions.find(|partition| partition.state == MirrorState::Stopped)
@@ -210,6 +252,10 @@ impl Promotion<'_> {
         partitions.all(|partition| partition.state == MirrorState::Stopped)
             && (link.phase.is_stopped() || !self.selection.topics.is_empty())
     }
+}
+
+fn obstacles(link: &LinkStatus) -> impl Iterator<Item = &Note> {
+    (link.notes.iter()).filter(|note| note.kind != NoteKind::Differs)
 }
 
 fn require_all_mirrored(selection: &Selection, link: &LinkStatus) -> Result<(), CommandError> {

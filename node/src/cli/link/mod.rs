@@ -143,13 +143,13 @@ pub(super) struct Settings {
     /// Mirror the topics whose whole name matches; at first, all
     #[arg(long, value_name = "REGEX")]
     topics: Option<String>,
-    /// Mirror the offsets of the groups whose whole name matches; at first, all
+    /// Mirror the offsets of the groups whose whole name matches; at first, all. A promotion checks the others too
     #[arg(long, value_name = "REGEX")]
     groups: Option<String>,
     /// Leave out the topics whose whole name matches; nothing waits for an existing mirror that does. Empty for none
     #[arg(long, value_name = "REGEX")]
     exclude_topics: Option<String>,
-    /// Leave out the groups whose whole name matches; empty for none
+    /// Leave out the groups whose whole name matches; no promotion waits for them. Empty for none
     #[arg(long, value_name = "REGEX")]
     exclude_groups: Option<String>,
 }
