@@ -313,6 +313,8 @@ pub const DRILLS: &[Drill] = &[
     single(Planted::B239, &["LinkStatus"]),
     cluster(Planted::B240, &["audit-bystander"]),
     single(Planted::B241, &["NoPanic"]),
+    single(Planted::B242, &["GroupCommits"]),
+    single(Planted::B243, &["GroupLeftBehind"]),
 ];
 
 const fn single(bug: Planted, checkers: &'static [&'static str]) -> Drill {

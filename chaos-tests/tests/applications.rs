@@ -395,6 +395,28 @@ fn promotion_keeps_every_record_and_offset() {
     );
 }
 
+/// Every broker loses its memory after the link has seen the consumer commit twice, and before the promotion.
+#[test]
+fn promotion_sees_every_group_although_the_brokers_restart() {
+    use SourceFault::{StaleListing, StrayConsumer, UnmatchedGroup};
+    let name = "promotion_sees_every_group_although_the_brokers_restart";
+    let scenario = link(name, Cutover::Promote)
+        .cluster_link(Cutover::Promote, 36_000)
+        .lasting_ms(45_000)
+        .fault_at(1_000, Fault::Source(StrayConsumer(15_000)))
+        .fault_at(1_000, Fault::Source(UnmatchedGroup(true)))
+        .fault_at(1_000, Fault::Source(StaleListing))
+        .fault_at(35_000, BLACKOUT);
+    run(
+        &scenario,
+        &[
+            "link-promoted",
+            "stray-consumer-named",
+            "unmatched-group-named",
+        ],
+    );
+}
+
 #[test]
 fn failover_needs_no_source_and_aborts_its_transactions() {
     let scenario = link(

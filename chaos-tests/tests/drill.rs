@@ -227,6 +227,16 @@ fn b239_green_status_with_old_offsets_is_found() {
 }
 
 #[test]
+fn b242_promotion_past_a_consumer_without_a_membership_is_found() {
+    look_with("link-source", Family::Single, Planted::B242);
+}
+
+#[test]
+fn b243_promotion_past_an_unmatched_group_is_found() {
+    look_with("link-source", Family::Single, Planted::B243);
+}
+
+#[test]
 fn b240_large_write_that_waits_for_kept_requests_is_found() {
     look_in_profile("bystander", Planted::B240);
 }

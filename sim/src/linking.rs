@@ -23,6 +23,11 @@ pub(crate) const TABLE: usize = 2;
 pub(crate) const PIPELINE: &str = "mirror-pipeline";
 /// This one moves before it, and leaves a consumer without a membership behind that still commits at the source.
 pub(crate) const EARLY_GROUP: &str = "mirror-early";
+/// The group of [`SourceFault::StrayConsumer`].
+pub(crate) const STRAY_GROUP: &str = "mirror-stray";
+/// The group of [`SourceFault::UnmatchedGroup`], and the operator's pattern that misses it.
+pub(crate) const UNMATCHED_GROUP: &str = "billing-eu";
+pub(crate) const GROUPS_PATTERN: &str = "mirror-.*|billing-*";
 
 /// The source's records have keys from 1 to this, and this cluster's have higher ones.
 pub(crate) const KEY_MAX: u64 = 40;
@@ -71,6 +76,12 @@ pub enum SourceFault {
     LongTransaction(u64),
     /// From now on the pipeline deletes the input that it has committed, as Kafka Streams does.
     Purge,
+    /// A consumer without a membership begins to commit to a group that once had a member, at this interval in milliseconds.
+    StrayConsumer(u64),
+    /// A group appears that has an offset in the input, and that the link's pattern misses. It has a member if this is true.
+    UnmatchedGroup(bool),
+    /// From now on a second broker lists every group as empty, as after the offsets topic has gained partitions.
+    StaleListing,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -178,6 +189,17 @@ pub(crate) enum LinkObservation {
     PipelineStopped,
     /// The operator has chosen the early group's offsets here, and deleted the group at the source.
     EarlyGroupResolved,
+    /// A client has read this offset of the stray group here.
+    StrayOffset(i64),
+    StrayStopped,
+    /// The unmatched group has appeared at the source, or its member has stopped.
+    Unmatched {
+        has_member: bool,
+    },
+    /// The operator is about to make the link select or exclude the unmatched group.
+    UnmatchedChosen {
+        is_excluded: bool,
+    },
     Mirror(usize, MirrorEvent),
     Requesting(Cutover),
     /// The operator is about to ask for a promotion that ends after so many milliseconds.

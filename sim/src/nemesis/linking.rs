@@ -72,7 +72,21 @@ pub fn add_link(mut scenario: Scenario, stream: &mut Stream) -> Scenario {
             Fault::Source(SourceFault::LongTransaction(for_ms)),
         );
     }
+    for fault in group_faults(stream) {
+        scenario = scenario.fault_at(stream.within(1..=2_000), Fault::Source(fault));
+    }
     scenario.cluster_link(cutover, cutover_ms)
+}
+
+fn group_faults(stream: &mut Stream) -> Vec<SourceFault> {
+    let mut faults = vec![
+        // Its pauses are longer than the source must stand still.
+        SourceFault::StrayConsumer(stream.within(7_000..=9_000)),
+        SourceFault::UnmatchedGroup(stream.one_in(2)),
+        SourceFault::StaleListing,
+    ];
+    faults.retain(|_| stream.one_in(2));
+    faults
 }
 
 /// Returns whether a plan has a fault of [`with_link`].

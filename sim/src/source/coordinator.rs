@@ -11,10 +11,13 @@ use seedlog_core::protocol::{
     },
 };
 
-use super::responses::{Broker, text};
+use super::{
+    BROKERS,
+    responses::{Broker, text},
+};
 use crate::{
     group::OFFSETS_TOPIC,
-    linking::{EARLY_GROUP, INPUT, PARTITIONS, PIPELINE},
+    linking::{EARLY_GROUP, INPUT, PARTITIONS, PIPELINE, STRAY_GROUP, UNMATCHED_GROUP},
 };
 
 /// The first version of ListGroups with the groups' states.
@@ -36,8 +39,10 @@ impl Broker<'_> {
     pub(super) fn groups(&self, version: i16) -> ResponseBody {
         let error = self.coordinator_error();
         let is_loading = error == ErrorCode::CoordinatorLoadInProgress;
-        let is_listed = |name: &&str| error == ErrorCode::None && self.has(name);
-        let groups = [PIPELINE, EARLY_GROUP]
+        let is_stale = self.source.groups.has_stale_listing
+            && self.id == self.source.coordinator % BROKERS + 1;
+        let is_listed = |name: &&str| (error == ErrorCode::None || is_stale) && self.has(name);
+        let groups = [PIPELINE, EARLY_GROUP, STRAY_GROUP, UNMATCHED_GROUP]
             .into_iter()
             .filter(is_listed)
             .map(|name| {
@@ -46,6 +51,8 @@ impl Broker<'_> {
                     protocol_type: text("consumer"),
                     group_state: text(if version < STATES_SINCE {
                         ""
+                    } else if is_stale {
+                        "Empty"
                     } else {
                         self.state(name)
                     })
@@ -83,11 +90,9 @@ impl Broker<'_> {
 
     pub(super) fn offsets(&self, request: &m::OffsetFetchRequestData) -> ResponseBody {
         let error_code = self.coordinator_error().code();
-        let is_known = error_code == 0 && self.has(request.group_id.as_str());
         let topic = self
-            .source
-            .committed
-            .filter(|_| is_known)
+            .committed(request.group_id.as_str())
+            .filter(|_| error_code == 0)
             .map(|(committed_offset, number)| {
                 let partitions = vec![message!(OffsetFetchResponsePartition {
                     committed_offset,
@@ -116,11 +121,30 @@ impl Broker<'_> {
     }
 
     fn has(&self, group: &str) -> bool {
-        group == PIPELINE || group == EARLY_GROUP && self.source.groups.has_early_group
+        let groups = &self.source.groups;
+        match group {
+            EARLY_GROUP => groups.has_early_group,
+            STRAY_GROUP => groups.stray.is_some(),
+            UNMATCHED_GROUP => groups.unmatched.is_some(),
+            _ => group == PIPELINE,
+        }
+    }
+
+    /// Returns a group's offset, and the number in its metadata.
+    fn committed(&self, group: &str) -> Option<(i64, usize)> {
+        match group {
+            _ if !self.has(group) => None,
+            STRAY_GROUP => Some((self.source.groups.stray?.offset, 0)),
+            UNMATCHED_GROUP => Some((0, 0)),
+            _ => self.source.committed,
+        }
     }
 
     fn state(&self, group: &str) -> &'static str {
-        if group == PIPELINE && self.source.groups.is_pipeline_running {
+        let groups = &self.source.groups;
+        if group == PIPELINE && groups.is_pipeline_running
+            || group == UNMATCHED_GROUP && groups.unmatched == Some(true)
+        {
             "Stable"
         } else {
             "Empty"

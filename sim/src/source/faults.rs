@@ -2,7 +2,7 @@
 
 use seedlog_core::protocol::private::linking::FailureKind;
 
-use super::{Era, SLOW_PRODUCER, Source};
+use super::{Era, SLOW_PRODUCER, Source, Stray};
 use crate::{
     linking::{BatchKind, OUTPUT, PARTITIONS, SourceEvent, SourceFault, TABLE},
     time::SimTime,
@@ -57,6 +57,14 @@ impl Source {
                 self.produce(now, TABLE, (SLOW_PRODUCER, BatchKind::Transactional));
             }
             SourceFault::Purge => self.groups.is_purging = true,
+            // No link can see a group that appears in the last moments of a promotion.
+            SourceFault::StrayConsumer(millis) if self.next_step.is_some() && !self.has_stray() => {
+                self.groups.stray = Some(Stray::new(now, millis.max(1)));
+            }
+            SourceFault::UnmatchedGroup(has_member) if self.next_step.is_some() => {
+                self.set_unmatched(has_member);
+            }
+            SourceFault::StaleListing => self.groups.has_stale_listing = true,
             SourceFault::Compact => self.logs[TABLE].compact(now, self.delete_retention_ms),
             SourceFault::Gap(offsets) if self.next_step.is_some() => {
                 self.logs[TABLE].end += offsets.min(GAP_MAX).cast_signed();

@@ -8,13 +8,14 @@ mod faults;
 mod log;
 mod responses;
 mod server;
+mod stray;
 
 use std::{cell::RefCell, ops::Range, rc::Rc};
 
 use seedlog_core::{ids::Uuid, protocol::private::linking::FailureKind};
 
 pub(crate) use self::server::{Server, bootstrap_servers, broker_at};
-use self::{faults::Outages, log::SourceLog};
+use self::{faults::Outages, log::SourceLog, stray::Stray};
 use crate::{
     linking::{BatchKind, INPUT, KEY_MAX, LinkObservation, OUTPUT, Record, SourceEvent, TABLE},
     random::Stream,
@@ -43,6 +44,21 @@ struct Groups {
     is_pipeline_running: bool,
     is_purging: bool,
     has_early_group: bool,
+    stray: Option<Stray>,
+    /// Whether the unmatched group has a member, if it exists.
+    unmatched: Option<bool>,
+    has_stale_listing: bool,
+}
+
+impl Groups {
+    const AT_FIRST: Self = Self {
+        is_pipeline_running: true,
+        is_purging: false,
+        has_early_group: true,
+        stray: None,
+        unmatched: None,
+        has_stale_listing: false,
+    };
 }
 
 #[derive(Debug)]
@@ -90,11 +106,7 @@ impl Source {
             last_value: 0,
             committed: None,
             coordinator: 1,
-            groups: Groups {
-                is_pipeline_running: true,
-                is_purging: false,
-                has_early_group: true,
-            },
+            groups: Groups::AT_FIRST,
             next_step: None,
             outages: Outages::default(),
             observations: Vec::new(),
@@ -160,6 +172,17 @@ impl Source {
         if std::mem::take(&mut self.groups.has_early_group) {
             self.observations.push(LinkObservation::EarlyGroupResolved);
         }
+    }
+
+    /// Creates the unmatched group, or stops its member.
+    pub(crate) fn set_unmatched(&mut self, has_member: bool) {
+        self.groups.unmatched = Some(has_member);
+        self.observations
+            .push(LinkObservation::Unmatched { has_member });
+    }
+
+    pub(crate) const fn has_stray(&self) -> bool {
+        self.groups.stray.is_some()
     }
 
     /// Appends a batch outside any transaction, even if the clients have stopped.

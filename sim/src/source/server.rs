@@ -57,6 +57,7 @@ impl Server {
         if source.next_step.is_some_and(|at| at <= now) {
             source.step(now);
         }
+        source.advance_stray(now);
         self.connections.retain(|link, connection| {
             let Outages {
                 unreachable,

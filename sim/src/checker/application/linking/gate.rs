@@ -1,5 +1,7 @@
 //! What the source's clients and the operator had done by the time that a promotion completed.
 
+use std::collections::BTreeSet;
+
 use seedlog_core::protocol::private::linking::Phase;
 
 use crate::{
@@ -18,7 +20,20 @@ pub(super) struct Gate {
     /// Its offset here when the first promotion that could complete was requested.
     early_at_request: Option<i64>,
     is_early_resolved: bool,
+    /// The stray group's offsets that were read here.
+    stray_offsets: BTreeSet<i64>,
+    is_stray_stopped: bool,
+    unmatched: Unmatched,
     has_stopped: bool,
+}
+
+/// The group that the link's pattern misses at first.
+#[derive(Debug, Default)]
+struct Unmatched {
+    exists: bool,
+    has_member: bool,
+    is_selected: bool,
+    is_excluded: bool,
 }
 
 impl Gate {
@@ -32,6 +47,15 @@ impl Gate {
             }
             LinkObservation::PipelineStopped => self.is_pipeline_stopped = true,
             LinkObservation::EarlyGroupResolved => self.is_early_resolved = true,
+            LinkObservation::StrayOffset(offset) => _ = self.stray_offsets.insert(offset),
+            LinkObservation::StrayStopped => self.is_stray_stopped = true,
+            LinkObservation::Unmatched { has_member } => {
+                (self.unmatched.exists, self.unmatched.has_member) = (true, has_member);
+            }
+            LinkObservation::UnmatchedChosen { is_excluded } => {
+                self.unmatched.is_excluded |= is_excluded;
+                self.unmatched.is_selected |= !is_excluded;
+            }
             LinkObservation::SourceCommit { offset, .. } => self.early_at_source = Some(offset),
             LinkObservation::EarlyCommit { offset, .. } => self.early_here = Some(offset),
             LinkObservation::Stopped(phase) => {
@@ -55,6 +79,23 @@ impl Gate {
             self.is_pipeline_stopped,
             "GroupRepeats": "after a promotion, no group repeats a record",
             "the pipeline still runs at the source, beyond its last commit"
+        );
+        let Unmatched {
+            exists,
+            has_member,
+            is_selected,
+            is_excluded,
+        } = self.unmatched;
+        ensure!(
+            !exists || is_excluded || is_selected && !has_member,
+            "GroupLeftBehind": "a promotion leaves only those groups behind that the operator has excluded",
+            "a group that the link's pattern missed has no offset here, or still runs: {:?}", self.unmatched
+        );
+        // Three offsets here show that the link has seen two commits.
+        ensure!(
+            self.is_stray_stopped || self.stray_offsets.len() < 3,
+            "GroupCommits": "no promotion completes beside a consumer that has records left, once the link has seen two of its commits",
+            "the stray consumer still runs at the source, and had the offsets {:?} here", self.stray_offsets
         );
         // Its offset here rises by one with each commit, and the last may be unacknowledged. Once it has met the source's, the
         // group has simply moved.

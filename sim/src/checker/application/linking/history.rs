@@ -105,6 +105,10 @@ impl History {
             | LinkObservation::Stopped(_)
             | LinkObservation::Deadline(_)
             | LinkObservation::PipelineStopped
+            | LinkObservation::StrayOffset(_)
+            | LinkObservation::StrayStopped
+            | LinkObservation::Unmatched { .. }
+            | LinkObservation::UnmatchedChosen { .. }
             | LinkObservation::EarlyGroupResolved => {}
             LinkObservation::Final => self.check_final()?,
         }

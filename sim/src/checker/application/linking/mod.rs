@@ -99,9 +99,12 @@ fn report(context: &mut Context<'_>, violation: Violation) {
         // Only the metadata says that a topic is a mirror.
         "MirrorReadOnly" => model.has_lost_majority(),
         // No lost disk explains these: they are about what the source and the operator did.
-        "PromotionDeadline" | "GroupRepeats" | "SourceOffset" | "SourceRecord" => false,
+        "PromotionDeadline" | "GroupRepeats" | "GroupLeftBehind" | "SourceOffset"
+        | "SourceRecord" => false,
         _ if is_beyond_budget(model) || model.has_lost_majority() => true,
-        "MovedGroup" | "GroupMoved" | "GroupSkips" | "LinkStatus" => is_lossy(OFFSETS_TOPIC),
+        "MovedGroup" | "GroupMoved" | "GroupCommits" | "GroupSkips" | "LinkStatus" => {
+            is_lossy(OFFSETS_TOPIC)
+        }
         "G1a" | "TxnAtomic" | "TxnCompletes" => is_lossy(STATE_TOPIC),
         _ => false,
     };

@@ -1,10 +1,10 @@
-//! Watches the pipeline's mirrored offset, and moves the early group while the source still commits for it.
+//! Watches the mirrored offsets, and moves the early group while the source still commits for it.
 
 use seedlog_core::protocol::messages::{self as m, offset_commit_request as commit};
 
 use super::LinkClient;
 use crate::{
-    linking::{EARLY_GROUP, INPUT, LinkObservation, PARTITIONS, PIPELINE},
+    linking::{EARLY_GROUP, INPUT, LinkObservation, PARTITIONS, PIPELINE, STRAY_GROUP},
     workload::audit::{
         script::{Connection, Step, only, succeeded},
         text,
@@ -21,6 +21,7 @@ pub(super) async fn run(mut client: LinkClient) {
         .plus_millis(client.stream.within(0..=25_000));
     loop {
         let mut attempt = watch_pipeline(&mut client).await;
+        attempt = attempt.and(watch_stray(&mut client).await);
         if moves_at <= client.io.now() && !client.plan.do_offsets_expire {
             attempt = attempt.and(commit_early(&mut client).await);
         }
@@ -37,6 +38,16 @@ pub(super) async fn watch_pipeline(client: &mut LinkClient) -> Step {
     client.observe(LinkObservation::PipelineOffset(found.map(
         |(offset, metadata)| (offset, metadata.parse().unwrap_or(usize::MAX)),
     )));
+    Ok(())
+}
+
+async fn watch_stray(client: &mut LinkClient) -> Step {
+    if client.plan.source.borrow().has_stray() {
+        let coordinator = client.coordinator(STRAY_GROUP, GROUP).await?;
+        if let Some((offset, _)) = committed(&coordinator, STRAY_GROUP).await? {
+            client.observe(LinkObservation::StrayOffset(offset));
+        }
+    }
     Ok(())
 }
 

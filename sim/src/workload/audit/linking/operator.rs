@@ -11,8 +11,8 @@ use seedlog_core::protocol::private::{
 use super::{LinkClient, present};
 use crate::{
     linking::{
-        Cutover, EARLY_GROUP, LinkObservation, MirrorEvent, OUTPUT, PARTITIONS, PIPELINE, STILL_MS,
-        index_of,
+        Cutover, EARLY_GROUP, GROUPS_PATTERN, LinkObservation, MirrorEvent, OUTPUT, PARTITIONS,
+        PIPELINE, STILL_MS, STRAY_GROUP, UNMATCHED_GROUP, index_of,
     },
     source::bootstrap_servers,
     time::SimTime,
@@ -91,20 +91,29 @@ async fn promote(client: &mut LinkClient, wait_ms: u64) -> Step {
     send(client, LinkAction::Promote(None), Some(wait_ms)).await
 }
 
-/// The operator has forgotten both groups, and sees only to those that the status names.
+fn is_named(link: &LinkStatus, group: &str, words: &str) -> bool {
+    let mut texts = link.notes.iter().map(|note| &note.text);
+    texts.any(|text| text.starts_with(&format!("group {group} {words}")))
+}
+
+/// The operator has forgotten all groups, and sees only to those that the status names.
 fn resolve_named_groups(client: &mut LinkClient, link: &LinkStatus) {
     if link.phase != Phase::Promoting {
         client.decides_at = None;
         return;
     }
-    let is_named = |group: &str, words: &str| {
-        let mut texts = link.notes.iter().map(|note| &note.text);
-        texts.any(|text| text.starts_with(&format!("group {group} {words}")))
-    };
+    let is_named = |group, words| is_named(link, group, words);
     let (mut source, now) = (client.plan.source.borrow_mut(), client.io.now());
     if is_named(PIPELINE, "still reads") {
         source.stop_pipeline(now);
         client.count("running-group-named");
+        client.decides_at = None;
+    } else if is_named(STRAY_GROUP, "commits regularly") {
+        source.stop_stray();
+        client.count("stray-consumer-named");
+        client.decides_at = None;
+    } else if is_named(UNMATCHED_GROUP, "still reads") {
+        source.set_unmatched(false);
         client.decides_at = None;
     } else if is_named(EARLY_GROUP, "is in use here") {
         // Some think about the choice for longer than a promotion takes.
@@ -119,6 +128,19 @@ fn resolve_named_groups(client: &mut LinkClient, link: &LinkStatus) {
     }
 }
 
+/// Mirrors the unmatched group, or leaves it behind.
+async fn correct_pattern(client: &mut LinkClient, mut spec: LinkSpec) -> Step {
+    let is_excluded = client.stream.one_in(2);
+    if is_excluded {
+        spec.exclude_groups = Some(UNMATCHED_GROUP.to_owned());
+    } else {
+        spec.groups = ".*".to_owned();
+    }
+    client.observe(LinkObservation::UnmatchedChosen { is_excluded });
+    client.count("unmatched-group-named");
+    command(client, LinkAction::Alter(spec)).await
+}
+
 /// Returns the status of a link that runs, or else creates or resumes it.
 pub(super) async fn tend(client: &mut LinkClient) -> Step<LinkStatus> {
     let is_fixable = |it: &MirrorStatus| {
@@ -129,7 +151,7 @@ pub(super) async fn tend(client: &mut LinkClient) -> Step<LinkStatus> {
         None => LinkAction::Create(LinkSpec {
             source: bootstrap_servers(),
             topics: ".*".to_owned(),
-            groups: ".*".to_owned(),
+            groups: GROUPS_PATTERN.to_owned(),
             ..LinkSpec::default()
         }),
         Some(link)
@@ -160,6 +182,8 @@ pub(super) async fn cut_over(client: &mut LinkClient) -> Step<LinkStatus> {
             resolve_named_groups(client, &link);
             if link.phase != Phase::Promoting {
                 promote(client, WAIT_MS).await?;
+            } else if is_named(&link, UNMATCHED_GROUP, "does not match") {
+                correct_pattern(client, link.spec.clone()).await?;
             }
         }
     }
