@@ -38,6 +38,30 @@ fn promotion_waits_for_a_group_that_still_runs() {
 }
 
 #[test]
+#[ignore = "slow: .ci/long slow-tests"]
+fn promotion_waits_for_commits_to_a_group_that_once_had_a_member() {
+    let ((_source, old), (mut target, new)) = (Broker::start(""), Broker::start(""));
+    cutovers::promotion_waits_for_commits_to_a_group_that_once_had_a_member(&old, &new, || {
+        target.node.kill();
+        target.node.start();
+    });
+}
+
+#[test]
+fn promotion_names_a_group_that_the_pattern_misses() {
+    run(cutovers::promotion_names_a_group_that_the_pattern_misses);
+}
+
+#[test]
+fn promotion_that_runs_out_of_time_says_so() {
+    run(|old, new| {
+        old.produce("t", "a");
+        new.follow_book("Mirror", old);
+        new.fails("link promote old --wait 2", "; see --wait");
+    });
+}
+
+#[test]
 fn promotion_refuses_a_group_with_other_offsets_here() {
     run(cutovers::promotion_refuses_a_group_with_other_offsets_here);
 }

@@ -2,6 +2,7 @@
 #![expect(clippy::unwrap_used, reason = "a failed step fails the scenario")]
 
 mod changes;
+mod groups;
 mod migration;
 mod mirroring;
 mod mistakes;
@@ -21,12 +22,13 @@ use crate::{
     trio::Trio,
 };
 
-pub(crate) const ALL: [(&str, Scenario); 8] = [
+pub(crate) const ALL: [(&str, Scenario); 9] = [
     ("equal batches under kills", mirroring::under_kills),
     ("promotion and copy-back", migration::there_and_back),
     ("failover after a new password", changes::failover),
     ("changes at the source", changes::each_cause),
     ("mistakes in a cutover", mistakes::from_three_brokers),
+    ("groups that a gate could miss", groups::of_each_kind),
     ("Streams fails over under lag", mistakes::streams_under_lag),
     ("two gigabytes go back", mistakes::large_way_back),
     ("copy rate", mirroring::rate),

@@ -4,8 +4,14 @@
 
 use std::{thread, time::Duration};
 
+use seedlog_core::protocol::messages::{
+    OffsetCommitRequestData,
+    offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic},
+};
+
 use crate::{
     application::wait_until,
+    features::text,
     linking::{Side, Writer},
 };
 
@@ -16,6 +22,16 @@ fn link(old: &Side, new: &Side, name: &str) {
         "link create old --source {source} --topics '{name}.*' --groups '{name}.*'"
     ));
     new.ok("link status old --watch --check");
+}
+
+/// Commits an offset of partition 0 as a consumer does that assigns its own partitions.
+pub fn commit(side: &Side, group: &str, topic: &str, offset: i64) {
+    let row = OffsetCommitRequestPartition::default().with_committed_offset(offset);
+    let topic = OffsetCommitRequestTopic::default().with_name(text(topic));
+    let request = OffsetCommitRequestData::default()
+        .with_group_id(text(group))
+        .with_topics(vec![topic.with_partitions(vec![row])]);
+    side.call(8, &request, |it| it.topics[0].partitions[0].error_code);
 }
 
 fn await_note(new: &Side, part: &str) {
@@ -82,6 +98,55 @@ pub fn promotion_waits_for_a_group_that_still_runs(old: &Side, new: &Side) {
     new.await_checks(Some("still reads running at the source after its cutover"));
     new.fails("link delete old", "clients have used the source");
     restarted.interrupt();
+    new.ok("link delete old");
+}
+
+/// `restart` kills and starts the broker that syncs the link.
+pub fn promotion_waits_for_commits_to_a_group_that_once_had_a_member(
+    old: &Side,
+    new: &Side,
+    restart: impl FnOnce(),
+) {
+    old.produce("assigned", "a b c d e");
+    assert_eq!(old.read("assigned -g assigned -n 1"), "a");
+    link(old, new, "assigned");
+    commit(old, "assigned", "assigned", 2);
+    thread::sleep(Duration::from_secs(15));
+    commit(old, "assigned", "assigned", 3);
+    let named = "group assigned commits regularly without members";
+    new.fails("link promote old --wait 7", named);
+    restart();
+    new.ok("link status old --watch --check");
+    new.fails("link promote old --wait 7", named);
+
+    new.ok("link promote old");
+    assert_eq!(new.read("assigned -g assigned"), "d e");
+    new.ok("link delete old");
+}
+
+/// The operator has written a glob.
+pub fn promotion_names_a_group_that_the_pattern_misses(old: &Side, new: &Side) {
+    old.produce("bills", "a b");
+    assert_eq!(old.read("bills -g billing-us -n 1"), "a");
+    let member = old.spawn("consume -t bills -g billing-eu --from-beginning");
+    wait_until("the member", || {
+        let described = old.shell("seedlog group describe billing-eu");
+        described.is_ok_and(|text| text.contains("Stable"))
+    });
+    let printed = new.ok(&format!(
+        "link create old --source {} --topics bills --groups 'billing-*|audit'",
+        old.servers()
+    ));
+    assert!(printed.contains("billing-eu, billing-us"), "{printed}");
+    new.ok("link status old --watch --check");
+    new.fails("link promote old", "group billing-eu still reads bills");
+
+    member.interrupt();
+    new.fails("link promote old", "--groups='billing-*|audit|billing-us'`");
+    new.ok("link alter old --groups billing-us --exclude-groups billing-eu");
+    let printed = new.ok("link promote old");
+    assert!(printed.contains("\"billing-eu\" are excluded"), "{printed}");
+    assert_eq!(new.read("bills -g billing-us"), "b");
     new.ok("link delete old");
 }
 
