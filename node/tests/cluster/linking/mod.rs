@@ -3,6 +3,7 @@
 
 mod acls;
 mod changes;
+mod groups;
 mod migration;
 mod mirroring;
 mod mistakes;
@@ -22,7 +23,7 @@ use crate::{
     trio::Trio,
 };
 
-pub(crate) const ALL: [(&str, Scenario); 10] = [
+pub(crate) const ALL: [(&str, Scenario); 11] = [
     ("ACLs of every form", acls::same_decisions),
     ("ACLs at an open source", acls::open_source),
     ("equal batches under kills", mirroring::under_kills),
@@ -30,6 +31,7 @@ pub(crate) const ALL: [(&str, Scenario); 10] = [
     ("failover after a new password", changes::failover),
     ("changes at the source", changes::each_cause),
     ("mistakes in a cutover", mistakes::from_three_brokers),
+    ("groups that a gate could miss", groups::of_each_kind),
     ("Streams fails over under lag", mistakes::streams_under_lag),
     ("two gigabytes go back", mistakes::large_way_back),
     ("copy rate", mirroring::rate),
