@@ -24,13 +24,13 @@ use std::{
 
 use seedlog_core::{broker::Voter, ids::NodeId, sorted::SortedMap};
 use tempfile::TempDir;
-use tokio::net::TcpSocket;
 
 use crate::{
     StartError,
     config::{NodeConfig, SettingsError},
     faults::{
-        Fault, FaultId, InvalidFault, Observer, Registry, SchemaPorts, Supervisor, reserve_ports,
+        Fault, FaultId, InvalidFault, Observer, Registry, Reservation, SchemaPorts, Supervisor,
+        reserve_ports,
     },
     shard::Exit,
 };
@@ -383,8 +383,8 @@ struct Broker {
     /// One address per listener.
     addresses: Vec<SocketAddr>,
     running: Option<Running>,
-    /// Bound but not listening while the broker is down: connections are refused, and no other test gets the ports.
-    reservations: Vec<TcpSocket>,
+    /// Its ports while it is down.
+    reservations: Vec<Reservation>,
 }
 
 #[derive(Debug)]

@@ -112,6 +112,10 @@ fn faults_are_injected_counted_and_healed_over_http() {
     wait_until("the broker is down", || {
         TcpStream::connect(bootstrap).is_err()
     });
+    #[cfg(target_os = "linux")]
+    wait_until("a connection holds the port", || {
+        is_held_by_connection(bootstrap)
+    });
     assert_eq!(call("DELETE /faults/2", "").1["ended"], true);
     assert_eq!(
         run(
@@ -199,5 +203,45 @@ fn faults_need_dev_and_a_loopback_address() {
             "{line}: {}",
             errors(&output)
         );
+    }
+}
+
+/// macOS drops a SYN for a socket that is only bound. Linux lists no such socket, so this tells the two apart.
+#[cfg(target_os = "linux")]
+fn is_held_by_connection(address: &str) -> bool {
+    const ESTABLISHED: &str = "01";
+    let port: u16 = address.rsplit(':').next().unwrap().parse().unwrap();
+    let sockets = std::fs::read_to_string("/proc/net/tcp").unwrap();
+    sockets.lines().any(|line| {
+        let fields = Vec::from_iter(line.split_whitespace());
+        fields[1] == format!("0100007F:{port:04X}") && fields[3] == ESTABLISHED
+    })
+}
+
+#[test]
+fn every_port_of_a_killed_broker_refuses_connections_and_stays_reserved() {
+    let builder = seedlog::embedded::Cluster::builder(1);
+    let mut cluster = builder.schema_registry().start().unwrap();
+    let mut addresses = vec![cluster.addresses(0), cluster.addresses(1)];
+    // Only Linux lets the registry's port stay reserved while the broker runs.
+    if cfg!(target_os = "linux") {
+        addresses.push(cluster.schema_addresses()[0].to_string());
+    }
+    for _ in 0..2 {
+        cluster.kill(1).unwrap();
+        for address in &addresses {
+            let refusal = TcpStream::connect(address).unwrap_err();
+            assert_eq!(refusal.kind(), std::io::ErrorKind::ConnectionRefused);
+            let other = tokio::net::TcpSocket::new_v4().unwrap();
+            assert!(other.bind(address.parse().unwrap()).is_err(), "{address}");
+            #[cfg(target_os = "linux")]
+            wait_until("a connection holds the port", || {
+                is_held_by_connection(address)
+            });
+        }
+        cluster.restart(1).unwrap();
+        for address in &addresses {
+            TcpStream::connect(address).unwrap();
+        }
     }
 }

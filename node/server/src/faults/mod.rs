@@ -20,6 +20,7 @@ mod injector;
 mod observer;
 mod registry;
 mod rejection;
+mod reservation;
 mod schema_ports;
 #[doc(hidden)]
 pub mod schema_proxy;
@@ -30,7 +31,7 @@ use std::time::Duration;
 
 use seedlog_core::protocol::{ApiKey, ErrorCode};
 
-pub(crate) use self::supervisor::reserve_ports;
+pub(crate) use self::reservation::{Reservation, reserve_ports};
 #[doc(hidden)]
 pub use self::{
     observer::{Observer, OnResponse},

@@ -5,15 +5,13 @@ use std::{
     net::{SocketAddr, ToSocketAddrs as _},
 };
 
-use tokio::net::TcpSocket;
-
-use super::reserve_ports;
+use super::Reservation;
 
 /// The schema registry's address on each broker of this process. The default has none.
 #[derive(Debug, Default)]
 pub struct SchemaPorts {
     addresses: Vec<SocketAddr>,
-    _reservations: Vec<TcpSocket>,
+    _reservations: Vec<Reservation>,
 }
 
 impl SchemaPorts {
@@ -34,11 +32,9 @@ impl SchemaPorts {
         let (mut addresses, mut reservations) = (Vec::new(), Vec::new());
         for index in 0..brokers {
             if first.port() == 0 {
-                let socket = reserve_ports(&[first])
-                    .pop()
-                    .ok_or(io::ErrorKind::AddrNotAvailable)?;
-                addresses.push(socket.local_addr()?);
-                reservations.push(socket);
+                let reservation = Reservation::new(first)?;
+                addresses.push(SocketAddr::new(first.ip(), reservation.port()?));
+                reservations.push(reservation);
             } else {
                 let port = first.port().checked_add(index);
                 let port = port.ok_or_else(|| {

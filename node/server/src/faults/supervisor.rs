@@ -9,11 +9,10 @@ use std::{
     thread,
 };
 
-use tokio::net::TcpSocket;
-
 use super::{
     Observer, Registry,
     injector::{Injector, POLL_INTERVAL},
+    reserve_ports,
 };
 use crate::{
     StartError,
@@ -115,22 +114,4 @@ impl Supervisor {
         }
         Ok(Exit::Clean)
     }
-}
-
-/// Binds without listening: connections are rejected, and no other process gets the ports.
-pub(crate) fn reserve_ports(addresses: &[SocketAddr]) -> Vec<TcpSocket> {
-    let reserve = |address: &SocketAddr| -> io::Result<TcpSocket> {
-        let socket = if address.is_ipv4() {
-            TcpSocket::new_v4()
-        } else {
-            TcpSocket::new_v6()
-        }?;
-        socket.set_reuseaddr(true)?;
-        socket.bind(*address)?;
-        Ok(socket)
-    };
-    addresses
-        .iter()
-        .filter_map(|address| reserve(address).ok())
-        .collect()
 }
