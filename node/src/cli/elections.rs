@@ -26,7 +26,7 @@ pub(super) struct ElectArgs {
     #[arg(short, long = "partition", value_name = "N", requires = "topic")]
     partitions: Vec<i32>,
     /// Give each offline partition a leader from outside the ISR; the records that it lacks are lost
-    #[arg(long, requires = "topic")]
+    #[arg(long)]
     unclean: bool,
     #[command(flatten)]
     bootstrap: Bootstrap,
@@ -42,7 +42,9 @@ pub(super) struct UnregisterArgs {
 }
 
 pub(super) async fn elect(args: &ElectArgs) -> Result<(), CommandError> {
-    let mut request = ElectLeadersRequestData::default().with_election_type(args.unclean.into());
+    let mut request = ElectLeadersRequestData::default()
+        .with_election_type(args.unclean.into())
+        .with_topic_partitions(None);
     if let Some(topic) = &args.topic {
         let partitions = args
             .bootstrap
