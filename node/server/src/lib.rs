@@ -39,6 +39,7 @@ pub mod shard;
 pub mod signals;
 #[doc(hidden)]
 pub mod sys;
+mod systemd;
 #[doc(hidden)]
 pub mod tls;
 

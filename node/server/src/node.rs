@@ -97,7 +97,7 @@ fn run_unless_killed<M: Machine + 'static>(
         nodes_in_process: 1,
         kill,
     };
-    run_bound(bound, make, move || print(&line), stop)
+    run_bound(bound, make, move || announce_ready(&line), stop)
 }
 
 /// A node whose sockets are bound.
@@ -247,6 +247,12 @@ fn observer(ready: impl FnOnce() + 'static) -> Observer {
             ready();
         }
     })
+}
+
+/// Prints the `ready` line, and notifies the service manager.
+pub fn announce_ready(line: &str) {
+    print(line);
+    crate::systemd::notify_ready();
 }
 
 /// Prints a line to standard output, ignoring write errors.

@@ -5,17 +5,47 @@ use std::{
     future::poll_fn,
     io,
     process::Command,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{
+        Arc, LazyLock, Mutex, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
     task::{Context, Poll},
     thread,
     time::{Duration, Instant},
 };
 
+use signal_hook::flag::register_conditional_shutdown;
 use tokio::{
     runtime,
     signal::unix::{Signal, SignalKind, signal},
     sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel},
 };
+
+/// For SIGTERM and SIGINT, whether no code listens for it yet.
+static UNHANDLED: LazyLock<[(SignalKind, Arc<AtomicBool>); 2]> = LazyLock::new(|| {
+    [SignalKind::terminate(), SignalKind::interrupt()]
+        .map(|it| (it, Arc::new(AtomicBool::new(true))))
+});
+
+/// Makes SIGTERM or SIGINT end the process with a status, until [`listen`] is called for that signal.
+///
+/// The kernel discards a signal for which PID 1 has no handler.
+pub fn exit_until_handled(kind: SignalKind, status: i32) -> io::Result<()> {
+    for (_, is_unhandled) in UNHANDLED.iter().filter(|it| it.0 == kind) {
+        register_conditional_shutdown(kind.as_raw_value(), status, Arc::clone(is_unhandled))?;
+    }
+    Ok(())
+}
+
+/// Listens for a signal, on which the caller must end the process.
+pub fn listen(kind: SignalKind) -> io::Result<Signal> {
+    let listener = signal(kind)?;
+    // Only now, so that each signal either ends the process or reaches the caller.
+    for (_, is_unhandled) in UNHANDLED.iter().filter(|it| it.0 == kind) {
+        is_unhandled.store(false, Ordering::SeqCst);
+    }
+    Ok(listener)
+}
 
 /// SIGTERM, SIGINT, and the SIGHUP of a closing terminal.
 #[derive(Debug)]
@@ -28,8 +58,8 @@ impl StopSignals {
     /// Installs the signal handlers.
     pub fn listen() -> io::Result<Self> {
         let mut kinds = vec![
-            signal(SignalKind::terminate())?,
-            signal(SignalKind::interrupt())?,
+            listen(SignalKind::terminate())?,
+            listen(SignalKind::interrupt())?,
         ];
         if !is_hangup_ignored() {
             kinds.push(signal(SignalKind::hangup())?);

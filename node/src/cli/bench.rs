@@ -14,7 +14,7 @@ use seedlog_core::{
 };
 use serde_json::json;
 use tokio::{
-    signal::unix::{SignalKind, signal},
+    signal::unix::SignalKind,
     time::{Instant, sleep_until},
 };
 
@@ -136,7 +136,7 @@ pub(super) async fn run(args: &BenchArgs) -> Result<(), CommandError> {
 impl Run<'_> {
     /// Ctrl-C ends the run at once, with the figures so far.
     async fn produce(&mut self) -> Result<(), CommandError> {
-        let mut interrupts = signal(SignalKind::interrupt())?;
+        let mut interrupts = crate::signals::listen(SignalKind::interrupt())?;
         let end = self.start + Duration::from_secs(self.args.seconds.into());
         let mut connect_errors = ConnectErrors::default();
         loop {

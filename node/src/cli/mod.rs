@@ -30,6 +30,7 @@ mod frames;
 mod group;
 mod group_config;
 mod inputs;
+mod interrupts;
 mod json;
 mod kafka;
 mod link;
@@ -276,6 +277,7 @@ fn parse() -> Cli {
 /// Runs the command that the process was started with.
 #[must_use]
 pub fn main() -> ExitCode {
+    interrupts::exit_by_default();
     kafka::run().unwrap_or_else(|| execute(parse().command))
 }
 

@@ -8,12 +8,14 @@
 mod access;
 mod application_test;
 mod conveniences;
+mod elections;
 mod failover;
 mod faults;
 mod groups;
 mod healing;
 mod inspection;
 mod kafka_tools;
+mod lifecycle;
 mod link_cutovers;
 mod linking;
 mod releases;

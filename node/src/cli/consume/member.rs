@@ -12,17 +12,15 @@ use seedlog_core::{
     ids::{Offset, TopicPartition},
     protocol::ErrorCode,
 };
-use tokio::{
-    signal::unix::{Signal, SignalKind, signal},
-    time::{self, Instant},
-};
+use tokio::time::{self, Instant};
 
-use super::{ConsumeArgs, INTERRUPTED, format::Format, report_fault, unread, writer::Writer};
+use super::{ConsumeArgs, format::Format, report_fault, unread, writer::Writer};
 use crate::{
     cli::{
         bootstrap::{CommandError, retriable},
         connect_errors::ConnectErrors,
         group::Queries,
+        interrupts::Interrupts,
         output::print_error,
     },
     client::{Driver, DriverEvent},
@@ -39,9 +37,6 @@ const LAST_WRITE: Duration = Duration::from_secs(2);
 
 /// How often timeouts are checked.
 const TICK: Duration = Duration::from_millis(100);
-
-/// The status that a shell reports after SIGTERM.
-const TERMINATED: u8 = 143;
 
 pub(super) async fn run(
     args: &ConsumeArgs,
@@ -71,53 +66,18 @@ pub(super) async fn run(
         is_incompatible: false,
         undecoded: None,
     };
-    let mut signals = Signals::new()?;
+    let mut interrupts = Interrupts::listen()?;
     let result = tokio::select! {
         biased;
-        status = signals.next() => Ok(status),
+        status = interrupts.first() => Ok(status),
         result = member.read() => result.map(|()| ExitCode::SUCCESS),
     };
-    let closed = tokio::select! {
-        closed = member.close() => closed,
-        status = signals.repeated() => return Ok(status),
-    };
+    let closed = member.close().await;
     args.summarize(member.writer.written);
     if member.is_incompatible && Queries::new(&args.bootstrap)?.is_share_group(group).await {
         return Err(member.error("it is a share group; read it with --share-group"));
     }
     result.and_then(|status| closed.map(|()| status))
-}
-
-pub(super) struct Signals {
-    interrupt: Signal,
-    terminate: Signal,
-}
-
-impl Signals {
-    pub(super) fn new() -> io::Result<Self> {
-        Ok(Self {
-            interrupt: signal(SignalKind::interrupt())?,
-            terminate: signal(SignalKind::terminate())?,
-        })
-    }
-
-    pub(super) async fn next(&mut self) -> ExitCode {
-        tokio::select! {
-            _ = self.interrupt.recv() => INTERRUPTED.into(),
-            _ = self.terminate.recv() => TERMINATED.into(),
-        }
-    }
-
-    /// Waits for a deliberate second signal: `timeout` and supervisors send two at once, to the process and to its group.
-    async fn repeated(&mut self) -> ExitCode {
-        let start = Instant::now();
-        loop {
-            let status = self.next().await;
-            if start.elapsed() >= crate::signals::SAME_WITHIN {
-                return status;
-            }
-        }
-    }
 }
 
 enum Phase {

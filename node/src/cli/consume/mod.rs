@@ -20,10 +20,7 @@ use seedlog_core::{
     ids::{TopicName, TopicPartition},
     time::Timestamp,
 };
-use tokio::{
-    signal::unix::{SignalKind, signal},
-    time::{self, Instant},
-};
+use tokio::time::{self, Instant};
 
 use self::format::Format;
 pub(super) use self::format::{ConsoleFormat, Deserializer};
@@ -31,6 +28,7 @@ use super::{
     bootstrap::{Bootstrap, CommandError, block_on, retriable},
     connect_errors::ConnectErrors,
     group::Queries,
+    interrupts::Interrupts,
     output::{self, print_error, print_note},
     times,
 };
@@ -279,13 +277,13 @@ struct Work<'a> {
 
 impl Work<'_> {
     async fn run(mut self) -> Result<ExitCode, CommandError> {
-        let mut interrupts = signal(SignalKind::interrupt())?;
+        let mut interrupts = Interrupts::listen()?;
         let mut ended = Ok(ExitCode::SUCCESS);
         while self.left > 0 && !(self.args.exit_at_end && self.reading.is_empty()) {
             let driver_event = tokio::select! {
                 biased;
-                _ = interrupts.recv() => {
-                    ended = Ok(ExitCode::from(INTERRUPTED));
+                status = interrupts.first() => {
+                    ended = Ok(status);
                     break;
                 }
                 // Available records come first; the output is flushed only when there are none.
@@ -405,6 +403,3 @@ async fn idle(last_record_at: Instant, timeout: Option<Duration>) {
 
 /// How long output may stay buffered while no record arrives.
 const FLUSH_AFTER: Duration = Duration::from_millis(5);
-
-/// The status that a shell reports after SIGINT.
-const INTERRUPTED: u8 = 130;

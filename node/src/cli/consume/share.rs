@@ -25,7 +25,8 @@ use seedlog_core::{
 };
 use tokio::time::{self, Instant};
 
-use super::{ConsumeArgs, format::Format, member::Signals};
+use super::{ConsumeArgs, format::Format};
+use crate::cli::interrupts::Interrupts;
 use crate::cli::{
     bootstrap::{CommandError, Session, unexpected},
     extended_session::{ExtendedSession, check, wire},
@@ -94,7 +95,7 @@ pub(super) async fn run(
         written: 0,
         has_unconfirmed: false,
     };
-    let result = member.read(Signals::new()?).await;
+    let result = member.read(Interrupts::listen()?).await;
     member.close().await;
     args.summarize(member.written);
     result
@@ -119,7 +120,7 @@ impl Member<'_> {
             .saturating_sub(self.written)
     }
 
-    async fn read(&mut self, mut signals: Signals) -> Result<ExitCode, CommandError> {
+    async fn read(&mut self, mut interrupts: Interrupts) -> Result<ExitCode, CommandError> {
         let mut progress = (self.written, Instant::now());
         let mut has_joined = false;
         let mut may_explain = !self.args.format.is_quiet();
@@ -155,7 +156,7 @@ impl Member<'_> {
             // A request is never cancelled: its response would be taken for the next one's.
             tokio::select! {
                 biased;
-                status = signals.next() => return Ok(status),
+                status = interrupts.first() => return Ok(status),
                 () = time::sleep(pause), if !pause.is_zero() => {}
                 () = std::future::ready(()), if pause.is_zero() => {}
             }

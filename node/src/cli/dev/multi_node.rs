@@ -33,7 +33,7 @@ use crate::{
     logging, monitor,
     node::{self, Bound, StartError},
     shard::{Exit, Stop},
-    signals::StopSignals,
+    signals::SignalRelay,
 };
 
 /// A node's configuration, and its bound sockets in listener order.
@@ -81,7 +81,12 @@ fn broker_dir(data: &Path, number: u16) -> PathBuf {
 
 pub(super) fn run(args: &DevArgs, ports: &SchemaPorts) -> ExitCode {
     match set_up(args, ports) {
-        Ok(nodes) => run_nodes(nodes, args.faults),
+        // Before any node opens its logs.
+        Ok(nodes) => match SignalRelay::start().map(|relay| relay.subscribe()) {
+            Ok(Some(signals)) => run_nodes(nodes, args.faults, signals),
+            Ok(None) => ExitCode::SUCCESS,
+            Err(error) => failed(error),
+        },
         Err(SetupError::Settings(error)) => config_error(error),
         Err(SetupError::Bind(error)) => failed(error),
         Err(error) => config_error(error),
@@ -182,7 +187,11 @@ fn voter(broker: &BrokerConfig) -> Option<Voter> {
 }
 
 /// Runs until all nodes have exited. If one exits by itself, the others are stopped.
-fn run_nodes(nodes: Vec<Ready>, faults: Option<SocketAddr>) -> ExitCode {
+fn run_nodes(
+    nodes: Vec<Ready>,
+    faults: Option<SocketAddr>,
+    signals: UnboundedReceiver<()>,
+) -> ExitCode {
     logging::end_on_panic();
     logging::start();
     for note in nodes.iter().take(1).flat_map(|(config, _)| &config.notes) {
@@ -214,7 +223,7 @@ fn run_nodes(nodes: Vec<Ready>, faults: Option<SocketAddr>) -> ExitCode {
         let (line, left, sender) = (Arc::clone(&line), Arc::clone(&left), sender.clone());
         let ready = move || {
             if left.fetch_sub(1, Ordering::AcqRel) == 1 {
-                node::print(&line);
+                node::announce_ready(&line);
             }
         };
         let id = config.node_id.0;
@@ -245,7 +254,7 @@ fn run_nodes(nodes: Vec<Ready>, faults: Option<SocketAddr>) -> ExitCode {
         }
     }
     drop(sender);
-    match wait_for_all(&stops, &registry, ends) {
+    match wait_for_all(&stops, &registry, ends, signals) {
         Ok(ended) => exit_code(ended),
         Err(error) => failed(error),
     }
@@ -256,12 +265,12 @@ fn wait_for_all(
     stops: &[UnboundedSender<()>],
     registry: &Registry,
     mut ends: UnboundedReceiver<Ended>,
+    mut signals: UnboundedReceiver<()>,
 ) -> io::Result<Ended> {
     let runtime = runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
     runtime.block_on(async {
-        let mut signals = StopSignals::listen()?;
         let mut worst = Ok(Exit::Clean);
         let mut is_stopping = false;
         loop {
@@ -270,7 +279,7 @@ fn wait_for_all(
                     None => return Ok(worst),
                     Some(ended) => Some(ended),
                 },
-                () = signals.recv() => None,
+                Some(()) = signals.recv() => None,
             };
             // Only the first exit stops the other nodes; later exits result from it.
             if ended.is_none() || !is_stopping {

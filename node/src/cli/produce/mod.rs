@@ -20,14 +20,12 @@ use seedlog_core::{
     ids::TopicName,
     protocol::ErrorCode,
 };
-use tokio::{
-    signal::unix::{SignalKind, signal},
-    sync::mpsc,
-};
+use tokio::sync::mpsc;
 
 use self::{lines::Lines, progress::Progress};
 use super::{
     bootstrap::{Bootstrap, CommandError, block_on, retriable},
+    interrupts::Interrupts,
     output::print_error,
     schema::{Encoder, RegistryArgs},
 };
@@ -193,7 +191,7 @@ impl Work<'_> {
         let mut input = read_input();
         let unsent = self.driver.unsent();
         let (mut ended, mut must_look_up, mut is_new) = (None, !self.args.quiet, false);
-        let mut interrupts = signal(SignalKind::interrupt())?;
+        let mut interrupts = Interrupts::listen()?;
         let mut tick = tokio::time::interval(progress::INTERVAL);
         let timeout = Duration::from_millis(self.args.delivery_timeout_ms);
         while ended.is_none() || self.driver.machine().outstanding() > 0 {
@@ -207,13 +205,10 @@ impl Work<'_> {
             let may_read = ended.is_none() && self.waiting.is_none();
             tokio::select! {
                 biased;
-                _ = interrupts.recv() => match ended {
-                    Some(Ended::Interrupted) => return Ok(ExitCode::from(INTERRUPTED)),
-                    _ => {
-                        ended = Some(Ended::Interrupted);
-                        self.driver.machine_now().0.flush();
-                    }
-                },
+                status = interrupts.first(), if !matches!(ended, Some(Ended::Interrupted(_))) => {
+                    ended = Some(Ended::Interrupted(status));
+                    self.driver.machine_now().0.flush();
+                }
                 _ = tick.tick() => self.progress.show(),
                 driver_event = self.driver.next() => self.happened(driver_event)?,
                 // With acks=0 this is the only sign of a stalled broker.
@@ -226,7 +221,7 @@ impl Work<'_> {
                     Some(chunk) => {
                         if std::mem::take(&mut must_look_up) {
                             tokio::select! {
-                                _ = interrupts.recv() => return Ok(ExitCode::from(INTERRUPTED)),
+                                status = interrupts.first() => return Ok(status),
                                 is_missing = self.is_topic_missing() => is_new = is_missing?,
                             }
                         }
@@ -246,16 +241,12 @@ impl Work<'_> {
         }
         if self.args.acks == Acks::None {
             let timeout = Duration::from_millis(self.args.bootstrap.effective_timeout_ms());
-            tokio::select! {
-                biased;
-                _ = interrupts.recv() => return Ok(ExitCode::from(INTERRUPTED)),
-                bytes = self.driver.finish(timeout) => self.progress.unsent(bytes),
-            }
+            self.progress.unsent(self.driver.finish(timeout).await);
         }
         self.progress.summary(&self.topic, is_new);
         match ended {
             Some(Ended::Failed(error)) => Err(error),
-            Some(Ended::Interrupted) => Ok(ExitCode::from(INTERRUPTED)),
+            Some(Ended::Interrupted(status)) => Ok(status),
             _ if self.progress.has_failures() => Ok(ExitCode::FAILURE),
             _ => Ok(ExitCode::SUCCESS),
         }
@@ -381,7 +372,7 @@ impl Work<'_> {
 /// Why reading stopped.
 enum Ended {
     Input,
-    Interrupted,
+    Interrupted(ExitCode),
     Failed(CommandError),
 }
 
@@ -418,6 +409,3 @@ fn read_input() -> mpsc::Receiver<io::Result<Bytes>> {
 
 /// Reading pauses at this many unsent bytes.
 const UNSENT_MAX: usize = 1 << 20;
-
-/// The status that a shell reports after SIGINT.
-const INTERRUPTED: u8 = 130;
