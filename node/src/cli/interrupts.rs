@@ -36,7 +36,11 @@ pub(super) fn exit_by_default() {
             [_, "start" | "dev", ..] => 0,
             [program, ..] if program.ends_with("kafka-server-start") => 0,
             // These clean up after SIGINT with a handler of their own, which an exit would preempt.
-            [_, "link", "promote" | "copy-back"] if kind == SignalKind::interrupt() => continue,
+            [_, "link", "promote" | "copy-back" | "late-records"]
+                if kind == SignalKind::interrupt() =>
+            {
+                continue;
+            }
             _ if process::id() == 1 => i32::from(SIGNALLED) + kind.as_raw_value(),
             _ => continue,
         };
