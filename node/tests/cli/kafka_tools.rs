@@ -1,7 +1,8 @@
 //! The binary under the names of Kafka's tools.
 
-use std::{os::unix::process::CommandExt as _, process::Command};
+use std::{io::Read as _, os::unix::process::CommandExt as _, process::Command};
 
+use rustix::process::{Pid, Signal, kill_process};
 use seedlog_test_support::{
     broker::{Site, free_ports},
     security::{Certificates, PASSWORD, login},
@@ -291,12 +292,12 @@ fn an_unsupported_argument_is_named_and_changes_nothing() {
             "NAME=VALUE",
         ),
         (
-            "kafka-console-producer @ --topic t --property parse.headers=true",
-            "parse.headers",
+            "kafka-console-producer @ --topic t --property headers.separator=:",
+            "may not be equal",
         ),
         (
-            "kafka-console-consumer @ --topic t --group g --consumer-property enable.auto.commit=false",
-            "with a group",
+            "kafka-console-consumer @ --topic t --group g --consumer-property group.id=other",
+            "do not match",
         ),
         (
             "kafka-acls @ --add --allow-principal User:a --topic * --resource-pattern-type prefixed",
@@ -372,4 +373,62 @@ fn a_contradictory_config_change_is_rejected_whole() {
         assert_usage_error(&broker.address, &line, cause);
     }
     prints(&broker, &format!("{tool} --describe"), "retention.ms=-1 ");
+}
+
+#[test]
+fn lines_over_one_mebibyte_are_sent_once_the_limit_is_raised() {
+    let broker = Broker::start();
+    broker.ok(
+        "topic create t --partitions 1 --config max.message.bytes=10000000",
+        b"",
+    );
+    let input = format!("{}\n", "x".repeat(6_000_000));
+    let (status, text) = broker.fails("produce -t t", input.as_bytes());
+    assert!(status == 1 && text.contains("--max-request-size"), "{text}");
+    broker.ok("produce -t t --max-request-size 10000000", input.as_bytes());
+    assert!(broker.ok("consume -t t --from-beginning -e", b"") == input);
+}
+
+/// The comparison with Kafka's tools runs those inside one JVM, where it can neither signal them nor close their output.
+#[test]
+fn console_consumer_reports_its_count_after_a_signal_and_a_closed_pipe() {
+    let broker = Broker::start();
+    broker.ok("produce -t t", b"a\nb\n");
+    let consumer = |flags: &str| {
+        let mut command = command(&broker.address, flags);
+        command.arg0("kafka-console-consumer");
+        command
+    };
+    for (flags, count) in [
+        ("--topic t", 2),
+        ("--topic t --group g", 2),
+        ("--include none", 0),
+    ] {
+        let mut process = consumer(&format!("{flags} --from-beginning"))
+            .spawn()
+            .unwrap();
+        match count {
+            0 => process.stderr.as_mut().unwrap().read_exact(&mut [0; 4]),
+            _ => process.stdout.as_mut().unwrap().read_exact(&mut [0; 4]),
+        }
+        .unwrap();
+        kill_process(Pid::from_child(&process), Signal::TERM).unwrap();
+        let output = process.wait_with_output().unwrap();
+        let last = format!("Processed a total of {count} messages\n");
+        assert!(
+            output.status.code() == Some(143) && errors(&output).ends_with(&last),
+            "{flags}: {output:?}"
+        );
+    }
+
+    let (_, closed) = io::pipe().unwrap();
+    let output = consumer("--topic t --from-beginning")
+        .stdout(closed)
+        .output()
+        .unwrap();
+    let text = errors(&output);
+    assert!(
+        output.status.success() && text.starts_with("Unable to write to standard out"),
+        "{text}"
+    );
 }

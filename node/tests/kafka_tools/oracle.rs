@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeSet,
     fs::File,
-    io::{self, BufRead as _, BufReader, Read as _, Write as _},
+    io::{BufRead as _, BufReader, Read as _, Write as _},
     os::unix::process::CommandExt as _,
     path::Path,
     process::{Child, ChildStdout, Command, Stdio},
@@ -54,9 +54,6 @@ pub(crate) const TOOLS: [(&str, &str); 15] = [
     ("kafka-topics", "org.apache.kafka.tools.TopicCommand"),
 ];
 
-/// The same as that of `KafkaTools.java`.
-const INPUT: &[u8] = b"a:1\nb:NULL\n";
-
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Outcome {
     pub status: i32,
@@ -75,10 +72,12 @@ impl Kafka {
             tools::install("client-tools", "clients"),
             tools::install("kafka-jars", "kafka-4.4.0"),
         );
+        // The logger of the server's jars must come first, since that of the clients discards everything.
         let class_path = format!(
-            "{0}/java:{0}/jars/*:{1}/jars/*",
-            clients.display(),
-            server.display()
+            "{}/node/tests/kafka_tools:{1}/jars/*:{2}/java:{2}/jars/*",
+            paths::workspace().display(),
+            server.display(),
+            clients.display()
         );
         let mut command = java(&class_path, "KafkaTools");
         command
@@ -94,20 +93,22 @@ impl Kafka {
         }
     }
 
-    pub(crate) fn run(&mut self, line: &str) -> Outcome {
-        writeln!(self.runner.stdin.as_ref().unwrap(), "{}", with_class(line)).unwrap();
+    /// Also returns the standard error.
+    pub(crate) fn run(&mut self, line: &str, input: &Path) -> (Outcome, String) {
+        let mut requests = self.runner.stdin.as_ref().unwrap();
+        writeln!(requests, "{} {}", with_class(line), input.display()).unwrap();
         let mut head = String::new();
         self.responses.read_line(&mut head).unwrap();
-        let (status, size) = head
-            .trim()
-            .split_once(' ')
-            .unwrap_or_else(|| panic!("Kafka's JVM ended at {line}"));
-        let mut output = vec![0; size.parse().unwrap()];
-        self.responses.read_exact(&mut output).unwrap();
-        Outcome {
-            status: status.parse().unwrap(),
-            output: String::from_utf8_lossy(&output).into_owned(),
-        }
+        let [status, output, errors] = Vec::from_iter(head.split_whitespace())[..] else {
+            panic!("Kafka's JVM ended at {line}");
+        };
+        let [output, errors] = [output, errors].map(|size| {
+            let mut text = vec![0; size.parse().unwrap()];
+            self.responses.read_exact(&mut text).unwrap();
+            String::from_utf8_lossy(&text).into_owned()
+        });
+        let status = status.parse().unwrap();
+        (Outcome { status, output }, errors)
     }
 
     /// Returns a command that runs a line in a JVM of its own.
@@ -180,11 +181,9 @@ pub(crate) fn our_command(line: &str) -> Command {
 }
 
 /// Also returns the standard error.
-pub(crate) fn run_ours(line: &str) -> (Outcome, String) {
-    let (reader, mut writer) = io::pipe().unwrap();
-    writer.write_all(INPUT).unwrap();
-    drop(writer);
-    let ended = our_command(line).stdin(reader).output().unwrap();
+pub(crate) fn run_ours(line: &str, input: &Path) -> (Outcome, String) {
+    let input = File::open(input).unwrap();
+    let ended = our_command(line).stdin(input).output().unwrap();
     let [output, errors] =
         [ended.stdout, ended.stderr].map(|it| String::from_utf8_lossy(&it).into_owned());
     let status = ended.status.code().expect("no signal ends a tool");

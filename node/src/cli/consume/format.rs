@@ -15,7 +15,8 @@ use serde_json::Value;
 use crate::cli::{
     bootstrap::{Bootstrap, CommandError},
     json,
-    output::{escaped, print_error},
+    kafka::java,
+    output::{escaped, print_note},
     schema::{Decoder, RegistryArgs},
     times,
 };
@@ -70,7 +71,7 @@ pub(in crate::cli) struct FormatArgs {
     pub(in crate::cli) console: ConsoleFormat,
 }
 
-/// Turns a key or a value into text, unless it has the wrong size.
+/// Turns a key or a value into text, unless it is invalid.
 pub(in crate::cli) type Deserializer = fn(&[u8]) -> Option<String>;
 
 /// The options that only `kafka-console-consumer` has.
@@ -83,7 +84,8 @@ pub(in crate::cli) struct ConsoleFormat {
     pub(in crate::cli) headers_separator: Option<String>,
     pub(in crate::cli) key: Option<Deserializer>,
     pub(in crate::cli) value: Option<Deserializer>,
-    /// Omits a record that cannot be deserialized, instead of failing.
+    pub(in crate::cli) header: Option<Deserializer>,
+    /// Goes on after a record that cannot be deserialized, instead of failing.
     pub(in crate::cli) skips_errors: bool,
 }
 
@@ -128,7 +130,7 @@ pub(super) struct Format {
 }
 
 impl Format {
-    /// Writes nothing if the schema of the record is unavailable.
+    /// Writes nothing if the schema of the record is unavailable. Like Kafka, it writes the fields before one that a deserializer rejects.
     pub(super) fn write(
         &self,
         out: &mut impl Write,
@@ -159,30 +161,25 @@ impl Format {
             return writeln!(out, "{}", json::line(&document));
         }
         let [key, value] = [key, value].map(|it| it.map(|it| Bytes::from(json::line(&it))));
-        let printed_value = record
-            .value
-            .as_deref()
-            .filter(|_| !self.console.hides_value);
-        let deserialized = [
-            (self.console.key, printed_key),
-            (self.console.value, printed_value),
-        ]
-        .map(|(deserializer, field)| Some(deserializer?(field?)));
-        if deserialized.contains(&Some(None)) {
-            let problem = format!(
-                "cannot deserialize {} at offset {}",
-                batch.partition, record.offset
-            );
-            if !self.console.skips_errors {
-                return Err(io::Error::other(problem));
+        let key = key.or_else(|| record.key.clone());
+        let value = value.or_else(|| record.value.clone());
+        match self.write_line(out, batch, record, [key.as_deref(), value.as_deref()]) {
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                let problem = format!(
+                    "{}SerializationException: cannot deserialize {} at offset {}",
+                    java::ERRORS,
+                    batch.partition,
+                    record.offset
+                );
+                if !self.console.skips_errors {
+                    return Err(io::Error::other(problem));
+                }
+                print_note("ERROR Error processing message, skipping this message:");
+                print_note(problem);
+                Ok(())
             }
-            print_error(problem);
-            return Ok(());
+            written => written,
         }
-        let [own_key, own_value] = deserialized.map(|it| it.flatten().map(Bytes::from));
-        let key = key.or(own_key).or_else(|| record.key.clone());
-        let value = value.or(own_value).or_else(|| record.value.clone());
-        self.write_line(out, batch, record, [key.as_deref(), value.as_deref()])
     }
 
     fn write_line<W: Write>(
@@ -231,10 +228,13 @@ impl Format {
             begin_field(out)?;
             self.write_headers(out, &record.headers)?;
         }
-        for (field, is_shown) in [(key, self.key), (value, !self.console.hides_value)] {
+        for (field, is_shown, deserializer) in [
+            (key, self.key, self.console.key),
+            (value, !self.console.hides_value, self.console.value),
+        ] {
             if is_shown {
                 begin_field(out)?;
-                self.write_field(out, field)?;
+                self.write_field(out, field, deserializer)?;
             }
         }
         let end = self.console.line_separator.as_deref().unwrap_or("\n");
@@ -272,13 +272,27 @@ impl Format {
             }
             out.write_all(&header.key)?;
             out.write_all(b":")?;
-            self.write_field(out, header.value.as_deref())?;
+            self.write_field(out, header.value.as_deref(), self.console.header)?;
         }
         Ok(())
     }
 
-    fn write_field(&self, out: &mut impl Write, field: Option<&[u8]>) -> io::Result<()> {
-        out.write_all(field.unwrap_or(self.null.as_bytes()))
+    /// Kafka passes the literal for null through the deserializer too.
+    fn write_field(
+        &self,
+        out: &mut impl Write,
+        field: Option<&[u8]>,
+        deserializer: Option<Deserializer>,
+    ) -> io::Result<()> {
+        let bytes = field.unwrap_or(self.null.as_bytes());
+        match deserializer {
+            Some(deserialize) => out.write_all(
+                deserialize(bytes)
+                    .ok_or(io::ErrorKind::InvalidData)?
+                    .as_bytes(),
+            ),
+            None => out.write_all(bytes),
+        }
     }
 }
 

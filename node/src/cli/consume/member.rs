@@ -8,7 +8,9 @@ use std::{
 };
 
 use seedlog_core::{
-    client::{ClientConfig, ConsumerEvent, GroupConfig, GroupConsumer, GroupEvent, RequestError},
+    client::{
+        ClientConfig, ConsumerEvent, GroupConfig, GroupConsumer, GroupEvent, RequestError, StartAt,
+    },
     ids::{Offset, TopicPartition},
     protocol::ErrorCode,
 };
@@ -73,6 +75,8 @@ pub(super) async fn run(
         result = member.read() => result.map(|()| ExitCode::SUCCESS),
     };
     let closed = member.close().await;
+    let failed = u64::from(member.undecoded.is_some());
+    args.tally.records.set(member.writer.written + failed);
     args.summarize(member.writer.written);
     if member.is_incompatible && Queries::new(&args.bootstrap)?.is_share_group(group).await {
         return Err(member.error("it is a share group; read it with --share-group"));
@@ -177,8 +181,9 @@ impl Member<'_> {
         &mut self,
         written: io::Result<BTreeMap<TopicPartition, Offset>>,
     ) -> Result<(), CommandError> {
+        let commits = !self.args.console.never_commits;
         let (consumer, _) = self.driver.machine_now();
-        for (partition, offset) in written? {
+        for (partition, offset) in written?.into_iter().filter(|_| commits) {
             consumer.store_offset(&partition, offset);
         }
         self.progress_at = Instant::now();
@@ -198,6 +203,7 @@ impl Member<'_> {
         if self.progress_at.elapsed() < Duration::from_millis(timeout_ms) {
             return None;
         }
+        self.args.tally.has_timed_out.set(true);
         Some(match &self.phase {
             Phase::Reading(partitions) if partitions.is_empty() => Ok(()),
             Phase::Reading(partitions) => Err(unread(partitions)),
@@ -214,6 +220,14 @@ impl Member<'_> {
     fn on_event(&mut self, event: GroupEvent) -> Result<(), CommandError> {
         match event {
             GroupEvent::Assigned { offsets, .. } => {
+                if let Some(time) = self.args.console.reset_time {
+                    for (partition, _) in offsets.iter().filter(|it| it.1.is_none()) {
+                        self.driver
+                            .machine_now()
+                            .0
+                            .seek(partition, StartAt::Timestamp(time));
+                    }
+                }
                 self.phase = Phase::Reading(offsets.into_keys().collect());
                 self.progress_at = Instant::now();
                 self.failed_commits.clear();

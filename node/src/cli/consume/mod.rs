@@ -6,6 +6,7 @@ mod share;
 mod writer;
 
 use std::{
+    cell::Cell,
     collections::{BTreeMap, BTreeSet},
     io::{self, BufWriter, StdoutLock, Write},
     process::ExitCode,
@@ -29,6 +30,7 @@ use super::{
     connect_errors::ConnectErrors,
     group::Queries,
     interrupts::Interrupts,
+    kafka::ClientOptions,
     output::{self, print_error, print_note},
     times,
 };
@@ -49,7 +51,7 @@ pub(super) struct ConsumeArgs {
     names: Vec<String>,
     /// A topic, as in Kafka's tools; repeatable, or comma-separated
     #[arg(short, long = "topic", value_name = "TOPIC", value_delimiter = ',')]
-    topics: Vec<String>,
+    pub(super) topics: Vec<String>,
     /// Join this consumer group: share the partitions with its members, and resume from its committed offsets
     #[arg(
         short,
@@ -106,6 +108,30 @@ pub(super) struct ConsumeArgs {
     pub(super) format: format::FormatArgs,
     #[command(flatten)]
     pub(super) bootstrap: Bootstrap,
+    #[arg(skip)]
+    pub(super) console: ConsoleConsumer,
+    #[arg(skip)]
+    pub(super) tally: Tally,
+}
+
+/// The options that only `kafka-console-consumer` has. The default changes nothing.
+#[derive(Debug, Default)]
+pub(super) struct ConsoleConsumer {
+    pub(super) client: ClientOptions,
+    /// Replaces the policy that follows from the start position.
+    pub(super) offset_reset: Option<OffsetReset>,
+    /// Where a group starts in a partition without a committed offset.
+    pub(super) reset_time: Option<Timestamp>,
+    pub(super) never_commits: bool,
+    pub(super) skips_checksums: bool,
+}
+
+/// What a run has done, also if it fails.
+#[derive(Debug, Default)]
+pub(super) struct Tally {
+    /// Includes a record that could not be formatted.
+    pub(super) records: Cell<u64>,
+    pub(super) has_timed_out: Cell<bool>,
 }
 
 /// The value of `--offset`.
@@ -156,12 +182,14 @@ impl ConsumeArgs {
             None if self.exit_at_end => 100,
             None => 500,
         };
+        let offset_reset = match self.start() {
+            StartAt::End => OffsetReset::Latest,
+            StartAt::Beginning | StartAt::Timestamp(_) => OffsetReset::Earliest,
+            StartAt::Offset(_) => OffsetReset::None,
+        };
         ConsumerConfig {
-            offset_reset: match self.start() {
-                StartAt::End => OffsetReset::Latest,
-                StartAt::Beginning | StartAt::Timestamp(_) => OffsetReset::Earliest,
-                StartAt::Offset(_) => OffsetReset::None,
-            },
+            offset_reset: self.console.offset_reset.unwrap_or(offset_reset),
+            check_crcs: !self.console.skips_checksums,
             fetch_max_wait_ms,
             ..ConsumerConfig::default()
         }
@@ -192,15 +220,16 @@ pub(super) fn run(args: &ConsumeArgs) -> ExitCode {
     }
 }
 
-async fn consume(args: &ConsumeArgs) -> Result<ExitCode, CommandError> {
+pub(super) async fn consume(args: &ConsumeArgs) -> Result<ExitCode, CommandError> {
     let mut reading = BTreeSet::new();
     for topic in args.topics() {
         reading.extend(args.bootstrap.partitions(&topic, &args.partitions).await?);
     }
-    let client = ClientConfig {
+    let mut client = ClientConfig {
         allow_auto_create_topics: false,
         ..args.bootstrap.client("consume")?
     };
+    args.console.client.apply(&mut client);
     if let Some(group) = &args.group {
         return member::run(args, group, client).await;
     }
@@ -289,6 +318,7 @@ impl Work<'_> {
                 // Available records come first; the output is flushed only when there are none.
                 driver_event = self.driver.next() => driver_event,
                 () = idle(self.last_record_at, self.timeout) => {
+                    self.args.tally.has_timed_out.set(true);
                     let mut topics = self.args.topics().into_iter();
                     if let Some(topic) = topics.find(|topic| self.driver.machine().is_gone(topic)) {
                         ended = Err(CommandError::Deleted { topic });
@@ -345,6 +375,7 @@ impl Work<'_> {
             if self.left == 0 {
                 break;
             }
+            self.args.tally.records.set(self.read + 1);
             self.format.write(&mut self.out, batch, record)?;
             self.left -= 1;
             self.read += 1;

@@ -201,12 +201,17 @@ impl<'a> Admin<'a> {
     }
 
     /// Waits while a topic is missing, and returns `false` if it stays so. The broker may create it.
-    pub(super) fn await_topic(&mut self, name: &str, timeout_ms: u64) -> Result<bool, ToolError> {
+    pub(super) fn await_topic(
+        &mut self,
+        name: &str,
+        may_create: bool,
+        timeout_ms: u64,
+    ) -> Result<bool, ToolError> {
         use ErrorCode::{LeaderNotAvailable, UnknownTopicOrPartition};
         let topic = MetadataRequestTopic::default().with_name(Some(wire(name)));
         let request = MetadataRequestData::default()
             .with_topics(Some(vec![topic]))
-            .with_allow_auto_topic_creation(true);
+            .with_allow_auto_topic_creation(may_create);
         let is_settled = |response: &MetadataResponseData| {
             let mut errors = response
                 .topics

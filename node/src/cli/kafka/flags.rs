@@ -1,7 +1,15 @@
 //! Parses flags as Kafka's tools do: with one or two dashes.
 
-use std::{collections::VecDeque, path::PathBuf, str::FromStr};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    fs::File,
+    io::{self, Read as _},
+    path::{Path, PathBuf},
+    str::FromStr,
+    string::FromUtf8Error,
+};
 
+use regex_lite::Regex;
 use seedlog_core::config::{OverrideMap, parse_properties};
 
 use super::{Tool, ToolError, usage};
@@ -16,7 +24,7 @@ pub(super) struct Flags {
 impl Flags {
     pub(super) fn parse(tool: &Tool, words: Vec<String>) -> Result<Self, ToolError> {
         let (mut given, mut operands) = (Vec::new(), VecDeque::new());
-        let mut words = words.into_iter().peekable();
+        let (mut words, mut spellings) = (words.into_iter().peekable(), BTreeMap::new());
         while let Some(word) = words.next() {
             if !word.starts_with('-') {
                 operands.extend((!word.trim().is_empty()).then_some(word));
@@ -28,6 +36,16 @@ impl Flags {
             };
             let flag = find(tool, written.trim_start_matches('-'))
                 .ok_or_else(|| unsupported(tool, written))?;
+            let spelling = written.trim_start_matches('-');
+            // Without subcommands, the names of a flag are its current and its deprecated one.
+            if let Some(other) = spellings.insert(flag, spelling.to_owned())
+                && other != spelling
+                && tool.operands.is_empty()
+            {
+                return Err(usage(format!(
+                    "Options --{other} and --{spelling} cannot be specified together."
+                )));
+            }
             let value = match (flag.ends_with('='), inline) {
                 (_, inline) if flag.ends_with('?') => {
                     inline.or_else(|| words.next_if(|it| !it.starts_with('-')))
@@ -83,22 +101,18 @@ impl Flags {
             .collect()
     }
 
-    /// Takes a flag that names a file, and returns its text.
+    /// Takes a flag that names a file of changes, and returns its text. Like Kafka, it accepts no byte order mark.
     pub(super) fn file(&mut self, name: &str) -> Result<Option<String>, ToolError> {
-        let read = |path: PathBuf| {
-            read_text(&path)
-                .map_err(|error| usage(format!("cannot read {}: {error}", path.display())))
-        };
-        self.value(name)?.map(read).transpose()
+        self.value(name)?
+            .map(|path: PathBuf| read_changes(&path).map_err(|error| unreadable(&path, &error)))
+            .transpose()
     }
 
     /// Takes a flag that names a properties file.
     pub(super) fn properties(&mut self, name: &str) -> Result<OverrideMap, ToolError> {
-        let properties = parse_properties(&self.file(name)?.unwrap_or_default());
-        Ok(properties
-            .into_iter()
-            .map(|it| (it.name, it.value))
-            .collect())
+        let read = |path: PathBuf| read_text(&path).map_err(|error| unreadable(&path, &error));
+        let text = self.value(name)?.map(read).transpose()?;
+        properties(&text.unwrap_or_default(), name)
     }
 
     pub(super) fn required(&mut self, name: &str) -> Result<String, ToolError> {
@@ -120,15 +134,6 @@ impl Flags {
         self.operands.pop_front()
     }
 
-    /// Takes flags that a `seedlog` command has under the same name, and returns its arguments.
-    pub(super) fn forward(&mut self, names: &[&str]) -> Vec<String> {
-        let word = |(name, value)| match value {
-            Some(value) => format!("--{name}={value}"),
-            None => format!("--{name}"),
-        };
-        self.take(names).into_iter().map(word).collect()
-    }
-
     pub(super) fn finish(self) -> Result<(), ToolError> {
         if let Some((name, _)) = self.given.first() {
             return Err(usage(format!(
@@ -141,6 +146,47 @@ impl Flags {
         }
         Ok(())
     }
+}
+
+fn unreadable(path: &Path, error: &io::Error) -> ToolError {
+    usage(format!("cannot read {}: {error}", path.display()))
+}
+
+fn read_changes(path: &Path) -> io::Result<String> {
+    const BYTES_MAX: u64 = 16 << 20;
+    let (mut file, mut bytes) = (File::open(path)?.take(BYTES_MAX), Vec::new());
+    file.read_to_end(&mut bytes)?;
+    if file.limit() == 0 {
+        return Err(io::Error::other("the file exceeds the limit of 16 MiB"));
+    }
+    if bytes.starts_with("\u{feff}".as_bytes()) || bytes.contains(&0) {
+        return Err(io::Error::other(
+            "save it as UTF-8 without a byte order mark",
+        ));
+    }
+    let latin_1 = |error: FromUtf8Error| error.as_bytes().iter().copied().map(char::from).collect();
+    Ok(String::from_utf8(bytes).unwrap_or_else(latin_1))
+}
+
+/// Parses the file of a flag. Java rejects a malformed `\u` escape, as in `C:\users`, unless it is in a comment.
+pub(super) fn properties(text: &str, flag: &str) -> Result<OverrideMap, ToolError> {
+    /// A noncharacter, which marks those escapes.
+    const MARK: &str = "\u{fdd0}";
+    let valid = Regex::new(r"\\\\|\\u[0-9a-fA-F]{4}").expect("the pattern is valid");
+    let marked = valid.replace_all(text, "_").replace("\\u", MARK);
+    if let Some(it) = parse_properties(&marked)
+        .iter()
+        .find(|it| it.name.contains(MARK) || it.value.contains(MARK))
+    {
+        return Err(usage(format!(
+            "--{flag}: line {}: Malformed \\uxxxx encoding.",
+            it.line
+        )));
+    }
+    Ok(parse_properties(text)
+        .into_iter()
+        .map(|it| (it.name, it.value))
+        .collect())
 }
 
 fn names(flag: &str) -> impl Iterator<Item = &str> {

@@ -6,11 +6,17 @@ use seedlog_core::{client::ApiError, protocol::ErrorCode};
 
 use super::ToolError;
 
+/// The package of most of Kafka's exceptions.
+pub(in crate::cli) const ERRORS: &str = "org.apache.kafka.common.errors.";
+
 /// Returns what `getMessage` would: the broker's text, or else Kafka's for the code.
 pub(super) fn message(error: &ApiError) -> String {
     let fallback = match error.code {
         ErrorCode::GroupIdNotFound => "The group id does not exist.",
         ErrorCode::NonEmptyGroup => "The group is not empty.",
+        ErrorCode::MessageTooLarge => {
+            "The request included a message larger than the max message size the server will accept."
+        }
         ErrorCode::OffsetOutOfRange => {
             "The requested offset is not within the range of offsets maintained by the server."
         }
@@ -27,13 +33,21 @@ pub(super) fn message(error: &ApiError) -> String {
 pub(super) fn class(code: ErrorCode) -> String {
     let name = match code {
         ErrorCode::NonEmptyGroup => "GroupNotEmpty".to_owned(),
+        ErrorCode::MessageTooLarge => "RecordTooLarge".to_owned(),
+        ErrorCode::RecordListTooLarge => "RecordBatchTooLarge".to_owned(),
+        ErrorCode::RequestTimedOut => "Timeout".to_owned(),
+        ErrorCode::TopicAlreadyExists => "TopicExists".to_owned(),
+        ErrorCode::InvalidConfig => "InvalidConfiguration".to_owned(),
+        ErrorCode::InvalidRecord => {
+            return "org.apache.kafka.common.InvalidRecordException".to_owned();
+        }
         ErrorCode::KafkaStorageError => "KafkaStorage".to_owned(),
         code => format!("{code:?}").replace("AuthorizationFailed", "Authorization"),
     };
-    format!("org.apache.kafka.common.errors.{name}Exception")
+    format!("{ERRORS}{}Exception", name.trim_end_matches("Exception"))
 }
 
-pub(super) fn exception(error: &ApiError) -> String {
+pub(in crate::cli) fn exception(error: &ApiError) -> String {
     format!("{}: {}", class(error.code), message(error))
 }
 
@@ -58,7 +72,7 @@ pub(super) fn joined(items: impl IntoIterator<Item = impl Display>, separator: &
     Vec::from_iter(items.into_iter().map(|it| it.to_string())).join(separator)
 }
 
-pub(super) fn or_null(text: Option<impl Display>) -> String {
+pub(in crate::cli) fn or_null(text: Option<impl Display>) -> String {
     text.map_or_else(|| "null".to_owned(), |it| it.to_string())
 }
 

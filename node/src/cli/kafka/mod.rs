@@ -4,13 +4,14 @@
 
 mod acls;
 mod admin;
+mod client;
 mod cluster;
 mod configs;
 mod console;
 mod direct;
 mod flags;
 mod groups;
-mod java;
+pub(super) mod java;
 mod log_dirs;
 mod offsets;
 mod partitions;
@@ -24,6 +25,7 @@ use std::{env, io, path::Path, process::ExitCode};
 
 use seedlog_core::client::{ApiError, RequestError};
 
+pub(super) use self::client::ClientOptions;
 use self::flags::Flags;
 use super::{
     bootstrap::{CommandError, exit_status},
@@ -109,7 +111,13 @@ pub(super) fn run() -> Option<ExitCode> {
             print_note(format_args!("{name} (Seedlog): {text}"));
             ExitCode::from(super::start::USAGE)
         }
-        Err(ToolError::Command(error)) => exit_status(Err(error)),
+        Err(ToolError::Command(error)) => {
+            // Scripts search for the class.
+            if let CommandError::Request(RequestError::Rejected(rejection)) = &error {
+                print_note(java::exception(rejection));
+            }
+            exit_status(Err(error))
+        }
         Err(ToolError::Io(error)) => exit_status(Err(error.into())),
         Err(ToolError::Reported(status)) => status,
     })

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use clap::Parser;
 use seedlog_core::config::OverrideMap;
 
-use super::{Flags, ToolError, usage};
+use super::{Flags, ToolError, client, usage};
 use crate::{
     cli::{Command, bootstrap::Bootstrap},
     config::add_client_entry,
@@ -36,6 +36,7 @@ impl Target {
         let is_controller = controllers.is_some();
         let servers = controllers.map_or_else(|| flags.required("bootstrap-server"), Ok)?;
         flags.finish()?;
+        client::validate(&client, client::COMMON)?;
         // Kafka's clients skip a listener name, and read an empty host as this one.
         let servers = servers.split(',').map(|server| {
             match server.split_once("://").map_or(server, |it| it.1).trim() {

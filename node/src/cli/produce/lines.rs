@@ -2,7 +2,13 @@
 
 use bytes::{Buf as _, Bytes, BytesMut};
 
-use crate::cli::bootstrap::CommandError;
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Line {
+    /// Without its terminator.
+    Whole(Bytes),
+    /// Exceeds the limit, with this many bytes so far. The rest is skipped.
+    TooLong(usize),
+}
 
 /// Input that was read and not sent yet.
 #[derive(Debug)]
@@ -16,7 +22,8 @@ pub(super) struct Lines {
     /// The last line ended with CR, so an LF that follows belongs to it.
     follows_cr: bool,
     line_max: usize,
-    count: u64,
+    /// The rest of a line that is too long is being dropped.
+    is_skipping: bool,
 }
 
 impl Lines {
@@ -28,7 +35,7 @@ impl Lines {
             is_raw,
             follows_cr: false,
             line_max,
-            count: 0,
+            is_skipping: false,
         }
     }
 
@@ -41,8 +48,7 @@ impl Lines {
         self.ended = true;
     }
 
-    /// Returns the next line without its terminator.
-    pub(super) fn next(&mut self) -> Result<Option<Bytes>, CommandError> {
+    pub(super) fn next(&mut self) -> Option<Line> {
         if !self.buffer.is_empty()
             && std::mem::take(&mut self.follows_cr)
             && self.buffer[0] == b'\n'
@@ -56,21 +62,23 @@ impl Lines {
             let mut line = self.buffer.split_to(self.searched + at + 1);
             line.truncate(line.len() - 1);
             self.searched = 0;
-            self.count += 1;
-            return Ok(Some(line.freeze()));
+            return match std::mem::take(&mut self.is_skipping) {
+                true => self.next(),
+                false => Some(Line::Whole(line.freeze())),
+            };
         }
         self.searched = self.buffer.len();
-        if self.searched > self.line_max {
-            let (line, max) = (self.count + 1, self.line_max);
-            let text = format!("line {line} exceeds the request size limit of {max} bytes");
-            return Err(CommandError::Message(text.into()));
+        if self.is_skipping || self.searched > self.line_max {
+            self.buffer.clear();
+            let size = std::mem::take(&mut self.searched);
+            let is_new = !std::mem::replace(&mut self.is_skipping, true);
+            return is_new.then_some(Line::TooLong(size));
         }
         if self.ended && !self.buffer.is_empty() {
             self.searched = 0;
-            self.count += 1;
-            return Ok(Some(self.buffer.split().freeze()));
+            return Some(Line::Whole(self.buffer.split().freeze()));
         }
-        Ok(None)
+        None
     }
 }
 
@@ -78,19 +86,23 @@ impl Lines {
 mod tests {
     use super::*;
 
+    fn whole(text: &'static str) -> Line {
+        Line::Whole(text.into())
+    }
+
     #[test]
     fn lines_are_put_together_across_chunks() {
         let mut lines = Lines::new(100, true);
         lines.push(b"one\ntw");
-        assert_eq!(&lines.next().unwrap().unwrap()[..], b"one");
-        assert!(lines.next().unwrap().is_none());
+        assert_eq!(lines.next(), Some(whole("one")));
+        assert!(lines.next().is_none());
         lines.push(b"o\r\n\nrest");
-        assert_eq!(&lines.next().unwrap().unwrap()[..], b"two\r");
-        assert_eq!(&lines.next().unwrap().unwrap()[..], b"");
-        assert!(lines.next().unwrap().is_none());
+        assert_eq!(lines.next(), Some(whole("two\r")));
+        assert_eq!(lines.next(), Some(whole("")));
+        assert!(lines.next().is_none());
         lines.end();
-        assert_eq!(&lines.next().unwrap().unwrap()[..], b"rest");
-        assert!(lines.next().unwrap().is_none());
+        assert_eq!(lines.next(), Some(whole("rest")));
+        assert!(lines.next().is_none());
     }
 
     #[test]
@@ -100,11 +112,15 @@ mod tests {
             let (mut lines, mut found) = (Lines::new(100, false), Vec::new());
             for chunk in input.chunks(size) {
                 lines.push(chunk);
-                found.extend(std::iter::from_fn(|| lines.next().unwrap()));
+                found.extend(std::iter::from_fn(|| lines.next()));
             }
             lines.end();
-            found.extend(lines.next().unwrap());
-            assert_eq!(found, ["a", "", "b", "", "c", "", "d"], "chunks of {size}");
+            found.extend(lines.next());
+            assert_eq!(
+                found,
+                ["a", "", "b", "", "c", "", "d"].map(whole),
+                "chunks of {size}"
+            );
         }
     }
 
@@ -112,6 +128,10 @@ mod tests {
     fn endless_line_is_rejected_within_its_bound() {
         let mut lines = Lines::new(10, false);
         lines.push(&[b'x'; 11]);
-        assert!(lines.next().is_err());
+        assert_eq!(lines.next(), Some(Line::TooLong(11)));
+        lines.push(&[b'x'; 11]);
+        assert!(lines.next().is_none() && lines.buffer.is_empty());
+        lines.push(b"x\r\nnext\n");
+        assert_eq!(lines.next(), Some(whole("next")));
     }
 }

@@ -1,9 +1,13 @@
 //! `seedlog produce`: sends each line of standard input as a record.
 
+mod args;
+mod console;
 mod lines;
 mod progress;
+mod reader;
 
 use std::{
+    fmt::Display,
     io::{self, Read},
     process::ExitCode,
     thread,
@@ -12,7 +16,6 @@ use std::{
 
 use bytes::Bytes;
 use seedlog_core::{
-    batch::{Compression, CompressionType},
     client::{
         Acks, ClientConfig, DeliveryReport, Failure, Header, Idempotence, Outcome, ProduceRecord,
         Producer, ProducerConfig, SendError,
@@ -22,101 +25,23 @@ use seedlog_core::{
 };
 use tokio::sync::mpsc;
 
-use self::{lines::Lines, progress::Progress};
+pub(super) use self::{
+    args::{ProduceArgs, acks, compression},
+    console::ConsoleProducer,
+    reader::{HeaderSyntax, LineReader},
+};
+use self::{
+    console::FailureLog,
+    lines::{Line, Lines},
+    progress::Progress,
+};
 use super::{
-    bootstrap::{Bootstrap, CommandError, block_on, retriable},
+    bootstrap::{CommandError, block_on, retriable},
     interrupts::Interrupts,
     output::print_error,
-    schema::{Encoder, RegistryArgs},
+    schema::Encoder,
 };
 use crate::client::{Driver, DriverEvent, Unsent};
-
-/// Options of `seedlog produce`.
-#[derive(Debug, clap::Args)]
-#[command(group = clap::ArgGroup::new("destination").required(true))]
-pub(super) struct ProduceArgs {
-    /// The topic
-    #[arg(value_name = "TOPIC", group = "destination")]
-    name: Option<String>,
-    /// The topic, as in Kafka's tools
-    #[arg(short, long, group = "destination")]
-    topic: Option<String>,
-    /// The partition [default: by the key's hash; records without a key are spread over all]
-    #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
-    partition: Option<i32>,
-    /// Split each line into key and value at the first occurrence of this text
-    #[arg(long, value_name = "TEXT", value_parser = clap::builder::NonEmptyStringValueParser::new())]
-    key_separator: Option<String>,
-    /// Send a key or value that equals this text as null; a null value is a tombstone
-    #[arg(long, value_name = "TEXT")]
-    null_literal: Option<String>,
-    #[command(flatten)]
-    encoding: Encoding,
-    /// A header for every record; repeatable
-    #[arg(short = 'H', long = "header", value_name = "NAME=VALUE", value_parser = header)]
-    headers: Vec<(String, String)>,
-    /// Required acknowledgements: the ISR (all), the leader (1) or none (0)
-    #[arg(long, value_name = "ACKS", default_value = "all", value_parser = acks)]
-    acks: Acks,
-    /// Do not use idempotence, so that a retry may duplicate records; implied by --acks 0 and --acks 1
-    #[arg(long)]
-    no_idempotence: bool,
-    /// The compression codec: none, gzip, snappy, lz4 or zstd
-    #[arg(long, value_name = "CODEC", default_value = "none", value_parser = compression)]
-    compression_type: CompressionType,
-    /// How long a batch waits for more records, in milliseconds
-    #[arg(long, value_name = "MS", default_value_t = 5)]
-    linger_ms: u64,
-    /// The batch size before compression, in bytes; one batch per partition is in flight
-    #[arg(long, value_name = "BYTES", default_value_t = 262_144)]
-    batch_size: usize,
-    /// How long a record is retried before it is reported as failed, in milliseconds
-    #[arg(long, value_name = "MS", default_value_t = 120_000)]
-    delivery_timeout_ms: u64,
-    /// Print only errors
-    #[arg(short, long)]
-    quiet: bool,
-    #[command(flatten)]
-    pub(super) bootstrap: Bootstrap,
-}
-
-#[derive(Debug, clap::Args)]
-struct Encoding {
-    /// End lines only at LF and keep every other byte; by default CR and CRLF end a line too
-    #[arg(long)]
-    raw: bool,
-    /// Encode each value from JSON: with a schema file, which is registered under TOPIC-value, or with a subject's latest version
-    #[arg(long, value_name = "FILE|SUBJECT")]
-    schema: Option<String>,
-    /// The Protobuf message [default: the first]
-    #[arg(long, value_name = "NAME", requires = "schema")]
-    message: Option<String>,
-    #[command(flatten)]
-    registry: RegistryArgs,
-}
-
-fn header(text: &str) -> Result<(String, String), String> {
-    match text.split_once('=') {
-        Some((name, value)) => Ok((name.to_owned(), value.to_owned())),
-        None => Err("expected NAME=VALUE".to_owned()),
-    }
-}
-
-pub(super) fn acks(text: &str) -> Result<Acks, String> {
-    match text {
-        "0" => Ok(Acks::None),
-        "1" => Ok(Acks::Leader),
-        "all" | "-1" => Ok(Acks::All),
-        _ => Err("expected 0, 1 or all".to_owned()),
-    }
-}
-
-pub(super) fn compression(text: &str) -> Result<CompressionType, String> {
-    (0..=4)
-        .filter_map(CompressionType::from_id)
-        .find(|codec| codec.name() == text)
-        .ok_or_else(|| "expected none, gzip, snappy, lz4 or zstd".to_owned())
-}
 
 pub(super) fn run(args: &ProduceArgs) -> ExitCode {
     match block_on(produce(args)) {
@@ -130,7 +55,11 @@ pub(super) fn run(args: &ProduceArgs) -> ExitCode {
 
 struct Work<'a> {
     args: &'a ProduceArgs,
+    config: ProducerConfig,
     driver: Driver<Producer>,
+    reader: LineReader,
+    /// Only the console producer has one.
+    failures: Option<FailureLog>,
     progress: Progress<'a>,
     topic: TopicName,
     headers: Vec<Header>,
@@ -141,22 +70,16 @@ struct Work<'a> {
 }
 
 async fn produce(args: &ProduceArgs) -> Result<ExitCode, CommandError> {
-    let client = args.bootstrap.client("produce")?;
-    let config = ProducerConfig {
-        acks: args.acks,
-        compression: Compression::of(args.compression_type),
-        linger_ms: args.linger_ms,
-        batch_size: args.batch_size,
-        guarantee_message_order: true,
-        delivery_timeout_ms: args.delivery_timeout_ms,
-        max_block_ms: args.bootstrap.effective_timeout_ms(),
-        ..ProducerConfig::default()
-    };
-    let line_max = config.max_request_size;
-    let producer = if args.acks == Acks::All && !args.no_idempotence {
-        Producer::idempotent(client, config, Idempotence::IfSupported).expect("acks is all")
+    let mut client = args.bootstrap.client("produce")?;
+    if let Some(console) = &args.console {
+        console.client.apply(&mut client);
+    }
+    let (config, is_idempotent) = args.config();
+    let lines = Lines::new(config.max_request_size, args.encoding.raw);
+    let producer = if is_idempotent {
+        Producer::idempotent(client, config.clone(), Idempotence::IfSupported).expect("acks is all")
     } else {
-        Producer::new(client, config)
+        Producer::new(client, config.clone())
     };
     let headers = args.headers.iter().map(|(name, value)| Header {
         key: Bytes::copy_from_slice(name.as_bytes()),
@@ -171,8 +94,12 @@ async fn produce(args: &ProduceArgs) -> Result<ExitCode, CommandError> {
         let registry = args.encoding.registry.client(&args.bootstrap)?;
         Encoder::new(&registry, source, topic, args.encoding.message.clone())
     });
+    let log = |_| FailureLog::new(TopicName::new(topic), config.max_block_ms);
     let work = Work {
         args,
+        reader: args.reader(),
+        failures: args.console.as_ref().map(log),
+        config,
         driver: args
             .bootstrap
             .driver(producer, ClientConfig::CONTROL_BYTES_MAX),
@@ -183,7 +110,7 @@ async fn produce(args: &ProduceArgs) -> Result<ExitCode, CommandError> {
         next: 0,
         waiting: None,
     };
-    work.run(Lines::new(line_max, args.encoding.raw)).await
+    work.run(lines).await
 }
 
 impl Work<'_> {
@@ -193,7 +120,7 @@ impl Work<'_> {
         let (mut ended, mut must_look_up, mut is_new) = (None, !self.args.quiet, false);
         let mut interrupts = Interrupts::listen()?;
         let mut tick = tokio::time::interval(progress::INTERVAL);
-        let timeout = Duration::from_millis(self.args.delivery_timeout_ms);
+        let timeout = Duration::from_millis(self.config.delivery_timeout_ms);
         while ended.is_none() || self.driver.machine().outstanding() > 0 {
             if ended.is_none()
                 && let Err(error) = self.send_lines(&mut lines)
@@ -212,7 +139,7 @@ impl Work<'_> {
                 _ = tick.tick() => self.progress.show(),
                 driver_event = self.driver.next() => self.happened(driver_event)?,
                 // With acks=0 this is the only sign of a stalled broker.
-                () = unsent.stuck(timeout), if ended.is_none() && self.args.acks == Acks::None => {
+                () = unsent.stuck(timeout), if ended.is_none() && self.config.acks == Acks::None => {
                     let text = format!("the broker read no data for {} ms", timeout.as_millis());
                     ended = Some(Ended::Failed(CommandError::Message(text.into())));
                     self.driver.machine_now().0.flush();
@@ -239,7 +166,7 @@ impl Work<'_> {
                 },
             }
         }
-        if self.args.acks == Acks::None {
+        if self.config.acks == Acks::None {
             let timeout = Duration::from_millis(self.args.bootstrap.effective_timeout_ms());
             self.progress.unsent(self.driver.finish(timeout).await);
         }
@@ -267,11 +194,20 @@ impl Work<'_> {
         loop {
             let record = match self.waiting.take() {
                 Some(record) => record,
-                None => match lines.next()? {
-                    Some(line) => self.record(&line)?,
+                None => match lines.next() {
+                    Some(Line::Whole(line)) => self.record(&line)?,
+                    Some(Line::TooLong(size)) => {
+                        self.next += 1;
+                        self.on_too_large(size)?;
+                        continue;
+                    }
                     None => return Ok(()),
                 },
             };
+            if self.is_sync() && self.driver.machine().outstanding() > 0 {
+                self.waiting = Some(record);
+                return Ok(());
+            }
             let (producer, now) = self.driver.machine_now();
             match producer.send(now, record) {
                 Ok(()) => {}
@@ -279,52 +215,69 @@ impl Work<'_> {
                     self.waiting = Some(*record);
                     return Ok(());
                 }
-                Err(error) => {
-                    let line = self.next;
-                    return Err(CommandError::Message(
-                        format!("line {line}: {error}").into(),
-                    ));
-                }
+                Err(SendError::TooLarge { size, .. }) => self.on_too_large(size)?,
+                Err(error) => return Err(self.line_error(error)),
             }
         }
     }
 
+    fn is_sync(&self) -> bool {
+        self.args.console.as_ref().is_some_and(|it| it.is_sync)
+    }
+
+    /// Like Kafka's, the console producer goes on with the next line.
+    fn on_too_large(&mut self, size: usize) -> Result<(), CommandError> {
+        let max = self.config.max_request_size;
+        let Some(failures) = &mut self.failures else {
+            return Err(self.line_error(format_args!(
+                "exceeds the request size limit of {max} bytes, which --max-request-size raises"
+            )));
+        };
+        failures.on_too_large(self.next, size, max);
+        self.progress.skip();
+        match self.is_sync() {
+            true => Err(self.line_error("too large")),
+            false => Ok(()),
+        }
+    }
+
+    fn line_error(&self, problem: impl Display) -> CommandError {
+        let text = format!("line {}: {problem}; earlier lines were sent", self.next);
+        CommandError::Message(text.into())
+    }
+
     fn record(&mut self, line: &Bytes) -> Result<ProduceRecord, CommandError> {
         self.next += 1;
-        let (key, value) = match &self.args.key_separator {
-            None => (None, line.clone()),
-            Some(separator) => {
-                let at = line
-                    .windows(separator.len())
-                    .position(|window| window == separator.as_bytes());
-                let Some(at) = at else {
-                    let text = format!(
-                        "line {}: no key separator {separator:?}; earlier lines were sent",
-                        self.next
-                    );
-                    return Err(CommandError::Message(text.into()));
-                };
-                (Some(line.slice(..at)), line.slice(at + separator.len()..))
+        let fields = self.reader.read(line, self.next).map_err(|problem| {
+            match &self.args.key_separator {
+                Some(separator) => self.line_error(format_args!("no key separator {separator:?}")),
+                None => self.line_error(format_args!(
+                    "org.apache.kafka.common.KafkaException: {problem}"
+                )),
             }
-        };
-        let null = self.args.null_literal.as_ref();
-        let is_set = |field: &Bytes| null.is_none_or(|null| field != null.as_bytes());
-        let value = match (Some(value).filter(is_set), &self.encoder) {
-            (Some(json), Some(encoder)) => {
-                Some(Bytes::from(encoder.encode(&json).map_err(|error| {
-                    let text = format!("line {}: {error}; earlier lines were sent", self.next);
-                    CommandError::Message(text.into())
-                })?))
-            }
+        })?;
+        let value = match (fields.value, &self.encoder) {
+            (Some(json), Some(encoder)) => Some(
+                encoder
+                    .encode(&json)
+                    .map_err(|error| self.line_error(error))?
+                    .into(),
+            ),
             (value, _) => value,
         };
-        Ok(ProduceRecord {
-            partition: self.args.partition,
-            key: key.filter(is_set),
+        let partitions = self.args.console.as_ref().and_then(|it| it.round_robin);
+        let in_turn = partitions.and_then(|count| i32::try_from((self.next - 1) % count).ok());
+        let record = ProduceRecord {
+            partition: self.args.partition.or(in_turn),
+            key: fields.key,
             value,
-            headers: self.headers.clone(),
+            headers: self.headers.iter().cloned().chain(fields.headers).collect(),
             ..ProduceRecord::new(self.topic.clone(), Bytes::new(), self.next)
-        })
+        };
+        if let Some(failures) = &mut self.failures {
+            failures.on_record(&record);
+        }
+        Ok(record)
     }
 
     fn happened(&mut self, driver_event: DriverEvent<DeliveryReport>) -> Result<(), CommandError> {
@@ -333,16 +286,22 @@ impl Work<'_> {
                 self.progress.on_connect_error(&to, retriable(&to, error)?);
                 Ok(())
             }
-            DriverEvent::Event(report) => match report.outcome {
-                Outcome::Failed(Failure::NoSuchPartition(error)) => {
-                    Err(self.destination_error(error))
+            DriverEvent::Event(report) => {
+                if let Some(failures) = &mut self.failures {
+                    failures.on_report(&report);
                 }
-                _ => {
-                    self.progress
-                        .report(&report, self.driver.machine().is_idempotent());
-                    Ok(())
+                if let Outcome::Failed(Failure::NoSuchPartition(error)) = report.outcome {
+                    return Err(self.destination_error(error));
                 }
-            },
+                self.progress
+                    .report(&report, self.driver.machine().is_idempotent());
+                if self.is_sync() && self.progress.has_failures() {
+                    return Err(CommandError::Message(
+                        "--sync: no later line was sent".into(),
+                    ));
+                }
+                Ok(())
+            }
         }
     }
 

@@ -86,6 +86,11 @@ impl<'a> Progress<'a> {
         }
     }
 
+    /// Counts a line that was too large to send.
+    pub(super) const fn skip(&mut self) {
+        self.failed += 1;
+    }
+
     /// Reports unsent bytes. Without acknowledgements, the affected lines are unknown.
     pub(super) fn unsent(&mut self, bytes: usize) {
         if bytes > 0 {

@@ -6,6 +6,8 @@ import java.io.OutputStream;
 import java.io.PrintStream;
 import java.lang.reflect.InvocationTargetException;
 import java.nio.charset.StandardCharsets;
+import java.nio.file.Files;
+import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.List;
@@ -15,21 +17,26 @@ import org.apache.kafka.common.utils.internals.Exit;
 /**
  * Runs Kafka's tools one after another in one JVM, which saves seconds on each.
  *
- * <p>A line of input is a tool's class and its arguments, separated by blanks. The response is a line with the exit status and the
- * size of the standard output, and then that output.
+ * <p>A line of input is a tool's class, its arguments, and the file for its standard input, separated by blanks. The response is a
+ * line with the exit status and the sizes of the standard output and the standard error, and then both.
  */
 public class KafkaTools {
     private static final int RUNNING = -1;
-    private static final byte[] INPUT = "a:1\nb:NULL\n".getBytes(StandardCharsets.UTF_8);
 
     public static void main(String[] ignored) throws Exception {
         PrintStream responses = System.out;
         BufferedReader commands = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
         for (String line; (line = commands.readLine()) != null; ) {
             ByteArrayOutputStream output = new ByteArrayOutputStream();
+            ByteArrayOutputStream errors = new ByteArrayOutputStream();
+            PrintStream log = System.err;
+            System.setErr(new PrintStream(errors, true, StandardCharsets.UTF_8));
             int status = run(line.split(" "), output);
-            responses.println(status + " " + output.size());
+            System.setErr(log);
+            byte[] printed = errors.toByteArray();
+            responses.println(status + " " + output.size() + " " + printed.length);
             output.writeTo(responses);
+            responses.write(printed);
             responses.flush();
         }
         System.exit(0);
@@ -47,12 +54,14 @@ public class KafkaTools {
             throw new Error("exit " + code);
         });
         System.setOut(captured);
-        System.setIn(new ByteArrayInputStream(INPUT));
+        System.setIn(new ByteArrayInputStream(Files.readAllBytes(Path.of(words[words.length - 1]))));
         try {
-            Object arguments = Arrays.copyOfRange(words, 1, words.length);
+            Object arguments = Arrays.copyOfRange(words, 1, words.length - 1);
             Class.forName(words[0]).getMethod("main", String[].class).invoke(null, arguments);
         } catch (InvocationTargetException thrown) {
-            status.compareAndSet(RUNNING, 1);
+            if (status.compareAndSet(RUNNING, 1)) {
+                thrown.getCause().printStackTrace();
+            }
         }
         System.setOut(captured);
         hooks.forEach(Runnable::run);

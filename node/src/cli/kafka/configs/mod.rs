@@ -128,8 +128,17 @@ fn entities(flags: &mut Flags) -> Result<Vec<Entity>, ToolError> {
 fn changes(flags: &mut Flags) -> Result<Changes, ToolError> {
     let added = match flags.value::<String>("add-config")? {
         Some(text) => pairs(&text)?,
-        None => flags.properties("add-config-file")?,
+        None => super::flags::properties(
+            &flags.file("add-config-file")?.unwrap_or_default(),
+            "add-config-file",
+        )?,
     };
+    let is_allowed = |it: char| it.is_ascii_alphanumeric() || "$._-".contains(it);
+    if let Some(name) = added.keys().find(|it| !it.chars().all(is_allowed)) {
+        return Err(usage(format!(
+            "Invalid character found for config key: {name}"
+        )));
+    }
     let deleted: Vec<String> = flags.list("delete-config")?;
     if added.is_empty() && deleted.is_empty() {
         return Err(usage("--alter needs --add-config or --delete-config"));

@@ -18,6 +18,7 @@ use seedlog_core::{
     protocol::ErrorCode,
 };
 
+pub(super) use self::reset::duration_ms;
 use super::{
     Flags, Tool, ToolError,
     admin::{Admin, ByPartition},

@@ -227,7 +227,7 @@ fn time_before(duration: &str) -> Result<i64, ToolError> {
     Ok(times::now_ms().saturating_sub(millis))
 }
 
-fn duration_ms(text: &str) -> Option<i64> {
+pub(in crate::cli::kafka) fn duration_ms(text: &str) -> Option<i64> {
     let form =
         Regex::new(r"(?i)^P(?:(\d+)D)?(?:T(?:(\d+)H)?(?:(\d+)M)?(?:(\d+(?:\.\d*)?)S)?)?$").ok()?;
     let parts = form.captures(text)?;
@@ -242,38 +242,59 @@ fn duration_ms(text: &str) -> Option<i64> {
         .map(|it| it.round() as i64)
 }
 
-/// Reads lines of `GROUP,TOPIC,PARTITION,OFFSET`. With one `--group`, they may omit it.
+/// Reads lines of `GROUP,TOPIC,PARTITION,OFFSET`. With one `--group`, all of them may omit it.
 fn read_csv(text: &str, only_group: Option<&String>) -> Result<Plans, ToolError> {
-    let unquoted = |field: &str| match field
-        .trim()
-        .strip_prefix('"')
-        .and_then(|it| it.strip_suffix('"'))
-    {
-        Some(inner) => inner.replace("\"\"", "\""),
-        None => field.trim().to_owned(),
-    };
-    let read = |line: &str| {
-        // Only a group's name may contain commas.
-        let mut fields = line.rsplitn(4, ',').map(unquoted);
-        let (offset, index) = (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);
-        let partition = TopicPartition::new(&fields.next()?, index);
-        Some((
-            fields.next().or_else(|| only_group.cloned())?,
-            partition,
-            offset,
-        ))
+    let lines = || text.trim_end_matches('\n').split('\n').map(csv_fields);
+    let first = lines().next().flatten();
+    let implied = only_group.filter(|_| first.is_some_and(|it| it.len() == 3));
+    let read = |fields: Vec<String>| {
+        let fields = Vec::from_iter(implied.cloned().into_iter().chain(fields));
+        let [group, topic, index, offset] = fields.try_into().ok()?;
+        let partition = TopicPartition::new(&topic, index.trim().parse().ok()?);
+        Some((group, partition, offset.trim().parse::<i64>().ok()?))
     };
     let mut plans = Plans::new();
-    for (number, line) in (1..).zip(text.lines()).filter(|it| !it.1.trim().is_empty()) {
-        let invalid = || {
-            usage(format!(
-                "--from-file: line {number} is not of the form GROUP,TOPIC,PARTITION,OFFSET"
-            ))
-        };
-        let (group, partition, offset) = read(line).ok_or_else(invalid)?;
+    for (number, fields) in (1..).zip(lines()) {
+        let invalid = |problem: &str| usage(format!("--from-file: line {number} {problem}"));
+        let row = fields.and_then(read);
+        let (group, partition, offset) =
+            row.ok_or_else(|| invalid("is not of the form GROUP,TOPIC,PARTITION,OFFSET"))?;
+        // -1 often stands for "none" or "latest", and must not move a group to the start.
+        if offset < 0 {
+            return Err(invalid("has a negative offset: Invalid negative offset"));
+        }
         plans.entry(group).or_default().insert(partition, offset);
     }
     Ok(plans)
+}
+
+/// Splits a line at the commas outside of quotes. Blanks belong to a field, and one comma may end the line.
+fn csv_fields(line: &str) -> Option<Vec<String>> {
+    let (mut fields, mut rest) = (Vec::new(), line.trim_end_matches('\r'));
+    while !rest.is_empty() {
+        let Some(mut quoted) = rest.strip_prefix('"') else {
+            let (field, tail) = rest.split_once(',').unwrap_or((rest, ""));
+            fields.push(field.to_owned());
+            rest = tail;
+            continue;
+        };
+        let mut parts = Vec::new();
+        let tail = loop {
+            let (part, tail) = quoted.split_once('"')?;
+            parts.push(part);
+            match tail.strip_prefix('"') {
+                Some(more) => quoted = more,
+                None => break tail.trim_start(),
+            }
+        };
+        fields.push(parts.join("\""));
+        rest = if tail.is_empty() {
+            tail
+        } else {
+            tail.strip_prefix(',')?
+        };
+    }
+    Some(fields)
 }
 
 fn rows(plans: &Plans) -> impl Iterator<Item = [String; 4]> {

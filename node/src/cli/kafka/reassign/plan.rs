@@ -30,9 +30,10 @@ impl Plan {
         let fields = ", replicas, and as many log_dirs or none";
         let plan = json_partitions(flags, "reassignment-json-file", fields, |entry| {
             let ids: Vec<i32> = serde_json::from_value(entry["replicas"].clone()).ok()?;
-            let dirs: Option<Vec<String>> =
-                serde_json::from_value(entry["log_dirs"].clone()).ok()?;
-            let dirs = dirs.unwrap_or_else(|| vec![ANY.to_owned(); ids.len()]);
+            let dirs: Vec<String> = match entry.get("log_dirs") {
+                Some(dirs) => serde_json::from_value(dirs.clone()).ok()?,
+                None => vec![ANY.to_owned(); ids.len()],
+            };
             (dirs.len() == ids.len()).then(|| ids.into_iter().zip(dirs).collect())
         });
         plan.map(Self)
@@ -144,6 +145,11 @@ pub(super) fn generate(mut flags: Flags) -> Result<(), ToolError> {
     );
     if ids.is_empty() {
         return Err(usage("--broker-list is required"));
+    }
+    if topics.len() < entries.len() || BTreeSet::from_iter(&ids).len() < ids.len() {
+        return Err(usage(
+            "the list of topics or brokers contains duplicate entries",
+        ));
     }
     let target = Target::new(flags)?;
     let mut admin = Admin::new(&target)?;

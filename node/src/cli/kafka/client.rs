@@ -1,0 +1,200 @@
+//! The properties of Kafka's Java clients. A value that Kafka rejects is an error, also if the property has no effect here.
+
+use std::str::FromStr;
+
+use seedlog_core::{client::ClientConfig, config::OverrideMap};
+
+use self::Kind::{Boolean, NoClass, Number, OneOf, OneOfAnyCase, Text};
+use super::{ToolError, usage};
+
+pub(super) enum Kind {
+    /// With its inclusive bounds.
+    Number(i64, i64),
+    Boolean,
+    /// The choices are separated by blanks.
+    OneOf(&'static str),
+    OneOfAnyCase(&'static str),
+    /// Anything but the empty string.
+    Text,
+    /// A list of Java classes that change records, which must be empty.
+    NoClass,
+}
+
+/// Names, separated by blanks, and their valid values.
+type Rules = &'static [(&'static str, Kind)];
+
+const INT: i64 = i32::MAX as i64;
+
+pub(super) const COMMON: Rules = &[
+    (
+        "reconnect.backoff.ms reconnect.backoff.max.ms retry.backoff.ms retry.backoff.max.ms metadata.max.age.ms \
+         metrics.sample.window.ms metadata.recovery.rebootstrap.trigger.ms bootstrap.resolve.timeout.ms",
+        Number(0, i64::MAX),
+    ),
+    (
+        "connections.max.idle.ms socket.connection.setup.timeout.ms socket.connection.setup.timeout.max.ms",
+        Number(i64::MIN, i64::MAX),
+    ),
+    (
+        "request.timeout.ms default.api.timeout.ms retries",
+        Number(0, INT),
+    ),
+    ("send.buffer.bytes receive.buffer.bytes", Number(-1, INT)),
+    ("metrics.num.samples", Number(1, INT)),
+    ("enable.metrics.push metadata.cluster.check.enable", Boolean),
+    (
+        "client.dns.lookup",
+        OneOf("use_all_dns_ips resolve_canonical_bootstrap_servers_only"),
+    ),
+    ("metrics.recording.level", OneOf("INFO DEBUG TRACE")),
+    (
+        "metadata.recovery.strategy",
+        OneOfAnyCase("none rebootstrap"),
+    ),
+];
+
+pub(super) const PRODUCER: Rules = &[
+    (
+        "buffer.memory linger.ms max.block.ms partitioner.availability.timeout.ms",
+        Number(0, i64::MAX),
+    ),
+    (
+        "batch.size delivery.timeout.ms max.request.size",
+        Number(0, INT),
+    ),
+    ("max.in.flight.requests.per.connection", Number(1, INT)),
+    ("metadata.max.idle.ms", Number(5_000, i64::MAX)),
+    ("transaction.timeout.ms", Number(-INT - 1, INT)),
+    ("compression.gzip.level", OneOf("-1 1 2 3 4 5 6 7 8 9")),
+    ("compression.lz4.level", Number(1, 17)),
+    ("compression.zstd.level", Number(-131_072, 22)),
+    ("acks", OneOf("all -1 0 1")),
+    (
+        "enable.idempotence partitioner.ignore.keys partitioner.adaptive.partitioning.enable partitioner.rack.aware \
+         transaction.two.phase.commit.enable",
+        Boolean,
+    ),
+    (
+        "partitioner.class",
+        OneOf("org.apache.kafka.clients.producer.RoundRobinPartitioner"),
+    ),
+    ("interceptor.classes", NoClass),
+];
+
+pub(super) const CONSUMER: Rules = &[
+    (
+        "auto.commit.interval.ms max.partition.fetch.bytes fetch.min.bytes fetch.max.bytes fetch.max.wait.ms",
+        Number(0, INT),
+    ),
+    (
+        "max.poll.records max.poll.interval.ms session.timeout.ms heartbeat.interval.ms",
+        Number(1, INT),
+    ),
+    (
+        "enable.auto.commit check.crcs exclude.internal.topics allow.auto.create.topics",
+        Boolean,
+    ),
+    ("isolation.level", OneOf("read_committed read_uncommitted")),
+    ("group.protocol", OneOfAnyCase("classic consumer")),
+    ("group.id group.instance.id", Text),
+    ("interceptor.classes", NoClass),
+];
+
+pub(super) fn validate(properties: &OverrideMap, rules: Rules) -> Result<(), ToolError> {
+    for (names, kind) in rules {
+        for (name, value) in names
+            .split(' ')
+            .filter_map(|it| properties.get_key_value(it))
+        {
+            if let Some(expected) = kind.unmet(value.trim()) {
+                return Err(invalid(name, value, &expected));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Has Kafka's wording, up to the reason.
+pub(super) fn invalid(name: &str, value: &str, expected: &str) -> ToolError {
+    conflict(&format!(
+        "Invalid value {value} for configuration {name}: expected {expected}"
+    ))
+}
+
+pub(super) fn conflict(problem: &str) -> ToolError {
+    usage(format!(
+        "org.apache.kafka.common.config.ConfigException: {problem}"
+    ))
+}
+
+impl Kind {
+    /// Describes the valid values, unless this is one.
+    fn unmet(&self, value: &str) -> Option<String> {
+        let has = |choices: &str, value: &str| choices.split(' ').any(|it| it == value);
+        let one_of = |choices: &str| format!("one of {}", choices.replace(' ', ", "));
+        let (is_valid, expected) = match self {
+            Number(min, max) => (
+                value
+                    .parse()
+                    .is_ok_and(|it: i64| (*min..=*max).contains(&it)),
+                format!("a whole number from {min} to {max}"),
+            ),
+            Boolean => return OneOfAnyCase("true false").unmet(value),
+            OneOf(choices) => (has(choices, value), one_of(choices)),
+            OneOfAnyCase(choices) => (has(choices, &value.to_lowercase()), one_of(choices)),
+            Text => (!value.is_empty(), "a name".to_owned()),
+            NoClass => (
+                value.is_empty(),
+                "nothing, since there are no Java classes".to_owned(),
+            ),
+        };
+        (!is_valid).then_some(expected)
+    }
+}
+
+/// Takes a number or a boolean that was validated.
+pub(super) fn take<T: FromStr>(properties: &mut OverrideMap, name: &str) -> Option<T> {
+    properties.remove(name)?.trim().to_lowercase().parse().ok()
+}
+
+/// The properties that the console producer and consumer share. The default changes nothing.
+#[derive(Debug, Default)]
+pub(in crate::cli) struct ClientOptions {
+    /// Quotas depend on it.
+    id: Option<String>,
+    request_timeout_ms: Option<u64>,
+    retry_backoff_ms: Option<u64>,
+    metadata_max_age_ms: Option<u64>,
+}
+
+impl ClientOptions {
+    pub(super) fn take(properties: &mut OverrideMap, default_id: &str) -> Result<Self, ToolError> {
+        validate(properties, COMMON)?;
+        // The flag replaces it, as in Kafka.
+        properties.remove("bootstrap.servers");
+        let id = properties.remove("client.id");
+        // With 0, no request could succeed, or the client would spin.
+        let mut interval = |name| take(properties, name).map(|it: u64| it.clamp(1, INT as u64));
+        Ok(Self {
+            id: Some(id.as_deref().unwrap_or(default_id).trim().to_owned()),
+            request_timeout_ms: interval("request.timeout.ms"),
+            retry_backoff_ms: interval("retry.backoff.ms"),
+            metadata_max_age_ms: interval("metadata.max.age.ms"),
+        })
+    }
+
+    pub(super) const fn request_timeout_ms(&self) -> Option<u64> {
+        self.request_timeout_ms
+    }
+
+    pub(in crate::cli) fn apply(&self, config: &mut ClientConfig) {
+        if let Some(id) = &self.id {
+            config.client_id = id.as_str().into();
+        }
+        config.request_timeout_ms = self.request_timeout_ms.unwrap_or(config.request_timeout_ms);
+        config.retry_backoff_ms = self.retry_backoff_ms.unwrap_or(config.retry_backoff_ms);
+        config.metadata_max_age_ms = self
+            .metadata_max_age_ms
+            .unwrap_or(config.metadata_max_age_ms);
+    }
+}
