@@ -8,6 +8,7 @@
 mod access;
 mod application_test;
 mod conveniences;
+mod elections;
 mod failover;
 mod faults;
 mod groups;
@@ -15,6 +16,7 @@ mod healing;
 mod ineffective_acls;
 mod inspection;
 mod kafka_tools;
+mod lifecycle;
 mod link_cutovers;
 mod linking;
 mod releases;

@@ -8,21 +8,21 @@ use std::{
 };
 
 use seedlog_core::{
-    client::{ClientConfig, ConsumerEvent, GroupConfig, GroupConsumer, GroupEvent, RequestError},
+    client::{
+        ClientConfig, ConsumerEvent, GroupConfig, GroupConsumer, GroupEvent, RequestError, StartAt,
+    },
     ids::{Offset, TopicPartition},
     protocol::ErrorCode,
 };
-use tokio::{
-    signal::unix::{Signal, SignalKind, signal},
-    time::{self, Instant},
-};
+use tokio::time::{self, Instant};
 
-use super::{ConsumeArgs, INTERRUPTED, format::Format, report_fault, unread, writer::Writer};
+use super::{ConsumeArgs, format::Format, report_fault, unread, writer::Writer};
 use crate::{
     cli::{
         bootstrap::{CommandError, retriable},
         connect_errors::ConnectErrors,
         group::Queries,
+        interrupts::Interrupts,
         output::print_error,
     },
     client::{Driver, DriverEvent},
@@ -39,9 +39,6 @@ const LAST_WRITE: Duration = Duration::from_secs(2);
 
 /// How often timeouts are checked.
 const TICK: Duration = Duration::from_millis(100);
-
-/// The status that a shell reports after SIGTERM.
-const TERMINATED: u8 = 143;
 
 pub(super) async fn run(
     args: &ConsumeArgs,
@@ -71,53 +68,20 @@ pub(super) async fn run(
         is_incompatible: false,
         undecoded: None,
     };
-    let mut signals = Signals::new()?;
+    let mut interrupts = Interrupts::listen()?;
     let result = tokio::select! {
         biased;
-        status = signals.next() => Ok(status),
+        status = interrupts.first() => Ok(status),
         result = member.read() => result.map(|()| ExitCode::SUCCESS),
     };
-    let closed = tokio::select! {
-        closed = member.close() => closed,
-        status = signals.repeated() => return Ok(status),
-    };
+    let closed = member.close().await;
+    let failed = u64::from(member.undecoded.is_some());
+    args.tally.records.set(member.writer.written + failed);
     args.summarize(member.writer.written);
     if member.is_incompatible && Queries::new(&args.bootstrap)?.is_share_group(group).await {
         return Err(member.error("it is a share group; read it with --share-group"));
     }
     result.and_then(|status| closed.map(|()| status))
-}
-
-pub(super) struct Signals {
-    interrupt: Signal,
-    terminate: Signal,
-}
-
-impl Signals {
-    pub(super) fn new() -> io::Result<Self> {
-        Ok(Self {
-            interrupt: signal(SignalKind::interrupt())?,
-            terminate: signal(SignalKind::terminate())?,
-        })
-    }
-
-    pub(super) async fn next(&mut self) -> ExitCode {
-        tokio::select! {
-            _ = self.interrupt.recv() => INTERRUPTED.into(),
-            _ = self.terminate.recv() => TERMINATED.into(),
-        }
-    }
-
-    /// Waits for a deliberate second signal: `timeout` and supervisors send two at once, to the process and to its group.
-    async fn repeated(&mut self) -> ExitCode {
-        let start = Instant::now();
-        loop {
-            let status = self.next().await;
-            if start.elapsed() >= crate::signals::SAME_WITHIN {
-                return status;
-            }
-        }
-    }
 }
 
 enum Phase {
@@ -217,8 +181,9 @@ impl Member<'_> {
         &mut self,
         written: io::Result<BTreeMap<TopicPartition, Offset>>,
     ) -> Result<(), CommandError> {
+        let commits = !self.args.console.never_commits;
         let (consumer, _) = self.driver.machine_now();
-        for (partition, offset) in written? {
+        for (partition, offset) in written?.into_iter().filter(|_| commits) {
             consumer.store_offset(&partition, offset);
         }
         self.progress_at = Instant::now();
@@ -238,6 +203,7 @@ impl Member<'_> {
         if self.progress_at.elapsed() < Duration::from_millis(timeout_ms) {
             return None;
         }
+        self.args.tally.has_timed_out.set(true);
         Some(match &self.phase {
             Phase::Reading(partitions) if partitions.is_empty() => Ok(()),
             Phase::Reading(partitions) => Err(unread(partitions)),
@@ -254,6 +220,14 @@ impl Member<'_> {
     fn on_event(&mut self, event: GroupEvent) -> Result<(), CommandError> {
         match event {
             GroupEvent::Assigned { offsets, .. } => {
+                if let Some(time) = self.args.console.reset_time {
+                    for (partition, _) in offsets.iter().filter(|it| it.1.is_none()) {
+                        self.driver
+                            .machine_now()
+                            .0
+                            .seek(partition, StartAt::Timestamp(time));
+                    }
+                }
                 self.phase = Phase::Reading(offsets.into_keys().collect());
                 self.progress_at = Instant::now();
                 self.failed_commits.clear();
