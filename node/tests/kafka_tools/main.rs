@@ -17,15 +17,12 @@ use std::{
 };
 
 use regex_lite::Regex;
-use seedlog_test_support::{broker::Process, trio::Trio};
+use seedlog_test_support::{broker::Process, paths, trio::Trio};
 
 use self::oracle::{Kafka, Outcome, TOOLS, our_command, run_ours};
 
 /// Each file runs on a cluster of its own.
-const FILES: [(&str, &str); 2] = [
-    ("cases", include_str!("cases")),
-    ("inputs", include_str!("inputs")),
-];
+const FILES: [&str; 2] = ["cases", "inputs"];
 /// The standard input of the tools, until a line writes the file `stdin`.
 const INPUT: &str = "a:1\nb:NULL\n";
 /// The values of `$WHO`, equally long so that columns are too.
@@ -43,8 +40,9 @@ fn main() -> ExitCode {
     let (mut compared, mut problems) = (0, Vec::new());
     if is_selected("flags") {
         problems = uncovered_flags(&kafka);
+        problems.iter().for_each(|it| println!("{it}\n"));
     }
-    for (_, text) in FILES.iter().filter(|it| is_selected(it.0)) {
+    for text in FILES.into_iter().filter(|it| is_selected(it)).map(lines_of) {
         let mut trio = Trio::with(&work, 9_000, None, SETTINGS);
         trio.start(&[1, 2, 3]);
         fs::write(work.join("stdin"), INPUT).unwrap();
@@ -61,7 +59,7 @@ fn main() -> ExitCode {
         {
             if !run.prepare(line) {
                 compared += 1;
-                problems.extend(run.compare(line));
+                problems.extend(run.compare(line).inspect(|it| println!("{it}\n")));
             }
         }
     }
@@ -69,7 +67,6 @@ fn main() -> ExitCode {
         compared > 0 || is_selected("flags"),
         "{selected:?} selects nothing"
     );
-    problems.iter().for_each(|it| println!("{it}\n"));
     println!(
         "{compared} command lines compared, {} problems",
         problems.len()
@@ -77,10 +74,15 @@ fn main() -> ExitCode {
     ExitCode::from(u8::from(!problems.is_empty()))
 }
 
+/// Reads a file at run time, so that a changed case needs no build.
+fn lines_of(name: &str) -> String {
+    fs::read_to_string(paths::workspace().join("node/tests/kafka_tools").join(name)).unwrap()
+}
+
 fn uncovered_flags(kafka: &Kafka) -> Vec<String> {
     let has = |text: &str, flag: &str| text.split([' ', ',', ':', '|', '=']).any(|it| it == flag);
     let all = FILES
-        .map(|it| it.1)
+        .map(lines_of)
         .concat()
         .replace("@C", "--bootstrap-controller")
         .replace('@', "--bootstrap-server");

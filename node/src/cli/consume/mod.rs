@@ -109,7 +109,7 @@ pub(super) struct ConsumeArgs {
     #[command(flatten)]
     pub(super) bootstrap: Bootstrap,
     #[arg(skip)]
-    pub(super) console: ConsoleConsumer,
+    pub(super) console: Box<ConsoleConsumer>,
     #[arg(skip)]
     pub(super) tally: Tally,
 }

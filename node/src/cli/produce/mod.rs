@@ -38,7 +38,7 @@ use self::{
 use super::{
     bootstrap::{CommandError, block_on, retriable},
     interrupts::Interrupts,
-    output::print_error,
+    output::{print_error, print_note},
     schema::Encoder,
 };
 use crate::client::{Driver, DriverEvent, Unsent};
@@ -251,9 +251,12 @@ impl Work<'_> {
         let fields = self.reader.read(line, self.next).map_err(|problem| {
             match &self.args.key_separator {
                 Some(separator) => self.line_error(format_args!("no key separator {separator:?}")),
-                None => self.line_error(format_args!(
-                    "org.apache.kafka.common.KafkaException: {problem}"
-                )),
+                None => {
+                    print_note(format_args!(
+                        "org.apache.kafka.common.KafkaException: {problem}"
+                    ));
+                    self.line_error("cannot be parsed")
+                }
             }
         })?;
         let value = match (fields.value, &self.encoder) {

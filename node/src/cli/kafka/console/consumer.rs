@@ -63,7 +63,7 @@ fn run(mut flags: Flags) -> Result<(), ToolError> {
     args.bootstrap = target.bootstrap.clone();
     // Here it also ends an idle consumer.
     args.bootstrap.timeout_ms = timeout_ms;
-    (args.console, args.format.console) = (console, format);
+    (args.console, args.format.console) = (Box::new(console), format);
 
     let ended = block_on(async { Ok(read(&mut args, topics, target).await) })?;
     if let Err(error @ ToolError::Usage(_)) = ended {
