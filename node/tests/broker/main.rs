@@ -23,6 +23,7 @@ mod io_threads;
 mod kills;
 mod lasting_faults;
 mod lockouts;
+mod may_stop;
 mod memory;
 mod monitoring;
 mod neighbours;

@@ -5,7 +5,7 @@ use std::{
 };
 
 use hyper::{
-    Method, Request, Response, StatusCode, body::Incoming, header, server::conn::http1,
+    Method, Request, Response, StatusCode, Uri, body::Incoming, header, server::conn::http1,
     service::service_fn,
 };
 use hyper_util::rt::TokioIo;
@@ -23,6 +23,7 @@ use super::{
     lag::Lags,
     meters::Meters,
     page::Page,
+    stop_check::{self, StopCheck},
 };
 use crate::client::ClientSecurity;
 
@@ -102,7 +103,7 @@ impl Server {
     async fn serve(self: Rc<Self>, stream: TcpStream) {
         let server = &*self;
         let service = service_fn(|request: Request<Incoming>| async move {
-            let response = server.respond(request.method(), request.uri().path()).await;
+            let response = server.respond(request.method(), request.uri()).await;
             Ok::<_, Infallible>(response.unwrap_or_else(|| {
                 plain(
                     StatusCode::SERVICE_UNAVAILABLE,
@@ -120,14 +121,14 @@ impl Server {
         }
     }
 
-    async fn respond(&self, method: &Method, path: &str) -> Option<Response<String>> {
+    async fn respond(&self, method: &Method, uri: &Uri) -> Option<Response<String>> {
         if ![Method::GET, Method::HEAD].contains(method) {
             return Some(plain(
                 StatusCode::METHOD_NOT_ALLOWED,
                 "this listener is read-only",
             ));
         }
-        Some(match path {
+        Some(match uri.path() {
             "/health" => {
                 self.query(Query::Ready).await?;
                 plain(StatusCode::OK, "ok")
@@ -140,23 +141,8 @@ impl Server {
                 true => plain(StatusCode::OK, "in sync"),
                 false => plain(StatusCode::SERVICE_UNAVAILABLE, "not in sync"),
             },
-            "/metrics" => {
-                let snapshot = self.snapshot().await?;
-                let mut lags = Lags::local(&snapshot.status);
-                lags.fetch_high_watermarks(&snapshot.status, &self.security)
-                    .await;
-                let meters = Arc::clone(&self.meters);
-                response(
-                    StatusCode::OK,
-                    exposition::CONTENT_TYPE,
-                    Scrape {
-                        snapshot,
-                        lags,
-                        meters,
-                    }
-                    .render(),
-                )
-            }
+            "/may-stop" => self.may_stop(uri.query().unwrap_or_default()).await?,
+            "/metrics" => self.metrics().await?,
             "/" => {
                 let Snapshot {
                     status,
@@ -183,9 +169,45 @@ impl Server {
             }
             _ => plain(
                 StatusCode::NOT_FOUND,
-                "not found; the paths are /, /metrics, /health, /ready and /in-sync",
+                "not found; the paths are /, /metrics, /health, /ready, /in-sync and /may-stop",
             ),
         })
+    }
+
+    async fn may_stop(&self, query: &str) -> Option<Response<String>> {
+        let Some(leaving) = stop_check::leaving(query) else {
+            return Some(plain(
+                StatusCode::BAD_REQUEST,
+                "the only parameter is without=ID,...",
+            ));
+        };
+        let status = self.snapshot().await?.status;
+        let check = StopCheck::probe(&status, &leaving).await;
+        let (code, verdict) = match check.objection() {
+            Some(objection) => (StatusCode::SERVICE_UNAVAILABLE, objection),
+            None => (StatusCode::OK, "may stop".to_owned()),
+        };
+        Some(plain(
+            code,
+            &format!("{verdict}\nbrokers: {}", check.brokers()),
+        ))
+    }
+
+    async fn metrics(&self) -> Option<Response<String>> {
+        let snapshot = self.snapshot().await?;
+        let mut lags = Lags::local(&snapshot.status);
+        lags.fetch_high_watermarks(&snapshot.status, &self.security)
+            .await;
+        let scrape = Scrape {
+            snapshot,
+            lags,
+            meters: Arc::clone(&self.meters),
+        };
+        Some(response(
+            StatusCode::OK,
+            exposition::CONTENT_TYPE,
+            scrape.render(),
+        ))
     }
 
     async fn snapshot(&self) -> Option<Snapshot> {

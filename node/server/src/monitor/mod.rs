@@ -9,6 +9,7 @@ mod http;
 mod lag;
 mod meters;
 mod page;
+mod stop_check;
 
 use std::{io, net::TcpListener, sync::Arc, thread::JoinHandle, time::Duration};
 
