@@ -25,8 +25,17 @@ pub fn read_text(path: &Path) -> io::Result<String> {
     Ok(text)
 }
 
+/// Removes the byte order mark and the final line ends that an editor or `echo` adds to a secret.
+#[must_use]
+pub fn bare(secret: &str) -> &str {
+    secret
+        .trim_start_matches('\u{feff}')
+        .trim_end_matches(['\r', '\n'])
+}
+
 /// Kafka always reads Latin-1. Here a line that is valid UTF-8 is read as such, which Latin-1 words practically never are.
-fn decode(bytes: &[u8]) -> String {
+#[must_use]
+pub fn decode(bytes: &[u8]) -> String {
     let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
         let units: Vec<u16> = bytes.as_chunks().0.iter().copied().map(unit).collect();
         String::from_utf16_lossy(&units)

@@ -23,7 +23,7 @@ use crate::{
         ClientSecurity, Driver, DriverEvent,
         schemas::{RegistryError, RegistrySettings},
     },
-    config::read_text,
+    config::{read_text, resolve_client_placeholders},
     tls::is_rejection,
 };
 
@@ -69,7 +69,8 @@ fn command_config(path: &str) -> Result<CommandConfig, String> {
     client_settings(properties.map(|it| (it.name, it.value)).collect())
 }
 
-fn client_settings(properties: OverrideMap) -> Result<CommandConfig, String> {
+fn client_settings(mut properties: OverrideMap) -> Result<CommandConfig, String> {
+    resolve_client_placeholders(&mut properties)?;
     let security =
         ClientSecurity::from_properties(&properties).map_err(|error| error.to_string())?;
     let mut ignored = security.ignored().to_vec();

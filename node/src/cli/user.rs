@@ -15,6 +15,7 @@ use seedlog_core::{
     security::salted_password,
     sorted::StableSort,
 };
+use seedlog_net::text_file::decode;
 
 use super::{
     bootstrap::{Bootstrap, CommandError},
@@ -107,7 +108,10 @@ async fn set(args: &SetArgs) -> Result<(), CommandError> {
         })?,
         None => read_password()?,
     };
-    let password = text.lines().next().filter(|line| !line.is_empty());
+    let password = text
+        .split(['\r', '\n'])
+        .next()
+        .filter(|line| !line.is_empty());
     let password = password.ok_or_else(|| CommandError::Message("the password is empty".into()))?;
     let mut session = ExtendedSession::new(&args.bootstrap)?;
     set_password(
@@ -154,17 +158,17 @@ pub(super) fn upsertion(
 fn read_password() -> io::Result<String> {
     let input = io::stdin();
     let read = || {
-        let mut line = String::new();
+        let mut line = Vec::new();
         input
             .lock()
             .take(PASSWORD_BYTES_MAX + 1)
-            .read_line(&mut line)?;
-        if line.trim_end_matches('\n').len() as u64 > PASSWORD_BYTES_MAX {
+            .read_until(b'\n', &mut line)?;
+        if line.strip_suffix(b"\n").unwrap_or(&line).len() as u64 > PASSWORD_BYTES_MAX {
             return Err(io::Error::other(format!(
                 "the password exceeds {PASSWORD_BYTES_MAX} bytes"
             )));
         }
-        Ok(line)
+        Ok(decode(&line))
     };
     if !input.is_terminal() {
         return read();

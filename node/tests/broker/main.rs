@@ -32,6 +32,7 @@ mod records;
 mod replay;
 mod scale;
 mod schemas;
+mod secret_files;
 mod security;
 mod shutdown;
 mod start;

@@ -83,6 +83,10 @@ impl Sources {
                     "ssl.{store}.location: {path} exceeds {FILE_BYTES_MAX} bytes"
                 ));
             }
+            // PEM text in UTF-16, as Windows PowerShell saves it. No binary store begins like this.
+            if let [0xff, 0xfe, ..] | [0xfe, 0xff, ..] = bytes[..] {
+                bytes = crate::text_file::decode(&bytes).into_bytes();
+            }
             sources.files.insert(store, bytes);
         }
         Ok(sources)

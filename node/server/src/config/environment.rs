@@ -6,6 +6,7 @@ use seedlog_core::{
     config::{OverrideMap, parse_properties},
     sorted::CollectMap,
 };
+use seedlog_net::text_file::bare;
 
 use super::{
     NodeConfig, Problems, SettingsError,
@@ -126,7 +127,7 @@ pub(super) fn read(
         } else if let Some((_, name)) = SECRETS.iter().find(|(known, _)| *known == variable) {
             let path = Path::new(SECRETS_DIR).join(&value);
             let secret = if name.ends_with(".password") {
-                read_text(&path)
+                read_text(&path).map(|text| bare(&text).to_owned())
             } else {
                 Ok(path.display().to_string())
             };

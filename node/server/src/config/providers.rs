@@ -4,10 +4,36 @@ use std::{env, path::Path};
 
 use regex_lite::{Captures, Regex};
 use seedlog_core::{config::OverrideMap, sorted::CollectMap};
+use seedlog_net::text_file::bare;
 
 use super::{Problems, file::read_properties, items, read_text};
 
 const PACKAGE: &str = "org.apache.kafka.common.config.provider.";
+
+/// Replaces the placeholders in a client's security properties, as Kafka's Java client does.
+///
+/// # Errors
+/// If a declared provider cannot resolve one.
+#[doc(hidden)]
+pub fn resolve_client_placeholders(properties: &mut OverrideMap) -> Result<(), String> {
+    let is_relevant = |name: &str| {
+        ["config.providers", "security.", "ssl.", "sasl."]
+            .iter()
+            .any(|prefix| name.starts_with(prefix))
+    };
+    let relevant = properties.iter().filter(|(name, _)| is_relevant(name));
+    let mut relevant: OverrideMap = relevant
+        .map(|(name, value)| (name.clone(), value.clone()))
+        .collect_map();
+    let mut problems = Problems::default();
+    resolve(&mut relevant, &mut problems, &mut Vec::new());
+    if !problems.0.is_empty() {
+        return Err(problems.0.join("; "));
+    }
+    properties.retain(|name, _| !is_relevant(name));
+    properties.extend(relevant);
+    Ok(())
+}
 
 /// Replaces all placeholders, and removes the settings that declare providers. No message contains a resolved value.
 pub(super) fn resolve(
@@ -33,7 +59,7 @@ pub(super) fn resolve(
         let resolved = placeholder.replace_all(value, |found: &Captures<'_>| {
             let path = Path::new(found.get(2).map_or("", |path| path.as_str()));
             let cause = match classes.get(&found[1]).map(|class| look_up(class.trim(), path, &found[3])) {
-                Some(Ok(value)) => return value,
+                Some(Ok(value)) => return bare(&value).to_owned(),
                 Some(Err(cause)) => cause,
                 None if matches!(name.as_str(), "log.dirs" | "log.dir") => "config.providers does not declare its provider and class".to_owned(),
                 // It may be part of a password.

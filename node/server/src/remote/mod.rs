@@ -24,6 +24,7 @@ use seedlog_core::{
     config::OverrideMap,
     remote::{StoreError, StoreOp, StoreResult},
 };
+use seedlog_net::text_file::bare;
 
 use self::{directory::Directory, failure::Failure, s3::S3};
 
@@ -55,7 +56,9 @@ impl ObjectStore {
     /// If a setting is invalid, or S3 credentials are missing.
     pub fn from_properties(properties: &OverrideMap) -> Result<Option<Self>, String> {
         Self::with_variables(properties, &|name| {
-            std::env::var(name).ok().filter(|it| !it.is_empty())
+            // A Kubernetes Secret that was made from a file brings that file's line end.
+            let value = std::env::var(name).ok()?;
+            Some(bare(&value).to_owned()).filter(|it| !it.is_empty())
         })
     }
 

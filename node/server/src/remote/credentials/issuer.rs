@@ -1,13 +1,14 @@
 //! The services that issue temporary credentials. None is contacted unless a variable or a setting asks for it.
 
 use std::{
-    fs,
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
+    path::Path,
     time::Duration,
 };
 
 use rusty_s3::Credentials;
 use seedlog_core::config::OverrideMap;
+use seedlog_net::text_file;
 use serde_json::Value;
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 use ureq::{
@@ -216,7 +217,7 @@ fn ask_instance(client: &Client, url: &Uri) -> Result<Lease, Failure> {
 
 /// Read for each renewal, since Kubernetes rotates the file.
 fn read_token(path: &str) -> Result<String, Failure> {
-    match fs::read_to_string(path) {
+    match text_file::read_text(Path::new(path)) {
         Ok(text) => Ok(text.trim().to_owned()),
         Err(error) => Err(Failure::Other(format!("cannot read {path}: {error}"))),
     }

@@ -3,10 +3,11 @@
 mod issuer;
 mod lease;
 
-use std::{collections::BTreeMap, fs, time::SystemTime};
+use std::{collections::BTreeMap, path::Path, time::SystemTime};
 
 use rusty_s3::Credentials;
 use seedlog_core::config::OverrideMap;
+use seedlog_net::text_file::read_text;
 
 use self::{issuer::Issuer, lease::Cache};
 use super::{Variables, failure::Failure, http::Client, setting};
@@ -66,7 +67,8 @@ impl Source {
 }
 
 fn read(path: &str, profile: &str) -> Result<Credentials, String> {
-    let text = fs::read_to_string(path).map_err(|error| format!("cannot read {path}: {error}"))?;
+    let text =
+        read_text(Path::new(path)).map_err(|error| format!("cannot read {path}: {error}"))?;
     parse(&text, profile).ok_or_else(|| {
         format!("{path} lacks aws_access_key_id or aws_secret_access_key in [{profile}]")
     })

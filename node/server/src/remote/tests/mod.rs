@@ -218,6 +218,6 @@ fn a_credentials_file_overrides_variables_and_can_change() {
         (old.key(), old.secret(), old.token()),
         ("old", "s", Some("t=="))
     );
-    fs::write(&file, text.replace("old", "new")).unwrap();
+    fs::write(&file, format!("\u{feff}{}", text.replace("old", "new"))).unwrap();
     assert_eq!(source.load(&http::Client::default()).unwrap().key(), "new");
 }

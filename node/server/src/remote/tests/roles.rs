@@ -57,7 +57,10 @@ fn a_web_identity_is_exchanged_and_never_shown() {
 
 #[test]
 fn a_container_agent_gets_the_token_or_rather_its_file() {
-    let (agent, token) = (Server::start(&[("200 OK", JSON); 2]), file("filed\n"));
+    let (agent, token) = (
+        Server::start(&[("200 OK", JSON); 2]),
+        file("\u{feff}filed\r\n"),
+    );
     let values = [
         (FULL_URI, agent.url.as_str()),
         ("AWS_CONTAINER_AUTHORIZATION_TOKEN", "fixed"),
