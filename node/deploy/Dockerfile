@@ -5,11 +5,11 @@ COPY . .
 RUN cargo build --locked --profile dist -p seedlog
 
 FROM debian:bookworm-slim
-# Health checks call nc and netstat.
-RUN apt-get update && apt-get install --yes --no-install-recommends ca-certificates net-tools netcat-openbsd && rm -rf /var/lib/apt/lists/*
-RUN useradd --uid 10001 --no-create-home seedlog && install -d -o seedlog -g seedlog /var/lib/seedlog
-# The log directories of Kafka's images. A new volume takes their mode, and must suit `--user 1000` and `--user 1001` too.
-RUN install -d -o seedlog -g seedlog -m 1777 /var/lib/kafka /var/lib/kafka/data /bitnami/kafka /bitnami/kafka/data /tmp/kraft-combined-logs /tmp/kafka-logs
+# Health checks call nc and netstat, and the Helm chart calls nc and openssl.
+RUN apt-get update && apt-get install --yes --no-install-recommends ca-certificates net-tools netcat-openbsd openssl tini && rm -rf /var/lib/apt/lists/*
+RUN useradd --uid 10001 --no-create-home seedlog
+# Our log directory and those of Kafka's images. A new volume takes their mode, and must suit any `--user`.
+RUN install -d -o seedlog -g seedlog -m 1777 /var/lib/seedlog /var/lib/kafka /var/lib/kafka/data /bitnami/kafka /bitnami/kafka/data /tmp/kraft-combined-logs /tmp/kafka-logs
 COPY --from=build /source/target/dist/seedlog /usr/local/bin/seedlog
 COPY node/deploy/image/entrypoint /usr/local/bin/entrypoint
 # Start scripts write into these.
@@ -34,5 +34,6 @@ ENV SEEDLOG_IMAGE=1
 # Declare no other volume: the node could not tell it from one that the operator mounted.
 VOLUME /var/lib/seedlog
 EXPOSE 9092
-ENTRYPOINT ["/usr/local/bin/entrypoint"]
+# The kernel drops a signal to PID 1 that has no handler yet, as during the start of a script.
+ENTRYPOINT ["/usr/bin/tini", "-s", "--", "/usr/local/bin/entrypoint"]
 CMD ["start"]
