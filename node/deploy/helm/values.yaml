@@ -1,28 +1,82 @@
-# An image built from node/deploy/Dockerfile.
+# An image built from node/deploy/Dockerfile, with its tag.
 image: ""
+imagePullPolicy: ""
 imagePullSecrets: []
 
+# For a single node, set both to 1.
 replicas: 3
-# The first pods are also controllers. Do not change this after the first start.
+# The first pods are also controllers. This cannot change after the first start.
 voters: 3
 
-# Added to server.properties. The listeners are named CLIENT, NODE and CONTROLLER.
+# Added to server.properties, with dotted or nested names. The listeners are named CLIENT, NODE and CONTROLLER.
 config:
   listener.security.protocol.map: CLIENT:PLAINTEXT,NODE:PLAINTEXT,CONTROLLER:PLAINTEXT
+  # With fewer than three pods, this and the internal topics' factors default to the number of pods.
   default.replication.factor: 3
   min.insync.replicas: 2
 
-# An existing Secret. Its keys are files in /run/secrets/seedlog, and ${secret:/run/secrets/seedlog:KEY} in config.
+# An existing Secret. Its keys are files in /run/secrets/seedlog, and ${secret:/run/secrets/seedlog:KEY} in config and clientConfig.
 secretName: ""
+
+# Added to /run/seedlog/client.properties, with which commands in a pod log in to the NODE listener as the node does.
+clientConfig: {}
+
+# Further listeners by name and port, such as {RESCUE: 9099}. Add each to listener.security.protocol.map.
+extraListeners: {}
 
 storage:
   size: 20Gi
   className: ""
 
-resources: {}
+# The listener EXTERNAL, and a Service for each pod. Clients reach pod N at HOST:PORT+N.
+external:
+  enabled: false
+  # NodePort, LoadBalancer, or ClusterIP for kubectl port-forward.
+  type: NodePort
+  # {id} stands for N. With NodePort, the default is the address of the pod's node.
+  host: ""
+  port: 30092
+  # By default that of CLIENT. PLAINTEXT must be named here.
+  protocol: ""
+  # {id} stands for N in the values.
+  annotations: {}
+  loadBalancerSourceRanges: []
+
+# Sets broker.rack to a label of the pod's node, and spreads the pods by that label. Creates a ClusterRole that can read nodes.
+rack:
+  enabled: false
+  topologyKey: topology.kubernetes.io/zone
+
 clusterDomain: cluster.local
-# The pause between two pods of a rolling restart, after the restarted one has caught up.
+# How long any DNS cache may keep a pod's old address. A recreated pod joins the cluster only after this time.
+dnsCacheSeconds: 30
+# A further pause between two pods of a rolling restart. Kubernetes ignores it before 1.34.
 minReadySeconds: 30
+# How long a deleted pod may wait for a safe moment to stop. The last two minutes are for the shutdown.
+terminationGracePeriodSeconds: 86400
+# With {type: OnDelete}, a pod gets new values only when you delete it.
+updateStrategy: {}
+
+resources: {}
+nodeSelector: {}
+tolerations: []
+priorityClassName: ""
+# By default the pods prefer different nodes. Each of these two replaces its part of that default.
+affinity: {}
+topologySpreadConstraints: []
+
+# For every object but the volume claims.
+commonLabels: {}
+commonAnnotations: {}
+podLabels: {}
+podAnnotations: {}
+# The bootstrap Service.
+service:
+  annotations: {}
+
+# Merged into the chart's, which meet the restricted Pod Security Standard as user 10001. null removes a field.
+podSecurityContext: {}
+securityContext: {}
 
 tiering:
   # s3://BUCKET/PREFIX turns tiered storage on.
@@ -34,6 +88,8 @@ tiering:
 # Added to every container, in the form of a pod's spec.
 env: []
 envFrom: []
+extraVolumeMounts: []
+extraVolumes: []
 
 serviceAccount:
   create: false

@@ -2,7 +2,7 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: {{ .Release.Name | quote }}
-  labels: {{- include "seedlog.labels" . | nindent 4 }}
+  {{- include "seedlog.metadata" (list .) | nindent 2 }}
 spec:
   maxUnavailable: 1
   selector:

@@ -1,6 +1,8 @@
 # Runs a restore in pod 0 if no pod belongs to a cluster. Arguments: LOG_DIR "OTHER PODS" COMMAND...
 # The other pods start meanwhile. They cannot bootstrap a cluster, because that needs every voter.
 set -eu
+# As PID 1, this script would ignore the signal until the end of the grace period.
+trap 'exit 143' TERM
 log_dir=$1 peers=$2
 shift 2
 
@@ -34,4 +36,5 @@ while true; do
 done
 
 # Status 3: the cluster is restored, and the report names what is missing.
-"$@" || [ $? = 3 ]
+"$@" &
+wait $! || [ $? = 3 ]
