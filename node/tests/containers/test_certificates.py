@@ -7,7 +7,7 @@ import subprocess
 import time
 
 import pytest
-from test_image import Image
+from image import Image
 
 KEYS = {name: f"ec -pkeyopt ec_paramgen_curve:{name}" for name in ("P-256", "P-384", "P-521")}
 LEAF, CA = "basicConstraints=CA:FALSE", "basicConstraints=critical,CA:TRUE"

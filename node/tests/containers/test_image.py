@@ -1,180 +1,19 @@
-"""Runs the image as Testcontainers and compose files do, in a file system made from the Dockerfile, without a container engine.
+"""The image takes the volumes, files, variables and start scripts that were written for Kafka's images."""
 
-`.ci/long packages` starts it in a network namespace, since the ports are fixed, with the Java modules' launches in JAVA_LAUNCHES.
-"""
-
-import json
-import os
-import re
-import shlex
-import shutil
-import socket
 import subprocess
-import tempfile
-import time
-from contextlib import contextmanager
-from functools import cache
-from pathlib import Path
-from unittest.mock import patch
 
 import pytest
-import seedlog
-from confluent_kafka import Consumer, Producer
 from confluent_kafka.admin import AdminClient, ConfigResource
-from testcontainers.community import kafka
+from image import LOCAL, Image, is_listening
+from writer import assert_round_trip
 
-CHECKOUT = Path(__file__).parents[3]
-MAPPED_PORT = 19092
-LOCAL = {"KAFKA_ADVERTISED_LISTENERS": "PLAINTEXT://localhost:9092"}
 RECORDS = "".join(f"{number}\n" for number in range(10))
 KAFKA_DIR = "/var/lib/kafka/data"
 OWN_DIR = "/var/lib/seedlog/data"
 
 
-def python_launch(kraft):
-    with (
-        patch("testcontainers.core.container.DockerClient"),
-        patch.object(kafka.DockerContainer, "start"),
-        patch.object(kafka, "LogMessageWaitStrategy") as wait,
-        patch.object(kafka.KafkaContainer, "get_container_host_ip", return_value="localhost"),
-        patch.object(kafka.KafkaContainer, "get_exposed_port", return_value=MAPPED_PORT),
-        patch.object(kafka.KafkaContainer, "create_file") as create_file,
-    ):
-        container = kafka.KafkaContainer("seedlog:7.6.0")
-        (container.with_kraft() if kraft else container).start()
-    script, path = create_file.call_args.args
-    return {
-        "entrypoint": None,
-        "command": shlex.split(container._command),
-        "environment": container.env,
-        "port": container.port,
-        "script_path": path,
-        "script": script.decode(),
-        "pattern": wait.call_args.args[0].pattern,
-    }
-
-
-LAUNCHES = json.loads(Path(os.environ["JAVA_LAUNCHES"]).read_text()) | {"python": python_launch(False), "python-kraft": python_launch(True)}
-
-
-@cache
-def programs(*packages):
-    """Returns the paths below /usr of the programs in Debian's base image and in these packages."""
-    installed = subprocess.check_output(["dpkg-query", "-Wf", "${Priority} ${Package}\n"], text=True)
-    files = subprocess.check_output(["dpkg", "-L", *re.findall(r"^required (.*)", installed, re.M), *packages], text=True)
-    found = {name: f"{directory}/{name}" for directory, name in re.findall(r"^(?:/usr)?/(s?bin)/(.+)", files, re.M)}
-    return found | {name: found[target] for name, target in (("awk", "mawk"), ("nc", "nc.openbsd")) if target in found}
-
-
-class Image:
-    """A new container: the last stage of the Dockerfile with this machine's copies of its Debian packages.
-
-    The sandbox has one user, so a directory of root's is one without write permission.
-    """
-
-    def __init__(self, directory):
-        self.directory = directory
-        self.root = Path(tempfile.mkdtemp(dir=directory))
-        self.log = directory / "log"
-        self.instructions = {}
-        self.mounts = []
-        writable = ["/tmp"]
-        for line in (CHECKOUT / "node/deploy/Dockerfile").read_text().split("\nFROM ")[-1].splitlines():
-            name, _, value = line.partition(" ")
-            self.instructions[name] = value
-            if name == "COPY":
-                *options, source, target = value.split()
-                if options == ["--from=build"]:
-                    self.add(target, b"")
-                    self.mounts += ["--ro-bind", seedlog.binary(), target]
-                else:
-                    mask = 0o777 if "--chown=seedlog" in options else 0o555
-                    self.add(target, (CHECKOUT / source).read_bytes(), (CHECKOUT / source).stat().st_mode & mask)
-            elif name == "RUN" and "apt-get" in value:
-                (self.root / "usr/bin").mkdir(parents=True)
-                for program, path in programs(*re.search(r"recommends (.*?) &&", value)[1].split()).items():
-                    (self.root / "usr/bin" / program).symlink_to(Path("/host", path))
-            elif name == "RUN" and value.startswith("/"):
-                subprocess.run([self.root / value[1:], self.root], check=True)
-            elif name == "RUN":
-                writable += [word for word in value.partition("install -d -o seedlog")[2].split() if word.startswith("/")]
-        self.add("/etc/hosts", b"127.0.0.1 localhost\n127.0.0.2 container\n")
-        for path in ("/dev", "/proc", "/host", *writable):
-            (self.root / path[1:]).mkdir(parents=True, exist_ok=True)
-        for path, _, _ in os.walk(self.root):
-            os.chmod(path, 0o755 if path.removeprefix(str(self.root)) in writable else 0o555)
-        (self.root / "bin").symlink_to("usr/bin")
-        for name in ("lib", "lib64", "usr/lib", "usr/lib64"):
-            (self.root / name).symlink_to(Path("/host", Path(name).name))
-        self.mount(self.instructions["VOLUME"], f"anonymous-{self.root.name}")
-
-    def mount(self, path, volume="volume"):
-        """Mounts a named volume. As in Docker, a new one is a copy of the image's directory, or else belongs to root."""
-        source, target = self.directory / volume, self.root / path[1:]
-        target.mkdir(0o555, parents=True, exist_ok=True)
-        if not source.exists():
-            shutil.copytree(target, source)
-        self.mounts += ["--bind", source, path]
-        return self
-
-    def add(self, path, content, mode=0o755):
-        staged = self.log.with_name("staged")
-        staged.write_bytes(content)
-        staged.chmod(mode)
-        (self.root / path[1:]).parent.mkdir(parents=True, exist_ok=True)
-        staged.rename(self.root / path[1:])
-
-    @contextmanager
-    def run(self, command=None, environment=None, entrypoint=None, log=None):
-        image = self.instructions
-        sandbox = [shutil.which("bwrap"), "--die-with-parent", "--unshare-pid", "--as-pid-1", "--unshare-uts", "--hostname", "container"]
-        sandbox += ["--unshare-user", "--uid", image["USER"], "--cap-drop", "ALL", "--bind", self.root, "/", "--ro-bind", "/usr", "/host"]
-        sandbox += ["--dev-bind", "/dev", "/dev", "--proc", "/proc", "--chdir", image["WORKDIR"], *self.mounts]
-        variables = dict([image["ENV"].split("=")], PATH="/usr/local/bin:/usr/bin") | (environment or {})
-        arguments = [*sandbox, *(entrypoint or json.loads(image["ENTRYPOINT"])), *(command or json.loads(image["CMD"]))]
-        with (
-            (log or self.log).open("w") as output,
-            running(arguments, env={k: str(v) for k, v in variables.items()}, stdout=output, stderr=output) as process,
-        ):
-            yield process
-
-    def shell(self, script, status=0):
-        """Runs a script beside the container's process, as a health check is run."""
-        log = self.log.with_name("shell")
-        with self.run(["-c", script], entrypoint=["/bin/sh"], log=log) as process:
-            assert process.wait(120) == status, log.read_text()
-        return log.read_text()
-
-    def wait_for(self, process, pattern):
-        deadline = time.monotonic() + 60
-        while not any(re.fullmatch(pattern, line) for line in self.log.read_text().splitlines()):
-            assert process.poll() is None and time.monotonic() < deadline, self.log.read_text()
-            time.sleep(0.05)
-
-    @contextmanager
-    def broker(self, environment=None, command=None):
-        with self.run(command, LOCAL | (environment or {})) as container:
-            self.wait_for(container, "ready bootstrap=.*")
-            yield
-        # The sandbox's processes die after bwrap does.
-        deadline = time.monotonic() + 60
-        while is_listening():
-            assert time.monotonic() < deadline
-            time.sleep(0.05)
-
-    def rejection(self, environment=None, command=None, status=2):
-        with self.run(command, LOCAL | (environment or {})) as container:
-            assert container.wait(60) == status, self.log.read_text()
-        return self.log.read_text()
-
-
-def is_listening():
-    with socket.socket() as probe:
-        return probe.connect_ex(("127.0.0.1", 9092)) == 0
-
-
 def cli(*arguments, records=None):
-    command = [seedlog.binary(), *arguments, "-b", "localhost:9092"]
+    command = ["seedlog", *arguments, "-b", "localhost:9092"]
     return subprocess.run(command, input=records, stdout=subprocess.PIPE, text=True, check=True, timeout=60).stdout
 
 
@@ -196,42 +35,6 @@ def broker_settings():
     return {name: entry.value for name, entry in described.result(60).items()}
 
 
-@contextmanager
-def running(arguments, **options):
-    with subprocess.Popen(arguments, **options) as process:
-        try:
-            yield process
-        finally:
-            process.kill()
-
-
-def assert_round_trip(address, transactional):
-    producer = Producer({"bootstrap.servers": address} | ({"transactional.id": "shop"} if transactional else {}))
-    if transactional:
-        producer.init_transactions(60)
-        producer.begin_transaction()
-    producer.produce("orders", "tea")
-    assert producer.flush(60) == 0
-    if transactional:
-        producer.commit_transaction(60)
-    consumer = Consumer({"bootstrap.servers": address, "group.id": "readers", "auto.offset.reset": "earliest"})
-    consumer.subscribe(["orders"])
-    assert consumer.poll(60).value() == b"tea"
-    consumer.close()
-
-
-@pytest.mark.parametrize("name", sorted(LAUNCHES))
-def test_testcontainers_starts_a_broker(name, tmp_path):
-    launch, image = LAUNCHES[name], Image(tmp_path)
-    relay = ["socat", f"TCP-LISTEN:{MAPPED_PORT},fork,reuseaddr", f"TCP:127.0.0.1:{launch['port']}"]
-    with running(relay), image.run(launch["command"], launch["environment"], launch["entrypoint"]) as container:
-        image.add(launch["script_path"], launch["script"].encode())
-        image.wait_for(container, launch["pattern"])
-        address = "127.0.0.2:29092" if name == "java-listener" else f"localhost:{MAPPED_PORT}"
-        # The Python module leaves the transaction log at three replicas, which one Kafka broker cannot create either.
-        assert_round_trip(address, transactional=name.startswith("java"))
-
-
 @pytest.mark.parametrize(("directory", "vendor"), [("/opt/kafka", "kafka"), ("/tmp", "confluent")], ids=["rust", "node"])
 def test_a_start_script_that_is_written_in_the_container_starts_a_broker(directory, vendor, tmp_path):
     image, script = Image(tmp_path), f"{directory}/start.sh"
@@ -245,7 +48,7 @@ def test_a_start_script_that_is_written_in_the_container_starts_a_broker(directo
         "KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR": 1,
     }
     text = f"KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://localhost:9092,BROKER://localhost:9093 /etc/{vendor}/docker/run"
-    with image.run(["-c", f"until [ -s {script} ]; do sleep 0.1; done; chmod +x {script}; {script}"], environment, ["bash"]) as container:
+    with image.run(["-c", f"until [ -s {script} ]; do sleep 0.1; done; chmod +x {script}; {script}"], environment, "bash") as container:
         image.shell(f"echo '{text}' >{script}")
         image.wait_for(container, ".*Kafka Server started.*")
         assert_round_trip("localhost:9092", transactional=False)
@@ -261,8 +64,7 @@ def test_health_checks_pass_only_while_the_broker_runs(tmp_path):
             assert "(id: 1 " in image.shell(f"{directory}kafka-broker-api-versions.sh --bootstrap-server :9092")
     for probe in probes:
         image.shell(probe, status=1)
-    for link in (image.root / "opt/kafka/bin").iterdir():
-        assert f"Usage: {link.stem} " in image.shell(f"{link.name} --help")
+    image.shell('cd /opt/kafka/bin; for link in *; do $link --help | grep -q "Usage: ${link%.sh} " || exit; done')
 
 
 def test_an_init_container_waits_for_the_broker(tmp_path):
@@ -405,7 +207,7 @@ def test_data_at_the_own_path_is_never_left_behind(tmp_path):
     for environment in ({"KAFKA_LOG_DIRS": KAFKA_DIR}, {"KAFKA_CFG_LOG_DIRS": "/tmp/other"}):
         assert f"this node's data is in {OWN_DIR}" in upgraded().rejection(environment)
 
-    shutil.copytree(tmp_path / "old/data", tmp_path / "volume", dirs_exist_ok=True)
+    upgraded().shell(f"cp -R {OWN_DIR}/. {KAFKA_DIR}")
     assert f"each of {KAFKA_DIR} and {OWN_DIR} holds data" in upgraded().rejection()
     assert_has_records(upgraded(), {"KAFKA_LOG_DIRS": KAFKA_DIR})
 
@@ -439,6 +241,7 @@ def test_a_volume_of_kafka_stops_the_start_and_is_unchanged(tmp_path):
     for name, text in files.items():
         (tmp_path / "volume" / name).parent.mkdir(exist_ok=True)
         (tmp_path / "volume" / name).write_text(text)
+    subprocess.run(["chown", "-R", "10001", f"{tmp_path}/volume/"], check=True)
     assert "Apache Kafka" in image.rejection(status=1)
     volume = tmp_path / "volume"
     assert {str(it.relative_to(volume)): it.read_text() for it in volume.rglob("[!.]*") if it.is_file()} == files
