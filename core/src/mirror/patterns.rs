@@ -1,5 +1,7 @@
 //! The regular expressions that select a link's topics and groups.
 
+use super::notes::Notes;
+use crate::protocol::private::linking::NoteKind;
 use crate::{
     client::Address, coordinator::Matcher, protocol::private::linking::LinkSpec, sorted::SortedSet,
 };
@@ -54,6 +56,20 @@ pub(super) fn matching(regex: &str, mut names: Vec<String>) -> Result<Vec<String
         .retain(&mut names, String::as_str)
         .map_err(|_| format!("{regex:?} takes too long to match"))?;
     Ok(names)
+}
+
+/// A pattern that matches less than its author meant has no other symptom before the cutover.
+pub(super) fn note_unmatched(groups: &SortedSet<String>, notes: &mut Notes) {
+    const EXAMPLES: usize = 5;
+    let examples = groups.iter().take(EXAMPLES);
+    let examples = Vec::from_iter(examples.map(|group| format!("{group:.100}")));
+    if !examples.is_empty() {
+        notes.add(NoteKind::Differs, format!(
+            "the regular expression of --groups does not match {} group(s), such as {}; their offsets are not mirrored",
+            groups.len(),
+            examples.join(", ")
+        ));
+    }
 }
 
 #[cfg(test)]

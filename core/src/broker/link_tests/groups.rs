@@ -128,6 +128,19 @@ fn restart_at_any_point_loses_no_sighting() {
 }
 
 #[test]
+fn commits_count_from_before_the_link_selected_the_group() {
+    let mut link = Link::new().with_group();
+    link.alter("billing-*|audit", "");
+    for offset in [1, 2] {
+        link.run(15_000);
+        link.commit("orders", offset);
+    }
+    link.run(3_000);
+    link.alter(".*", "");
+    link.assert_refused(REGULAR);
+}
+
+#[test]
 fn pause_loses_no_sighting() {
     let mut link = Link::new().with_group();
     for offset in [1, 2] {

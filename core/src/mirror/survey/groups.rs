@@ -35,6 +35,8 @@ use crate::{
 
 const BYTES_MAX: usize = 64 << 20;
 const ENTRY_BYTES: usize = 96;
+/// Beyond this many, a link reads the groups that it does not select only for a promotion, so that they cannot delay its own.
+const WATCHED_UNMATCHED_MAX: usize = 256;
 /// The last versions that take one group.
 const FIND_COORDINATOR_VERSION: i16 = 3;
 const OFFSET_FETCH_VERSION: i16 = 7;
@@ -83,7 +85,7 @@ impl GroupJob {
 pub(super) struct Groups {
     known: KnownGroups,
     listed: SortedMap<String, Vec<Listed>>,
-    /// The link neither selects nor excludes them, so only a promotion reads them.
+    /// The link neither selects nor excludes them, so their offsets are only watched.
     unmatched: SortedSet<String>,
     /// Their coordinator has not listed them, so nothing shows whether they have members.
     unlisted: SortedSet<String>,
@@ -180,8 +182,8 @@ impl Groups {
         if is_stopped || host.has_planted(Planted::PROMOTION_IGNORES_UNMATCHED_GROUPS) {
             return chosen;
         }
-        note_unmatched(&unmatched, reading);
-        if self.is_promoting {
+        patterns::note_unmatched(&unmatched, &mut reading.notes);
+        if self.is_promoting || unmatched.len() <= WATCHED_UNMATCHED_MAX {
             chosen.extend(unmatched.iter().cloned());
             self.unmatched = unmatched;
         }
@@ -455,6 +457,9 @@ impl Groups {
     }
 
     fn on_group_error(&self, group: &str, code: i16, reading: &mut Reading) {
+        if self.unmatched.contains(group) && !self.is_promoting {
+            return;
+        }
         // The link needs no right on a group that it does not mirror.
         if self.unmatched.contains(group) && code == ErrorCode::GroupAuthorizationFailed.code() {
             reading.running.remove(group);
@@ -465,20 +470,6 @@ impl Groups {
             return reading.notes.add(NoteKind::Differs, text);
         }
         on_error(&format!("group {group:.300}"), code, reading);
-    }
-}
-
-/// A pattern that matches less than its author meant has no other symptom before the cutover.
-fn note_unmatched(groups: &SortedSet<String>, reading: &mut Reading) {
-    const EXAMPLES: usize = 5;
-    let examples = groups.iter().take(EXAMPLES);
-    let examples = Vec::from_iter(examples.map(|group| format!("{group:.100}")));
-    if !examples.is_empty() {
-        reading.notes.add(NoteKind::Differs, format!(
-            "the regular expression of --groups does not match {} group(s), such as {}; their offsets are not mirrored",
-            groups.len(),
-            examples.join(", ")
-        ));
     }
 }
 

@@ -63,7 +63,7 @@ pub(in crate::mirror) struct Reading {
     pub(in crate::mirror) simple_groups: SortedSet<String>,
     /// During a promotion, the topics in which each share group has progress. No link can mirror that.
     pub(in crate::mirror) share_groups: SortedMap<String, GroupTopics>,
-    /// During a promotion, the offsets of the groups that the link neither selects nor excludes.
+    /// The offsets of the groups that the link neither selects nor excludes.
     pub(in crate::mirror) unmatched: SortedMap<String, GroupOffsets>,
     /// What to store with `offsets`, and then what is stored. By group and topic id.
     pub(in crate::mirror) sightings: SortedMap<String, SortedMap<Uuid, Option<Sighting>>>,

@@ -40,13 +40,16 @@ struct Cadence {
     sample: Sample,
     watched_since: Instant,
     last_commit: Option<Commit>,
+    /// The longest of the recent gaps between commits.
     interval_ms: Option<u32>,
+    interval_seen_at: Instant,
 }
 
 impl Cadence {
     const fn new(sample: Sample) -> Self {
         Self {
             watched_since: sample.taken.end,
+            interval_seen_at: sample.taken.end,
             sample,
             last_commit: None,
             interval_ms: None,
@@ -68,7 +71,19 @@ impl Cadence {
             let longest_ms = millis(earlier.made.start..commit.made.end);
             let is_regular = earlier.had_members == commit.had_members
                 && shortest_ms <= Sighting::INTERVAL_MS_MAX;
-            self.interval_ms = is_regular.then(|| longest_ms.min(Sighting::INTERVAL_MS_MAX));
+            let gap_ms = is_regular.then(|| longest_ms.min(Sighting::INTERVAL_MS_MAX));
+
+            // Several consumers of one group commit in bursts, so a short gap replaces a long one only once that has not recurred.
+            let is_in_burst = self
+                .interval_ms
+                .zip(gap_ms)
+                .is_some_and(|(long_ms, gap_ms)| {
+                    let until = self.interval_seen_at.plus_millis(2 * u64::from(long_ms));
+                    gap_ms < long_ms && commit.made.end < until
+                });
+            if !is_in_burst {
+                (self.interval_ms, self.interval_seen_at) = (gap_ms, commit.made.end);
+            }
         }
         self.last_commit = Some(commit);
     }
@@ -103,7 +118,8 @@ impl Cadences {
     /// Takes the reading's offsets, and gives it the sightings to store with them.
     pub(super) fn on_reading(&mut self, host: &Host<'_, '_>, reading: &mut Reading) {
         let (image, mut old) = (host.image(), std::mem::take(&mut self.0));
-        for (group, offsets) in &reading.offsets {
+        // An operator may select an unmatched group just before the promotion.
+        for (group, offsets) in reading.offsets.iter().chain(&reading.unmatched) {
             if host.has_planted(Planted::ONLY_SIMPLE_GROUPS_ARE_WATCHED)
                 && !reading.simple_groups.contains(group)
             {
@@ -127,6 +143,7 @@ impl Cadences {
                     .unwrap_or_else(|| Cadence::new(sample.clone()));
                 cadence.observe(sample);
                 if image.supports(Capability::LinkSightings)
+                    && reading.offsets.contains_key(group)
                     && let Some(mirror) = image.topic(topic.as_str())
                     && let Some(sighting) = cadence.sighting(host)
                 {
@@ -153,7 +170,9 @@ impl Cadences {
             for (topic, cadence) in cadences.flat_map(SortedMap::iter_mut) {
                 let mirror = image.topic(topic.as_str());
                 let stored = mirror.and_then(|mirror| (*sightings.get(&mirror.id())?)?.interval_ms);
-                cadence.interval_ms = cadence.interval_ms.or(stored);
+                if cadence.interval_ms.is_none() {
+                    (cadence.interval_ms, cadence.interval_seen_at) = (stored, reading.began);
+                }
             }
         }
     }
@@ -200,6 +219,20 @@ mod tests {
         assert!(twice.is_expected(at(159)) && !twice.is_expected(at(160)));
         let seldom = cadence(&[once[0], once[1], (999, 1, false), (1_000, 2, false)]);
         assert!(!seldom.is_expected(at(1_001)));
+    }
+
+    #[test]
+    fn burst_of_commits_does_not_shorten_the_interval_until_the_pauses_end() {
+        let until = |end: u64, commits: fn(u64) -> bool| {
+            let offset = |time| (0..=time).filter(|it| commits(*it)).count() as Offset;
+            cadence(&Vec::from_iter(
+                (0..=end).map(|time| (time, offset(time), false)),
+            ))
+        };
+        let pairs = until(103, |time| [0, 2].contains(&(time % 20)));
+        assert!(pairs.is_expected(at(121)));
+        let hastened = until(100, |time| time % 20 == 0 || time > 40);
+        assert!(!hastened.is_expected(at(105)));
     }
 
     #[test]

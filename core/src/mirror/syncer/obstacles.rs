@@ -87,15 +87,7 @@ pub(super) fn groups_in_the_way(
             ));
         }
     }
-    for (group, offsets) in &reading.unmatched {
-        if let Some(name) = offsets.keys().find(|name| promoting.key_of(name).is_some()) {
-            notes.add(NoteKind::Conflict, format!(
-                "group {group:.300} does not match --groups, so its offset in {name} is not mirrored; mirror it with `{}`, or leave it behind with `{}`",
-                inclusion_command(&link.name, &link.groups, group),
-                exclude(group)
-            ));
-        }
-    }
+    note_unmatched(link, &excluded, reading, &promoting, &mut notes);
     for (group, topics) in &reading.share_groups {
         if let Some(topic) = promoting.first_of(topics) {
             notes.add(NoteKind::Conflict, format!(
@@ -106,4 +98,36 @@ pub(super) fn groups_in_the_way(
         }
     }
     notes
+}
+
+fn note_unmatched(
+    link: &LinkV1,
+    excluded: &str,
+    reading: &Reading,
+    promoting: &Promoting<'_>,
+    notes: &mut Notes,
+) {
+    let in_the_way = Vec::from_iter(reading.unmatched.iter().filter_map(|(group, offsets)| {
+        let name = offsets
+            .keys()
+            .find(|name| promoting.key_of(name).is_some())?;
+        Some((group, name))
+    }));
+
+    // Each of the commands below replaces the whole setting, and so undoes the one before.
+    if in_the_way.len() > 1 {
+        notes.add(NoteKind::Conflict, format!(
+            "{} groups that --groups does not match are in the way, and the command for one undoes that for another; mirror all groups with \
+             `seedlog link alter {} --groups='.*'`, and name those to leave behind in one --exclude-groups='A|B'",
+            in_the_way.len(),
+            link.name
+        ));
+    }
+    for (group, name) in in_the_way {
+        notes.add(NoteKind::Conflict, format!(
+            "group {group:.300} does not match --groups, so its offset in {name} is not mirrored; stop its consumers and mirror it with `{}`, or leave it behind with `{}`",
+            inclusion_command(&link.name, &link.groups, group),
+            exclusion_command(&link.name, "groups", excluded, group)
+        ));
+    }
 }
