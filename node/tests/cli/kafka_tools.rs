@@ -333,6 +333,35 @@ fn assert_usage_error(address: &str, line: &str, cause: &str) {
 }
 
 #[test]
+fn console_consumer_resolves_placeholders_and_rejects_invalid_names() {
+    let broker = Broker::start();
+    broker.ok("produce -t t", b"x\n");
+    std::fs::write(broker.data.path().join("group"), "resolved\n").unwrap();
+    let consume =
+        "kafka-console-consumer @ --topic t --from-beginning --max-messages 1 --command-property";
+    let provider = "config.providers=dir --command-property \
+                    config.providers.dir.class=org.apache.kafka.common.config.provider.DirectoryConfigProvider";
+    let directory = broker.data.path().display();
+    ok(
+        &broker,
+        &format!("{consume} {provider} --command-property group.id=${{dir:{directory}:group}}"),
+    );
+    assert_eq!(ok(&broker, "kafka-consumer-groups @ --list"), "resolved\n");
+
+    for property in [
+        "group.instance.id=a/b",
+        "partition.assignment.strategy=",
+        "partition.assignment.strategy=Nope",
+    ] {
+        assert_usage_error(
+            &broker.address,
+            &format!("{consume} {property}"),
+            "Invalid value",
+        );
+    }
+}
+
+#[test]
 fn no_acl_is_added_that_kafkas_tool_would_not_add() {
     let dir = temp_dir();
     let settings = "super.users=User:ANONYMOUS\nauthorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";

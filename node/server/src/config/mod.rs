@@ -55,7 +55,7 @@ pub use jaas_file::add_client_entry;
 #[doc(hidden)]
 pub use listeners::split_host_port;
 pub use listeners::{BindError, ListenerConfig};
-pub use providers::resolve_client_placeholders;
+pub use providers::{resolve_all_placeholders, resolve_client_placeholders};
 use quorum::Roles;
 #[doc(hidden)]
 pub use seedlog_net::text_file::read_text;

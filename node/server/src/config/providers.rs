@@ -25,14 +25,24 @@ pub fn resolve_client_placeholders(properties: &mut OverrideMap) -> Result<(), S
     let mut relevant: OverrideMap = relevant
         .map(|(name, value)| (name.clone(), value.clone()))
         .collect_map();
-    let mut problems = Problems::default();
-    resolve(&mut relevant, &mut problems, &mut Vec::new());
-    if !problems.0.is_empty() {
-        return Err(problems.0.join("; "));
-    }
+    resolve_all_placeholders(&mut relevant)?;
     properties.retain(|name, _| !is_relevant(name));
     properties.extend(relevant);
     Ok(())
+}
+
+/// Like [`resolve_client_placeholders`], for a client that acts on other properties too.
+///
+/// # Errors
+/// If a declared provider cannot resolve one.
+#[doc(hidden)]
+pub fn resolve_all_placeholders(properties: &mut OverrideMap) -> Result<(), String> {
+    let mut problems = Problems::default();
+    resolve(properties, &mut problems, &mut Vec::new());
+    match problems.0.is_empty() {
+        true => Ok(()),
+        false => Err(problems.0.join("; ")),
+    }
 }
 
 /// Replaces all placeholders, and removes the settings that declare providers. No message contains a resolved value.

@@ -1,11 +1,14 @@
-//! The properties of Kafka's Java clients. A value that Kafka rejects is an error, also if the property has no effect here.
+//! The properties of Kafka's Java clients. A value outside Kafka's range is an error, also if the property has no effect here.
 
 use std::str::FromStr;
 
-use seedlog_core::{client::ClientConfig, config::OverrideMap};
+use seedlog_core::{
+    client::ClientConfig, config::OverrideMap, controller::decide::invalid_topic_name,
+};
 
-use self::Kind::{Boolean, NoClass, Number, OneOf, OneOfAnyCase, Text};
+use self::Kind::{Boolean, Name, NoClass, Number, OneOf, OneOfAnyCase, SomeOf, Text};
 use super::{ToolError, usage};
+use crate::config::resolve_all_placeholders;
 
 pub(super) enum Kind {
     /// With its inclusive bounds.
@@ -14,6 +17,10 @@ pub(super) enum Kind {
     /// The choices are separated by blanks.
     OneOf(&'static str),
     OneOfAnyCase(&'static str),
+    /// A list of at least one of the choices.
+    SomeOf(&'static str),
+    /// A text that could name a topic.
+    Name,
     /// Anything but the empty string.
     Text,
     /// A list of Java classes that change records, which must be empty.
@@ -96,9 +103,24 @@ pub(super) const CONSUMER: Rules = &[
     ),
     ("isolation.level", OneOf("read_committed read_uncommitted")),
     ("group.protocol", OneOfAnyCase("classic consumer")),
-    ("group.id group.instance.id", Text),
+    ("group.id", Text),
+    ("group.instance.id", Name),
+    ("internal.throw.on.fetch.stable.offset.unsupported", Boolean),
+    (
+        "partition.assignment.strategy",
+        SomeOf(
+            "org.apache.kafka.clients.consumer.RangeAssignor org.apache.kafka.clients.consumer.RoundRobinAssignor \
+             org.apache.kafka.clients.consumer.StickyAssignor org.apache.kafka.clients.consumer.CooperativeStickyAssignor",
+        ),
+    ),
     ("interceptor.classes", NoClass),
 ];
+
+/// Replaces the placeholders of config providers, and validates the result.
+pub(super) fn resolve(properties: &mut OverrideMap, rules: Rules) -> Result<(), ToolError> {
+    resolve_all_placeholders(properties).map_err(|problem| conflict(&problem))?;
+    validate(properties, rules)
+}
 
 pub(super) fn validate(properties: &OverrideMap, rules: Rules) -> Result<(), ToolError> {
     for (names, kind) in rules {
@@ -142,6 +164,14 @@ impl Kind {
             Boolean => return OneOfAnyCase("true false").unmet(value),
             OneOf(choices) => (has(choices, value), one_of(choices)),
             OneOfAnyCase(choices) => (has(choices, &value.to_lowercase()), one_of(choices)),
+            SomeOf(choices) => (
+                value.split(',').all(|it| has(choices, it.trim())),
+                format!("a list, each {}", one_of(choices)),
+            ),
+            Name => (
+                invalid_topic_name(value).is_none(),
+                "up to 249 ASCII letters, digits, '.', '_' and '-'".to_owned(),
+            ),
             Text => (!value.is_empty(), "a name".to_owned()),
             NoClass => (
                 value.is_empty(),

@@ -105,7 +105,7 @@ fn properties(flags: &mut Flags) -> Result<OverrideMap, ToolError> {
     ] {
         properties.extend(value.map(|it| (name.to_owned(), it)));
     }
-    client::validate(&properties, client::CONSUMER)?;
+    client::resolve(&mut properties, client::CONSUMER)?;
 
     let protocol = properties
         .get("group.protocol")

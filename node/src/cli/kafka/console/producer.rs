@@ -62,7 +62,7 @@ fn run(mut flags: Flags) -> Result<(), ToolError> {
     for (flag, name) in OVERRIDES {
         properties.extend(flags.value(flag)?.map(|value| (name.to_owned(), value)));
     }
-    client::validate(&properties, client::PRODUCER)?;
+    client::resolve(&mut properties, client::PRODUCER)?;
     let client = ClientOptions::take(&mut properties, "console-producer")?;
     let compression = compression(&mut flags, &mut properties)?;
     let mut config = config(&mut properties, compression, &client)?;
