@@ -7,7 +7,6 @@ use super::{
     host::{Host, kafka_text},
 };
 use crate::{
-    controller::decide::invalid_topic_name,
     protocol::{
         health::{Condition, ConditionKind},
         messages::create_acls_request::AclCreation,
@@ -17,6 +16,7 @@ use crate::{
 
 /// The lowest level of `seedlog.metadata.version` at which a host may be a subnet.
 pub const SUBNETS_LEVEL: u16 = 8;
+const TOPIC_NAME_BYTES_MAX: usize = 249;
 /// Users' texts are cut to this many characters in a condition.
 const QUOTED_CHARS_MAX: usize = 100;
 
@@ -87,11 +87,13 @@ impl Acl<'_> {
     /// The subjects of the schema registry count as topics.
     fn may_name_a_topic(&self) -> bool {
         let name = &*self.name;
-        let is_special = match self.pattern_type {
-            LITERAL => name == WILDCARD,
-            _ => matches!(name, "." | "..") || ACL_PREFIX.starts_with(name),
-        };
-        is_special || name.starts_with(ACL_PREFIX) || invalid_topic_name(name).is_none()
+        let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+        let may_begin_one = name.len() <= TOPIC_NAME_BYTES_MAX && name.bytes().all(is_legal);
+        name.starts_with(ACL_PREFIX)
+            || match self.pattern_type {
+                LITERAL => name == WILDCARD || may_begin_one && !matches!(name, "." | ".."),
+                _ => may_begin_one || ACL_PREFIX.starts_with(name),
+            }
     }
 
     fn has_applicable_operation(&self) -> bool {

@@ -157,8 +157,8 @@ fn rejected_truncations(node: NodeId, partitions: &[&Partition]) -> Option<Condi
     let message = format!(
         "broker {node} has committed records that the leader lacks in {} partition(s), such as {first}, and stays out of their ISRs. \
          It may hold the only copy, so do not wipe or remove its replica. To keep the leader's records instead, set \
-         unclean.leader.election.enable=true on the topic until the broker has rejoined. To keep this broker's, stop the ISR members \
-         and run `seedlog cluster elect-leaders --unclean --topic {}`",
+         unclean.leader.election.enable=true on the topic until the broker has rejoined. To keep this broker's and give up the \
+         leader's newer records, stop the ISR members while a quorum remains, and run `seedlog cluster elect-leaders --unclean --topic {}`",
         partitions.len(),
         first.topic
     );

@@ -59,7 +59,7 @@ pub(super) enum TransactionCommand {
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Age {
-    /// The brokers' transaction.max.timeout.ms
+    /// The brokers' transaction.max.timeout.ms; with 0, a transaction of any age may hang
     #[arg(long, value_name = "MS", default_value_t = MAX_TIMEOUT_MS)]
     max_timeout_ms: i64,
 }
@@ -255,9 +255,9 @@ impl<'a> TransactionQueries<'a> {
             .wall
             .as_millis()
             .saturating_sub(age.max_timeout_ms);
-        let old = before
-            .iter()
-            .filter(|(_, producer)| producer.last_timestamp < oldest);
+        // A producer sets the timestamp, which may lie in the future.
+        let old = (before.iter())
+            .filter(|(_, producer)| age.max_timeout_ms == 0 || producer.last_timestamp < oldest);
         let mut suspects: BTreeMap<_, _> =
             old.map(|(key, it)| (key.clone(), it.producer_id)).collect();
         if suspects.is_empty() {

@@ -107,6 +107,29 @@ fn deny_of_a_super_user_stops_the_copy() {
 }
 
 #[test]
+fn copy_names_what_else_admits_a_client_that_the_source_denies() {
+    let closed =
+        format!("{AUTHORIZER}allow.everyone.if.no.acl.found=false\nsuper.users=User:ANONYMOUS");
+    let ((_source, old), (_target, new)) = (Broker::start(&closed), Broker::start(AUTHORIZER));
+    let copy = format!("link copy-acls --source {}", old.servers());
+    old.ok("acl add bob -t secret --operation read");
+    new.fails(&copy, "open to all here");
+    new.ok(&format!("{copy} --force"));
+
+    old.ok("acl remove bob -t secret --operation read");
+    old.ok("acl add bob -g 'billing-*' --operation read --deny");
+    let printed = new.ok(&format!("{copy} --force 2>&1"));
+    for warning in [
+        "only this cluster has `allow User:bob read",
+        "taken literally",
+    ] {
+        assert!(printed.contains(warning), "{printed}");
+    }
+    let printed = old.ok("acl add ANONYMOUS -t t --operation read --deny 2>&1");
+    assert!(printed.contains("super.users"), "{printed}");
+}
+
+#[test]
 fn deny_of_several_operations_stores_only_those_that_apply() {
     let (_broker, side) = Broker::start(AUTHORIZER);
     let added = side.ok("acl add bob -t t -g g --operation write --deny");

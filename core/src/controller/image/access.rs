@@ -7,7 +7,7 @@ use crate::{
     acl::{Acl, Acls, SUBNETS_LEVEL},
     controller::{
         features::supported_levels,
-        records::{AclV1, ClientQuotaV1, METADATA_VERSION, RateQuotaV1, Record},
+        records::{AclV1, ClientQuotaV1, METADATA_VERSION, RateQuotaV1, Record, RegisterBrokerV1},
     },
     sorted::SortedMap,
 };
@@ -132,6 +132,12 @@ impl Access {
 }
 
 impl MetadataImage {
+    pub(super) fn replay_registration(&mut self, record: &RegisterBrokerV1) -> Change {
+        self.brokers.register(record);
+        self.access.on_brokers(self.brokers.all().values());
+        Change::Broker(record.broker_id)
+    }
+
     pub(crate) const fn acls(&self) -> &Acls {
         &self.access.acls
     }

@@ -144,11 +144,7 @@ impl MetadataImage {
                 self.voters.clone_from(&record.voters);
                 Ok(Change::Voters)
             }
-            Record::RegisterBroker(record) => {
-                self.brokers.register(record);
-                self.access.on_brokers(self.brokers.all().values());
-                Ok(Change::Broker(record.broker_id))
-            }
+            Record::RegisterBroker(record) => Ok(self.replay_registration(record)),
             Record::BrokerRegistrationChange(record) => {
                 let known = self.brokers.change(record);
                 Self::broker_change(known, record.broker_id, record.broker_epoch)

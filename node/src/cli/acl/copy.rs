@@ -54,7 +54,8 @@ impl SourceAcls {
 
         // Those that an earlier copy has added are checked too: exit 0 says that all of them act alike.
         self.check(&here, mode)?;
-        self.warn(&here);
+        self.compare_defaults(&here, mode)?;
+        self.warn(&existing);
 
         let total = self.acls.len();
         let existing = BTreeSet::from_iter(existing.iter().map(identity));
@@ -132,23 +133,54 @@ impl SourceAcls {
         })
     }
 
-    /// Warns of what admits or locks out clients, although the ACLs act alike.
-    fn warn(&self, here: &Authorizer) {
+    /// Compares what the clusters do about resources without an ACL. Fails if only this one is open, unless the copy is forced.
+    fn compare_defaults(&self, here: &Authorizer, mode: CopyMode) -> Result<(), CommandError> {
+        const OPEN_HERE: &str =
+            "is true here but not at the source, so resources without an ACL are open to all here";
         let open = [&self.authorizer, here].map(Authorizer::may_be_open_without_acl);
         let consequence = match open {
-            [Some(false), Some(true)] => Some(
-                "is true here but not at the source, so resources without an ACL are open to all here",
-            ),
-            [Some(true), Some(false)] => Some(
-                "is set at the source but not here, so applications may be locked out of resources without an ACL",
-            ),
-            [None, _] | [_, None] => {
-                Some("was not compared; that needs DescribeConfigs on both clusters")
+            [Some(false), Some(true)] if !mode.is_forced => {
+                return Err(failure(format!(
+                    "nothing was copied: {OPEN_WITHOUT_ACL} {OPEN_HERE}; change that setting, or add --force"
+                )));
             }
-            _ => None,
+            [Some(false), Some(true)] => OPEN_HERE,
+            [Some(true), Some(false)] => {
+                "is set at the source but not here, so applications may be locked out of resources without an ACL"
+            }
+            [Some(true), Some(true)] if self.authorizer.hides_settings() => {
+                "is true here, and the source hides its value; check that they agree"
+            }
+            [None, _] | [_, None] => {
+                "was not compared; that needs DescribeConfigs on both clusters"
+            }
+            _ => return Ok(()),
         };
-        if let Some(consequence) = consequence {
-            print_error(format_args!("warning: {OPEN_WITHOUT_ACL} {consequence}"));
+        print_error(format_args!("warning: {OPEN_WITHOUT_ACL} {consequence}"));
+        Ok(())
+    }
+
+    /// Warns of ACLs that probably do not do what the operator expects, although the copy is exact.
+    fn warn(&self, existing: &[AclCreation]) {
+        // The copy removes nothing, so a right that the source has revoked since an earlier copy stays.
+        let at_source = BTreeSet::from_iter(self.acls.iter().map(identity));
+        for acl in existing {
+            if acl.permission_type != DENY && !at_source.contains(&identity(acl)) {
+                print_error(format_args!(
+                    "warning: only this cluster has `{}`; remove it if the source has revoked it",
+                    describe(acl)
+                ));
+            }
+        }
+
+        let is_glob = |text: &str| text.contains('*') && !matches!(text, "*" | "User:*");
+        for acl in self.acls.iter().filter(|acl| acl.permission_type == DENY) {
+            if is_glob(acl.principal.as_str()) || is_glob(acl.resource_name.as_str()) {
+                print_error(format_args!(
+                    "warning: {}: * is taken literally, as on Kafka",
+                    describe(acl)
+                ));
+            }
         }
 
         let valid = self.acls.iter().filter(|acl| !is_invalid(acl));
@@ -176,7 +208,7 @@ impl CopyMode {
 /// Those that deny come first, so that a failure halfway admits nobody whom the source rejects.
 async fn add(
     session: &mut ExtendedSession<'_>,
-    acls: &mut Vec<AclCreation>,
+    acls: &mut [AclCreation],
     mode: CopyMode,
 ) -> Result<(), CommandError> {
     // The first ACL on the cluster may take this command's own rights away.

@@ -21,7 +21,7 @@ use super::{
     bootstrap::{Bootstrap, CommandError, unless_denied},
     extended_session::{ExtendedSession, check, wire},
     listing::{Listing, print_listing},
-    output::print,
+    output::{print, print_error},
 };
 
 // Kafka's codes, and their names from code 2 on.
@@ -321,9 +321,15 @@ async fn find(
 async fn add(args: &ChangeArgs, is_forced: bool) -> Result<(), CommandError> {
     let failure = |message: String| CommandError::Message(message.into());
     let acls = checks::effective(args, args.acls()?).map_err(failure)?;
-    if args.host.contains('/') {
+    let is_subnet = args.host.contains('/');
+    if is_subnet || args.deny {
         let authorizer = Authorizer::describe(&args.bootstrap).await?;
-        authorizer.require_subnets().map_err(failure)?;
+        if is_subnet {
+            authorizer.require_subnets().map_err(failure)?;
+        }
+        if args.deny && authorizer.is_super_user(&args.principal) {
+            print_error("warning: the principal is in super.users, so no DENY applies to it");
+        }
     }
 
     let request = CreateAclsRequestData::default().with_creations(acls);

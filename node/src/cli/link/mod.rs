@@ -197,17 +197,11 @@ pub(super) async fn run(command: &LinkCommand) -> Result<(), CommandError> {
             bootstrap,
         } => {
             let source = login.bootstrap(bootstrap, source.as_deref().unwrap_or_default())?;
-            let acls = acl::SourceAcls::read(&source).await.map_err(|error| {
-                failure(format_args!(
-                    "cannot read the source's ACLs: {}",
-                    source::source_error(error)
-                ))
-            })?;
             let mode = acl::CopyMode {
                 is_dry_run: *dry_run,
                 is_forced: *force,
             };
-            acls.copy_to(bootstrap, mode).await
+            source::acls(&source).await?.copy_to(bootstrap, mode).await
         }
         LinkCommand::List(listing) => status::list(listing).await,
         LinkCommand::Status(args) => status::run(args).await,

@@ -6,7 +6,10 @@ use seedlog_core::config::{OverrideMap, parse_properties};
 
 use super::failure;
 use crate::{
-    cli::bootstrap::{Bootstrap, CommandError},
+    cli::{
+        acl::SourceAcls,
+        bootstrap::{Bootstrap, CommandError},
+    },
     config::read_text,
 };
 
@@ -40,6 +43,13 @@ impl SourceArgs {
         }
         here.for_other(&servers, properties).map_err(failure)
     }
+}
+
+pub(super) async fn acls(source: &Bootstrap) -> Result<SourceAcls, CommandError> {
+    SourceAcls::read(source).await.map_err(|error| {
+        let error = source_error(error);
+        failure(format_args!("cannot read the source's ACLs: {error}"))
+    })
 }
 
 /// The usual remedies name the flags of this cluster.
