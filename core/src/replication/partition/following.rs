@@ -83,7 +83,7 @@ impl Partition {
                 // Check divergence first: the other fields are valid only if this log is a prefix of the leader's.
                 if let Some(diverging) = response.diverging {
                     self.on_diverging(log, diverging, response.log_start, effects);
-                } else if self.ends_unverified_at(response.log_start) {
+                } else if self.ends_unverified(response) {
                     self.request_truncation(
                         log,
                         Truncation::restart_at(response.log_start),

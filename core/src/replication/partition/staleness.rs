@@ -8,7 +8,7 @@ use super::{Partition, Role};
 use crate::{
     ids::Offset,
     log::{LogContext, Removals},
-    replication::{Effects, FetchPosition, FollowerFetch},
+    replication::{Effects, FetchPosition, FetchedPartition, FollowerFetch},
 };
 
 /// What a follower does with a response from below the leader's removal offset.
@@ -52,9 +52,12 @@ impl Partition {
         freshness
     }
 
-    /// Returns whether this follower has uncommitted records that a leader whose log starts at `leader_start` cannot verify.
-    pub(super) fn ends_unverified_at(&self, leader_start: Offset) -> bool {
-        self.log.end() == leader_start && self.may_differ_below(leader_start)
+    /// Returns whether this follower has uncommitted records that the leader cannot verify, because its log starts at their end.
+    pub(super) fn ends_unverified(&self, leader: &FetchedPartition) -> bool {
+        let end = self.log.end();
+        // The metadata here may be old. The leader commits beyond this log only once its replica has left the ISR.
+        let is_in_isr = || self.is_listed_in_isr() && leader.high_watermark <= end;
+        end == leader.log_start && self.may_differ_below(end) && !is_in_isr()
     }
 
     /// Returns whether a follower must not join the ISR before it has dropped its records, which this leader cannot verify.
@@ -68,24 +71,28 @@ impl Partition {
     /// log start, although the segment of that offset still has earlier batches.
     pub(super) fn is_unverifiable(&self, to: Offset, leader_start: Offset) -> bool {
         if to == leader_start {
-            return self.may_differ_below(leader_start);
+            return self.may_differ_below(leader_start) && !self.is_listed_in_isr();
         }
         // An unclean election can leave the follower with the higher start.
         to > leader_start
             && to == self.log.start()
             && self.tiers.is_none()
-            && !self.assignment.isr.contains(&self.assignment.local)
+            && !self.is_listed_in_isr()
     }
 
     /// Returns whether a follower's records below the leader's local start may differ from the leader's. In a tiered partition those
     /// are not deleted, so committed ones count too: an unclean election may have replaced them. They also count if the logs diverge below
     /// the high watermark.
-    pub(super) fn may_differ_below(&self, leader_start: Offset) -> bool {
+    fn may_differ_below(&self, leader_start: Offset) -> bool {
         let verified_end = if self.tiers.is_some() || self.high_watermark > leader_start {
             self.log.start()
         } else {
             self.high_watermark
         };
-        verified_end < leader_start && !self.assignment.isr.contains(&self.assignment.local)
+        verified_end < leader_start
+    }
+
+    fn is_listed_in_isr(&self) -> bool {
+        self.assignment.isr.contains(&self.assignment.local)
     }
 }

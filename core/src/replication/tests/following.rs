@@ -186,6 +186,19 @@ fn elections(recovery_epoch: Option<i32>, unclean_epoch: i32) -> Elections {
     }
 }
 
+/// Found by seed 0x1131016 of the cluster swarm: a paused leader resumed as a follower, with its old view of the ISR.
+#[test]
+fn follower_that_has_left_the_isr_unawares_drops_what_its_leader_cannot_verify() {
+    for (high_watermark, expected) in [(4, Reaction::None), (5, Reaction::TruncatesTo(4))] {
+        let mut follower = Follower::new(2);
+        let response = FetchedPartition {
+            log_start: 4,
+            ..records(4, &[EPOCH], high_watermark)
+        };
+        assert_eq!(follower.respond(follower.position, &response), expected);
+    }
+}
+
 #[test]
 fn response_to_a_fetch_of_another_epoch_or_another_log_is_dropped() {
     let mut follower = Follower::new(0);
