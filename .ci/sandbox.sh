@@ -25,8 +25,8 @@ inside() { .ci/local-kubernetes run "$sandbox" "$@"; }
 run_tests() { # NAME, then arguments for pytest
     local work=$PWD/target/tmp/$1
     shift
-    mkdir -p "$work" "$sandbox/home/bin"
-    ln -sf "$SEEDLOG_BIN" "$sandbox/home/bin/seedlog"
-    inside sh -c 'PATH=$HOME/bin:$PATH exec env "$@"' - PYTHONDONTWRITEBYTECODE=1 "${variables[@]}" \
+    mkdir -p "$work" "$sandbox/bin"
+    ln -sf "$SEEDLOG_BIN" "$sandbox/bin/seedlog"
+    inside sh -c 'PATH=$0:$PATH exec env "$@"' "$sandbox/bin" PYTHONDONTWRITEBYTECODE=1 "${variables[@]}" \
         target/packages/python/bin/pytest -p no:cacheprovider -v -rP --tb=short --basetemp "$work" "$@"
 }

@@ -53,6 +53,7 @@ def test_a_setting_is_applied_once(release: Release, flag: str, line: str) -> No
         ("persistence.size=1Gi", "persistence"),
         ("storage.storageClass=fast", "storageClass"),
         ("imagePullPolicy=Sometimes", "imagePullPolicy"),
+        ("storage.size=20GB", "such as 20Gi"),
         ("resources.memory=1Gi", "memory"),
         ("podSecurityContext.runAsUsr=1", "runAsUsr"),
         ("external.enabled=no", "enabled"),

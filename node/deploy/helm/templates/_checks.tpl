@@ -3,7 +3,10 @@
 {{- $settings := include "seedlog.settings" . | fromJson }}
 {{- $external := include "seedlog.external" . | fromJson }}
 {{- if lt (int .Values.replicas) (int .Values.voters) }}
-{{- fail "replicas must be at least voters; for a single node, install with replicas=1,voters=1" }}
+{{- fail "replicas must be at least voters, and voters cannot change after the first start; for a single node, install with replicas=1,voters=1" }}
+{{- end }}
+{{- if not (include "seedlog.text" .Values.storage.size | regexMatch "^[0-9.]+([kMGTPE]|[KMGTPE]i|e[0-9]+)?$") }}
+{{- fail "storage.size must be a Kubernetes quantity, such as 20Gi" }}
 {{- end }}
 {{- if and (.Values.restore).enabled (not (get $settings "seedlog.remote.storage.url")) }}
 {{- fail "restore.enabled needs tiering.url" }}
