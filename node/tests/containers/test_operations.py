@@ -127,7 +127,7 @@ def test_removed_pods_wait_for_their_decommission(release: Release) -> None:
     release.seedlog("topic", "reassign", "orders", "-p", "0", "--replicas", "3,4,0")
     wait("the move", lambda: "orders" not in release.seedlog("topic", "reassignments"))
     with writer.writing("scaling down without a decommission"):
-        release.deploy("--set", "replicas=3")
+        assert "seedlog cluster decommission 4" in release.try_deploy("--set", "replicas=3").stdout
         release.await_waiting(3, "too few in-sync replicas")
         wait("kafka-4 to stop", lambda: 4 not in release.pods())
         release.seedlog("cluster", "decommission", "4")
