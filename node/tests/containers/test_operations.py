@@ -90,6 +90,24 @@ def test_a_value_that_repairs_a_pod_can_be_rolled_out(release: Release) -> None:
         release.await_rollout()
 
 
+def test_a_bad_setting_does_not_reach_the_other_pods(release: Release) -> None:
+    release.values["config"] = {"broker.rack": "$(NODE_ID) $$ 'a'"}
+    writer = release.start()
+    release.deploy("--set", "config.log.retention.hours=7d")
+    wait("kafka-2 to reject the setting", lambda: "Invalid value 7d" in release.log(2))
+    release.kubectl("exec", "kafka-0", "--", "sh", "-c", "kill 1")
+
+    def is_back() -> bool:
+        pod = release.pods()[0]
+        return is_ready(pod) and pod["status"]["containerStatuses"][0]["restartCount"] == 1
+
+    wait("kafka-0 to restart", is_back, 90)
+    assert "rack $(NODE_ID) $$ 'a'" in release.seedlog("cluster", "status")
+    with writer.writing("a rollback"):
+        assert release.helm("rollback", "kafka").returncode == 0
+        release.await_rollout()
+
+
 def test_pods_that_are_deleted_together_stop_in_turn(release: Release) -> None:
     writer = release.start()
     with writer.writing("two pods deleted together"):

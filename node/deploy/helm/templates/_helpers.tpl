@@ -99,7 +99,7 @@ env:
   {{- end }}
 volumeMounts:
   - {name: data, mountPath: /var/lib/seedlog}
-  - {name: config, mountPath: /run/seedlog, readOnly: true}
+  - {name: config, mountPath: /run/seedlog}
   {{- if .Values.secretName }}
   - {name: secret, mountPath: /run/secrets/seedlog, readOnly: true}
   {{- end }}

@@ -140,3 +140,16 @@
 {{- end }}
 {{- join "\n" $lines }}
 {{- end }}
+
+{{- /*
+The files of /run/seedlog by name, as JSON. client.properties is for `kubectl exec`. restore.properties has pod 0's settings for
+`seedlog recover`, whose copy of the history needs them after restore.enabled is removed.
+*/}}
+{{- define "seedlog.files" -}}
+{{- $server := include "seedlog.properties" (include "seedlog.settings" .) }}
+{{- $client := include "seedlog.properties" (include "seedlog.clientSettings" .) }}
+{{- $host := printf "%s-0.%s" .Release.Name (include "seedlog.domain" .) }}
+{{- $first := list "node.id=0" "process.roles=broker,controller" "listeners=CLIENT://:9092,NODE://:9094,CONTROLLER://:9093" }}
+{{- $first = append $first (printf "advertised.listeners=CLIENT://%s:9092,NODE://%s:9094" $host $host) }}
+{{- toJson (dict "server.properties" (print $server "\n") "client.properties" (print $client "\n") "restore.properties" (print $server "\n" (join "\n" $first) "\n")) }}
+{{- end }}

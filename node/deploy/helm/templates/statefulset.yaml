@@ -27,7 +27,7 @@ spec:
   template:
     metadata:
       labels: {{ include "seedlog.strings" (list $selector.matchLabels .Values.podLabels .Values.commonLabels) }}
-      {{- $own := dict "checksum/config" (sha256sum $settings) "kubectl.kubernetes.io/default-container" "seedlog" }}
+      {{- $own := dict "kubectl.kubernetes.io/default-container" "seedlog" }}
       annotations: {{ include "seedlog.strings" (list $own .Values.podAnnotations .Values.commonAnnotations) }}
     spec:
       {{- with include "seedlog.serviceAccount" . }}
@@ -61,6 +61,19 @@ spec:
         {{- end }}
         {{- end }}
       initContainers:
+        # With a shared ConfigMap, a bad value would also reach the pods that a rollout has spared, when their containers restart.
+        - name: config
+          {{- include "seedlog.container" . | nindent 10 }}
+          command:
+            - sh
+            - -ec
+            - 'while [ $# -gt 0 ]; do printf %s "$2" >"/run/seedlog/$1"; shift 2; done'
+            - write-files
+            {{- range $name, $text := include "seedlog.files" . | fromJson }}
+            - {{ $name }}
+            {{- /* Kubernetes expands $(NAME), and turns $$ into $. */}}
+            - {{ replace "$" "$$" $text | toJson }}
+            {{- end }}
         {{- if $rackLabel }}
         - name: rack
           {{- include "seedlog.container" . | nindent 10 }}
@@ -148,9 +161,7 @@ spec:
                   - {{ max 0 (sub $grace 120) | quote }}
                   - {{ quote .Values.clusterDomain }}
       volumes:
-        - name: config
-          configMap:
-            name: {{ .Release.Name | quote }}
+        - {name: config, emptyDir: {}}
         {{- with .Values.secretName }}
         - name: secret
           secret:
