@@ -38,7 +38,11 @@ def test_the_chart_passes_the_linter() -> None:
         ("config.broker.rack=a\nb=c", r"broker.rack=a\nb=c"),
         ("replicas=1,voters=1", "offsets.topic.replication.factor=1"),
         ("replicas=2,voters=1,config.default.replication.factor=3", "default.replication.factor=3"),
-        (f"{EXTERNAL},config.listener.name.client.ssl.client.auth=required", "listener.name.external.ssl.client.auth=required"),
+        # Even a dry run needs free node ports, and the Guide's test has the default ones.
+        (
+            f"{EXTERNAL},external.port=32092,config.listener.name.client.ssl.client.auth=required",
+            "listener.name.external.ssl.client.auth=required",
+        ),
     ],
 )
 def test_a_setting_is_applied_once(release: Release, flag: str, line: str) -> None:
