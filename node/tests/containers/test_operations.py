@@ -90,6 +90,24 @@ def test_a_value_that_repairs_a_pod_can_be_rolled_out(release: Release) -> None:
         release.await_rollout()
 
 
+def test_a_bad_setting_does_not_reach_the_other_pods(release: Release) -> None:
+    release.values["config"] = {"broker.rack": "$(NODE_ID) $$ 'a'"}
+    writer = release.start()
+    release.deploy("--set", "config.log.retention.hours=7d")
+    wait("kafka-2 to reject the setting", lambda: "Invalid value 7d" in release.log(2))
+    release.kubectl("exec", "kafka-0", "--", "sh", "-c", "kill 1")
+
+    def is_back() -> bool:
+        pod = release.pods()[0]
+        return is_ready(pod) and pod["status"]["containerStatuses"][0]["restartCount"] == 1
+
+    wait("kafka-0 to restart", is_back, 90)
+    assert "rack $(NODE_ID) $$ 'a'" in release.seedlog("cluster", "status")
+    with writer.writing("a rollback"):
+        assert release.helm("rollback", "kafka").returncode == 0
+        release.await_rollout()
+
+
 def test_pods_that_are_deleted_together_stop_in_turn(release: Release) -> None:
     writer = release.start()
     with writer.writing("two pods deleted together"):
@@ -127,7 +145,7 @@ def test_removed_pods_wait_for_their_decommission(release: Release) -> None:
     release.seedlog("topic", "reassign", "orders", "-p", "0", "--replicas", "3,4,0")
     wait("the move", lambda: "orders" not in release.seedlog("topic", "reassignments"))
     with writer.writing("scaling down without a decommission"):
-        release.deploy("--set", "replicas=3")
+        assert "seedlog cluster decommission 4" in release.try_deploy("--set", "replicas=3").stdout
         release.await_waiting(3, "too few in-sync replicas")
         wait("kafka-4 to stop", lambda: 4 not in release.pods())
         release.seedlog("cluster", "decommission", "4")
