@@ -42,6 +42,11 @@ fn log_in(site: &Site, issuer: &Issuer) -> Option<Connection> {
 
 /// `site` is that of node 1.
 fn correct(dir: &Path, site: &Site, clock: &Clock, issuer: &Issuer) {
+    // A node is ready before it has fetched the keys, and rejects every token until then.
+    eventually("the issuer's keys", || {
+        let log = site.read_log();
+        log.contains("loaded the issuer's keys").then_some(())
+    });
     let early = log_in(site, issuer);
     assert!(early.is_none(), "the token has expired by the node's clock");
 
