@@ -31,7 +31,14 @@ impl ReplicaSets {
     pub(super) fn before_replay(&mut self, image: &MetadataImage, record: &Record) {
         let chosen: Vec<&NodeId> = match record {
             Record::Partition(it) => it.isr.iter().collect(),
-            Record::PartitionChange(it) => it.isr.iter().flatten().chain(&it.leader).collect(),
+            Record::PartitionChange(it) => {
+                // A record that names the present leader only raises the epoch.
+                let topic = image.topic_by_id(it.topic_id);
+                let before = topic.and_then(|topic| topic.partition(it.partition_id));
+                let elected =
+                    (it.leader.iter()).filter(|id| before.is_none_or(|it| it.leader != **id));
+                it.isr.iter().flatten().chain(elected).collect()
+            }
             _ => Vec::new(),
         };
         if chosen
