@@ -133,7 +133,7 @@ fn stale_replica_does_not_outrank_an_emptied_one() {
 /// A restored partition directory brings back a tail that the follower had truncated, below its checkpointed high watermark.
 #[test]
 fn follower_truncates_a_restored_tail() {
-    drill::run(Family::Cluster, 0xd30029a, None).assert_ok();
+    check_regression(0xd30029a);
 }
 
 /// The balancer moves an audit's topic to a broker that has just joined.
