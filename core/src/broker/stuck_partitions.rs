@@ -17,6 +17,8 @@ use crate::{
     time::{Instant, Timestamp},
 };
 
+/// A longer scan goes on at the next timeout.
+const SLOTS_PER_TURN: usize = 200;
 const SCAN_INTERVAL_MS: u64 = 5_000;
 /// A remedy should show at once.
 const RESCAN_INTERVAL_MS: u64 = 500;
@@ -42,8 +44,9 @@ impl Broker {
             wall: cluster.expiry_time(now, || true),
             transaction_timeout_ms_max: timeout_ms.expect("the setting has a default"),
         };
-        let conditions = self.stuck_partitions.scan(now.instant, surroundings);
-        cluster.conditions.set(Source::StuckPartitions, conditions);
+        if let Some(conditions) = self.stuck_partitions.scan(now.instant, surroundings) {
+            cluster.conditions.set(Source::StuckPartitions, conditions);
+        }
     }
 }
 
@@ -66,8 +69,19 @@ struct OpenTransaction {
     orphaned_below: Offset,
 }
 
+/// What the scan under way has found.
+#[derive(Debug, Default)]
+struct Scan {
+    next_slot: usize,
+    follows_deletion: bool,
+    open: SortedMap<TopicPartition, OpenTransaction>,
+    rejected: Vec<TopicPartition>,
+    hanging: Vec<(TopicPartition, OpenTransaction)>,
+}
+
 #[derive(Debug)]
 pub(super) struct StuckPartitions {
+    scan: Scan,
     next_scan: Instant,
     /// The id of `__transaction_state` at the last scan.
     state_topic: Option<Uuid>,
@@ -76,8 +90,9 @@ pub(super) struct StuckPartitions {
 }
 
 impl StuckPartitions {
-    pub(super) const fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self {
+            scan: Scan::default(),
             next_scan: Instant::ORIGIN,
             state_topic: None,
             open: SortedMap::new(),
@@ -90,53 +105,72 @@ impl StuckPartitions {
             || self.state_topic.is_some() && self.state_topic != state_topic(image)
     }
 
-    /// The image must have caught up with the metadata log.
-    fn scan(&mut self, now: Instant, broker: Surroundings<'_>) -> Vec<Condition> {
+    /// Scans the next slots, and returns the conditions after the last. The image must have caught up with the metadata log.
+    fn scan(&mut self, now: Instant, broker: Surroundings<'_>) -> Option<Vec<Condition>> {
         let current = state_topic(broker.image);
         let before = std::mem::replace(&mut self.state_topic, current);
-        let is_state_lost = current.is_none() || before.is_some() && before != current;
-
-        let known = std::mem::take(&mut self.open);
-        let (mut rejected, mut hanging) = (Vec::new(), Vec::new());
-        for (_, partition) in broker.partitions.iter() {
-            if partition.has_rejected_truncation() {
-                rejected.push(partition);
-            }
-            // The source's coordinators end the transactions of a mirror.
-            let start = partition.log().first_open_transaction();
-            let Some(start) = start.filter(|_| !partition.is_read_only()) else {
-                continue;
+        if before.is_some() && before != current {
+            self.next_scan = now;
+            self.scan = Scan {
+                follows_deletion: true,
+                ..Scan::default()
             };
-
-            let earlier = known.get(partition.name());
-            let orphaned_below = match is_state_lost {
-                true => partition.log().end(),
-                false => earlier.map_or(0, |it| it.orphaned_below),
-            };
-            let open = OpenTransaction {
-                start,
-                orphaned_below,
-            };
-            self.open.insert(partition.name().clone(), open);
-
-            // Most transactions end between two scans, which spares the search for their producer.
-            let has_stayed = earlier.is_some_and(|it| it.start == start);
-            if partition.leadership().is_some()
-                && (start < orphaned_below || has_stayed && broker.is_overdue(partition, start))
-            {
-                hanging.push((partition.name(), open));
-            }
         }
 
+        let is_state_lost = current.is_none() || self.scan.follows_deletion;
+        let from = self.scan.next_slot;
+        for slot in broker.partitions.slots_from(from).take(SLOTS_PER_TURN) {
+            self.scan.next_slot += 1;
+            if let Some(partition) = slot {
+                self.examine(&broker, partition, is_state_lost);
+            }
+        }
+        if self.scan.next_slot == from + SLOTS_PER_TURN {
+            return None;
+        }
+
+        let scan = std::mem::take(&mut self.scan);
+        self.open = scan.open;
         let conditions = Vec::from_iter(
-            (rejected_truncations(broker.node_id, &rejected).into_iter())
-                .chain(hanging_transactions(broker.node_id, &hanging)),
+            (rejected_truncations(broker.node_id, &scan.rejected).into_iter())
+                .chain(hanging_transactions(broker.node_id, &scan.hanging)),
         );
         self.next_scan = now.plus_millis(match conditions.is_empty() {
             true => SCAN_INTERVAL_MS,
             false => RESCAN_INTERVAL_MS,
         });
-        conditions
+        Some(conditions)
+    }
+
+    fn examine(&mut self, broker: &Surroundings<'_>, partition: &Partition, is_state_lost: bool) {
+        let name = partition.name();
+        if partition.has_rejected_truncation() {
+            self.scan.rejected.push(name.clone());
+        }
+        // The source's coordinators end the transactions of a mirror.
+        let start = partition.log().first_open_transaction();
+        let Some(start) = start.filter(|_| !partition.is_read_only()) else {
+            return;
+        };
+
+        let earlier = self.open.get(name);
+        let orphaned_below = match is_state_lost {
+            true => partition.log().end(),
+            false => earlier.map_or(0, |it| it.orphaned_below),
+        };
+        let open = OpenTransaction {
+            start,
+            orphaned_below,
+        };
+        self.scan.open.insert(name.clone(), open);
+
+        // Most transactions end between two scans, which spares the search for their producer.
+        let has_stayed = earlier.is_some_and(|it| it.start == start);
+        if partition.leadership().is_some()
+            && (start < orphaned_below || has_stayed && broker.is_overdue(partition, start))
+        {
+            self.scan.hanging.push((name.clone(), open));
+        }
     }
 }
 
@@ -152,8 +186,8 @@ fn state_topic(image: &MetadataImage) -> Option<Uuid> {
     image.topic(TRANSACTIONS_TOPIC).map(|topic| topic.id())
 }
 
-fn rejected_truncations(node: NodeId, partitions: &[&Partition]) -> Option<Condition> {
-    let first = partitions.first()?.name();
+fn rejected_truncations(node: NodeId, partitions: &[TopicPartition]) -> Option<Condition> {
+    let first = partitions.first()?;
     let message = format!(
         "broker {node} has committed records that the leader lacks in {} partition(s), such as {first}, and stays out of their ISRs. \
          It may hold the only copy, so do not wipe or remove its replica. To keep the leader's records instead, set \
@@ -167,7 +201,7 @@ fn rejected_truncations(node: NodeId, partitions: &[&Partition]) -> Option<Condi
 
 fn hanging_transactions(
     node: NodeId,
-    partitions: &[(&TopicPartition, OpenTransaction)],
+    partitions: &[(TopicPartition, OpenTransaction)],
 ) -> Option<Condition> {
     let (first, open) = partitions.first()?;
     let cause = match open.start < open.orphaned_below {

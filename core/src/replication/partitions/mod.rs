@@ -388,6 +388,11 @@ impl Partitions {
             .filter_map(|(at, partition)| Some((SlotId::new(at)?, partition.as_deref()?)))
     }
 
+    /// Iterates over the slots from an index on, free ones too, for a scan that takes several turns.
+    pub(crate) fn slots_from(&self, index: usize) -> impl Iterator<Item = Option<&Partition>> {
+        visited(self.slots.iter().skip(index)).map(Option::as_deref)
+    }
+
     /// Returns whether no group commit is due or under way.
     #[must_use]
     pub fn is_flushed(&self) -> bool {
