@@ -23,14 +23,20 @@ use super::{
 };
 
 impl Raft {
-    /// Reads the latest untried snapshot that ends at or above the log start offset.
+    /// Reads the latest untried snapshot that ends at or above the log start offset, or that an unflushed log follows.
     pub(super) fn next_snapshot(&mut self, cx: &mut RaftContext<'_>) -> Result<(), RaftError> {
         let log_start = self.log.start();
         let Phase::Loading(loading) = &mut self.phase else {
             return Ok(());
         };
+
+        // A crash can keep the later segments of those appended after an installed snapshot, and lose the first. They are a torn
+        // tail. A corrupt snapshot rules that out: the flushed offset may have been lowered for its own installation.
+        let flushed = loading
+            .checkpoint
+            .filter(|_| loading.corrupt.is_none() && !self.config.clean);
         if let Some((id, len)) = loading.untried.pop()
-            && id.end_offset >= log_start
+            && (id.end_offset >= log_start || flushed.is_some_and(|it| it <= id.end_offset))
         {
             let path = self.log.dir().join(&id.file_name());
             let read = ReadFile::start(cx.storage, self.local.owner, path, u32::MAX);
@@ -85,6 +91,12 @@ impl Raft {
             return self.replay_from(cx, id.end_offset);
         }
         let is_own = snapshot.voters.len() == 1 && snapshot.voters.contains(self.local.key);
+        if is_own && id.end_offset < self.log.start() {
+            return Err(RaftError::Hole {
+                snapshot: id.end_offset,
+                log_start: self.log.start(),
+            });
+        }
         if is_own && !self.is_forced_snapshot(id) {
             // No peer could have sent this snapshot, so the log once contained all of it.
             return Err(RaftError::LogShort {
@@ -112,7 +124,7 @@ impl Raft {
         // A fully truncated log has no epochs before its start.
         let is_silent = self.log.latest_epoch().is_none();
         let agrees = own.is_some_and(|(epoch, end)| epoch == same.epoch && same.end <= end);
-        same.end <= self.log.end() && (is_silent || agrees)
+        (self.log.start()..=self.log.end()).contains(&same.end) && (is_silent || agrees)
     }
 
     /// Registers the loaded snapshot and all older ones.
@@ -122,7 +134,7 @@ impl Raft {
         (id, len): (SnapshotId, u64),
         timestamp: Timestamp,
     ) {
-        let log_start = self.log.start();
+        let log_start = self.log.start().min(id.end_offset);
         self.snapshots.found(id, SnapshotInfo { len, timestamp });
         if let Phase::Loading(loading) = &mut self.phase {
             loading.epoch = id.epoch;

@@ -217,3 +217,43 @@ fn slow_download_ends_although_the_leader_keeps_taking_snapshots() {
     assert!(quorum.live(away).raft.high_watermark() > end);
     quorum.check();
 }
+
+/// Cluster seed 0x11320bd.
+#[test]
+fn loss_of_the_first_segment_after_an_installation_is_a_torn_tail_only_if_it_was_not_flushed() {
+    for was_flushed in [false, true] {
+        let mut quorum = Quorum::new(1, 3, 0).with(eager).found();
+        quorum.run_until(3_000, Quorum::is_settled);
+        let away = quorum.leader().unwrap() % 3 + 1;
+        quorum.end(away, End::Power);
+        busy(&mut quorum, 40);
+        // It installs a snapshot and fills several segments, but takes no snapshot of its own.
+        quorum.at(away).config.max_record_bytes_between_snapshots = 1 << 20;
+        quorum.start(away);
+        quorum.assert_settles(10_000);
+        busy(&mut quorum, 20);
+        quorum.end(away, End::Kill);
+
+        let disk = &mut quorum.at(away).disk;
+        let paths = disk.paths();
+        let first = paths.iter().find_map(|it| it.strip_suffix(".log")).unwrap();
+        for suffix in [".log", ".index", ".timeindex"] {
+            disk.remove(&format!("{first}{suffix}"));
+        }
+        if !was_flushed {
+            let mark = paths.iter().find(|it| it.ends_with("synced-mark")).unwrap();
+            let zero = [&[0; 8][..], &crc32c::crc32c(&[0; 8]).to_be_bytes()].concat();
+            disk.tamper(mark, |bytes| *bytes = zero);
+        }
+
+        quorum.start(away);
+        quorum.run(2_000);
+        let fatal = &quorum.live(away).fatal;
+        assert_eq!(fatal.is_some(), was_flushed, "{fatal:?}");
+        if !was_flushed {
+            quorum.assert_settles(10_000);
+            let leader = quorum.leader().unwrap();
+            assert_eq!(quorum.live(away).state, quorum.live(leader).state);
+        }
+    }
+}
