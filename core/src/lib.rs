@@ -78,6 +78,11 @@ mod request;
 #[doc(hidden)]
 pub mod security;
 mod share;
+// Unit tests compile a copy that counts its work.
+#[cfg(test)]
+#[doc(hidden)]
+#[path = "../wire/src/sorted/mod.rs"]
+pub mod sorted;
 pub mod storage;
 #[cfg(test)]
 mod test_requests;
@@ -87,7 +92,10 @@ mod work;
 pub use acl::{AclFlaw, SUBNETS_LEVEL};
 #[doc(hidden)]
 pub use coordinator::{RecordField, decode_internal_record};
+#[doc(hidden)]
+pub use seedlog_wire::planted;
+#[cfg(not(test))]
+#[doc(hidden)]
+pub use seedlog_wire::sorted;
 #[doc(inline)]
 pub use seedlog_wire::{batch, client, ids, protocol, time};
-#[doc(hidden)]
-pub use seedlog_wire::{planted, sorted};

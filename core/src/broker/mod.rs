@@ -80,7 +80,7 @@ use crate::{
 };
 
 /// The owner of the metadata log's storage operations; the replica manager owns the rest.
-const RAFT: Owner = Owner(1);
+const RAFT: Owner = Owner::METADATA;
 
 /// The deterministic state machine of one node. It performs no I/O.
 #[derive(Debug)]
@@ -310,7 +310,7 @@ impl Broker {
         step: impl FnOnce(&mut Frontend, &mut Services<'_>) -> R,
     ) -> Option<R> {
         let cluster = self.cluster.as_mut()?;
-        let (partitions, log_starts) = self.replicas.for_clients();
+        let (partitions, log_starts, closed_sizes) = self.replicas.for_clients();
         let mut services = Services {
             now: self.now,
             planted: self.config.planted,
@@ -318,6 +318,7 @@ impl Broker {
             outputs: &mut self.outputs,
             partitions,
             log_starts,
+            closed_sizes,
             cluster,
             reads_near: self.reads_near,
             mirrors: &mut self.outbound.mirrors,
@@ -399,6 +400,8 @@ mod tiering_tests;
 mod transaction_tests;
 #[cfg(test)]
 mod watermark_tests;
+#[cfg(test)]
+mod work_tests;
 
 // The first release had these auto traits.
 impl std::panic::UnwindSafe for Broker {}

@@ -3,6 +3,7 @@
 use super::{Broker, Input, LOG_DIR, RAFT, Stage, mirroring};
 use crate::{
     event::Event,
+    frontend::Frontend,
     protocol::Listener,
     replica_manager::{Origin, PartitionChange, ReplicaEvent},
     storage::{Completion, Owner, StorageFault},
@@ -189,6 +190,7 @@ impl Broker {
                     self.on_opened_late(slot);
                 }
             }
+            ReplicaEvent::SizesKnown => drop(self.with_frontend(Frontend::on_sizes_known)),
             ReplicaEvent::LogClosed(slot) => self.on_log_closed(slot),
             ReplicaEvent::IdentityWritten => self.on_identified(),
             ReplicaEvent::LogDirFailed(path, fault) => self.on_log_dir_failure(path, fault),

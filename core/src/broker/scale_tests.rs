@@ -7,7 +7,10 @@ use super::{
 use crate::{
     event::Event,
     log::LogState,
-    protocol::{encode_request, messages::ProduceRequestData},
+    protocol::{
+        encode_request,
+        messages::{DescribeLogDirsRequestData, ProduceRequestData},
+    },
 };
 
 const LOGS: usize = 1100;
@@ -89,4 +92,29 @@ fn a_produce_with_thousands_of_batches_takes_several_turns() {
     host.wait(0);
     assert!(host.sent.pop_front().is_some());
     assert_eq!(host.end_offset("t"), 5000);
+}
+
+#[test]
+fn describe_log_dirs_opens_no_log_and_reports_the_sizes_of_open_ones() {
+    let sizes = |host: &mut Host| {
+        let request = DescribeLogDirsRequestData::default().with_topics(None);
+        let topics = host.round_trip(4, &request).results.remove(0).topics;
+        Vec::from_iter(topics.iter().map(|it| it.partitions[0].partition_size))
+    };
+    let mut host = Host::start(Disk::default(), 1, &[]);
+    for topic in 0..100 {
+        let name = format!("{topic:03}");
+        host.create(&name);
+        (0..topic % 3).for_each(|_| assert_eq!(host.produce(&name, -1, &["value"]).0, 0));
+    }
+    let expected = Vec::from_iter((0..100).map(|topic| topic % 3 * 73));
+    assert_eq!(sizes(&mut host), expected);
+    assert!(host.disk.paths_in("000-0").is_empty());
+
+    let mut host = Host::start(host.stop(), 2, &[]);
+    let open = host.disk.open_files();
+    assert_eq!(sizes(&mut host), expected);
+    assert_eq!(host.disk.open_files(), open);
+    assert_eq!(host.produce("001", -1, &["value"]).0, 0);
+    assert_eq!(sizes(&mut host)[1], 2 * 73);
 }

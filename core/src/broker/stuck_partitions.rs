@@ -11,14 +11,13 @@ use crate::{
     cluster::Source,
     controller::{decide::TRANSACTIONS_TOPIC, image::MetadataImage},
     ids::{NodeId, Offset, TopicPartition, Uuid},
+    planted::PlantedSet,
     protocol::health::{Condition, ConditionKind},
-    replication::{Partition, Partitions},
+    replication::{Partition, Partitions, SlotScan},
     sorted::SortedMap,
     time::{Instant, Timestamp},
 };
 
-/// A longer scan goes on at the next timeout.
-const SLOTS_PER_TURN: usize = 200;
 const SCAN_INTERVAL_MS: u64 = 5_000;
 /// A remedy should show at once.
 const RESCAN_INTERVAL_MS: u64 = 500;
@@ -41,6 +40,7 @@ impl Broker {
             node_id: self.config.node_id,
             image: cluster.image(),
             partitions: self.replicas.partitions(),
+            planted: self.config.planted,
             wall: cluster.expiry_time(now, || true),
             transaction_timeout_ms_max: timeout_ms.expect("the setting has a default"),
         };
@@ -56,6 +56,7 @@ struct Surroundings<'a> {
     node_id: NodeId,
     image: &'a MetadataImage,
     partitions: &'a Partitions,
+    planted: PlantedSet,
     /// The time by which state expires.
     wall: Timestamp,
     transaction_timeout_ms_max: i64,
@@ -72,7 +73,7 @@ struct OpenTransaction {
 /// What the scan under way has found.
 #[derive(Debug, Default)]
 struct Scan {
-    next_slot: usize,
+    slots: SlotScan,
     follows_deletion: bool,
     open: SortedMap<TopicPartition, OpenTransaction>,
     rejected: Vec<TopicPartition>,
@@ -118,14 +119,13 @@ impl StuckPartitions {
         }
 
         let is_state_lost = current.is_none() || self.scan.follows_deletion;
-        let from = self.scan.next_slot;
-        for slot in broker.partitions.slots_from(from).take(SLOTS_PER_TURN) {
-            self.scan.next_slot += 1;
-            if let Some(partition) = slot {
+        for slot in (self.scan.slots).next_slice(broker.partitions, broker.planted) {
+            if let Some(partition) = broker.partitions.get(slot) {
                 self.examine(&broker, partition, is_state_lost);
             }
         }
-        if self.scan.next_slot == from + SLOTS_PER_TURN {
+        // A longer scan goes on at the next timeout.
+        if !self.scan.slots.is_complete(broker.partitions) {
             return None;
         }
 

@@ -26,6 +26,7 @@ use crate::{
     },
     storage::{Completion, FileOp, FilePath, LogDirId},
     time::Timestamp,
+    work::visits,
 };
 
 pub(super) const CLIENT: ConnectionId = ConnectionId(1);
@@ -48,6 +49,8 @@ pub(super) struct Host {
     sync_rounds: usize,
     /// Completed reads that are withheld from the broker.
     held: Option<Vec<Completion>>,
+    /// The most work that one input has caused.
+    pub(super) longest_turn: usize,
 }
 
 impl Input {
@@ -68,13 +71,22 @@ impl Input {
 }
 
 impl Host {
-    pub(super) fn start(mut disk: Disk, seed: u8, properties: &[(&str, &str)]) -> Self {
+    pub(super) fn start(disk: Disk, seed: u8, properties: &[(&str, &str)]) -> Self {
+        Self::start_planted(disk, seed, properties, PlantedSet::NONE)
+    }
+
+    pub(super) fn start_planted(
+        mut disk: Disk,
+        seed: u8,
+        properties: &[(&str, &str)],
+        planted: PlantedSet,
+    ) -> Self {
         disk.kill();
         let now = Now {
             instant: Instant::ORIGIN,
             wall: Timestamp::from_millis(1_700_000_000_000),
         };
-        let broker = lone_broker(now, seed, properties);
+        let broker = planted_broker(now, seed, properties, planted);
         let mut host = Self {
             broker,
             disk,
@@ -87,6 +99,7 @@ impl Host {
             correlation_id: 0,
             sync_rounds: 0,
             held: None,
+            longest_turn: 0,
         };
         host.drain();
         let peer = std::net::SocketAddr::from(([127, 0, 0, 1], 5000));
@@ -101,8 +114,13 @@ impl Host {
     }
 
     pub(super) fn handle(&mut self, input: Input) {
-        self.broker.handle(self.now, input);
+        self.turn(input);
         self.drain();
+    }
+
+    fn turn(&mut self, input: Input) {
+        let work = counted_turn(&mut self.broker, self.now, input);
+        self.longest_turn = self.longest_turn.max(work);
     }
 
     pub(super) fn end_stream(&mut self, connection: ConnectionId) {
@@ -158,7 +176,7 @@ impl Host {
             }
             if done.is_empty() {
                 if let Some(connection) = sent.pop_front() {
-                    self.broker.handle(self.now, Input::Sent { connection });
+                    self.turn(Input::Sent { connection });
                     continue;
                 }
                 if syncs.is_empty() {
@@ -167,7 +185,7 @@ impl Host {
                 self.sync_rounds += 1;
                 done = std::mem::take(&mut syncs);
             }
-            self.broker.handle(self.now, Input::StorageMany(done));
+            self.turn(Input::StorageMany(done));
         }
     }
 
@@ -312,8 +330,23 @@ impl Host {
     }
 }
 
+/// Handles an input and returns its work: the visited entries, the outputs, and every 8 bytes that are sent.
+pub(super) fn counted_turn(broker: &mut Broker, now: Now, input: Input) -> usize {
+    visits::take();
+    broker.handle(now, input);
+    let outputs = broker.outputs.iter().map(|output| match output {
+        Output::Send { frame, .. } => 1 + frame.len() / 8,
+        _ => 1,
+    });
+    visits::take() + outputs.sum::<usize>()
+}
+
 /// Creates a broker that is the only voter.
 pub(super) fn lone_broker(now: Now, seed: u8, properties: &[(&str, &str)]) -> Broker {
+    planted_broker(now, seed, properties, PlantedSet::NONE)
+}
+
+fn planted_broker(now: Now, seed: u8, properties: &[(&str, &str)], planted: PlantedSet) -> Broker {
     let listener = |name: &str, advertised_port, kind| Listener {
         name: name.into(),
         advertised_host: "localhost".into(),
@@ -332,7 +365,7 @@ pub(super) fn lone_broker(now: Now, seed: u8, properties: &[(&str, &str)]) -> Br
         rack: None,
         log_dirs: 1,
         properties: properties.iter().map(own).collect(),
-        planted: PlantedSet::NONE,
+        planted,
     };
     let identity = Identity {
         incarnation: Uuid::from_random([seed; 16]),

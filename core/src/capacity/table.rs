@@ -188,11 +188,11 @@ capacities! {
 
     /// The bytes that all shards together replay before other work gets a turn.
     ShardReplayBytes = 256 * KIB, Size(512);
-    /// The timers, or groups of an expiry sweep, that one step handles.
+    /// The timers, groups of a sweep or share partitions of deleted topics that all shards together handle in one turn.
     GroupWork = 256, Size(1);
     /// A heartbeat matches no further topic name with a regex after so many steps. The next one continues.
     RegexSteps = 4_000_000, Size(256);
-    /// The timers of transactions that one step handles.
+    /// The timers of transactions that all shards together handle in one turn.
     TransactionTimers = 256, Size(1);
     /// A request with markers or verifications takes no further items above this estimated size.
     TransactionCallBytes = MIB, Size(64);
@@ -232,4 +232,9 @@ capacities! {
     SurveyRequests = 64, Size(1);
     /// The topics of one DescribeConfigs request of a survey.
     SurveyTopics = 200, Size(1);
+
+    // Work on all partitions.
+
+    /// The partitions that a periodic task, a change of a broker or the due timers handle in one turn.
+    PartitionSlice = 256, Size(2);
 }

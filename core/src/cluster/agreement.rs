@@ -94,7 +94,10 @@ impl Cluster {
 
     pub(super) fn take_relayed_defaults(&mut self, response: &BrokerHeartbeatResponseData) {
         if let Some(RelayedDefaults(defaults)) = response.payload()
-            && self.agreement.defaults.on_relayed(defaults)
+            && self
+                .agreement
+                .defaults
+                .on_relayed(defaults.into_iter().collect())
         {
             self.resolve_defaults();
         }
@@ -121,5 +124,6 @@ impl Cluster {
             let change = Change::Config(ConfigResource::all_brokers());
             self.events.push_back(ClusterEvent::Changed(change));
         }
+        self.log_defaults = self.layers().log_defaults();
     }
 }

@@ -3,13 +3,32 @@
 use super::Cluster;
 use crate::{
     config::{Layers, LogConfig},
-    controller::decide::is_internal_topic,
+    controller::{
+        decide::is_internal_topic,
+        image::{Change, ConfigResource, ResourceKind},
+    },
     registry,
+    sorted::SortedSet,
 };
 
 impl Cluster {
     pub(crate) fn layers(&self) -> Layers<'_> {
         self.image().layers(&self.fixed, self.node_id)
+    }
+
+    /// Drops the config changes of a batch that this node need not apply: those of other brokers, and all but the first of each
+    /// resource. The image has the whole batch by the time that the first is applied.
+    pub(super) fn skip_needless_configs(&self, changes: &mut Vec<Change>) {
+        let (own, mut seen) = (ConfigResource::broker(self.node_id), SortedSet::new());
+        changes.retain(|change| {
+            let Change::Config(resource) = change else {
+                return true;
+            };
+            let applies = resource.kind == ResourceKind::Topic
+                || resource.name.is_empty()
+                || *resource == own;
+            applies && seen.insert(resource.clone())
+        });
     }
 
     /// Returns whether only a coordinator may change a topic's records.
@@ -23,9 +42,9 @@ impl Cluster {
         let image = self.image();
         let layers = self.layers();
         // Overrides were validated before they were appended; an older release that rejects one uses the defaults.
-        let mut config = layers
-            .log_config(image.topic_configs(topic))
-            .unwrap_or_else(|_| layers.log_defaults());
+        let mut config = (self.log_defaults)
+            .with_overrides(image.topic_configs(topic))
+            .unwrap_or_else(|_| self.log_defaults.clone());
         // Retention must not delete coordinator state just because the topic was created with the default policy.
         if is_internal_topic(topic) && !config.cleanup_policy.compact {
             config.cleanup_policy.delete = false;

@@ -58,7 +58,7 @@ use self::{
     voters::{Addresses, Joining, VoterChanges},
 };
 use crate::{
-    config::{BrokerSettings, StaticConfig},
+    config::{BrokerSettings, LogConfig, StaticConfig},
     controller::{
         AnyReply, AnyRequest, Controller, ControllerOutput, ControllerRequest,
         decide::{DecisionContext, describe_configs},
@@ -96,6 +96,10 @@ pub(crate) struct Cluster {
     planted: PlantedSet,
     fixed: StaticConfig,
     pub(crate) settings: BrokerSettings,
+    /// The config of a topic without overrides.
+    log_defaults: LogConfig,
+    /// Counts the changes to the set of partitions, so that a group detects one in constant time.
+    topics_version: u64,
     cluster_id: Option<String>,
     directory: Uuid,
     raft: Raft,
@@ -146,6 +150,8 @@ impl Cluster {
         Self {
             node_id,
             planted: config.broker.planted,
+            log_defaults: (controller.committed().layers(&fixed, node_id)).log_defaults(),
+            topics_version: 0,
             fixed,
             settings,
             cluster_id: config.meta.cluster_id.clone(),
@@ -361,6 +367,10 @@ impl Cluster {
 
     pub(crate) const fn node_id(&self) -> NodeId {
         self.node_id
+    }
+
+    pub(crate) const fn topics_version(&self) -> u64 {
+        self.topics_version
     }
 
     pub(crate) fn is_metadata_current(&self) -> bool {

@@ -7,7 +7,7 @@ use super::{
     registration::RegistrationChange,
 };
 use crate::{
-    controller::features::Capability,
+    controller::{features::Capability, image::Change},
     event::Event,
     ids::{NodeId, Offset},
     peer::{self, CallError},
@@ -130,6 +130,7 @@ impl Cluster {
                 }
                 let loaded = self.controller.load_snapshot(end_offset, &records);
                 loaded.map_err(|error| format!("cannot load the metadata snapshot: {error}"))?;
+                self.topics_version += 1;
                 self.resolve_defaults();
                 self.refresh_settings();
                 self.events.push_back(ClusterEvent::Reloaded);
@@ -189,9 +190,12 @@ impl Cluster {
         } else {
             self.controller.replay_committed(base_offset, &records)
         };
-        let changes =
+        let mut changes =
             changes.map_err(|error| format!("cannot replay the metadata log: {error}"))?;
+
         self.update_defaults(&changes);
+        self.skip_needless_configs(&mut changes);
+        self.topics_version += u64::from(changes.iter().any(Change::adds_or_removes_partitions));
         self.events
             .extend(changes.into_iter().map(ClusterEvent::Changed));
         self.report_remote_logs(&records);
@@ -248,6 +252,12 @@ impl Cluster {
         if self.registration.is_none() {
             self.events.push_back(ClusterEvent::Unfenced);
         }
+    }
+
+    /// Appends records as if the active controller had decided on them.
+    #[cfg(test)]
+    pub(crate) fn append_records(&mut self, records: Vec<crate::controller::records::Record>) {
+        self.controller.append_own(records);
     }
 
     fn write_snapshot(

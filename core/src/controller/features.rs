@@ -207,6 +207,8 @@ pub(crate) enum Capability {
     SchemasMirror,
     /// New ACLs whose host is a subnet, which earlier releases store and ignore.
     SubnetAcls,
+    /// The largest timestamps of segments in `write-times`.
+    StoredMaxTimestamps,
 }
 
 impl Capability {
@@ -241,6 +243,7 @@ impl Capability {
             Self::LinkCheckpoints => ("a link's checkpoints", METADATA_VERSION, 7),
             Self::SchemasMirror => ("mirrors of a registry's topic", METADATA_VERSION, 7),
             Self::SubnetAcls => ("subnets in ACLs", METADATA_VERSION, SUBNETS_LEVEL),
+            Self::StoredMaxTimestamps => ("stored timestamps of segments", METADATA_VERSION, 8),
             Self::StoreClaims => ("claims to the object store", METADATA_VERSION, 6),
             Self::ShareGroups => ("share groups", SHARE_VERSION, 1),
             Self::DeadLetters => ("dead-letter topics", SHARE_VERSION, 2),

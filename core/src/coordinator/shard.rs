@@ -18,6 +18,7 @@ use super::{
 use crate::{
     acl::Subject,
     batch::{Batch, BatchBuilder, BuildError, Compression, Marker, NewRecord, ProducerState},
+    capacity::Capacity,
     config::Layers,
     controller::image::{Change, MetadataImage},
     event::Event,
@@ -64,6 +65,8 @@ pub(crate) struct ShardContext<'broker> {
     /// The time by which state expires.
     pub(crate) expiry_time: Timestamp,
     pub(crate) image: &'broker MetadataImage,
+    /// Changes with the set of partitions in the image.
+    pub(crate) topics_version: u64,
     pub(crate) layers: Layers<'broker>,
     /// The largest key plus value that the runtime can append.
     pub(crate) max_record_bytes: usize,
@@ -73,6 +76,15 @@ pub(crate) struct ShardContext<'broker> {
     pub(crate) is_writable: bool,
     /// The high watermark and the log end before this turn of the runtime.
     pub(crate) uncommitted: (Offset, Offset),
+    /// The shards that run in this turn, this one included.
+    pub(crate) running_shards: usize,
+}
+
+impl ShardContext<'_> {
+    /// Returns this shard's part of the work that all shards together may do in a turn.
+    pub(crate) fn share_of(&self, capacity: Capacity, planted: PlantedSet) -> usize {
+        capacity.size(planted).div_ceil(self.running_shards)
+    }
 }
 
 /// The sender of a request.
@@ -214,10 +226,10 @@ pub(crate) trait Shard {
     /// Returns when [`Shard::on_timeout`] is due. It stays in the past while work remains.
     fn deadline(&self) -> Option<Instant>;
 
-    /// Runs a bounded number of due timers.
+    /// Runs due timers, up to its [share](ShardContext::share_of) of the turn.
     fn on_timeout(&mut self, context: &ShardContext<'_>, effects: &mut Effects<Self::Task>);
 
-    /// Reacts to a change that the image already contains; `None` means the image was replaced.
+    /// Reacts to a deleted topic or a broker config, which the image already reflects; `None` means the image was replaced.
     fn on_metadata(
         &mut self,
         context: &ShardContext<'_>,

@@ -173,7 +173,7 @@ impl Frontend {
                 self.respond(services, call, response);
             }
             RequestBody::DescribeLogDirs(request) => {
-                log_dirs::execute(self, services, call, &request);
+                log_dirs::execute(self, services, call, request);
             }
             RequestBody::DescribeTopicPartitions(request) => {
                 topic_partitions::execute(self, services, call, context, &request);

@@ -2,6 +2,7 @@
 
 use super::{Call, Frontend, Services, metadata::text};
 use crate::{
+    logdir::ClosedSize,
     protocol::{
         messages::{
             DescribeLogDirsRequestData, DescribeLogDirsResponseData,
@@ -11,7 +12,7 @@ use crate::{
         },
         private::Carrier,
     },
-    replication::{Partitions, SlotId, Tiers},
+    replication::{Partition, PartitionState, Partitions, SlotId, Tiers},
     sorted::{SortedMap, SortedSet},
 };
 
@@ -21,11 +22,35 @@ pub(crate) struct VolumeSize {
     pub(crate) usable_bytes: u64,
 }
 
-/// Returns the local replicas that a request names; null names all.
-pub(super) fn slots(
+/// The requests that wait for the sizes of closed logs.
+#[derive(Debug, Default)]
+pub(super) struct PendingDescriptions {
+    requests: Vec<(Call, DescribeLogDirsRequestData)>,
+}
+
+impl Frontend {
+    pub(crate) fn on_sizes_known(&mut self, services: &mut Services<'_>) {
+        for (call, request) in std::mem::take(&mut self.log_dirs.requests) {
+            execute(self, services, call, request);
+        }
+    }
+}
+
+/// Returns the logs whose description needs more than their size on disk: a recovery may truncate one, and the upload lag of a
+/// tiered one depends on its offsets.
+pub(super) fn slots_to_open(
     partitions: &Partitions,
     request: &DescribeLogDirsRequestData,
 ) -> SortedSet<SlotId> {
+    let must_open =
+        |it: &Partition| it.state() == PartitionState::Opening || Tiers::of(it).is_tiered();
+    let mut slots = slots(partitions, request);
+    slots.retain(|slot| partitions.get(*slot).is_some_and(must_open));
+    slots
+}
+
+/// Returns the local replicas that a request names; null names all.
+fn slots(partitions: &Partitions, request: &DescribeLogDirsRequestData) -> SortedSet<SlotId> {
     let Some(topics) = &request.topics else {
         return partitions.iter().map(|(slot, _)| slot).collect();
     };
@@ -38,23 +63,36 @@ pub(super) fn slots(
         .collect()
 }
 
-/// Responds once the logs are open. Offline replicas are left out.
+/// Responds once all sizes are known. Offline replicas are left out.
 pub(super) fn execute(
     frontend: &mut Frontend,
     services: &mut Services<'_>,
     call: Call,
-    request: &DescribeLogDirsRequestData,
+    request: DescribeLogDirsRequestData,
 ) {
     let mut topics: SortedMap<&str, Vec<DescribeLogDirsPartition>> = SortedMap::new();
-    let replicas = slots(services.partitions, request)
-        .into_iter()
-        .filter_map(|slot| services.partitions.get(slot));
-    for replica in replicas.filter(|replica| replica.log().is_open()) {
+    let mut must_wait = false;
+    for slot in slots(services.partitions, &request) {
+        let Some(replica) = services.partitions.get(slot) else {
+            continue;
+        };
         let (name, log) = (replica.name(), replica.log());
+        let size = match replica.state() {
+            PartitionState::Open => ClosedSize::Known(log.size_bytes()),
+            PartitionState::Offline(_) | PartitionState::Deleted => continue,
+            _ if log.is_uncreated() => ClosedSize::Known(0),
+            _ => services.closed_sizes.find(slot, log.dir()),
+        };
+        must_wait |= size == ClosedSize::Pending;
+        let ClosedSize::Known(size) = size else {
+            continue;
+        };
+
+        let lag = log.is_open().then(|| replica.high_watermark() - log.end());
         let mut partition = DescribeLogDirsPartition::default()
             .with_partition_index(name.partition)
-            .with_partition_size(log.size_bytes().cast_signed())
-            .with_offset_lag((replica.high_watermark() - log.end()).max(0));
+            .with_partition_size(size.cast_signed())
+            .with_offset_lag(lag.unwrap_or(0).max(0));
         // Earlier versions have no tagged fields.
         if let Some(remote) = Tiers::of(replica).status().filter(|_| call.version >= 2) {
             partition.set_payload(&remote);
@@ -64,6 +102,10 @@ pub(super) fn execute(
             .or_default()
             .push(partition);
     }
+    if must_wait {
+        return frontend.log_dirs.requests.push((call, request));
+    }
+
     let topics = topics.into_iter().map(|(name, partitions)| {
         DescribeLogDirsTopic::default()
             .with_name(text(name))

@@ -102,6 +102,7 @@ pub(crate) struct Frontend {
     session_ids: SessionIds,
     /// The log directory's volume, if the driver reports it.
     pub(crate) volume: Option<VolumeSize>,
+    log_dirs: log_dirs::PendingDescriptions,
     lookups: list_offsets::PendingLookups,
     deletes: delete_records::PendingDeletes,
     peers: quorum::PeerRequests,
@@ -142,6 +143,7 @@ impl Frontend {
             fetches: fetch::ParkedFetches::new(fixed, session_slots, memory, planted),
             session_ids,
             volume: None,
+            log_dirs: log_dirs::PendingDescriptions::default(),
             lookups: list_offsets::PendingLookups::default(),
             deletes: delete_records::PendingDeletes::default(),
             peers: quorum::PeerRequests::default(),

@@ -141,7 +141,7 @@ fn named_slots(
             }
         }
         RequestBody::DescribeLogDirs(request) => {
-            for slot in super::log_dirs::slots(services.partitions, request) {
+            for slot in super::log_dirs::slots_to_open(services.partitions, request) {
                 found(services, slot);
             }
         }

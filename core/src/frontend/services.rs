@@ -7,7 +7,7 @@ use crate::{
     cluster::{Cluster, Tracked},
     controller::image::{MetadataImage, TopicImage},
     ids::{Epoch, NodeId, Uuid},
-    logdir::LogStarts,
+    logdir::{ClosedSizes, LogStarts},
     mirror::Mirrors,
     planted::PlantedSet,
     protocol::{ErrorCode, KafkaString, KafkaUuid, NodeEndpoint},
@@ -26,6 +26,7 @@ pub(crate) struct Services<'a> {
     pub(crate) outputs: &'a mut VecDeque<Output>,
     pub(crate) partitions: &'a mut Partitions,
     pub(crate) log_starts: &'a mut LogStarts<SlotId>,
+    pub(crate) closed_sizes: &'a mut ClosedSizes<SlotId>,
     pub(crate) cluster: &'a mut Tracked<Cluster>,
     /// Whether consumers are redirected to a replica in their rack: `replica.selector.class`.
     pub(crate) reads_near: bool,

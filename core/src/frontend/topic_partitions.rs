@@ -77,12 +77,7 @@ pub(super) fn execute(
         })
     };
     let mut response = if names.is_empty() {
-        page.describe(
-            page.image
-                .topics()
-                .map(|topic| topic.name().as_str())
-                .filter(is_visible),
-        )
+        page.describe(page.image.topic_names_from(page.start.0).filter(is_visible))
     } else {
         page.describe(names.iter().copied().filter(is_visible))
     };

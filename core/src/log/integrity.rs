@@ -5,6 +5,8 @@
 pub(crate) struct Integrity {
     /// The cluster is at `seedlog.metadata.version` 5.
     pub(crate) writes_checksums: bool,
+    /// The cluster is at level 8.
+    pub(crate) stores_max_timestamps: bool,
     /// No checksum covered the log start offset of the hint.
     pub(crate) is_start_unverified: bool,
     /// If this is known, opening the log verifies its boundaries.

@@ -232,7 +232,8 @@ impl Log {
     pub(super) fn maybe_finish_recovery(&mut self, cx: &mut LogContext<'_>) {
         match std::mem::replace(&mut self.state, State::Open) {
             State::Opening(recovery) if !self.producers.is_loading() => {
-                recovery.finish(&mut self.writer(cx))
+                recovery.finish(&mut self.writer(cx));
+                self.restore_max_timestamps(cx);
             }
             state => self.state = state,
         }

@@ -51,6 +51,7 @@ mod index_search;
 mod integrity;
 pub(crate) mod journaling;
 mod machine;
+mod max_timestamps;
 mod memory_index;
 pub(crate) mod mirroring;
 mod offset_index;

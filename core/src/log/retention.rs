@@ -192,7 +192,7 @@ impl Log {
         }
     }
 
-    fn last_record(&self, at: usize) -> LastRecord {
+    pub(super) fn last_record(&self, at: usize) -> LastRecord {
         let offset = self.segments().end_of(at, self.end()) - 1;
         let epoch = self.epochs().epoch_for(offset);
         (offset, epoch.unwrap_or(NO_LEADER_EPOCH))
@@ -208,7 +208,7 @@ impl Log {
             .unwrap_or_else(|| segment.created.as_millis())
     }
 
-    /// Persists the last write time of each segment without record timestamps.
+    /// Persists the last write time of each segment without record timestamps, and the largest timestamps of the others.
     pub(super) fn save_write_times(&mut self, cx: &mut LogContext<'_>) {
         let segments = self.segments();
         let lacks_timestamps = |at: &usize| match segments[*at].max_timestamp() {
@@ -218,6 +218,7 @@ impl Log {
         let times = (0..segments.len())
             .filter(lacks_timestamps)
             .map(|at| (self.last_record(at), self.last_write_ms(at)))
+            .chain(self.max_timestamp_entries())
             .collect();
         let mut side = self.side_files(cx);
         side.write_times.save(&mut side.io, times);

@@ -148,6 +148,9 @@ impl Log {
             side.producers.on_completion(&mut side.io, completion)?;
         } else {
             side.write_times.on_completion(&mut side.io, completion)?;
+            if side.write_times.is_idle() {
+                self.restore_max_timestamps(cx);
+            }
         }
         self.poll_producers(cx);
         if was_loading {

@@ -2,6 +2,10 @@
 //!
 //! Retention ages such a segment from its last write. Kafka takes the file's modification time, which the storage contract does
 //! not expose. A segment without an entry is aged from the time the log was opened, so losing this file only delays deletion.
+//!
+//! A long log also keeps [its segments' largest timestamps](super::max_timestamps) here.
+
+use std::ops::Range;
 
 use bytes::{Buf as _, BufMut as _};
 
@@ -47,6 +51,12 @@ impl WriteTimes {
 
     pub(super) fn get(&self, last: LastRecord) -> Option<i64> {
         self.times.get(&last).copied()
+    }
+
+    pub(super) fn within(&self, offsets: Range<Offset>) -> impl Iterator<Item = (LastRecord, i64)> {
+        let first = |offset: Offset| (offset, Epoch(i32::MIN));
+        let entries = self.times.range(first(offsets.start)..first(offsets.end));
+        entries.map(|(key, time)| (*key, *time))
     }
 
     /// Replaces the content, and rewrites the file if it changed.

@@ -2,6 +2,7 @@
 
 mod checkpoints;
 mod clean_marker;
+mod closed_sizes;
 #[doc(hidden)]
 pub mod cluster_id;
 pub mod files;
@@ -16,6 +17,7 @@ mod startup;
 
 pub use checkpoints::{CheckpointKind, Checkpoints};
 pub(crate) use clean_marker::MarkerRemoval;
+pub(crate) use closed_sizes::{ClosedSize, ClosedSizes};
 pub use flushed_offsets::FlushedOffsets;
 pub(crate) use flushed_offsets::FlushedOffsetsRewrite;
 pub use flusher::Flusher;

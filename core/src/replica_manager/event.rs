@@ -15,6 +15,8 @@ pub(crate) enum ReplicaEvent {
     Partition(SlotId, PartitionChange),
     /// A log has written everything that a clean shutdown needs.
     LogClosed(SlotId),
+    /// The sizes of all closed logs that requests wait for are known.
+    SizesKnown,
     /// `meta.properties` is durable.
     IdentityWritten,
     /// The log directory failed: which bytes are durable is unknown.

@@ -4,6 +4,7 @@
 //! changes, and serves appends and reads. Its [`LogManager`] owns the files that all logs of the directory share.
 
 mod collisions;
+mod configs;
 mod event;
 mod fetchers;
 mod full_disk;
@@ -39,7 +40,7 @@ use crate::{
     event::Event,
     ids::{Epoch, NodeId, Offset},
     log::{ReadId, ReadOutcome, ReadRequest},
-    logdir::LogStarts,
+    logdir::{ClosedSizes, LogStarts},
     planted::PlantedSet,
     protocol::health::Condition,
     remote::{StoreRequest, StoreResult},
@@ -97,6 +98,8 @@ pub(crate) struct ReplicaManager {
     node_id: NodeId,
     partitions: Partitions,
     logs: LogManager,
+    /// As last applied to the partitions.
+    topic_defaults: configs::TopicDefaults,
     repairs: repair::Repairs,
     stale: stale::StaleDirectories,
     collisions: collisions::Collisions,
@@ -118,6 +121,7 @@ impl ReplicaManager {
             node_id,
             partitions: Partitions::new(FLUSHER).within(memory, planted),
             logs: LogManager::new(root),
+            topic_defaults: configs::TopicDefaults::default(),
             throttle: throttling::FetchThrottle::NEW,
             repairs: repair::Repairs::default(),
             stale: stale::StaleDirectories::default(),
@@ -142,8 +146,15 @@ impl ReplicaManager {
     }
 
     /// Lends the frontend the tables that its handlers use as [`Origin::Client`].
-    pub(crate) const fn for_clients(&mut self) -> (&mut Partitions, &mut LogStarts<SlotId>) {
-        (&mut self.partitions, self.logs.log_starts())
+    pub(crate) const fn for_clients(
+        &mut self,
+    ) -> (
+        &mut Partitions,
+        &mut LogStarts<SlotId>,
+        &mut ClosedSizes<SlotId>,
+    ) {
+        let (log_starts, closed_sizes) = self.logs.for_clients();
+        (&mut self.partitions, log_starts, closed_sizes)
     }
 
     /// Starts to open a log, unless it is open; [`PartitionChange::Opened`] follows.
@@ -352,7 +363,7 @@ impl ReplicaManager {
 
     /// Submits the checkpoints and the group commit that this turn made necessary.
     pub(crate) fn end_turn(&mut self, env: &mut Env<'_>) {
-        self.logs.checkpoint_stale_names(env, &mut self.partitions);
+        self.logs.checkpoint_stale_names(env, &self.partitions);
         while let Some(TopicIdPartition {
             topic_id,
             partition: partition_id,

@@ -3,25 +3,26 @@
 use std::sync::Arc;
 
 use super::{
-    Env, Provenance, ReplicaManager, collisions::DirectoryClaim, mirroring::update_mirror,
+    Env, Provenance, ReplicaManager,
+    collisions::DirectoryClaim,
+    configs::{TopicDefaults, local_config},
+    mirroring::update_mirror,
     random_id,
 };
 use crate::{
-    cluster::Cluster,
-    config::{LogConfig, tiering::TierConfig},
     controller::{
         Capability,
         image::{
-            Change, ConfigResource, FORCED_EPOCH_SKIP, MetadataImage, NO_LEADER, PartitionImage,
-            ResourceKind, published::is_follower_disk_full,
+            Change, FORCED_EPOCH_SKIP, MetadataImage, NO_LEADER, PartitionImage,
+            published::is_follower_disk_full,
         },
     },
     event::Event,
     ids::{Epoch, NodeId, TopicIdPartition, TopicName, TopicPartition, Uuid},
-    log::set_aside_name,
+    log::{Integrity, set_aside_name},
     planted::Planted,
     replication::{
-        Elections, Fetchers, KnownBroker, LeaderAssignment, NewPartition, Partition, Partitions,
+        Elections, Fetchers, KnownBroker, LeaderAssignment, NewPartition, Partitions,
         ReplicationConfig, SlotId, Tiers, TopicSettings,
     },
     storage::FilePath,
@@ -39,6 +40,7 @@ impl ReplicaManager {
         let replication = ReplicationConfig::from(&cluster.settings);
         self.partitions.configure(replication);
         self.partitions.set_limits(env.io.planted);
+        self.topic_defaults = TopicDefaults::of(cluster);
         self.configure_stragglers(env);
         self.enable_journal(env);
         self.fetchers = Fetchers::new(replication);
@@ -75,7 +77,7 @@ impl ReplicaManager {
             self.remove_topic(env, &topic, id);
         }
         // Configs first: an ISR is judged by the settings that came with it.
-        self.apply_config(env, &ConfigResource::all_brokers());
+        self.apply_all_configs(env);
         for key in all_partitions(image) {
             self.reassign(env, key.topic_id, key.partition);
         }
@@ -198,8 +200,7 @@ impl ReplicaManager {
         let elections = elections(cluster.image(), log, partition);
         self.partitions.with(&mut env.io, slot, |partition, _, _| {
             partition.seed_high_watermark(high_watermark);
-            partition.integrity().writes_checksums =
-                cluster.image().supports(Capability::Checksums);
+            enable_formats(partition.integrity(), cluster.image());
             partition.integrity().is_start_unverified =
                 hint.shared_name && !self.logs.has_verified_starts();
             partition.set_elections(elections);
@@ -293,13 +294,13 @@ impl ReplicaManager {
         update_mirror(self, env, log);
         let assignment = assignment(partition, self.node_id);
 
-        let writes_checksums = env.cluster().image().supports(Capability::Checksums);
+        let image = env.cluster().image();
         let mut may_be_last = false;
         let leads = self
             .partitions
             .with(&mut env.io, slot, |partition, log, effects| {
                 partition.set_elections(elections);
-                partition.integrity().writes_checksums = writes_checksums;
+                enable_formats(partition.integrity(), image);
                 may_be_last = partition.may_have_lost_records();
                 partition.assign(log, assignment, effects);
                 partition.leadership().is_some()
@@ -322,35 +323,8 @@ impl ReplicaManager {
         }
     }
 
-    /// A broker config affects every topic that does not override it.
-    pub(super) fn apply_config(&mut self, env: &mut Env<'_>, resource: &ConfigResource) {
-        let named =
-            |(slot, partition): (SlotId, &Partition)| (slot, partition.name().topic.clone());
-        let affected: Vec<(SlotId, TopicName)> = if resource.kind == ResourceKind::Topic {
-            self.partitions
-                .of_topic(&resource.name)
-                .map(named)
-                .collect()
-        } else {
-            self.configure_stragglers(env);
-            self.partitions.iter().map(named).collect()
-        };
-        for (slot, topic) in affected {
-            let (config, tiers) = local_config(env.cluster(), topic.as_str());
-            self.tiering.update(env, &mut self.partitions, slot, tiers);
-            let settings = Arc::new(TopicSettings::from(&config));
-            self.partitions
-                .with(&mut env.io, slot, |partition, _, effects| {
-                    partition.set_settings(settings, effects);
-                    partition.allow_unclean_election(config.unclean_leader_election_enable);
-                });
-            self.note_flush_policy(env, slot);
-            self.note_throttle(env, slot, topic.as_str());
-        }
-    }
-
     /// Only a log comparison needs the history of the flush policy, and only replicated partitions have one.
-    fn note_flush_policy(&mut self, env: &Env<'_>, slot: SlotId) {
+    pub(super) fn note_flush_policy(&mut self, env: &Env<'_>, slot: SlotId) {
         if let Some(partition) = self.partitions.get(slot)
             && partition.assignment().replicas.len() > 1
             && env.cluster().image().supports(Capability::LogComparison)
@@ -359,6 +333,11 @@ impl ReplicaManager {
             unflushed.note(partition.topic_id(), partition.is_durable());
         }
     }
+}
+
+fn enable_formats(log: &mut Integrity, image: &MetadataImage) {
+    log.writes_checksums = image.supports(Capability::Checksums);
+    log.stores_max_timestamps = image.supports(Capability::StoredMaxTimestamps);
 }
 
 /// Updates a broker's epoch and whether it may join an ISR.
@@ -480,18 +459,4 @@ fn assignment(partition: &PartitionImage, local: NodeId) -> LeaderAssignment {
         adding: partition.adding_replicas.len(),
         isr: partition.isr.clone(),
     }
-}
-
-/// Returns the config of a topic's local logs, whose retention limits are the local ones.
-fn local_config(cluster: &Cluster, topic: &str) -> (LogConfig, Option<TierConfig>) {
-    let mut config = cluster.topic_config(topic);
-    let tiers = TierConfig::of(
-        &cluster.layers(),
-        cluster.image().topic_configs(topic),
-        &config,
-    );
-    if let Some(tiers) = tiers {
-        (config.retention_ms, config.retention_bytes) = (tiers.ms.local, tiers.bytes.local);
-    }
-    (config, tiers)
 }

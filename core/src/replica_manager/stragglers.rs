@@ -16,7 +16,7 @@ impl ReplicaManager {
         (self.partitions.stragglers()).configure(timeout, env.io.now.instant, env.io.planted);
     }
 
-    /// Call this for a new partition, and after its topic's configs have changed.
+    /// Call this for a new partition.
     pub(super) fn note_throttle(&mut self, env: &Env<'_>, slot: SlotId, topic: &str) {
         let is_throttled = lists_throttled_replicas(env.cluster().image().topic_configs(topic));
         (self.partitions.stragglers()).set_throttled(slot, is_throttled);

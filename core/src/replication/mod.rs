@@ -67,6 +67,7 @@ pub use partition::{
     PartitionState,
 };
 pub(crate) use partition::{Elections, Freshness, Tiers};
+pub(crate) use partitions::SlotScan;
 pub use partitions::{Context, Partitions};
 pub use progress::{FollowerFetch, FollowerProgress};
 pub use read_replica::{ReadableReplica, preferred_read_replica};

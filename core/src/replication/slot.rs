@@ -12,7 +12,7 @@ pub struct SlotId(u32);
 const FIRST_OWNER: u32 = 64;
 
 impl SlotId {
-    pub(super) fn new(index: usize) -> Option<Self> {
+    pub(crate) fn new(index: usize) -> Option<Self> {
         u32::try_from(index).ok().map(Self)
     }
 

@@ -133,6 +133,9 @@ pub struct Owner(pub u32);
 impl Owner {
     /// Discards the completion, as for a close or a best-effort removal.
     pub const NOBODY: Self = Self(0);
+
+    /// The metadata log. The quorum loses its leader if these operations queue behind those of the partitions.
+    pub const METADATA: Self = Self(1);
 }
 
 /// A submitted operation.

@@ -1,4 +1,4 @@
-//! Counts the entries that the core's scans visit on this test's thread.
+//! Counts the entries that the core visits on this test's thread.
 
 use std::cell::Cell;
 
@@ -6,8 +6,8 @@ thread_local! {
     static VISITS: Cell<usize> = const { Cell::new(0) };
 }
 
-pub(super) fn add() {
-    VISITS.set(VISITS.get() + 1);
+pub(crate) fn add(count: usize) {
+    VISITS.set(VISITS.get() + count);
 }
 
 /// Returns the visits since the last call.

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 
-use super::tests::{Disk, produce_request};
+use super::tests::{Disk, counted_turn, produce_request};
 use super::*;
 use crate::{
     ids::{ConnectionId, NodeId, Uuid},
@@ -75,6 +75,9 @@ pub(super) struct Net {
     pub(super) racks: &'static [&'static str],
     /// The first nodes are the voters and no brokers; with 0, every node is both.
     pub(super) dedicated_controllers: usize,
+    pub(super) planted: PlantedSet,
+    /// The most work that one input has caused on any node.
+    pub(super) longest_turn: usize,
 }
 
 /// The one host outside the cluster that accepts no connection.
@@ -130,6 +133,8 @@ impl Net {
             correlation_id: 0,
             racks: &[],
             dedicated_controllers: 0,
+            planted: PlantedSet::NONE,
+            longest_turn: 0,
             properties: properties.iter().chain(overrides).map(own).collect(),
         }
     }
@@ -156,7 +161,7 @@ impl Net {
             rack: (self.racks.get(at)).map(|it| (*it).to_owned()),
             log_dirs: 1,
             properties: self.properties.clone(),
-            planted: PlantedSet::NONE,
+            planted: self.planted,
         };
         if self.dedicated_controllers > 0 {
             config.voters.truncate(self.dedicated_controllers);
@@ -213,7 +218,7 @@ impl Net {
 
     pub(super) fn feed(&mut self, at: usize, input: Input) {
         if let Some(broker) = &mut self.nodes[at].broker {
-            broker.handle(self.now, input);
+            self.longest_turn = counted_turn(broker, self.now, input).max(self.longest_turn);
             self.drain(at);
         }
     }
@@ -254,7 +259,7 @@ impl Net {
                 return;
             };
             if let Some(broker) = &mut self.nodes[at].broker {
-                broker.handle(self.now, input);
+                self.longest_turn = counted_turn(broker, self.now, input).max(self.longest_turn);
             }
         }
     }

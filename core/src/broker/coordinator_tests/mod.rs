@@ -1,10 +1,10 @@
 //! The coordinator runtime inside whole brokers.
 
+mod deletion;
 mod failover;
 mod loading;
 mod memory;
 mod routing;
-mod work;
 mod writing;
 
 use super::{

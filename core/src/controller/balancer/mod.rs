@@ -95,6 +95,20 @@ impl Balancer {
                 .changed
                 .extend(image.reassignments().map(|(key, _)| key)),
             Record::Balancing(_) | Record::ManualAssignment(_) => self.plan = None,
+            // These are frequent and move no replica. While a goal is out of reach, each would cause a new plan.
+            Record::NoOp(_)
+            | Record::Acl(_)
+            | Record::ClientQuota(_)
+            | Record::RateQuota(_)
+            | Record::ScramCredential(_)
+            | Record::RemoveScramCredential(_)
+            | Record::ProducerIds(_)
+            | Record::GroupConfig(_)
+            | Record::RemoteLog(_)
+            | Record::RemoteSegments(_)
+            | Record::StoreClaim(_)
+            | Record::MirrorPartition(_)
+            | Record::LinkCheckpoint(_) => return,
             _ => {}
         }
         self.is_dirty = true;

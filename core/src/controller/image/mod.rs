@@ -6,6 +6,7 @@
 
 mod access;
 mod balancing;
+mod change;
 mod cluster;
 mod configs;
 mod credentials;
@@ -29,6 +30,7 @@ pub(crate) use self::links::CutoverPoint;
 pub(crate) use self::offline::{LOST_DIRECTORY, io_error_marker, is_offline_in, offline_marker};
 pub(crate) use self::recovery::{FORCED_EPOCH_SKIP, PRODUCER_ID_SKIP, forced_recoveries};
 pub use self::{
+    change::Change,
     cluster::BrokerImage,
     configs::{ConfigResource, ResourceKind},
     error::ReplayError,
@@ -47,52 +49,6 @@ use crate::{
     ids::{NodeId, TopicIdPartition, TopicName, Uuid},
     sorted::SortedMap,
 };
-
-/// The effect of one replayed record.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[must_use]
-pub enum Change {
-    /// No change that needs action.
-    None,
-    /// A feature's level.
-    FeatureLevel(String),
-    /// The cluster id was set.
-    ClusterId,
-    /// The voter set.
-    Voters,
-    /// A broker registered, changed or was unregistered.
-    Broker(NodeId),
-    /// A topic was created, still without partitions.
-    TopicCreated(Uuid),
-    /// A partition was created.
-    PartitionCreated {
-        /// The topic.
-        topic_id: Uuid,
-        /// The partition index.
-        partition_id: i32,
-    },
-    /// A partition's leader, replicas or ISR changed.
-    PartitionChanged {
-        /// The topic.
-        topic_id: Uuid,
-        /// The partition index.
-        partition_id: i32,
-    },
-    /// A leader from outside the ISR and ELR may lack committed records. The topic allows unclean elections, an operator requested
-    /// one, or the replica had the best log.
-    LeaderElectedUncleanly {
-        /// The topic.
-        topic_id: Uuid,
-        /// The partition index.
-        partition_id: i32,
-    },
-    /// A topic was deleted; this is its last state.
-    TopicRemoved(Arc<TopicImage>),
-    /// A config of this resource changed.
-    Config(ConfigResource),
-    /// The ELRs of these partitions were cleared, and their partition epochs bumped.
-    ElrCleared(Vec<(Uuid, i32)>),
-}
 
 /// The state that the metadata log describes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -391,6 +347,11 @@ impl MetadataImage {
     /// Returns all topics, by name.
     pub fn topics(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
         self.topics.by_name()
+    }
+
+    /// Iterates over the topics' names in order, beginning with `first` or the next after it.
+    pub(crate) fn topic_names_from(&self, first: &str) -> impl Iterator<Item = &str> + use<'_> {
+        self.topics.names_from(first)
     }
 
     /// Returns the number of topics.

@@ -1,13 +1,12 @@
 //! Topics and partitions in the image, with the look-ups that keep a request's cost independent of their number.
 
-use std::sync::Arc;
+use std::{ops::Bound, sync::Arc};
 
 use super::{index::PartitionIndex, partition::PartitionImage};
 use crate::{
     controller::records::{PartitionChangeV1, PartitionV1},
     ids::{TopicIdPartition, TopicName, Uuid},
     sorted::{SortedMap, SortedSet},
-    work::visited,
 };
 
 /// A topic; cheap to share, copied only when it changes while shared.
@@ -34,6 +33,9 @@ impl TopicImage {
     /// Returns the partitions, from number 0 on without a gap.
     #[must_use]
     pub fn partitions(&self) -> &[PartitionImage] {
+        // Callers scan it; those that need one use `partition`.
+        #[cfg(test)]
+        crate::work::visits::add(self.partitions.len());
         &self.partitions
     }
 
@@ -75,7 +77,14 @@ impl Topics {
     }
 
     pub(super) fn by_name(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
-        visited(self.by_name.values()).filter_map(|id| self.by_id.get(id))
+        self.by_name.values().filter_map(|id| self.by_id.get(id))
+    }
+
+    pub(super) fn names_from(&self, first: &str) -> impl Iterator<Item = &str> + use<'_> {
+        let names = self
+            .by_name
+            .range::<str, _>((Bound::Included(first), Bound::Unbounded));
+        names.map(|(name, _)| name.as_str())
     }
 
     pub(super) fn len(&self) -> usize {

@@ -142,6 +142,11 @@ impl ActiveState {
         }
     }
 
+    /// Returns whether the records that earlier turns decided on are committed up to `end`.
+    pub(super) fn is_committed_below(&self, end: Offset) -> bool {
+        (self.batches.front()).is_none_or(|(base_offset, _)| *base_offset >= end)
+    }
+
     /// Holds a reply until all records so far are committed.
     pub(super) fn park(&mut self, ticket: Ticket, reply: impl Into<AnyReply>) {
         self.parked.push_back((self.log_end, ticket, reply.into()));

@@ -304,7 +304,7 @@ impl Controller {
         let leading = self.leading.as_ref()?;
         let deadlines = [
             leading.sessions.deadline(),
-            leading.work.deadline(),
+            leading.work.deadline(self.may_continue_work()),
             leading.balancer.deadline(),
             self.link_leases.deadline(),
         ];

@@ -1,4 +1,7 @@
 //! Runs work that scales with the partition count in slices, one per turn, so that it does not block requests.
+//!
+//! A slice waits until the one before it is committed. Otherwise all would be committed at once, and every broker would apply them
+//! in one turn.
 
 use std::collections::VecDeque;
 
@@ -13,7 +16,7 @@ use crate::{
         request::Ticket,
         sessions::Sessions,
     },
-    ids::TopicIdPartition,
+    ids::{Offset, TopicIdPartition},
     time::Instant,
 };
 
@@ -36,6 +39,8 @@ pub(super) struct WorkQueue {
     queue: VecDeque<Work>,
     /// The end of the last turn, which is when the queued work became due.
     since: Instant,
+    /// The log end after the last slice that left work to do.
+    slice_end: Offset,
     balance: Option<Periodic>,
     unclean: Option<Periodic>,
 }
@@ -111,9 +116,9 @@ impl WorkQueue {
         });
     }
 
-    /// Returns the next deadline, which is in the past while work is queued.
-    pub(super) fn deadline(&self) -> Option<Instant> {
-        let left = (!self.queue.is_empty()).then_some(self.since);
+    /// Returns the next deadline, which is in the past while work is queued and `may_continue`.
+    pub(super) fn deadline(&self, may_continue: bool) -> Option<Instant> {
+        let left = (may_continue && !self.queue.is_empty()).then_some(self.since);
         let periodic = [self.balance, self.unclean].into_iter().flatten();
         periodic.map(|periodic| periodic.due).chain(left).min()
     }
@@ -171,10 +176,25 @@ impl Controller {
         }
     }
 
+    pub(super) fn may_continue_work(&self) -> bool {
+        (self.leading.as_ref()).is_none_or(|it| it.is_committed_below(it.work.slice_end))
+    }
+
     /// Runs one slice of queued work, and ends the turn.
     pub(super) fn work(&mut self, now: Instant) {
-        let planted = self.context().planted;
-        let mut budget = Capacity::ControllerSlice.size(planted);
+        if self.may_continue_work() {
+            self.run_slice(now);
+        }
+        self.balance(now);
+        if let Some(leading) = &mut self.leading {
+            leading.work.since = now;
+            leading.emit_batch(&mut self.outputs);
+            leading.release(self.committed_end, &mut self.outputs, &mut self.responses);
+        }
+    }
+
+    fn run_slice(&mut self, now: Instant) {
+        let mut budget = Capacity::ControllerSlice.size(self.planted);
         while budget > 0
             && let Some(work) = self
                 .leading
@@ -187,18 +207,10 @@ impl Controller {
             };
             budget = budget.saturating_sub(spent.max(1));
         }
-        if self
-            .leading
-            .as_ref()
-            .is_some_and(|it| !it.work.queue.is_empty())
-        {
-            Capacity::ControllerSlice.mark_full(planted);
-        }
-        self.balance(now);
-        if let Some(leading) = &mut self.leading {
-            leading.work.since = now;
-            leading.emit_batch(&mut self.outputs);
-            leading.release(self.committed_end, &mut self.outputs, &mut self.responses);
+
+        if let Some(leading) = self.leading.as_mut().filter(|it| !it.work.queue.is_empty()) {
+            Capacity::ControllerSlice.mark_full(self.planted);
+            leading.work.slice_end = leading.log_end;
         }
     }
 

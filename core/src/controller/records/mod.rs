@@ -225,4 +225,4 @@ records! {
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

@@ -16,7 +16,7 @@ fn endpoint() -> EndpointV1 {
     }
 }
 
-fn samples() -> Vec<Record> {
+pub(crate) fn samples() -> Vec<Record> {
     [
         cluster_samples(),
         topic_samples(),

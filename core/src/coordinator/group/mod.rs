@@ -23,6 +23,7 @@ mod responses;
 mod settings;
 mod share;
 mod step;
+mod subscriptions;
 mod summary;
 mod sweeps;
 #[cfg(test)]
@@ -59,8 +60,8 @@ use crate::{
     planted::PlantedSet,
     protocol::{ApiKey, ErrorCode, RequestBody, ResponseBody},
     replication::Partition,
+    sorted::SortedMap,
     time::Instant,
-    work::LargeMap,
 };
 
 /// A name or id. Always a copy, so that state never keeps a request frame alive.
@@ -102,7 +103,7 @@ pub(crate) struct GroupShard {
     settings: Settings,
     loader: Loader,
     transactions: OpenTransactions,
-    groups: LargeMap<Id, Group>,
+    groups: SortedMap<Id, Group>,
     by_topic: TopicIndex,
     /// The sum of [`Group::bytes`].
     bytes: usize,
@@ -111,8 +112,6 @@ pub(crate) struct GroupShard {
     next_sweep: Instant,
     /// The last group that an unfinished expiry sweep has visited.
     swept: Option<Id>,
-    /// Counts changes to the set of partitions, so that a heartbeat detects one in constant time.
-    topics_version: u64,
     rng: ChaCha12Rng,
     planted: PlantedSet,
 }
@@ -139,7 +138,7 @@ impl GroupShard {
             group: &id,
             now: context.now,
             image: context.image,
-            topics_version: self.topics_version,
+            topics_version: context.topics_version,
             max_record_bytes: context.max_record_bytes,
             free_bytes: self
                 .settings
@@ -356,14 +355,13 @@ impl Shard for GroupShard {
             settings: Settings::read(layers),
             loader: Loader::default(),
             transactions: OpenTransactions::new(),
-            groups: LargeMap::default(),
+            groups: SortedMap::new(),
             by_topic: TopicIndex::default(),
             bytes: 0,
             timers: Timers::default(),
             pending: PendingResponses::default(),
             next_sweep: Instant::NEVER,
             swept: None,
-            topics_version: 0,
             rng: ChaCha12Rng::from_seed(seed),
             planted,
         }
@@ -430,7 +428,7 @@ impl Shard for GroupShard {
     }
 
     fn on_timeout(&mut self, context: &ShardContext<'_>, effects: &mut Effects) {
-        for _ in 0..Capacity::GroupWork.size(self.planted) {
+        for _ in 0..context.share_of(Capacity::GroupWork, self.planted) {
             let Some((id, timer)) = self.timers.pop_due(context.now.instant) else {
                 break;
             };
@@ -459,17 +457,8 @@ impl Shard for GroupShard {
         _: &mut Effects,
     ) {
         match change {
-            None => {
-                self.topics_version += 1;
-                self.settings = Settings::read(context.layers);
-            }
-            Some(Change::TopicCreated(_) | Change::PartitionCreated { .. }) => {
-                self.topics_version += 1
-            }
-            Some(Change::TopicRemoved(topic)) => {
-                self.topics_version += 1;
-                self.by_topic.on_deleted(topic.name().as_str());
-            }
+            None => self.settings = Settings::read(context.layers),
+            Some(Change::TopicRemoved(topic)) => self.by_topic.on_deleted(topic.name().as_str()),
             Some(Change::Config(resource)) if resource.kind == ResourceKind::Broker => {
                 self.settings = Settings::read(context.layers);
             }

@@ -37,6 +37,14 @@ enum State<S: Shard> {
     },
 }
 
+/// What a shard shares the broker with.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct OtherShards {
+    pub(super) bytes: usize,
+    /// How many of them run in this turn.
+    pub(super) running: usize,
+}
+
 /// A shard and the requests that wait for it.
 #[derive(Debug)]
 pub(super) struct Hosted<S: Shard> {
@@ -52,7 +60,7 @@ pub(super) struct Hosted<S: Shard> {
     append_failure: Option<AppendFailure>,
     backoff_ms: u64,
     /// As of the latest step.
-    other_shards_bytes: usize,
+    others: OtherShards,
     deadline: Option<Instant>,
     /// Timers that have work left wait until then. Each append would otherwise start another slice.
     yields_until: Instant,
@@ -70,7 +78,7 @@ impl<S: Shard> Hosted<S> {
             effects: Effects::default(),
             append_failure: None,
             backoff_ms: RELOAD_BACKOFF_MS,
-            other_shards_bytes: 0,
+            others: OtherShards::default(),
             deadline: None,
             yields_until: now,
         }
@@ -141,7 +149,7 @@ impl<S: Shard> Hosted<S> {
         {
             change(
                 shard,
-                &context(env, partition, self.other_shards_bytes),
+                &context(env, partition, self.others),
                 &mut self.effects,
             );
         }
@@ -163,9 +171,9 @@ impl<S: Shard> Hosted<S> {
         resources: &mut Resources<S::Task>,
         replicas: &mut ReplicaManager,
         env: &mut Env<'_>,
-        all_shards_bytes: usize,
+        others: OtherShards,
     ) {
-        self.other_shards_bytes = all_shards_bytes - self.bytes();
+        self.others = others;
         let mut replica = Replica {
             replicas,
             env,
@@ -243,7 +251,7 @@ impl<S: Shard> Hosted<S> {
         {
             let partition = replica.partition();
             shard.on_loaded(
-                &context(replica.env, partition, self.other_shards_bytes),
+                &context(replica.env, partition, self.others),
                 &mut self.effects,
             );
             self.state = State::Active(shard, Writer::new(partition.log().end()));
@@ -274,7 +282,7 @@ impl<S: Shard> Hosted<S> {
             None => {}
         }
         writer.write(replica, &mut self.effects)?;
-        let context = context(replica.env, replica.partition(), self.other_shards_bytes);
+        let context = context(replica.env, replica.partition(), self.others);
         while let Some((token, request)) = self.queue.pop_first() {
             if writer.is_full()
                 || S::is_write(request.body.api())
@@ -346,16 +354,18 @@ impl<S: Shard> Hosted<S> {
 fn context<'broker>(
     env: &Env<'broker>,
     partition: &Partition,
-    other_shards_bytes: usize,
+    others: OtherShards,
 ) -> ShardContext<'broker> {
     ShardContext {
         now: env.io.now,
         expiry_time: env.expiry_time(),
         image: env.cluster().image(),
+        topics_version: env.cluster().topics_version(),
         layers: env.cluster().layers(),
         max_record_bytes: max_record_bytes(partition),
         uncommitted: (partition.high_watermark(), partition.log().end()),
         is_writable: partition.check_writable(Acks::All).is_ok(),
-        other_shards_bytes,
+        other_shards_bytes: others.bytes,
+        running_shards: others.running + 1,
     }
 }

@@ -9,7 +9,10 @@ mod writer;
 
 use std::{collections::VecDeque, net::IpAddr, sync::Arc};
 
-use self::{hosted::Hosted, loader::ReplayBudget};
+use self::{
+    hosted::{Hosted, OtherShards},
+    loader::ReplayBudget,
+};
 use super::{
     VerificationGuard,
     shard::{Effects, ReplyToken, Shard, ShardContext},
@@ -17,7 +20,10 @@ use super::{
 use crate::{
     acl::Subject,
     batch::Compression,
-    controller::{Capability, image::Change},
+    controller::{
+        Capability,
+        image::{Change, ResourceKind},
+    },
     ids::{ConnectionId, Epoch, Offset, Uuid},
     protocol::{ClientId, ErrorCode, RequestBody, ResponseBody},
     replica_manager::{Completed, Env, Origin, ReplicaManager},
@@ -192,11 +198,18 @@ impl<S: Shard> Runtime<S> {
         if self.dirty.is_empty() {
             return false;
         }
+        let running = self.dirty.len() - 1;
         while let Some(index) = self.dirty.pop_first() {
             self.reconcile(replicas, env, index, false);
             let bytes: usize = self.shards.values().map(|shard| shard.bytes()).sum();
             if let Some(shard) = self.shards.get_mut(&index) {
-                shard.step(&mut self.resources, replicas, env, bytes);
+                let bytes = bytes - shard.bytes();
+                shard.step(
+                    &mut self.resources,
+                    replicas,
+                    env,
+                    OtherShards { bytes, running },
+                );
             }
         }
         self.deadline = self
@@ -307,7 +320,10 @@ impl<S: Shard> Runtime<S> {
                 self.dirty
                     .extend(local.map(|(_, partition)| partition.name().partition));
             }
-            Some(_) => {}
+            Some(Change::TopicRemoved(_)) => {}
+            Some(Change::Config(it)) if it.kind == ResourceKind::Broker || it.name == topic => {}
+            // One batch may have thousands of these, and shards read them from the image when they need them.
+            Some(_) => return,
         }
         for (index, shard) in &mut self.shards {
             shard.update(replicas, env, |shard, context, effects| {

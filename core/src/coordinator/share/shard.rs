@@ -6,6 +6,7 @@ use super::{
     wire::{self, Outcome},
 };
 use crate::{
+    capacity::Capacity,
     config::Layers,
     controller::image::Change,
     coordinator::{
@@ -22,7 +23,6 @@ use crate::{
     share::{Progress, ShareKey, StateOp, StateResult, UNSET},
     sorted::{SortedMap, SortedSet},
     time::Instant,
-    work::LargeMap,
 };
 
 type Effects = crate::coordinator::shard::Effects<std::convert::Infallible>;
@@ -38,8 +38,10 @@ const REQUEST_BYTES_MAX: usize = 32 << 20;
 
 #[derive(Debug)]
 pub(crate) struct StateShard {
-    snapshots: LargeMap<ShareKey, Snapshot>,
+    snapshots: SortedMap<ShareKey, Snapshot>,
     by_topic: SortedMap<Uuid, SortedSet<ShareKey>>,
+    /// Topics whose state is yet to be removed. Requests for them fail already.
+    deleted_topics: SortedSet<Uuid>,
     /// The estimated memory of the snapshots.
     bytes: usize,
     /// No state is created once this broker's shards have this much.
@@ -155,20 +157,25 @@ impl StateShard {
         }
     }
 
-    fn remove_deleted_topics(&mut self, context: &ShardContext<'_>, effects: &mut Effects) {
+    fn find_deleted_topics(&mut self, context: &ShardContext<'_>) {
         let topics = self.by_topic.keys().copied();
-        let deleted: Vec<Uuid> = topics
-            .filter(|it| context.image.topic_by_id(*it).is_none())
-            .collect();
-        for topic in deleted {
-            self.remove_topic(topic, effects);
-        }
+        let deleted = topics.filter(|it| context.image.topic_by_id(*it).is_none());
+        self.deleted_topics.extend(deleted);
     }
 
-    fn remove_topic(&mut self, topic: Uuid, effects: &mut Effects) {
-        for key in self.by_topic.remove(&topic).unwrap_or_default() {
-            effects.records.push(tombstone(&key));
-            self.set(key, None);
+    fn remove_deleted_topics(&mut self, context: &ShardContext<'_>, effects: &mut Effects) {
+        let mut budget = context.share_of(Capacity::GroupWork, self.planted);
+        while let Some(topic) = self.deleted_topics.first() {
+            let key = self.by_topic.get(topic).and_then(SortedSet::first);
+            match key.cloned() {
+                None => drop(self.deleted_topics.pop_first()),
+                Some(_) if budget == 0 => return Capacity::GroupWork.mark_full(self.planted),
+                Some(key) => {
+                    budget -= 1;
+                    effects.records.push(tombstone(&key));
+                    self.set(key, None);
+                }
+            }
         }
     }
 }
@@ -326,8 +333,9 @@ impl Shard for StateShard {
 
     fn new(layers: Layers<'_>, _seed: [u8; 32], planted: PlantedSet) -> Self {
         Self {
-            snapshots: LargeMap::default(),
+            snapshots: SortedMap::new(),
             by_topic: SortedMap::new(),
+            deleted_topics: SortedSet::new(),
             bytes: 0,
             max_bytes: state_limit(&layers, GROUP_STATE_LIMIT),
             planted,
@@ -346,8 +354,8 @@ impl Shard for StateShard {
         Ok(())
     }
 
-    fn on_loaded(&mut self, context: &ShardContext<'_>, effects: &mut Effects) {
-        self.remove_deleted_topics(context, effects);
+    fn on_loaded(&mut self, context: &ShardContext<'_>, _: &mut Effects) {
+        self.find_deleted_topics(context);
     }
 
     fn handle(
@@ -383,23 +391,27 @@ impl Shard for StateShard {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        None
+        (!self.deleted_topics.is_empty()).then_some(Instant::ORIGIN)
     }
 
-    fn on_timeout(&mut self, _: &ShardContext<'_>, _: &mut Effects) {}
+    fn on_timeout(&mut self, context: &ShardContext<'_>, effects: &mut Effects) {
+        self.remove_deleted_topics(context, effects);
+    }
 
     fn on_metadata(
         &mut self,
         context: &ShardContext<'_>,
         change: Option<&Change>,
-        effects: &mut Effects,
+        _: &mut Effects,
     ) {
         if matches!(change, None | Some(Change::Config(_))) {
             self.max_bytes = state_limit(&context.layers, GROUP_STATE_LIMIT);
         }
         match change {
-            None => self.remove_deleted_topics(context, effects),
-            Some(Change::TopicRemoved(topic)) => self.remove_topic(topic.id(), effects),
+            None => self.find_deleted_topics(context),
+            Some(Change::TopicRemoved(topic)) if self.by_topic.contains_key(&topic.id()) => {
+                self.deleted_topics.insert(topic.id());
+            }
             Some(_) => {}
         }
     }

@@ -453,7 +453,7 @@ impl Shard for TransactionShard {
 
     fn on_timeout(&mut self, context: &ShardContext<'_>, effects: &mut Effects) {
         let now = context.now.instant;
-        for _ in 0..Capacity::TransactionTimers.size(self.planted) {
+        for _ in 0..context.share_of(Capacity::TransactionTimers, self.planted) {
             match self.timers.first().filter(|(at, ..)| *at <= now).cloned() {
                 Some((_, id, Timer::Timeout)) => self.on_state_timer(context, &id, effects),
                 Some((_, id, Timer::Wait(_))) => self.resume(context, &id, effects),

@@ -10,6 +10,7 @@ mod faults;
 mod host;
 mod identity;
 mod layout;
+mod max_timestamps;
 mod mirroring;
 mod missing_segments;
 mod producers;

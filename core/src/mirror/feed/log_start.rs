@@ -114,7 +114,7 @@ impl Feed {
             return;
         };
         let is_tiered = tiers.is_tiered();
-        let (partitions, log_starts) = host.replicas.for_clients();
+        let (partitions, log_starts, _) = host.replicas.for_clients();
         if is_tiered {
             partitions.delete_remote(self.slot, start);
         } else {

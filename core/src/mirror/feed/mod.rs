@@ -383,7 +383,7 @@ impl Feed {
         if self.partition(host).is_read_only() {
             if self.retry_at <= host.now() {
                 self.retry_at = host.now().plus_millis(BACKOFF_MS);
-                let (partitions, _) = host.replicas.for_clients();
+                let (partitions, ..) = host.replicas.for_clients();
                 partitions.with(&mut host.env.io, self.slot, Partition::finish_cutover);
             }
             return;

@@ -126,7 +126,7 @@ impl Feed {
             "the source has passed every check"
         );
         let bytes = batches.iter().map(Batch::size).sum();
-        let (partitions, _) = host.replicas.for_clients();
+        let (partitions, ..) = host.replicas.for_clients();
         let is_taken = partitions.with(&mut host.env.io, self.slot, |partition, log, effects| {
             partition.append_mirrored(log, batches, effects)
         });

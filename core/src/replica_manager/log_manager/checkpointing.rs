@@ -84,11 +84,11 @@ impl LogManager {
     pub(in crate::replica_manager) fn checkpoint_stale_names(
         &mut self,
         env: &mut Env<'_>,
-        partitions: &mut Partitions,
+        partitions: &Partitions,
     ) {
         let kind = CheckpointKind::RecoveryPoint;
         if self.stale_names.wants(kind) && !self.checkpoints.is_writing(kind) {
-            self.checkpoint_recovery_points(env, partitions);
+            self.write_recovery_points(env, partitions);
         }
         if self.stale_names.wants(CheckpointKind::HighWatermark) {
             self.write_high_watermarks(env, partitions);
@@ -161,40 +161,26 @@ impl LogManager {
         }
     }
 
-    /// Applies retention to every open log, and opens the logs that have not been checked yet.
-    pub(super) fn apply_retention(&mut self, env: &mut Env<'_>, partitions: &mut Partitions) {
-        let slots: Vec<SlotId> = partitions.iter().map(|(slot, _)| slot).collect();
-        for slot in slots {
-            let Some(replica) = partitions.get(slot) else {
-                continue;
-            };
-            let now = env.retention_time(
-                replica.name().topic.as_str(),
-                Tiers::of(replica).needs_proof(),
-            );
-            let closed = partitions.with(&mut env.io, slot, |partition, log, effects| {
-                partition.apply_retention(log, now, effects);
-                partition.state() == PartitionState::Closed && !partition.log().is_uncreated()
-            });
-            if closed == Some(true) {
-                self.opener.push(slot);
-            }
-        }
-    }
-
-    pub(super) fn checkpoint_recovery_points(
+    /// Applies retention to an open log, or opens a log that has not been checked yet.
+    pub(super) fn apply_retention(
         &mut self,
         env: &mut Env<'_>,
         partitions: &mut Partitions,
+        slot: SlotId,
     ) {
-        let slots: Vec<SlotId> = partitions.iter().map(|(slot, _)| slot).collect();
-        for slot in slots {
-            partitions.with(&mut env.io, slot, |partition, log, effects| {
-                partition.write_indexes(log, effects);
-            });
-        }
-        if !self.checkpoints.is_writing(CheckpointKind::RecoveryPoint) {
-            self.write_recovery_points(env, partitions);
+        let Some(replica) = partitions.get(slot) else {
+            return;
+        };
+        let now = env.retention_time(
+            replica.name().topic.as_str(),
+            Tiers::of(replica).needs_proof(),
+        );
+        let closed = partitions.with(&mut env.io, slot, |partition, log, effects| {
+            partition.apply_retention(log, now, effects);
+            partition.state() == PartitionState::Closed && !partition.log().is_uncreated()
+        });
+        if closed == Some(true) {
+            self.opener.push(slot);
         }
     }
 

@@ -12,7 +12,7 @@ use crate::{
     ids::Offset,
     log::PassBudget,
     replica_manager::Env,
-    replication::{Partitions, SlotId},
+    replication::{Partition, Partitions, SlotId, SlotScan},
     time::Instant,
 };
 
@@ -22,6 +22,8 @@ const BACKOFF_MS_MIN: u64 = 10;
 #[derive(Debug)]
 pub(super) struct CleanerSchedule {
     next_round: Instant,
+    /// The search for this round's compacted logs, while it lasts.
+    scan: Option<SlotScan>,
     queue: VecDeque<SlotId>,
     /// The log being compacted, and its first dirty offset before the pass.
     running: Option<(SlotId, Offset)>,
@@ -33,6 +35,7 @@ impl CleanerSchedule {
     pub(super) fn new(now: Instant, cluster: &Cluster) -> Self {
         Self {
             next_round: next_round(now, cluster),
+            scan: None,
             queue: VecDeque::new(),
             running: None,
             resume: None,
@@ -67,16 +70,21 @@ impl CleanerSchedule {
         }
         if self.resume.take().is_none() {
             self.next_round = next_round(now, env.cluster());
-            if is_enabled(env.cluster()) {
-                let compacted = partitions.iter().filter(|(_, partition)| {
-                    partition.log().config().compact && !partition.log().is_uncreated()
-                });
-                self.queue.extend(compacted.map(|(slot, _)| slot));
-            }
+            self.scan = is_enabled(env.cluster()).then(SlotScan::default);
         }
+        if let Some(scan) = &mut self.scan {
+            let is_compacted =
+                |it: &Partition| it.log().config().compact && !it.log().is_uncreated();
+            let slots = scan.next_slice(partitions, env.io.planted);
+            (self.queue)
+                .extend(slots.filter(|slot| partitions.get(*slot).is_some_and(is_compacted)));
+            self.scan.take_if(|scan| scan.is_complete(partitions));
+        }
+
         for _ in 0..Capacity::CleanerChecks.size(env.io.planted) {
             let Some(slot) = self.queue.pop_front() else {
                 self.next_round = self.next_round.max(now.plus_millis(1));
+                self.resume = self.scan.map(|_| now.plus_millis(1));
                 return;
             };
             self.running = start_pass(env, partitions, slot).map(|first_dirty| (slot, first_dirty));

@@ -23,7 +23,7 @@ use rand_chacha::{ChaCha12Rng, rand_core::Rng};
 pub use self::scrubbing::ScrubTotals;
 use self::{
     cleaning::CleanerSchedule,
-    housekeeping::{Housekeeping, PeriodicTask},
+    housekeeping::Housekeeping,
     loading::Checkpointed,
     opener::Opener,
     scrubbing::ScrubSchedule,
@@ -37,7 +37,9 @@ use super::{Env, ReplicaEvent};
 use crate::{
     deadline::earliest,
     ids::{Offset, TopicPartition, Uuid},
-    logdir::{CheckpointKind, Checkpoints, FlushedOffsets, Found, IdentityBackup, LogStarts},
+    logdir::{
+        CheckpointKind, Checkpoints, ClosedSizes, FlushedOffsets, Found, IdentityBackup, LogStarts,
+    },
     planted::Planted,
     replication::{Partitions, SlotId, TopicIdPartition},
     sorted::SortedMap,
@@ -61,6 +63,7 @@ pub(crate) struct LogManager {
     checkpoints: Checkpoints,
     flushed_offsets: FlushedOffsets,
     log_starts: LogStarts<SlotId>,
+    closed_sizes: ClosedSizes<SlotId>,
     housekeeping: Option<Housekeeping>,
     cleaner: Option<CleanerSchedule>,
     scrub: Option<ScrubSchedule>,
@@ -85,6 +88,7 @@ impl LogManager {
             checkpoints: Checkpoints::new(LOG_DIR, root.clone()),
             flushed_offsets: FlushedOffsets::new(LOG_DIR, &root),
             log_starts: LogStarts::default(),
+            closed_sizes: ClosedSizes::new(),
             housekeeping: None,
             cleaner: None,
             scrub: None,
@@ -122,6 +126,12 @@ impl LogManager {
         &mut self.log_starts
     }
 
+    pub(super) const fn for_clients(
+        &mut self,
+    ) -> (&mut LogStarts<SlotId>, &mut ClosedSizes<SlotId>) {
+        (&mut self.log_starts, &mut self.closed_sizes)
+    }
+
     pub(super) const fn unflushed_topics(&mut self) -> &mut UnflushedTopics {
         &mut self.unflushed_topics
     }
@@ -146,6 +156,10 @@ impl LogManager {
             {
                 self.fail_at(path, fault);
             }
+        } else if self.closed_sizes.awaits(completion.id) {
+            if self.closed_sizes.on_completion(completion) {
+                self.events.push_back(ReplicaEvent::SizesKnown);
+            }
         } else if self.stray_directories.awaits(completion.id) {
             self.on_stray_completion(env, completion);
         } else {
@@ -167,24 +181,7 @@ impl LogManager {
         if let (Some(scrub), Phase::Running) = (&mut self.scrub, &self.phase) {
             scrub.on_timeout(env, partitions);
         }
-        while let Some(task) = self
-            .housekeeping
-            .as_mut()
-            .and_then(|chores| chores.pop(now))
-        {
-            match task {
-                PeriodicTask::Retention => self.apply_retention(env, partitions),
-                PeriodicTask::ProducerExpiry => housekeeping::expire_producers(env, partitions),
-                PeriodicTask::RecoveryPoints => {
-                    self.checkpoint_recovery_points(env, partitions);
-                    partitions.group_commit().checkpoint();
-                }
-                PeriodicTask::HighWatermarks => {
-                    self.checkpoint_high_watermarks(env, partitions);
-                    self.unflushed_topics.review(partitions);
-                }
-            }
-        }
+        self.run_periodic_tasks(env, partitions);
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
@@ -234,6 +231,7 @@ impl LogManager {
             self.unflushed_topics.write(env.io.storage);
         }
         self.write_flushed_offsets(env, partitions);
+        (self.closed_sizes).submit(env.io.storage, LOG_DIR, env.io.planted);
     }
 
     pub(super) fn open_later(&mut self, slot: SlotId) {
@@ -242,6 +240,7 @@ impl LogManager {
 
     pub(super) fn on_opened(&mut self, slot: SlotId) {
         self.opener.finished(slot);
+        self.closed_sizes.forget(slot);
     }
 
     pub(super) const fn on_high_watermark_moved(&mut self) {
@@ -331,6 +330,7 @@ impl LogManager {
 
     pub(super) fn forget(&mut self, slot: SlotId) {
         self.log_starts.forget(slot);
+        self.closed_sizes.forget(slot);
         self.truncations.forget(slot);
         self.new_starts.forget(slot);
         self.new_watermarks.forget(slot);

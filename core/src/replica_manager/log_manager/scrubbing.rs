@@ -1,6 +1,6 @@
 //! Paces the scrub: rounds over all logs, with one read at a time and a pause in proportion to its size.
 
-use std::collections::VecDeque;
+use std::ops::Range;
 
 use crate::{
     capacity::Capacity,
@@ -35,8 +35,9 @@ pub struct ScrubTotals {
 #[derive(Debug)]
 pub(super) struct ScrubSchedule {
     due: Instant,
-    /// The logs that remain in this round; empty between rounds.
-    queue: VecDeque<SlotId>,
+    /// The slots that remain in this round, modulo `slot_count`; empty between rounds.
+    remaining: Range<usize>,
+    slot_count: usize,
     totals: ScrubTotals,
     at_round_start: ScrubTotals,
 }
@@ -45,7 +46,8 @@ impl ScrubSchedule {
     pub(super) fn new(now: Instant, cluster: &Cluster) -> Self {
         Self {
             due: now.plus_millis(interval_ms(cluster).min(IDLE_MS)),
-            queue: VecDeque::new(),
+            remaining: 0..0,
+            slot_count: 0,
             totals: ScrubTotals::default(),
             at_round_start: ScrubTotals::default(),
         }
@@ -72,7 +74,7 @@ impl ScrubSchedule {
         if rate == 0 {
             return interval_ms(env.cluster()).min(IDLE_MS);
         }
-        if self.queue.is_empty() {
+        if self.remaining.is_empty() {
             self.start_round(env, partitions);
         }
         let planted = env.io.planted;
@@ -81,7 +83,8 @@ impl ScrubSchedule {
             .max(CHUNK_BYTES_MIN)
             .min(Capacity::ScrubChunkBytes.size_u32(planted));
         for _ in 0..Capacity::ScrubLogs.size(planted) {
-            let Some(&slot) = self.queue.front() else {
+            let next = self.remaining.clone().next();
+            let Some(slot) = next.and_then(|at| SlotId::new(at % self.slot_count)) else {
                 break;
             };
             match scrub(env, partitions, slot, chunk_bytes) {
@@ -94,9 +97,9 @@ impl ScrubSchedule {
                 ScrubStep::Done => {}
                 ScrubStep::Found(_) => self.totals.failures += 1,
             }
-            self.queue.pop_front();
+            self.remaining.start += 1;
         }
-        if !self.queue.is_empty() {
+        if !self.remaining.is_empty() {
             Capacity::ScrubLogs.mark_full(planted);
             return 1;
         }
@@ -110,11 +113,11 @@ impl ScrubSchedule {
 
     fn start_round(&mut self, env: &Env<'_>, partitions: &Partitions) {
         self.at_round_start = self.totals;
-        self.queue = partitions.iter().map(|(slot, _)| slot).collect();
+        self.slot_count = partitions.added_count();
         // The position is not stored, so a broker that restarts often must not always begin with the same log.
         let now_ms = usize::try_from(env.io.now.wall.as_millis()).unwrap_or(0);
-        self.queue
-            .rotate_left(now_ms.checked_rem(self.queue.len()).unwrap_or(0));
+        let first = now_ms.checked_rem(self.slot_count).unwrap_or(0);
+        self.remaining = first..first + self.slot_count;
     }
 }
 

@@ -40,9 +40,8 @@ use crate::{
     protocol::health::Condition,
     remote::{StoreResult, keys::Keys},
     replication::{Partitions, SlotId, Tiers},
-    sorted::SortedMap,
+    sorted::{SortedMap, SortedSet},
     time::Instant,
-    work,
 };
 
 const NO_STORE: &str =
@@ -53,6 +52,8 @@ pub(crate) struct Tiering {
     settings: Settings,
     /// `None` until the broker has a store or a tiered partition.
     next_tick: Option<Instant>,
+    /// The replicas that are tiered, or once were.
+    replicas: SortedSet<SlotId>,
     leaders: SortedMap<SlotId, Leader>,
     to_review: Reviews,
     uploads: Uploads,
@@ -73,6 +74,7 @@ impl Tiering {
         Self {
             settings: Settings::default(),
             next_tick: None,
+            replicas: SortedSet::new(),
             leaders: SortedMap::new(),
             to_review: Reviews::default(),
             uploads: Uploads::NEW,
@@ -156,6 +158,7 @@ impl Tiering {
             }
         }
         self.next_tick.get_or_insert(env.io.now.instant);
+        self.replicas.insert(slot);
         self.to_review.insert(slot);
     }
 
@@ -185,6 +188,7 @@ impl Tiering {
     }
 
     pub(super) fn forget(&mut self, slot: SlotId) {
+        self.replicas.remove(&slot);
         self.checks.forget(slot);
         self.end_leadership(slot);
     }
@@ -349,7 +353,7 @@ impl Tiering {
         self.settings = settings;
         (self.next_tick, self.is_woken) = (Some(now.plus_millis(settings.interval_ms)), true);
         partitions.configure_remote(now, settings.fetch_rate, settings.lookup_timeout_ms);
-        for slot in work::visited(self.to_review.tick(env.io.now.wall).iter()) {
+        for slot in self.to_review.tick(env.io.now.wall) {
             self.leaders
                 .get_mut(slot)
                 .into_iter()
@@ -367,7 +371,11 @@ impl Tiering {
                 self.checks.tick(partitions, settings.audit_requests);
             }
             None if env.cluster().image().remote.has_segments()
-                || partitions.iter().any(|(_, it)| Tiers::of(it).is_tiered()) =>
+                || (self
+                    .replicas
+                    .iter()
+                    .filter_map(|slot| partitions.get(*slot)))
+                .any(|it| Tiers::of(it).is_tiered()) =>
             {
                 partitions
                     .store()

@@ -3,6 +3,7 @@
 mod opening;
 mod reading;
 mod remote;
+mod scan;
 mod stepping;
 mod stragglers;
 mod timers;
@@ -12,6 +13,7 @@ use std::{
     sync::Arc,
 };
 
+pub(crate) use self::scan::SlotScan;
 use super::{
     AckToken, Acks, AppendRejection, FetchRejection, FollowerFetch, KnownBroker, KnownBrokers,
     NewPartition, Outcome, Partition, PartitionAction, ReplicationConfig, SlotId, Stragglers,
@@ -23,6 +25,7 @@ use super::{
 };
 use crate::{
     batch::Batch,
+    capacity::Capacity,
     config::MemoryBudget,
     deadline::earliest,
     ids::{NodeId, TopicName, TopicPartition, Uuid},
@@ -66,6 +69,8 @@ pub struct Partitions {
     synced: IndexSet,
     actions: VecDeque<(SlotId, PartitionAction)>,
     brokers: KnownBrokers,
+    /// The changed brokers of which some leaders have yet to learn.
+    changed_brokers: SortedMap<NodeId, SlotScan>,
     stragglers: Stragglers,
     config: ReplicationConfig,
     tail_caches: TailCaches,
@@ -88,6 +93,7 @@ impl Partitions {
             synced: IndexSet::default(),
             actions: VecDeque::new(),
             brokers: KnownBrokers::default(),
+            changed_brokers: SortedMap::new(),
             stragglers: Stragglers::default(),
             config: ReplicationConfig::default(),
             tail_caches: TailCaches::new(MemoryBudget::DEFAULT, PlantedSet::NONE),
@@ -213,24 +219,34 @@ impl Partitions {
         node: NodeId,
         broker: Option<KnownBroker>,
     ) {
-        let mut brokers = std::mem::take(&mut self.brokers);
-        if brokers.epoch(node) != broker.map(|it| it.epoch) {
+        if self.brokers.epoch(node) != broker.map(|it| it.epoch) {
             self.stragglers.forget(node, context.now.instant);
         }
         match broker {
-            Some(broker) => brokers.set(node, broker),
-            None => brokers.remove(node),
+            Some(broker) => self.brokers.set(node, broker),
+            None => self.brokers.remove(node),
         }
-        let led = self
-            .iter()
-            .filter(|(_, partition)| partition.leads_for(node));
-        let led: Vec<SlotId> = led.map(|(slot, _)| slot).collect();
-        for slot in led {
-            self.with(context, slot, |partition, log, effects| {
-                partition.on_broker(log, node, &brokers, effects);
-            });
+        self.announce_broker(context, node, SlotScan::default());
+    }
+
+    /// Tells the next slice of leaders whether a broker may join their ISRs. The others may propose it a moment too long, which the
+    /// controller rejects.
+    fn announce_broker(&mut self, context: &mut Context<'_>, node: NodeId, mut scan: SlotScan) {
+        let brokers = std::mem::take(&mut self.brokers);
+        for slot in scan.next_slice(self, context.planted) {
+            if self.get(slot).is_some_and(|it| it.leads_for(node)) {
+                self.with(context, slot, |partition, log, effects| {
+                    partition.on_broker(log, node, &brokers, effects);
+                });
+            }
         }
         self.brokers = brokers;
+
+        if scan.is_complete(self) {
+            self.changed_brokers.remove(&node);
+        } else {
+            self.changed_brokers.insert(node, scan);
+        }
     }
 
     /// Takes the oldest action that a partition has requested.
@@ -250,12 +266,24 @@ impl Partitions {
         });
     }
 
-    /// Runs the timers of every partition whose deadline has passed.
+    /// Runs the timers of the partitions whose deadline has passed. [`Self::deadline`] stays in the past while some are left.
     pub fn on_timeout(&mut self, context: &mut Context<'_>) {
         self.group_commit.on_timeout(context.now.instant);
         self.retry_remote_reads(context.now.instant);
         self.end_probations(context);
-        while let Some(slot) = self.timers.pop_due(context.now.instant) {
+        if let Some((node, scan)) = self.changed_brokers.pop_first() {
+            self.announce_broker(context, node, scan);
+        }
+
+        let mut count = 0;
+        while self
+            .timers
+            .deadline()
+            .is_some_and(|at| at <= context.now.instant)
+            && !Capacity::PartitionSlice.is_full(context.planted, count)
+            && let Some(slot) = self.timers.pop_due(context.now.instant)
+        {
+            count += 1;
             self.review_straggler(context, slot);
             self.with(context, slot, |partition, log, effects| {
                 partition.on_timeout(log, effects)
@@ -371,14 +399,14 @@ impl Partitions {
 
     /// Iterates over all topics by name.
     pub fn topics(&self) -> impl Iterator<Item = (&TopicName, Uuid)> {
-        visited(self.topics.iter()).map(|(name, entry)| (name, entry.id))
+        self.topics.iter().map(|(name, entry)| (name, entry.id))
     }
 
     /// Iterates over the partitions of a topic.
     pub fn of_topic(&self, topic: &str) -> impl Iterator<Item = (SlotId, &Partition)> {
         let entry = self.topics.get(topic);
         let slots = entry.into_iter().flat_map(|entry| entry.slots.iter());
-        slots.filter_map(|slot| Some((slot, self.get(slot)?)))
+        visited(slots).filter_map(|slot| Some((slot, self.get(slot)?)))
     }
 
     /// Iterates over all partitions in the order of their slots.
@@ -386,11 +414,6 @@ impl Partitions {
         visited(self.slots.iter())
             .enumerate()
             .filter_map(|(at, partition)| Some((SlotId::new(at)?, partition.as_deref()?)))
-    }
-
-    /// Iterates over the slots from an index on, free ones too, for a scan that takes several turns.
-    pub(crate) fn slots_from(&self, index: usize) -> impl Iterator<Item = Option<&Partition>> {
-        visited(self.slots.iter().skip(index)).map(Option::as_deref)
     }
 
     /// Returns whether no group commit is due or under way.
@@ -404,6 +427,7 @@ impl Partitions {
     pub fn deadline(&self) -> Option<Instant> {
         earliest!(
             self.timers.deadline(),
+            (!self.changed_brokers.is_empty()).then_some(Instant::ORIGIN),
             self.group_commit.deadline(),
             self.remote.deadline(),
             self.stragglers.deadline()

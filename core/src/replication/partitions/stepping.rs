@@ -24,6 +24,8 @@ impl Partitions {
         slot: SlotId,
         step: impl FnOnce(&mut Partition, &mut LogContext<'_>, &mut Effects) -> R,
     ) -> Option<R> {
+        #[cfg(test)]
+        crate::work::visits::add(1);
         let partition = self.slots.get_mut(slot.as_usize())?.as_mut()?;
         let mut log = LogContext {
             now: context.now,

@@ -30,6 +30,8 @@ impl<K, V> Chunks<K, V> {
     where
         K: Borrow<Q>,
     {
+        #[cfg(test)]
+        super::visits::add(1);
         if self.len == 0 {
             return Err(Position::default());
         }
@@ -98,6 +100,8 @@ impl<K, V> Chunks<K, V> {
 
     /// Returns the position of the entry that follows a gap.
     pub(super) fn entry_after(&self, gap: Position) -> Option<Position> {
+        #[cfg(test)]
+        super::visits::add(1);
         if self.len > 0 && gap.index < self.list.as_slice()[gap.chunk].len() {
             return Some(gap);
         }
@@ -132,6 +136,8 @@ impl<K, V> Chunks<K, V> {
 
     /// Removes an entry, and moves `at` to the gap that it leaves.
     pub(super) fn remove(&mut self, at: &mut Position) -> (K, V) {
+        #[cfg(test)]
+        super::visits::add(1);
         let chunk = &mut self.list.as_mut_slice()[at.chunk];
         let entry = chunk.remove(at.index);
         self.len -= 1;

@@ -28,6 +28,8 @@ where
     }
 
     fn next(&mut self) -> Option<Chunk::Item> {
+        #[cfg(test)]
+        super::visits::add(1);
         self.len_min = self.len_min.saturating_sub(1);
         loop {
             if let Some(entry) = self.front.next() {
@@ -41,6 +43,8 @@ where
     }
 
     fn next_back(&mut self) -> Option<Chunk::Item> {
+        #[cfg(test)]
+        super::visits::add(1);
         self.len_min = self.len_min.saturating_sub(1);
         loop {
             if let Some(entry) = self.back.next_back() {

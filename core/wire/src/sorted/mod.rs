@@ -17,6 +17,10 @@ mod set;
 mod sorting;
 #[cfg(test)]
 mod tests;
+// The counter is state outside the machine, which the core must not have.
+#[cfg(test)]
+#[path = "../../../tests/unit/visits.rs"]
+pub(crate) mod visits;
 
 pub use self::{
     entry::{Entry, OccupiedEntry, VacantEntry},

@@ -187,3 +187,15 @@ fn sorts_keep_the_order_of_equal_keys() {
         assert_eq!((&by_key, &by_comparison), (&expected, &expected));
     }
 }
+
+#[test]
+fn a_scan_counts_each_entry_and_a_lookup_counts_once() {
+    let mut set: SortedSet<usize> = (0..100).collect();
+    visits::take();
+    assert!(set.contains(&7));
+    assert_eq!(visits::take(), 1);
+    assert_eq!(set.iter().position(|it| *it == 99), Some(99));
+    assert_eq!(visits::take(), 100);
+    set.retain(|_| true);
+    assert!(visits::take() >= 100);
+}

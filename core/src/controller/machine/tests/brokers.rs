@@ -129,6 +129,7 @@ fn fencing_a_broker_with_many_partitions_lets_requests_through() {
     let fence = heartbeat_of(2, two, 9999).with_want_fence(true);
     quorum.submit_only(10, ControllerRequest::BrokerHeartbeat(fence));
     quorum.submit_only(11, create("u"));
+    assert!(!quorum.turn(), "the next slice waits for the first");
     quorum.commit();
     assert_eq!(
         quorum.tickets(),
@@ -138,7 +139,7 @@ fn fencing_a_broker_with_many_partitions_lets_requests_through() {
     assert!(quorum.turn() || quorum.partition(2499).leader == NodeId(3));
     quorum.settle();
     quorum.commit();
-    assert_eq!(quorum.batches, [1001, 1002, 500]);
+    assert_eq!(quorum.batches, [1001, 2, 1000, 500]);
     assert_eq!((leaders(&quorum, 2), leaders(&quorum, 3)), (0, 2500));
     assert!(!quorum.log.is_empty());
 }

@@ -157,9 +157,16 @@ impl Quorum {
         is_due
     }
 
-    /// Runs all pending work.
+    /// Runs all pending work, and commits only the slices that it waits for.
     fn settle(&mut self) {
-        while self.turn() {}
+        loop {
+            if !self.controller.may_continue_work() {
+                self.commit();
+            }
+            if !self.turn() {
+                return;
+            }
+        }
     }
 
     fn end(&self) -> Offset {

@@ -19,17 +19,22 @@ pub(crate) enum Assignor {
     Range,
 }
 
-pub(super) struct Topic {
-    pub(super) id: Uuid,
-    pub(super) partitions: i32,
+/// Topics with the same subscribers.
+pub(super) struct Topics {
+    /// The id and the partition count of each.
+    pub(super) sizes: Vec<(Uuid, i32)>,
     /// Ascending and not empty.
     pub(super) subscribers: Vec<usize>,
 }
 
-impl Topic {
-    fn partitions(&self) -> impl ExactSizeIterator<Item = TopicIdPartition> {
-        (0..self.partitions).map(|index| TopicIdPartition::new(self.id, index))
+impl Topics {
+    pub(super) fn partitions(&self) -> impl Iterator<Item = TopicIdPartition> {
+        self.sizes.iter().copied().flat_map(partitions_of)
     }
+}
+
+fn partitions_of((id, count): (Uuid, i32)) -> impl ExactSizeIterator<Item = TopicIdPartition> {
+    (0..count).map(move |index| TopicIdPartition::new(id, index))
 }
 
 impl Assignor {
@@ -54,7 +59,7 @@ impl Assignor {
     }
 
     /// Assigns every partition of `topics` to exactly one of its subscribers.
-    pub(super) fn assign(self, topics: &[Topic], previous: &[&Partitions]) -> Vec<Partitions> {
+    pub(super) fn assign(self, topics: &[Topics], previous: &[&Partitions]) -> Vec<Partitions> {
         match self {
             Self::Uniform => uniform(topics, previous),
             Self::Range => range(topics, previous.len()),
@@ -62,19 +67,21 @@ impl Assignor {
     }
 }
 
-fn range(topics: &[Topic], members: usize) -> Vec<Partitions> {
+fn range(topics: &[Topics], members: usize) -> Vec<Partitions> {
     let mut targets = vec![Partitions::new(); members];
-    for topic in topics {
-        let mut partitions = topic.partitions();
-        for (served, member) in topic.subscribers.iter().enumerate() {
-            let share = partitions.len().div_ceil(topic.subscribers.len() - served);
-            targets[*member].extend(partitions.by_ref().take(share));
+    for Topics { sizes, subscribers } in topics {
+        for mut partitions in sizes.iter().copied().map(partitions_of) {
+            // The other subscribers get nothing of this topic.
+            for (served, member) in subscribers.iter().enumerate().take(partitions.len()) {
+                let share = partitions.len().div_ceil(subscribers.len() - served);
+                targets[*member].extend(partitions.by_ref().take(share));
+            }
         }
     }
     targets
 }
 
-fn uniform(topics: &[Topic], previous: &[&Partitions]) -> Vec<Partitions> {
+fn uniform(topics: &[Topics], previous: &[&Partitions]) -> Vec<Partitions> {
     let mut owners: SortedMap<TopicIdPartition, usize> = SortedMap::new();
     for (member, target) in previous.iter().enumerate() {
         owners.extend(target.iter().map(|partition| (*partition, member)));

@@ -129,8 +129,7 @@ impl Entry {
             std::mem::take(&mut scan.next),
             automaton.steps() + Capacity::RegexSteps.size(step.planted),
         );
-        let names = step.image.topics().map(|topic| topic.name().as_str());
-        for name in names.skip_while(|name| **name < *first) {
+        for name in step.image.topic_names_from(&first) {
             if automaton.steps() > steps_max {
                 Capacity::RegexSteps.mark_full(step.planted);
                 if automaton.bytes() > step.free_bytes {

@@ -5,6 +5,7 @@ use crate::{
         Id,
         counts::Counts,
         records::{CurrentAssignment, MemberMetadata, Partitions},
+        subscriptions::Subscriptions,
     },
     ids::{ConnectionId, TopicIdPartition},
     sorted::SortedMap,
@@ -24,9 +25,13 @@ pub(super) struct Member {
 
 impl Member {
     fn bytes(&self) -> usize {
+        self.metadata.bytes() + self.assignment_bytes()
+    }
+
+    fn assignment_bytes(&self) -> usize {
         let partitions =
             self.target.len() + self.current.assigned.len() + self.current.revoking.len();
-        self.metadata.bytes() + partitions * PARTITION_BYTES
+        partitions * PARTITION_BYTES
     }
 }
 
@@ -38,6 +43,7 @@ pub(super) struct Roster {
     pub(super) instances: SortedMap<Id, Id>,
     pub(super) topics: Counts<Id>,
     pub(super) regexes: Counts<Id>,
+    pub(super) subscriptions: Subscriptions,
     /// The partitions that a member is assigned or is still revoking.
     pub(super) owned: Counts<TopicIdPartition>,
     pub(super) classic_members: usize,
@@ -57,6 +63,7 @@ impl Roster {
         }
         self.topics.add(&metadata.topics);
         self.regexes.add([&metadata.regex]);
+        (self.subscriptions).add(id, &metadata.topics, &metadata.regex);
         self.owned.add(member.current.owned());
         self.bytes += id.len() + member.bytes();
         let replaced = self.members.insert(id.clone(), member);
@@ -75,14 +82,24 @@ impl Roster {
         }
         self.topics.remove(&metadata.topics);
         self.regexes.remove([&metadata.regex]);
+        (self.subscriptions).remove(id, &metadata.topics, &metadata.regex);
         self.owned.remove(member.current.owned());
         self.bytes -= id.len() + member.bytes();
         Some(member)
     }
 
+    /// Changes anything but a member's metadata, at a cost that does not depend on its subscription.
     pub(super) fn update(&mut self, id: &Id, change: impl FnOnce(&mut Member)) {
-        let mut member = self.remove(id).expect("the member was validated");
-        change(&mut member);
-        self.insert(id, member);
+        let member = self.members.get_mut(id).expect("the member was validated");
+        self.owned.remove(member.current.owned());
+        self.bytes -= member.assignment_bytes();
+
+        // Taken out, so that the indexes cannot miss a change of it.
+        let metadata = std::mem::take(&mut member.metadata);
+        change(member);
+        member.metadata = metadata;
+
+        self.owned.add(member.current.owned());
+        self.bytes += member.assignment_bytes();
     }
 }

@@ -2,7 +2,7 @@
 
 use super::{
     Assignor, ConsumerGroup,
-    assignor::Topic,
+    assignor::Topics,
     roster::{Member, PARTITION_BYTES},
 };
 use crate::{
@@ -14,6 +14,7 @@ use crate::{
         responses::Rejection,
         settings::Settings,
         step::Step,
+        subscriptions::SharedTopics,
     },
     ids::{TopicIdPartition, Uuid},
     sorted::{SortedMap, SortedSet, StableSort},
@@ -104,22 +105,35 @@ impl ConsumerGroup {
             .collect()
     }
 
+    /// Returns the subscribed topics that exist, grouped by their subscribers' positions in `members`.
+    fn topics(&self, image: &MetadataImage, members: &[(&Id, &Member)]) -> Vec<Topics> {
+        let ids = members.iter().map(|(id, _)| *id);
+        let shared =
+            (self.roster.subscriptions).shared_topics(ids, |it| Some(self.regexes.topics(it)));
+        let existing = |SharedTopics { subscribers, names }| {
+            let topics = names.iter().filter_map(|name| image.topic(name));
+            let sizes: Vec<_> = topics.map(|it| (it.id(), it.partition_count())).collect();
+            (!sizes.is_empty()).then_some(Topics { sizes, subscribers })
+        };
+        shared.into_iter().filter_map(existing).collect()
+    }
+
+    /// Returns whether each partition is in the target of one of its subscribers.
     fn target_is_complete(&self, image: &MetadataImage) -> bool {
-        let mut covered = Partitions::new();
-        for member in self.roster.members.values() {
-            let subscribed = self.subscribed_ids(image, member);
-            covered.extend(
-                member
-                    .target
-                    .iter()
-                    .filter(|key| subscribed.contains(&key.topic_id)),
-            );
+        let members: Vec<(&Id, &Member)> = self.roster.members.iter().collect();
+        let mut owners: SortedMap<TopicIdPartition, Vec<usize>> = SortedMap::new();
+        for (position, (_, member)) in members.iter().enumerate() {
+            for partition in &member.target {
+                owners.entry(*partition).or_default().push(position);
+            }
         }
-        let names = self.subscribed_topics();
-        let mut topics = names.iter().filter_map(|name| image.topic(name));
-        topics.all(|topic| {
-            (0..topic.partition_count())
-                .all(|index| covered.contains(&TopicIdPartition::new(topic.id(), index)))
+
+        self.topics(image, &members).iter().all(|topics| {
+            let subscribes = |owner: &usize| topics.subscribers.binary_search(owner).is_ok();
+            topics.partitions().all(|partition| {
+                let owners = owners.get(&partition);
+                owners.is_some_and(|it| it.iter().any(subscribes))
+            })
         })
     }
 
@@ -147,21 +161,7 @@ impl ConsumerGroup {
                 &member.metadata.instance_id,
             )
         });
-        let mut subscribers: SortedMap<&str, Vec<usize>> = SortedMap::new();
-        for (index, (_, member)) in members.iter().enumerate() {
-            for name in self.subscription(member) {
-                subscribers.entry(name).or_default().push(index);
-            }
-        }
-        let topics = subscribers.into_iter().filter_map(|(name, subscribers)| {
-            let topic = step.image.topic(name)?;
-            Some(Topic {
-                id: topic.id(),
-                partitions: topic.partition_count(),
-                subscribers,
-            })
-        });
-        let topics: Vec<Topic> = topics.collect();
+        let topics = self.topics(step.image, &members);
         let previous: Vec<&Partitions> = members.iter().map(|(_, member)| &member.target).collect();
         let assignor = self.assignor(step.settings);
         let targets = assignor.assign(&topics, &previous);

@@ -3,10 +3,7 @@
 use std::ops::Bound;
 
 use super::{Id, Offsets};
-use crate::{
-    sorted::{SortedMap, SortedSet},
-    work::visited,
-};
+use crate::sorted::{SortedMap, SortedSet};
 
 #[derive(Debug, Default)]
 pub(in crate::coordinator::group) struct TopicIndex {
@@ -44,8 +41,8 @@ impl TopicIndex {
         loop {
             let (topic, after) = self.deletions.pop_first()?;
             let groups = self.groups.get(&topic).into_iter();
-            let rest = groups.flat_map(|it| it.range((after.clone(), Bound::Unbounded)));
-            if let Some(group) = visited(rest).next() {
+            let mut rest = groups.flat_map(|it| it.range((after.clone(), Bound::Unbounded)));
+            if let Some(group) = rest.next() {
                 (self.deletions).insert(topic.clone(), Bound::Excluded(group.clone()));
                 return Some((topic, group.clone()));
             }

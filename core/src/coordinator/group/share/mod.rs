@@ -26,6 +26,7 @@ use super::{
     responses::{Rejection, text},
     settings::Settings,
     step::Step,
+    subscriptions::{SharedTopics, Subscriptions},
     timers::Timer,
 };
 use crate::{
@@ -78,6 +79,7 @@ pub(super) struct ShareGroup {
     epoch: i32,
     members: SortedMap<Id, Member>,
     subscribed: Counts<Id>,
+    subscriptions: Subscriptions,
     member_bytes: usize,
     assignment_epoch: i32,
     assigned_at: Option<Instant>,
@@ -91,6 +93,7 @@ impl Default for ShareGroup {
             epoch: 1,
             members: SortedMap::new(),
             subscribed: Counts::default(),
+            subscriptions: Subscriptions::default(),
             member_bytes: 0,
             assignment_epoch: 1,
             assigned_at: None,
@@ -353,24 +356,19 @@ impl ShareGroup {
     fn set_metadata(&mut self, id: &Id, metadata: ShareMember) {
         self.subscribed.add(&metadata.topics);
         self.member_bytes += metadata.bytes();
-        if let Some(member) = self.members.get_mut(id) {
-            let old = std::mem::replace(&mut member.metadata, metadata);
+        if let Some(Member { metadata: old, .. }) = self.members.get(id) {
             self.subscribed.remove(&old.topics);
+            self.subscriptions.remove(id, &old.topics, "");
             self.member_bytes -= old.bytes();
-        } else {
-            self.members.insert(
-                id.clone(),
-                Member {
-                    metadata,
-                    ..Member::default()
-                },
-            );
         }
+        self.subscriptions.add(id, &metadata.topics, "");
+        self.members.entry(id.clone()).or_default().metadata = metadata;
     }
 
     pub(super) fn remove_member(&mut self, step: &mut Step<'_>, id: &Id, reason: &'static str) {
         let member = self.members.remove(id).expect("the member exists");
         self.subscribed.remove(&member.metadata.topics);
+        self.subscriptions.remove(id, &member.metadata.topics, "");
         self.member_bytes -= member.metadata.bytes();
         step.tombstone(Key::ShareMember(id));
         step.cancel_timer(Timer::Session(id.clone()));
@@ -387,24 +385,14 @@ impl ShareGroup {
     /// Assigns the topics that have the same subscribers together.
     fn assign(&mut self, image: &MetadataImage) {
         let members: Vec<&Member> = self.members.values().collect();
-        let mut subscribers: SortedMap<&Id, Vec<usize>> = SortedMap::new();
-        for (at, member) in members.iter().enumerate() {
-            member
-                .metadata
-                .topics
-                .iter()
-                .for_each(|name| subscribers.entry(name).or_default().push(at));
-        }
-        let mut classes: SortedMap<Vec<usize>, Vec<TopicIdPartition>> = SortedMap::new();
-        for (name, subscribers) in subscribers {
-            let topic = image.topic(name).map(|topic| topic.id());
-            classes
-                .entry(subscribers)
-                .or_default()
-                .extend(topic.into_iter().flat_map(|id| self.jobs.initialized(id)));
-        }
         let mut assignments = vec![Partitions::new(); members.len()];
-        for (subscribers, partitions) in classes {
+        let shared = (self.subscriptions).shared_topics(self.members.keys(), |_| None);
+        for SharedTopics { subscribers, names } in shared {
+            let ids = names
+                .iter()
+                .filter_map(|name| Some(image.topic(name)?.id()));
+            let partitions: Vec<TopicIdPartition> =
+                ids.flat_map(|id| self.jobs.initialized(id)).collect();
             let previous: Vec<&Partitions> = subscribers
                 .iter()
                 .map(|at| &members[*at].assignment)

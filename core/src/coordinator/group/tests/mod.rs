@@ -43,6 +43,7 @@ struct World {
     config: StaticConfig,
     image: MetadataImage,
     millis: u64,
+    topics_version: u64,
     max_record_bytes: usize,
     log: Vec<ShardRecord>,
     events: Vec<Event>,
@@ -81,6 +82,7 @@ impl World {
             config,
             image,
             millis: 0,
+            topics_version: 0,
             max_record_bytes: 1 << 20,
             log: Vec::new(),
             events: Vec::new(),
@@ -135,6 +137,8 @@ impl World {
             other_shards_bytes: 0,
             is_writable: true,
             uncommitted: (0, 0),
+            running_shards: 1,
+            topics_version: self.topics_version,
         };
         let mut effects = Effects::default();
         run(&mut self.shard, &context, &mut effects);
@@ -195,6 +199,7 @@ impl World {
 
     fn apply(&mut self, record: &Record) {
         let change = self.image.replay(record).unwrap();
+        self.topics_version += u64::from(change.adds_or_removes_partitions());
         self.step(|shard, context, effects| shard.on_metadata(context, Some(&change), effects));
     }
 
