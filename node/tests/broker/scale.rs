@@ -1,8 +1,11 @@
 //! Partition counts above the limits on concurrent opens and closes, group commit size and file descriptors.
 
+use std::time::Duration;
+
 use seedlog_test_support::{
     broker::{Process, Site},
     paths::temp_dir,
+    preload,
     raw::{Batch, Connection},
 };
 
@@ -51,4 +54,25 @@ fn many_partitions_survive_a_kill_and_a_clean_shutdown() {
         let values: Vec<_> = batches.iter().flat_map(Batch::values).collect();
         assert_eq!(values, [0, 1, 2].map(|offset| value(partition, offset)));
     }
+}
+
+#[test]
+fn metadata_commits_while_the_fsyncs_of_partitions_occupy_every_disk_thread() {
+    let dir = temp_dir();
+    let mut site = Site::standalone(dir.path(), "seedlog.disk.stall.timeout.ms=0");
+    let disk = preload::install(&mut site);
+    let broker = site.start();
+    let [mut admin, mut producer] = [0; 2].map(|_| Connection::to(broker.address()));
+    assert_eq!(admin.create_topic("t", 50, &[]).unwrap(), 0);
+
+    disk.hang_partitions();
+    let batches = Vec::from_iter((0..50).map(|at| (at, Batch::of(&[value(at, 0)], -1).bytes)));
+    producer.send_produce("t", -1, &batches).unwrap();
+    for round in 1..=10 {
+        assert!(!producer.wait(Duration::from_millis(50)).unwrap());
+        admin.configure_topic("t", "retention.bytes", &format!("{round}000000"));
+    }
+
+    disk.resume();
+    producer.receive().unwrap();
 }

@@ -13,7 +13,7 @@ use std::{io, path::PathBuf, sync::Arc};
 use prometheus_client::metrics::histogram::Histogram;
 use rustix::io::Errno;
 use seedlog_core::storage::{
-    Completion, FileId, FileOp, FilePath, OpId, OpResult, StorageOp, WriteData,
+    Completion, FileId, FileOp, FilePath, OpId, OpResult, Owner, StorageOp, WriteData,
 };
 use tokio::sync::mpsc::UnboundedSender;
 
@@ -26,6 +26,7 @@ mod journal;
 mod lock;
 mod order;
 mod pending;
+mod pool;
 #[doc(hidden)]
 pub mod private;
 mod queue;
@@ -226,7 +227,12 @@ impl Files {
             fits = !data.leaves_reserve || self.has_room(*file, data);
             is_record = self.is_journal_record(*file, *at, data);
             let is_small = data.len() <= WAITING_BYTES_MAX;
-            if fits && !is_record && (is_small || self.copying.has_threads()) {
+            let may_wait = match self.copying.has_threads() {
+                // The threads may have thousands of writes to do first.
+                true => op.id.owner != Owner::METADATA,
+                false => is_small,
+            };
+            if fits && !is_record && may_wait {
                 return self.add_pending(op, completed);
             }
         }

@@ -14,7 +14,7 @@ pub(super) enum Kind {
 
 #[derive(Debug, Default)]
 pub(super) struct Queue {
-    /// The fsyncs of a single file, such as the journal or the metadata log. They do not wait behind large sets.
+    /// The fsyncs of a single file, such as the journal. They do not wait behind large sets.
     lone_syncs: VecDeque<Job>,
     /// Next in priority, since producers wait for them. One read and one removal may still run concurrently.
     syncs: VecDeque<Job>,
@@ -41,6 +41,10 @@ pub(super) struct Queue {
 
 impl Queue {
     pub(super) fn push(&mut self, job: Job) {
+        // Producers wait for the one commit of the journal, and a failover fsyncs a single file of each partition.
+        if matches!(job, Job::Commit(_)) {
+            return self.lone_syncs.push_front(job);
+        }
         let queue = match job.kind() {
             Kind::Sync if job.is_lone_sync() => &mut self.lone_syncs,
             Kind::Sync => &mut self.syncs,
@@ -156,7 +160,7 @@ mod tests {
 
     fn removal() -> Job {
         let id = OpId {
-            owner: Owner(1),
+            owner: Owner(9),
             seq: 1,
         };
         let path = PathBuf::new();

@@ -3,7 +3,7 @@
 use std::{fs::File, io, ops::Range, os::unix::fs::MetadataExt, time::Duration};
 
 use bytes::Bytes;
-use seedlog_core::storage::{FileId, FileRange, OpId, OpResult};
+use seedlog_core::storage::{FileId, FileRange, OpId, OpResult, Owner};
 
 use super::{
     Files,
@@ -105,7 +105,10 @@ impl Files {
             // A queued read keeps its descriptor, and one fetch can name more files than the process may open.
             return Some(read_at_most(&self.buffers, &source, at, len).map(OpResult::Data));
         }
-        let is_for_thread = !is_small && len <= INLINE_READ_BYTES_MAX && self.copying.takes(len);
+        let is_for_thread = !is_small
+            && len <= INLINE_READ_BYTES_MAX
+            && self.copying.takes(len)
+            && id.owner != Owner::METADATA;
         if reads_here && !is_for_thread && len <= INLINE_READ_BYTES_MAX && (is_shorter || !is_small)
         {
             match self.read_cached(&source, at, len) {

@@ -1,4 +1,6 @@
-//! The thread pool for blocking disk work: fsyncs, uncached reads and directory removals.
+//! The threads for blocking disk work: fsyncs, uncached reads and directory removals.
+//!
+//! The metadata log has a pool of its own. A priority in the shared one would not do: long fsyncs can occupy all its threads.
 
 use std::{
     fs::File,
@@ -6,10 +8,9 @@ use std::{
     os::unix::fs::FileExt,
     path::PathBuf,
     sync::{
-        Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError,
+        Arc, Mutex, MutexGuard, OnceLock, PoisonError,
         atomic::{AtomicU64, Ordering},
     },
-    thread,
     time::{Duration, Instant},
 };
 
@@ -17,7 +18,7 @@ use bytes::Bytes;
 use prometheus_client::metrics::histogram::Histogram;
 use seedlog_core::{
     ids::ConnectionId,
-    storage::{Completion, FileId, OpId, OpResult, RecordBuffer, StorageFault},
+    storage::{Completion, FileId, OpId, OpResult, Owner, RecordBuffer, StorageFault},
 };
 use tokio::sync::mpsc::UnboundedSender;
 
@@ -26,7 +27,8 @@ use super::{
     descriptors::OpenFile,
     fault::fault,
     journal::Commit,
-    queue::{Kind, Queue},
+    pool::Pool,
+    queue::Kind,
     reclaimer::{Directory, Reclaimer},
     sync_set::SyncSet,
     tracked_paths::TrackedPath,
@@ -63,7 +65,15 @@ pub(crate) enum Job {
 impl Job {
     pub(super) fn is_lone_sync(&self) -> bool {
         matches!(self, Self::SyncFile(set, _) | Self::SyncPath(set, _) if set.has_one_part())
-            || matches!(self, Self::Commit(_))
+    }
+
+    fn is_for_metadata(&self) -> bool {
+        let id = match self {
+            Self::SyncFile(set, _) | Self::SyncPath(set, _) => set.id(),
+            Self::Read(read) => Some(read.id),
+            _ => None,
+        };
+        id.is_some_and(|id| id.owner == Owner::METADATA)
     }
 
     pub(super) const fn kind(&self) -> Kind {
@@ -89,16 +99,16 @@ pub(crate) enum Done {
     Warmed(ConnectionId, Result<(), StorageFault>),
 }
 
-/// A pool that starts threads only when all that it has are busy.
 #[derive(Debug)]
 pub(crate) struct Workers {
     shared: Arc<Shared>,
+    bulk: Arc<Pool>,
+    metadata: Arc<Pool>,
 }
 
+/// What the jobs of all pools use.
 #[derive(Debug)]
-struct Shared {
-    queue: Mutex<Queue>,
-    wake: Condvar,
+pub(super) struct Shared {
     log_dirs: Vec<PathBuf>,
     reclaimer: Arc<Reclaimer>,
     fsyncs: OnceLock<Histogram>,
@@ -118,19 +128,20 @@ impl Workers {
         buffers: Buffers,
         done: UnboundedSender<Done>,
     ) -> Self {
+        let shared = Arc::new(Shared {
+            reclaimer: Reclaimer::new(log_dirs.clone()),
+            log_dirs,
+            fsyncs: OnceLock::new(),
+            direct_time: Mutex::default(),
+            progressed: AtomicU64::new(u64::MAX),
+            record_buffer: Mutex::default(),
+            buffers,
+            done,
+        });
         Self {
-            shared: Arc::new(Shared {
-                queue: Mutex::default(),
-                wake: Condvar::new(),
-                reclaimer: Reclaimer::new(log_dirs.clone()),
-                log_dirs,
-                fsyncs: OnceLock::new(),
-                direct_time: Mutex::default(),
-                progressed: AtomicU64::new(u64::MAX),
-                record_buffer: Mutex::default(),
-                buffers,
-                done,
-            }),
+            bulk: Pool::new("seedlog-disk", THREADS_PRESTARTED, Arc::clone(&shared)),
+            metadata: Pool::new("seedlog-quorum", METADATA_THREADS, Arc::clone(&shared)),
+            shared,
         }
     }
 
@@ -162,18 +173,12 @@ impl Workers {
         (oldest != u64::MAX).then_some(oldest)
     }
 
+    /// The jobs must belong to one operation.
     pub(crate) fn submit(&self, jobs: impl IntoIterator<Item = Job>) {
-        let (waiting, idle, threads) = {
-            let mut queue = locked(&self.shared.queue);
-            jobs.into_iter().for_each(|job| queue.push(job));
-            (queue.waiting(), queue.idle, queue.threads)
-        };
-        for _ in 0..waiting.min(idle) {
-            self.shared.wake.notify_one();
-        }
-        if threads == 0 && !self.shared.start_thread() {
-            // Without any thread, the caller runs the jobs.
-            self.shared.drain(Queue::take_any);
+        let mut jobs = jobs.into_iter().peekable();
+        match jobs.peek().is_some_and(Job::is_for_metadata) {
+            true => self.metadata.submit(jobs),
+            false => self.bulk.submit(jobs),
         }
     }
 
@@ -182,108 +187,24 @@ impl Workers {
     }
 
     pub(crate) fn prestart(&self) {
-        locked(&self.shared.queue).wanted = THREADS_PRESTARTED;
-        self.shared.start_thread();
+        self.bulk.start_thread();
     }
 
     /// Runs the jobs of an [awaited](SyncSet::awaited) set on the pool and this thread, and waits for them.
     pub(crate) fn perform_awaited(&self, set: &SyncSet, jobs: Vec<Job>) -> io::Result<OpResult> {
-        let mut jobs = jobs.into_iter();
-        let own = jobs.next();
-        let is_shared = jobs.len() > 0;
-        if is_shared {
-            locked(&self.shared.queue).is_helped = true;
-            self.submit(jobs);
-        }
-        if let Some(own) = own {
-            self.shared.perform(own);
-        }
-        if is_shared {
-            self.shared.drain(Queue::take_sync);
-            locked(&self.shared.queue).is_helped = false;
-        }
+        self.bulk.perform_with_help(jobs);
         set.wait()
     }
 }
 
 impl Drop for Workers {
     fn drop(&mut self) {
-        locked(&self.shared.queue).closed = true;
-        self.shared.wake.notify_all();
+        self.bulk.close();
+        self.metadata.close();
     }
 }
 
 impl Shared {
-    fn start_thread(self: &Arc<Self>) -> bool {
-        let shared = Arc::clone(self);
-        locked(&self.queue).threads += 1;
-        let started = thread::Builder::new()
-            .name("seedlog-disk".to_owned())
-            .stack_size(STACK_BYTES)
-            .spawn(move || shared.work());
-        match started {
-            Ok(_) => true,
-            Err(error) => {
-                let mut queue = locked(&self.queue);
-                queue.threads -= 1;
-                tracing::warn!(%error, threads = queue.threads, "cannot start another disk thread");
-                false
-            }
-        }
-    }
-
-    fn work(self: &Arc<Self>) {
-        let is_wanted = {
-            let queue = locked(&self.queue);
-            queue.threads < queue.wanted
-        };
-        if is_wanted {
-            self.start_thread();
-        }
-        let mut queue = locked(&self.queue);
-        loop {
-            if let Some(job) = queue.take() {
-                let kind = job.kind();
-                if kind == Kind::Sync && queue.wants_another() {
-                    self.wake.notify_one();
-                }
-                drop(queue);
-                self.perform(job);
-                queue = locked(&self.queue);
-                queue.ended(kind);
-                if kind == Kind::WriteBack {
-                    self.wake.notify_all();
-                }
-                // Starting a thread costs more than many an fsync. Add one at a time, only if a backlog remains after a whole job,
-                // and not while the event loop waits.
-                let is_missed = queue.waiting() > queue.threads && queue.threads < THREADS_MAX;
-                if is_missed && !queue.is_helped {
-                    drop(queue);
-                    self.start_thread();
-                    queue = locked(&self.queue);
-                }
-            } else if queue.closed {
-                return;
-            } else {
-                queue.idle += 1;
-                queue = self
-                    .wake
-                    .wait(queue)
-                    .unwrap_or_else(PoisonError::into_inner);
-                queue.idle -= 1;
-            }
-        }
-    }
-
-    fn drain(&self, next: impl Fn(&mut Queue) -> Option<Job>) {
-        loop {
-            let Some(job) = next(&mut locked(&self.queue)) else {
-                return;
-            };
-            self.perform(job);
-        }
-    }
-
     fn time_fsync<T>(&self, fsync: impl FnOnce() -> T) -> T {
         self.reclaimer.on_commit();
         let Some(histogram) = self.fsyncs.get() else {
@@ -303,7 +224,7 @@ impl Shared {
         set.end(result)
     }
 
-    fn perform(&self, job: Job) {
+    pub(super) fn perform(&self, job: Job) {
         let done = match job {
             Job::SyncFile(set, file) => self.end_fsync(&set, self.time_fsync(|| file.sync_data())),
             Job::SyncPath(set, tracked) => self.end_fsync(&set, self.time_fsync(|| tracked.sync())),
@@ -404,13 +325,10 @@ pub(super) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 /// With more dirty data per fsync, a pass over the file system saves little, or mostly writes unrelated data.
 const DIRTY_BYTES_PER_FSYNC: usize = 256 * 1024;
 
-/// Bounds how long a pass delays every fsync, those of the metadata log included.
+/// Bounds how long a pass occupies the device, which delays the fsyncs of the metadata log too.
 const DIRTY_BYTES_MAX: usize = 128 << 20;
-
-/// Syncs of several files overlap in the device; more threads than this gain nothing on any disk that was measured.
-const THREADS_MAX: usize = 8;
 
 const THREADS_PRESTARTED: usize = 6;
 
-/// The deepest call is a recursive directory removal, two levels in Kafka's layout.
-const STACK_BYTES: usize = 128 * 1024;
+/// A commit fsyncs the segment and `synced-mark` at the same time.
+const METADATA_THREADS: usize = 2;

@@ -1,7 +1,8 @@
 //! Defers storage operations to later turns of the event loop, so that thousands of them delay no heartbeat.
 //!
 //! Directory operations are always deferred, and writes once a turn is long. Each kind has its own queue, so that no write waits
-//! for the creation of other files. Later operations on a file join its queue.
+//! for the creation of other files. Later operations on a file join its queue. The metadata log's operations are few, and skip both
+//! queues unless their file is in one.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -11,7 +12,7 @@ use std::{
 
 use rustc_hash::FxHashMap;
 use seedlog_core::{
-    storage::{FileId, FileOp, FilePath, StorageOp},
+    storage::{FileId, FileOp, FilePath, Owner, StorageOp},
     time::Instant,
 };
 
@@ -77,18 +78,19 @@ impl DeferredOps {
         files: &mut Files,
         is_long_turn: impl FnOnce() -> bool,
     ) -> Option<StorageOp> {
+        let is_bulk = op.id.owner != Owner::METADATA;
         let needs_directories = match &op.op {
             // It covers only completed writes, so it waits for nothing but the opening of its files.
             FileOp::Sync { .. } => {
                 used(&op.op).any(|file| self.directories.has(file) && !files.has_file(file))
             }
-            FileOp::Open { .. } => true,
-            other => other.file().is_none_or(|file| self.directories.has(file)),
+            FileOp::Open { .. } => is_bulk,
+            other => (other.file()).map_or(is_bulk, |file| self.directories.has(file)),
         };
         let queue = if needs_directories {
             &mut self.directories
         } else if op.op.file().is_some_and(|file| self.writes.has(file))
-            || (written(&op.op) > 0 && is_long_turn())
+            || (is_bulk && written(&op.op) > 0 && is_long_turn())
         {
             &mut self.writes
         } else {
@@ -213,7 +215,7 @@ fn top_level(path: &FilePath) -> &str {
 mod tests {
     use std::fs;
 
-    use seedlog_core::storage::{LogDirId, OpId, Owner, WriteData};
+    use seedlog_core::storage::{LogDirId, OpId, WriteData};
     use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
     use super::*;
@@ -241,10 +243,11 @@ mod tests {
         }
 
         fn queues(&mut self, op: FileOp, is_long_turn: bool) -> bool {
-            let id = OpId {
-                owner: Owner(1),
-                seq: 1,
-            };
+            self.queues_for(Owner(9), op, is_long_turn)
+        }
+
+        fn queues_for(&mut self, owner: Owner, op: FileOp, is_long_turn: bool) -> bool {
+            let id = OpId { owner, seq: 1 };
             self.deferred
                 .take(StorageOp { id, op }, &mut self.files, || is_long_turn)
                 .is_none()
@@ -324,6 +327,17 @@ mod tests {
         assert!(it.queues(FileOp::Close { file: FileId(0) }, false));
         it.step();
         assert_eq!(fs::read(it.dir.path().join("0")).unwrap().len(), 7);
+    }
+
+    #[test]
+    fn the_metadata_log_waits_only_for_operations_on_the_same_file() {
+        let mut it = Loop::new();
+        assert!(it.queues(create(1, "bulk"), false) && it.queues(write(2, 1), true));
+        let (from, to) = (path("quorum-state.tmp"), path("quorum-state"));
+        for op in [create(3, "vote"), write(3, 1), FileOp::Rename { from, to }] {
+            assert!(!it.queues_for(Owner::METADATA, op, true));
+        }
+        assert!(it.queues_for(Owner::METADATA, write(2, 1), false));
     }
 
     #[test]

@@ -37,6 +37,7 @@ mod limits;
 mod listener_limits;
 mod log_limiter;
 mod logins;
+mod long_turns;
 mod mapped;
 mod memory;
 mod monitoring;
@@ -143,7 +144,8 @@ fn serve_boxed(
         timer: None,
         queues: Queues::default(),
         main: None,
-        longest_turn: Duration::ZERO,
+        work: long_turns::TurnWork::default(),
+        long_turns: long_turns::LongTurns::default(),
         peer_logs: PeerLogs::default(),
     };
     let shard = Rc::new(RefCell::new(shard));
@@ -218,7 +220,8 @@ struct Shard {
     timer: Option<(Waker, Instant)>,
     queues: Queues,
     main: Option<Waker>,
-    longest_turn: Duration,
+    work: long_turns::TurnWork,
+    long_turns: long_turns::LongTurns,
     peer_logs: PeerLogs,
 }
 
@@ -233,6 +236,7 @@ impl Shard {
 
     fn begin_turn(&mut self) -> Instant {
         self.now = self.clock.now();
+        self.work = long_turns::TurnWork::default();
         self.files.begin_turn();
         self.write_time = WriteTime::default();
         if self.files.has_copy_threads() != self.threads.takes_copies() {
@@ -257,17 +261,7 @@ impl Shard {
         {
             waker.wake();
         }
-        let took = self.clock.instant().since(begin);
-        self.monitor.on_turn(took);
-        if took > self.longest_turn {
-            self.longest_turn = took;
-            if took >= SLOW_TURN {
-                tracing::warn!(
-                    took_us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX),
-                    "slowest event loop iteration so far"
-                );
-            }
-        }
+        self.report_turn(self.clock.instant().since(begin));
     }
 
     fn note_activity(&mut self, id: ConnectionId) {
@@ -294,8 +288,11 @@ impl Shard {
             if !self.completed.is_empty() {
                 self.feed_completions();
                 self.process_outputs();
-            } else if self.dirty.is_empty() && !self.files.sync_waiting(&mut self.completed) {
-                return;
+            } else if self.dirty.is_empty() {
+                if !self.files.sync_waiting(&mut self.completed) {
+                    return;
+                }
+                self.work.inline_fsyncs += 1;
             }
         }
     }
@@ -308,6 +305,7 @@ impl Shard {
     }
 
     fn record(&mut self, input: &Input) {
+        self.work.on_input(input);
         if let Some(recorder) = &mut self.monitor.recorder {
             recorder.on_input(self.now.instant, input);
         }
@@ -408,6 +406,7 @@ impl Shard {
     }
 
     fn feed_completions(&mut self) {
+        self.work.on_completions(&self.completed);
         // Feed completions together, so that the machine requests one fsync for all.
         let input = match self.completed.len() {
             0 => return,
@@ -468,6 +467,7 @@ impl Shard {
         if *event == Event::Ready {
             self.files.begin_service();
         }
+        self.work.on_event(event);
         self.monitor.on_event(self.now.instant, event);
         (self.observer)(event);
     }
@@ -495,6 +495,3 @@ const DIRECTORIES_SHARE: Duration = Duration::from_millis(1);
 
 /// A connection without traffic for this long counts as idle.
 const IDLE_AFTER: Duration = Duration::from_secs(1);
-
-/// A turn this long noticeably delays other connections.
-const SLOW_TURN: Duration = Duration::from_millis(50);

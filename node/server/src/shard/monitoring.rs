@@ -30,6 +30,7 @@ pub(super) async fn serve_queries(shard: Rc<RefCell<Shard>>) {
                 let _ = response.send(shard.machine.as_broker().is_some_and(|it| it.is_in_sync()));
             }
             Query::Snapshot(response) => {
+                shard.work.monitoring_queries += 1;
                 if let Some(snapshot) = shard.snapshot() {
                     let _ = response.send(snapshot);
                 }

@@ -103,7 +103,7 @@ pub(super) async fn run(
         }
     }
     drain(&shard).await;
-    let longest_turn = shard.borrow().longest_turn;
+    let longest_turn = shard.borrow().long_turns.longest;
     tracing::debug!(?longest_turn, "stopped");
     Ok(match shard.borrow_mut().fatal.take() {
         Some(message) => Exit::Fatal(message),

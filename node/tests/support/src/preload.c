@@ -6,13 +6,24 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 
+static int is_metadata(int descriptor) {
+    char link[32], path[4096] = {0};
+    snprintf(link, sizeof link, "/proc/self/fd/%d", descriptor);
+    return readlink(link, path, sizeof path - 1) > 0 && strstr(path, "/__cluster_metadata-0");
+}
+
+// Waits while the file FSYNC_GATE exists. A gate with any content lets the metadata log pass.
 static int gated(const char *function, int descriptor) {
-    const char *gate = getenv("FSYNC_GATE");
-    while (gate && access(gate, F_OK) == 0) {
+    const char *gate = getenv("FSYNC_GATE"), *delay = getenv("FSYNC_DELAY_MS");
+    for (struct stat found; gate && stat(gate, &found) == 0 && !(found.st_size > 0 && is_metadata(descriptor));) {
         usleep(20000);
+    }
+    if (delay) {
+        usleep(1000 * atoi(delay));
     }
     int (*real)(int) = dlsym(RTLD_NEXT, function);
     return real(descriptor);

@@ -23,6 +23,11 @@ impl Disk {
         fs::write(&self.gate, "").expect("a file below target/ can be written");
     }
 
+    /// Every fsync blocks from now on, except those of the metadata log.
+    pub fn hang_partitions(&self) {
+        replace(&self.gate, "partitions");
+    }
+
     pub fn resume(&self) {
         fs::remove_file(&self.gate).expect("the disk hangs");
     }
@@ -86,6 +91,12 @@ pub fn install(site: &mut Site) -> Disk {
     preload(site, "preload");
     site.environment.push(("FSYNC_GATE", gate.clone()));
     Disk { gate }
+}
+
+/// Makes each fsync of the node take longer, from its next start on.
+pub fn slow_down_fsyncs(site: &mut Site, millis: u32) {
+    install(site);
+    (site.environment).push(("FSYNC_DELAY_MS", millis.to_string().into()));
 }
 
 /// Makes the node's log directory ignore the case of names. This replaces the other library.

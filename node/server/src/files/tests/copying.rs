@@ -81,7 +81,7 @@ fn operations_on_a_file_keep_their_order_across_threads() {
                 let number = rng.random_range(0..files.len());
                 let (op, bytes) = draw(&mut rng, files[number], &mut contents[number]);
                 let is_change = !matches!(op, FileOp::Read { .. });
-                expected.insert(queue.submit(Owner(1), op), (number, is_change, bytes));
+                expected.insert(queue.submit(Owner(9), op), (number, is_change, bytes));
             }
             let mut last_changes = vec![0; files.len()];
             for completion in host.run(std::iter::from_fn(|| queue.pop()).collect()) {
@@ -112,7 +112,7 @@ fn writes_count_as_backlog_until_a_thread_has_ended_them_and_dirty_their_file_th
     let mut completed = Vec::new();
     for at in [0, 1000] {
         let data = WriteData::from_body(vec![1; 1000].into());
-        queue.submit(Owner(1), FileOp::Write { file, at, data });
+        queue.submit(Owner(9), FileOp::Write { file, at, data });
         host.files.submit(queue.pop().unwrap(), &mut completed);
         host.files.write_pending(&mut completed);
     }

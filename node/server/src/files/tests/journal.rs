@@ -39,10 +39,10 @@ fn inline_committed_and_buffered_writes_overwrite_each_other_in_order() {
             for shape in pair {
                 byte += 1;
                 expected[..shape.0].fill(byte);
-                queue.submit(Owner(1), record(file, byte, shape));
+                queue.submit(Owner(9), record(file, byte, shape));
             }
             let (at, len) = (8192, 65_536);
-            queue.submit(Owner(1), FileOp::Read { file, at, len });
+            queue.submit(Owner(9), FileOp::Read { file, at, len });
             let completed = host.run(std::iter::from_fn(|| queue.pop()).collect());
             assert!(completed.is_sorted_by_key(|it| it.id));
             assert!(completed.iter().all(|it| it.result.is_ok()));
@@ -69,7 +69,7 @@ fn fsync_is_skipped_only_right_after_a_commit() {
             run(&mut host, &mut queue, op.clone()).unwrap();
         }
         let mut completed = Vec::new();
-        queue.submit(Owner(1), sync_of(file));
+        queue.submit(Owner(9), sync_of(file));
         host.files.submit(queue.pop().unwrap(), &mut completed);
         assert_eq!(completed.len(), usize::from(change == changes.len()));
     }

@@ -108,7 +108,7 @@ fn run(
     queue: &mut StorageQueue,
     op: FileOp,
 ) -> Result<OpResult, StorageFault> {
-    queue.submit(Owner(1), op);
+    queue.submit(Owner(9), op);
     let ops = queue.pop().into_iter().collect();
     host.run(ops).remove(0).result
 }
@@ -242,8 +242,8 @@ fn syncs_may_name_more_files_than_can_be_open() {
     let mut completed = Vec::new();
     for file in ids {
         let data = WriteData::from_body(Bytes::from_static(b"more"));
-        queue.submit(Owner(1), FileOp::Write { file, at: 0, data });
-        queue.submit(Owner(1), sync_of(file));
+        queue.submit(Owner(9), FileOp::Write { file, at: 0, data });
+        queue.submit(Owner(9), sync_of(file));
         while let Some(op) = queue.pop() {
             host.files.submit(op, &mut completed);
         }
@@ -280,7 +280,7 @@ fn appends_overtake_a_read_that_a_worker_does_and_changes_of_its_bytes_do_not() 
     let file = make_files(&mut host, &mut queue, 7..8)[0];
     let mut completed = Vec::new();
     let mut submit = |host: &mut RealFiles, completed: &mut Vec<Completion>, op| {
-        let id = queue.submit(Owner(1), op);
+        let id = queue.submit(Owner(9), op);
         host.files.submit(queue.pop().unwrap(), completed);
         host.files.write_pending(completed);
         id
@@ -504,7 +504,7 @@ fn complete_one_by_one(early: bool) {
         (100, "eeee"),
     ] {
         let data = WriteData::from_body(Bytes::from_static(text.as_bytes()));
-        queue.submit(Owner(1), FileOp::Write { file, at, data });
+        queue.submit(Owner(9), FileOp::Write { file, at, data });
         ops.extend(queue.pop());
     }
     let seqs: Vec<u64> = ops.iter().map(|op| op.id.seq).collect();
@@ -535,7 +535,7 @@ fn writes_are_gathered_only_where_one_file_is_synced_for_one_connection() {
     let mut at = 0;
     let mut write = |host: &mut RealFiles, completed: &mut Vec<Completion>| {
         let data = data.clone();
-        queue.submit(Owner(1), FileOp::Write { file, at, data });
+        queue.submit(Owner(9), FileOp::Write { file, at, data });
         at += 16 << 10;
         host.files.submit(queue.pop().unwrap(), completed);
     };

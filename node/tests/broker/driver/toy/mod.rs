@@ -411,7 +411,7 @@ fn whole(body: &[u8]) -> Frame {
     Frame::Whole(frame.freeze())
 }
 
-const OWNER: Owner = Owner(1);
+const OWNER: Owner = Owner(9);
 const MAKER: Owner = Owner(2);
 const READER: Owner = Owner(3);
 const PROBER: Owner = Owner(4);
