@@ -1,13 +1,20 @@
 //! Runs a cluster of broker processes, and finds partition leaders.
 
-use std::{path::Path, time::Duration};
+use std::{
+    env,
+    net::SocketAddr,
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use seedlog_core::protocol::messages::{
-    CreatableTopic, CreateTopicsRequestData, MetadataRequestData, MetadataRequestTopic,
+    CreatableTopic, CreateTopicsRequestData, DescribeQuorumRequestData, MetadataRequestData,
+    MetadataRequestTopic,
+    describe_quorum_request::{PartitionData, TopicData},
     wire::produce_request::{PartitionProduceData, ProduceRequestData, TopicProduceData},
 };
-use seedlog_test_support::{broker::Process, node::Node};
+use seedlog_test_support::{broker::Process, node::Node, paths};
 
 use crate::{
     batch::PRODUCE_VERSION,
@@ -30,8 +37,9 @@ impl Cluster {
     /// Starts these nodes and waits until all are ready.
     pub(crate) fn of(mut nodes: Vec<Node>) -> Self {
         for node in &mut nodes {
-            node.site
-                .set_environment(&[("SEEDLOG_LOG", "error".into())]);
+            let mut variables = node.site.environment();
+            variables.push(("SEEDLOG_LOG", "error".into()));
+            node.site.set_environment(&variables);
             node.launch();
         }
         for node in &mut nodes {
@@ -65,7 +73,21 @@ impl Cluster {
     }
 
     pub(crate) fn connect_to(&self, id: usize) -> Client {
-        Client::connect(self.nodes[id - 1].process().address())
+        Client::connect(self.address(id))
+    }
+
+    pub(crate) fn address(&self, id: usize) -> SocketAddr {
+        self.nodes[id - 1].process().address()
+    }
+
+    /// Returns the id and the epoch of the active controller.
+    pub(crate) fn quorum_leader(&self) -> (usize, i32) {
+        let topic = TopicData::default()
+            .with_topic_name("__cluster_metadata".to_owned().into())
+            .with_partitions(vec![PartitionData::default()]);
+        let request = DescribeQuorumRequestData::default().with_topics(vec![topic]);
+        let log = &self.connect().call(0, &request).topics[0].partitions[0];
+        (usize::try_from(log.leader_id).unwrap(), log.leader_epoch)
     }
 
     pub(crate) fn runs(&self, id: usize) -> bool {
@@ -95,6 +117,15 @@ impl Cluster {
             .collect();
         assert_eq!(codes, [0], "the topic was not created");
     }
+}
+
+/// Returns the names and the binaries to measure: this build, and the one in `SEEDLOG_BENCH_BASELINE`.
+pub(crate) fn binaries() -> (Vec<&'static str>, Vec<PathBuf>) {
+    let baseline = env::var_os("SEEDLOG_BENCH_BASELINE").map(|it| ("Baseline", it.into()));
+    [("Seedlog", paths::binary())]
+        .into_iter()
+        .chain(baseline)
+        .unzip()
 }
 
 pub(crate) struct PartitionInfo {

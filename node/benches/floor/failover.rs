@@ -11,10 +11,6 @@ use std::{
 };
 
 use bytes::Bytes;
-use seedlog_core::protocol::messages::{
-    DescribeQuorumRequestData,
-    describe_quorum_request::{PartitionData, TopicData},
-};
 
 use crate::{
     Plan,
@@ -71,7 +67,7 @@ fn measure(is_controller: bool, partitions: usize, dir: &Path) -> f64 {
     }
 
     let lost = describe_partitions(&mut cluster.connect());
-    let controller = active_controller(&cluster);
+    let (controller, _) = cluster.quorum_leader();
     let victim = if is_controller {
         controller
     } else {
@@ -103,17 +99,6 @@ fn measure(is_controller: bool, partitions: usize, dir: &Path) -> f64 {
     again[again.len() - 1]
 }
 
-fn active_controller(cluster: &Cluster) -> usize {
-    let topic = TopicData::default()
-        .with_topic_name("__cluster_metadata".to_owned().into())
-        .with_partitions(vec![PartitionData::default()]);
-    let response = cluster.connect().call(
-        0,
-        &DescribeQuorumRequestData::default().with_topics(vec![topic]),
-    );
-    usize::try_from(response.topics[0].partitions[0].leader_id).unwrap()
-}
-
 /// Measures the CPU time of all brokers without client requests.
 fn idle(cluster: &Cluster) -> String {
     thread::sleep(Duration::from_secs(2));
@@ -133,7 +118,7 @@ fn idle(cluster: &Cluster) -> String {
 }
 
 /// Produces until each partition has acknowledged a batch. Returns the sorted times in seconds.
-fn await_acknowledged(
+pub(crate) fn await_acknowledged(
     cluster: &Cluster,
     wanted: &[usize],
     batch: &Bytes,
@@ -169,7 +154,7 @@ fn await_acknowledged(
     sorted(times.into_iter())
 }
 
-fn await_all_in_sync(cluster: &Cluster, partitions: usize) {
+pub(crate) fn await_all_in_sync(cluster: &Cluster, partitions: usize) {
     let begin = Instant::now();
     loop {
         let describe_partitions = describe_partitions(&mut cluster.connect());

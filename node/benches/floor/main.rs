@@ -4,12 +4,12 @@
 //! how often its threads slept. Ratios within one run hold on any machine; absolute figures do not.
 //!
 //! ```text
-//! cargo bench -p seedlog --bench floor [-- produce|durable|fetch|fsync|loop|threads|tls|embedded|compaction|failover …]
+//! cargo bench -p seedlog --bench floor [-- produce|durable|fetch|fsync|loop|threads|tls|embedded|compaction|failover|quorum|turns …]
 //!     [--rounds N] [--mebibytes N] [--request BYTES] [--partitions N] [--idle N]
 //!     [--gate RATIO]
 //! ```
 //!
-//! `loop` and `tls` also measure the binary in `SEEDLOG_BENCH_BASELINE`. `SEEDLOG_BENCH_ROUNDS` is the default of `--rounds`.
+//! `loop`, `tls`, `quorum` and `turns` also measure the binary in `SEEDLOG_BENCH_BASELINE`. `SEEDLOG_BENCH_ROUNDS` is the default of `--rounds`.
 
 #![expect(
     clippy::unwrap_used,
@@ -29,12 +29,15 @@ mod failover;
 mod floor;
 mod fsync;
 mod measure;
+mod probe;
+mod quorum;
 mod report;
 #[path = "../kafka/rounds.rs"]
 mod rounds;
 mod subject;
 mod threads;
 mod tls;
+mod turns;
 mod work;
 
 use measure::Sample;
@@ -70,6 +73,12 @@ fn main() -> ExitCode {
     }
     if plan.selects("failover") {
         passed &= failover::run(&plan, &scratch());
+    }
+    if plan.selects("quorum") {
+        passed &= quorum::run(&plan, &scratch());
+    }
+    if plan.selects("turns") {
+        turns::run(&plan, &scratch());
     }
     if passed {
         ExitCode::SUCCESS

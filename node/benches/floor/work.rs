@@ -107,7 +107,9 @@ impl Plan {
                 // Cargo passes this to every benchmark.
                 "--bench" => {}
                 "produce" | "durable" | "fetch" | "fsync" | "loop" | "threads" | "tls"
-                | "embedded" | "compaction" | "failover" => plan.names.push(name),
+                | "embedded" | "compaction" | "failover" | "quorum" | "turns" => {
+                    plan.names.push(name)
+                }
                 _ => panic!("unknown benchmark or option: {name}"),
             }
         }
