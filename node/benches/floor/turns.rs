@@ -26,6 +26,7 @@ use crate::{
 
 const TOPICS: usize = 1_000;
 const PARTITIONS_PER_TOPIC: i32 = 9;
+const TOPICS_PER_REQUEST: usize = 100;
 const MEMBERS: usize = 1_000;
 const GROUPS: usize = 10_000;
 const OFFSETS_PER_GROUP: i32 = 100;
@@ -34,7 +35,7 @@ const OFFSETS_PER_GROUP: i32 = 100;
 const SETTLE: Duration = Duration::from_millis(1_500);
 
 const CASES: [&str; 11] = [
-    "Create 1,000 topics of 9 partitions",
+    "Create 1,000 topics of 9 partitions, 100 at a time",
     "Two throttles on each other broker",
     "Eight keys on each other broker",
     "Two throttles on this broker",
@@ -109,7 +110,11 @@ fn measure(binary: &Path, dir: &Path) -> Vec<f64> {
     };
 
     let topics: Vec<String> = (0..TOPICS).map(|at| format!("topic-{at}")).collect();
-    case(&mut |client| create(client, &topics, PARTITIONS_PER_TOPIC));
+    case(&mut |client| {
+        for names in topics.chunks(TOPICS_PER_REQUEST) {
+            create(client, names, PARTITIONS_PER_TOPIC);
+        }
+    });
     for keys in [&THROTTLES[..], &[&THROTTLES[..], &OTHER_KEYS].concat()] {
         case(&mut |_| {
             for id in [2, 3] {
