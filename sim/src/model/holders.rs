@@ -26,6 +26,8 @@ pub(super) struct Holders {
     sure: BTreeMap<usize, Since>,
     /// All replicas that were in sync at the last commit or later.
     possible: BTreeSet<usize>,
+    /// The leader's ISR at the end of its last step.
+    last_isr: Vec<usize>,
     high_watermark: (Epoch, i64),
     was_led: bool,
 }
@@ -84,14 +86,19 @@ impl ReferenceModel {
             .map(|state| self.nodes_of(&state.isr));
         let has_min_isr = isr.len() >= self.min_isr(place, metadata_end).0;
         let is_outdated = Some(leader.leader_epoch) < self.agreed_epoch(place);
+        // One step may commit with a replica, and then learn that the controller has removed it.
+        let mut committed_with = self.partitions[place.0].holders.last_isr.clone();
+        committed_with.retain(|node| self.log_end(*node, place) >= Some(leader.high_watermark));
+
         let partition_state = &mut self.partitions[place.0];
         let holders = &mut partition_state.holders;
         let now = (leader.leader_epoch, leader.high_watermark);
         let before = std::mem::replace(&mut holders.high_watermark, now);
         // Below min ISR, the commit came under an earlier ISR of the same step.
         if before.0 == now.0 && before.1 < now.1 && has_min_isr {
-            holders.possible.clear();
+            holders.possible = committed_with.into_iter().collect();
         }
+        holders.last_isr.clone_from(&isr);
         holders.was_led = true;
         holders.possible.extend(isr.iter().chain(&maximal));
         // A proposal of the unchanged ISR also says that the leader goes on without the others.
