@@ -6,6 +6,7 @@ use super::{
 };
 use crate::{
     event::Event,
+    ids::ConnectionId,
     log::LogState,
     protocol::{
         encode_request,
@@ -117,4 +118,41 @@ fn describe_log_dirs_opens_no_log_and_reports_the_sizes_of_open_ones() {
     assert_eq!(host.disk.open_files(), open);
     assert_eq!(host.produce("001", -1, &["value"]).0, 0);
     assert_eq!(sizes(&mut host)[1], 2 * 73);
+}
+
+#[test]
+fn describe_log_dirs_requests_that_waited_together_are_answered_in_separate_turns() {
+    let mut host = Host::start(Disk::default(), 1, &[]);
+    host.create("t");
+    assert_eq!(host.produce("t", -1, &["value"]).0, 0);
+    let mut host = Host::start(host.stop(), 2, &[]);
+
+    let request = DescribeLogDirsRequestData::default().with_topics(None);
+    let bytes = encode_request(4, 1, "", &request).unwrap().slice(4..);
+    let connections = [10, 11, 12, 13].map(ConnectionId);
+    for connection in connections {
+        let peer = std::net::SocketAddr::from(([127, 0, 0, 1], 5000));
+        let listener = 0;
+        let connected = Input::Connected {
+            connection,
+            peer,
+            listener,
+        };
+        host.broker.handle(host.now, connected);
+        let bytes = bytes.clone();
+        host.broker
+            .handle(host.now, Input::Frame { connection, bytes });
+    }
+    host.handle(Input::Closed {
+        connection: connections[0],
+    });
+
+    for answered in [1, 2, 3, 3] {
+        assert_eq!(host.sent.len(), answered);
+        assert_eq!(
+            host.broker.deadline() <= Some(host.now.instant),
+            answered < 3
+        );
+        host.handle(Input::Timeout);
+    }
 }

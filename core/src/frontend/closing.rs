@@ -104,6 +104,7 @@ impl Frontend {
         self.peers.on_closed(connection);
         self.coordinators.on_closed(connection);
         self.verifications.on_closed(connection);
+        self.log_dirs.on_closed(connection);
         self.authenticator.stored.on_closed(connection);
         self.opening.on_closed(connection)
     }

@@ -2,6 +2,7 @@
 
 use super::{Call, Frontend, Services, metadata::text};
 use crate::{
+    ids::ConnectionId,
     logdir::ClosedSize,
     protocol::{
         messages::{
@@ -14,6 +15,7 @@ use crate::{
     },
     replication::{Partition, PartitionState, Partitions, SlotId, Tiers},
     sorted::{SortedMap, SortedSet},
+    time::Instant,
 };
 
 #[derive(Clone, Copy, Debug)]
@@ -22,17 +24,36 @@ pub(crate) struct VolumeSize {
     pub(crate) usable_bytes: u64,
 }
 
-/// The requests that wait for the sizes of closed logs.
+/// The requests that wait for the sizes of closed logs: one of a connection at most.
 #[derive(Debug, Default)]
 pub(super) struct PendingDescriptions {
-    requests: Vec<(Call, DescribeLogDirsRequestData)>,
+    waiting: SortedMap<ConnectionId, (Call, DescribeLogDirsRequestData)>,
+    /// Their sizes are known. Each response may list every partition, so a turn builds only one.
+    ready: SortedMap<ConnectionId, (Call, DescribeLogDirsRequestData)>,
+}
+
+impl PendingDescriptions {
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        (!self.ready.is_empty()).then_some(Instant::ORIGIN)
+    }
+
+    pub(super) fn on_closed(&mut self, connection: ConnectionId) {
+        self.waiting.remove(&connection);
+        self.ready.remove(&connection);
+    }
 }
 
 impl Frontend {
     pub(crate) fn on_sizes_known(&mut self, services: &mut Services<'_>) {
-        for (call, request) in std::mem::take(&mut self.log_dirs.requests) {
-            execute(self, services, call, request);
-        }
+        let waiting = std::mem::take(&mut self.log_dirs.waiting);
+        self.log_dirs.ready.extend(waiting);
+        resume_next(self, services);
+    }
+}
+
+pub(super) fn resume_next(frontend: &mut Frontend, services: &mut Services<'_>) {
+    if let Some((_, (call, request))) = frontend.log_dirs.ready.pop_first() {
+        execute(frontend, services, call, request);
     }
 }
 
@@ -63,7 +84,7 @@ fn slots(partitions: &Partitions, request: &DescribeLogDirsRequestData) -> Sorte
         .collect()
 }
 
-/// Responds once all sizes are known. Offline replicas are left out.
+/// Responds once all sizes are known. Offline replicas are left out, but corruption is only found when a log opens.
 pub(super) fn execute(
     frontend: &mut Frontend,
     services: &mut Services<'_>,
@@ -103,7 +124,9 @@ pub(super) fn execute(
             .push(partition);
     }
     if must_wait {
-        return frontend.log_dirs.requests.push((call, request));
+        let waiting = &mut frontend.log_dirs.waiting;
+        waiting.insert(call.token.connection, (call, request));
+        return;
     }
 
     let topics = topics.into_iter().map(|(name, partitions)| {

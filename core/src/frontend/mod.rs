@@ -340,6 +340,7 @@ impl Frontend {
         fetch::on_timeout(self, services);
         self.shares.on_timeout(services.now.instant);
         delete_records::on_timeout(self, services);
+        log_dirs::resume_next(self, services);
         find_coordinator::resume(self, services);
     }
 
@@ -353,6 +354,7 @@ impl Frontend {
             self.fetches.deadline(),
             self.shares.deadline(),
             self.deletes.deadline(),
+            self.log_dirs.deadline(),
             self.coordinators.deadline(),
         )
     }
