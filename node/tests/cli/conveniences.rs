@@ -128,7 +128,7 @@ fn dev_takes_settings_reports_its_ports_and_stops_without_warnings() {
         .filter(|line| line.contains("WARN") || line.contains("ERROR"));
     // A busy machine may cause this one at any time.
     assert!(
-        warnings.all(|line| line.contains("slowest event loop")),
+        warnings.all(|line| line.contains("event loop iteration")),
         "{shutdown}"
     );
     assert_eq!(

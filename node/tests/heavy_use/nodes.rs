@@ -159,6 +159,6 @@ fn most_mib(processes: &[Process], field: &str) -> u64 {
 fn warnings(site: &Site) -> String {
     let log = site.read_log();
     let lines = log.split_inclusive('\n').filter(|it| !it.contains("INFO"));
-    let lines = Vec::from_iter(lines.filter(|it| !it.contains("slowest event loop")));
+    let lines = Vec::from_iter(lines.filter(|it| !it.contains("event loop iteration")));
     lines[lines.len().saturating_sub(5)..].concat()
 }

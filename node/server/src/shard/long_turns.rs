@@ -4,7 +4,7 @@ use std::{fmt::Write as _, time::Duration};
 
 use seedlog_core::{
     broker::Input,
-    event::Event,
+    event::{Event, MetadataChange},
     ids::ConnectionId,
     protocol::ApiKey,
     storage::{Completion, Owner},
@@ -28,9 +28,10 @@ pub(super) struct TurnWork {
     frames: u32,
     timeouts: u32,
     metadata_changes: u32,
-    metadata_completions: u32,
+    metadata_completions: usize,
     completions: usize,
-    pub(super) inline_fsyncs: u32,
+    ends_startup: bool,
+    pub(super) disk_waits: u32,
     pub(super) monitoring_queries: u32,
 }
 
@@ -48,13 +49,20 @@ impl TurnWork {
     }
 
     pub(super) fn on_completions(&mut self, completions: &[Completion]) {
-        let is_metadata = |it: &Completion| it.id.owner == Owner::METADATA;
+        let is_metadata = |it: &&Completion| it.id.owner == Owner::METADATA;
         self.completions += completions.len();
-        self.metadata_completions += u32::from(completions.first().is_some_and(is_metadata));
+        self.metadata_completions += completions.iter().filter(is_metadata).count();
     }
 
     pub(super) fn on_event(&mut self, event: &Event) {
-        self.metadata_changes += u32::from(matches!(event, Event::MetadataChanged(_)));
+        match event {
+            Event::MetadataChanged(MetadataChange::Partitions { from, to, .. }) => {
+                self.metadata_changes += to.abs_diff(*from);
+            }
+            Event::MetadataChanged(_) => self.metadata_changes += 1,
+            Event::Ready => self.ends_startup = true,
+            _ => {}
+        }
     }
 
     /// `peer` names the other end of a connection.
@@ -72,10 +80,13 @@ impl TurnWork {
         let counts = [
             ("further frames", self.frames.saturating_sub(1) as usize),
             ("timeouts", self.timeouts as usize),
-            ("metadata changes", self.metadata_changes as usize),
+            (
+                "changed partitions, brokers and configs",
+                self.metadata_changes as usize,
+            ),
             ("file operations", self.completions),
-            ("of the metadata log", self.metadata_completions as usize),
-            ("fsyncs on the event loop", self.inline_fsyncs as usize),
+            ("of the metadata log", self.metadata_completions),
+            ("waits for the disk", self.disk_waits as usize),
             ("HTTP queries", self.monitoring_queries as usize),
         ];
         for (name, count) in counts.into_iter().filter(|(_, count)| *count > 0) {
@@ -93,6 +104,7 @@ impl TurnWork {
 pub(super) struct LongTurns {
     pub(super) longest: Duration,
     quiet_until: Instant,
+    is_serving: bool,
 }
 
 impl LongTurns {
@@ -121,7 +133,16 @@ impl Shard {
                 None => "a closed connection".to_owned(),
             });
             let took_us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
-            tracing::warn!(took_us, work, "{message}");
+            let is_starting = (!self.long_turns.is_serving).then_some(true);
+            tracing::warn!(took_us, work, is_starting, "{message}");
+        }
+
+        // The startup delayed no client, and its record would hide the turns that do.
+        if self.work.ends_startup {
+            self.long_turns = LongTurns {
+                is_serving: true,
+                ..LongTurns::default()
+            };
         }
     }
 }

@@ -292,7 +292,7 @@ impl Shard {
                 if !self.files.sync_waiting(&mut self.completed) {
                     return;
                 }
-                self.work.inline_fsyncs += 1;
+                self.work.disk_waits += 1;
             }
         }
     }
