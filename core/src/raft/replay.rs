@@ -31,7 +31,8 @@ impl Raft {
         };
 
         // A crash can keep the later segments of those appended after an installed snapshot, and lose the first. They are a torn
-        // tail. A corrupt snapshot rules that out: the flushed offset may have been lowered for its own installation.
+        // tail. As with any torn tail, corruption of the last fsync before a power loss looks the same, because the flushed offset
+        // lags by that fsync. A corrupt snapshot rules it out: the flushed offset may have been lowered for its own installation.
         let flushed = loading
             .checkpoint
             .filter(|_| loading.corrupt.is_none() && !self.config.clean);

@@ -42,7 +42,8 @@ impl ReplicaManager {
         self.configure_stragglers(env);
 
         let topics = self.partitions.topics().map(|(name, _)| name.clone());
-        for topic in topics.collect::<Vec<TopicName>>() {
+        let topics: Vec<TopicName> = topics.collect();
+        for topic in &topics {
             self.apply_topic_config(env, topic.as_str());
         }
     }

@@ -87,7 +87,7 @@ pub(crate) fn run(plan: &Plan, scratch: &Path) {
 }
 
 /// Broker 1 of three has all partitions, those of the offsets topic too.
-fn measure(binary: &Path, dir: &Path) -> Vec<f64> {
+fn start(binary: &Path, dir: &Path) -> Cluster {
     let mut nodes = Node::voters(dir, 3, "");
     nodes.iter_mut().for_each(|node| node.site.install(binary));
     let cluster = Cluster::of(nodes);
@@ -98,7 +98,13 @@ fn measure(binary: &Path, dir: &Path) -> Vec<f64> {
         3,
         &FindCoordinatorRequestData::default().with_key(text("group")),
     );
+    cluster
+}
 
+/// Returns the longest wait of each of [`CASES`].
+fn measure(binary: &Path, dir: &Path) -> Vec<f64> {
+    let cluster = start(binary, dir);
+    let mut client = cluster.connect_to(1);
     let mut results = Vec::new();
     let mut case = |work: &mut dyn FnMut(&mut Client)| {
         let ping = |client: &mut Client| drop(client.call(0, &ApiVersionsRequestData::default()));
