@@ -130,6 +130,12 @@ fn stale_replica_does_not_outrank_an_emptied_one() {
     drill::run(Family::Cluster, 0xd20021f, None).assert_ok();
 }
 
+/// Both caches of downloads are full, and a reader waits for its block for longer than the turn of its index.
+#[test]
+fn tiered_reader_keeps_its_index_while_its_block_is_queued() {
+    drill::run(Family::Cluster, 0x115208a, None).assert_ok();
+}
+
 /// A restored partition directory brings back a tail that the follower had truncated, below its checkpointed high watermark.
 #[test]
 fn follower_truncates_a_restored_tail() {

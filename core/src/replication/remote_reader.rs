@@ -278,10 +278,14 @@ impl RemoteReader {
             self.indexes.remove(&index_key(index.name()));
         }
 
+        let has_waited = self.blocks.is_queued(&key);
         let block = self.blocks.load(now, key, block_range(entry), urgency);
         if matches!(block, Err(Miss::Later)) && urgency != Urgency::CachedOnly {
-            // Without the index, the reader could not find the block when that has arrived.
+            // Without the index, the reader could not find the block when that has arrived. The wait for room can outlast a turn.
             self.hold(now, index, entry);
+            if has_waited {
+                self.indexes.renew(now, &index_key(index.name()));
+            }
         }
         block
     }

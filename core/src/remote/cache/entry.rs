@@ -79,6 +79,10 @@ impl<T: Clone> Entry<T> {
         self.used_at = now;
     }
 
+    pub(super) const fn renew(&mut self, now: Instant) {
+        (self.used_at, self.claim) = (now, Claim::Turn(now));
+    }
+
     pub(super) const fn release(&mut self, now: Instant) {
         (self.used_at, self.claim) = (now, Claim::Nobody);
     }

@@ -148,11 +148,22 @@ impl<T: Clone> Cache<T> {
         }
     }
 
+    /// Starts an entry's turn again, because its reader cannot use it yet.
+    pub(crate) fn renew(&mut self, now: Instant, key: &CacheKey) {
+        if let Some(entry) = self.entries.get_mut(key) {
+            entry.renew(now);
+        }
+    }
+
     /// Makes an entry evictable, after those that were used earlier.
     pub(crate) fn release(&mut self, now: Instant, key: &CacheKey) {
         if let Some(entry) = self.entries.get_mut(key) {
             entry.release(now);
         }
+    }
+
+    pub(crate) fn is_queued(&self, key: &CacheKey) -> bool {
+        self.queued.contains_key(key)
     }
 
     pub(crate) fn has_queued(&self) -> bool {

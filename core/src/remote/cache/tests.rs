@@ -182,3 +182,16 @@ fn urgent_downloads_do_not_displace_each_other_unread() {
     bench.cache.release(bench.now, &key(8));
     assert_eq!(bench.settle(), [9]);
 }
+
+#[test]
+fn renewed_turn_outlasts_the_others() {
+    let mut bench = Bench::full();
+    for _ in 0..7 {
+        bench.pass(5_000);
+        (0..4).for_each(|number| bench.cache.hold(bench.now, &key(number)));
+        bench.cache.renew(bench.now, &key(0));
+    }
+    (6..10).for_each(|number| assert!(!bench.ask(number, 1, Urgency::Reader)));
+    assert_eq!(bench.settle(), [0, 6, 7, 8]);
+    assert!(bench.cache.is_queued(&key(9)));
+}
