@@ -27,16 +27,20 @@ pub fn with_follow_ups(scenario: Scenario, seed: u64) -> Scenario {
 /// Shortens a swarm scenario to a fifth, with its timed faults twice as close together and with more follow-ups.
 #[must_use]
 pub fn dense(mut scenario: Scenario, stream: &mut Stream) -> Scenario {
-    for fault in &mut scenario.plan.faults {
-        if let Trigger::At(at) = &mut fault.when {
-            *at /= 2;
-        }
-    }
     (
         scenario.safety_ms,
         scenario.least_acknowledged,
         scenario.calm_ms,
     ) = (scenario.safety_ms / 5, 0, 3_000);
+    for fault in &mut scenario.plan.faults {
+        if let Trigger::At(at) = &mut fault.when {
+            *at /= 2;
+            // Later faults are dropped, but the audits expect every broker to have joined.
+            if matches!(fault.what, Fault::Join { .. }) {
+                *at = scenario.safety_ms.saturating_sub(1).min(*at);
+            }
+        }
+    }
     add(scenario, stream)
 }
 
