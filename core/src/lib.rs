@@ -8,25 +8,26 @@
 //! `seedlog` drives these machines with tokio, and `seedlog-sim` drives them through simulated failures. [`storage`] and
 //! [`broker`] state what a driver must guarantee.
 //!
-//! **Read first** [`broker::Broker`], the outer machine with its [`broker::Input`]s and [`broker::Output`]s. These docs
+//! **Read first** [`broker::Broker`], the outer machine with its [`broker::Call`]s and [`broker::Effect`]s. These docs
 //! show the modules that a driver or a client needs. The others are public for Seedlog's own crates, and hidden.
 //!
 //! The core of a driver:
 //!
 //! ```no_run
-//! use seedlog_core::{broker::{Broker, Input, Output}, time::{Instant, Now}};
+//! use seedlog_core::{broker::{Broker, Call, Effect}, storage::RecordBuffer, time::{Instant, Now}};
 //!
 //! fn turn(
 //!     broker: &mut Broker,
+//!     buffer: &mut RecordBuffer,
 //!     now: Now,
-//!     input: Input,
-//!     mut perform: impl FnMut(Output),
+//!     call: Call,
+//!     mut perform: impl FnMut(Effect),
 //! ) -> Option<Instant> {
-//!     broker.handle(now, input);
-//!     while let Some(output) = broker.poll_output() {
-//!         perform(output); // its completion, if any, is a later input
+//!     broker.call(now, call);
+//!     while let Some(effect) = broker.poll_effect() {
+//!         perform(effect.assemble(buffer)); // its completion, if any, is a later call
 //!     }
-//!     broker.deadline() // when `Input::Timeout` is due
+//!     broker.deadline() // when `Call::Timeout` is due
 //! }
 //! ```
 //!
@@ -92,6 +93,7 @@ mod work;
 pub use acl::{AclFlaw, SUBNETS_LEVEL};
 #[doc(hidden)]
 pub use coordinator::{RecordField, decode_internal_record};
+use seedlog_wire::id_ranges;
 #[doc(hidden)]
 pub use seedlog_wire::planted;
 #[cfg(not(test))]

@@ -1,15 +1,19 @@
 //! Adapts this source tree's broker to the simulator's `Node` trait.
 
-use std::{collections::BTreeMap, fmt};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    fmt,
+};
 
 use seedlog_core::{
     batch::Validator,
-    broker::{self, Broker, CompressedProduce, Input, Output},
+    broker::{self, Broker, Call, CheckedFrame, Effect, Input, Output},
     capacity::Capacity,
     ids::ConnectionId,
     protocol::health::Condition,
     remote::{StoreRequest, StoreResult},
     replication::{FlushPolicy, PartitionState},
+    storage::RecordBuffer,
     time::{Instant, Now},
 };
 
@@ -35,6 +39,8 @@ pub fn today() -> Release {
             stalled: Vec::new(),
             ended: has_small_connections.then(BTreeMap::new),
             validator,
+            record_buffer: RecordBuffer::default(),
+            store_requests: VecDeque::new(),
             now,
         })
     })
@@ -51,33 +57,66 @@ struct Today {
     /// Half of the processes prevalidate Produce requests, as a node's I/O threads do. The network delays and reorders those
     /// inputs as it does all frames.
     validator: Option<Validator>,
-    /// The time of the last input.
+    record_buffer: RecordBuffer,
+    /// These follow all other effects of a step.
+    store_requests: VecDeque<StoreRequest>,
+    /// The time of the last call.
     now: Now,
 }
 
 impl Today {
-    fn feed(&mut self, input: Input) {
-        if let (&Input::Closed { connection }, Some(ended)) = (&input, &mut self.ended)
+    fn feed(&mut self, call: Call) {
+        let call = self.as_a_node_reports(call);
+        self.broker.call(self.now, call);
+    }
+
+    /// Turns a close into the end of a stream, and a Produce request into a checked one, where this process does so.
+    fn as_a_node_reports(&mut self, call: Call) -> Call {
+        if let (&Call::Closed { connection }, Some(ended)) = (&call, &mut self.ended)
             && !connection.is_dialled()
         {
             ended.insert(connection, self.now.instant.plus_millis(ENDED_MS));
-            return self.broker.on_end_of_stream(self.now, connection);
+            return Call::EndOfStream { connection };
         }
-        if let (Input::Frame { connection, bytes }, Some(validator)) = (&input, &mut self.validator)
+
+        if let (Some((connection, bytes)), Some(validator)) = (call.frame(), &mut self.validator)
             && !connection.is_dialled()
-            && let Some(mut request) = CompressedProduce::decode_all(bytes)
+            && let Some(mut frame) = CheckedFrame::decode_all(bytes).map(Box::new)
         {
-            request.prevalidate(validator, usize::MAX);
-            return self
-                .broker
-                .handle_prevalidated(self.now, *connection, request);
+            frame.prevalidate(validator, usize::MAX);
+            return Call::CheckedFrame { connection, frame };
         }
-        self.broker.handle(self.now, input);
+        call
     }
 
-    fn on_output(&mut self, output: &Output) {
-        self.sockets.on_output(self.now.instant, output);
-        if let Output::Close { connection } = output {
+    /// Takes the next effect other than a store request. Once the broker has none, it gets the calls that the sockets held back.
+    fn poll_local_effect(&mut self) -> Option<Effect> {
+        loop {
+            match self.broker.poll_effect() {
+                Some(Effect::Store(request)) => self.store_requests.push_back(request),
+                Some(effect) => {
+                    self.on_effect(&effect);
+                    return Some(effect.assemble(&mut self.record_buffer));
+                }
+                None if let Some(connection) = self.stalled.pop() => {
+                    let effect = Effect::Close { connection };
+                    self.on_effect(&effect);
+                    self.broker.call(self.now, Call::Closed { connection });
+                    return Some(effect);
+                }
+                None => {
+                    let call = self
+                        .sockets
+                        .poll_call(self.broker.pending_produce_bytes())?;
+                    self.feed(call);
+                }
+            }
+        }
+    }
+
+    fn on_effect(&mut self, effect: &Effect) {
+        self.sockets.on_effect(self.now.instant, effect);
+        if let Effect::Close { connection } = effect {
             self.stalled.retain(|other| other != connection);
             if let Some(ended) = &mut self.ended {
                 ended.remove(connection);
@@ -93,51 +132,49 @@ impl fmt::Debug for Today {
 }
 
 impl Node for Today {
-    fn handle(&mut self, now: Now, input: Input) {
+    fn call(&mut self, now: Now, call: Call) {
         self.now = now;
-        if matches!(input, Input::Timeout) {
-            self.stalled = self.sockets.sweep(now.instant, &mut self.broker);
+        if matches!(call, Call::Timeout) {
+            self.stalled = self.sockets.sweep(now, &mut self.broker);
             let ended = self.ended.iter().flatten();
             let failed = ended.filter(|(_, at)| **at <= now.instant);
             self.stalled
                 .extend(failed.map(|(connection, _)| *connection));
         }
+
         let produce_bytes = self.broker.pending_produce_bytes();
-        if let Some(input) = self.sockets.receive(input, produce_bytes) {
-            self.feed(input);
+        if let Some(call) = self.sockets.receive(call, produce_bytes) {
+            self.feed(call);
         }
     }
 
+    fn poll_effect(&mut self) -> Option<Effect> {
+        self.poll_local_effect()
+            .or_else(|| self.store_requests.pop_front().map(Effect::Store))
+    }
+
+    // The next four are the released methods, for programs that wrap this node.
+    fn handle(&mut self, now: Now, input: Input) {
+        self.call(now, input.into());
+    }
+
+    fn on_store_result(&mut self, now: Now, id: u64, result: &StoreResult) {
+        let result = result.clone();
+        self.call(now, Call::Store { id, result });
+    }
+
     fn poll_output(&mut self) -> Option<Output> {
-        loop {
-            if let Some(output) = self.broker.poll_output() {
-                self.on_output(&output);
-                return Some(output);
-            }
-            if let Some(connection) = self.stalled.pop() {
-                let output = Output::Close { connection };
-                self.on_output(&output);
-                self.broker.handle(self.now, Input::Closed { connection });
-                return Some(output);
-            }
-            let input = self
-                .sockets
-                .poll_input(self.broker.pending_produce_bytes())?;
-            self.feed(input);
-        }
+        let output = self.poll_local_effect()?.try_into();
+        Some(output.expect("a simulated node gets no schema command"))
+    }
+
+    fn poll_store_request(&mut self) -> Option<StoreRequest> {
+        let queued = self.store_requests.pop_front();
+        queued.or_else(|| self.broker.poll_store_request())
     }
 
     fn conditions(&self) -> Vec<Condition> {
         self.broker.conditions()
-    }
-
-    fn poll_store_request(&mut self) -> Option<StoreRequest> {
-        self.broker.poll_store_request()
-    }
-
-    fn on_store_result(&mut self, now: Now, id: u64, result: &StoreResult) {
-        self.now = now;
-        self.broker.on_store_result(now, id, result);
     }
 
     fn on_frame_part(&mut self, now: Now, part: FramePart) {

@@ -3,7 +3,7 @@
 use std::{fmt, rc::Rc};
 
 use seedlog_core::{
-    broker::{BrokerConfig, Identity, Input, Output},
+    broker::{BrokerConfig, Call, Effect, Identity, Input, Output},
     ids::{ConnectionId, Epoch, NodeId, Offset, TopicPartition, Uuid},
     protocol::health::Condition,
     remote::{StoreRequest, StoreResult},
@@ -37,6 +37,23 @@ pub trait Node {
 
     /// Completes a request to the object store.
     fn on_store_result(&mut self, _now: Now, _id: u64, _result: &StoreResult) {}
+
+    /// Handles one call. The simulator uses only this and [`Self::poll_effect`]; by default they wrap the methods above.
+    #[doc(hidden)]
+    fn call(&mut self, now: Now, call: Call) {
+        match Input::try_from(call) {
+            Ok(input) => self.handle(now, input),
+            Err(Call::Store { id, result }) => self.on_store_result(now, id, &result),
+            Err(_) => unreachable!("the simulator makes no other call"),
+        }
+    }
+
+    /// Takes the next effect. Requests to the object store come last.
+    #[doc(hidden)]
+    fn poll_effect(&mut self) -> Option<Effect> {
+        let output = self.poll_output().map(Effect::from);
+        output.or_else(|| self.poll_store_request().map(Effect::Store))
+    }
 
     /// Takes the beginning of a large frame. [`Input::Frame`] follows with all of it, unless the sender stops.
     #[doc(hidden)]

@@ -8,13 +8,13 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use bytes::Bytes;
 use seedlog_core::{
     admission::{Admission, PartialFrame, SMALL_FRAME_BYTES, Sender},
-    broker::{Broker, BrokerConfig, Input, Output},
+    broker::{Broker, BrokerConfig, Call, Effect},
     capacity::Capacity,
     config::{MemoryBudget, StaticConfig},
     ids::ConnectionId,
     planted::PlantedSet,
     protocol::{ApiKey, FRAME_PREFIX_BYTES},
-    time::Instant,
+    time::{Instant, Now},
 };
 
 use crate::node::FramePart;
@@ -38,8 +38,8 @@ pub(crate) struct Sockets {
 /// A frame that is incomplete or waits for memory, and what arrived behind it.
 #[derive(Debug, Default)]
 struct Unread {
-    inputs: VecDeque<Input>,
-    /// The incomplete frame behind `inputs`.
+    calls: VecDeque<Call>,
+    /// The incomplete frame behind `calls`.
     arriving: Option<FramePart>,
     /// The size of the first frame's buffer, and how much of it is filled.
     buffer: usize,
@@ -62,23 +62,23 @@ impl Sockets {
         }
     }
 
-    /// Returns the input if the broker may have it now. Otherwise [`Self::poll_input`] returns it later.
-    pub(crate) fn receive(&mut self, input: Input, produce_bytes: usize) -> Option<Input> {
-        if let Input::Sent { connection } | Input::Closed { connection } = &input {
+    /// Returns the call if the broker may have it now. Otherwise [`Self::poll_call`] returns it later.
+    pub(crate) fn receive(&mut self, call: Call, produce_bytes: usize) -> Option<Call> {
+        if let Call::Sent { connection } | Call::Closed { connection } = &call {
             self.last_progress.remove(connection);
         }
-        let (connection, size) = match &input {
-            Input::Frame { connection, bytes } => (*connection, size(bytes)),
-            Input::Closed { connection } => (*connection, 0),
-            _ => return Some(input),
+        let (connection, size) = match &call {
+            Call::Frame { connection, bytes } => (*connection, size(bytes)),
+            Call::Closed { connection } => (*connection, 0),
+            _ => return Some(call),
         };
-        if matches!(input, Input::Closed { .. }) && self.paused.remove(&connection) {
+        if matches!(call, Call::Closed { .. }) && self.paused.remove(&connection) {
             self.readable.push_back(connection);
         }
         if let Some(unread) = self.unread.get_mut(&connection) {
             let arriving = unread.arriving.take();
-            if !unread.inputs.is_empty() {
-                unread.inputs.push_back(input);
+            if !unread.calls.is_empty() {
+                unread.calls.push_back(call);
                 return None;
             }
             // The parts so far were those of a frame that was lost.
@@ -87,15 +87,15 @@ impl Sockets {
             }
         }
         if size <= SMALL_FRAME_BYTES {
-            return Some(input);
+            return Some(call);
         }
         let unread = self.unread.entry(connection).or_default();
-        unread.inputs.push_back(input);
+        unread.calls.push_back(call);
         self.admission.on_produce_bytes(produce_bytes);
         self.read(connection)
     }
 
-    /// Takes more of an incomplete frame. [`Self::poll_input`] reads it.
+    /// Takes more of an incomplete frame. [`Self::poll_call`] reads it.
     pub(crate) fn on_part(&mut self, now: Instant, part: FramePart) {
         let unread = self.unread.entry(part.connection).or_default();
         if unread.arriving.is_none_or(|it| it.size == part.size) {
@@ -111,8 +111,8 @@ impl Sockets {
         }
     }
 
-    /// Takes an input that no longer has to wait.
-    pub(crate) fn poll_input(&mut self, produce_bytes: usize) -> Option<Input> {
+    /// Takes a call that no longer has to wait.
+    pub(crate) fn poll_call(&mut self, produce_bytes: usize) -> Option<Call> {
         self.admission.on_produce_bytes(produce_bytes);
         loop {
             if let Some(woken) = self.admission.take_woken() {
@@ -122,27 +122,27 @@ impl Sockets {
             if self.paused.contains(&connection) {
                 // Its turn passes to the next frame.
                 self.admission.on_frame_ended(connection);
-            } else if let Some(input) = self.read(connection) {
-                return Some(input);
+            } else if let Some(call) = self.read(connection) {
+                return Some(call);
             }
         }
     }
 
-    pub(crate) fn on_output(&mut self, now: Instant, output: &Output) {
-        match output {
-            Output::Send { connection, frame } if frame.memory() >= SMALL_FRAME_BYTES / 2 => {
+    pub(crate) fn on_effect(&mut self, now: Instant, effect: &Effect) {
+        match effect {
+            Effect::Send { connection, frame } if frame.memory() >= SMALL_FRAME_BYTES / 2 => {
                 self.last_progress.entry(*connection).or_insert(now);
                 self.sweep_soon(now);
             }
             // No response reaches a closed connection, so nothing would end its pause.
-            Output::PauseReading { connection } if !self.is_closed(*connection) => {
+            Effect::PauseReading { connection } if !self.is_closed(*connection) => {
                 self.paused.insert(*connection);
             }
-            Output::ResumeReading { connection } => {
+            Effect::ResumeReading { connection } => {
                 self.paused.remove(connection);
                 self.readable.push_back(*connection);
             }
-            Output::Close { connection } => {
+            Effect::Close { connection } => {
                 self.paused.remove(connection);
                 self.last_progress.remove(connection);
                 self.forget_unread(*connection);
@@ -156,7 +156,8 @@ impl Sockets {
     }
 
     /// Returns the connections to close, if a sweep is due.
-    pub(crate) fn sweep(&mut self, now: Instant, broker: &mut Broker) -> Vec<ConnectionId> {
+    pub(crate) fn sweep(&mut self, time: Now, broker: &mut Broker) -> Vec<ConnectionId> {
+        let now = time.instant;
         if self.sweep_at.take_if(|at| *at <= now).is_none() {
             return Vec::new();
         }
@@ -165,12 +166,13 @@ impl Sockets {
         }
 
         let incomplete = self.unread.iter().filter_map(|(connection, unread)| {
-            let is_read = unread.inputs.is_empty() && !self.paused.contains(connection);
+            let is_read = unread.calls.is_empty() && !self.paused.contains(connection);
             let part = unread.arriving.filter(|_| is_read)?;
             Some(partial_frame(part, unread.received))
         });
         let mut stalled = self.admission.sweep(&Vec::from_iter(incomplete));
-        broker.on_requests_waited(self.admission.waited_sweeps());
+        let seconds = self.admission.waited_sweeps();
+        broker.call(time, Call::RequestsWaited { seconds });
         let last_progress = |connection| self.last_progress.get(&connection).copied();
         stalled.extend(broker.stalled_readers(now, &last_progress));
         stalled.sort_unstable();
@@ -195,15 +197,15 @@ impl Sockets {
     }
 
     fn is_closed(&self, connection: ConnectionId) -> bool {
-        let last = self.unread.get(&connection).and_then(|it| it.inputs.back());
-        matches!(last, Some(Input::Closed { .. }))
+        let last = self.unread.get(&connection).and_then(|it| it.calls.back());
+        matches!(last, Some(Call::Closed { .. }))
     }
 
-    /// Reads what has arrived of a connection's first frame, and returns the first input once that is complete.
-    fn read(&mut self, connection: ConnectionId) -> Option<Input> {
+    /// Reads what has arrived of a connection's first frame, and returns the first call once that is complete.
+    fn read(&mut self, connection: ConnectionId) -> Option<Call> {
         let unread = self.unread.get_mut(&connection)?;
-        let part = match unread.inputs.front() {
-            Some(Input::Frame { bytes, .. }) => Some(FramePart {
+        let part = match unread.calls.front() {
+            Some(Call::Frame { bytes, .. }) => Some(FramePart {
                 connection,
                 is_produce: bytes.starts_with(&ApiKey::Produce.key().to_be_bytes()),
                 size: size(bytes),
@@ -225,13 +227,13 @@ impl Sockets {
             (unread.buffer, unread.received) = (0, 0);
         }
 
-        let input = unread.inputs.pop_front();
-        if unread.inputs.is_empty() && unread.arriving.is_none() {
+        let call = unread.calls.pop_front();
+        if unread.calls.is_empty() && unread.arriving.is_none() {
             self.unread.remove(&connection);
         } else {
             self.readable.push_back(connection);
         }
-        input
+        call
     }
 }
 

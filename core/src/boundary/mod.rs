@@ -1,72 +1,20 @@
-//! The inputs and outputs between the broker's state machine and its I/O driver.
+//! What the broker's components need of its boundary: the configuration, and the effects that they queue for the driver.
 
 mod config;
-
-use std::net::SocketAddr;
-
-use bytes::Bytes;
 
 pub use self::config::{BrokerConfig, Identity, Listener, Voter};
 use crate::{
     event::Event,
     ids::ConnectionId,
-    storage::{Completion, FileId, Frame, StorageFault, StorageOp},
+    registry::Outcome,
+    remote::StoreRequest,
+    storage::{Frame, RecordBuffer, RecordWrite, StorageOp},
 };
-
-/// An input from the driver to the broker.
-#[derive(Clone, Debug)]
-pub enum Input {
-    /// A client connected.
-    Connected {
-        /// The id that the driver assigned.
-        connection: ConnectionId,
-        /// The client's address.
-        peer: SocketAddr,
-        /// Which listener accepted it, by position in [`BrokerConfig::listeners`].
-        listener: u16,
-    },
-    /// A connection requested with [`Output::Dial`] is established.
-    Dialled {
-        /// The id that the broker assigned.
-        connection: ConnectionId,
-    },
-    /// One whole frame arrived, without its length prefix.
-    Frame {
-        /// The connection.
-        connection: ConnectionId,
-        /// Header and body.
-        bytes: Bytes,
-    },
-    /// The peer disconnected, is unreachable, or broke the framing.
-    Closed {
-        /// The connection.
-        connection: ConnectionId,
-    },
-    /// All frames sent so far on a connection have been written to the socket.
-    Sent {
-        /// The connection.
-        connection: ConnectionId,
-    },
-    /// A storage operation completed.
-    Storage(Completion),
-    /// Several storage operations completed, in this order. Handling them together lets them share an fsync.
-    StorageMany(Vec<Completion>),
-    /// A file range of an outgoing frame could not be read; the connection was closed.
-    RangeUnreadable {
-        /// The file.
-        file: FileId,
-        /// The I/O error.
-        fault: StorageFault,
-    },
-    /// The deadline has passed.
-    Timeout,
-    /// Shut down cleanly: complete pending requests, flush, write the clean-shutdown marker, then emit [`Output::Stopped`].
-    Stop,
-}
 
 /// An action that the driver must perform, in order.
 #[derive(Clone, Debug)]
-pub enum Output {
+#[non_exhaustive]
+pub enum Effect {
     /// Send one frame.
     Send {
         /// The connection, which may have closed already.
@@ -74,7 +22,8 @@ pub enum Output {
         /// The frame with its length prefix.
         frame: Frame,
     },
-    /// Connect to another node. [`Input::Dialled`] or [`Input::Closed`] follows, unless the broker closes the connection first.
+    /// Connect to another node. [`Call::Dialled`](crate::broker::Call::Dialled) or [`Call::Closed`](crate::broker::Call::Closed)
+    /// follows, unless the broker closes the connection first.
     Dial {
         /// The id that the broker assigned ([`ConnectionId::dialled`]).
         connection: ConnectionId,
@@ -109,8 +58,30 @@ pub enum Output {
     },
     /// Perform a file operation and feed its completion back.
     Storage(StorageOp),
+    /// Write a journal record whose bytes are not in one buffer yet, so that another thread can copy them. A driver without
+    /// such a thread calls [`Self::assemble`].
+    #[doc(hidden)]
+    RecordWrite(RecordWrite),
+    /// Send a request to the object store. [`Call::Store`](crate::broker::Call::Store) completes it.
+    Store(StoreRequest),
+    /// Respond to the schema registry's command with this id.
+    #[doc(hidden)]
+    Schemas(u64, Box<Outcome>),
     /// An event for logs and checkers; the driver may drop it.
     Event(Event),
-    /// The shutdown requested by [`Input::Stop`] is complete, or the broker had a fatal error.
+    /// The shutdown requested by [`Call::Stop`](crate::broker::Call::Stop) is complete, or the broker had a fatal error.
     Stopped,
+}
+
+impl Effect {
+    /// Turns the write of a journal record into an ordinary [`Self::Storage`], and returns any other effect as it is. A driver
+    /// calls this on each effect that it takes, with a buffer that it keeps.
+    #[must_use]
+    #[inline]
+    pub fn assemble(self, buffer: &mut RecordBuffer) -> Self {
+        match self {
+            Self::RecordWrite(write) => Self::Storage(write.into_op(buffer)),
+            other => other,
+        }
+    }
 }

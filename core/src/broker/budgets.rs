@@ -1,7 +1,5 @@
 //! What a driver and an operator learn about the memory budget.
 
-use std::time::Duration;
-
 use super::Broker;
 use crate::{
     cluster::Source,
@@ -21,14 +19,6 @@ impl Broker {
         last_progress: &dyn Fn(ConnectionId) -> Option<Instant>,
     ) -> Vec<ConnectionId> {
         self.frontend.stalled_readers(now, last_progress)
-    }
-
-    /// Takes the time for which a frame has waited for [admission](crate::admission). The driver calls this once a second while
-    /// any does.
-    #[doc(hidden)]
-    pub fn on_requests_waited(&mut self, seconds: u64) {
-        let waited = Duration::from_secs(seconds);
-        self.request_waits.on_refused(self.now.instant, waited);
     }
 
     /// Returns a sum that is 0 once the broker holds no request, response, read or download for a client.

@@ -2,7 +2,7 @@
 
 use std::{net::IpAddr, time::Duration};
 
-use super::{Broker, Output, Stage};
+use super::{Broker, ConnectionRates, Effect, Stage};
 use crate::{
     config::{
         ConfigKey, ConnectionLimits, Layers, OverrideMap, SecurityName, broker_key, topic_key,
@@ -49,7 +49,7 @@ impl Broker {
             if reported.topic != *topic || !reported.names.contains(name) {
                 let topic = topic.clone();
                 let event = Event::ConfigWithoutEffect { topic, name };
-                self.outputs.push_back(Output::Event(event));
+                self.outputs.push_back(Effect::Event(event));
             }
         }
         self.ignored_configs = IgnoredConfigs {
@@ -72,7 +72,7 @@ impl Broker {
                 && layers.broker_value(name).text != fixed.broker_value(name).text
             {
                 self.outputs
-                    .push_back(Output::Event(Event::SettingOverridden(name.clone())));
+                    .push_back(Effect::Event(Event::SettingOverridden(name.clone())));
             }
         }
         // These may have been stored before a listener was secured, and now seem to protect it.
@@ -86,7 +86,7 @@ impl Broker {
                     is_ignored: true,
                 };
                 self.outputs
-                    .push_back(Output::Event(Event::MetadataChanged(change)));
+                    .push_back(Effect::Event(Event::MetadataChanged(change)));
             }
         }
     }
@@ -108,7 +108,7 @@ impl Broker {
         if let Some(limits) = limits.filter(|it| self.connection_limits.as_ref() != Some(it)) {
             let (all, per_address) = (limits.all, limits.per_address);
             self.outputs
-                .push_back(Output::LimitConnections { all, per_address });
+                .push_back(Effect::LimitConnections { all, per_address });
             self.connection_limits = Some(limits);
         }
     }
@@ -127,7 +127,7 @@ impl Broker {
         )
     }
 
-    /// Returns the hosts of `max.connections.per.ip.overrides` with their limits. [`Output::LimitConnections`] follows a change.
+    /// Returns the hosts of `max.connections.per.ip.overrides` with their limits. [`Effect::LimitConnections`] follows a change.
     #[must_use]
     pub fn connection_overrides(&self) -> &[(String, usize)] {
         self.connection_limits
@@ -146,12 +146,16 @@ impl Broker {
     }
 
     /// Counts a client's connection towards `connection_creation_rate`. One that exceeds it must be closed after the returned
-    /// time. No output depends on this call, so a recording omits it.
+    /// time. The driver keeps the counts, because no effect depends on them.
     #[doc(hidden)]
-    pub fn throttle_connection(&mut self, now: Instant, address: IpAddr) -> Option<Duration> {
-        self.frontend
-            .quotas
-            .throttle_connection(self.cluster.as_ref()?.image(), address, now)
+    pub fn throttle_connection(
+        &self,
+        rates: &mut ConnectionRates,
+        now: Instant,
+        address: IpAddr,
+    ) -> Option<Duration> {
+        let image = self.cluster.as_ref()?.image();
+        (self.frontend.quotas).throttle_connection(rates, image, address, now)
     }
 
     /// Resolves the broker's settings from the committed metadata.

@@ -1,11 +1,11 @@
 //! Routes between the frontend, the coordinators and the replica manager.
 
-use super::{Broker, coordinator_calls::CoordinatorCalls};
+use super::Broker;
 use crate::{
     config::Layers,
     controller::image::Change,
     coordinator::{
-        BrokerCall, CallId, CoordinatorKind, CoordinatorRequest, GroupCoordinator,
+        BrokerCall, BrokerCaller, CallId, CoordinatorKind, CoordinatorRequest, GroupCoordinator,
         SchemaCoordinator, ShareCoordinator, TransactionCoordinator,
     },
     deadline::earliest,
@@ -67,28 +67,6 @@ impl Coordinators {
                 .router
                 .poll_call(env.cluster().node_id(), env.cluster().image())
         })
-    }
-
-    fn on_response(
-        &mut self,
-        replicas: &ReplicaManager,
-        env: &Env<'_>,
-        (kind, call): CallId,
-        response: Option<ResponseBody>,
-    ) {
-        match kind {
-            CoordinatorKind::Transaction => {
-                self.transactions
-                    .on_response(replicas, env, call, response.as_ref())
-            }
-            CoordinatorKind::Share => self.shares.on_response(env, call, response),
-            CoordinatorKind::Schema => {
-                self.schemas
-                    .router
-                    .on_response(env.io.now.instant, call, response.as_ref())
-            }
-            CoordinatorKind::Group => unreachable!("the group coordinator calls no broker"),
-        }
     }
 
     pub(super) fn on_completed(&mut self, origin: Origin, completed: Completed) {
@@ -228,6 +206,7 @@ impl Broker {
             let (coordinators, _, env) = self.coordinator();
             coordinators.transactions.verify(&env, verification);
         }
+
         while let (coordinators, _, env) = self.coordinator()
             && let Some(call) = coordinators
                 .poll_call(&env)
@@ -244,17 +223,12 @@ impl Broker {
                     .call(self.now.instant, address, &call);
             }
         }
-        while let Some((call, response)) =
-            poll_broker_response(&mut self.frontend, &mut self.outbound.coordinators)
-        {
+
+        while let Some((call, response)) = self.poll_broker_response() {
             busy = true;
-            if let (crate::mirror::CALLER, number) = call {
-                self.outbound.mirrors.on_response(number, response.as_ref());
-                continue;
-            }
-            let (coordinators, replicas, env) = self.coordinator();
-            coordinators.on_response(replicas, &env, call, response);
+            self.route_broker_response(call, response);
         }
+
         while let Some((ticket, errors)) = self.coordinators.transactions.poll_verified() {
             busy = true;
             self.with_frontend(|frontend, services| {
@@ -263,22 +237,32 @@ impl Broker {
         }
         busy
     }
-}
 
-/// Returns the next response for a coordinator. Those for dead letters go to the frontend.
-fn poll_broker_response(
-    frontend: &mut Frontend,
-    outbound: &mut CoordinatorCalls,
-) -> Option<(CallId, Option<ResponseBody>)> {
-    loop {
-        let local = frontend
-            .poll_local_response()
-            .map(|(call, response)| (call, Some(response)));
-        let (call, response) = local.or_else(|| outbound.poll_response())?;
-        let letters = &mut frontend.shares.dead_letters;
-        if !letters.awaits(call) {
-            return Some((call, response));
+    /// Returns the next response to a [`BrokerCall`], from this broker or another. It is `None` if the call has failed.
+    fn poll_broker_response(&mut self) -> Option<(CallId, Option<ResponseBody>)> {
+        let local = self.frontend.poll_local_response();
+        local
+            .map(|(call, response)| (call, Some(response)))
+            .or_else(|| self.outbound.coordinators.poll_response())
+    }
+
+    fn route_broker_response(&mut self, (caller, number): CallId, response: Option<ResponseBody>) {
+        let (coordinators, replicas, env) = self.coordinator();
+        match caller {
+            BrokerCaller::Transactions => {
+                let transactions = &mut coordinators.transactions;
+                transactions.on_response(replicas, &env, number, response.as_ref());
+            }
+            BrokerCaller::ShareState => coordinators.shares.on_response(&env, number, response),
+            BrokerCaller::Schemas => {
+                let router = &mut coordinators.schemas.router;
+                router.on_response(env.io.now.instant, number, response.as_ref());
+            }
+            BrokerCaller::DeadLetters => {
+                let letters = &mut self.frontend.shares.dead_letters;
+                letters.on_response(number, response.as_ref());
+            }
+            BrokerCaller::Links => self.outbound.mirrors.on_response(number, response.as_ref()),
         }
-        letters.on_response(call, response.as_ref());
     }
 }

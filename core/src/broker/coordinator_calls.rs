@@ -5,8 +5,9 @@ use bytes::Bytes;
 use crate::{
     client::Address,
     coordinator::{self, BrokerCall},
+    id_ranges::COORDINATOR_CONNECTIONS,
     ids::NodeId,
-    peer::{Call, CallId, Lane, PeerConfig, Peers},
+    peer::{Call, CallId, LaneConfig, Peers},
     protocol::{
         ClientRequest, ErrorCode, ProducePartitionResponse, ProduceRequest, ProduceResponse,
         ProduceTopicResponse, RequestBody, ResponseBody, decode_body, encode_body,
@@ -18,25 +19,72 @@ use crate::{
     time::Instant,
 };
 
-/// A verification may wait for a marker, so they need separate connections. These lanes only lend their settings.
-const VERIFICATIONS: Lane = Lane::Clients;
-const MARKERS: Lane = Lane::Controller;
-const SHARE_STATE: Lane = Lane::Replication;
-const SCHEMAS: Lane = Lane::Quorum;
-/// A slow dead-letter topic must not hold up share state or transactions.
-const DEAD_LETTERS: Lane = SCHEMAS;
-const CLUSTER_LINKS: Lane = SCHEMAS;
-/// Keeps the connection ids apart from those of the broker's other outbound connections.
-const FIRST_CONNECTION: u64 = 1 << 40;
 /// Longer than the other broker waits for replication.
 const TIMEOUT_MS: u64 = 7_000;
 const RESPONSE_BYTES_MAX: usize = 16 << 20;
 
 type Decoder = fn(i16, Bytes) -> Option<ResponseBody>;
 
+/// The connections to one broker. It responds in order, so requests that may wait for each other need different ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum CoordinatorLane {
+    /// Schema commands, dead letters and cluster links, which must not hold up share state or transactions.
+    Background,
+    ShareState,
+    Markers,
+    /// A verification may wait for a marker.
+    Verifications,
+}
+
+impl CoordinatorLane {
+    fn all() -> Vec<(Self, LaneConfig)> {
+        let background = LaneConfig {
+            backoff_ms: 20,
+            backoff_max_ms: 200,
+            setup_timeout_ms: 2_000,
+            ..LaneConfig::DEFAULT
+        };
+        // Each call has its own limit.
+        let share_state = LaneConfig {
+            answer_bytes_max: i32::MAX as usize,
+            ..LaneConfig::DEFAULT
+        };
+        // Every transactional producer may need one at the same time.
+        let verifications = LaneConfig {
+            waiting_max: 1_000,
+            ..LaneConfig::DEFAULT
+        };
+        vec![
+            (Self::Background, background),
+            (Self::ShareState, share_state),
+            (Self::Markers, LaneConfig::DEFAULT),
+            (Self::Verifications, verifications),
+        ]
+    }
+
+    fn of(request: &RequestBody) -> Self {
+        match request {
+            RequestBody::AddPartitionsToTxn(_) => Self::Verifications,
+            RequestBody::WriteTxnMarkers(_) => Self::Markers,
+            RequestBody::ReadShareGroupState(_) => match carried(request) {
+                None => Self::ShareState,
+                // It never waits for a commit, and must not queue behind the schema commands that do.
+                Some((Hop::Peek, _)) => Self::Verifications,
+                Some(_) => Self::Background,
+            },
+            RequestBody::ListOffsets(_)
+            | RequestBody::InitializeShareGroupState(_)
+            | RequestBody::WriteShareGroupState(_)
+            | RequestBody::DeleteShareGroupState(_)
+            | RequestBody::ReadShareGroupStateSummary(_) => Self::ShareState,
+            _ => Self::Background,
+        }
+    }
+}
+
 #[derive(Debug)]
 pub(super) struct CoordinatorCalls {
-    pub(super) peers: Peers,
+    pub(super) peers: Peers<CoordinatorLane>,
     calls: SortedMap<CallId, (coordinator::CallId, i16, Decoder)>,
     last_id: u64,
 }
@@ -44,10 +92,11 @@ pub(super) struct CoordinatorCalls {
 impl CoordinatorCalls {
     pub(super) fn new(node: NodeId, seed: u64) -> Self {
         Self {
-            peers: Peers::new(
-                PeerConfig::new(&CoordinatorClientId(node).encode()),
+            peers: Peers::with_lanes(
+                CoordinatorClientId(node).encode(),
+                CoordinatorLane::all(),
                 seed,
-                FIRST_CONNECTION,
+                COORDINATOR_CONNECTIONS,
             ),
             calls: SortedMap::new(),
             last_id: 0,
@@ -56,38 +105,27 @@ impl CoordinatorCalls {
 
     pub(super) fn call(&mut self, now: Instant, address: Option<Address>, call: &BrokerCall) {
         let version = call.version;
-        let (lane, (body, decoder)) = match &call.request {
-            RequestBody::AddPartitionsToTxn(request) => (VERIFICATIONS, encode(version, request)),
-            RequestBody::WriteTxnMarkers(request) => (MARKERS, encode(version, request)),
-            RequestBody::ListOffsets(request) => (SHARE_STATE, encode(version, request)),
-            RequestBody::InitializeShareGroupState(request) => {
-                (SHARE_STATE, encode(version, request))
-            }
-            RequestBody::ReadShareGroupState(request) => {
-                let lane = match carried(&call.request) {
-                    None => SHARE_STATE,
-                    // It never waits for a commit, and must not queue behind the commands that do.
-                    Some((Hop::Peek, _)) => VERIFICATIONS,
-                    Some(_) => SCHEMAS,
-                };
-                (lane, encode(version, request))
-            }
-            RequestBody::WriteShareGroupState(request) => (SHARE_STATE, encode(version, request)),
-            RequestBody::DeleteShareGroupState(request) => (SHARE_STATE, encode(version, request)),
-            RequestBody::ReadShareGroupStateSummary(request) => {
-                (SHARE_STATE, encode(version, request))
-            }
-            RequestBody::Produce(request) => (DEAD_LETTERS, encode_produce(version, request)),
-            RequestBody::OffsetCommit(request) => (CLUSTER_LINKS, encode(version, request)),
-            RequestBody::ListGroups(request) => (CLUSTER_LINKS, encode(version, request)),
-            RequestBody::ListPartitionReassignments(request) => {
-                (CLUSTER_LINKS, encode(version, request))
-            }
+        let (body, decoder) = match &call.request {
+            RequestBody::AddPartitionsToTxn(request) => encode(version, request),
+            RequestBody::WriteTxnMarkers(request) => encode(version, request),
+            RequestBody::ListOffsets(request) => encode(version, request),
+            RequestBody::InitializeShareGroupState(request) => encode(version, request),
+            RequestBody::ReadShareGroupState(request) => encode(version, request),
+            RequestBody::WriteShareGroupState(request) => encode(version, request),
+            RequestBody::DeleteShareGroupState(request) => encode(version, request),
+            RequestBody::ReadShareGroupStateSummary(request) => encode(version, request),
+            RequestBody::OffsetCommit(request) => encode(version, request),
+            RequestBody::ListGroups(request) => encode(version, request),
+            RequestBody::ListPartitionReassignments(request) => encode(version, request),
+            RequestBody::Produce(request) => encode_produce(version, request),
             other => unreachable!("{:?} is only called locally", other.api()),
         };
+
         // Without an address the call fails at once.
+        let lane = CoordinatorLane::of(&call.request);
         self.peers
             .set_address(now, call.node, lane, address.filter(|_| body.is_some()));
+
         let request = Call {
             api_key: call.request.api().key(),
             version,

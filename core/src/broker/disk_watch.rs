@@ -89,7 +89,7 @@ impl DiskWatch {
         }
     }
 
-    fn on_fsync_progress(&mut self, seq: u64) {
+    pub(super) fn on_fsync_progress(&mut self, seq: u64) {
         self.has_fsynced = true;
         self.oldest.take_if(|oldest| *oldest == seq);
     }
@@ -129,12 +129,6 @@ impl DiskWatch {
 }
 
 impl Broker {
-    /// Takes note that a part of a [`FileOp::Sync`] has become durable. `oldest_seq` is the lowest [`OpId::seq`] among the
-    /// operations that have progressed since the last call. Without this, an fsync of many files on a slow disk looks like a stall.
-    pub fn on_fsync_progress(&mut self, oldest_seq: u64) {
-        self.disk.on_fsync_progress(oldest_seq);
-    }
-
     pub(super) fn watch_disk(&mut self) {
         if let Some(event) = self.disk.on_timeout(self.now.instant) {
             self.emit(event);

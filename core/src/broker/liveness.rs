@@ -4,7 +4,7 @@
 //! knows which of them died with its predecessor. A broker that hands over its leaderships watches all voters, to notice when no
 //! controller can be elected any more.
 
-use super::{Broker, BrokerConfig, Output};
+use super::{Broker, BrokerConfig, Effect};
 use crate::{
     client::Address,
     cluster::Cluster,
@@ -100,14 +100,14 @@ impl Broker {
         while let Some(output) = self.liveness.detector.poll_output() {
             busy = true;
             match output {
-                DetectorOutput::Dial(connection, address) => self.outputs.push_back(Output::Dial {
+                DetectorOutput::Dial(connection, address) => self.outputs.push_back(Effect::Dial {
                     connection,
                     host: address.host.to_string(),
                     port: address.port,
                     frame_bytes_max: 0,
                 }),
                 DetectorOutput::Close(connection) => {
-                    self.outputs.push_back(Output::Close { connection })
+                    self.outputs.push_back(Effect::Close { connection })
                 }
                 DetectorOutput::Reset(node, epoch)
                     if self.config.planted.has(Planted::RESET_ALONE_FENCES) =>

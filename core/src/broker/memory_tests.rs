@@ -250,7 +250,8 @@ fn large_response_to_a_half_closed_connection_counts_until_it_has_left() {
     let now = host.now;
     host.broker.handle(now, Input::connected(connection, peer));
     host.broker.handle(now, Input::Frame { connection, bytes });
-    host.broker.on_end_of_stream(now, connection);
+    host.broker
+        .call(now, super::Call::EndOfStream { connection });
     let mut stalled = Stalled::default();
     stalled.settle(&mut host);
     assert!(stalled.memory() > 900_000 && host.broker.client_bytes() > 900_000);

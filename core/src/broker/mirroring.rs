@@ -1,6 +1,6 @@
 //! Connects cluster links to the driver and the controller.
 
-use super::{Broker, Input};
+use super::Broker;
 pub use crate::client::source::is_source;
 use crate::{
     client::ClientInput,
@@ -17,8 +17,9 @@ use crate::{
 pub struct DialledLink {
     /// The link's name, which is safe as part of a file name.
     pub name: String,
-    /// Whether the link's file applies: the driver completes TLS and SASL before it reports [`Input::Dialled`], and replaces an
-    /// empty host with one of the file's servers. Otherwise a request has chosen the address, which must get no credentials.
+    /// Whether the link's file applies: the driver completes TLS and SASL before it reports [`Call::Dialled`](super::Call::Dialled),
+    /// and replaces an empty host with one of the file's servers. Otherwise a request has chosen the address, which must get no
+    /// credentials.
     pub has_file: bool,
 }
 
@@ -30,13 +31,6 @@ pub fn dialled_link(broker: &Broker, connection: ConnectionId) -> Option<Dialled
         name: link.name.clone(),
         has_file: link.source.is_empty(),
     })
-}
-
-/// Takes the reason for a failed connection to a source, before its [`Input::Closed`]. It must hold no secret.
-pub fn on_dial_failed(broker: &mut Broker, connection: ConnectionId, reason: &str) {
-    if let Some(client) = broker.outbound.mirrors.client_of(connection) {
-        client.set_error(reason);
-    }
 }
 
 /// Describes the links, with the partitions that this broker leads.
@@ -57,14 +51,15 @@ pub fn status(broker: &Broker, now: Now) -> Vec<LinkStatus> {
 }
 
 impl Broker {
-    pub(super) fn route_to_mirrors(&mut self, connection: ConnectionId, input: Input) {
+    pub(super) fn route_to_link(&mut self, connection: ConnectionId, input: ClientInput) {
         if let Some(client) = self.outbound.mirrors.client_of(connection) {
-            let input = match input {
-                Input::Dialled { .. } => ClientInput::Connected { connection },
-                Input::Frame { bytes, .. } => ClientInput::Frame { connection, bytes },
-                _ => ClientInput::Disconnected { connection },
-            };
             client.handle(self.now.instant, input);
+        }
+    }
+
+    pub(super) fn on_link_failed(&mut self, connection: ConnectionId, reason: &str) {
+        if let Some(client) = self.outbound.mirrors.client_of(connection) {
+            client.set_error(reason);
         }
     }
 

@@ -1,4 +1,4 @@
-//! A node's top-level state machine: routes inputs to its components and emits their outputs in order.
+//! A node's top-level state machine: routes calls to its components and emits their effects in order.
 //!
 //! # Lifecycle
 //!
@@ -11,30 +11,32 @@
 //! | joining | metadata log recovered or bootstrapped, quorum leader elected, broker registered | registration replayed here |
 //! | unmarking | the clean-shutdown marker is removed, if there is one | durable |
 //! | registered | partitions start | unfenced: [`Event::Ready`] |
-//! | running | requests are served | [`Input::Stop`] |
-//! | stopping | requests completed, logs closed and flushed, checkpoints and marker written | [`Output::Stopped`] |
+//! | running | requests are served | [`Call::Stop`] |
+//! | stopping | requests completed, logs closed and flushed, checkpoints and marker written | [`Effect::Stopped`] |
 //! | failed | none | |
 //!
 //! # The driver
 //!
-//! After every [`Broker::handle`] the driver takes all outputs. It may delay or fail any storage operation, since the broker
-//! itself holds back dependent work. It calls `handle` with [`Input::Timeout`] at [`Broker::deadline`] or later.
+//! After every [`Broker::call`] the driver takes all effects. It may delay or fail any storage operation, since the broker
+//! itself holds back dependent work. It makes a [`Call::Timeout`] at [`Broker::deadline`] or later.
 
 mod boxed;
 mod budgets;
+mod call;
 mod configs;
 mod coordinating;
 mod coordinator_calls;
 mod disk_watch;
+mod effects;
 mod joining;
 mod liveness;
 #[doc(hidden)]
 pub mod mirroring;
 mod outbound;
-mod outputs;
 mod peer_logins;
 mod polling;
 mod probe;
+mod released;
 mod repairing;
 mod routing;
 #[doc(hidden)]
@@ -48,7 +50,6 @@ mod tiering;
 
 use std::collections::VecDeque;
 
-pub use outputs::take_record_write;
 pub use probe::{PROBE_VERSION, PartitionProbe, Probe, QuorumProbe};
 use rand_chacha::ChaCha12Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};
@@ -56,12 +57,18 @@ pub use status::{LimitUsage, ReplicaStatus, ShareStatus, Status};
 
 #[doc(hidden)]
 pub use self::boxed::BoxedBroker;
+pub use self::{
+    call::Call,
+    released::{CompressedProduce, Input, Output},
+};
 use self::{
     coordinating::Coordinators, outbound::Outbound, peer_logins::PeerLogins, stopping::Stopping,
 };
-pub use crate::boundary::{BrokerConfig, Identity, Input, Listener, Output, Voter};
+pub use crate::boundary::{BrokerConfig, Effect, Identity, Listener, Voter};
 pub use crate::coordinator::{GroupSummary, SharePartitionSummary};
-pub use crate::frontend::{CompressedProduce, Prevalidation};
+#[doc(hidden)]
+pub use crate::frontend::ConnectionRates;
+pub use crate::frontend::{CheckedFrame, Prevalidation};
 pub use crate::replica_manager::ScrubTotals;
 pub use crate::share::ShareTotals;
 use crate::{
@@ -71,7 +78,6 @@ use crate::{
     deadline::earliest,
     event::Event,
     frontend::{Authenticator, Frontend, Services, SessionIds},
-    ids::ConnectionId,
     logdir::{MarkerRemoval, Repair, Startup},
     replica_manager::{Env, LOG_DIR, ReplicaManager},
     security::SecuritySettings,
@@ -91,7 +97,7 @@ pub struct Broker {
     rng: ChaCha12Rng,
     now: Now,
     storage: StorageQueue,
-    outputs: VecDeque<Output>,
+    outputs: VecDeque<Effect>,
     stage: Stage,
     cluster: Option<Tracked<Cluster>>,
     outbound: Outbound,
@@ -131,7 +137,7 @@ enum Stage {
 }
 
 impl Broker {
-    /// Creates a broker; its first outputs read the log directory.
+    /// Creates a broker; its first effects read the log directory.
     ///
     /// With invalid settings it emits [`Event::Fatal`] and stops.
     #[must_use]
@@ -196,51 +202,30 @@ impl Broker {
         broker
     }
 
-    /// Handles one input and queues the resulting outputs.
-    pub fn handle(&mut self, now: Now, input: Input) {
-        self.now = agreement::corrected(self.cluster.as_mut(), self.now, now);
-        if matches!(self.stage, Stage::Failed) {
-            return;
+    /// Handles one call and queues the resulting effects.
+    pub fn call(&mut self, now: Now, call: Call) {
+        // A recording omits the time of the other calls, so the broker must not read it.
+        if !call.is_timed() {
+            return self.route(call);
         }
-        let reach = polling::Reach::of(&input, &self.outbound);
-        self.route(input);
+        self.now = agreement::corrected(self.cluster.as_mut(), self.now, now);
+        match call {
+            // Every command gets an outcome, even from a broker that has failed.
+            Call::Schemas { id, .. } if !self.is_serving() => {
+                return self.reject_schema_command(id);
+            }
+            Call::Store { .. } if !self.serves_partitions() => return,
+            _ if matches!(self.stage, Stage::Failed) => return,
+            _ => {}
+        }
+
+        let reach = polling::Reach::of(&call, &self.outbound);
+        self.route(call);
         self.settle(reach);
         self.hand_out_storage();
     }
 
-    /// Takes a frame as [`Input::Frame`] does, and skips the validation that the driver has done.
-    pub fn handle_prevalidated(
-        &mut self,
-        now: Now,
-        connection: ConnectionId,
-        request: CompressedProduce,
-    ) {
-        let bytes = request.frame().clone();
-        self.frontend.on_prevalidated(connection, request);
-        self.handle(now, Input::Frame { connection, bytes });
-    }
-
-    /// Reports that the peer of an accepted connection sends no more frames. The broker completes the pending requests, and then
-    /// emits [`Output::Close`]. The driver may end that wait with [`Input::Closed`].
-    #[doc(hidden)]
-    pub fn on_end_of_stream(&mut self, now: Now, connection: ConnectionId) {
-        self.now = agreement::corrected(self.cluster.as_mut(), self.now, now);
-        if matches!(self.stage, Stage::Failed) {
-            return;
-        }
-        if self.is_serving() {
-            self.frontend
-                .on_end_of_stream(connection, &mut self.outputs);
-        } else {
-            // Its requests may not start for a long time, and clients that give up would use up the descriptors.
-            self.outputs.push_back(Output::Close { connection });
-            self.route(Input::Closed { connection });
-        }
-        self.settle(polling::Reach::Everything);
-        self.hand_out_storage();
-    }
-
-    /// Returns when [`Input::Timeout`] is next due.
+    /// Returns when [`Call::Timeout`] is next due.
     #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
         if matches!(self.stage, Stage::Failed) {
@@ -290,12 +275,12 @@ impl Broker {
         }
         self.stage = Stage::Failed;
         self.outputs
-            .push_back(Output::Event(Event::Fatal { message }));
-        self.outputs.push_back(Output::Stopped);
+            .push_back(Effect::Event(Event::Fatal { message }));
+        self.outputs.push_back(Effect::Stopped);
     }
 
     fn emit(&mut self, event: Event) {
-        self.outputs.push_back(Output::Event(event));
+        self.outputs.push_back(Effect::Event(event));
     }
 
     /// Returns the replica manager with everything that it borrows for a step.

@@ -4,12 +4,13 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 
-use super::{Broker, Output, coordinator_calls::CoordinatorCalls, peer_logins::PeerLogins};
+use super::{Broker, Effect, coordinator_calls::CoordinatorCalls, peer_logins::PeerLogins};
 use crate::{
     client::Address,
     cluster::{ControllerRequestId, RaftApi, Source},
     deadline::earliest,
     event::Event,
+    id_ranges::PEER_CONNECTIONS,
     ids::{ConnectionId, NodeId},
     mirror::Mirrors,
     peer::{Answer, Call, CallError, CallId, Lane, PeerConfig, PeerOutput, Peers},
@@ -47,7 +48,11 @@ pub(super) struct Outbound {
 impl Outbound {
     pub(super) fn new(node: NodeId, seed: u64, logins: PeerLogins) -> Self {
         Self {
-            peers: Peers::new(PeerConfig::new(&format!("broker-{node}")), seed, 0),
+            peers: Peers::new(
+                PeerConfig::new(&format!("broker-{node}")),
+                seed,
+                PEER_CONNECTIONS,
+            ),
             coordinators: CoordinatorCalls::new(node, !seed),
             logins,
             mirrors: Mirrors::new(),
@@ -109,7 +114,7 @@ impl Outbound {
             .or_else(|| self.coordinators.peers.poll_output())
     }
 
-    fn drain_outputs(&mut self, now: Instant, outputs: &mut VecDeque<Output>) {
+    fn drain_outputs(&mut self, now: Instant, outputs: &mut VecDeque<Effect>) {
         while let Some(output) = self.poll_output() {
             let Some(output) = self.logins.filter(now, output) else {
                 continue;
@@ -120,17 +125,17 @@ impl Outbound {
                     host,
                     port,
                     frame_bytes_max,
-                } => Output::Dial {
+                } => Effect::Dial {
                     connection,
                     host,
                     port,
                     frame_bytes_max,
                 },
-                PeerOutput::Send { connection, frame } => Output::Send {
+                PeerOutput::Send { connection, frame } => Effect::Send {
                     connection,
                     frame: Frame::Whole(frame),
                 },
-                PeerOutput::Close { connection } => Output::Close { connection },
+                PeerOutput::Close { connection } => Effect::Close { connection },
             });
         }
     }

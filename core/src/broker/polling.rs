@@ -1,16 +1,16 @@
-//! Polls the broker's state machines after an input, until none has work.
+//! Polls the broker's state machines after a call, until none has work.
 //!
-//! Most inputs concern only the data plane: the frontend and the partitions. Polling the idle control plane (the cluster, the
+//! Most calls concern only the data plane: the frontend and the partitions. Polling the idle control plane (the cluster, the
 //! failure detector and the coordinators) would add its cache misses to every Produce, so it is skipped until it gets work.
 
-use super::{Broker, Input, RAFT, Stage, outbound::Outbound};
+use super::{Broker, Call, RAFT, Stage, outbound::Outbound};
 use crate::{
     cluster::{Cluster, Tracked},
     protocol::Listener,
     storage::Completion,
 };
 
-/// The machines to which an input can give work.
+/// The machines to which a call can give work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Reach {
     /// The frontend, and only by letting a request start.
@@ -21,17 +21,18 @@ pub(super) enum Reach {
 }
 
 impl Reach {
-    pub(super) fn of(input: &Input, outbound: &Outbound) -> Self {
+    pub(super) fn of(call: &Call, outbound: &Outbound) -> Self {
         let is_data = |completion: &Completion| completion.id.owner != RAFT;
-        match input {
-            Input::Sent { .. } => Self::Frontend,
-            Input::Frame { connection, .. }
+        match call {
+            Call::Sent { .. } => Self::Frontend,
+            Call::Frame { connection, .. } | Call::CheckedFrame { connection, .. }
                 if !connection.is_dialled() || outbound.is_replication(*connection) =>
             {
                 Self::DataPlane
             }
-            Input::Storage(completion) if is_data(completion) => Self::DataPlane,
-            Input::StorageMany(completions) if completions.iter().all(is_data) => Self::DataPlane,
+            Call::Storage(completion) if is_data(completion) => Self::DataPlane,
+            Call::StorageMany(completions) if completions.iter().all(is_data) => Self::DataPlane,
+            Call::Store { .. } => Self::DataPlane,
             _ => Self::Everything,
         }
     }
@@ -51,7 +52,7 @@ impl Broker {
         if matches!(self.stage, Stage::Failed) {
             return;
         }
-        // Polling dirties the cluster, so the control plane is polled until an input leaves every machine idle.
+        // Polling dirties the cluster, so the control plane is polled until a call leaves every machine idle.
         if is_data_plane
             && !was_busy
             && let Some(cluster) = &mut self.cluster
@@ -121,7 +122,7 @@ mod tests {
         let bytes = encode_request(9, 0, "test", &request).unwrap().slice(4..);
         let connection = CLIENT;
         host.broker
-            .handle(host.now, Input::Frame { connection, bytes });
+            .call(host.now, Call::Frame { connection, bytes });
         assert!(!host.broker.has_control_work());
         // The host passes no timeout here.
         host.create("payments");

@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 
 use super::{
-    Broker, Input, Output, RAFT,
+    Broker, Effect, Input, RAFT,
     tests::{CLIENT, lone_broker, produce_request},
 };
 use crate::{
@@ -79,22 +79,23 @@ impl Machine {
         self.run();
     }
 
+    fn poll_effect(&mut self) -> Option<Effect> {
+        match self.takes_records {
+            true => Some(self.broker.poll_effect()?.assemble(&mut Default::default())),
+            false => self.broker.poll_output().map(Effect::from),
+        }
+    }
+
     fn run(&mut self) {
         loop {
-            if self.takes_records
-                && let Some(write) = super::take_record_write(&mut self.broker)
-            {
-                let op = write.into_op(&mut Default::default());
-                self.waiting.push_back((self.disk.tick, op));
-            }
-            while let Some(output) = self.broker.poll_output() {
-                match output {
-                    Output::Storage(op) => self.waiting.push_back((self.disk.tick, op)),
-                    Output::Send { frame, .. } => {
+            while let Some(effect) = self.poll_effect() {
+                match effect {
+                    Effect::Storage(op) => self.waiting.push_back((self.disk.tick, op)),
+                    Effect::Send { frame, .. } => {
                         let bytes = self.disk.bytes(frame);
                         self.sent.push_back(bytes);
                     }
-                    Output::Event(event) => self.events.push(event),
+                    Effect::Event(event) => self.events.push(event),
                     _ => {}
                 }
             }

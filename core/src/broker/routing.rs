@@ -1,81 +1,137 @@
-//! Routes inputs to the broker's components, and messages between them.
+//! Routes calls to the broker's components, and messages between them.
 
-use super::{Broker, Input, LOG_DIR, RAFT, Stage, mirroring};
+use std::time::Duration;
+
+use super::{Broker, Call, Effect, LOG_DIR, RAFT, Stage, mirroring};
 use crate::{
+    client::ClientInput,
     event::Event,
-    frontend::Frontend,
+    frontend::{Frontend, RequestFrame, VolumeSize},
+    ids::ConnectionId,
     protocol::Listener,
     replica_manager::{Origin, PartitionChange, ReplicaEvent},
     storage::{Completion, Owner, StorageFault},
 };
 
 impl Broker {
-    pub(super) fn route(&mut self, input: Input) {
-        match input {
-            Input::Connected {
+    pub(super) fn route(&mut self, call: Call) {
+        let now = self.now.instant;
+        match call {
+            Call::Connected {
                 connection,
                 listener,
                 peer,
-            } => {
-                self.frontend.on_connected(connection, listener, peer.ip());
+            } => self.frontend.on_connected(connection, listener, peer.ip()),
+            Call::PeerCertificate { connection, name } => {
+                self.frontend.on_peer_certificate(connection, &name);
             }
-            Input::Frame { connection, .. }
-            | Input::Dialled { connection }
-            | Input::Closed { connection }
-                if mirroring::is_source(connection) =>
-            {
-                self.route_to_mirrors(connection, input)
-            }
-            Input::Frame { connection, bytes } if connection.is_dialled() => {
-                self.outbound.on_frame(self.now.instant, connection, &bytes);
-            }
-            Input::Frame { connection, .. }
-                if self.is_withdrawn && self.frontend.kind(connection) == Listener::Broker =>
-            {
-                self.disconnect(connection);
-            }
-            Input::Frame { connection, bytes } => {
-                self.frontend
-                    .on_frame(connection, bytes, self.now.instant, &mut self.outputs);
-            }
-            Input::Dialled { connection } if self.liveness.detector.owns(connection) => {
-                self.liveness
-                    .detector
-                    .on_dialled(self.now.instant, connection);
-            }
-            Input::Closed { connection } if self.liveness.detector.owns(connection) => {
-                self.liveness
-                    .detector
-                    .on_closed(self.now.instant, connection);
-            }
-            Input::Closed { connection } if connection.is_dialled() => {
-                self.outbound.on_closed(self.now.instant, connection);
-            }
-            Input::Closed { connection } => {
-                self.coordinators.on_closed(connection);
-                self.frontend.on_closed(connection, &mut self.outputs);
-            }
-            Input::Dialled { connection } => {
-                self.outbound.on_dialled(self.now.instant, connection);
-            }
-            Input::Sent { connection } => {
-                self.frontend
-                    .on_sent(connection, self.now.instant, &mut self.outputs)
-            }
-            Input::Storage(completion) => self.route_completion(completion),
-            Input::StorageMany(completions) => {
-                for completion in completions {
-                    if matches!(self.stage, Stage::Failed) {
-                        return;
-                    }
-                    self.route_completion(completion);
-                }
-            }
-            Input::RangeUnreadable { file, fault } => {
+            Call::Dialled { connection } => self.route_dialled(connection),
+            Call::DialFailed { connection, reason } => self.on_link_failed(connection, &reason),
+            Call::Frame { connection, bytes } => self.route_frame(connection, bytes.into()),
+            Call::CheckedFrame { connection, frame } => self.route_frame(connection, frame.into()),
+            Call::EndOfStream { connection } => self.route_end_of_stream(connection),
+            Call::Closed { connection } => self.route_closed(connection),
+            Call::Sent { connection } => self.frontend.on_sent(connection, now, &mut self.outputs),
+
+            Call::Storage(completion) => self.route_completion(completion),
+            Call::StorageMany(completions) => self.route_completions(completions),
+            Call::RangeUnreadable { file, fault } => {
                 self.emit(Event::RangeUnreadable { file, fault });
             }
-            Input::Timeout => self.on_timeout(),
-            Input::Stop => self.stop(),
+            Call::FsyncProgress { oldest_seq } => self.disk.on_fsync_progress(oldest_seq),
+            Call::Volume {
+                total_bytes,
+                usable_bytes,
+            } => {
+                self.frontend.volume = Some(VolumeSize {
+                    total_bytes,
+                    usable_bytes,
+                });
+            }
+            Call::Store { id, result } => {
+                let (replicas, env) = self.replicas();
+                replicas.on_store_result(&env, id, &result);
+            }
+
+            Call::TokenKeys {
+                fetched_at,
+                listener,
+                verifier,
+                ..
+            } => {
+                if let Some(keys) = verifier {
+                    self.frontend.set_token_keys(listener, keys, fetched_at);
+                }
+            }
+            Call::Schemas { id, command } => self.submit_schema_command(id, *command),
+            Call::RequestsWaited { seconds } => {
+                let waited = Duration::from_secs(seconds);
+                self.request_waits.on_refused(now, waited);
+            }
+            Call::Timeout => self.on_timeout(),
+            Call::Stop => self.stop(),
+        }
+    }
+
+    fn route_dialled(&mut self, connection: ConnectionId) {
+        let now = self.now.instant;
+        if mirroring::is_source(connection) {
+            self.route_to_link(connection, ClientInput::Connected { connection });
+        } else if self.liveness.detector.owns(connection) {
+            self.liveness.detector.on_dialled(now, connection);
+        } else {
+            self.outbound.on_dialled(now, connection);
+        }
+    }
+
+    #[inline]
+    fn route_frame(&mut self, connection: ConnectionId, frame: RequestFrame) {
+        let now = self.now.instant;
+        if mirroring::is_source(connection) {
+            let bytes = frame.bytes;
+            self.route_to_link(connection, ClientInput::Frame { connection, bytes });
+        } else if connection.is_dialled() {
+            self.outbound.on_frame(now, connection, &frame.bytes);
+        } else if self.is_withdrawn && self.frontend.kind(connection) == Listener::Broker {
+            // The client then tries another broker, instead of waiting for this one's disk.
+            self.disconnect(connection);
+        } else {
+            self.frontend
+                .on_frame(connection, frame, now, &mut self.outputs);
+        }
+    }
+
+    fn route_end_of_stream(&mut self, connection: ConnectionId) {
+        if self.is_serving() {
+            self.frontend
+                .on_end_of_stream(connection, &mut self.outputs);
+        } else {
+            // Its requests may not start for a long time, and clients that give up would use up the descriptors.
+            self.outputs.push_back(Effect::Close { connection });
+            self.route_closed(connection);
+        }
+    }
+
+    fn route_closed(&mut self, connection: ConnectionId) {
+        let now = self.now.instant;
+        if mirroring::is_source(connection) {
+            self.route_to_link(connection, ClientInput::Disconnected { connection });
+        } else if self.liveness.detector.owns(connection) {
+            self.liveness.detector.on_closed(now, connection);
+        } else if connection.is_dialled() {
+            self.outbound.on_closed(now, connection);
+        } else {
+            self.coordinators.on_closed(connection);
+            self.frontend.on_closed(connection, &mut self.outputs);
+        }
+    }
+
+    fn route_completions(&mut self, completions: Vec<Completion>) {
+        for completion in completions {
+            if matches!(self.stage, Stage::Failed) {
+                return;
+            }
+            self.route_completion(completion);
         }
     }
 

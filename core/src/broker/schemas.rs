@@ -9,30 +9,24 @@ use crate::{
     controller::image::MetadataImage,
     coordinator::Sender,
     forwarding::Principal,
-    registry::{ACL_PREFIX, Command, Outcome},
+    registry::{ACL_PREFIX, Command},
     security::{PasswordCheck, TokenError},
     time::Now,
 };
 
-/// Starts a command, and queues the resulting outputs. [`poll_outcome`] returns its outcome under `id`.
-pub fn submit(broker: &mut Broker, now: Now, id: u64, command: Command) {
-    if !broker.is_serving() {
-        return broker.coordinators.schemas.router.reject(
-            Sender::Driver(id),
-            "The node is starting or stopping.".to_owned(),
-        );
+impl Broker {
+    pub(super) fn submit_schema_command(&mut self, id: u64, command: Command) {
+        let (coordinators, _, env) = self.coordinator();
+        coordinators
+            .schemas
+            .route(&env, Sender::Driver(id), command);
     }
-    broker.now = now;
-    let (coordinators, _, env) = broker.coordinator();
-    coordinators
-        .schemas
-        .route(&env, Sender::Driver(id), command);
-    broker.settle(super::polling::Reach::Everything);
-    broker.hand_out_storage();
-}
 
-pub fn poll_outcome(broker: &mut Broker) -> Option<(u64, Outcome)> {
-    broker.coordinators.schemas.router.poll_outcome()
+    pub(super) fn reject_schema_command(&mut self, id: u64) {
+        let reason = "The node is starting or stopping.".to_owned();
+        let router = &mut self.coordinators.schemas.router;
+        router.reject(Sender::Driver(id), reason);
+    }
 }
 
 /// The cluster's users and ACLs. A listener is given by its index.
@@ -43,7 +37,7 @@ pub struct Access<'a> {
 }
 
 impl<'a> Access<'a> {
-    /// Like [`Self::at`], as of the broker's last input.
+    /// Like [`Self::at`], as of the broker's last call.
     pub fn of(broker: &'a Broker) -> Option<Self> {
         Self::at(broker, broker.now)
     }
@@ -128,7 +122,10 @@ impl<'a> Access<'a> {
 mod tests {
     use super::*;
     use crate::{
-        broker::tests::{Disk, Host},
+        broker::{
+            Call, Effect,
+            tests::{Disk, Host},
+        },
         registry::{LISTENER, Reply},
     };
 
@@ -142,14 +139,18 @@ mod tests {
                 ("offsets.topic.replication.factor", "1"),
             ],
         );
-        let read = Command::Subject("orders".to_owned());
-        submit(&mut host.broker, host.now, 1, read.clone());
+        let read = |id| Call::Schemas {
+            id,
+            command: Box::new(Command::Subject("orders".to_owned())),
+        };
+        host.broker.call(host.now, read(1));
         (0..20).for_each(|_| host.wait(100));
-        submit(&mut host.broker, host.now, 2, read);
+        host.broker.call(host.now, read(2));
         for id in [1, 2] {
-            assert!(
-                matches!(poll_outcome(&mut host.broker), Some((it, Ok(Reply::Subject(_)))) if it == id)
-            );
+            let Some(Effect::Schemas(of, outcome)) = host.broker.poll_registry() else {
+                panic!("command {id} has no outcome");
+            };
+            assert!(of == id && matches!(*outcome, Ok(Reply::Subject(_))));
         }
     }
 }

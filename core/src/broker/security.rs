@@ -1,40 +1,23 @@
 //! The broker's interface to a driver that terminates TLS, and the routing of SASL steps on connections to other nodes.
 
-use std::sync::Arc;
-
-use super::{Broker, Output};
+use super::{Broker, Effect};
 use crate::{
     config::{OverrideMap, is_dynamic_store_setting},
     event::Event,
     ids::ConnectionId,
     protocol::Listener,
-    security::{ClientStep, TokenVerifier},
+    security::ClientStep,
     storage::Frame,
-    time::Instant,
 };
 
 impl Broker {
-    /// Reports the TLS handshake of an accepted connection, after `Input::Connected` and before its first frame. `name` is the
-    /// principal of the verified client certificate, or `ANONYMOUS` without one. A TLS listener serves no connection without it.
-    pub fn on_peer_certificate(&mut self, connection: ConnectionId, name: &str) {
-        self.frontend.on_peer_certificate(connection, name);
-    }
-
-    /// Replaces the keys that verify the bearer tokens of a listener, by its index. Call it after every successful fetch.
-    ///
-    /// # Panics
-    /// Unless [`uses_bearer_tokens`](crate::security::uses_bearer_tokens) holds for the listener.
-    pub fn set_token_keys(&mut self, now: Instant, listener: usize, keys: Arc<dyn TokenVerifier>) {
-        self.frontend.set_token_keys(listener, keys, now);
-    }
-
     /// Returns whether a connection to a SASL listener has authenticated.
     #[must_use]
     pub fn is_authenticated(&self, connection: ConnectionId) -> bool {
         self.frontend.is_authenticated(connection)
     }
 
-    /// Returns the kind of listener that an [`Output::Dial`] leads to; `None` once the broker has closed the connection.
+    /// Returns the kind of listener that an [`Effect::Dial`] leads to; `None` once the broker has closed the connection.
     #[must_use]
     pub fn dialled_listener(&self, connection: ConnectionId) -> Option<Listener> {
         self.outbound.target(connection).map(|(_, kind)| kind)
@@ -61,7 +44,7 @@ impl Broker {
         let mut busy = false;
         while let Some((connection, step)) = self.outbound.logins.poll() {
             match step {
-                ClientStep::Send(frame) => self.outputs.push_back(Output::Send {
+                ClientStep::Send(frame) => self.outputs.push_back(Effect::Send {
                     connection,
                     frame: Frame::Whole(frame),
                 }),
@@ -74,7 +57,7 @@ impl Broker {
                     if let Some((node, _)) = self.outbound.target(connection) {
                         self.emit(Event::PeerLoginFailed { node, reason });
                     }
-                    self.outputs.push_back(Output::Close { connection });
+                    self.outputs.push_back(Effect::Close { connection });
                     self.outbound.on_closed(self.now.instant, connection);
                 }
             }

@@ -2,7 +2,7 @@
 
 use std::mem::take;
 
-use super::{Broker, LOG_DIR, Output, Stage, repairing};
+use super::{Broker, Effect, LOG_DIR, Stage, repairing};
 use crate::{
     event::Event,
     ids::NodeId,
@@ -106,7 +106,7 @@ impl Broker {
         self.coordinators.schemas.on_found(&found);
         let logs = self.replicas.logs();
         self.outputs
-            .extend(logs.load(found).into_iter().map(Output::Event));
+            .extend(logs.load(found).into_iter().map(Effect::Event));
         let checkpoint =
             (logs.metadata_recovery_point() > 0).then(|| files::RECOVERY_POINT.to_owned());
         match meta {

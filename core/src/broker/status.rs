@@ -14,7 +14,6 @@ use crate::{
         GROUP_STATE_LIMIT, GroupSummary, SharePartitionSummary, TRANSACTION_STATE_LIMIT,
         state_limit,
     },
-    frontend::VolumeSize,
     ids::{NodeId, Offset, TopicPartition},
     protocol::health::{Condition, ConditionKind},
     raft::RaftProbe,
@@ -212,14 +211,6 @@ impl Broker {
         } else {
             cluster.raft().live_leader().is_some()
         }
-    }
-
-    /// Sets the total and usable size of the log directory's volume, for DescribeLogDirs.
-    pub const fn set_volume(&mut self, total_bytes: u64, usable_bytes: u64) {
-        self.frontend.volume = Some(VolumeSize {
-            total_bytes,
-            usable_bytes,
-        });
     }
 
     /// Takes a snapshot; `None` until the log directory has been read.

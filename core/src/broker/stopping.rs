@@ -1,7 +1,7 @@
 //! Controlled shutdown: moves leaderships, completes requests, closes logs, then writes checkpoints and the clean-shutdown marker.
 //! Each step is durable before the next.
 
-use super::{Broker, Output, Stage};
+use super::{Broker, Effect, Stage};
 use crate::{
     capacity::Capacity, event::Event, replication::SlotId, sorted::SortedSet, time::Instant,
 };
@@ -72,7 +72,7 @@ impl Broker {
             | Stage::Unmarking { .. }
             | Stage::Failed => {
                 self.stage = Stage::Failed;
-                return self.outputs.push_back(Output::Stopped);
+                return self.outputs.push_back(Effect::Stopped);
             }
         }
         let now = self.now;
@@ -274,7 +274,7 @@ impl Broker {
 
     fn finish_stop(&mut self) {
         self.stage = Stage::Stopping(Stopping::Done);
-        self.outputs.push_back(Output::Stopped);
+        self.outputs.push_back(Effect::Stopped);
     }
 
     /// Returns whether a handover that began at `since` has no broker to go to, or no controller to decide it.

@@ -124,7 +124,7 @@ impl Host {
     }
 
     pub(super) fn end_stream(&mut self, connection: ConnectionId) {
-        self.broker.on_end_of_stream(self.now, connection);
+        self.broker.call(self.now, Call::EndOfStream { connection });
         self.drain();
     }
 
@@ -335,7 +335,7 @@ pub(super) fn counted_turn(broker: &mut Broker, now: Now, input: Input) -> usize
     visits::take();
     broker.handle(now, input);
     let outputs = broker.outputs.iter().map(|output| match output {
-        Output::Send { frame, .. } => 1 + frame.len() / 8,
+        Effect::Send { frame, .. } => 1 + frame.len() / 8,
         _ => 1,
     });
     visits::take() + outputs.sum::<usize>()

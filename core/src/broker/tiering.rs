@@ -2,21 +2,11 @@
 
 use super::{Broker, Stage};
 use crate::{
-    cluster::{Source, agreement},
-    controller::image::remote_segments_max,
-    ids::Uuid,
-    remote::{StoreRequest, StoreResult, StoreStatus},
+    cluster::Source, controller::image::remote_segments_max, ids::Uuid, remote::StoreStatus,
     replica_manager::CoordinatorState,
-    time::Now,
 };
 
 impl Broker {
-    /// Takes the oldest request to the object store. With `remote.log.storage.system.enable=true`, a driver drains these as it
-    /// does the outputs.
-    pub fn poll_store_request(&mut self) -> Option<StoreRequest> {
-        self.replicas.poll_store_request()
-    }
-
     /// Describes the object store, if this broker has or needs one.
     #[must_use]
     pub fn store_status(&self) -> Option<StoreStatus> {
@@ -29,17 +19,6 @@ impl Broker {
             segments_limit: remote_segments_max(image) as u64,
             ..status
         })
-    }
-
-    /// Completes a [`StoreRequest`], and queues the resulting outputs.
-    pub fn on_store_result(&mut self, now: Now, id: u64, result: &StoreResult) {
-        self.now = agreement::corrected(self.cluster.as_mut(), self.now, now);
-        if self.serves_partitions() {
-            let (replicas, env) = self.replicas();
-            replicas.on_store_result(&env, id, result);
-            self.settle(super::polling::Reach::DataPlane);
-            self.hand_out_storage();
-        }
     }
 
     pub(super) fn on_remote_logs_committed(&mut self, topic_id: Uuid, index: i32) {

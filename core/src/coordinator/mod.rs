@@ -26,7 +26,7 @@ pub(crate) use self::{
     partitioning::partition_for,
     schemas::{SchemaCoordinator, Sender},
     service::{CoordinatorRequest, GroupCoordinator},
-    shard::{BrokerCall, CallId, CoordinatorKind},
+    shard::{BrokerCall, BrokerCaller, CallId, CoordinatorKind},
     share::{ShareCoordinator, StateOutcome, share_state_error},
     txn::{PartitionErrors, TransactionCoordinator, Verification, transaction_error},
 };

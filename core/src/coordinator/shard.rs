@@ -139,7 +139,17 @@ pub(crate) struct BrokerCall {
 }
 
 /// The sender of a [`BrokerCall`], and its own number for it.
-pub(crate) type CallId = (CoordinatorKind, u64);
+pub(crate) type CallId = (BrokerCaller, u64);
+
+/// The components that send requests to brokers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum BrokerCaller {
+    Transactions,
+    ShareState,
+    Schemas,
+    DeadLetters,
+    Links,
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CoordinatorKind {

@@ -15,7 +15,7 @@ use rand_chacha::ChaCha12Rng;
 
 use super::{Call, Frontend, RequestToken, Services, stored_access::StoredAccess};
 use crate::{
-    boundary::Output,
+    boundary::Effect,
     config::StaticConfig,
     event::Event,
     forwarding::Principal,
@@ -409,7 +409,7 @@ fn step(
                 let listener = frontend.listener_name(connection);
                 services
                     .outputs
-                    .push_back(Output::Event(Event::TokenKeysWanted { listener }));
+                    .push_back(Effect::Event(Event::TokenKeysWanted { listener }));
             }
             if matches!(mechanism, Mechanism::Scram(_))
                 && !rejection.is_retriable
@@ -470,7 +470,9 @@ pub(super) fn reject(
 }
 
 fn close(frontend: &mut Frontend, services: &mut Services<'_>, connection: ConnectionId) {
-    frontend.connections.close(connection, services.outputs);
+    frontend
+        .connections
+        .disconnect(connection, services.outputs);
     frontend.on_closed(connection, services.outputs);
 }
 
@@ -482,7 +484,7 @@ fn report(
 ) {
     services
         .outputs
-        .push_back(Output::Event(Event::AuthenticationFailed {
+        .push_back(Effect::Event(Event::AuthenticationFailed {
             peer: frontend.connections.peer(connection),
             listener: frontend.listener_name(connection),
             reason,

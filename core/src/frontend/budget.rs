@@ -13,7 +13,7 @@ use bytes::Bytes;
 use super::{
     Frontend, RequestToken, Services, connection::LARGE_BYTES, fetch, response_queue::Waiter,
 };
-use crate::{boundary::Output, ids::ConnectionId, storage::Frame, time::Instant};
+use crate::{boundary::Effect, ids::ConnectionId, storage::Frame, time::Instant};
 
 impl Frontend {
     /// Continues the requests whose turn has come.
@@ -67,7 +67,7 @@ impl Frontend {
     }
 
     #[inline]
-    pub(super) fn keep_memory_budget(&mut self, outputs: &mut VecDeque<Output>) {
+    pub(super) fn keep_memory_budget(&mut self, outputs: &mut VecDeque<Effect>) {
         while let Some(connection) = self.connections.victim(&self.responses) {
             self.connections.evict(connection, outputs);
             self.disconnect(connection, outputs);

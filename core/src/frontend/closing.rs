@@ -14,7 +14,7 @@ use bytes::Bytes;
 
 use super::{Frontend, RequestToken, share::ClosedBy};
 use crate::{
-    boundary::Output,
+    boundary::Effect,
     event::Event,
     ids::ConnectionId,
     protocol::{DecodeLimits, Listener, RequestBody, decode_request},
@@ -43,7 +43,7 @@ impl Frontend {
     pub(crate) fn on_end_of_stream(
         &mut self,
         connection: ConnectionId,
-        outputs: &mut VecDeque<Output>,
+        outputs: &mut VecDeque<Effect>,
     ) {
         self.connections.on_end_of_stream(connection);
         self.fetches.end_wait(connection);
@@ -56,20 +56,20 @@ impl Frontend {
     pub(super) fn close_if_finished(
         &mut self,
         connection: ConnectionId,
-        outputs: &mut VecDeque<Output>,
+        outputs: &mut VecDeque<Effect>,
     ) {
         if self.connections.is_finished(connection) {
-            self.connections.close(connection, outputs);
+            self.connections.disconnect(connection, outputs);
             self.cancel_requests(connection, ClosedBy::Client);
             self.evicted.push(connection);
         }
     }
 
-    pub(crate) fn on_closed(&mut self, connection: ConnectionId, outputs: &mut VecDeque<Output>) {
+    pub(crate) fn on_closed(&mut self, connection: ConnectionId, outputs: &mut VecDeque<Effect>) {
         let keeps_held = self.cancel_requests(connection, ClosedBy::Client)
             || self.produces.is_suspended(connection);
         (self.connections).retain_requests(connection, keeps_held, outlives_connection);
-        self.connections.abandon(connection, outputs);
+        self.connections.drain(connection, outputs);
         if self.connections.listener(connection).is_some() {
             self.make_runnable(connection);
         }
@@ -77,26 +77,25 @@ impl Frontend {
 
     pub(crate) fn close(
         &mut self,
-        outputs: &mut VecDeque<Output>,
+        outputs: &mut VecDeque<Effect>,
         token: RequestToken,
         reason: String,
     ) {
         let connection = token.connection;
-        outputs.push_back(Output::Event(Event::ConnectionRefused {
+        outputs.push_back(Effect::Event(Event::ConnectionRefused {
             connection,
             reason,
         }));
         self.disconnect(connection, outputs);
     }
 
-    pub(crate) fn disconnect(&mut self, connection: ConnectionId, outputs: &mut VecDeque<Output>) {
-        self.connections.close(connection, outputs);
+    pub(crate) fn disconnect(&mut self, connection: ConnectionId, outputs: &mut VecDeque<Effect>) {
+        self.connections.disconnect(connection, outputs);
         self.cancel_requests(connection, ClosedBy::Broker);
     }
 
     /// Returns whether a request with acks=0 goes on waiting for its logs.
     fn cancel_requests(&mut self, connection: ConnectionId, by: ClosedBy) -> bool {
-        self.produces.prevalidations.on_closed(connection);
         self.responses.leave(connection);
         self.responses.on_sent(connection);
         self.fetches.on_closed(connection);

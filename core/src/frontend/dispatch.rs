@@ -1,4 +1,4 @@
-//! Maps each API to its handler. The match is exhaustive, so an API without a handler does not compile.
+//! Maps each API to its handler. Clippy rejects an API without an arm; the compiler does not, because the enum is open.
 
 #![deny(
     clippy::wildcard_enum_match_arm,
@@ -6,13 +6,13 @@
 )]
 
 use super::{
-    Call, Frontend, RequestContext, Services, acls, admin, alter_configs, alter_log_dirs,
-    authentication, config_resources, delete_records, describe, describe_producers, disabled,
-    fetch, find_coordinator, leader_epoch, links, list_offsets, log_dirs, markers, metadata,
-    produce, producer_ids, quorum, share, topic_partitions, verification,
+    Decoded, Frontend, Services, acls, admin, alter_configs, alter_log_dirs, authentication,
+    config_resources, delete_records, describe, describe_producers, disabled, fetch,
+    find_coordinator, leader_epoch, links, list_offsets, log_dirs, markers, metadata, produce,
+    producer_ids, quorum, share, topic_partitions, verification,
 };
 use crate::{
-    boundary::Output,
+    boundary::Effect,
     controller::{
         AnyRequest, ControllerRequest, PlacementRequest, VoterRequest,
         decide::credentials::describe_credentials,
@@ -31,13 +31,13 @@ use crate::{
 impl Frontend {
     /// The decoder has checked that the listener serves the API.
     #[expect(clippy::too_many_lines, reason = "one arm per API")]
-    pub(super) fn execute(
-        &mut self,
-        services: &mut Services<'_>,
-        call: Call,
-        context: &RequestContext,
-        body: RequestBody,
-    ) {
+    pub(super) fn execute(&mut self, services: &mut Services<'_>, request: Decoded) {
+        let Decoded {
+            call,
+            ref context,
+            body,
+            checked,
+        } = request;
         macro_rules! to_controller {
             ($request:expr) => {
                 admin::execute(self, services, call, context, $request)
@@ -47,9 +47,11 @@ impl Frontend {
         let is_broker = listener.is_none_or(|listener| !listener.is_controller());
         match body {
             RequestBody::Produce(ref request) if request.transactional_id.is_some() => {
-                verification::execute(self, services, call, context, body)
+                verification::execute(self, services, call, context, body, checked)
             }
-            RequestBody::Produce(request) => produce::execute(self, services, call, request, None),
+            RequestBody::Produce(request) => {
+                produce::execute(self, services, call, request, None, checked)
+            }
             RequestBody::Fetch(_) if !is_broker => quorum::execute(self, services, call, &body),
             RequestBody::Fetch(request) => fetch::execute(self, services, call, context, &request),
             RequestBody::InitProducerId(request) => {
@@ -95,7 +97,7 @@ impl Frontend {
             | RequestBody::StreamsGroupDescribe(_) => {
                 let client = self.connections.peer(call.token.connection);
                 let refusal = disabled::refusal(&body, context, client);
-                services.outputs.extend(refusal.map(Output::Event));
+                services.outputs.extend(refusal.map(Effect::Event));
                 let response = disabled::respond(&context.principal, call.version, body);
                 self.respond(services, call, response);
             }
@@ -150,7 +152,7 @@ impl Frontend {
                 share::acknowledge(self, services, call, context, &request)
             }
             RequestBody::TxnOffsetCommit(_) => {
-                verification::execute(self, services, call, context, body)
+                verification::execute(self, services, call, context, body, checked)
             }
             RequestBody::WriteTxnMarkers(request) => {
                 markers::execute(self, services, call, context, request)

@@ -5,7 +5,7 @@
 
 use super::{Call, Frontend, RequestContext, Services, metadata::text};
 use crate::{
-    boundary::Output,
+    boundary::Effect,
     cluster::{Cluster, ReplyTo},
     controller::{
         AnyReply, Capability, ControllerReply, ControllerRequest,
@@ -150,7 +150,7 @@ impl CoordinatorLookups {
             .is_none_or(|at| at.plus_millis(WARNING_INTERVAL_MS) <= now)
         {
             self.warned_at = Some(now);
-            services.outputs.push_back(Output::Event(event));
+            services.outputs.push_back(Effect::Event(event));
         }
     }
 }

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use super::{Call, Frontend, Services, TopicRef};
 use crate::{
     capacity::Capacity,
+    id_ranges::LIST_OFFSETS_LOOKUPS,
     ids::{Epoch, NodeId},
     log::{FoundOffset, LookupOutcome, LookupTarget, ReadError, ReadId},
     planted::PlantedSet,
@@ -83,9 +84,6 @@ impl PendingLookups {
         self.queued.front().map(|(due, _)| *due)
     }
 }
-
-/// Lookups and fetches share the read id space; lookups use the upper half.
-const FIRST_LOOKUP: u64 = 1 << 63;
 
 /// Runs once every requested log has opened or failed to open.
 pub(super) fn execute(
@@ -246,7 +244,7 @@ fn look_up(
         }));
     }
     frontend.lookups.next_lookup += 1;
-    let id = ReadId(FIRST_LOOKUP + frontend.lookups.next_lookup);
+    let id = ReadId(LIST_OFFSETS_LOOKUPS + frontend.lookups.next_lookup);
     if target != LookupTarget::Earliest {
         frontend.lookups.lookups.insert(id, entry(slot));
         searches.push_back((id, slot, target));

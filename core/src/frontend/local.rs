@@ -4,7 +4,7 @@
 
 use std::{collections::VecDeque, net::Ipv4Addr, sync::Arc};
 
-use super::{Call, Frontend, RequestContext, RequestToken, Services, markers};
+use super::{Call, Decoded, Frontend, RequestContext, RequestToken, Services, Step, markers};
 use crate::{
     coordinator::{BrokerCall, CallId},
     ids::ConnectionId,
@@ -53,7 +53,8 @@ impl Frontend {
         let call = self
             .local
             .start(LocalCaller::Broker(request.id), request.version);
-        self.open_then_execute(services, call, self.own_context(), request.request);
+        let request = Decoded::without_frame(call, self.own_context(), request.request);
+        self.serve(services, request, Step::OpenLogs);
     }
 
     pub(super) fn create_own_topic(&mut self, services: &mut Services<'_>, topic: CreatableTopic) {

@@ -11,6 +11,7 @@ use crate::{
         decide::{OFFSETS_TOPIC, is_internal_topic},
     },
     coordinator::{CoordinatorKind, markers_response},
+    id_ranges::MARKER_APPENDS,
     protocol::{
         ErrorCode, RequestBody, ResponseBody,
         messages::{
@@ -18,13 +19,11 @@ use crate::{
             write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic},
         },
     },
-    replication::{AckToken, Acknowledged, Acks, AppendFailure},
+    replication::{AckToken, Acknowledged, Acks, AppendFailure, SequencedBatch},
     sorted::SortedMap,
     time::Instant,
 };
 
-/// Markers and produces share the numbering of appends; markers start here.
-pub(super) const FIRST_REQUEST: u64 = 1 << 55;
 const TIMEOUT_MS: u64 = 5_000;
 
 #[derive(Debug)]
@@ -65,7 +64,7 @@ pub(super) fn execute(
         );
     }
     frontend.markers.count += 1;
-    let id = FIRST_REQUEST + frontend.markers.count;
+    let id = MARKER_APPENDS + frontend.markers.count;
     let mut pending = Pending {
         call,
         response: markers_response(&request, ErrorCode::RequestTimedOut),
@@ -143,8 +142,9 @@ fn append(
         .producers()
         .check_marker(marker, context.planted)?;
     let batch = Marker::from(marker).to_batch(context.now.wall.as_millis());
+    let batch = SequencedBatch::internal(batch);
     partitions
-        .append(&mut context, slot, batch, Acks::All, token)
+        .append_sequenced(&mut context, slot, batch, Acks::All, token)
         .map_err(code)
 }
 

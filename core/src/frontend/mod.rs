@@ -1,7 +1,7 @@
 //! Handles client requests: connections, ordering, memory budgets, and one handler module per API group.
 //!
-//! A request is decoded, waits until its logs are open, and runs in its handler, which may delay the response. The frontend only
-//! holds requests; it makes no decisions about records or metadata.
+//! `pipeline` has the steps of a request, up to its handler, which may delay the response. The frontend only holds requests; it
+//! makes no decisions about records or metadata.
 
 use std::{collections::VecDeque, net::IpAddr, sync::Arc};
 
@@ -9,17 +9,15 @@ use bytes::Bytes;
 
 use crate::{
     acl::Authorizer,
-    boundary::{self, Output},
+    boundary::{self, Effect},
     config::{MemoryBudget, StaticConfig},
     coordinator::{CoordinatorKind, CoordinatorRequest, VerificationGuard},
     deadline::earliest,
     forwarding::{self, ENVELOPE, Principal},
+    id_ranges,
     ids::ConnectionId,
     planted::PlantedSet,
-    protocol::{
-        DecodeLimits, FaultAction, Listener, Request, RequestBody, ResponseBody, decode_request,
-        encode_response,
-    },
+    protocol::{Listener, RequestBody, ResponseBody, encode_response},
     raft::{Endpoint, PeerReply, PeerTicket},
     replica_manager::{Completed, PartitionChange},
     replication::SlotId,
@@ -34,6 +32,7 @@ mod alter_log_dirs;
 mod authentication;
 mod authorize;
 mod budget;
+mod checked_frame;
 mod closing;
 mod config_resources;
 mod connection;
@@ -53,6 +52,7 @@ mod markers;
 mod metadata;
 mod opening;
 mod outbox;
+mod pipeline;
 mod produce;
 mod producer_ids;
 mod quorum;
@@ -67,15 +67,21 @@ mod topic_partitions;
 mod verification;
 
 use self::{
-    connection::LARGE_BYTES, fetch::PartitionUpdate, opening::OpeningRequests,
-    response_queue::ResponseQueue, services::unavailable,
+    connection::LARGE_BYTES,
+    fetch::PartitionUpdate,
+    opening::OpeningRequests,
+    pipeline::{Decoded, Step},
+    response_queue::ResponseQueue,
+    services::unavailable,
 };
 pub use crate::request::RequestToken;
 use crate::request::{Call, RequestContext};
 pub(crate) use authentication::Authenticator;
+pub(crate) use checked_frame::RequestFrame;
+pub use checked_frame::{CheckedFrame, Prevalidation};
 pub use connection::{Budget, Connections};
 pub(crate) use log_dirs::VolumeSize;
-pub use produce::{CompressedProduce, Prevalidation};
+pub use quotas::ConnectionRates;
 pub(crate) use services::{Services, TopicRef};
 pub(crate) use session_ids::SessionIds;
 
@@ -165,11 +171,11 @@ impl Frontend {
     pub(crate) fn on_frame(
         &mut self,
         connection: ConnectionId,
-        frame: Bytes,
+        frame: RequestFrame,
         now: Instant,
-        outputs: &mut VecDeque<Output>,
+        outputs: &mut VecDeque<Effect>,
     ) {
-        self.connections.on_frame(connection, frame, outputs);
+        self.connections.enqueue(connection, frame, outputs);
         self.keep_memory_budget(outputs);
         if self.connections.is_paused(connection) {
             self.shorten_long_poll(connection, now);
@@ -177,18 +183,11 @@ impl Frontend {
         self.make_runnable(connection);
     }
 
-    /// Precedes [`Self::on_frame`] for the request's frame.
-    pub(crate) fn on_prevalidated(&mut self, connection: ConnectionId, request: CompressedProduce) {
-        if self.connections.is_open(connection) {
-            self.produces.prevalidations.push(connection, request);
-        }
-    }
-
     pub(crate) fn on_sent(
         &mut self,
         connection: ConnectionId,
         now: Instant,
-        outputs: &mut VecDeque<Output>,
+        outputs: &mut VecDeque<Effect>,
     ) {
         self.shares.on_sent(connection, now);
         self.responses.on_sent(connection);
@@ -208,58 +207,18 @@ impl Frontend {
             self.serve_turns(services);
         }
         while let Some(connection) = self.runnable[kind as usize].pop_front() {
-            while let Some((token, frame)) = self.connections.start_next(connection) {
-                self.produces.prevalidations.on_start(connection, &frame);
-                self.start(services, token, &frame);
-                self.produces.prevalidations.take();
+            while let Some((token, frame)) = self.connections.dequeue(connection) {
+                if let Some(request) = self.decode(services, token, frame) {
+                    self.serve(services, request, Step::ConfirmLogin);
+                }
             }
         }
-    }
-
-    fn start(&mut self, services: &mut Services<'_>, token: RequestToken, frame: &Bytes) {
-        let Some(principal) = authentication::admit(self, services, token, frame) else {
-            return;
-        };
-        let kind = self.kind(token.connection);
-        let request = match decode_request(frame, &DecodeLimits::new(kind)) {
-            Ok(request) => request,
-            Err(error) => match error.action() {
-                FaultAction::Answer(bytes) => {
-                    return self.send(services.outputs, token, Some(Frame::Whole(bytes)));
-                }
-                FaultAction::Close => {
-                    return self.close(services.outputs, token, error.to_string());
-                }
-            },
-        };
-        let Request { header, body } = request;
-        let call = Call {
-            token,
-            version: header.version,
-            correlation_id: header.correlation_id,
-            client: self.connections.peer(token.connection),
-            envelope: None,
-        };
-        let mut context = RequestContext {
-            subject: None,
-            has_waited: false,
-            principal,
-            client_id: header.client_id,
-            listener: self.connections.listener(token.connection).unwrap_or(0),
-        };
-        if !services.cluster.image().quotas().is_empty() {
-            (self.connections).track_client(token.connection, &mut context);
-            if matches!(body, RequestBody::Produce(_)) {
-                quotas::throttle_produce(self, services, call, &context, frame.len());
-            }
-        }
-        self.authorize_login(services, (call, context, body));
     }
 
     /// Continues the request that started an append, read or lookup.
     pub(crate) fn on_completed(&mut self, services: &mut Services<'_>, completed: Completed) {
         match completed {
-            Completed::Append(token, result) if token.request >= markers::FIRST_REQUEST => {
+            Completed::Append(token, result) if token.request >= id_ranges::MARKER_APPENDS => {
                 markers::on_acknowledged(self, services, token, result);
             }
             Completed::Append(token, result) => {
@@ -392,7 +351,7 @@ impl Frontend {
     /// Sends a Raft response; `leader_at` gives the endpoint of the leader that it names.
     pub(crate) fn on_peer_reply(
         &mut self,
-        outputs: &mut VecDeque<Output>,
+        outputs: &mut VecDeque<Effect>,
         ticket: PeerTicket,
         reply: &PeerReply,
         leader_at: &[Endpoint],
@@ -438,11 +397,11 @@ impl Frontend {
 
     pub(crate) fn send(
         &mut self,
-        outputs: &mut VecDeque<Output>,
+        outputs: &mut VecDeque<Effect>,
         token: RequestToken,
         frame: Option<Frame>,
     ) {
-        if self.connections.answer(token, frame, outputs) {
+        if self.connections.complete(token, frame, outputs) {
             self.make_runnable(token.connection);
         } else {
             self.close_if_finished(token.connection, outputs);

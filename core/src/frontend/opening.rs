@@ -1,6 +1,6 @@
 //! Requests that wait for logs to open: a log is opened by its first use.
 
-use super::{Call, Frontend, RequestContext, Services, TopicRef};
+use super::{Call, Decoded, Frontend, Services, Step, TopicRef};
 use crate::{
     ids::ConnectionId,
     protocol::RequestBody,
@@ -8,8 +8,12 @@ use crate::{
     sorted::{SortedMap, SortedSet},
 };
 
-/// A request, and the logs that it still waits for.
-type Waiting = ((Call, RequestContext), RequestBody, SortedSet<SlotId>);
+#[derive(Debug)]
+struct Waiting {
+    request: Decoded,
+    /// The logs that it still waits for.
+    opening: SortedSet<SlotId>,
+}
 
 /// Requests that wait for logs to open: one of a connection at most, since nothing starts behind it.
 #[derive(Debug, Default)]
@@ -22,11 +26,11 @@ impl OpeningRequests {
     /// Returns whether the closed connection has an acks=0 request, which must still be executed.
     pub(super) fn on_closed(&mut self, connection: ConnectionId) -> bool {
         let waiting = self.waiting.get(&connection);
-        if waiting.is_some_and(|(_, body, _)| is_acks_zero(body)) {
+        if waiting.is_some_and(|it| is_acks_zero(&it.request.body)) {
             return true;
         }
-        if let Some((_, _, closed)) = self.waiting.remove(&connection) {
-            for slot in closed {
+        if let Some(gone) = self.waiting.remove(&connection) {
+            for slot in gone.opening {
                 if let Some(waiting) = self.by_slot.get_mut(&slot) {
                     waiting.remove(&connection);
                 }
@@ -42,45 +46,44 @@ pub(super) fn is_acks_zero(body: &RequestBody) -> bool {
 }
 
 impl Frontend {
-    pub(super) fn open_then_execute(
-        &mut self,
-        services: &mut Services<'_>,
-        call: Call,
-        context: RequestContext,
-        body: RequestBody,
-    ) {
-        let mut closed = SortedSet::new();
-        named_slots(services, call, &body, |services, slot| {
+    /// Starts to open the logs that a request needs, and returns those that are not open yet.
+    pub(super) fn open_logs(services: &mut Services<'_>, request: &Decoded) -> SortedSet<SlotId> {
+        let mut opening = SortedSet::new();
+        named_slots(services, request.call, &request.body, |services, slot| {
             let (partitions, mut context) = services.partitions();
             if partitions.open(&mut context, slot) {
-                closed.insert(slot);
+                opening.insert(slot);
             }
         });
-        if closed.is_empty() {
-            return self.execute(services, call, &context, body);
-        }
-        let connection = call.token.connection;
-        self.connections.hold(call.token, true);
-        for slot in &closed {
+        opening
+    }
+
+    #[cold]
+    pub(super) fn wait_for_logs(&mut self, mut request: Decoded, opening: SortedSet<SlotId>) {
+        // A later Produce of the connection would otherwise overtake this one.
+        let token = request.call.token;
+        self.connections.hold(token, true);
+        request.checked = None;
+
+        for slot in &opening {
             let waiting = self.opening.by_slot.entry(*slot).or_default();
-            waiting.insert(connection);
+            waiting.insert(token.connection);
         }
-        self.opening
-            .waiting
-            .insert(connection, ((call, context), body, closed));
+        let waiting = Waiting { request, opening };
+        self.opening.waiting.insert(token.connection, waiting);
     }
 
     pub(super) fn on_opened(&mut self, services: &mut Services<'_>, slot: SlotId) {
         for connection in self.opening.by_slot.remove(&slot).unwrap_or_default() {
-            let Some((_, _, closed)) = self.opening.waiting.get_mut(&connection) else {
+            let Some(waiting) = self.opening.waiting.get_mut(&connection) else {
                 continue;
             };
-            closed.remove(&slot);
-            if closed.is_empty()
-                && let Some(((call, context), body, _)) = self.opening.waiting.remove(&connection)
+            waiting.opening.remove(&slot);
+            if waiting.opening.is_empty()
+                && let Some(Waiting { request, .. }) = self.opening.waiting.remove(&connection)
             {
-                self.connections.hold(call.token, false);
-                self.execute(services, call, &context, body);
+                self.connections.hold(request.call.token, false);
+                self.serve(services, request, Step::Execute);
                 self.make_runnable(connection);
             }
         }

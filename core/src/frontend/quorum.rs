@@ -3,9 +3,9 @@
 
 use std::collections::VecDeque;
 
-use super::{Call, Frontend, RequestContext, RequestToken, Services};
+use super::{Call, Decoded, Frontend, RequestContext, RequestToken, Services, Step};
 use crate::{
-    boundary::Output,
+    boundary::Effect,
     forwarding,
     ids::ConnectionId,
     protocol::{
@@ -96,7 +96,8 @@ pub(super) fn open_envelope(
                 listener: context.listener,
                 has_waited: false,
             };
-            frontend.authorize(services, call, context, body);
+            let request = Decoded::without_frame(call, context, body);
+            frontend.serve(services, request, Step::Authorize);
         }
         Err(error) => frontend.respond(services, outer, forwarding::refuse(error)),
     }
@@ -105,7 +106,7 @@ pub(super) fn open_envelope(
 /// Sends a Raft response, with the leader's endpoint for the listener that the peer used.
 pub(super) fn on_reply(
     frontend: &mut Frontend,
-    outputs: &mut VecDeque<Output>,
+    outputs: &mut VecDeque<Effect>,
     ticket: PeerTicket,
     (reply, leader_at): (&PeerReply, &[Endpoint]),
     time: Option<MajorityTime>,
@@ -121,7 +122,7 @@ pub(super) fn on_reply(
 
 fn send(
     frontend: &mut Frontend,
-    outputs: &mut VecDeque<Output>,
+    outputs: &mut VecDeque<Effect>,
     token: RequestToken,
     frame: Result<Frame, EncodeError>,
 ) {

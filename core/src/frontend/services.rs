@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use crate::{
-    boundary::Output,
+    boundary::Effect,
     cluster::{Cluster, Tracked},
     controller::image::{MetadataImage, TopicImage},
     ids::{Epoch, NodeId, Uuid},
@@ -23,7 +23,7 @@ pub(crate) struct Services<'a> {
     pub(crate) now: Now,
     pub(crate) planted: PlantedSet,
     pub(crate) storage: &'a mut StorageQueue,
-    pub(crate) outputs: &'a mut VecDeque<Output>,
+    pub(crate) outputs: &'a mut VecDeque<Effect>,
     pub(crate) partitions: &'a mut Partitions,
     pub(crate) log_starts: &'a mut LogStarts<SlotId>,
     pub(crate) closed_sizes: &'a mut ClosedSizes<SlotId>,

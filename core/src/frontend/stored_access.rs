@@ -10,13 +10,13 @@
 //! A login is *unconfirmed* until the metadata is known to have been current after it. Its connection is closed if the credential
 //! turns out to be revoked, and its request to change the cluster waits, because the controller trusts a forwarded principal.
 
-use super::{Call, Frontend, RequestContext, Services, authentication};
+use super::{Decoded, Frontend, Services, Step, authentication};
 use crate::{
     acl::Authorizer,
     config::{Layers, OverrideMap, StaticConfig},
     ids::ConnectionId,
     planted::{Planted, PlantedSet},
-    protocol::{ApiKey, Listener, RequestBody},
+    protocol::{ApiKey, Listener},
     raft::{Freshness, Raft},
     security::{Credential, ListenerSecurity, Mechanism, Scram},
     sorted::SortedMap,
@@ -25,7 +25,14 @@ use crate::{
 
 const STALENESS_LIMIT: &str = "seedlog.access.max.staleness.ms";
 
-type Request = (Call, RequestContext, RequestBody);
+/// Whether a connection's login lets a request go on.
+pub(super) enum LoginCheck {
+    Passes,
+    /// It must wait until the login is confirmed.
+    Waits,
+    /// Its connection must be closed, for this reason.
+    Fails(String),
+}
 
 #[derive(Debug)]
 struct Unconfirmed {
@@ -33,7 +40,7 @@ struct Unconfirmed {
     user: String,
     scram: Scram,
     credential: Credential,
-    held: Option<Box<Request>>,
+    held: Option<Box<Decoded>>,
 }
 
 #[derive(Debug)]
@@ -120,34 +127,42 @@ impl StoredAccess {
 }
 
 impl Frontend {
-    /// Authorizes and executes a connection's request, as soon as its login allows that.
-    pub(super) fn authorize_login(&mut self, services: &mut Services<'_>, request: Request) {
-        let (call, context, body) = request;
-        let connection = call.token.connection;
+    pub(super) fn check_login(
+        &self,
+        services: &Services<'_>,
+        request: &Decoded,
+        listener: Listener,
+    ) -> LoginCheck {
         let stored = &self.authenticator.stored;
-        if stored.unconfirmed.contains_key(&connection) {
-            if stored.is_stale(services.now.instant) {
-                return self.close(services.outputs, call.token, stored.stale_reason());
-            }
-            // A controller listener forwards nothing, and a deposed controller commits nothing.
-            if self.kind(connection) == Listener::Broker
-                && changes_cluster(body.api())
-                && let Some(login) = self.authenticator.stored.unconfirmed.get_mut(&connection)
-            {
-                login.held = Some(Box::new((call, context, body)));
-                return;
-            }
+        let connection = request.call.token.connection;
+        if !stored.unconfirmed.contains_key(&connection) {
+            return LoginCheck::Passes;
         }
-        self.authorize(services, call, context, body);
+        if stored.is_stale(services.now.instant) {
+            return LoginCheck::Fails(stored.stale_reason());
+        }
+
+        // A controller listener forwards nothing, and a deposed controller commits nothing.
+        if listener == Listener::Broker && changes_cluster(request.body.api()) {
+            LoginCheck::Waits
+        } else {
+            LoginCheck::Passes
+        }
+    }
+
+    pub(super) fn wait_for_login(&mut self, request: Decoded) {
+        let logins = &mut self.authenticator.stored.unconfirmed;
+        let login = logins.get_mut(&request.call.token.connection);
+        login
+            .expect("only an unconfirmed login makes a request wait")
+            .held = Some(Box::new(request));
     }
 
     /// Checks the unconfirmed logins against metadata that has become more recent.
     pub(crate) fn confirm_logins(&mut self, services: &mut Services<'_>) {
         let stored = &mut self.authenticator.stored;
-        let (current_at, credentials) = (
-            stored.freshness.current_at(),
-            &services.cluster.image().credentials,
-        );
+        let current_at = stored.freshness.current_at();
+        let credentials = &services.cluster.image().credentials;
         let is_revoked =
             |it: &Unconfirmed| credentials.get(&it.user, it.scram) != Some(&it.credential);
         let decided: Vec<_> = stored
@@ -155,6 +170,7 @@ impl Frontend {
             .extract_if(.., |_, it| is_revoked(it) || Some(it.at) < current_at)
             .map(|(connection, login)| (connection, is_revoked(&login), login))
             .collect();
+
         for (connection, is_revoked, login) in decided {
             if is_revoked {
                 let reason = format!(
@@ -163,8 +179,7 @@ impl Frontend {
                 );
                 authentication::reject(self, services, connection, reason);
             } else if let Some(held) = login.held {
-                let (call, context, body) = *held;
-                self.authorize(services, call, context, body);
+                self.serve(services, *held, Step::Authorize);
             }
         }
     }

@@ -5,7 +5,7 @@
 
 use std::collections::VecDeque;
 
-use super::{Call, Frontend, RequestContext, Services, TopicRef, produce};
+use super::{Call, CheckedFrame, Frontend, RequestContext, Services, TopicRef, produce};
 use crate::{
     batch::BatchHeader,
     controller::decide::{OFFSETS_TOPIC, is_internal_topic},
@@ -79,6 +79,7 @@ struct Write {
     call: Call,
     context: RequestContext,
     body: RequestBody,
+    checked: Option<Box<CheckedFrame>>,
     transactional_id: KafkaString,
     knows_abortable: bool,
     /// The partitions of the current round.
@@ -107,6 +108,7 @@ pub(super) fn execute(
     call: Call,
     context: &RequestContext,
     body: RequestBody,
+    checked: Option<Box<CheckedFrame>>,
 ) {
     let (transactional_id, v2_since, (producer, slots)) = match &body {
         RequestBody::Produce(request) => (
@@ -135,6 +137,7 @@ pub(super) fn execute(
         call,
         context: context.clone(),
         body,
+        checked,
         transactional_id,
         knows_abortable: call.version >= v2_since - 1,
         slots,
@@ -203,7 +206,9 @@ fn advance(frontend: &mut Frontend, services: &mut Services<'_>, mut write: Writ
     if partitions.is_empty() || !(write.verified.is_v2 || is_enabled(services)) {
         return finish(frontend, services, write);
     }
+
     write.rounds += 1;
+    write.checked = None;
     let transaction = AddPartitionsToTxnTransaction {
         // A copy: a slice would keep the request's frame alive after its connection has closed.
         transactional_id: write.transactional_id.as_str().to_owned().into(),
@@ -237,12 +242,13 @@ fn finish(frontend: &mut Frontend, services: &mut Services<'_>, write: Write) {
         call,
         context,
         body,
+        checked,
         verified,
         ..
     } = write;
     let request = match body {
         RequestBody::Produce(request) => {
-            return produce::execute(frontend, services, call, request, Some(verified));
+            return produce::execute(frontend, services, call, request, Some(verified), checked);
         }
         RequestBody::TxnOffsetCommit(request) => request,
         other => unreachable!("{:?} is not a transactional write", other.api()),

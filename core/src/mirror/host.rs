@@ -7,7 +7,7 @@ use rand::Rng;
 use crate::{
     config::MemoryBudget,
     controller::image::MetadataImage,
-    coordinator::{BrokerCall, CoordinatorKind},
+    coordinator::{BrokerCall, BrokerCaller},
     ids::NodeId,
     log::ReadId,
     planted::Planted,
@@ -17,9 +17,6 @@ use crate::{
     sorted::SortedMap,
     time::Instant,
 };
-
-/// The group coordinator calls no broker, so the calls of links go by its name.
-pub(crate) const CALLER: CoordinatorKind = CoordinatorKind::Group;
 
 /// The settings and resources that all links use.
 #[derive(Debug)]
@@ -105,7 +102,7 @@ impl Shared {
     pub(super) fn call(&mut self, node: NodeId, version: i16, request: RequestBody) -> u64 {
         let number = self.next_id();
         self.calls.push_back(BrokerCall {
-            id: (CALLER, number),
+            id: (BrokerCaller::Links, number),
             node,
             version,
             request,

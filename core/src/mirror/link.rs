@@ -13,7 +13,7 @@ use super::{
     syncer::Syncer,
 };
 use crate::{
-    boundary::Output,
+    boundary::Effect,
     capacity::Capacity,
     client::{Address, ClientConfig, ClientInput, ClientOutput, source::SourceClient},
     controller::{
@@ -351,17 +351,17 @@ fn close(host: &mut Host<'_, '_>, client: Option<SourceClient>) {
 fn drain(host: &mut Host<'_, '_>, client: &mut SourceClient) {
     while let Some(output) = client.poll_output() {
         host.env.outputs.push_back(match output {
-            ClientOutput::Connect { connection, to } => Output::Dial {
+            ClientOutput::Connect { connection, to } => Effect::Dial {
                 connection,
                 host: to.host.to_string(),
                 port: to.port,
                 frame_bytes_max: client.response_bytes_max(),
             },
-            ClientOutput::Send { connection, frame } => Output::Send {
+            ClientOutput::Send { connection, frame } => Effect::Send {
                 connection,
                 frame: Frame::Whole(frame),
             },
-            ClientOutput::Close { connection } => Output::Close { connection },
+            ClientOutput::Close { connection } => Effect::Close { connection },
             ClientOutput::Event(()) => continue,
         });
     }

@@ -30,7 +30,7 @@ mod status;
 mod survey;
 mod syncer;
 
-pub(crate) use self::{host::CALLER, patterns::check_spec};
+pub(crate) use self::patterns::check_spec;
 use self::{
     host::{Host, Shared},
     link::RunningLink,

@@ -21,6 +21,18 @@ pub struct LaneConfig {
     pub answer_bytes_max: usize,
 }
 
+impl LaneConfig {
+    pub(crate) const DEFAULT: Self = Self {
+        backoff_ms: 50,
+        backoff_max_ms: 1_000,
+        setup_timeout_ms: 10_000,
+        in_flight_max: 5,
+        waiting_max: 64,
+        waiting_bytes_max: 16 << 20,
+        answer_bytes_max: 16 << 20,
+    };
+}
+
 /// The settings of a node's outbound connections.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerConfig {
@@ -40,15 +52,7 @@ impl PeerConfig {
     /// Returns Kafka's defaults, where Kafka has an equivalent setting.
     #[must_use]
     pub fn new(client_id: &str) -> Self {
-        let lane = LaneConfig {
-            backoff_ms: 50,
-            backoff_max_ms: 1_000,
-            setup_timeout_ms: 10_000,
-            in_flight_max: 5,
-            waiting_max: 64,
-            waiting_bytes_max: 16 << 20,
-            answer_bytes_max: 16 << 20,
-        };
+        let lane = LaneConfig::DEFAULT;
         Self {
             client_id: client_id.to_owned(),
             // Elections must not stall, so the backoff (`controller.quorum.retry.backoff.ms`) and the timeout for an unreachable

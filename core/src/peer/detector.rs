@@ -15,13 +15,12 @@ use std::collections::VecDeque;
 
 use crate::{
     client::Address,
+    id_ranges::DETECTOR_CONNECTIONS,
     ids::{ConnectionId, NodeId},
     sorted::SortedMap,
     time::Instant,
 };
 
-/// Keeps the connection ids apart from those of the broker's other connections.
-const FIRST_CONNECTION: u64 = 1 << 41;
 const CONNECT_TIMEOUT_MS: u64 = 10_000;
 /// A connection is replaced before a TLS or SASL listener closes it as unauthenticated.
 const RENEW_MS: u64 = 8_000;
@@ -106,8 +105,8 @@ pub(crate) struct FailureDetector {
 
 impl FailureDetector {
     pub(crate) fn owns(&self, connection: ConnectionId) -> bool {
-        (ConnectionId::dialled(FIRST_CONNECTION)
-            ..ConnectionId::dialled(FIRST_CONNECTION + self.dialled))
+        (ConnectionId::dialled(DETECTOR_CONNECTIONS)
+            ..ConnectionId::dialled(DETECTOR_CONNECTIONS + self.dialled))
             .contains(&connection)
     }
 
@@ -200,7 +199,7 @@ impl FailureDetector {
                 watch.was_reset = false;
                 self.outputs.push_back(DetectorOutput::Close(connection));
             }
-            let connection = ConnectionId::dialled(FIRST_CONNECTION + self.dialled);
+            let connection = ConnectionId::dialled(DETECTOR_CONNECTIONS + self.dialled);
             self.dialled += 1;
             watch.enter(now, State::Connecting(connection), CONNECT_TIMEOUT_MS);
             self.outputs.push_back(DetectorOutput::Dial(

@@ -7,7 +7,7 @@ use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
 
 use super::{
-    Call, CallError, CallId, CallResult, Lane, PeerConfig, PeerOutput,
+    Call, CallError, CallId, CallResult, Lane, LaneConfig, PeerConfig, PeerOutput,
     channel::{PeerChannel, Sent, State, Waiting},
 };
 use crate::{
@@ -18,15 +18,16 @@ use crate::{
     time::Instant,
 };
 
-type ChannelKey = (NodeId, Lane);
+type ChannelKey<L> = (NodeId, L);
 
-/// This node's outbound connections to other nodes.
+/// This node's outbound connections to other nodes: one for each node and lane. `L` names the lanes.
 #[derive(Debug)]
-pub struct Peers {
-    config: PeerConfig,
+pub struct Peers<L = Lane> {
+    client_id: String,
+    lanes: Vec<(L, LaneConfig)>,
     rng: ChaCha8Rng,
-    channels: SortedMap<ChannelKey, PeerChannel>,
-    by_connection: SortedMap<ConnectionId, ChannelKey>,
+    channels: SortedMap<ChannelKey<L>, PeerChannel>,
+    by_connection: SortedMap<ConnectionId, ChannelKey<L>>,
     next_connection: u64,
     next_correlation: i32,
     outputs: VecDeque<PeerOutput>,
@@ -39,8 +40,22 @@ impl Peers {
     /// Connections are numbered from `first_connection` on, with [`ConnectionId::dialled`].
     #[must_use]
     pub fn new(config: PeerConfig, seed: u64, first_connection: u64) -> Self {
+        let lanes = Lane::ALL.map(|lane| (lane, *config.lane(lane)));
+        Self::with_lanes(config.client_id, lanes.into(), seed, first_connection)
+    }
+}
+
+impl<L: Copy + Ord> Peers<L> {
+    /// Like [`Peers::new`], with every lane and its settings.
+    pub(crate) fn with_lanes(
+        client_id: String,
+        lanes: Vec<(L, LaneConfig)>,
+        seed: u64,
+        first_connection: u64,
+    ) -> Self {
         Self {
-            config,
+            client_id,
+            lanes,
             rng: ChaCha8Rng::seed_from_u64(seed),
             channels: SortedMap::new(),
             by_connection: SortedMap::new(),
@@ -54,13 +69,7 @@ impl Peers {
     /// Sets or clears a node's address on a lane.
     ///
     /// A change closes the existing connection and fails its calls.
-    pub fn set_address(
-        &mut self,
-        now: Instant,
-        node: NodeId,
-        lane: Lane,
-        address: Option<Address>,
-    ) {
+    pub fn set_address(&mut self, now: Instant, node: NodeId, lane: L, address: Option<Address>) {
         let key = (node, lane);
         let known = self.channels.get(&key).map(|channel| &channel.address);
         if known == address.as_ref() {
@@ -75,15 +84,15 @@ impl Peers {
 
     /// Removes a node's addresses on all lanes.
     pub fn forget(&mut self, now: Instant, node: NodeId) {
-        for lane in Lane::ALL {
-            self.set_address(now, node, lane, None);
+        for at in 0..self.lanes.len() {
+            self.set_address(now, node, self.lanes[at].0, None);
         }
     }
 
     /// Submits a request; [`Self::poll_answer`] returns its result exactly once.
-    pub fn call(&mut self, now: Instant, node: NodeId, lane: Lane, id: CallId, call: Call) {
+    pub fn call(&mut self, now: Instant, node: NodeId, lane: L, id: CallId, call: Call) {
         let key = (node, lane);
-        let limits = self.config.lane(lane);
+        let limits = self.limits(lane);
         let rejection = match self.channels.get(&key).map(PeerChannel::waiting) {
             None => Some(CallError::NoAddress),
             Some((calls, bytes)) => {
@@ -145,7 +154,7 @@ impl Peers {
     pub fn on_timeout(&mut self, now: Instant) {
         let due =
             |channel: &PeerChannel| channel.deadline().is_some_and(|deadline| deadline <= now);
-        let ways: Vec<ChannelKey> = self
+        let ways: Vec<ChannelKey<L>> = self
             .channels
             .iter()
             .filter(|(_, channel)| due(channel))
@@ -192,14 +201,14 @@ impl Peers {
 
     /// Returns whether a lane to a node is connected.
     #[must_use]
-    pub fn is_up(&self, node: NodeId, lane: Lane) -> bool {
+    pub fn is_up(&self, node: NodeId, lane: L) -> bool {
         let channel = self.channels.get(&(node, lane));
         channel.is_some_and(|channel| matches!(channel.state, State::Up { .. }))
     }
 
     /// Returns the number of queued and in-flight calls to a node on a lane.
     #[must_use]
-    pub fn unanswered(&self, node: NodeId, lane: Lane) -> usize {
+    pub fn unanswered(&self, node: NodeId, lane: L) -> usize {
         self.channels
             .get(&(node, lane))
             .map_or(0, |channel| channel.in_flight() + channel.waiting().0)
@@ -211,13 +220,18 @@ impl Peers {
         self.by_connection.contains_key(&connection)
     }
 
-    pub(crate) fn key(&self, connection: ConnectionId) -> Option<ChannelKey> {
+    pub(crate) fn key(&self, connection: ConnectionId) -> Option<ChannelKey<L>> {
         self.by_connection.get(&connection).copied()
     }
 
+    fn limits(&self, lane: L) -> LaneConfig {
+        let found = self.lanes.iter().find(|(other, _)| *other == lane);
+        found.expect("every lane has settings").1
+    }
+
     /// Connects, or sends queued calls.
-    fn advance(&mut self, now: Instant, key: ChannelKey) {
-        let limits = *self.config.lane(key.1);
+    fn advance(&mut self, now: Instant, key: ChannelKey<L>) {
+        let limits = self.limits(key.1);
         let Some(channel) = self.channels.get_mut(&key) else {
             return;
         };
@@ -244,7 +258,7 @@ impl Peers {
             let correlation_id = self.next_correlation;
             self.next_correlation = correlation_id.wrapping_add(1) & i32::MAX;
             let api = (call.api_key, call.version);
-            match encode_call(api, correlation_id, &self.config.client_id, &call.body) {
+            match encode_call(api, correlation_id, &self.client_id, &call.body) {
                 Ok(frame) => {
                     channel.sent(Sent {
                         id,
@@ -262,7 +276,7 @@ impl Peers {
     }
 
     /// Closes a connection; `oldest` is the error for its oldest call.
-    fn close(&mut self, now: Instant, key: ChannelKey, oldest: Option<CallError>) {
+    fn close(&mut self, now: Instant, key: ChannelKey<L>, oldest: Option<CallError>) {
         let connection = self.channels.get(&key).and_then(PeerChannel::connection);
         if let Some(connection) = connection {
             self.by_connection.remove(&connection);
@@ -272,8 +286,8 @@ impl Peers {
     }
 
     /// Fails every call of a disconnected channel.
-    fn lose(&mut self, now: Instant, key: ChannelKey, oldest: Option<CallError>) {
-        let limits = self.config.lane(key.1);
+    fn lose(&mut self, now: Instant, key: ChannelKey<L>, oldest: Option<CallError>) {
+        let limits = self.limits(key.1);
         let backoff = Backoff {
             first_ms: limits.backoff_ms,
             max_ms: limits.backoff_max_ms,
@@ -291,7 +305,7 @@ impl Peers {
         }
     }
 
-    fn end(&mut self, (node, _): ChannelKey, id: CallId, outcome: Result<Bytes, CallError>) {
+    fn end(&mut self, (node, _): ChannelKey<L>, id: CallId, outcome: Result<Bytes, CallError>) {
         self.results.push_back(CallResult { id, node, outcome });
     }
 }

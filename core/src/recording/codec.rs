@@ -3,10 +3,10 @@
 
 use bytes::{Buf as _, Bytes};
 
-use super::{Call, Entry};
+use super::Item;
 use crate::{
     batch::Validator,
-    broker::{BrokerConfig, CompressedProduce, Identity, Input, Listener, Voter},
+    broker::{BrokerConfig, Call, CheckedFrame, Identity, Listener, Voter},
     ids::{ConnectionId, NodeId, Uuid},
     planted::PlantedSet,
     protocol,
@@ -20,6 +20,8 @@ use crate::{
 
 /// Bounds the memory of one decoded entry, whose elements can be much larger than their encoding.
 const ELEMENTS_MAX: usize = 1 << 22;
+/// The tags of the calls whose first field is their time.
+const TIMED_TAGS: [u8; 5] = [4, 5, 10, 11, 13];
 const FAULT_KINDS: [FaultKind; 4] = [
     FaultKind::NotFound,
     FaultKind::NoSpace,
@@ -27,7 +29,7 @@ const FAULT_KINDS: [FaultKind; 4] = [
     FaultKind::Io,
 ];
 
-impl Entry {
+impl Item {
     /// Appends the entry to a buffer.
     pub fn encode(&self, buffer: &mut Vec<u8>) {
         Encoder::entry(buffer, |out| match self {
@@ -38,7 +40,7 @@ impl Entry {
                 .bytes(identity.incarnation.0)
                 .bytes(identity.seed)
                 .now(*now),
-            Self::Call(call) => out.call(call),
+            Self::Call(now, call) => out.call(now.unwrap_or_default(), call),
             Self::Digest(digest) => out.numbers(&[2, (*digest).into()]),
             Self::Panic(location) => out.numbers(&[3]).bytes(location),
         });
@@ -62,17 +64,19 @@ impl Entry {
             }
             2 => Self::Digest(from.number()?),
             3 => Self::Panic(from.text()?),
-            tag => Self::Call(from.call(tag, validator)?),
+            tag => {
+                let is_timed = TIMED_TAGS.contains(&tag);
+                let now = if is_timed { Some(from.now()?) } else { None };
+                Self::Call(now, from.call(tag, validator)?)
+            }
         };
         from.bytes.is_empty().then_some(entry)
     }
 }
 
-impl Call {
-    /// Appends it as an [`Entry::Call`].
-    pub fn encode(&self, buffer: &mut Vec<u8>) {
-        Encoder::entry(buffer, |out| out.call(self));
-    }
+/// Appends a call as an [`Item::Call`], without taking it from the driver.
+pub fn encode_call(now: Now, call: &Call, buffer: &mut Vec<u8>) {
+    Encoder::entry(buffer, |out| out.call(now, call));
 }
 
 struct Encoder<'a>(&'a mut Vec<u8>);
@@ -135,63 +139,78 @@ impl<'a> Encoder<'a> {
             })
     }
 
-    fn call(self, call: &Call) -> Self {
+    /// The match has no wildcard, so a new call does not compile until it has an encoding.
+    #[deny(clippy::wildcard_enum_match_arm)]
+    fn call(self, now: Now, call: &Call) -> Self {
         match call {
-            Call::Input(now, input) => self.numbers(&[4]).now(*now).input(input),
-            Call::Prevalidated(now, connection, request) => self
-                .numbers(&[5])
-                .now(*now)
-                .numbers(&[connection.0, request.budget() as u64])
-                .bytes(request.frame()),
-            Call::PeerCertificate(connection, name) => self.numbers(&[6, connection.0]).bytes(name),
-            Call::Volume(total, usable) => self.numbers(&[7, *total, *usable]),
-            Call::Store(now, id, result) => {
-                let out = self.numbers(&[10]).now(*now).numbers(&[*id]);
+            Call::Connected {
+                connection,
+                peer,
+                listener,
+            } => self
+                .input(now, &[0, connection.0])
+                .bytes(peer.to_string())
+                .numbers(&[(*listener).into()]),
+            Call::Dialled { connection } => self.input(now, &[1, connection.0]),
+            Call::Frame { connection, bytes } => self.input(now, &[2, connection.0]).bytes(bytes),
+            Call::Closed { connection } => self.input(now, &[3, connection.0]),
+            Call::Sent { connection } => self.input(now, &[4, connection.0]),
+            Call::Storage(completion) => self.input(now, &[5]).completion(completion),
+            Call::StorageMany(completions) => self
+                .input(now, &[6])
+                .list(completions.iter(), Self::completion),
+            Call::RangeUnreadable { file, fault } => self.input(now, &[7, file.0]).fault(*fault),
+            Call::Timeout => self.input(now, &[8]),
+            Call::Stop => self.input(now, &[9]),
+
+            // A replay checks the batches again, within the same budget.
+            Call::CheckedFrame { connection, frame } => self
+                .timed(5, now)
+                .numbers(&[connection.0, frame.budget() as u64])
+                .bytes(frame.frame()),
+            Call::PeerCertificate { connection, name } => {
+                self.numbers(&[6, connection.0]).bytes(name)
+            }
+            Call::Volume {
+                total_bytes,
+                usable_bytes,
+            } => self.numbers(&[7, *total_bytes, *usable_bytes]),
+            Call::FsyncProgress { oldest_seq } => self.numbers(&[8, *oldest_seq]),
+            Call::TokenKeys {
+                fetched_at,
+                listener,
+                key_set,
+                verifier: _,
+            } => self
+                .numbers(&[9, fetched_at.as_nanos(), *listener as u64])
+                .bytes(key_set),
+            Call::Store { id, result } => {
+                let out = self.timed(10, now).numbers(&[*id]);
                 match result {
                     Ok(bytes) => out.numbers(&[0]).bytes(bytes),
                     Err(StoreError::Missing) => out.numbers(&[1]),
                     Err(StoreError::Failed(text)) => out.numbers(&[2]).bytes(text),
                 }
             }
-            Call::Schemas(now, id, command) => self
-                .numbers(&[11])
-                .now(*now)
-                .numbers(&[*id])
-                .bytes(command.encode()),
-            Call::DialFailed(connection, reason) => self.numbers(&[12, connection.0]).bytes(reason),
-            Call::EndOfStream(now, connection) => {
-                self.numbers(&[13]).now(*now).numbers(&[connection.0])
+            Call::Schemas { id, command } => {
+                self.timed(11, now).numbers(&[*id]).bytes(command.encode())
             }
-            Call::RequestsWaited(seconds) => self.numbers(&[14, *seconds]),
-            Call::FsyncProgress(seq) => self.numbers(&[8, *seq]),
-            Call::TokenKeys(now, listener, keys) => self
-                .numbers(&[9, now.as_nanos(), *listener as u64])
-                .bytes(keys),
+            Call::DialFailed { connection, reason } => {
+                self.numbers(&[12, connection.0]).bytes(reason)
+            }
+            Call::EndOfStream { connection } => self.timed(13, now).numbers(&[connection.0]),
+            Call::RequestsWaited { seconds } => self.numbers(&[14, *seconds]),
         }
     }
 
-    fn input(self, input: &Input) -> Self {
-        match input {
-            Input::Connected {
-                connection,
-                peer,
-                listener,
-            } => self
-                .numbers(&[0, connection.0])
-                .bytes(peer.to_string())
-                .numbers(&[(*listener).into()]),
-            Input::Dialled { connection } => self.numbers(&[1, connection.0]),
-            Input::Frame { connection, bytes } => self.numbers(&[2, connection.0]).bytes(bytes),
-            Input::Closed { connection } => self.numbers(&[3, connection.0]),
-            Input::Sent { connection } => self.numbers(&[4, connection.0]),
-            Input::Storage(completion) => self.numbers(&[5]).completion(completion),
-            Input::StorageMany(completions) => self
-                .numbers(&[6])
-                .list(completions.iter(), Self::completion),
-            Input::RangeUnreadable { file, fault } => self.numbers(&[7, file.0]).fault(*fault),
-            Input::Timeout => self.numbers(&[8]),
-            Input::Stop => self.numbers(&[9]),
-        }
+    fn timed(self, tag: u8, now: Now) -> Self {
+        debug_assert!(TIMED_TAGS.contains(&tag));
+        self.numbers(&[tag.into()]).now(now)
+    }
+
+    /// Ten calls share tag 4, and have a second tag behind the time.
+    fn input(self, now: Now, numbers: &[u64]) -> Self {
+        self.timed(4, now).numbers(numbers)
     }
 
     fn completion(self, completion: &Completion) -> Self {
@@ -303,71 +322,86 @@ impl Decoder {
 
     fn call(&mut self, tag: u8, validator: &mut Validator) -> Option<Call> {
         Some(match tag {
-            4 => Call::Input(self.now()?, self.input()?),
+            4 => self.input()?,
             5 => {
-                let (now, connection, budget) = (self.now()?, self.connection()?, self.number()?);
-                let mut request = CompressedProduce::decode_all(&self.bytes()?)?;
-                request.prevalidate(validator, budget);
-                Call::Prevalidated(now, connection, request)
+                let connection = self.connection()?;
+                let budget = self.number()?;
+                let mut frame = Box::new(CheckedFrame::decode_all(&self.bytes()?)?);
+                frame.prevalidate(validator, budget);
+                Call::CheckedFrame { connection, frame }
             }
-            6 => Call::PeerCertificate(self.connection()?, self.text()?),
-            7 => Call::Volume(self.number()?, self.number()?),
-            8 => Call::FsyncProgress(self.number()?),
-            9 => Call::TokenKeys(
-                Instant::from_nanos(self.number()?),
-                self.number()?,
-                self.text()?,
-            ),
-            10 => Call::Store(
-                self.now()?,
-                self.number()?,
-                match self.number::<u8>()? {
+            6 => Call::PeerCertificate {
+                connection: self.connection()?,
+                name: self.text()?,
+            },
+            7 => Call::Volume {
+                total_bytes: self.number()?,
+                usable_bytes: self.number()?,
+            },
+            8 => Call::FsyncProgress {
+                oldest_seq: self.number()?,
+            },
+            9 => Call::TokenKeys {
+                fetched_at: Instant::from_nanos(self.number()?),
+                listener: self.number()?,
+                key_set: self.text()?,
+                verifier: None,
+            },
+            10 => Call::Store {
+                id: self.number()?,
+                result: match self.number::<u8>()? {
                     0 => Ok(self.bytes()?),
                     1 => Err(StoreError::Missing),
                     2 => Err(StoreError::Failed(self.text()?)),
                     _ => return None,
                 },
-            ),
-            11 => Call::Schemas(
-                self.now()?,
-                self.number()?,
-                Command::decode(&self.bytes()?)?,
-            ),
-            12 => Call::DialFailed(self.connection()?, self.text()?),
-            13 => Call::EndOfStream(self.now()?, self.connection()?),
-            14 => Call::RequestsWaited(self.number()?),
+            },
+            11 => Call::Schemas {
+                id: self.number()?,
+                command: Box::new(Command::decode(&self.bytes()?)?),
+            },
+            12 => Call::DialFailed {
+                connection: self.connection()?,
+                reason: self.text()?,
+            },
+            13 => Call::EndOfStream {
+                connection: self.connection()?,
+            },
+            14 => Call::RequestsWaited {
+                seconds: self.number()?,
+            },
             _ => return None,
         })
     }
 
-    fn input(&mut self) -> Option<Input> {
+    fn input(&mut self) -> Option<Call> {
         Some(match self.number::<u8>()? {
-            0 => Input::Connected {
+            0 => Call::Connected {
                 connection: self.connection()?,
                 peer: self.text()?.parse().ok()?,
                 listener: self.number()?,
             },
-            1 => Input::Dialled {
+            1 => Call::Dialled {
                 connection: self.connection()?,
             },
-            2 => Input::Frame {
+            2 => Call::Frame {
                 connection: self.connection()?,
                 bytes: self.bytes()?,
             },
-            3 => Input::Closed {
+            3 => Call::Closed {
                 connection: self.connection()?,
             },
-            4 => Input::Sent {
+            4 => Call::Sent {
                 connection: self.connection()?,
             },
-            5 => Input::Storage(self.completion()?),
-            6 => Input::StorageMany(self.list(Self::completion)?),
-            7 => Input::RangeUnreadable {
+            5 => Call::Storage(self.completion()?),
+            6 => Call::StorageMany(self.list(Self::completion)?),
+            7 => Call::RangeUnreadable {
                 file: FileId(self.number()?),
                 fault: self.fault()?,
             },
-            8 => Input::Timeout,
-            9 => Input::Stop,
+            8 => Call::Timeout,
+            9 => Call::Stop,
             _ => return None,
         })
     }

@@ -1,16 +1,17 @@
-//! A running digest of a broker's outputs.
+//! A running digest of a broker's effects.
 
 use std::{fmt, hash::Hasher as _};
 
 use twox_hash::XxHash64;
 
 use crate::{
-    broker::Output,
+    broker::Effect,
     remote::{StoreOp, StoreRequest},
     storage::{FileOp, FilePath, Frame, Part, StorageOp},
 };
 
-/// Covers every output except events, so that a build with further log lines still matches.
+/// Covers every effect except events and the schema registry's outcomes, so that a build with further log lines still
+/// matches.
 #[derive(Clone, Default)]
 pub struct Digest(XxHash64);
 
@@ -27,10 +28,14 @@ impl Digest {
         self.0.finish() as u32
     }
 
-    /// Adds an output.
-    pub fn add(&mut self, output: &Output) {
-        match output {
-            Output::Send { connection, frame } => {
+    /// Adds an effect.
+    ///
+    /// # Panics
+    /// If it is not [assembled](Effect::assemble).
+    #[doc(hidden)]
+    pub fn add_effect(&mut self, effect: &Effect) {
+        match effect {
+            Effect::Send { connection, frame } => {
                 self.words(&[0, connection.0, frame.len() as u64]);
                 match frame {
                     Frame::Whole(bytes) => self.0.write(bytes),
@@ -45,7 +50,7 @@ impl Digest {
                     }),
                 }
             }
-            Output::Dial {
+            Effect::Dial {
                 connection,
                 host,
                 port,
@@ -60,23 +65,24 @@ impl Digest {
                 ]);
                 self.0.write(host.as_bytes());
             }
-            Output::Close { connection } => self.words(&[2, connection.0]),
-            Output::PauseReading { connection } => self.words(&[3, connection.0]),
-            Output::ResumeReading { connection } => self.words(&[4, connection.0]),
-            Output::LimitConnections { all, per_address } => {
+            Effect::Close { connection } => self.words(&[2, connection.0]),
+            Effect::PauseReading { connection } => self.words(&[3, connection.0]),
+            Effect::ResumeReading { connection } => self.words(&[4, connection.0]),
+            Effect::LimitConnections { all, per_address } => {
                 self.words(&[5, *all as u64, *per_address as u64])
             }
-            Output::Storage(StorageOp { id, op }) => {
+            Effect::Storage(StorageOp { id, op }) => {
                 self.words(&[6, id.owner.0.into(), id.seq]);
                 self.add_file_op(op);
             }
-            Output::Stopped => self.words(&[7]),
-            Output::Event(_) => {}
+            Effect::Stopped => self.words(&[7]),
+            Effect::RecordWrite(_) => panic!("a digest needs the bytes of a record"),
+            Effect::Store(request) => self.add_store_op(request),
+            Effect::Event(_) | Effect::Schemas(..) => {}
         }
     }
 
-    /// Adds a request to the object store, after the outputs of the same call.
-    pub fn add_store_request(&mut self, request: &StoreRequest) {
+    fn add_store_op(&mut self, request: &StoreRequest) {
         let (name, key) = request.op.describe();
         self.words(&[8, request.id, key.len() as u64]);
         self.0.write(name.as_bytes());

@@ -2,15 +2,15 @@ use bytes::Bytes;
 
 use super::*;
 use crate::{
-    broker::{Listener, Output, Voter},
+    broker::{Input, Listener, Output, Voter},
     event::Event,
-    ids::{NodeId, Uuid},
+    ids::{ConnectionId, NodeId, Uuid},
     planted::PlantedSet,
     protocol,
     storage::{
         Completion, DirEntry, EntryKind, FaultKind, FileId, OpId, OpResult, Owner, StorageFault,
     },
-    time::Timestamp,
+    time::{Instant, Timestamp},
 };
 
 /// Written by the first release of format version 1, from [`entries`].
@@ -142,6 +142,48 @@ fn every_entry_is_read_back() {
             format!("{:?}", read(file).unwrap()),
             format!("{:?}", entries())
         );
+    }
+}
+
+#[test]
+fn a_call_keeps_its_time_exactly_if_the_broker_reads_it() {
+    let connection = ConnectionId(3);
+    let later = [
+        broker::Call::EndOfStream { connection },
+        broker::Call::DialFailed {
+            connection,
+            reason: name(),
+        },
+        broker::Call::RequestsWaited { seconds: 2 },
+        broker::Call::Store {
+            id: 4,
+            result: Ok(Bytes::new()),
+        },
+        broker::Call::Schemas {
+            id: 5,
+            command: Box::new(crate::registry::Command::Subject(name())),
+        },
+    ];
+    let first = entries().into_iter().filter_map(|entry| match entry {
+        Entry::Call(call) => Some(call.split().1),
+        _ => None,
+    });
+
+    for call in first.chain(later) {
+        let (mut bytes, mut file) = (Vec::new(), Vec::new());
+        encode_call(NOW, &call, &mut bytes);
+        Compressor::new()
+            .unwrap()
+            .compress(&bytes, &mut file)
+            .unwrap();
+
+        let read = Reader::new(&file[..])
+            .unwrap()
+            .next_item()
+            .unwrap()
+            .unwrap();
+        let expected = Item::Call(call.is_timed().then_some(NOW), call);
+        assert_eq!(format!("{read:?}"), format!("{expected:?}"));
     }
 }
 

@@ -1,7 +1,7 @@
 //! The interface to the object store of tiered storage, and the formats of its objects.
 //!
-//! A driver takes each [`StoreRequest`] from [`Broker::poll_store_request`](crate::broker::Broker::poll_store_request), and
-//! completes it exactly once, if only with a timeout. It never retries. Requests may run in any order, and one that failed may
+//! A driver gets each [`StoreRequest`] as an [`Effect::Store`](crate::broker::Effect::Store), and completes it exactly once, if
+//! only with a timeout. It never retries. Requests may run in any order, and one that failed may
 //! still take effect at any later time.
 
 pub(crate) mod cache;

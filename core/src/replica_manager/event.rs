@@ -1,6 +1,7 @@
 //! Events of the replica manager, and the tags that route results to their callers.
 
 use crate::{
+    id_ranges::{ORIGIN_MASK, ORIGIN_SHIFT},
     log::{FetchSlice, FoundOffset, ReadError, ReadId},
     replication::{AckToken, Acknowledged, AppendFailure, SlotId},
     storage::{FilePath, StorageFault},
@@ -67,20 +68,17 @@ pub(crate) enum Origin {
 }
 
 impl Origin {
-    const SHIFT: u32 = 56;
-    const MASK: u64 = 0xf << Self::SHIFT;
-
     pub(super) fn tag(self, id: u64) -> u64 {
         assert_eq!(
-            id & Self::MASK,
+            id & ORIGIN_MASK,
             0,
             "ids are counters and stay below the tag"
         );
-        id | (self as u64) << Self::SHIFT
+        id | (self as u64) << ORIGIN_SHIFT
     }
 
     pub(super) fn untag(id: u64) -> (Self, u64) {
-        let origin = match (id & Self::MASK) >> Self::SHIFT {
+        let origin = match (id & ORIGIN_MASK) >> ORIGIN_SHIFT {
             0 => Self::Client,
             1 => Self::GroupCoordinator,
             2 => Self::TransactionCoordinator,
@@ -90,6 +88,6 @@ impl Origin {
             6 => Self::Mirror,
             tag => unreachable!("no caller has tag {tag}"),
         };
-        (origin, id & !Self::MASK)
+        (origin, id & !ORIGIN_MASK)
     }
 }

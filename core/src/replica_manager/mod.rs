@@ -32,7 +32,7 @@ pub(crate) use self::{
 };
 use crate::{
     batch::Batch,
-    boundary::Output,
+    boundary::Effect,
     cluster::Cluster,
     config::MemoryBudget,
     controller::records::Record,
@@ -46,7 +46,8 @@ use crate::{
     remote::{StoreRequest, StoreResult},
     replication::{
         AckToken, Acks, AppendRejection, Context, Fetchers, IsrProposals, Outcome, PartitionAction,
-        PartitionState, Partitions, ReplicationConfig, SlotId, Tiers, TopicIdPartition,
+        PartitionState, Partitions, ReplicationConfig, SequencedBatch, SlotId, Tiers,
+        TopicIdPartition,
     },
     storage::{Completion, FilePath, Owner},
     time::{Instant, Timestamp},
@@ -59,7 +60,7 @@ const FLUSHER: Owner = Owner(3);
 #[derive(Debug)]
 pub(crate) struct Env<'a> {
     pub(crate) io: Context<'a>,
-    pub(crate) outputs: &'a mut VecDeque<Output>,
+    pub(crate) outputs: &'a mut VecDeque<Effect>,
     pub(crate) rng: &'a mut ChaCha12Rng,
     /// `None` until the log directory has an identity.
     pub(crate) cluster: Option<&'a Cluster>,
@@ -67,7 +68,7 @@ pub(crate) struct Env<'a> {
 
 impl<'a> Env<'a> {
     pub(crate) fn emit(&mut self, event: Event) {
-        self.outputs.push_back(Output::Event(event));
+        self.outputs.push_back(Effect::Event(event));
     }
 
     /// Returns the time by which state expires under a broker's setting.
@@ -162,7 +163,7 @@ impl ReplicaManager {
         self.partitions.open(io, slot);
     }
 
-    /// Appends a batch. [`Completed::Append`] follows with the same token.
+    /// Appends a coordinator's batch. [`Completed::Append`] follows with the same token.
     pub(crate) fn append(
         &mut self,
         io: &mut Context<'_>,
@@ -172,7 +173,9 @@ impl ReplicaManager {
         acks: Acks,
     ) -> Result<(), AppendRejection> {
         token.request = origin.tag(token.request);
-        self.partitions.append(io, slot, batch, acks, token)
+        let batch = SequencedBatch::internal(batch);
+        self.partitions
+            .append_sequenced(io, slot, batch, acks, token)
     }
 
     /// Reads from a log; `None` if it is gone. [`Completed::Read`] follows a pending read.

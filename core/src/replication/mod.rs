@@ -62,6 +62,7 @@ pub use known_brokers::{KnownBroker, KnownBrokers};
 pub use leadership::{LeaderAssignment, Leadership};
 pub use new_partition::NewPartition;
 pub use outcome::Outcome;
+pub(crate) use partition::SequencedBatch;
 pub use partition::{
     Acknowledged, AppendFailure, AppendRejection, FlushPolicy, Partition, PartitionAction,
     PartitionState,

@@ -1,7 +1,7 @@
 //! Authentication: the server side of SASL PLAIN, SCRAM and OAUTHBEARER.
 //!
 //! TLS belongs to the driver, which reports each handshake with
-//! [`Broker::on_peer_certificate`](crate::broker::Broker::on_peer_certificate). A client machine gets SASL from [`Authenticated`].
+//! [`Call::PeerCertificate`](crate::broker::Call::PeerCertificate). A client machine gets SASL from [`Authenticated`].
 
 mod bearer;
 mod initial_users;

@@ -177,9 +177,11 @@ impl StorageQueue {
 
     /// Takes the oldest operation that the driver has not seen yet.
     pub fn pop(&mut self) -> Option<StorageOp> {
-        let mut op = self.pop_unassembled()?;
-        self.assemble(&mut op);
-        Some(op)
+        let op = self.pop_unassembled()?;
+        Some(match self.take_record(op.id) {
+            Some(record) => record.into_op(&mut self.record_buffer),
+            None => op,
+        })
     }
 
     /// Returns whether the driver has taken all operations.

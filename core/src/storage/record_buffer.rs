@@ -7,9 +7,8 @@ use bytes::{Bytes, BytesMut};
 /// The alignment that direct I/O needs on all common devices.
 const BLOCK: usize = 4096;
 
-/// Holds one record at a time.
+/// The memory in which a driver [assembles](crate::broker::Effect::assemble) the journal's records, one at a time.
 #[derive(Debug, Default)]
-#[doc(hidden)]
 pub struct RecordBuffer {
     bytes: BytesMut,
     /// The padding before the record. It depends on an address, so it must not affect any output.

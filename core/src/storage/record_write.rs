@@ -1,7 +1,7 @@
 //! The write of a journal record whose bytes are not yet in one buffer.
 //!
-//! The queue holds a write without bytes in its place, and fills that in when it hands it out. A driver may instead take the
-//! [`RecordWrite`] first, and assemble it on another thread. The journal has one operation in flight, so no order depends on that.
+//! The queue holds a write without bytes in its place. The broker hands out the [`RecordWrite`] instead, so that the driver can
+//! assemble it on another thread.
 
 use bytes::Bytes;
 
@@ -32,7 +32,7 @@ impl RecordPieces {
 }
 
 /// A [`FileOp::Write`] that is still to be assembled.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 #[doc(hidden)]
 pub struct RecordWrite {
     pub id: OpId,
@@ -91,28 +91,19 @@ impl StorageQueue {
         id
     }
 
-    /// As [`Self::pop`], but the caller must pass the operation to [`Self::assemble`] before anyone performs it.
+    /// As [`Self::pop`], but the operation may only stand in for a record: see [`Self::take_record`].
     pub(crate) fn pop_unassembled(&mut self) -> Option<StorageOp> {
         self.ops.pop_front()
     }
 
-    /// Fills in the bytes of a record's write; leaves any other operation as it is.
+    /// Takes the record for which an operation stands in, if it does.
     #[inline]
-    pub(crate) fn assemble(&mut self, op: &mut StorageOp) {
-        if self.unassembled() == Some(op.id) {
-            let record = self.record.take().expect("it has an id");
-            *op = record.into_op(&mut self.record_buffer);
-        }
+    pub(crate) fn take_record(&mut self, id: OpId) -> Option<RecordWrite> {
+        self.record.take_if(|record| record.id == id)
     }
 
-    #[inline]
-    pub(crate) fn unassembled(&self) -> Option<OpId> {
-        self.record.as_ref().map(|record| record.id)
-    }
-
-    /// The caller must discard the write that stands in for the record.
-    pub(crate) const fn take_record(&mut self) -> Option<RecordWrite> {
-        self.record.take()
+    pub(crate) const fn record_buffer(&mut self) -> &mut RecordBuffer {
+        &mut self.record_buffer
     }
 
     pub(crate) fn free_record_buffer(&mut self) {

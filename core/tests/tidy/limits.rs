@@ -1,6 +1,6 @@
 //! The limits and banned words that the tidy tests enforce.
 
-/// No file is longer, whatever the reason.
+/// No file has more lines of code, whatever the reason.
 pub(crate) const LINES_MAX: usize = 800;
 
 /// A longer file must be listed in [`LONG_FILES`]. Tests are exempt: a table of cases may be
@@ -13,12 +13,8 @@ pub(crate) const SLACK: usize = 100;
 /// Files that may be longer than [`LINES_LONG`], each with its ceiling. Ceilings go down and entries disappear; a new entry needs a reason
 /// that a reviewer believes.
 pub(crate) const LONG_FILES: &[(&str, usize)] = &[
-    // One public enum, which cannot be split.
-    ("core/src/event/mod.rs", 550),
-    ("core/src/storage/contract.rs", 600),
-    ("sim/src/cluster/node_side.rs", 650),
-    ("sim/src/disk/device.rs", 550),
-    ("sim/src/nemesis/mod.rs", 550),
+    ("core/src/storage/contract.rs", 550),
+    ("sim/src/cluster/node_side.rs", 600),
 ];
 
 /// Words that no file or private type is named with, and the standard term.
@@ -95,10 +91,22 @@ pub(crate) const BANNED_IN_CORE: &[(&str, &str)] = &[
 
 /// Words that are allowed only in some directories.
 pub(crate) const FENCES: &[(&str, &[&str])] = &[
-    // So that this dependency can be replaced.
+    // Other modules get its types through our re-exports.
     ("kacrab_protocol", &["core/wire/src/protocol"]),
     // Only one module has decode limits, without which input controls the size of allocations.
     ("bincode::", &["core/src/controller/records"]),
+];
+
+/// Parts of the boundary that releases up to 0.3.0 had, and their replacements. A driver of the broker cannot do without a
+/// variant that is listed here, and other machines have none of these names.
+pub(crate) const RELEASED_BOUNDARY: &[(&str, &str)] = &[
+    ("Input::Closed", "Call"),
+    ("Input::Storage", "Call"),
+    ("Output::Storage", "Effect"),
+    ("Output::Stopped", "Effect"),
+    ("CompressedProduce", "CheckedFrame"),
+    ("handle_prevalidated", "Call::CheckedFrame"),
+    ("next_entry", "next_item"),
 ];
 
 /// The top-level entries of the workspace, apart from dot files.

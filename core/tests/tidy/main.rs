@@ -22,7 +22,7 @@ use words::{cited_tests, grouped_std_names, has_part, identifiers, links, names,
 fn no_file_grows_without_bound() {
     let mut faults = Faults::default();
     for source in rust_sources() {
-        let length = source.text.lines().count();
+        let length = source.code_lines();
         let listed = LONG_FILES.iter().find(|(name, _)| *name == source.name);
         let unlisted = if source.is_test() {
             LINES_MAX
@@ -34,7 +34,7 @@ fn no_file_grows_without_bound() {
             faults.add(
                 &source.name,
                 0,
-                &format!("{length} lines, {ceiling} are allowed: split it by topic"),
+                &format!("{length} lines of code, {ceiling} are allowed: split it by topic"),
             );
         }
     }
@@ -46,9 +46,10 @@ fn ceilings_follow_their_files_down() {
     let mut faults = Faults::default();
     for (name, ceiling) in LONG_FILES {
         let source = rust_sources().find(|source| source.name == *name);
-        let length = source.map_or(0, |source| source.text.lines().count());
+        let length = source.map_or(0, |source| source.code_lines());
         if length + SLACK < *ceiling {
-            let what = format!("{length} lines: lower its ceiling, or take it off the list");
+            let what =
+                format!("{length} lines of code: lower its ceiling, or take it off the list");
             faults.add(name, 0, &what);
         }
         if *ceiling > LINES_MAX {
@@ -191,6 +192,42 @@ fn replaceable_crates_stay_behind_their_module() {
                         &source.name,
                         number,
                         &format!("`{word}` belongs to {}", folders.join(", ")),
+                    );
+                }
+            }
+        }
+    }
+    faults.none();
+}
+
+#[test]
+fn only_the_wrappers_use_the_released_boundary() {
+    let mut faults = Faults::default();
+    let roots = [
+        "core/src/",
+        "node/server/src/",
+        "node/src/cli/replay/",
+        "sim/src/",
+    ];
+    for source in rust_sources() {
+        let name = &source.name;
+        // The simulator's trait `Node` is released with these types too.
+        let is_wrapper = name.contains("/released")
+            || ["sim/src/node.rs", "sim/src/broker.rs"].contains(&name.as_str());
+        if is_wrapper || name.contains("tests") || !roots.iter().any(|root| name.starts_with(root))
+        {
+            continue;
+        }
+
+        // Comments may name them, and so may the tests at the end of a file.
+        let code = source.code().take_while(|(_, line)| *line != "mod tests {");
+        for (number, line) in code {
+            for (old, new) in limits::RELEASED_BOUNDARY {
+                if names(line, old) && !line.contains("released::") {
+                    faults.add(
+                        name,
+                        number,
+                        &format!("`{old}` is for other programs: use `{new}`"),
                     );
                 }
             }

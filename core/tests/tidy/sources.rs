@@ -34,6 +34,12 @@ impl Source {
         self.name.starts_with("core/tests/tidy/")
     }
 
+    /// Counts the lines that are neither blank nor a comment, so that no limit discourages paragraphs and reasons.
+    pub(crate) fn code_lines(&self) -> usize {
+        let code = self.code().filter(|(_, line)| !line.trim().is_empty());
+        code.count()
+    }
+
     /// Returns the lines with their numbers, without comments.
     pub(crate) fn code(&self) -> impl Iterator<Item = (usize, &str)> {
         let lines = self.text.lines().zip(1..);

@@ -4,6 +4,8 @@ use std::{fmt, ops::RangeInclusive, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 
+use crate::id_ranges::DIALLED;
+
 /// A broker or controller node (`node.id`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct NodeId(pub i32);
@@ -20,20 +22,18 @@ impl fmt::Display for NodeId {
 pub struct ConnectionId(pub u64);
 
 impl ConnectionId {
-    const DIALLED: u64 = 1 << 63;
-
     /// Creates the id of an outbound connection.
     #[must_use]
     #[inline]
     pub const fn dialled(number: u64) -> Self {
-        Self(number | Self::DIALLED)
+        Self(number | DIALLED)
     }
 
     /// Returns whether the connection is outbound.
     #[must_use]
     #[inline]
     pub const fn is_dialled(self) -> bool {
-        self.0 & Self::DIALLED != 0
+        self.0 & DIALLED != 0
     }
 }
 

@@ -7,6 +7,8 @@
 
 pub mod batch;
 pub mod client;
+#[doc(hidden)]
+pub mod id_ranges;
 pub mod ids;
 #[doc(hidden)]
 pub mod planted;

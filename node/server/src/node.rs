@@ -19,10 +19,10 @@ use crate::{
     config::{BindError, NodeConfig},
     files::{LogDirError, Space, descriptors_share, ignores_case},
     logging,
-    machine::Machine,
+    machine::{Adapter, Core, Machine},
     monitor::Monitor,
     recording::RecordedBroker,
-    shard::{Exit, Limits, Observer, ShardResources, Stop, serve},
+    shard::{Exit, Limits, Observer, ShardResources, Stop, drive},
 };
 
 /// Why a node did not start.
@@ -56,6 +56,7 @@ pub fn run<M: Machine + 'static>(
     make: impl FnOnce(BrokerConfig, Identity, Now) -> M,
     stop: Stop,
 ) -> Result<Exit, StartError> {
+    let make = |config, identity, now| Adapter::new(make(config, identity, now));
     run_unless_killed(config, make, stop, None)
 }
 
@@ -77,7 +78,7 @@ pub fn run_bound_broker(
     run_bound(bound, RecordedBroker::new, ready, stop)
 }
 
-fn run_unless_killed<M: Machine + 'static>(
+fn run_unless_killed<M: Core + 'static>(
     config: &NodeConfig,
     make: impl FnOnce(BrokerConfig, Identity, Now) -> M,
     stop: Stop,
@@ -112,7 +113,7 @@ pub struct Bound<'a> {
 }
 
 /// Runs a node on its sockets until it ends; `ready` is called once, when it serves.
-pub(crate) fn run_bound<M: Machine + 'static>(
+pub(crate) fn run_bound<M: Core + 'static>(
     bound: Bound<'_>,
     make: impl FnOnce(BrokerConfig, Identity, Now) -> M,
     ready: impl FnOnce() + 'static,
@@ -173,8 +174,8 @@ pub(crate) fn run_bound<M: Machine + 'static>(
         .map(|(listener, security)| ground.serve_registry(listener, security))
         .transpose()
         .map_err(StartError::Loop)?;
-    let machine = make(broker_config, identity, clock.now());
-    let exit = serve(ground, limits, clock, machine, observer(ready), stop);
+    let machine = Box::new(make(broker_config, identity, clock.now()));
+    let exit = drive(ground, limits, clock, machine, observer(ready), stop);
     for thread in http.into_iter().chain(registry) {
         // The port must be free before an embedded node restarts.
         let _ = thread.join();

@@ -1,6 +1,6 @@
 //! Delivers storage completions in batches, as a busy node does.
 
-use seedlog_core::{broker::Input, storage::Completion};
+use seedlog_core::{broker::Call, storage::Completion};
 
 use super::{Cluster, ClusterEvent, inject::Effect};
 
@@ -12,7 +12,7 @@ impl Cluster {
 
     pub(super) fn complete(&mut self, node: usize, completion: Completion) {
         if self.plan.batch_nanos == 0 {
-            return self.feed(node, Input::Storage(completion));
+            return self.feed(node, Call::Storage(completion));
         }
         let completed = &mut self.hosts[node].completed;
         completed.push(completion);
@@ -27,9 +27,9 @@ impl Cluster {
         let mut completed = std::mem::take(&mut self.hosts[node].completed);
         if completed.len() > 1 {
             *self.tally.events.entry("completion-batch").or_default() += 1;
-            self.feed(node, Input::StorageMany(completed));
+            self.feed(node, Call::StorageMany(completed));
         } else if let Some(completion) = completed.pop() {
-            self.feed(node, Input::Storage(completion));
+            self.feed(node, Call::Storage(completion));
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use seedlog_core::{
-    broker::Input,
+    broker::Call,
     ids::{ConnectionId, TopicPartition, Uuid},
     storage::Completion,
     time::Instant,
@@ -76,7 +76,7 @@ pub(super) struct Host {
     pub(super) starved: Option<(SimTime, u64)>,
     /// It still handles the last input.
     pub(super) busy_until: SimTime,
-    pub(super) backlog: VecDeque<Input>,
+    pub(super) backlog: VecDeque<Call>,
     /// Storage completions that wait for their batch.
     pub(super) completed: Vec<Completion>,
     /// New connections are refused.

@@ -380,7 +380,7 @@ impl Cluster {
 
     pub(super) fn stop_requested(&mut self, node: usize, incarnation: u64) {
         if self.hosts[node].incarnation == incarnation {
-            self.feed(node, seedlog_core::broker::Input::Stop);
+            self.feed(node, seedlog_core::broker::Call::Stop);
         }
     }
 

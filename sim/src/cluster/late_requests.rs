@@ -10,7 +10,7 @@ use std::{
 
 use bytes::Bytes;
 use seedlog_core::{
-    broker::Input,
+    broker::Call,
     ids::ConnectionId,
     protocol::{ApiKey, DecodeLimits, Listener, RequestBody, decode_request},
     remote::StoreOp,
@@ -203,7 +203,7 @@ fn fail_connection(cluster: &mut Cluster, sender: End, receiver: usize, link: Li
     } else {
         let connection = ConnectionId(link.0);
         cluster.hang_up(receiver, connection);
-        cluster.feed(receiver, Input::Closed { connection });
+        cluster.feed(receiver, Call::Closed { connection });
     }
 }
 
@@ -312,14 +312,14 @@ pub(super) fn deliver(cluster: &mut Cluster, node: usize, listener: u16, bytes: 
     let peer = SocketAddr::from((Ipv4Addr::new(10, 255, 0, 0), 40_000));
     cluster.feed(
         node,
-        Input::Connected {
+        Call::Connected {
             connection,
             peer,
             listener,
         },
     );
     cluster.tap_deletion(&bytes);
-    cluster.feed(node, Input::Frame { connection, bytes });
+    cluster.feed(node, Call::Frame { connection, bytes });
 }
 
 /// Transaction protocol v1 does not guarantee to reject these. Only the independent clients bump their epoch after a lost request.

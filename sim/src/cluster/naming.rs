@@ -1,7 +1,7 @@
 //! Names a broker's inputs, operations and events for digests, counters and plans.
 
 use seedlog_core::{
-    broker::Input,
+    broker::Call,
     event::Event,
     storage::{FileOp, StorageOp},
 };
@@ -9,23 +9,22 @@ use seedlog_core::{
 use super::{ClusterEvent, Engine};
 use crate::plan::Decisive;
 
-pub(super) fn fold_input(engine: &mut Engine<ClusterEvent>, node: usize, input: &Input) {
-    let (kind, detail) = match input {
-        Input::Connected { connection, .. } => (1, connection.0),
-        Input::Frame { connection, .. } => (2, connection.0),
-        Input::Closed { connection } => (3, connection.0),
-        Input::Sent { connection } => (4, connection.0),
-        Input::Storage(completion) => {
-            (5 + u64::from(completion.result.is_err()), completion.id.seq)
-        }
-        Input::StorageMany(completions) => {
+pub(super) fn fold_input(engine: &mut Engine<ClusterEvent>, node: usize, call: &Call) {
+    let (kind, detail) = match call {
+        Call::Connected { connection, .. } => (1, connection.0),
+        Call::Frame { connection, .. } => (2, connection.0),
+        Call::Closed { connection } => (3, connection.0),
+        Call::Sent { connection } => (4, connection.0),
+        Call::Storage(completion) => (5 + u64::from(completion.result.is_err()), completion.id.seq),
+        Call::StorageMany(completions) => {
             let last = completions.last().map_or(0, |done| done.id.seq);
             (11, last)
         }
-        Input::RangeUnreadable { file, .. } => (7, file.0),
-        Input::Timeout => (8, 0),
-        Input::Stop => (9, 0),
-        Input::Dialled { connection } => (10, connection.0),
+        Call::RangeUnreadable { file, .. } => (7, file.0),
+        Call::Timeout => (8, 0),
+        Call::Stop => (9, 0),
+        Call::Dialled { connection } => (10, connection.0),
+        _ => unreachable!("the simulator feeds no other call"),
     };
     engine.fold(kind << 32 | u64::try_from(node).unwrap_or(u64::MAX));
     engine.fold(detail);

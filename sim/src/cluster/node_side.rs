@@ -4,7 +4,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use bytes::{Bytes, BytesMut};
 use seedlog_core::{
-    broker::{Identity, Input, Output},
+    broker::{Call, Effect, Identity},
     event::Event,
     ids::{ConnectionId, Uuid},
     storage::{FileId, Frame, Part, StorageFault, StorageOp},
@@ -59,14 +59,14 @@ impl Cluster {
     }
 
     /// Feeds an input, or queues it while the node is paused.
-    pub(super) fn feed(&mut self, node: usize, input: Input) {
+    pub(super) fn feed(&mut self, node: usize, call: Call) {
         let now = self.engine.now();
         let host = &mut self.hosts[node];
         if host.is_paused(now) {
-            host.backlog.push_back(input);
+            host.backlog.push_back(call);
             return;
         }
-        self.tap_input(node, &input);
+        self.tap_input(node, &call);
         let host = &mut self.hosts[node];
         let effort = host.effort(now);
         let Some(machine) = host.machine.as_mut() else {
@@ -79,9 +79,9 @@ impl Cluster {
                 .schedule_in(nanos, ClusterEvent::Resume { node });
         }
         self.tally.inputs += 1;
-        fold_input(&mut self.engine, node, &input);
-        let may_change_logs = !matches!(input, Input::Sent { .. });
-        match guard(|| machine.handle(local, input)) {
+        fold_input(&mut self.engine, node, &call);
+        let may_change_logs = !matches!(call, Call::Sent { .. });
+        match guard(|| machine.call(local, call)) {
             Ok(()) => self.drain(node, may_change_logs),
             Err(message) => self.panicked(node, &message),
         }
@@ -113,7 +113,7 @@ impl Cluster {
         } else {
             host.spins = (now, 0);
         }
-        self.feed(node, Input::Timeout);
+        self.feed(node, Call::Timeout);
     }
 
     pub(super) fn device(&mut self, node: usize, ticket: u64) {
@@ -216,19 +216,19 @@ impl Cluster {
         host.paused_until = None;
         let incarnation = host.incarnation;
         let mut backlog = std::mem::take(&mut host.backlog);
-        while let Some(input) = backlog.pop_front() {
+        while let Some(call) = backlog.pop_front() {
             let host = &mut self.hosts[node];
             if host.incarnation != incarnation || !host.is_running() {
                 return;
             }
             if host.is_paused(now) {
                 // The backlog precedes the inputs that the node has generated meanwhile.
-                backlog.push_front(input);
+                backlog.push_front(call);
                 backlog.append(&mut host.backlog);
                 host.backlog = backlog;
                 return;
             }
-            self.feed(node, input);
+            self.feed(node, call);
         }
         self.arm(node);
     }
@@ -258,9 +258,9 @@ impl Cluster {
                     if !super::late_requests::admit(self, node, link, &bytes) => {}
                 Packet::Frame(bytes, _) => {
                     self.tap_request(node, link, &bytes);
-                    self.feed(node, Input::Frame { connection, bytes });
+                    self.feed(node, Call::Frame { connection, bytes });
                 }
-                Packet::Closed => self.feed(node, Input::Closed { connection }),
+                Packet::Closed => self.feed(node, Call::Closed { connection }),
                 Packet::Opened => {}
             }
         }
@@ -295,7 +295,7 @@ impl Cluster {
         let peer = SocketAddr::from((Ipv4Addr::new(10, last[5], last[6], last[7]), 40_000));
         self.feed(
             node,
-            Input::Connected {
+            Call::Connected {
                 connection: ConnectionId(link.0),
                 peer,
                 listener: listener - super::peer_side::first_listener(&self.hosts[node].seat),
@@ -318,31 +318,37 @@ impl Cluster {
     /// Executes all pending outputs of a broker.
     pub(super) fn drain(&mut self, node: usize, mut needs_check: bool) {
         let incarnation = self.hosts[node].incarnation;
+        let mut store_requests = Vec::new();
         loop {
             let Some(machine) = self.hosts[node].machine.as_mut() else {
                 return;
             };
-            let output = match guard(|| machine.poll_output()) {
-                Ok(Some(output)) => output,
+            let effect = match guard(|| machine.poll_effect()) {
+                Ok(Some(Effect::Store(request))) => {
+                    store_requests.push(request);
+                    continue;
+                }
+                Ok(Some(effect)) => effect,
                 Ok(None) => break,
                 Err(message) => {
                     self.panicked(node, &message);
                     return;
                 }
             };
-            self.count_unsent(node, &output);
-            self.perform(node, output);
+            self.count_unsent(node, &effect);
+            self.perform(node, effect);
             needs_check = true;
             // A fault may strike in the middle: the rest of the outputs dies with the process.
             if self.hosts[node].incarnation != incarnation {
                 return;
             }
         }
+
         if needs_check {
             self.look(node);
         }
         self.check_unsent(node);
-        self.submit_store_requests(node);
+        self.submit_store_requests(node, store_requests);
         self.arm(node);
     }
 
@@ -374,23 +380,23 @@ impl Cluster {
         }
     }
 
-    fn perform(&mut self, node: usize, output: Output) {
+    fn perform(&mut self, node: usize, effect: Effect) {
         let now = self.engine.now();
-        match output {
-            Output::Send { connection, frame } => self.send(node, connection, frame),
-            Output::Dial {
+        match effect {
+            Effect::Send { connection, frame } => self.send(node, connection, frame),
+            Effect::Dial {
                 connection,
                 host,
                 port,
                 frame_bytes_max,
             } => self.dial(node, connection, (&host, port), frame_bytes_max),
-            Output::Close { connection } => self.hang_up(node, connection),
-            Output::PauseReading { connection } => {
+            Effect::Close { connection } => self.hang_up(node, connection),
+            Effect::PauseReading { connection } => {
                 if let Some((link, side)) = self.link_of(node, connection) {
                     self.network.pause(link, side);
                 }
             }
-            Output::ResumeReading { connection } => {
+            Effect::ResumeReading { connection } => {
                 if let Some((link, side)) = self.link_of(node, connection) {
                     for arrival in self.network.resume(link, side) {
                         self.schedule_arrival(now, arrival);
@@ -398,10 +404,11 @@ impl Cluster {
                 }
             }
             // A simulation has too few clients to reach the limit.
-            Output::LimitConnections { .. } => {}
-            Output::Storage(op) => self.submit(node, op),
-            Output::Event(event) => self.event(node, event),
-            Output::Stopped => self.stopped(node),
+            Effect::LimitConnections { .. } => {}
+            Effect::Storage(op) => self.submit(node, op),
+            Effect::Event(event) => self.event(node, event),
+            Effect::Stopped => self.stopped(node),
+            _ => unreachable!("a simulated node has no other effect"),
         }
     }
 
@@ -417,7 +424,7 @@ impl Cluster {
             Ok(bytes) => bytes,
             Err((file, fault)) => {
                 self.hang_up(node, connection);
-                self.feed(node, Input::RangeUnreadable { file, fault });
+                self.feed(node, Call::RangeUnreadable { file, fault });
                 return;
             }
         };

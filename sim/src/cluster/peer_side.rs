@@ -1,6 +1,6 @@
 //! Manages the connections that nodes open to each other.
 
-use seedlog_core::{broker::Input, ids::ConnectionId};
+use seedlog_core::{broker::Call, ids::ConnectionId};
 
 use super::{Cluster, ClusterEvent};
 use crate::{
@@ -41,7 +41,7 @@ impl Cluster {
 
     pub(super) fn unreachable(&mut self, node: usize, incarnation: u64, connection: ConnectionId) {
         if self.hosts[node].incarnation == incarnation {
-            self.feed(node, Input::Closed { connection });
+            self.feed(node, Call::Closed { connection });
         }
     }
 
@@ -51,12 +51,12 @@ impl Cluster {
             return;
         };
         match packet {
-            Packet::Opened => self.feed(node, Input::Dialled { connection }),
+            Packet::Opened => self.feed(node, Call::Dialled { connection }),
             Packet::Frame(bytes, _) => {
                 let dialled = self.hosts[node].dialled.get(&connection);
                 if dialled.is_some_and(|(_, max)| bytes.len() > *max) {
                     self.hang_up(node, connection);
-                    self.feed(node, Input::Closed { connection });
+                    self.feed(node, Call::Closed { connection });
                 } else {
                     self.deliver_response(node, link, bytes);
                 }
@@ -64,7 +64,7 @@ impl Cluster {
             Packet::Closed => {
                 self.links_of_nodes.remove(&link);
                 self.hosts[node].dialled.remove(&connection);
-                self.feed(node, Input::Closed { connection });
+                self.feed(node, Call::Closed { connection });
             }
             Packet::Knock(_) => {}
         }
@@ -131,7 +131,7 @@ mod tests {
 
     use bytes::{BufMut as _, Bytes, BytesMut};
     use seedlog_core::{
-        broker::{BrokerConfig, Listener, Output},
+        broker::{BrokerConfig, Input, Listener, Output},
         event::Event,
         ids::NodeId,
         storage::Frame,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use seedlog_core::{
-    broker::Input,
+    broker::Call,
     ids::ConnectionId,
     protocol::{
         ApiKey, DecodeLimits, ErrorCode, FRAME_PREFIX_BYTES, Listener, RequestBody, ResponseBody,
@@ -126,7 +126,7 @@ impl Cluster {
     pub(super) fn deliver_response(&mut self, node: usize, link: LinkId, bytes: Bytes) {
         let connection = self.links_of_nodes[&link];
         match self.request_faults.intercept_response(link, bytes) {
-            Some(bytes) => self.feed(node, Input::Frame { connection, bytes }),
+            Some(bytes) => self.feed(node, Call::Frame { connection, bytes }),
             None => self.break_connection(node, connection),
         }
     }

@@ -2,7 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use seedlog_core::remote::{StoreError, StoreOp, StoreResult};
+use seedlog_core::{
+    broker::Call,
+    remote::{StoreError, StoreOp, StoreRequest, StoreResult},
+};
 
 use super::{Cluster, host::ClusterEvent, inject::Effect};
 use crate::{
@@ -78,12 +81,13 @@ impl Cluster {
         Effect::Now
     }
 
-    pub(super) fn submit_store_requests(&mut self, node: usize) {
-        while let Some(request) = self.hosts[node]
-            .machine
-            .as_mut()
-            .and_then(|it| it.poll_store_request())
-        {
+    pub(super) fn submit_store_requests(&mut self, node: usize, requests: Vec<StoreRequest>) {
+        for request in requests {
+            // A fault may strike at a request, and the rest dies with the process.
+            if self.hosts[node].machine.is_none() {
+                return;
+            }
+
             let caller = Caller {
                 node,
                 incarnation: self.hosts[node].incarnation,
@@ -188,7 +192,8 @@ impl Cluster {
                 ClusterEvent::Store(Box::new(StoreEvent::Completes(result, caller))),
             );
         }
-        match guard(|| machine.on_store_result(local, caller.id, &result)) {
+        let id = caller.id;
+        match guard(|| machine.call(local, Call::Store { id, result })) {
             Ok(()) => self.drain(caller.node, true),
             Err(message) => self.panicked(caller.node, &message),
         }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use seedlog_core::{
-    broker::Input,
+    broker::Call,
     event::{Event, StartReason},
     ids::{Epoch, NodeId, TopicPartition},
     protocol::{ApiKey, messages::DeleteRecordsRequestData},
@@ -38,16 +38,16 @@ impl Cluster {
         self.disasters.mistakes.see_start(node);
     }
 
-    pub(super) fn tap_input(&mut self, node: usize, input: &Input) {
-        self.taps.is_timer = matches!(input, Input::Timeout);
+    pub(super) fn tap_input(&mut self, node: usize, call: &Call) {
+        self.taps.is_timer = matches!(call, Call::Timeout);
         super::clock_budget::observe(self, node);
-        match input {
-            Input::Timeout => self.checkers.model_mut().see_timer(node, self.engine.now()),
-            Input::Sent { connection } | Input::Closed { connection } => {
+        match call {
+            Call::Timeout => self.checkers.model_mut().see_timer(node, self.engine.now()),
+            Call::Sent { connection } | Call::Closed { connection } => {
                 self.forget_unsent(node, Some(*connection));
             }
-            Input::Storage(completion) => self.tap_completion(node, completion),
-            Input::StorageMany(completions) => {
+            Call::Storage(completion) => self.tap_completion(node, completion),
+            Call::StorageMany(completions) => {
                 for completion in completions {
                     self.tap_completion(node, completion);
                 }

@@ -5,7 +5,7 @@ use std::{cell::Cell, collections::BTreeMap, rc::Rc};
 use bytes::Bytes;
 use seedlog_core::{
     admission::SMALL_FRAME_BYTES,
-    broker::{Input, Output},
+    broker::{Call, Effect},
     capacity::Capacity,
     ids::ConnectionId,
     protocol::{ApiKey, FRAME_PREFIX_BYTES},
@@ -103,7 +103,7 @@ impl Cluster {
             }
             self.expect_sent(node, connection, until);
         } else if is_taken {
-            self.feed(node, Input::Sent { connection });
+            self.feed(node, Call::Sent { connection });
         }
     }
 
@@ -127,14 +127,14 @@ impl Cluster {
         !connection.is_dialled() && self.links_of_clients.contains_key(&LinkId(connection.0))
     }
 
-    pub(super) fn count_unsent(&mut self, node: usize, output: &Output) {
-        match output {
-            Output::Send { connection, frame } if self.is_client(*connection) => {
+    pub(super) fn count_unsent(&mut self, node: usize, effect: &Effect) {
+        match effect {
+            Effect::Send { connection, frame } if self.is_client(*connection) => {
                 let unsent = self.transfers.unsent.entry((node, *connection));
                 *unsent.or_default() += frame.memory();
                 self.transfers.has_large_response |= frame.memory() >= SMALL_FRAME_BYTES;
             }
-            Output::Close { connection } => self.forget_unsent(node, Some(*connection)),
+            Effect::Close { connection } => self.forget_unsent(node, Some(*connection)),
             _ => {}
         }
     }

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use crate::{
     controller::image::{MetadataImage, NO_LEADER},
-    coordinator::{BrokerCall, CoordinatorKind},
+    coordinator::{BrokerCall, BrokerCaller},
     ids::{ConnectionId, NodeId},
     protocol::{RequestBody, ResponseBody, private::Hop},
     registry::{Code, Command, Outcome, Reply, TOPIC, carry, to_response},
@@ -91,7 +91,7 @@ impl Router {
             ..pending
         });
         Some(BrokerCall {
-            id: (CoordinatorKind::Schema, attempt),
+            id: (BrokerCaller::Schemas, attempt),
             node,
             version: 0,
             request,

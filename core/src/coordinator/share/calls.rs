@@ -11,7 +11,7 @@ use crate::{
         decide::SHARE_STATE_TOPIC,
         image::{MetadataImage, NO_LEADER},
     },
-    coordinator::{BrokerCall, CoordinatorKind, partition_for},
+    coordinator::{BrokerCall, BrokerCaller, partition_for},
     ids::{NodeId, TopicIdPartition},
     planted::PlantedSet,
     protocol::{
@@ -194,7 +194,7 @@ impl<T> StateCalls<T> {
             _ => 0,
         };
         Some(BrokerCall {
-            id: (CoordinatorKind::Share, self.last_number),
+            id: (BrokerCaller::ShareState, self.last_number),
             node,
             version,
             request,

@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 
 use crate::{
     capacity::Capacity,
-    coordinator::shard::{BrokerCall, CoordinatorKind},
+    coordinator::shard::{BrokerCall, BrokerCaller},
     ids::{NodeId, TopicName, TopicPartition},
     planted::PlantedSet,
     protocol::{
@@ -128,7 +128,7 @@ impl Calls {
         self.last_id += 1;
         self.in_flight.insert(self.last_id, (route, tickets));
         Some(BrokerCall {
-            id: (CoordinatorKind::Transaction, self.last_id),
+            id: (BrokerCaller::Transactions, self.last_id),
             node,
             version,
             request,

@@ -6,8 +6,9 @@
 //! | `rejections` | the error response for a request, or for its removed entries |
 //! | `responses` | hides resources that the client may not describe, and adds the removed entries |
 //!
-//! Some handlers also check [`RequestContext::subject`], because their requests do not name all their topics: Fetch,
-//! DescribeTopicPartitions, ConsumerGroupHeartbeat with a regex, and those for the records and offsets of share groups.
+//! Some handlers also check [`RequestContext::subject`](super::RequestContext::subject), because their requests do not name all
+//! their topics: Fetch, DescribeTopicPartitions, ConsumerGroupHeartbeat with a regex, and those for the records and offsets of share
+//! groups.
 
 mod check;
 mod permissions;
@@ -21,10 +22,10 @@ pub(super) use self::{
     rejections::rejection,
     responses::{ResponseFilter, merge},
 };
-use super::{Call, Frontend, RequestContext, Services, fetch, opening::is_acks_zero, quotas};
+use super::{Call, Decoded, Frontend, Services, fetch, opening::is_acks_zero, quotas};
 use crate::{
-    boundary::Output,
-    protocol::{ApiKey, Listener, RequestBody, ResponseBody},
+    boundary::Effect,
+    protocol::{ApiKey, ErrorCode, Listener, RequestBody, ResponseBody},
 };
 
 /// Without a response, closing the connection is the only way to report the error.
@@ -37,16 +38,29 @@ const fn is_login(api: ApiKey) -> bool {
     )
 }
 
+/// Why no part of a request may run.
+pub(super) enum Denial {
+    /// The ACLs may be outdated.
+    Stale,
+    /// The ACLs deny it, with this error.
+    Error(ErrorCode),
+}
+
 impl Frontend {
-    /// Executes the permitted part of a request.
+    /// Reduces a request to its permitted part, and notes what its response must hide or add.
     pub(super) fn authorize(
         &mut self,
         services: &mut Services<'_>,
-        call: Call,
-        mut context: RequestContext,
-        mut body: RequestBody,
-    ) {
-        let listener = self.kind(call.token.connection);
+        request: &mut Decoded,
+        listener: Listener,
+    ) -> Result<(), Denial> {
+        let Decoded {
+            call,
+            context,
+            body,
+            ..
+        } = request;
+
         // A broker listener serves only after the broker has replayed its own registration.
         let is_loaded = listener == Listener::Broker || services.cluster.has_caught_up();
         let subject = self
@@ -54,38 +68,49 @@ impl Frontend {
             .as_ref()
             .and_then(|authorizer| authorizer.subject(&context.principal, call.client, is_loaded));
         context.subject = subject.map(Arc::new);
-        if let Some(subject) = &context.subject {
-            let stored = &self.authenticator.stored;
-            // Clients treat a denial as final, but retry after a lost connection.
-            if is_loaded && stored.is_stale(services.now.instant) && !is_login(body.api()) {
-                return self.close(services.outputs, call.token, stored.stale_reason());
-            }
-            let mut check = Check::new(subject, services.cluster, call.version, listener);
-            let outcome = check.request(&mut body);
-            services
-                .outputs
-                .extend(check.event(body.api()).map(Output::Event));
-            if let Some(filter) = ResponseFilter::new(check, body.api())
-                && let Some(amendments) = self.connections.amendments(call.token)
-            {
-                amendments.filter = Some(Box::new(filter));
-            }
-            if let Err(error) = outcome {
-                quotas::requests::charge(self, services, call, &context, &body, true);
-                return match body {
-                    RequestBody::Fetch(_) => fetch::reject(self, services, call, error),
-                    _ if is_acks_zero(&body) => {
-                        self.close(services.outputs, call.token, ACKS_ZERO_DENIED.to_owned())
-                    }
-                    _ => self.respond(services, call, rejection(body, call.version, error)),
-                };
-            }
+        let Some(subject) = &context.subject else {
+            return Ok(());
+        };
+        let stored = &self.authenticator.stored;
+        if is_loaded && stored.is_stale(services.now.instant) && !is_login(body.api()) {
+            return Err(Denial::Stale);
         }
-        quotas::requests::charge(self, services, call, &context, &body, false);
-        quotas::mutations::limit(self, services, call, &context, &mut body);
-        match listener {
-            Listener::Broker => self.open_then_execute(services, call, context, body),
-            Listener::Controller => self.execute(services, call, &context, body),
+
+        let mut check = Check::new(subject, services.cluster, call.version, listener);
+        let outcome = check.request(body);
+        services
+            .outputs
+            .extend(check.event(body.api()).map(Effect::Event));
+        if let Some(filter) = ResponseFilter::new(check, body.api())
+            && let Some(amendments) = self.connections.amendments(call.token)
+        {
+            amendments.filter = Some(Box::new(filter));
+        }
+        outcome.map_err(Denial::Error)
+    }
+
+    #[cold]
+    pub(super) fn deny(&mut self, services: &mut Services<'_>, request: Decoded, denial: Denial) {
+        let Decoded {
+            call,
+            context,
+            body,
+            ..
+        } = request;
+
+        // Clients treat an authorization error as final, but retry after a lost connection.
+        let Denial::Error(error) = denial else {
+            let reason = self.authenticator.stored.stale_reason();
+            return self.close(services.outputs, call.token, reason);
+        };
+
+        quotas::requests::charge(self, services, call, &context, &body, true);
+        match body {
+            RequestBody::Fetch(_) => fetch::reject(self, services, call, error),
+            _ if is_acks_zero(&body) => {
+                self.close(services.outputs, call.token, ACKS_ZERO_DENIED.to_owned())
+            }
+            _ => self.respond(services, call, rejection(body, call.version, error)),
         }
     }
 

@@ -5,11 +5,11 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 
 use super::{Connections, is_produce, produces::Held, state::Stream};
-use crate::{boundary::Output, ids::ConnectionId};
+use crate::{boundary::Effect, ids::ConnectionId};
 
 impl Connections {
     /// Removes a connection and drops its pending requests.
-    pub fn on_closed(&mut self, connection: ConnectionId, outputs: &mut VecDeque<Output>) {
+    pub(crate) fn remove(&mut self, connection: ConnectionId, outputs: &mut VecDeque<Effect>) {
         if let Some(mut gone) = self.connections.remove(&connection) {
             self.memory.set(connection, &mut gone.pinned, 0);
             self.produces.set(&mut gone.counted, Held::default());
@@ -23,7 +23,7 @@ impl Connections {
     }
 
     /// Removes a connection once its pending requests are complete. Their responses are dropped.
-    pub fn abandon(&mut self, connection: ConnectionId, outputs: &mut VecDeque<Output>) {
+    pub(crate) fn drain(&mut self, connection: ConnectionId, outputs: &mut VecDeque<Effect>) {
         self.on_sent(connection);
         match self.connections.get_mut(&connection) {
             Some(state) if state.frames() > 0 => {
@@ -32,24 +32,24 @@ impl Connections {
                 self.crowded.remove(&connection);
                 self.resume_crowded(outputs);
             }
-            _ => self.on_closed(connection, outputs),
+            _ => self.remove(connection, outputs),
         }
     }
 
     /// Closes a connection after the responses that are already queued.
-    pub fn close(&mut self, connection: ConnectionId, outputs: &mut VecDeque<Output>) {
+    pub(crate) fn disconnect(&mut self, connection: ConnectionId, outputs: &mut VecDeque<Effect>) {
         let Some(state) = self.connections.get_mut(&connection) else {
             return;
         };
         state.closing = true;
         if !state.is_gone() {
-            outputs.push_back(Output::Close { connection });
+            outputs.push_back(Effect::Close { connection });
         }
-        self.on_closed(connection, outputs);
+        self.remove(connection, outputs);
     }
 
     /// Forgets the executing requests, except for a [held](Self::hold) one if `keeps_held`, and the queued ones other than the
-    /// Produce requests that `keeps` accepts. [`Self::abandon`] must follow.
+    /// Produce requests that `keeps` accepts. [`Self::drain`] must follow.
     pub(in crate::frontend) fn retain_requests(
         &mut self,
         connection: ConnectionId,
@@ -60,9 +60,12 @@ impl Connections {
             return;
         };
         state.in_flight.retain(|it| keeps_held && it.is_held);
-        state.backlog.retain(|it| is_produce(it) && keeps(it));
+        state
+            .backlog
+            .retain(|it| is_produce(&it.bytes) && keeps(&it.bytes));
         let held = state.in_flight.iter().map(|it| it.bytes);
-        state.bytes = held.chain(state.backlog.iter().map(Bytes::len)).sum();
+        let queued = state.backlog.iter().map(|it| it.bytes.len());
+        state.bytes = held.chain(queued).sum();
         let freed = state.in_flight.iter().filter(|it| it.is_freed);
         state.produces = Held {
             bytes: state.bytes,
@@ -85,7 +88,8 @@ impl Connections {
         connection: ConnectionId,
     ) -> Option<&Bytes> {
         let state = self.connections.get(&connection)?;
-        state.backlog.iter().rfind(|it| is_produce(it))
+        let mut queued = state.backlog.iter().map(|it| &it.bytes);
+        queued.rfind(|it| is_produce(it))
     }
 
     /// Returns whether a connection's stream has ended and all its requests are complete. A large response must have left too,

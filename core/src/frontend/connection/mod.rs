@@ -25,9 +25,9 @@ use self::{
     repeats::Repeat,
     state::{Connection, InFlight, Stream},
 };
-use super::authentication::Session;
+use super::{RequestFrame, authentication::Session};
 use crate::{
-    boundary::Output,
+    boundary::Effect,
     capacity::Capacity,
     config::MemoryBudget,
     ids::{ConnectionId, NodeId},
@@ -147,12 +147,12 @@ impl Connections {
         }
     }
 
-    /// Queues a request frame for [`Connections::start_next`].
-    pub fn on_frame(
+    /// Queues a request frame for [`Self::dequeue`].
+    pub(crate) fn enqueue(
         &mut self,
         connection: ConnectionId,
-        frame: Bytes,
-        outputs: &mut VecDeque<Output>,
+        frame: RequestFrame,
+        outputs: &mut VecDeque<Effect>,
     ) {
         let Some(state) = self.connections.get_mut(&connection) else {
             return;
@@ -160,13 +160,16 @@ impl Connections {
         if state.closing {
             return;
         }
-        state.bytes += frame.len();
-        let is_produce = is_produce(&frame);
+
+        state.bytes += frame.bytes.len();
+        let is_produce = is_produce(&frame.bytes);
         if is_produce {
-            state.produces.bytes += frame.len();
+            state.produces.bytes += frame.bytes.len();
         }
         state.backlog.push_back(frame);
         state.account(connection, &mut self.memory, &mut self.produces);
+
+        // The frame is kept even beyond a budget: the driver has read it already. A pause stops the next ones.
         let is_crowded = is_produce && self.produces.must_pause(state.counted);
         if is_crowded {
             self.crowded.insert(connection);
@@ -182,28 +185,32 @@ impl Connections {
 
     /// Takes a connection's next request, if it may start now. Only a Produce may start behind a large unsent response: otherwise
     /// a client that does not read could pile up such responses in memory.
-    pub fn start_next(&mut self, connection: ConnectionId) -> Option<(RequestToken, Bytes)> {
+    pub(crate) fn dequeue(
+        &mut self,
+        connection: ConnectionId,
+    ) -> Option<(RequestToken, RequestFrame)> {
         let state = self.connections.get_mut(&connection)?;
-        let next = state.backlog.front()?;
+        let next = &state.backlog.front()?.bytes;
         let is_held_up = !is_produce(next)
             && (self.backpressured.contains(&connection)
                 || matches!(state.repeat, Repeat::Waiting));
         if state.closing || is_held_up || state.waits_for_quota(next) || !state.may_start(next) {
             return None;
         }
+
         let frame = state.backlog.pop_front()?;
         state.next_seq += 1;
         let seq = state.next_seq;
-        let produce = is_produce(&frame);
+        let produce = is_produce(&frame.bytes);
         if !produce {
-            state.repeat.on_start(&frame);
+            state.repeat.on_start(&frame.bytes);
         }
         state.in_flight.push_back(InFlight {
             seq,
             produce,
             is_held: false,
             is_freed: false,
-            bytes: frame.len(),
+            bytes: frame.bytes.len(),
             response: None,
             amendments: restrictions::Amendments::default(),
         });
@@ -213,11 +220,11 @@ impl Connections {
     /// Completes a request (with `None` for acks=0), and sends the responses that are next in request order.
     ///
     /// Returns whether another request of the connection may start.
-    pub fn answer(
+    pub(crate) fn complete(
         &mut self,
         token: RequestToken,
         response: Option<Frame>,
-        outputs: &mut VecDeque<Output>,
+        outputs: &mut VecDeque<Effect>,
     ) -> bool {
         let connection = token.connection;
         let Some(state) = self.connections.get_mut(&connection) else {
@@ -230,11 +237,14 @@ impl Connections {
         else {
             return false;
         };
+
         request.response = Some(response);
         // It may have to wait behind a request for a stuck partition.
         if request.produce && !std::mem::replace(&mut request.is_freed, true) {
             state.produces.freed_bytes += request.bytes;
         }
+
+        // Kafka's clients expect responses in the order of their requests.
         while let Some(InFlight {
             response: Some(_), ..
         }) = state.in_flight.front()
@@ -258,13 +268,14 @@ impl Connections {
                 if memory >= LARGE_BYTES {
                     self.backpressured.insert(connection);
                 }
-                outputs.push_back(Output::Send { connection, frame });
+                outputs.push_back(Effect::Send { connection, frame });
             }
         }
         state.account(connection, &mut self.memory, &mut self.produces);
+
         if state.stream != Stream::Open && state.frames() == 0 {
             if state.is_gone() {
-                self.on_closed(connection, outputs);
+                self.remove(connection, outputs);
             }
             return false;
         }
@@ -340,17 +351,17 @@ impl Connections {
         self.connections.keys().copied().collect()
     }
 
-    fn pause(&mut self, connection: ConnectionId, outputs: &mut VecDeque<Output>) {
+    fn pause(&mut self, connection: ConnectionId, outputs: &mut VecDeque<Effect>) {
         if let Some(state) = self.connections.get_mut(&connection)
             && !state.is_gone()
             && !std::mem::replace(&mut state.paused, true)
         {
-            outputs.push_back(Output::PauseReading { connection });
+            outputs.push_back(Effect::PauseReading { connection });
         }
     }
 
     /// Resumes reading if the budgets allow it. Half of a budget must be free, to avoid flapping.
-    fn resume(&mut self, connection: ConnectionId, outputs: &mut VecDeque<Output>) {
+    fn resume(&mut self, connection: ConnectionId, outputs: &mut VecDeque<Effect>) {
         let Some(state) = self.connections.get_mut(&connection).filter(|it| it.paused) else {
             return;
         };
@@ -365,13 +376,13 @@ impl Connections {
         if self.produces.may_resume(state.counted) {
             state.paused = false;
             self.crowded.remove(&connection);
-            outputs.push_back(Output::ResumeReading { connection });
+            outputs.push_back(Effect::ResumeReading { connection });
         } else {
             self.crowded.insert(connection);
         }
     }
 
-    fn resume_crowded(&mut self, outputs: &mut VecDeque<Output>) {
+    fn resume_crowded(&mut self, outputs: &mut VecDeque<Effect>) {
         while self.produces.has_room()
             && let Some(connection) = self.crowded.pop_first()
         {

@@ -73,7 +73,7 @@ impl Connections {
         };
         assert_eq!(state.in_flight.len(), 1, "only Produce requests overlap");
         state.in_flight.clear();
-        state.backlog.push_front(frame);
+        state.backlog.push_front(frame.into());
     }
 
     /// Unblocks a connection, and returns whether its request takes the turn. A throttled one would keep it for minutes.

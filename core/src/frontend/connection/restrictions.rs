@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::{Connections, state::Connection};
 use crate::{
-    boundary::Output,
+    boundary::Effect,
     controller::image::{MetadataImage, QuotaKey},
     frontend::{
         authorize::ResponseFilter,
@@ -112,7 +112,7 @@ impl Connections {
         connection: ConnectionId,
         cause: Quota,
         until: Instant,
-        outputs: &mut VecDeque<Output>,
+        outputs: &mut VecDeque<Effect>,
     ) {
         let Some(Connection { mute, .. }) = self.connections.get_mut(&connection) else {
             return;
@@ -163,7 +163,7 @@ impl Connections {
     pub(in crate::frontend) fn unmute(
         &mut self,
         connection: ConnectionId,
-        outputs: &mut VecDeque<Output>,
+        outputs: &mut VecDeque<Effect>,
     ) {
         let Some(state) = self.connections.get_mut(&connection) else {
             return;

@@ -7,7 +7,7 @@ use super::{
     memory::{Class, Pinned},
 };
 use crate::{
-    boundary::Output,
+    boundary::Effect,
     event::Event,
     frontend::response_queue::ResponseQueue,
     ids::{ConnectionId, NodeId},
@@ -56,10 +56,10 @@ impl Connections {
     pub(in crate::frontend) fn evict(
         &mut self,
         connection: ConnectionId,
-        outputs: &mut VecDeque<Output>,
+        outputs: &mut VecDeque<Effect>,
     ) {
-        self.close(connection, outputs);
-        outputs.push_back(Output::Event(Event::ConnectionEvicted {
+        self.disconnect(connection, outputs);
+        outputs.push_back(Effect::Event(Event::ConnectionEvicted {
             connection,
             limit: self.response_budget(),
         }));

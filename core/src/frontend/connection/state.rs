@@ -12,7 +12,10 @@ use super::{
     restrictions::{Amendments, QuotaMute},
 };
 use crate::{
-    capacity::Capacity, frontend::authentication::Session, ids::ConnectionId, storage::Frame,
+    capacity::Capacity,
+    frontend::{RequestFrame, authentication::Session},
+    ids::ConnectionId,
+    storage::Frame,
 };
 
 #[derive(Debug)]
@@ -34,7 +37,7 @@ pub(super) struct Connection {
     pub(super) peer: IpAddr,
     pub(super) session: Session,
     pub(super) in_flight: VecDeque<InFlight>,
-    pub(super) backlog: VecDeque<Bytes>,
+    pub(super) backlog: VecDeque<RequestFrame>,
     pub(super) bytes: usize,
     /// Its pending Produce requests.
     pub(super) produces: Held,
@@ -112,7 +115,10 @@ impl Connection {
     ) {
         let is_producing = match self.in_flight.front() {
             Some(request) => request.produce,
-            None => !self.mute.is_muted() && self.backlog.front().is_some_and(is_produce),
+            None => {
+                !self.mute.is_muted()
+                    && self.backlog.front().is_some_and(|it| is_produce(&it.bytes))
+            }
         };
         let counted = Some(self.produces).filter(|_| is_producing);
         produces.set(&mut self.counted, counted.unwrap_or_default());

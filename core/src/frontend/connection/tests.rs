@@ -1,6 +1,7 @@
 //! Tests of request order, memory budgets and disconnects.
 
 use super::*;
+use crate::broker::Output;
 
 const PRODUCE: &[u8] = &[0, 0, 0, 9];
 const FETCH: &[u8] = &[0, 1, 0, 9];

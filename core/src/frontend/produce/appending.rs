@@ -5,8 +5,8 @@ use std::task::{Poll, ready};
 use bytes::Bytes;
 
 use super::{
-    CompressedProduce, PartialResponse, PendingPartition, PendingProduces, TOPIC_ID_SINCE,
-    errors::ProduceError, retries::BatchId,
+    PartialResponse, PendingPartition, PendingProduces, TOPIC_ID_SINCE, errors::ProduceError,
+    retries::BatchId,
 };
 use crate::{
     batch::{
@@ -15,7 +15,7 @@ use crate::{
     },
     capacity::Capacity,
     controller::Capability,
-    frontend::{Call, Services, TopicRef, verification::Verified},
+    frontend::{Call, CheckedFrame, Services, TopicRef, verification::Verified},
     ids::Offset,
     log::{SequenceError, Sequenced},
     planted::Planted,
@@ -23,7 +23,7 @@ use crate::{
         ErrorCode, ProducePartition, ProducePartitionResponse, ProduceRequest, ProduceTopic,
         ProduceTopicResponse, SmallArray, private::linking::Phase,
     },
-    replication::{AckToken, Acks, Partition, SlotId, Tiers},
+    replication::{AckToken, Acks, Partition, SequencedBatch, SlotId, Tiers},
     time::Now,
 };
 
@@ -54,7 +54,7 @@ impl Appending {
         call: Call,
         request: ProduceRequest,
         verified: Option<Verified>,
-        prevalidated: Option<CompressedProduce>,
+        checked: Option<Box<CheckedFrame>>,
     ) -> Self {
         Self {
             id,
@@ -64,7 +64,7 @@ impl Appending {
             verified,
             batches: 0,
             validation: Validation {
-                prevalidated,
+                checked,
                 ..Validation::default()
             },
             record_errors_left: REJECTED_RECORDS_MAX,
@@ -78,8 +78,11 @@ impl Appending {
         services: &mut Services<'_>,
         partial_response: &mut PartialResponse,
     ) -> bool {
-        let (now, by_id) = (services.now.instant, self.call.version >= TOPIC_ID_SINCE);
-        let (planted, mut appends) = (services.planted, 0);
+        let now = services.now.instant;
+        let planted = services.planted;
+        let by_id = self.call.version >= TOPIC_ID_SINCE;
+        let mut appends = 0;
+
         let topics = self.request.topics.iter().enumerate();
         for (topic_at, topic) in topics.skip(partial_response.topics.len().saturating_sub(1)) {
             if topic_at == partial_response.topics.len() {
@@ -96,7 +99,16 @@ impl Appending {
                     partition,
                     batch,
                     verified: self.verified.as_ref(),
+                    version: self.call.version,
+                    acks: self.request.acks,
+                    token: AckToken {
+                        request: self.id,
+                        topic: u32::try_from(topic_at).unwrap_or(u32::MAX),
+                        partition: u32::try_from(entries.len()).unwrap_or(u32::MAX),
+                    },
                 };
+
+                // A large request yields, so that other clients get their turn.
                 if Capacity::ProduceAppends.is_full(planted, appends) {
                     produces.budget.spend_all(now);
                     return false;
@@ -105,16 +117,11 @@ impl Appending {
                     produces.budget.on_wait(planted);
                     return false;
                 }
-                let token = AckToken {
-                    request: self.id,
-                    topic: u32::try_from(topic_at).unwrap_or(u32::MAX),
-                    partition: u32::try_from(entries.len()).unwrap_or(u32::MAX),
-                };
+
                 let appended = if self.batches >= BATCHES_MAX {
                     Poll::Ready(Err(ProduceError::code(ErrorCode::InvalidRequest)))
                 } else {
-                    let (acks, validation) = ((self.request.acks, token), &mut self.validation);
-                    append(produces, services, self.call, &target, acks, validation)
+                    append(produces, services, &target, &mut self.validation)
                 };
                 let work = produces.validator.take_work();
                 produces.budget.spend(work, now, planted);
@@ -124,19 +131,16 @@ impl Appending {
                 self.batches += 1;
                 appends += usize::from(appended.is_ok());
                 self.validation.large = None;
+
                 let waits_for = appended.as_ref().ok().copied().flatten();
-                let mut response = accepted(partition.index);
-                if let Err(mut rejection) = appended {
-                    if let Some(batch) = batch
-                        && !planted.has(Planted::SECOND_BATCH_OVERTAKES)
-                    {
-                        produces.retries.on_rejected(batch, rejection.code, now);
+                let response = match appended {
+                    Ok(_) => accepted(partition.index),
+                    Err(rejection) => {
+                        self.has_failed = true;
+                        let errors_left = &mut self.record_errors_left;
+                        reject(produces, services, &target, rejection, errors_left)
                     }
-                    self.has_failed = true;
-                    rejection.records.truncate(self.record_errors_left);
-                    self.record_errors_left -= rejection.records.len();
-                    response = rejection.into_response(partition.index);
-                }
+                };
                 partial_response.waiting += usize::from(waits_for.is_some());
                 entries.push(PendingPartition {
                     response,
@@ -147,6 +151,28 @@ impl Appending {
         }
         true
     }
+}
+
+/// Returns the response for a rejected batch, which names at most `errors_left` records.
+fn reject(
+    produces: &mut PendingProduces,
+    services: &Services<'_>,
+    target: &Target<'_>,
+    mut rejection: ProduceError,
+    errors_left: &mut usize,
+) -> ProducePartitionResponse {
+    // The producer's next batch must not overtake the retry of this one.
+    if let Some(batch) = target.batch
+        && !services.planted.has(Planted::SECOND_BATCH_OVERTAKES)
+    {
+        produces
+            .retries
+            .on_rejected(batch, rejection.code, services.now.instant);
+    }
+
+    rejection.records.truncate(*errors_left);
+    *errors_left -= rejection.records.len();
+    rejection.into_response(target.partition.index)
 }
 
 /// The offset follows with the acknowledgement.
@@ -174,7 +200,7 @@ impl PartialResponse {
 /// The state of validation that outlives a turn.
 #[derive(Debug, Default)]
 struct Validation {
-    prevalidated: Option<CompressedProduce>,
+    checked: Option<Box<CheckedFrame>>,
     decompressed: usize,
     /// The current batch, if it needs several turns.
     large: Option<LargeBatch>,
@@ -191,7 +217,7 @@ impl Validation {
         now: Now,
     ) -> Poll<Result<Batch, BatchError>> {
         let Some(large) = &mut self.large else {
-            let known = records.and_then(|records| self.prevalidated.as_ref()?.get(records));
+            let known = records.and_then(|records| self.checked.as_ref()?.get(records));
             if let Some(batch) =
                 known.and_then(|it| it.accept(&rules, now.wall.as_millis(), &mut self.decompressed))
             {
@@ -228,6 +254,10 @@ struct Target<'a> {
     partition: &'a ProducePartition,
     batch: Option<BatchId>,
     verified: Option<&'a Verified>,
+    /// The request's version.
+    version: i16,
+    acks: i16,
+    token: AckToken,
 }
 
 impl Target<'_> {
@@ -252,18 +282,20 @@ impl Target<'_> {
 fn append(
     produces: &mut PendingProduces,
     services: &mut Services<'_>,
-    call: Call,
     target: &Target<'_>,
-    (acks, token): (i16, AckToken),
     validation: &mut Validation,
 ) -> Poll<Result<Option<(SlotId, Offset)>, ProduceError>> {
+    // A large batch comes here once for each slice of its validation, but counts as one attempt.
     if validation.large.is_none() {
         validation.earlier_error = target
             .batch
             .and_then(|batch| produces.retries.on_batch(batch, services.now.instant));
     }
+
+    // The checks that need no look at the batch come first, because validation may have to decompress it.
     let slot = target.slot.map_err(ProduceError::code)?;
-    let acks = Acks::from_wire(acks).ok_or(ProduceError::code(ErrorCode::InvalidRequiredAcks))?;
+    let acks = Acks::from_wire(target.acks);
+    let acks = acks.ok_or(ProduceError::code(ErrorCode::InvalidRequiredAcks))?;
     let verified = target
         .verified
         .filter(|_| services.cluster.image().supports(Capability::Transactions));
@@ -272,49 +304,70 @@ fn append(
     let Some(partition) = partitions.get(slot) else {
         return Poll::Ready(Err(ProduceError::code(ErrorCode::UnknownTopicOrPartition)));
     };
-
     let log_start = Tiers::of(partition).start();
     partition
         .check_writable(acks)
         .map_err(|rejection| ProduceError::of_append(rejection, log_start))?;
+
     let rules = ProduceRules {
-        zstd_allowed: call.version >= ZSTD_SINCE,
+        zstd_allowed: target.version >= ZSTD_SINCE,
         ..partition.settings().produce_rules
     };
     let records = target.partition.records.as_ref();
     let batch = ready!(validation.step(produces, records, rules, context.now))
         .map_err(|error| ProduceError::of_batch(error, log_start))?;
+
+    // The producer's state is checked in the same turn as the append, so that no other batch comes between them.
     let header = batch.header();
     let mut sequenced = partition.log().producers().check(header, context.planted);
     if header.attributes().is_transactional() {
-        let verified = verified.ok_or(ProduceError::code(
-            ErrorCode::TransactionalIdAuthorizationFailed,
-        ))?;
-        verified
-            .admit(slot, partition, header)
-            .map_err(ProduceError::of_verification)?;
-        // Kafka rejects this during verification, whose errors carry no log start offset.
-        if let Err(error @ SequenceError::StaleEpoch { .. }) = sequenced {
-            return Poll::Ready(Err(ProduceError::of_sequence(error, -1)));
-        }
-        // Each v2 transaction has its own epoch, so it starts at sequence 0.
-        let (sequence, expected) = (header.base_sequence(), 0);
-        if verified.is_v2() && sequenced == Ok(Sequenced::UnknownProducer) && sequence != expected {
-            sequenced = Err(SequenceError::OutOfOrder { sequence, expected });
-        }
+        sequenced = check_transaction(verified, slot, partition, header, sequenced)?;
     }
-    match (sequenced, validation.earlier_error) {
+    let sequenced = match (sequenced, validation.earlier_error) {
+        // This batch must not overtake a rejected one, so it gets the same error and the producer sends both again.
         (Ok(Sequenced::UnknownProducer) | Err(SequenceError::OutOfOrder { .. }), Some(code)) => {
             return Poll::Ready(Err(ProduceError::code(code)));
         }
         (Err(error), _) => return Poll::Ready(Err(ProduceError::of_sequence(error, log_start))),
-        (Ok(_), _) => {}
-    }
+        (Ok(sequenced), _) => sequenced,
+    };
+
+    let batch = SequencedBatch::new(batch, sequenced);
     partitions
-        .append(&mut context, slot, batch, acks, token)
+        .append_sequenced(&mut context, slot, batch, acks, target.token)
         .map_err(|rejection| ProduceError::of_append(rejection, log_start))?;
     let appended = partitions.get(slot).filter(|_| acks != Acks::None);
     Poll::Ready(Ok(appended.map(|it| (slot, it.log().end()))))
+}
+
+/// Checks that the partition is in the batch's transaction. Returns the result of the sequence check, which may now be stricter.
+fn check_transaction(
+    verified: Option<&Verified>,
+    slot: SlotId,
+    partition: &Partition,
+    header: BatchHeader<'_>,
+    sequenced: Result<Sequenced, SequenceError>,
+) -> Result<Result<Sequenced, SequenceError>, ProduceError> {
+    let verified = verified.ok_or(ProduceError::code(
+        ErrorCode::TransactionalIdAuthorizationFailed,
+    ))?;
+    verified
+        .admit(slot, partition, header)
+        .map_err(ProduceError::of_verification)?;
+
+    let sequence = header.base_sequence();
+    match sequenced {
+        // Kafka rejects this during verification, whose errors carry no log start offset.
+        Err(error @ SequenceError::StaleEpoch { .. }) => Err(ProduceError::of_sequence(error, -1)),
+        // Each v2 transaction has its own epoch, so it starts at sequence 0.
+        Ok(Sequenced::UnknownProducer) if verified.is_v2() && sequence != 0 => {
+            Ok(Err(SequenceError::OutOfOrder {
+                sequence,
+                expected: 0,
+            }))
+        }
+        other => Ok(other),
+    }
 }
 
 /// Rejects a write to a topic that belongs to a coordinator or to a cluster link.

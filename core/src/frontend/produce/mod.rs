@@ -5,12 +5,11 @@ mod budget;
 mod deadlines;
 mod errors;
 mod freeing;
-mod prevalidation;
 mod retries;
 
 use std::collections::VecDeque;
 
-use super::{Call, Frontend, Services, TopicRef, verification::Verified};
+use super::{Call, CheckedFrame, Frontend, Services, TopicRef, verification::Verified};
 use crate::{
     batch::Validator,
     config::StaticConfig,
@@ -28,8 +27,6 @@ use crate::{
 use appending::Appending;
 use budget::WorkBudget;
 pub(super) use errors::ProduceError;
-use prevalidation::Prevalidations;
-pub use prevalidation::{CompressedProduce, Prevalidation};
 use retries::{BatchId, ExpectedRetries};
 
 /// Applies to a request without a timeout, which Kafka does not fail either.
@@ -74,7 +71,6 @@ pub(super) struct PendingProduces {
     deadlines: deadlines::Deadlines,
     next: u64,
     validator: Validator,
-    pub(super) prevalidations: Prevalidations,
     retries: ExpectedRetries,
     budget: WorkBudget,
     /// Requests that wait for the budget; at most one per connection.
@@ -113,16 +109,11 @@ pub(super) fn execute(
     call: Call,
     request: ProduceRequest,
     verified: Option<Verified>,
+    checked: Option<Box<CheckedFrame>>,
 ) {
     frontend.produces.next += 1;
-    let prevalidated = frontend.produces.prevalidations.take();
-    let appending = Appending::new(
-        frontend.produces.next,
-        call,
-        request,
-        verified,
-        prevalidated,
-    );
+    let appending = Appending::new(frontend.produces.next, call, request, verified, checked);
+
     if services.planted.has(Planted::PRODUCE_REORDERED) && appending.id.is_multiple_of(64) {
         let pending = Pending {
             call,
@@ -133,6 +124,7 @@ pub(super) fn execute(
         frontend.produces.pending.insert(appending.id, pending);
         return frontend.produces.suspended.push_back(appending);
     }
+
     let partial_response = frontend.produces.spare.take().unwrap_or_default();
     advance(frontend, services, appending, partial_response);
 }

@@ -14,7 +14,7 @@ use self::buckets::Buckets;
 pub(super) use self::{buckets::Quota, mutations::Mutations};
 use super::{Call, Frontend, RequestContext, Services, fetch::may_replicate};
 use crate::{
-    boundary::Output,
+    boundary::Effect,
     config::StaticConfig,
     controller::image::{MetadataImage, QuotaKey},
     ids::ConnectionId,
@@ -31,9 +31,15 @@ pub(crate) struct Quotas {
     bytes: Buckets,
     requests: Buckets,
     mutations: Buckets,
-    connections: Buckets,
     /// The longest delay of a connection or under `request_percentage`, so that heartbeats get through.
     window: Duration,
+}
+
+/// The recent connections of each address that has a `connection_creation_rate`.
+#[derive(Debug, Default)]
+pub struct ConnectionRates {
+    /// `None` until the first such connection.
+    buckets: Option<Buckets>,
 }
 
 impl Quotas {
@@ -54,22 +60,24 @@ impl Quotas {
             bytes: Buckets::new(burst, THROTTLE_MAX),
             requests: Buckets::new(burst, burst),
             mutations: Buckets::new(Duration::from_secs(mutation_burst), Duration::MAX),
-            connections: Buckets::new(burst, Duration::MAX),
             window: Duration::from_secs(seconds).min(THROTTLE_MAX),
         }
     }
 
     /// Charges a new connection. One that exceeds the quota is not counted, and must be closed after the returned time.
     pub(crate) fn throttle_connection(
-        &mut self,
+        &self,
+        rates: &mut ConnectionRates,
         image: &MetadataImage,
         address: IpAddr,
         now: Instant,
     ) -> Option<Duration> {
         let quota = Quota::of_address(image, address)?;
-        let overdraft =
-            Some(self.connections.charge(quota, 1.0, now)).filter(|it| !it.is_zero())?;
-        self.connections.refund(quota, 1.0, now);
+        let new = || Buckets::new(self.bytes.burst(), Duration::MAX);
+        let buckets = rates.buckets.get_or_insert_with(new);
+
+        let overdraft = Some(buckets.charge(quota, 1.0, now)).filter(|it| !it.is_zero())?;
+        buckets.refund(quota, 1.0, now);
         Some(overdraft.min(self.window))
     }
 
@@ -174,7 +182,7 @@ impl Frontend {
         }
     }
 
-    fn unmute(&mut self, connection: ConnectionId, outputs: &mut VecDeque<Output>) {
+    fn unmute(&mut self, connection: ConnectionId, outputs: &mut VecDeque<Effect>) {
         self.connections.unmute(connection, outputs);
         self.make_runnable(connection);
     }

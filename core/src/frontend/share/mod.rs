@@ -32,7 +32,7 @@ use self::{
     request::Request,
     search::{Context, Search},
     sessions::{SessionKey, Sessions},
-    table::{FIRST_READ, Notice, Table},
+    table::{Notice, Table},
 };
 pub(super) use self::{
     request::error_response,
@@ -42,6 +42,7 @@ use super::{Services, response_queue::ResponseQueue};
 use crate::{
     config::{Layers, OverrideMap, StaticConfig},
     coordinator::StateOutcome,
+    id_ranges::SHARE_READS,
     ids::ConnectionId,
     log::{FetchSlice, FoundOffset, ReadError, ReadId},
     planted::{Planted, PlantedSet},
@@ -53,7 +54,7 @@ use crate::{
 
 /// Returns whether a read or lookup is that of a share partition.
 pub(super) const fn owns(id: ReadId) -> bool {
-    id.0 / FIRST_READ == 1
+    id.0 / SHARE_READS == 1
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -177,7 +178,7 @@ impl ShareRequests {
         if DeadLetters::owns_read(read) {
             return self.dead_letters.on_read(read, result);
         }
-        let id = read.0 - FIRST_READ;
+        let id = read.0 - SHARE_READS;
         responses.release(self.memory.end_read(id));
         if let Some(fetch) = self
             .table
@@ -208,7 +209,7 @@ impl ShareRequests {
         read: ReadId,
         result: Result<Option<FoundOffset>, ReadError>,
     ) {
-        self.table.on_found(services, read.0 - FIRST_READ, result);
+        self.table.on_found(services, read.0 - SHARE_READS, result);
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {

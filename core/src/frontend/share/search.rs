@@ -9,7 +9,7 @@ use super::{
     request::{Delivery, Results},
     reserving::{Aborted, reserve},
     sessions::SessionKey,
-    table::{FIRST_READ, Table},
+    table::Table,
 };
 use crate::{
     batch::BatchIter,
@@ -17,6 +17,7 @@ use crate::{
         Services,
         response_queue::{ResponseQueue, SMALL_BYTES, Waiter},
     },
+    id_ranges::SHARE_READS,
     ids::{ConnectionId, Epoch, Offset, TopicIdPartition},
     log::{AbortedTxn, FetchSlice, ReadError, ReadId, ReadOutcome, ReadRequest},
     protocol::ErrorCode,
@@ -316,7 +317,7 @@ impl Search {
             limit: visit.read.1,
             // With nothing settled, the log returns bytes and never a file range.
             settled: 0,
-            id: ReadId(FIRST_READ + id),
+            id: ReadId(SHARE_READS + id),
         };
         let (partitions, mut context) = cx.services.partitions();
         let remote = RemoteRead::new(self.missing_blocks < MISSING_BLOCKS_MAX, visit.room);

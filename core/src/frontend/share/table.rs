@@ -10,6 +10,7 @@ use crate::{
     controller::Capability,
     coordinator::StateOutcome,
     frontend::{Services, TopicRef},
+    id_ranges::SHARE_READS,
     ids::TopicIdPartition,
     log::{FoundOffset, LookupOutcome, LookupTarget, ReadError, ReadId},
     planted::Planted,
@@ -20,8 +21,6 @@ use crate::{
     time::Instant,
 };
 
-/// Added to a share partition's id for its reads and lookups, to keep them apart from those of other requests.
-pub(super) const FIRST_READ: u64 = 1 << 54;
 /// An unused share partition is dropped after this long.
 const IDLE_MS: u64 = 60_000;
 
@@ -353,7 +352,7 @@ impl Table {
             match partitions.look_up(
                 &mut context,
                 slot,
-                ReadId(FIRST_READ + id),
+                ReadId(SHARE_READS + id),
                 LookupTarget::Timestamp(timestamp),
             ) {
                 Some(LookupOutcome::Pending) => {}

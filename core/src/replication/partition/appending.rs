@@ -36,6 +36,25 @@ pub enum AppendFailure {
     Deleted,
 }
 
+/// A batch that its log's producer state has admitted. The type keeps an unchecked batch out of the log.
+#[derive(Debug)]
+pub(crate) struct SequencedBatch {
+    batch: Batch,
+    sequenced: Sequenced,
+}
+
+impl SequencedBatch {
+    /// `sequenced` must be the result of the log's check in this turn.
+    pub(crate) const fn new(batch: Batch, sequenced: Sequenced) -> Self {
+        Self { batch, sequenced }
+    }
+
+    /// For a marker or a coordinator's batch, which has no sequence to check.
+    pub(crate) const fn internal(batch: Batch) -> Self {
+        Self::new(batch, Sequenced::Next)
+    }
+}
+
 /// The Produce response fields of a successful append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Acknowledged {
@@ -77,20 +96,23 @@ impl Partition {
         self.log.expire_producers(cutoff_ms);
     }
 
-    /// Appends a checked batch and parks its acknowledgement. An idempotent producer's retry is not appended: it is acknowledged
-    /// with the original's offset, once the original satisfies `acks`.
-    ///
-    /// # Errors
-    /// The partition is not writable, or the log rejected the batch.
-    pub fn append(
+    /// Appends a batch and parks its acknowledgement.
+    pub(crate) fn append_sequenced(
         &mut self,
         log: &mut LogContext<'_>,
-        batch: Batch,
+        SequencedBatch { batch, sequenced }: SequencedBatch,
         acks: Acks,
         token: AckToken,
         effects: &mut Effects,
     ) -> Result<(), AppendRejection> {
+        let header = batch.header();
         self.check_writable(acks)?;
+        debug_assert_eq!(
+            self.log.producers().check(header, log.planted),
+            Ok(sequenced),
+            "the producer state has not changed since the check"
+        );
+
         // With one replica, acks=1 means committed. A move, which the balancer may start, must not weaken that.
         let is_moving = self.assignment.adding > 0 && self.has_one_replica();
         let acks = if acks == Acks::Leader && is_moving {
@@ -101,9 +123,8 @@ impl Partition {
         let Role::Leading(leadership, parked) = &mut self.role else {
             return Err(AppendRejection::NotLeader);
         };
-        let header = batch.header();
-        let sequenced = self.log.producers().check(header, log.planted);
-        let sequenced = sequenced.map_err(|_| AppendRejection::Log(AppendError::Malformed))?;
+
+        // A retry is not appended again. It gets the original's offset, once the original satisfies `acks`.
         if let Sequenced::Duplicate(original) = sequenced {
             let accepted = Accepted {
                 base_offset: original.base_offset(),
@@ -115,20 +136,24 @@ impl Partition {
             self.settle(log, effects);
             return Ok(());
         }
+
         let log_append_time = match header.attributes().timestamp_type() {
             TimestampType::LogAppendTime => header.max_timestamp(),
             TimestampType::CreateTime => -1,
         };
-        let (head, mut body) = (*batch.head(), batch.body().clone());
+        let mut batch = AppendBatch {
+            head: *batch.head(),
+            body: batch.body().clone(),
+        };
         // The request leaves the memory budget with its response, while the tail cache waits for the followers.
         if acks != Acks::All && leadership.followers().next().is_some() {
-            unpin_request(&mut body);
+            unpin_request(&mut batch.body);
         }
-        let batch = AppendBatch { head, body };
         let appended = self
             .log
             .append(log, batch, leadership.epoch())
             .map_err(AppendRejection::Log)?;
+
         let accepted = Accepted {
             base_offset: appended.base_offset,
             last_offset: appended.last_offset,

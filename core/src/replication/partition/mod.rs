@@ -23,6 +23,7 @@ mod view;
 mod watermark;
 
 pub use action::PartitionAction;
+pub(crate) use appending::SequencedBatch;
 pub use appending::{Acknowledged, AppendFailure, AppendRejection};
 pub(super) use leading::with_leadership;
 pub(crate) use staleness::Freshness;

@@ -6,6 +6,7 @@ use super::{Elections, Partition, Role};
 use crate::{
     capacity::Capacity,
     event::Event,
+    id_ranges::TRUNCATED_TAIL_READS,
     ids::{Offset, Uuid},
     log::{FetchSlice, LogContext, ReadError, ReadId, ReadOutcome, ReadRequest, set_aside_name},
     planted::Planted,
@@ -18,9 +19,6 @@ use crate::{
         StorageFault, SyncTarget, WriteData,
     },
 };
-
-/// Tags the ids of the backup's reads. No caller's tag has these bits.
-const READ_TAG: u64 = 0xf << 56;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
@@ -225,7 +223,7 @@ impl Partition {
     }
 
     pub(super) const fn is_tail_read(id: ReadId) -> bool {
-        id.0 & READ_TAG == READ_TAG
+        id.0 & TRUNCATED_TAIL_READS == TRUNCATED_TAIL_READS
     }
 
     pub(super) fn on_tail_read(
@@ -305,6 +303,6 @@ impl TailBackup {
     }
 
     const fn read_id(&self) -> ReadId {
-        ReadId(READ_TAG | self.op.seq)
+        ReadId(TRUNCATED_TAIL_READS | self.op.seq)
     }
 }

@@ -16,15 +16,14 @@ use std::{
 pub(crate) use self::scan::SlotScan;
 use super::{
     AckToken, Acks, AppendRejection, FetchRejection, FollowerFetch, KnownBroker, KnownBrokers,
-    NewPartition, Outcome, Partition, PartitionAction, ReplicationConfig, SlotId, Stragglers,
-    TopicSlots,
+    NewPartition, Outcome, Partition, PartitionAction, ReplicationConfig, SequencedBatch, SlotId,
+    Stragglers, TopicSlots,
     partition::{
         group_commit::{Durable, GroupCommit},
         tail_caches::TailCaches,
     },
 };
 use crate::{
-    batch::Batch,
     capacity::Capacity,
     config::MemoryBudget,
     deadline::earliest,
@@ -179,20 +178,16 @@ impl Partitions {
         Some(name)
     }
 
-    /// Appends a checked batch to a partition.
-    ///
-    /// # Errors
-    /// The partition is not writable, or the log rejected the batch.
-    pub fn append(
+    pub(crate) fn append_sequenced(
         &mut self,
         context: &mut Context<'_>,
         slot: SlotId,
-        batch: Batch,
+        batch: SequencedBatch,
         acks: Acks,
         token: AckToken,
     ) -> Result<(), AppendRejection> {
         self.with(context, slot, |partition, log, effects| {
-            partition.append(log, batch, acks, token, effects)
+            partition.append_sequenced(log, batch, acks, token, effects)
         })
         .unwrap_or(Err(AppendRejection::NotLeader))
     }

@@ -8,15 +8,13 @@ use super::{
     network::{Loss, Network, Peer},
 };
 use crate::{
+    id_ranges::{SOURCE_CLIENT_BITS, SOURCE_CONNECTIONS},
     ids::{ConnectionId, NodeId, TopicName, TopicPartition},
     protocol::{ApiKey, ClientRequest, decode_response, messages::MetadataRequestData},
     sorted::SortedMap,
     time::Instant,
 };
 
-/// The connections of one client share the bits above these.
-const CONNECTION_BITS: u32 = 32;
-const FIRST_CONNECTION: u64 = 1 << 62;
 const BROKERS_MAX: usize = 1_000;
 const REJECTED_MS: u64 = 500;
 const ERROR_CHARS_MAX: usize = 300;
@@ -24,7 +22,7 @@ const ERROR_CHARS_MAX: usize = 300;
 /// Returns whether a connection leads to the source of a cluster link.
 #[must_use]
 pub const fn is_source(connection: ConnectionId) -> bool {
-    connection.is_dialled() && connection.0 & FIRST_CONNECTION != 0
+    connection.is_dialled() && connection.0 & SOURCE_CONNECTIONS != 0
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,7 +63,7 @@ impl SourceClient {
     pub fn new(mut config: ClientConfig, serial: u64, cluster_id: Option<String>) -> Self {
         config.allow_auto_create_topics = false;
         let mut network = Network::new(config);
-        let first = ConnectionId::dialled(FIRST_CONNECTION | serial << CONNECTION_BITS);
+        let first = ConnectionId::dialled(SOURCE_CONNECTIONS | serial << SOURCE_CLIENT_BITS);
         network.number_connections(first.0, 1);
         Self {
             network,
@@ -255,7 +253,7 @@ impl SourceClient {
     }
 
     pub const fn owns(&self, connection: ConnectionId) -> bool {
-        connection.0 >> CONNECTION_BITS == self.first.0 >> CONNECTION_BITS
+        connection.0 >> SOURCE_CLIENT_BITS == self.first.0 >> SOURCE_CLIENT_BITS
     }
 
     pub const fn response_bytes_max(&self) -> usize {

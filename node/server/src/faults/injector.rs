@@ -4,12 +4,10 @@ use std::{collections::VecDeque, mem::take, sync::Arc, thread, time::Duration};
 
 use bytes::Bytes;
 use seedlog_core::{
-    broker::{Broker, CompressedProduce, Input, Output},
+    broker::{Broker, Call, Effect},
     config::OverrideMap,
     ids::ConnectionId,
     protocol::Listener,
-    recording::Call,
-    remote::StoreRequest,
     sorted::{SortedMap, SortedSet},
     storage::Frame,
     time::{Instant, Now},
@@ -22,7 +20,7 @@ use super::{
     rejection::Rejection,
     topics,
 };
-use crate::{Machine, recording::RecordedBroker};
+use crate::{machine::Core, recording::RecordedBroker};
 
 /// How often a thread checks whether a fault that holds it up has ended.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(POLL_MS);
@@ -38,8 +36,8 @@ pub(super) struct Injector {
     connections: SortedMap<ConnectionId, Connection>,
     /// The connections that hold frames.
     holding: SortedSet<ConnectionId>,
-    /// These go to the driver before the broker's next output.
-    outputs: VecDeque<Output>,
+    /// These go to the driver before the broker's next effect.
+    effects: VecDeque<Effect>,
     now: Now,
     next_poll: Instant,
     is_killed: bool,
@@ -84,7 +82,7 @@ impl Injector {
             observer,
             connections: SortedMap::new(),
             holding: SortedSet::new(),
-            outputs: VecDeque::new(),
+            effects: VecDeque::new(),
             now,
             next_poll: now.instant,
             is_killed: false,
@@ -136,8 +134,8 @@ impl Injector {
                     observer.on_held(self.id, connection.endpoint, frame);
                 }
                 self.holding.insert(id);
-                self.outputs
-                    .push_back(Output::PauseReading { connection: id });
+                self.effects
+                    .push_back(Effect::PauseReading { connection: id });
             }
             Some((fault, Action::RejectProduce)) => self.reject(id, frame, fault),
             Some(_) => self.reset(id),
@@ -152,7 +150,7 @@ impl Injector {
 
     /// Returns a request's topics while a fault needs them.
     fn topics_of(&mut self, id: ConnectionId, frame: &Bytes) -> Vec<String> {
-        match self.broker.as_broker() {
+        match self.broker.broker() {
             Some(broker) if !id.is_dialled() && self.registry.matches_topics() => {
                 topics::of_request(broker, frame)
             }
@@ -161,7 +159,7 @@ impl Injector {
     }
 
     fn reject(&mut self, connection: ConnectionId, frame: &Bytes, fault: FaultId) {
-        let parts = self.registry.status(fault).zip(self.broker.as_broker());
+        let parts = self.registry.status(fault).zip(self.broker.broker());
         let Some((rejection, bytes)) =
             parts.and_then(|(it, broker)| Rejection::split(frame, &it.fault, broker))
         else {
@@ -177,7 +175,7 @@ impl Injector {
             .expect("the request is tracked")
             .rejection = Some(rejection);
         self.broker
-            .handle(self.now, Input::Frame { connection, bytes });
+            .call(self.now, Call::Frame { connection, bytes });
     }
 
     /// Remembers a request that the broker is about to handle.
@@ -259,7 +257,7 @@ impl Injector {
             if let Some(on_response) = on_response {
                 on_response(&frame, true);
             }
-            self.outputs.push_back(Output::Send {
+            self.effects.push_back(Effect::Send {
                 connection: id,
                 frame,
             });
@@ -272,8 +270,8 @@ impl Injector {
         };
         let was_hit = connection.inbound_hold.take().is_some();
         if was_hit && !connection.is_paused_by_broker {
-            self.outputs
-                .push_back(Output::ResumeReading { connection: id });
+            self.effects
+                .push_back(Effect::ResumeReading { connection: id });
         }
         for (index, bytes) in take(&mut connection.inbound).into_iter().enumerate() {
             // The faults have counted the first already.
@@ -282,9 +280,9 @@ impl Injector {
             } else if !self.admit(id, &bytes) {
                 continue;
             }
-            self.broker.handle(
+            self.broker.call(
                 self.now,
-                Input::Frame {
+                Call::Frame {
                     connection: id,
                     bytes,
                 },
@@ -326,8 +324,8 @@ impl Injector {
     /// Closes a connection for both the broker and the peer.
     fn reset(&mut self, connection: ConnectionId) {
         self.remove(connection);
-        self.outputs.push_back(Output::Close { connection });
-        self.broker.handle(self.now, Input::Closed { connection });
+        self.effects.push_back(Effect::Close { connection });
+        self.broker.call(self.now, Call::Closed { connection });
     }
 
     fn remove(&mut self, id: ConnectionId) {
@@ -352,16 +350,16 @@ impl Injector {
         );
     }
 
-    fn on_output(&mut self, output: Output) {
-        match output {
-            Output::Send { connection, frame } => return self.on_send(connection, frame),
-            Output::Dial {
+    fn on_effect(&mut self, effect: Effect) {
+        match effect {
+            Effect::Send { connection, frame } => return self.on_send(connection, frame),
+            Effect::Dial {
                 connection, port, ..
             } => self.open(connection, port),
-            Output::Close { connection } => self.remove(connection),
-            Output::PauseReading { connection } | Output::ResumeReading { connection } => {
+            Effect::Close { connection } => self.remove(connection),
+            Effect::PauseReading { connection } | Effect::ResumeReading { connection } => {
                 if let Some(connection) = self.connections.get_mut(&connection) {
-                    connection.is_paused_by_broker = matches!(output, Output::PauseReading { .. });
+                    connection.is_paused_by_broker = matches!(effect, Effect::PauseReading { .. });
                     if connection.inbound_hold.is_some() {
                         return;
                     }
@@ -369,18 +367,19 @@ impl Injector {
             }
             _ => {}
         }
-        self.outputs.push_back(output);
+        self.effects.push_back(effect);
     }
 }
 
-impl Machine for Injector {
-    fn handle(&mut self, now: Now, input: Input) {
+impl Core for Injector {
+    fn call(&mut self, now: Now, call: Call) {
         self.now = now;
         if !self.is_alive() {
             return;
         }
-        let is_forwarded = match &input {
-            Input::Connected {
+
+        let is_forwarded = match &call {
+            Call::Connected {
                 connection,
                 listener,
                 ..
@@ -388,60 +387,42 @@ impl Machine for Injector {
                 self.open(*connection, *listener);
                 true
             }
-            Input::Frame { connection, bytes } => self.admit(*connection, bytes),
-            Input::Closed { connection } => {
+            Call::Frame { connection, bytes } => self.admit(*connection, bytes),
+            Call::CheckedFrame { connection, frame } => self.admit(*connection, frame.frame()),
+            Call::Closed { connection } => {
                 self.remove(*connection);
                 true
             }
             // A held response still needs its segment files.
-            Input::Sent { connection } => self
+            Call::Sent { connection } => self
                 .connections
                 .get(connection)
                 .is_some_and(|it| it.outbound.is_empty()),
-            Input::Timeout => {
+            Call::Timeout => {
                 self.poll_holds();
                 !self.is_killed && self.broker.deadline().is_some_and(|due| due <= now.instant)
             }
             _ => true,
         };
         if is_forwarded {
-            self.broker.handle(now, input);
-        }
-    }
-
-    fn handle_prevalidated(
-        &mut self,
-        now: Now,
-        connection: ConnectionId,
-        request: CompressedProduce,
-    ) {
-        self.now = now;
-        if self.is_alive() && self.admit(connection, request.frame()) {
-            self.broker.handle_prevalidated(now, connection, request);
+            self.broker.call(now, call);
         }
     }
 
     /// A close would overtake the frames that a fault holds, so they are lost with the connection.
-    fn on_end_of_stream(&mut self, now: Now, connection: ConnectionId) -> bool {
-        self.now = now;
-        self.is_alive()
-            && !self.holding.contains(&connection)
-            && self.broker.on_end_of_stream(now, connection)
+    fn takes_end_of_stream(&mut self, connection: ConnectionId) -> bool {
+        self.is_alive() && !self.holding.contains(&connection)
     }
 
-    fn poll_output(&mut self) -> Option<Output> {
+    fn poll_effect(&mut self) -> Option<Effect> {
         while !self.is_killed {
-            if let Some(output) = self.outputs.pop_front() {
-                return Some(output);
+            if let Some(effect) = self.effects.pop_front() {
+                return Some(effect);
             }
-            let output = self.broker.poll_output()?;
-            self.on_output(output);
+            let effect = self.broker.poll_effect()?;
+            self.on_effect(effect);
         }
         None
-    }
-
-    fn poll_store_request(&mut self) -> Option<StoreRequest> {
-        self.broker.poll_store_request().filter(|_| !self.is_killed)
     }
 
     fn deadline(&self) -> Option<Instant> {
@@ -454,26 +435,12 @@ impl Machine for Injector {
             .filter(|_| !self.is_killed)
     }
 
-    fn as_broker(&mut self) -> Option<&mut Broker> {
-        self.broker.as_broker()
-    }
-
-    fn update(&mut self, call: Call) {
-        if let Call::Store(now, ..) | Call::Schemas(now, ..) = &call {
-            self.now = *now;
-            if !self.is_alive() {
-                return;
-            }
-        }
-        self.broker.update(call);
+    fn broker(&mut self) -> Option<&Broker> {
+        self.broker.broker()
     }
 
     fn pending_produce_bytes(&self) -> usize {
         self.broker.pending_produce_bytes()
-    }
-
-    fn on_peer_certificate(&mut self, connection: ConnectionId, name: &str) {
-        self.broker.on_peer_certificate(connection, name);
     }
 
     fn is_authenticated(&self, connection: ConnectionId) -> bool {

@@ -4,7 +4,7 @@ use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use prometheus_client::metrics::{counter::Counter, histogram::Histogram};
 use seedlog_core::{
-    broker::Input,
+    broker::Call,
     ids::ConnectionId,
     protocol::ApiKey,
     sorted::SortedMap,
@@ -88,8 +88,8 @@ impl Recorder {
         self.meters.fsyncs.clone()
     }
 
-    pub(crate) fn on_input(&mut self, now: Instant, input: &Input) {
-        if let Input::Frame { connection, bytes } = input
+    pub(crate) fn on_call(&mut self, now: Instant, call: &Call) {
+        if let Some((connection, bytes)) = call.frame()
             && !connection.is_dialled()
             && let Some(&[high, low, _, _, ref correlation_id @ ..]) = bytes.first_chunk::<8>()
             && let Ok(api) =
@@ -98,7 +98,7 @@ impl Recorder {
             let meters = &self.meters.apis[api];
             meters.requests.inc();
             meters.request_bytes.inc_by(bytes.len() as u64 + 4);
-            let pending = self.pending.entry(*connection).or_default();
+            let pending = self.pending.entry(connection).or_default();
             if pending.len() == PENDING_MAX {
                 pending.pop_front();
             }

@@ -1,41 +1,39 @@
-//! Records a broker's inputs for `seedlog replay`. [`seedlog_core::recording`] has the format.
+//! Records a broker's calls for `seedlog replay`. [`seedlog_core::recording`] has the format.
 
 mod files;
 #[doc(hidden)]
 pub mod panics;
+mod released;
 mod writer;
 
 use std::{collections::VecDeque, fmt, sync::Arc};
 
 use seedlog_core::{
-    broker::{
-        BoxedBroker, Broker, BrokerConfig, CompressedProduce, Identity, Input, Output, mirroring,
-        schemas,
-    },
+    broker::{BoxedBroker, Broker, BrokerConfig, Call, Effect, Identity},
     config::OverrideMap,
     ids::ConnectionId,
     protocol::Listener,
-    recording::{Call, Digest, Entry},
-    remote::StoreRequest,
-    storage::RecordWrite,
+    recording::{Digest, Item, encode_call},
+    storage::RecordBuffer,
     time::{Instant, Now},
 };
 
 #[doc(hidden)]
 pub use self::files::BUILD_ID;
 use self::{files::Settings, writer::Recorder};
-use crate::{Machine, oidc::KeySet};
+use crate::{machine::Core, oidc::KeySet};
 
 /// A broker that records its inputs if `seedlog.record.dir` is set. Pass [`Self::new`] to [`run`](crate::run).
 ///
-/// A change through [`Machine::as_broker`] is not recorded.
+/// A change through [`Machine::as_broker`](crate::Machine::as_broker) is not recorded.
 pub struct RecordedBroker {
     broker: BoxedBroker,
     recorder: Option<Recorder>,
     digest: Digest,
-    /// Outputs that the digest covers and the driver has not taken.
-    outputs: VecDeque<Output>,
-    store_requests: VecDeque<StoreRequest>,
+    /// Effects that the digest covers and the driver has not taken.
+    effects: VecDeque<Effect>,
+    /// The digest needs the bytes of the journal's records, so they are assembled here while a recording runs.
+    record_buffer: RecordBuffer,
 }
 
 impl fmt::Debug for RecordedBroker {
@@ -53,118 +51,77 @@ impl RecordedBroker {
         let mut recorder = Settings::of(&config)
             .and_then(|settings| Recorder::start(&settings, config.node_id, now.wall));
         recorder.take_if(|it| {
-            !it.append(|buffer| {
-                Entry::Start(Box::new(config.clone()), identity, now).encode(buffer)
-            })
+            !it.append(|buffer| Item::Start(Box::new(config.clone()), identity, now).encode(buffer))
         });
-        let broker = BoxedBroker::new(Broker::new(config, identity, now));
+
         let mut machine = Self {
-            broker,
+            broker: BoxedBroker::new(Broker::new(config, identity, now)),
             recorder,
             digest: Digest::default(),
-            outputs: VecDeque::new(),
-            store_requests: VecDeque::new(),
+            effects: VecDeque::new(),
+            record_buffer: RecordBuffer::default(),
         };
-        machine.record_outputs();
+        machine.record_effects(Broker::poll_effect);
         machine
     }
 
-    /// Every change of a recorded broker goes through here.
-    fn call(&mut self, call: Call) {
+    /// Every change of a recorded broker goes through here. `poll` takes the effects that the digest must cover.
+    fn record(&mut self, now: Now, call: Call, poll: fn(&mut Broker) -> Option<Effect>) {
+        // The call is written first, so that the recording includes one that panics.
         self.recorder
-            .take_if(|recorder| !recorder.append(|buffer| call.encode(buffer)));
-        apply(&mut self.broker, call);
-        self.record_outputs();
+            .take_if(|recorder| !recorder.append(|buffer| encode_call(now, &call, buffer)));
+        apply(&mut self.broker, now, call);
+        self.record_effects(poll);
     }
 
-    fn record_outputs(&mut self) {
+    fn record_effects(&mut self, poll: fn(&mut Broker) -> Option<Effect>) {
         self.recorder.take_if(|recorder| {
-            while let Some(output) = self.broker.poll_output() {
-                self.digest.add(&output);
-                self.outputs.push_back(output);
+            while let Some(effect) = poll(&mut self.broker) {
+                let effect = effect.assemble(&mut self.record_buffer);
+                self.digest.add_effect(&effect);
+                self.effects.push_back(effect);
             }
-            while let Some(request) = self.broker.poll_store_request() {
-                self.digest.add_store_request(&request);
-                self.store_requests.push_back(request);
-            }
-            !recorder.append(|buffer| Entry::Digest(self.digest.value()).encode(buffer))
+            !recorder.append(|buffer| Item::Digest(self.digest.value()).encode(buffer))
         });
     }
 }
 
 /// Makes a call, for both a running node and a replay.
 #[doc(hidden)]
-pub fn apply(broker: &mut Broker, call: Call) {
-    match call {
-        Call::Input(now, input) => broker.handle(now, input),
-        Call::Prevalidated(now, connection, request) => {
-            broker.handle_prevalidated(now, connection, request)
-        }
-        Call::PeerCertificate(connection, name) => broker.on_peer_certificate(connection, &name),
-        Call::Volume(total_bytes, usable_bytes) => broker.set_volume(total_bytes, usable_bytes),
-        Call::FsyncProgress(oldest_seq) => broker.on_fsync_progress(oldest_seq),
-        Call::TokenKeys(now, listener, keys) => {
-            if let Ok(keys) = KeySet::parse(&keys) {
-                broker.set_token_keys(now, listener, Arc::new(keys));
-            }
-        }
-        Call::Store(now, id, result) => broker.on_store_result(now, id, &result),
-        Call::DialFailed(connection, reason) => {
-            mirroring::on_dial_failed(broker, connection, &reason)
-        }
-        Call::EndOfStream(now, connection) => broker.on_end_of_stream(now, connection),
-        Call::RequestsWaited(seconds) => broker.on_requests_waited(seconds),
-        Call::Schemas(now, id, command) => schemas::submit(broker, now, id, command),
-        _ => unreachable!("the node knows every call of its core"),
+#[inline]
+pub fn apply(broker: &mut Broker, now: Now, mut call: Call) {
+    // A recording keeps an issuer's keys as text, and the core cannot parse that.
+    if let Call::TokenKeys {
+        key_set, verifier, ..
+    } = &mut call
+        && let Ok(keys) = KeySet::parse(key_set)
+    {
+        *verifier = Some(Arc::new(keys));
     }
+    broker.call(now, call);
 }
 
-impl Machine for RecordedBroker {
-    fn handle(&mut self, now: Now, input: Input) {
+impl Core for RecordedBroker {
+    fn call(&mut self, now: Now, call: Call) {
         match self.recorder {
-            Some(_) => self.call(Call::Input(now, input)),
-            None => self.broker.handle(now, input),
+            Some(_) => self.record(now, call, Broker::poll_effect),
+            None => apply(&mut self.broker, now, call),
         }
     }
 
-    fn handle_prevalidated(
-        &mut self,
-        now: Now,
-        connection: ConnectionId,
-        request: CompressedProduce,
-    ) {
-        self.call(Call::Prevalidated(now, connection, request));
-    }
-
-    fn on_peer_certificate(&mut self, connection: ConnectionId, name: &str) {
-        self.call(Call::PeerCertificate(connection, name.to_owned()));
-    }
-
-    fn update(&mut self, call: Call) {
-        self.call(call);
-    }
-
-    fn as_broker(&mut self) -> Option<&mut Broker> {
-        Some(&mut self.broker)
-    }
-
-    fn poll_output(&mut self) -> Option<Output> {
-        if self.outputs.is_empty() {
-            return self.broker.poll_output();
+    fn poll_effect(&mut self) -> Option<Effect> {
+        if self.effects.is_empty() {
+            return self.broker.poll_effect();
         }
-        self.outputs.pop_front()
+        self.effects.pop_front()
     }
 
-    /// While a recording runs, its digest has taken every output already.
-    #[inline]
-    fn take_record_write(&mut self) -> Option<RecordWrite> {
-        self.broker.take_record_write()
+    fn broker(&mut self) -> Option<&Broker> {
+        Some(&self.broker)
     }
 
-    fn poll_store_request(&mut self) -> Option<StoreRequest> {
-        self.store_requests
-            .pop_front()
-            .or_else(|| self.broker.poll_store_request())
+    fn takes_end_of_stream(&mut self, _connection: ConnectionId) -> bool {
+        true
     }
 
     fn deadline(&self) -> Option<Instant> {

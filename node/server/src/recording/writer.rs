@@ -11,7 +11,7 @@ use std::{
 
 use seedlog_core::{
     ids::NodeId,
-    recording::{Compressor, ENTRY_BYTES_MAX, Entry},
+    recording::{Compressor, ENTRY_BYTES_MAX, Item},
     time::Timestamp,
 };
 
@@ -110,7 +110,7 @@ impl Queue {
     ) -> io::Result<()> {
         let (mut compressor, mut entries, mut bytes) = (Compressor::new()?, Vec::new(), Vec::new());
 
-        Entry::Build(BUILD_ID.clone()).encode(&mut entries);
+        Item::Build(BUILD_ID.clone()).encode(&mut entries);
         loop {
             for chunk in entries.chunks(CHUNK_BYTES) {
                 bytes.clear();

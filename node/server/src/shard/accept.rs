@@ -3,7 +3,11 @@
 use std::{cell::RefCell, future::poll_fn, io, net::SocketAddr, rc::Rc, time::Duration};
 
 use rustix::net::sockopt::set_socket_keepalive;
-use seedlog_core::{broker::Input, ids::ConnectionId, sorted::StableSort};
+use seedlog_core::{
+    broker::{Call, ConnectionRates},
+    ids::ConnectionId,
+    sorted::StableSort,
+};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::{
@@ -23,6 +27,7 @@ use crate::tls::Tls;
 pub(super) struct Accepted {
     addresses: Addresses,
     listeners: ListenerLimits,
+    rates: ConnectionRates,
     /// Counts the throttled connections that are still open.
     throttled: Permit,
 }
@@ -96,14 +101,14 @@ fn unless_throttled(
     peer: SocketAddr,
     listener: u16,
 ) -> Option<TcpStream> {
-    let (now, is_of_nodes) = (
-        shard.clock.instant(),
-        shard.limits.listeners_of_nodes.contains(&listener),
-    );
-    let broker = shard.machine.as_broker().filter(|_| !is_of_nodes);
-    let Some(delay) = broker.and_then(|it| it.throttle_connection(now, peer.ip())) else {
+    let now = shard.clock.instant();
+    let is_of_nodes = shard.limits.listeners_of_nodes.contains(&listener);
+    let broker = shard.machine.broker().filter(|_| !is_of_nodes);
+    let rates = &mut shard.accepted.rates;
+    let Some(delay) = broker.and_then(|it| it.throttle_connection(rates, now, peer.ip())) else {
         return Some(stream);
     };
+
     shard.reject(peer, "connection_creation_rate");
     if Rc::strong_count(&shard.accepted.throttled) <= THROTTLED_MAX {
         let held = (stream, Rc::clone(&shard.accepted.throttled));
@@ -136,13 +141,16 @@ fn serve(
         let mut connection = Connection::new(socket, peer, origin, now);
         connection.login = shard.security.uses_sasl(listener).then_some(login);
         shard.connections.insert(id, connection);
-        shard.feed(Input::Connected {
+        shard.feed(Call::Connected {
             connection: id,
             peer,
             listener,
         });
         if let Some(name) = principal {
-            shard.machine.on_peer_certificate(id, &name);
+            shard.feed(Call::PeerCertificate {
+                connection: id,
+                name,
+            });
         }
         id
     });
@@ -170,7 +178,7 @@ impl Shard {
         if !is_of_nodes && held >= self.limits.connections_max {
             return Some("max.connections");
         }
-        let broker = self.machine.as_broker()?;
+        let broker = self.machine.broker()?;
         self.accepted
             .listeners
             .reached(broker, (listener, is_of_nodes), self.clock.instant())
@@ -226,7 +234,7 @@ impl Shard {
     pub(super) fn set_limits(&mut self, all: usize, per_address: usize) {
         self.limits.connections_max = all.min(self.connections_room);
         self.limits.connections_per_address_max = per_address;
-        if let Some(broker) = self.machine.as_broker() {
+        if let Some(broker) = self.machine.broker() {
             self.accepted
                 .addresses
                 .set_overrides(broker.connection_overrides());

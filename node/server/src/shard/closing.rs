@@ -3,7 +3,7 @@
 use std::io;
 
 use seedlog_core::{
-    broker::Input,
+    broker::Call,
     ids::ConnectionId,
     storage::{FileId, StorageFault},
 };
@@ -20,10 +20,10 @@ impl Shard {
             let peer = connection.peer();
             self.log_tls_failure(None, &peer.to_string(), &error);
             tracing::debug!(%error, connection = id.0, "connection failed");
-        } else if !id.is_dialled() && self.machine.on_end_of_stream(self.now, id) {
+        } else if !id.is_dialled() && self.machine.takes_end_of_stream(id) {
             connection.has_ended = true;
             connection.active = self.now.instant;
-            return self.process_outputs();
+            return self.feed(Call::EndOfStream { connection: id });
         } else {
             // Responses that need only this turn's writes are still sent.
             self.settle();
@@ -36,17 +36,16 @@ impl Shard {
     pub(super) fn on_unreadable(&mut self, id: ConnectionId, file: FileId, fault: StorageFault) {
         tracing::warn!(%fault, connection = id.0, "closed connection: cannot read the records of a Fetch response");
         if self.remove(id) {
-            let input = Input::Closed { connection: id };
-            self.machine.handle(self.now, input);
+            self.machine.call(self.now, Call::Closed { connection: id });
         }
-        let input = Input::RangeUnreadable { file, fault };
-        self.machine.handle(self.now, input);
+        self.machine
+            .call(self.now, Call::RangeUnreadable { file, fault });
     }
 
     /// Closes a connection whose peer has disconnected or misbehaved.
     pub(super) fn drop_connection(&mut self, id: ConnectionId) {
         if self.remove(id) {
-            self.feed(Input::Closed { connection: id });
+            self.feed(Call::Closed { connection: id });
         }
     }
 

@@ -9,7 +9,7 @@ use std::{
 
 use bytes::Bytes;
 use seedlog_core::{
-    broker::{CompressedProduce, Input},
+    broker::{Call, CheckedFrame},
     ids::ConnectionId,
     protocol::{ApiKey, FrameStage},
     storage::Frame,
@@ -276,7 +276,7 @@ impl Shard {
         if is_large {
             self.files.write_pending(&mut self.completed);
             self.feed_completions();
-            self.process_outputs();
+            self.process_effects();
         }
     }
 
@@ -285,17 +285,14 @@ impl Shard {
         &mut self,
         connection: ConnectionId,
         bytes: Bytes,
-        checked: Option<CompressedProduce>,
+        checked: Option<Box<CheckedFrame>>,
     ) {
         let is_produce =
             !connection.is_dialled() && bytes.starts_with(&ApiKey::Produce.key().to_be_bytes());
-        let input = Input::Frame { connection, bytes };
-        self.record(&input);
-        match checked {
-            Some(request) => (self.machine).handle_prevalidated(self.now, connection, request),
-            None => self.machine.handle(self.now, input),
-        }
-        self.process_outputs();
+        self.feed(match checked {
+            Some(frame) => Call::CheckedFrame { connection, frame },
+            None => Call::Frame { connection, bytes },
+        });
         if is_produce && self.threads.is_enabled() {
             self.on_produce_fed(connection);
         }
@@ -406,7 +403,7 @@ impl Shard {
         let connection = self.connections.get_mut(&id).expect("it was flushed");
         match flushed {
             Flushed::All if connection.closing => self.remove_connection(id),
-            Flushed::All => self.feed(Input::Sent { connection: id }),
+            Flushed::All => self.feed(Call::Sent { connection: id }),
             // The task must poll for write readiness itself.
             Flushed::Blocked => self.wake(id),
             Flushed::Share => {
@@ -420,7 +417,7 @@ impl Shard {
             }
             Flushed::Unreadable(file, fault) => {
                 self.on_unreadable(id, file, fault);
-                self.process_outputs();
+                self.process_effects();
             }
         }
     }

@@ -11,12 +11,11 @@ use std::{
 
 use seedlog_core::{
     broker::{
-        Input,
+        Call,
         mirroring::{self, DialledLink},
     },
     client::Address,
     ids::ConnectionId,
-    recording::Call,
 };
 use tokio::{net::TcpStream, task::AbortHandle};
 
@@ -71,11 +70,15 @@ async fn connect(shard: Rc<RefCell<Shard>>, request: DialRequest) {
         shard.log_tls_failure(None, &format!("{}:{}", request.host, request.port), &error);
         if shard.dials.under_way.remove(&id).is_some() {
             if request.link.is_some() {
-                shard
-                    .machine
-                    .update(Call::DialFailed(id, error.to_string()));
+                let reason = error.to_string();
+                shard.turn(|shard| {
+                    shard.feed(Call::DialFailed {
+                        connection: id,
+                        reason,
+                    })
+                });
             }
-            shard.turn(|shard| shard.feed(Input::Closed { connection: id }));
+            shard.turn(|shard| shard.feed(Call::Closed { connection: id }));
         }
         return;
     }
@@ -116,7 +119,7 @@ fn admit(
         let connection =
             Connection::new(socket, peer, Origin::Dialled(request.frame_bytes_max), now);
         shard.connections.insert(id, connection);
-        shard.feed(Input::Dialled { connection: id });
+        shard.feed(Call::Dialled { connection: id });
     });
     Ok(())
 }
@@ -141,7 +144,7 @@ impl Shard {
     ) {
         let link = self
             .machine
-            .as_broker()
+            .broker()
             .and_then(|it| mirroring::dialled_link(it, id));
         self.dials.requests.push_back(DialRequest {
             link: link.map(|it| (self.security.link_files.clone(), it)),

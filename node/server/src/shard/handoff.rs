@@ -15,7 +15,7 @@ use std::{
 };
 
 use seedlog_core::{
-    broker::Input,
+    broker::Call,
     ids::ConnectionId,
     protocol::FrameStage,
     storage::{FileId, Frame, StorageFault},
@@ -233,7 +233,7 @@ impl Shard {
                 connection.active = self.now.instant;
                 thread.sent_responses = responses;
                 if !thread.has_unsent() && !connection.closing {
-                    self.feed(Input::Sent { connection: id });
+                    self.feed(Call::Sent { connection: id });
                 }
             }
             Outcome::Returned(returned) => self.on_returned(id, *returned),

@@ -5,7 +5,7 @@
 use std::{env, io, num::NonZero, thread};
 
 use bytes::Bytes;
-use seedlog_core::broker::CompressedProduce;
+use seedlog_core::broker::CheckedFrame;
 use tokio::{
     runtime::{Builder, Handle, Runtime},
     sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel},
@@ -112,7 +112,7 @@ impl IoThreads {
         let bytes_min = self.handoff_bytes_min / 2;
         self.policy == Policy::ForDecompression
             && frame.len() >= bytes_min
-            && CompressedProduce::decode(frame, bytes_min).is_some()
+            && CheckedFrame::decode(frame, bytes_min).is_some()
     }
 
     /// Returns whether the event loop decompresses too. It would otherwise be idle while a lone thread does all the work.

@@ -3,7 +3,7 @@
 use std::{fmt::Write as _, time::Duration};
 
 use seedlog_core::{
-    broker::Input,
+    broker::Call,
     event::{Event, MetadataChange},
     ids::ConnectionId,
     protocol::ApiKey,
@@ -36,15 +36,13 @@ pub(super) struct TurnWork {
 }
 
 impl TurnWork {
-    pub(super) fn on_input(&mut self, input: &Input) {
-        match input {
-            Input::Frame { connection, bytes } => {
-                let key = bytes.first_chunk().copied().unwrap_or_default();
-                self.first_frame.get_or_insert((*connection, key));
-                self.frames += 1;
-            }
-            Input::Timeout => self.timeouts += 1,
-            _ => {}
+    pub(super) fn on_call(&mut self, call: &Call) {
+        if let Some((connection, bytes)) = call.frame() {
+            let key = bytes.first_chunk().copied().unwrap_or_default();
+            self.first_frame.get_or_insert((connection, key));
+            self.frames += 1;
+        } else if matches!(call, Call::Timeout) {
+            self.timeouts += 1;
         }
     }
 

@@ -11,10 +11,10 @@ use std::{
 
 use seedlog_core::{
     admission::{Admission, PartialFrame},
+    broker::Call,
     broker::mirroring::is_source,
     ids::ConnectionId,
     planted::PlantedSet,
-    recording::Call,
     sorted::{SortedMap, StableSort},
 };
 
@@ -263,7 +263,8 @@ impl Shard {
             (slow, oversized, state.admission.waited_sweeps())
         });
         if waited > 0 {
-            self.machine.update(Call::RequestsWaited(waited));
+            self.machine
+                .call(self.now, Call::RequestsWaited { seconds: waited });
         }
         if let Some(first) = slow.first() {
             let peer = self.connections[first].peer();
@@ -282,7 +283,7 @@ impl Shard {
             let connection = self.connections.get(&id).filter(|it| it.has_unsent());
             connection.map(|it| it.active)
         };
-        let broker = self.machine.as_broker();
+        let broker = self.machine.broker();
         let stalled = broker.map(|it| it.stalled_readers(self.now.instant, &last_progress));
         let stalled = stalled.unwrap_or_default();
         if let Some(first) = stalled.first().and_then(|id| self.connections.get(id)) {

@@ -8,7 +8,7 @@ use std::{cell::RefCell, io, panic::resume_unwind, rc::Rc, task::Waker, time::Du
 
 use rustc_hash::FxHashMap;
 use seedlog_core::{
-    broker::{Input, Output},
+    broker::{Call, Effect},
     event::Event,
     ids::ConnectionId,
     storage::{Completion, FileOp, StorageOp},
@@ -18,7 +18,7 @@ use seedlog_core::{
 use crate::{
     Clock,
     files::{Done, Files},
-    machine::Machine,
+    machine::{Adapter, Core, Machine},
     monitor::Monitor,
     tls::NodeSecurity,
 };
@@ -85,15 +85,16 @@ pub fn serve<M: Machine + 'static>(
     observer: Observer,
     stop: Stop,
 ) -> io::Result<Exit> {
-    serve_boxed(ground, limits, clock, Box::new(machine), observer, stop)
+    let machine = Box::new(Adapter::new(machine));
+    drive(ground, limits, clock, machine, observer, stop)
 }
 
 /// Has no type parameter, so that the event loop is compiled once, and in this optimised crate.
-fn serve_boxed(
+pub(crate) fn drive(
     ground: ShardResources,
     limits: Limits,
     clock: Clock,
-    machine: Box<dyn Machine>,
+    machine: Box<dyn Core>,
     observer: Observer,
     stop: Stop,
 ) -> io::Result<Exit> {
@@ -142,7 +143,8 @@ fn serve_boxed(
         stopped: false,
         fatal: None,
         timer: None,
-        queues: Queues::default(),
+        store: store::StoreQueue::default(),
+        schemas: schemas::SchemaCommands::default(),
         main: None,
         work: long_turns::TurnWork::default(),
         long_turns: long_turns::LongTurns::default(),
@@ -172,18 +174,11 @@ fn serve_boxed(
     exit
 }
 
-/// The machine's results that are not outputs.
-#[derive(Default)]
-struct Queues {
-    store: store::StoreQueue,
-    schemas: schemas::SchemaCommands,
-}
-
 struct Shard {
     clock: Clock,
     /// Both clocks at the start of the turn.
     now: Now,
-    machine: Box<dyn Machine>,
+    machine: Box<dyn Core>,
     files: Files,
     limits: Limits,
     /// The descriptor budget for connections.
@@ -218,7 +213,8 @@ struct Shard {
     fatal: Option<String>,
     /// The sleeping timer task, and when it next wakes.
     timer: Option<(Waker, Instant)>,
-    queues: Queues,
+    store: store::StoreQueue,
+    schemas: schemas::SchemaCommands,
     main: Option<Waker>,
     work: long_turns::TurnWork,
     long_turns: long_turns::LongTurns,
@@ -226,7 +222,7 @@ struct Shard {
 }
 
 impl Shard {
-    /// Runs one turn: `act` feeds the machine, then its outputs are sent.
+    /// Runs one turn: `act` feeds the machine, then its effects are sent.
     fn turn<T>(&mut self, act: impl FnOnce(&mut Self) -> T) -> T {
         let begin = self.begin_turn();
         let result = act(self);
@@ -253,8 +249,6 @@ impl Shard {
             self.settle();
         }
         self.report_held_bytes();
-        self.queues.store.take_requests(&mut *self.machine);
-        self.queues.schemas.take_outcomes(&mut *self.machine);
         self.wake_timer();
         if self.deferred.is_ready(&mut self.files)
             && let Some(waker) = self.later.take()
@@ -287,7 +281,7 @@ impl Shard {
             self.files.write_pending(&mut self.completed);
             if !self.completed.is_empty() {
                 self.feed_completions();
-                self.process_outputs();
+                self.process_effects();
             } else if self.dirty.is_empty() {
                 if !self.files.sync_waiting(&mut self.completed) {
                     return;
@@ -297,24 +291,24 @@ impl Shard {
         }
     }
 
-    /// Feeds one input and processes its outputs.
-    fn feed(&mut self, input: Input) {
-        self.record(&input);
-        self.machine.handle(self.now, input);
-        self.process_outputs();
+    /// Makes one call and processes its effects.
+    fn feed(&mut self, call: Call) {
+        self.record(&call);
+        self.machine.call(self.now, call);
+        self.process_effects();
     }
 
-    fn record(&mut self, input: &Input) {
-        self.work.on_input(input);
+    fn record(&mut self, call: &Call) {
+        self.work.on_call(call);
         if let Some(recorder) = &mut self.monitor.recorder {
-            recorder.on_input(self.now.instant, input);
+            recorder.on_call(self.now.instant, call);
         }
     }
 
-    /// Processes the machine's outputs, feeding back immediate completions, and then some deferred operations.
-    fn process_outputs(&mut self) {
+    /// Processes the machine's effects, feeding back immediate completions, and then some deferred operations.
+    fn process_effects(&mut self) {
         loop {
-            self.process_immediate_outputs();
+            self.process_immediate_effects();
             self.deferred.budgeted_bytes = self.machine.pending_produce_bytes();
             if !self.deferred.is_ready(&mut self.files) || self.share_used() {
                 return;
@@ -338,46 +332,46 @@ impl Shard {
             && self.clock.instant().since(self.now.instant) >= DIRECTORIES_SHARE
     }
 
-    fn process_immediate_outputs(&mut self) {
-        while let Some(output) = self.poll_output() {
-            match output {
-                Output::Send { connection, frame } => self.on_send(connection, frame),
-                Output::Storage(op) => {
-                    let is_long = || self.write_time.is_used_up(self.clock, self.now.instant);
-                    if let Some(op) = self.deferred.take(op, &mut self.files, is_long) {
-                        self.submit(op);
+    fn process_immediate_effects(&mut self) {
+        while let Some(effect) = self.machine.poll_effect() {
+            match effect {
+                Effect::Send { connection, frame } => self.on_send(connection, frame),
+                Effect::Storage(op) => self.on_storage(op),
+                Effect::RecordWrite(write) => {
+                    if let Some(op) = self.files.submit_record(write) {
+                        self.on_storage(op);
                     }
                 }
-                Output::Close { connection } => self.on_close(connection),
-                Output::Dial {
+                Effect::Store(request) => self.store.submit(request),
+                Effect::Schemas(id, outcome) => self.schemas.complete(id, *outcome),
+                Effect::Close { connection } => self.on_close(connection),
+                Effect::Dial {
                     connection,
                     host,
                     port,
                     frame_bytes_max,
                 } => self.on_dial(connection, host, port, frame_bytes_max),
-                Output::PauseReading { connection } => self.set_paused(connection, true),
-                Output::ResumeReading { connection } => self.set_paused(connection, false),
-                Output::LimitConnections { all, per_address } => self.set_limits(all, per_address),
-                Output::Event(event) => self.on_event(&event),
-                Output::Stopped => {
+                Effect::PauseReading { connection } => self.set_paused(connection, true),
+                Effect::ResumeReading { connection } => self.set_paused(connection, false),
+                Effect::LimitConnections { all, per_address } => self.set_limits(all, per_address),
+                Effect::Event(event) => self.on_event(&event),
+                Effect::Stopped => {
                     self.stopped = true;
                     if let Some(waker) = self.main.take() {
                         waker.wake();
                     }
                 }
+                _ => unreachable!("the node knows every effect of its core"),
             }
         }
     }
 
-    /// Takes the machine's next output. A journal record goes to a worker unassembled, if it can.
-    #[inline]
-    fn poll_output(&mut self) -> Option<Output> {
-        if let Some(write) = self.machine.take_record_write()
-            && let Some(op) = self.files.submit_record(write)
-        {
-            return Some(Output::Storage(op));
+    /// Submits an operation now, unless it must wait for a later turn.
+    fn on_storage(&mut self, op: StorageOp) {
+        let is_long = || self.write_time.is_used_up(self.clock, self.now.instant);
+        if let Some(op) = self.deferred.take(op, &mut self.files, is_long) {
+            self.submit(op);
         }
-        self.machine.poll_output()
     }
 
     fn set_paused(&mut self, id: ConnectionId, is_paused: bool) {
@@ -408,13 +402,13 @@ impl Shard {
     fn feed_completions(&mut self) {
         self.work.on_completions(&self.completed);
         // Feed completions together, so that the machine requests one fsync for all.
-        let input = match self.completed.len() {
+        let call = match self.completed.len() {
             0 => return,
-            1 => self.completed.pop().map(Input::Storage),
-            _ => Some(Input::StorageMany(std::mem::take(&mut self.completed))),
+            1 => self.completed.pop().map(Call::Storage),
+            _ => Some(Call::StorageMany(std::mem::take(&mut self.completed))),
         };
-        if let Some(input) = input {
-            self.machine.handle(self.now, input);
+        if let Some(call) = call {
+            self.machine.call(self.now, call);
         }
     }
 
@@ -423,14 +417,14 @@ impl Shard {
             Done::Storage(completion, file) => {
                 self.files.on_done(completion, file, &mut self.completed);
                 self.feed_completions();
-                self.process_outputs();
+                self.process_effects();
             }
             // The end of the turn wakes the task that runs the operation.
             Done::Created => {}
             Done::Copied(copied) => {
                 self.files.on_copied(copied, &mut self.completed);
                 self.feed_completions();
-                self.process_outputs();
+                self.process_effects();
             }
             Done::Warmed(id, result) => {
                 let Some(socket) = self.connections.get_mut(&id).and_then(Connection::socket)
@@ -445,7 +439,7 @@ impl Shard {
                     Err(fault) => {
                         if let Some(file) = socket.outbound.first_file() {
                             self.on_unreadable(id, file, fault);
-                            self.process_outputs();
+                            self.process_effects();
                         }
                     }
                 }

@@ -2,10 +2,7 @@
 
 use std::{cell::RefCell, rc::Rc};
 
-use seedlog_core::{
-    broker::{Input, LimitUsage, mirroring},
-    recording::Call,
-};
+use seedlog_core::broker::{Call, LimitUsage, mirroring};
 
 use super::Shard;
 use crate::monitor::{Query, Snapshot};
@@ -22,12 +19,12 @@ pub(super) async fn serve_queries(shard: Rc<RefCell<Shard>>) {
                 let _ = response.send(
                     shard
                         .machine
-                        .as_broker()
+                        .broker()
                         .is_some_and(|broker| broker.is_ready()),
                 );
             }
             Query::InSync(response) => {
-                let _ = response.send(shard.machine.as_broker().is_some_and(|it| it.is_in_sync()));
+                let _ = response.send(shard.machine.broker().is_some_and(|it| it.is_in_sync()));
             }
             Query::Snapshot(response) => {
                 shard.work.monitoring_queries += 1;
@@ -54,20 +51,25 @@ impl Shard {
         let usage = self.limit_usage();
         self.monitor.check_usage(self.clock.instant(), &usage);
         if let Some(volume) = self.files.volume() {
-            self.machine.update(Call::Volume(volume.size, volume.free));
+            let call = Call::Volume {
+                total_bytes: volume.size,
+                usable_bytes: volume.free,
+            };
+            self.machine.call(self.now, call);
         }
     }
 
     /// Runs the machine's timers, including the disk stall check.
     pub(super) fn on_timeout(&mut self) {
-        if let Some(oldest) = self.files.take_fsync_progress() {
-            self.machine.update(Call::FsyncProgress(oldest));
+        if let Some(oldest_seq) = self.files.take_fsync_progress() {
+            self.machine
+                .call(self.now, Call::FsyncProgress { oldest_seq });
         }
-        self.feed(Input::Timeout);
+        self.feed(Call::Timeout);
     }
 
     fn limit_usage(&mut self) -> Vec<LimitUsage> {
-        let broker = self.machine.as_broker();
+        let broker = self.machine.broker();
         let mut usage = broker.map_or_else(Vec::new, |it| it.limit_usage());
         usage.push(LimitUsage {
             resource: "connections",
@@ -79,7 +81,7 @@ impl Shard {
     }
 
     fn snapshot(&mut self) -> Option<Snapshot> {
-        let broker = self.machine.as_broker()?;
+        let broker = self.machine.broker()?;
         Some(Snapshot {
             status: broker.status()?,
             store: broker.store_status(),

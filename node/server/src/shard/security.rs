@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use seedlog_core::recording::Call;
+use seedlog_core::broker::Call;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
@@ -94,11 +94,15 @@ pub(super) async fn reload_certificates(shard: Rc<RefCell<Shard>>) {
 pub(super) fn follow_issuers(shard: &Rc<RefCell<Shard>>) {
     for (listener, issuer) in shard.borrow().security.issuers().iter().cloned() {
         let shard = Rc::clone(shard);
-        let apply = move |keys| {
+        let apply = move |key_set| {
             let shard = &mut *shard.borrow_mut();
-            shard
-                .machine
-                .update(Call::TokenKeys(shard.clock.instant(), listener, keys));
+            let call = Call::TokenKeys {
+                fetched_at: shard.clock.instant(),
+                listener,
+                key_set,
+                verifier: None,
+            };
+            shard.machine.call(shard.now, call);
         };
         spawn(async move { issuer.follow(apply).await });
     }

@@ -3,7 +3,7 @@
 use std::{cell::RefCell, rc::Rc};
 
 use seedlog_core::{
-    recording::Call,
+    broker::Call,
     remote::{StoreError, StoreRequest},
 };
 use tokio::{
@@ -12,17 +12,15 @@ use tokio::{
 };
 
 use super::{Shard, tasks::spawn};
-use crate::{machine::Machine, remote::ObjectStore};
+use crate::remote::ObjectStore;
 
 /// The queue to the task that starts requests. Neither exists without tiered storage.
 #[derive(Default)]
 pub(super) struct StoreQueue(Option<UnboundedSender<StoreRequest>>);
 
 impl StoreQueue {
-    pub(super) fn take_requests(&self, machine: &mut dyn Machine) {
-        while let Some(sender) = &self.0
-            && let Some(request) = machine.poll_store_request()
-        {
+    pub(super) fn submit(&self, request: StoreRequest) {
+        if let Some(sender) = &self.0 {
             // The receiver is dropped only when the event loop ends.
             let _ = sender.send(request);
         }
@@ -32,7 +30,7 @@ impl StoreQueue {
 pub(super) fn start(shard: &Rc<RefCell<Shard>>, store: Option<ObjectStore>) {
     let Some(store) = store else { return };
     let (sender, mut requests) = unbounded_channel();
-    shard.borrow_mut().queues.store = StoreQueue(Some(sender));
+    shard.borrow_mut().store = StoreQueue(Some(sender));
     let shard = Rc::clone(shard);
     spawn(async move {
         while let Some(request) = requests.recv().await {
@@ -46,8 +44,7 @@ async fn perform(shard: Rc<RefCell<Shard>>, store: ObjectStore, request: StoreRe
     let result = spawn_blocking(move || store.perform(&op))
         .await
         .unwrap_or_else(|_| Err(StoreError::Failed("the request was aborted".to_owned())));
-    shard.borrow_mut().turn(|shard| {
-        shard.machine.update(Call::Store(shard.now, id, result));
-        shard.process_outputs();
-    });
+    shard
+        .borrow_mut()
+        .turn(|shard| shard.feed(Call::Store { id, result }));
 }

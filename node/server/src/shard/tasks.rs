@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use seedlog_core::{broker::Input, ids::ConnectionId, sorted::StableSort, time::Instant};
+use seedlog_core::{broker::Call, ids::ConnectionId, sorted::StableSort, time::Instant};
 use tokio::{
     sync::mpsc::{UnboundedReceiver, unbounded_channel},
     task::JoinHandle,
@@ -81,7 +81,7 @@ pub(super) async fn run(
     spawn(sweep(Rc::clone(&shard)));
     spawn(serve_queries(Rc::clone(&shard)));
     shard.borrow_mut().start_monitoring();
-    shard.borrow_mut().turn(Shard::process_outputs);
+    shard.borrow_mut().turn(Shard::process_effects);
 
     let mut is_stopping = false;
     loop {
@@ -98,7 +98,7 @@ pub(super) async fn run(
                 is_stopping = true;
                 tracing::info!("shutting down; send the signal again to exit immediately");
                 accepting.drain(..).for_each(|task| task.abort());
-                shard.borrow_mut().turn(|shard| shard.feed(Input::Stop));
+                shard.borrow_mut().turn(|shard| shard.feed(Call::Stop));
             }
         }
     }
@@ -208,7 +208,7 @@ async fn deferred(shard: Shared) {
             Poll::Pending
         })
         .await;
-        shard.borrow_mut().turn(Shard::process_outputs);
+        shard.borrow_mut().turn(Shard::process_effects);
         // Sockets and timers have their turn in between.
         tokio::task::yield_now().await;
     }

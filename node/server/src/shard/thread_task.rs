@@ -17,7 +17,7 @@ use std::{
 
 use bytes::Bytes;
 use seedlog_core::{
-    batch::Validator, broker::CompressedProduce, ids::ConnectionId, protocol::FrameLimits,
+    batch::Validator, broker::CheckedFrame, ids::ConnectionId, protocol::FrameLimits,
 };
 use tokio::{
     sync::mpsc::{UnboundedReceiver, UnboundedSender},
@@ -70,7 +70,7 @@ pub(super) enum Outcome {
 pub(super) struct Frame {
     pub(super) bytes: Bytes,
     /// The batches, if it is a Produce request that was worth checking here.
-    pub(super) checked: Option<CompressedProduce>,
+    pub(super) checked: Option<Box<CheckedFrame>>,
     pub(super) in_transit: InTransit,
     /// How many of the allowed frames it has used up.
     pub(super) cost: usize,
@@ -285,14 +285,14 @@ impl Serving<'_> {
     }
 
     /// Checks the batches of a Produce request. The core validates whatever this leaves out or finds flawed.
-    async fn check(&mut self, frame: &Bytes) -> Option<CompressedProduce> {
+    async fn check(&mut self, frame: &Bytes) -> Option<Box<CheckedFrame>> {
         if frame.len() < self.task.checked_bytes_min || self.task.reporter.connection.is_dialled() {
             return None;
         }
         if self.task.shares_decompression && take(&mut self.has_decompressed_last) {
             return None;
         }
-        let mut request = CompressedProduce::decode_all(frame)?;
+        let mut request = CheckedFrame::decode_all(frame)?;
         let mut checked_bytes = 0;
         let mut batches = request.prevalidation(frame.len().saturating_mul(COMPRESSION_RATIO_MAX));
         while let Some(work) = VALIDATOR.with_borrow_mut(|validator| batches.check_next(validator))
@@ -304,7 +304,7 @@ impl Serving<'_> {
             }
         }
         self.has_decompressed_last = checked_bytes > frame.len();
-        Some(request)
+        Some(Box::new(request))
     }
 
     /// Returns whether other tasks must have their turn now, and starts the next share if so.

@@ -8,10 +8,9 @@ use std::{
 
 use bytes::Bytes;
 use seedlog_core::{
-    broker::{Input, Output},
+    broker::{Call, Effect},
     ids::ConnectionId,
     protocol::{DecodeLimits, Listener, Request, RequestBody, decode_request},
-    recording::Call,
 };
 
 use crate::cli::frames::flatten;
@@ -42,37 +41,31 @@ pub(super) struct Exchanges(BTreeMap<ConnectionId, VecDeque<Rc<Request>>>);
 
 impl Exchanges {
     pub(super) fn on_call(&mut self, call: &Call) -> Option<Message> {
+        if let Some((connection, bytes)) = call.frame() {
+            return Some(self.on_frame(connection, true, bytes));
+        }
         match call {
-            Call::Input(_, Input::Frame { connection, bytes }) => {
-                return Some(self.on_frame(*connection, true, bytes));
-            }
-            Call::Prevalidated(_, connection, request) => {
-                return Some(self.on_frame(*connection, true, request.frame()));
-            }
-            Call::Input(
-                _,
-                Input::Connected {
-                    connection, peer, ..
-                },
-            ) => {
+            Call::Connected {
+                connection, peer, ..
+            } => {
                 return Some(Message {
                     connection: *connection,
                     is_inbound: true,
                     content: Content::Connected(*peer),
                 });
             }
-            Call::Input(_, Input::Closed { connection }) => drop(self.0.remove(connection)),
+            Call::Closed { connection } => drop(self.0.remove(connection)),
             _ => {}
         }
         None
     }
 
-    pub(super) fn on_output(&mut self, output: &Output) -> Option<Message> {
-        match output {
-            Output::Send { connection, frame } => {
+    pub(super) fn on_effect(&mut self, effect: &Effect) -> Option<Message> {
+        match effect {
+            Effect::Send { connection, frame } => {
                 return Some(self.on_frame(*connection, false, &flatten(frame)));
             }
-            Output::Close { connection } => drop(self.0.remove(connection)),
+            Effect::Close { connection } => drop(self.0.remove(connection)),
             _ => {}
         }
         None

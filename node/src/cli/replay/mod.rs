@@ -17,9 +17,10 @@ use std::{
 };
 
 use seedlog_core::{
-    broker::{Broker, Input, Output},
+    broker::{Broker, Call, Effect},
     ids::{TopicName, TopicPartition},
-    recording::{Call, Digest, Entry, ReadError, Reader},
+    recording::{Digest, Item, ReadError, Reader},
+    storage::RecordBuffer,
     time::Now,
 };
 
@@ -171,8 +172,8 @@ fn corrupt(what: &str) -> Failure {
 /// Returns whether the partition to follow existed.
 fn replay(args: &ReplayArgs, file: &Path) -> Result<bool, Failure> {
     let mut reader = Reader::new(File::open(file).map_err(ReadError::Io)?)?;
-    let (build, config, identity, start) = match (reader.next_entry()?, reader.next_entry()?) {
-        (Some(Entry::Build(build)), Some(Entry::Start(config, identity, start))) => {
+    let (build, config, identity, start) = match (reader.next_item()?, reader.next_item()?) {
+        (Some(Item::Build(build)), Some(Item::Start(config, identity, start))) => {
             (build, config, identity, start)
         }
         (_, None) => return Err(Failure::Empty),
@@ -193,7 +194,7 @@ fn replay(args: &ReplayArgs, file: &Path) -> Result<bool, Failure> {
     let broker = match panics::catch(|| Broker::new(*config, identity, start)) {
         Ok(broker) => broker,
         Err(location) => {
-            let recorded = reader.next_entry()?;
+            let recorded = reader.next_item()?;
             print(compare_panic(Moment::default(), &location, recorded)?)?;
             return Ok(false);
         }
@@ -210,6 +211,7 @@ fn replay(args: &ReplayArgs, file: &Path) -> Result<bool, Failure> {
         start,
         moment: Moment::default(),
         digest: Digest::default(),
+        record_buffer: RecordBuffer::default(),
         exchanges,
         follower,
         has_stopped: false,
@@ -237,17 +239,17 @@ fn replay(args: &ReplayArgs, file: &Path) -> Result<bool, Failure> {
 fn compare_panic(
     moment: Moment,
     location: &str,
-    recorded: Option<Entry>,
+    recorded: Option<Item>,
 ) -> Result<String, Failure> {
     let what = format!("input #{} panics at {location}", moment.input);
     let file = |location: &str| location.rsplitn(3, ':').last().map(str::to_owned);
     match recorded {
-        Some(Entry::Panic(recorded)) if recorded == location => Ok(format!("reproduced: {what}")),
+        Some(Item::Panic(recorded)) if recorded == location => Ok(format!("reproduced: {what}")),
         // Lines move between builds.
-        Some(Entry::Panic(recorded)) if file(&recorded) == file(location) => {
+        Some(Item::Panic(recorded)) if file(&recorded) == file(location) => {
             Ok(format!("reproduced: {what}, as the node did at {recorded}"))
         }
-        Some(Entry::Panic(recorded)) => Err(Failure::Differs(format!(
+        Some(Item::Panic(recorded)) => Err(Failure::Differs(format!(
             "{what}, and the node panicked at {recorded}"
         ))),
         _ => Err(Failure::Differs(format!(
@@ -262,6 +264,7 @@ struct Replay<'a> {
     start: Now,
     moment: Moment,
     digest: Digest,
+    record_buffer: RecordBuffer,
     /// Only if requests are listed or a record is followed.
     exchanges: Option<Exchanges>,
     follower: Option<Follower>,
@@ -274,7 +277,7 @@ impl Replay<'_> {
     fn run(&mut self, reader: &mut Reader<File>) -> Result<String, Failure> {
         let mut cause = "the start".to_owned();
         let end = loop {
-            self.take_outputs()?;
+            self.take_effects()?;
             let Moment { input, elapsed } = self.moment;
             let differs = |how: &str| {
                 Failure::Differs(format!(
@@ -282,10 +285,10 @@ impl Replay<'_> {
                     elapsed.as_secs_f64()
                 ))
             };
-            match reader.next_entry()? {
-                Some(Entry::Digest(digest)) if digest == self.digest.value() => {}
-                Some(Entry::Digest(_)) => return Err(differs("is the first whose outputs differ")),
-                Some(Entry::Panic(location)) => {
+            match reader.next_item()? {
+                Some(Item::Digest(digest)) if digest == self.digest.value() => {}
+                Some(Item::Digest(_)) => return Err(differs("is the first whose outputs differ")),
+                Some(Item::Panic(location)) => {
                     return Err(differs(&format!(
                         "does not panic, and the node panicked at {location}"
                     )));
@@ -296,9 +299,10 @@ impl Replay<'_> {
             if matches!(self.args.until, Some(Until::Input(last)) if input >= last) {
                 break "stopped by --until";
             }
-            let call = match reader.next_entry()? {
-                Some(Entry::Call(call)) => call,
-                Some(Entry::Panic(location)) => {
+
+            let (now, call) = match reader.next_item()? {
+                Some(Item::Call(now, call)) => (now, call),
+                Some(Item::Panic(location)) => {
                     return Err(differs(&format!(
                         "is the last: the node then panicked outside the state machine, at {location}"
                     )));
@@ -307,14 +311,17 @@ impl Replay<'_> {
                 None if self.has_stopped => break "the node stopped",
                 None => break "the recording ends while the node runs",
             };
-            if !self.advance(&call) {
+            if !self.advance(now) {
                 break "stopped by --until";
             }
+
             self.observe(&call)?;
             cause = describe(&call);
-            if let Err(location) = panics::catch(|| apply(&mut self.broker, call)) {
+            if let Err(location) =
+                panics::catch(|| apply(&mut self.broker, now.unwrap_or_default(), call))
+            {
                 self.has_panicked = true;
-                return compare_panic(self.moment, &location, reader.next_entry()?);
+                return compare_panic(self.moment, &location, reader.next_item()?);
             }
         };
         let (Moment { input, elapsed }, digest) = (self.moment, self.digest.value());
@@ -325,16 +332,10 @@ impl Replay<'_> {
     }
 
     /// Moves to the time of the next call, unless that is beyond `--until`.
-    fn advance(&mut self, call: &Call) -> bool {
-        let (elapsed, wall) = match call {
-            Call::Input(now, _)
-            | Call::Prevalidated(now, ..)
-            | Call::EndOfStream(now, _)
-            | Call::Store(now, ..)
-            | Call::Schemas(now, ..) => {
-                (now.instant.since(self.start.instant), now.wall.as_millis())
-            }
-            _ => (self.moment.elapsed, WALL_TIME.load(Ordering::Relaxed)),
+    fn advance(&mut self, now: Option<Now>) -> bool {
+        let (elapsed, wall) = match now {
+            Some(now) => (now.instant.since(self.start.instant), now.wall.as_millis()),
+            None => (self.moment.elapsed, WALL_TIME.load(Ordering::Relaxed)),
         };
         let is_due = self.args.until.is_none_or(|until| match until {
             Until::Input(_) => true,
@@ -359,29 +360,24 @@ impl Replay<'_> {
         message.map_or(Ok(()), |message| self.on_message(&message))
     }
 
-    fn take_outputs(&mut self) -> io::Result<()> {
+    fn take_effects(&mut self) -> io::Result<()> {
         if let Some(follower) = &mut self.follower {
             follower.on_state(self.moment, &self.broker);
         }
-        while let Some(output) = self.broker.poll_output() {
-            self.digest.add(&output);
-            self.has_stopped |= matches!(output, Output::Stopped);
-            if let Output::Event(event) = &output {
+        while let Some(effect) = self.broker.poll_effect() {
+            let effect = effect.assemble(&mut self.record_buffer);
+            self.digest.add_effect(&effect);
+            self.has_stopped |= matches!(effect, Effect::Stopped);
+
+            if let Effect::Event(event) = &effect {
                 tracing::error_span!("input", n = self.moment.input)
                     .in_scope(|| logging::log(event));
             }
-            if let Some(message) = self
-                .exchanges
-                .as_mut()
-                .and_then(|exchanges| exchanges.on_output(&output))
-            {
+            let exchanges = self.exchanges.as_mut();
+            if let Some(message) = exchanges.and_then(|it| it.on_effect(&effect)) {
                 self.on_message(&message)?;
             }
         }
-        while let Some(request) = self.broker.poll_store_request() {
-            self.digest.add_store_request(&request);
-        }
-        while seedlog_core::broker::schemas::poll_outcome(&mut self.broker).is_some() {}
         Ok(())
     }
 
@@ -399,19 +395,23 @@ impl Replay<'_> {
 
 /// Names a call without its content, which may be secret.
 fn describe(call: &Call) -> String {
-    match call {
-        Call::Input(_, Input::Frame { connection, .. }) | Call::Prevalidated(_, connection, _) => {
-            format!("a frame on {}", requests::connection(*connection))
-        }
-        Call::Input(
-            _,
-            Input::Storage(_) | Input::StorageMany(_) | Input::RangeUnreadable { .. },
-        ) => "a storage completion".to_owned(),
-        Call::Input(_, Input::Timeout) => "a timeout".to_owned(),
-        Call::Input(_, Input::Stop) => "the shutdown".to_owned(),
-        Call::Input(..) | Call::EndOfStream(..) => "a connection event".to_owned(),
-        Call::Schemas(..) => "a schema registry command".to_owned(),
-        Call::Store(..) => "an object store result".to_owned(),
-        _ => "an update from the driver".to_owned(),
+    if let Some((connection, _)) = call.frame() {
+        return format!("a frame on {}", requests::connection(connection));
     }
+    let name = match call {
+        Call::Storage(_) | Call::StorageMany(_) | Call::RangeUnreadable { .. } => {
+            "a storage completion"
+        }
+        Call::Timeout => "a timeout",
+        Call::Stop => "the shutdown",
+        Call::Connected { .. }
+        | Call::Dialled { .. }
+        | Call::Sent { .. }
+        | Call::EndOfStream { .. }
+        | Call::Closed { .. } => "a connection event",
+        Call::Schemas { .. } => "a schema registry command",
+        Call::Store { .. } => "an object store result",
+        _ => "an update from the driver",
+    };
+    name.to_owned()
 }

@@ -2,7 +2,7 @@
 
 use super::Table;
 use crate::{
-    boundary::Output,
+    boundary::Effect,
     cluster::Source,
     event::Event,
     frontend::Services,
@@ -39,7 +39,7 @@ impl Blocked {
         self.0.insert(id, message);
         self.publish(services);
         let event = Event::DeadLettersBlocked(group, name, reason);
-        services.outputs.push_back(Output::Event(event));
+        services.outputs.push_back(Effect::Event(event));
     }
 
     pub(super) fn remove(&mut self, services: &mut Services<'_>, id: u64) {

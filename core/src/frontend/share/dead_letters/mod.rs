@@ -22,12 +22,13 @@ use self::{
 };
 use super::{
     search::contiguous,
-    table::{self, Table, led_replica},
+    table::{Table, led_replica},
 };
 use crate::{
     capacity::Capacity,
-    coordinator::{BrokerCall, CallId, CoordinatorKind},
+    coordinator::{BrokerCall, BrokerCaller},
     frontend::Services,
+    id_ranges::DEAD_LETTER_READS,
     ids::Offset,
     log::{FetchSlice, ReadError, ReadId, ReadOutcome, ReadRequest},
     planted::{Planted, PlantedSet},
@@ -37,8 +38,6 @@ use crate::{
     time::Instant,
 };
 
-/// Added to a share partition's id, to keep these reads apart from those of fetches, and these calls from those for its state.
-const FIRST_ID: u64 = table::FIRST_READ + table::FIRST_READ / 2;
 const BACKOFF_MS: u64 = 25;
 const BACKOFF_MS_MAX: u64 = 1_000;
 /// A job is reported at this failure in a row, after about 3 s, and then about once a minute.
@@ -81,14 +80,7 @@ pub(crate) struct DeadLetters {
 
 impl DeadLetters {
     pub(super) const fn owns_read(read: ReadId) -> bool {
-        read.0 >= FIRST_ID
-    }
-
-    pub(crate) fn awaits(&self, (kind, number): CallId) -> bool {
-        kind == CoordinatorKind::Share
-            && number
-                .checked_sub(FIRST_ID)
-                .is_some_and(|id| self.active.contains(&id))
+        read.0 >= DEAD_LETTER_READS
     }
 
     pub(super) fn on_change(&mut self, table: &Table, id: u64) {
@@ -101,10 +93,14 @@ impl DeadLetters {
 
     pub(super) fn on_read(&mut self, read: ReadId, result: ReadResult) {
         self.completions
-            .push_back((read.0 - FIRST_ID, Completion::Read(result)));
+            .push_back((read.0 - DEAD_LETTER_READS, Completion::Read(result)));
     }
 
-    pub(crate) fn on_response(&mut self, (_, number): CallId, response: Option<&ResponseBody>) {
+    pub(crate) fn on_response(&mut self, id: u64, response: Option<&ResponseBody>) {
+        if !self.active.contains(&id) {
+            return;
+        }
+
         let result = match response {
             Some(ResponseBody::Produce(it)) => {
                 it.topics.iter().flat_map(|it| &it.partitions).next()
@@ -115,10 +111,8 @@ impl DeadLetters {
         let message = result
             .and_then(|it| it.error_message.as_ref())
             .map(|it| format!(": {it}"));
-        self.completions.push_back((
-            number - FIRST_ID,
-            Completion::Produce(error, message.unwrap_or_default()),
-        ));
+        self.completions
+            .push_back((id, Completion::Produce(error, message.unwrap_or_default())));
     }
 
     pub(super) fn on_timeout(&mut self, now: Instant) {
@@ -271,7 +265,7 @@ impl DeadLetters {
         let batch;
         (batch, job.offsets) = letters.build().map_err(|error| error.to_string())?;
         self.calls
-            .push_back(destination.produce((CoordinatorKind::Share, FIRST_ID + id), batch));
+            .push_back(destination.produce((BrokerCaller::DeadLetters, id), batch));
         self.active.insert(id);
         if services.planted.has(Planted::ARCHIVED_BEFORE_DEAD_LETTER) {
             archive(table, id, &job.offsets);
@@ -281,7 +275,7 @@ impl DeadLetters {
 
     fn read(&mut self, services: &mut Services<'_>, id: u64, slot: SlotId, offsets: Range<Offset>) {
         self.active.insert(id);
-        let id = ReadId(FIRST_ID + id);
+        let id = ReadId(DEAD_LETTER_READS + id);
         // A new leader's high watermark may still be below a delivered record.
         if offsets.is_empty() {
             return self.on_read(id, Ok(FetchSlice::empty(offsets.start)));

@@ -2,30 +2,26 @@
 //!
 //! The result depends only on the request's bytes, and saves work without changing any response.
 
-use std::collections::VecDeque;
-
 use bytes::Bytes;
 
 use crate::{
     batch::{BatchHeader, CompressionType, Prevalidated, Validator},
-    ids::ConnectionId,
     protocol::{ApiKey, DecodeLimits, Listener, RequestBody, decode_request},
-    sorted::SortedMap,
 };
 
 /// The memory budget does not count the result of a check, which must therefore be small beside its batch.
 const UNCOMPRESSED_BYTES_MIN: usize = 512;
 
-/// A Produce request with batches to check, usually compressed ones, on its way to [`Broker::handle_prevalidated`](crate::broker::Broker::handle_prevalidated).
+/// A Produce request and the results of checking its batches, for [`Call::CheckedFrame`](crate::broker::Call::CheckedFrame).
 #[derive(Clone, Debug)]
-pub struct CompressedProduce {
+pub struct CheckedFrame {
     frame: Bytes,
     /// The records of each partition to check, in the order of the frame.
     batches: Vec<(Bytes, Option<Prevalidated>)>,
     budget: usize,
 }
 
-impl CompressedProduce {
+impl CheckedFrame {
     /// Decodes a frame; `None` unless it is a Produce request with at least `bytes_min` of compressed batches.
     #[must_use]
     pub fn decode(frame: &Bytes, bytes_min: usize) -> Option<Self> {
@@ -94,7 +90,7 @@ impl CompressedProduce {
         self.budget
     }
 
-    /// Finds a batch by its address. This keeps the frame alive, so the same address means the same bytes.
+    /// Finds a batch by its address, because authorization may have removed others from the request.
     pub(super) fn get(&self, records: &Bytes) -> Option<&Prevalidated> {
         let address = |bytes: &Bytes| (bytes.as_ptr(), bytes.len());
         let found = self
@@ -127,38 +123,29 @@ impl Prevalidation<'_> {
     }
 }
 
-/// The results for the requests that have not started.
-#[derive(Debug, Default)]
-pub(in crate::frontend) struct Prevalidations {
-    waiting: SortedMap<ConnectionId, VecDeque<CompressedProduce>>,
-    /// For the request that is starting. One that first waits for a coordinator or for a log to open is validated again.
-    starting: Option<CompressedProduce>,
+/// A frame on its way to its handler.
+#[derive(Debug)]
+pub(crate) struct RequestFrame {
+    pub(crate) bytes: Bytes,
+    /// The results for its batches, if the driver has checked them.
+    pub(super) checked: Option<Box<CheckedFrame>>,
 }
 
-impl Prevalidations {
-    pub(in crate::frontend) fn push(
-        &mut self,
-        connection: ConnectionId,
-        request: CompressedProduce,
-    ) {
-        self.waiting
-            .entry(connection)
-            .or_default()
-            .push_back(request);
+impl From<Bytes> for RequestFrame {
+    fn from(bytes: Bytes) -> Self {
+        Self {
+            bytes,
+            checked: None,
+        }
     }
+}
 
-    pub(in crate::frontend) fn on_start(&mut self, connection: ConnectionId, frame: &Bytes) {
-        self.starting = self.waiting.get_mut(&connection).and_then(|waiting| {
-            waiting.pop_front_if(|request| request.frame.as_ptr() == frame.as_ptr())
-        });
-    }
-
-    pub(in crate::frontend) const fn take(&mut self) -> Option<CompressedProduce> {
-        self.starting.take()
-    }
-
-    pub(in crate::frontend) fn on_closed(&mut self, connection: ConnectionId) {
-        self.waiting.remove(&connection);
+impl From<Box<CheckedFrame>> for RequestFrame {
+    fn from(checked: Box<CheckedFrame>) -> Self {
+        Self {
+            bytes: checked.frame.clone(),
+            checked: Some(checked),
+        }
     }
 }
 
@@ -189,12 +176,9 @@ mod tests {
 
     #[test]
     fn small_entries_get_no_result_to_hold() {
-        assert!(CompressedProduce::decode_all(&frame(&[0; 1000])).is_none());
+        assert!(CheckedFrame::decode_all(&frame(&[0; 1000])).is_none());
         let mixed = frame(&[0, UNCOMPRESSED_BYTES_MIN, UNCOMPRESSED_BYTES_MIN - 1]);
-        assert_eq!(
-            CompressedProduce::decode_all(&mixed).unwrap().batches.len(),
-            1
-        );
-        assert!(CompressedProduce::decode(&mixed, 0).is_none());
+        assert_eq!(CheckedFrame::decode_all(&mixed).unwrap().batches.len(), 1);
+        assert!(CheckedFrame::decode(&mixed, 0).is_none());
     }
 }

@@ -1,15 +1,16 @@
-//! The interface between the I/O driver and the broker's state machine.
+//! The interface for machines of other programs, as released up to 0.3.0, and its adapter to the event loop's [`Core`].
 
 use seedlog_core::{
-    broker::{CompressedProduce, Input, Output},
+    broker::{self, Broker, CompressedProduce, Effect, Input, Output},
     config::OverrideMap,
     ids::ConnectionId,
     protocol::Listener,
     recording::Call,
     remote::StoreRequest,
-    storage::RecordWrite,
     time::{Instant, Now},
 };
+
+use super::Core;
 
 /// A sans-IO state machine, which turns inputs into ordered outputs.
 ///
@@ -30,34 +31,21 @@ pub trait Machine {
         self.handle(now, Input::Frame { connection, bytes });
     }
 
-    /// Takes the end of an accepted connection's stream. Returns whether the machine will close the connection itself, after its
-    /// last response. Otherwise [`Input::Closed`] follows.
-    #[doc(hidden)]
-    fn on_end_of_stream(&mut self, now: Now, connection: ConnectionId) -> bool {
-        self.update(Call::EndOfStream(now, connection));
-        self.as_broker().is_some()
-    }
-
     /// Takes a call that is not an input: the volume's size, fsync progress, an issuer's keys or an object store's result.
     fn update(&mut self, call: Call) {
         if let Some(broker) = self.as_broker() {
-            crate::recording::apply(broker, call);
+            let (now, call) = call.split();
+            crate::recording::apply(broker, now.unwrap_or_default(), call);
         }
     }
 
     /// Returns the broker, if the machine is one. Metrics and health checks need it.
-    fn as_broker(&mut self) -> Option<&mut seedlog_core::broker::Broker> {
+    fn as_broker(&mut self) -> Option<&mut Broker> {
         None
     }
 
     /// Takes the oldest queued output.
     fn poll_output(&mut self) -> Option<Output>;
-
-    /// Takes the write of a journal record out of the queued outputs, so that another thread can assemble it.
-    #[doc(hidden)]
-    fn take_record_write(&mut self) -> Option<RecordWrite> {
-        None
-    }
 
     /// Takes the oldest request to the object store. Its result arrives through [`update`](Self::update).
     fn poll_store_request(&mut self) -> Option<StoreRequest> {
@@ -91,7 +79,7 @@ pub trait Machine {
     }
 }
 
-impl Machine for seedlog_core::broker::Broker {
+impl Machine for Broker {
     fn handle(&mut self, now: Now, input: Input) {
         Self::handle(self, now, input);
     }
@@ -111,11 +99,6 @@ impl Machine for seedlog_core::broker::Broker {
 
     fn poll_output(&mut self) -> Option<Output> {
         Self::poll_output(self)
-    }
-
-    #[inline]
-    fn take_record_write(&mut self) -> Option<RecordWrite> {
-        seedlog_core::broker::take_record_write(self)
     }
 
     fn poll_store_request(&mut self) -> Option<StoreRequest> {
@@ -144,5 +127,64 @@ impl Machine for seedlog_core::broker::Broker {
 
     fn pending_produce_bytes(&self) -> usize {
         Self::pending_produce_bytes(self)
+    }
+}
+
+/// Lets the event loop drive a [`Machine`].
+pub(crate) struct Adapter(Box<dyn Machine>);
+
+impl Adapter {
+    pub(crate) fn new(machine: impl Machine + 'static) -> Self {
+        Self(Box::new(machine))
+    }
+}
+
+impl Core for Adapter {
+    fn call(&mut self, now: Now, call: broker::Call) {
+        match Call::join(Some(now), call) {
+            Call::Input(now, input) => self.0.handle(now, input),
+            Call::Prevalidated(now, connection, request) => {
+                self.0.handle_prevalidated(now, connection, request);
+            }
+            Call::PeerCertificate(connection, name) => {
+                self.0.on_peer_certificate(connection, &name)
+            }
+            other => self.0.update(other),
+        }
+    }
+
+    fn poll_effect(&mut self) -> Option<Effect> {
+        let output = self.0.poll_output().map(Effect::from);
+        output
+            .or_else(|| self.0.poll_store_request().map(Effect::Store))
+            .or_else(|| self.0.as_broker()?.poll_schema_outcome())
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        self.0.deadline()
+    }
+
+    fn broker(&mut self) -> Option<&Broker> {
+        self.0.as_broker().map(|broker| &*broker)
+    }
+
+    fn takes_end_of_stream(&mut self, _connection: ConnectionId) -> bool {
+        self.0.as_broker().is_some()
+    }
+
+    fn pending_produce_bytes(&self) -> usize {
+        self.0.pending_produce_bytes()
+    }
+
+    fn is_authenticated(&self, connection: ConnectionId) -> bool {
+        self.0.is_authenticated(connection)
+    }
+
+    fn dialled_listener(&self, connection: ConnectionId) -> Option<Listener> {
+        self.0.dialled_listener(connection)
+    }
+
+    fn dynamic_tls_settings(&self) -> OverrideMap {
+        self.0.dynamic_tls_settings()
     }
 }
